@@ -5,7 +5,7 @@ import { CacheError } from '../kernel/errors.ts'
 import type { ProcessHold } from '../kernel/process-hold.ts'
 import type { Random } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
-import type { Scheduler, Timer } from '../kernel/scheduler.ts'
+import { every, type Scheduler, type Timer } from '../kernel/scheduler.ts'
 import type { KeysFrom } from '../security/key-places.ts'
 import type { KeyRing } from '../security/key-ring.ts'
 import type { LocalNode } from '../wire/local-node.ts'
@@ -39,6 +39,8 @@ const DIAL_TIMEOUT_MS = 1_000
 const RAW_BYTES_MAX = 256 * 1024 * 1024
 /** Applies until a node reports its limit. */
 const VALUE_BYTES_MAX_DEFAULT = 16 * 1024 * 1024
+/** The longest delay of a timer. */
+const KEY_REFRESH_MS_MAX = 2 ** 31 - 1
 
 export interface ClientPorts {
   readonly clock: Clock
@@ -67,6 +69,7 @@ export class ClientCore implements CallServices {
   /** Set if the client has near caches. */
   readonly near: NearCaches | undefined
   readonly #credentials: Credentials
+  readonly #keyRefresh: Timer | undefined
   readonly #ports: ClientPorts
   readonly #onClose: () => Promise<void>
   #closed: Promise<void> | undefined
@@ -105,6 +108,13 @@ export class ClientCore implements CallServices {
       settings.encryption === undefined || keys === undefined
         ? new ValueCodec(form)
         : new EncryptingCodec(form, settings.encryption, { keys, random, nowMs: () => this.clock.nowMs() })
+    // Otherwise the first write after a quiet time could use a key that the other processes have dropped.
+    if (settings.encryption !== undefined)
+      this.#keyRefresh = every(
+        scheduler,
+        Math.min(settings.encryption.refreshMs, KEY_REFRESH_MS_MAX),
+        () => void keys?.refresh(),
+      )
     if (settings.near !== undefined) {
       this.near = new NearCaches({
         clock: ports.clock,
@@ -127,6 +137,7 @@ export class ClientCore implements CallServices {
       scheduler,
       random,
       retry: settings.retry,
+      brokenRules: ports.brokenRules,
       clientName: settings.name,
       timeoutMs: settings.timeoutMs,
       wallMs: () => this.wallMs(),
@@ -276,6 +287,7 @@ export class ClientCore implements CallServices {
     // It has something to say to the nodes.
     this.near?.close()
     this.#credentials.close()
+    this.#keyRefresh?.cancel()
     this.router.close()
     this.copies.close()
     this.#ports.dialer.close()

@@ -13,6 +13,7 @@ import type { Log } from '../kernel/log.ts'
 import { type Random, uniform } from '../kernel/random.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
 import type { TopologyChange } from '../topology/changes.ts'
+import type { Topology } from '../topology/topology.ts'
 import { voterName, voterNames } from '../topology/voters.ts'
 import type { ControlMessage, Vote } from '../wire/control-frames.ts'
 import { Acceptor } from './acceptor.ts'
@@ -84,6 +85,12 @@ export class TopologyConsensus {
   /** The highest epoch this node knows or has accepted a value for. */
   get highestAccepted(): number {
     return this.#acceptor.highestAccepted
+  }
+
+  /** The next record, if this voter has accepted a value for it. Others may know that it is decided. */
+  get acceptedRecord(): Topology | undefined {
+    const { accepted } = this.#acceptor.state
+    return accepted && this.#ports.topologyLog.successor(accepted.value)
   }
 
   /** Whether its votes are durable. */

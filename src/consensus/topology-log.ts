@@ -6,6 +6,7 @@
  * The last few values are kept for nodes that missed some. A node that missed more gets the whole record.
  */
 
+import { CacheError } from '../kernel/errors.ts'
 import { RecordEncoder } from '../topology/record-encoder.ts'
 import type { Topology } from '../topology/topology.ts'
 import { applyValue, type DecidedValue, decodeValue } from './decided-value.ts'
@@ -24,6 +25,14 @@ export interface LearnedValue {
  */
 export type Learning = 'learned' | 'known' | 'gap' | 'contradiction'
 
+/** What a value makes of the known record. */
+interface Applied {
+  readonly bytes: Uint8Array
+  readonly value: DecidedValue
+  /** Undefined: another record than at its proposer. */
+  readonly next: Topology | undefined
+}
+
 const VALUES_KEPT = 256
 const VALUE_BYTES_KEPT = 1024 * 1024
 
@@ -38,6 +47,8 @@ export class TopologyLog {
   #valueBytes = 0
   /** The last decided value, decoded. */
   #last: DecidedValue | undefined
+  /** A voter needs this when it accepts a value, and again when it learns it. */
+  #applied: Applied | undefined
 
   get topology(): Topology | undefined {
     return this.#topology
@@ -68,16 +79,24 @@ export class TopologyLog {
     return this.#hasher.hash(topology)
   }
 
+  /** The next record, should this value be decided. Undefined if it is malformed, or does not fit the known record. */
+  successor(bytes: Uint8Array): Topology | undefined {
+    try {
+      return this.#topology && this.#apply(this.#topology, bytes).next
+    } catch (error) {
+      if (error instanceof CacheError) return undefined
+      throw error
+    }
+  }
+
   /** @throws CacheError PROTOCOL_ERROR if the value is malformed. */
   learn(slot: number, bytes: Uint8Array): Learning {
     const topology = this.#topology
     if (topology === undefined || slot > this.epoch + 1) return 'gap'
     if (slot <= this.epoch) return 'known'
-    const value = decodeValue(bytes)
-    const next = applyValue(topology, value)
-    const hash = this.hashOf(next)
-    if (next.epoch !== slot || hash !== value.hash) return 'contradiction'
-    this.#set(next, hash)
+    const { value, next } = this.#apply(topology, bytes)
+    if (next === undefined) return 'contradiction'
+    this.#set(next, value.hash)
     this.#last = value
     this.#values.push({ slot, value: bytes })
     this.#valueBytes += bytes.length
@@ -106,7 +125,19 @@ export class TopologyLog {
     return first < 0 ? undefined : this.#values.slice(first)
   }
 
+  #apply(topology: Topology, bytes: Uint8Array): Applied {
+    const known = this.#applied
+    if (known !== undefined && (known.bytes === bytes || Buffer.compare(known.bytes, bytes) === 0))
+      return known
+    const value = decodeValue(bytes)
+    const next = applyValue(topology, value)
+    const fits = next.epoch === topology.epoch + 1 && this.hashOf(next) === value.hash
+    this.#applied = { bytes, value, next: fits ? next : undefined }
+    return this.#applied
+  }
+
   #set(topology: Topology, hash: string): void {
+    this.#applied = undefined
     this.#topology = topology
     this.#encoded = undefined
     this.#hash = hash

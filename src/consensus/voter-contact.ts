@@ -33,6 +33,11 @@ export class VoterContact {
     return this.#contactMs
   }
 
+  /** Number of the last round that began. */
+  get begun(): number {
+    return this.#number
+  }
+
   /** Number of the last round that a majority answered; 0: there was none. */
   get answered(): number {
     return this.#answered

@@ -10,6 +10,8 @@ import type { TopologyChange } from '../topology/changes.ts'
 import { decodeTopology } from '../topology/codec.ts'
 import type { ControlMessage } from '../wire/control-frames.ts'
 import type { Bootstrap, BootstrapEffect } from './bootstrap.ts'
+import type { RecordClaims } from './claims/record-claims.ts'
+import type { VoteChecks } from './claims/vote-checks.ts'
 import type { ControlLink } from './links/control-link.ts'
 import type { ControlLinks } from './links/control-links.ts'
 import type { ControlSession } from './links/control-session.ts'
@@ -23,6 +25,8 @@ export interface ControlDispatcherPorts {
   readonly consensus: TopologyConsensus
   readonly bootstrap: Bootstrap
   readonly feed: TopologyFeed
+  readonly claims: RecordClaims
+  readonly votes: VoteChecks
   readonly links: ControlLinks
   readonly voterRounds: VoterRounds
   readonly calls: NodeCalls
@@ -44,7 +48,8 @@ export class ControlDispatcher {
    * @throws CacheError PROTOCOL_ERROR if it is not an answer
    */
   answered(link: ControlLink, message: ControlMessage): void {
-    const { topologyLog, consensus, bootstrap, feed, voterRounds, calls, perform } = this.#ports
+    const { topologyLog, consensus, bootstrap, feed, claims, votes, voterRounds, calls, perform } =
+      this.#ports
     const { peer } = link
     if (peer === undefined) return
     switch (message.kind) {
@@ -55,14 +60,17 @@ export class ControlDispatcher {
         } else if (vote.kind === 'behind') {
           feed.sendMissed(vote.epoch, (lesson) => link.send(lesson))
           consensus.repeat(vote.voter)
-        } else {
+        } else if (votes.admitsVote(peer, vote)) {
           consensus.vote(vote)
         }
         return
       }
       case 'contacted': {
         const { contacted } = message
+        if (!votes.isVoter(peer, contacted.voter)) return
         voterRounds.heard(contacted)
+        claims.reported(peer, contacted.epoch)
+        claims.decide()
         if (contacted.epoch > topologyLog.epoch) feed.fetch(link)
         return
       }
@@ -70,7 +78,7 @@ export class ControlDispatcher {
         feed.learn(message.slot, message.value, () => feed.fetch(link))
         return
       case 'fetchedRecord':
-        feed.learnRecord(decodeTopology(message.topology))
+        feed.received(peer, decodeTopology(message.topology))
         return
       case 'founded':
         perform(bootstrap.accepted(peer.nodeId, message.clusterId))
@@ -88,11 +96,13 @@ export class ControlDispatcher {
    * @throws CacheError PROTOCOL_ERROR if it is not a request
    */
   asked(session: ControlSession, message: ControlMessage): void {
-    const { topologyLog, consensus, bootstrap, feed, links, calls, snapshotPositions, decide } = this.#ports
+    const { topologyLog, consensus, bootstrap, feed, votes, links, calls, snapshotPositions, decide } =
+      this.#ports
     switch (message.kind) {
       case 'prepare':
       case 'accept':
-        consensus.ask(message, (vote) => session.send({ kind: 'vote', vote }))
+        if (votes.admitsQuestion(session.peer, message))
+          consensus.ask(message, (vote) => session.send({ kind: 'vote', vote }))
         return
       case 'contact':
         session.send({
@@ -126,7 +136,7 @@ export class ControlDispatcher {
         feed.sendMissed(message.epoch, (lesson) => session.send(asAnswer(lesson)))
         return
       case 'record':
-        feed.learnRecord(decodeTopology(message.topology))
+        feed.received(session.peer, decodeTopology(message.topology))
         return
       case 'found': {
         const topology = decodeTopology(message.topology)

@@ -35,6 +35,8 @@ import { FIRST_LEVEL, type LevelRange, requireLevel } from '../wire/feature-leve
 import type { PeerHello, PeerWelcome } from '../wire/peer-frames.ts'
 import type { Dialer, FrameHandler, FrameStream } from '../wire/transport.ts'
 import { Bootstrap, type BootstrapEffect } from './bootstrap.ts'
+import { RecordClaims } from './claims/record-claims.ts'
+import { VoteChecks } from './claims/vote-checks.ts'
 import { ControlDispatcher } from './control-dispatcher.ts'
 import { ControlTicker } from './control-ticker.ts'
 import { CoordinatorTasks } from './coordinator-tasks.ts'
@@ -73,6 +75,8 @@ export interface ControlPlanePorts {
    * @param self this process's index in it; −1: it has none
    */
   adopted(topology: Topology, self: NodeIndex): void
+  /** A node of the cluster sent something that can't be true. */
+  refused(nodeId: string, reason: string): void
   /** The node cannot continue. */
   failed(error: CacheError): void
 }
@@ -90,6 +94,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   readonly #topologyLog = new TopologyLog()
   readonly #proposals: ProposalForwarder
   readonly #feed: TopologyFeed
+  readonly #claims: RecordClaims
   readonly #links: ControlLinks
   readonly #voterRounds: VoterRounds
   readonly #joins: JoinRequests
@@ -141,8 +146,19 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       sendToAll: (message) => this.#links.sendToAll(message),
     })
     this.calls = new NodeCalls(options.nodeId, { ...ports, linkTo: (nodeId) => this.#links.to(nodeId) })
+    this.#claims = new RecordClaims(
+      {
+        ...ports,
+        topologyLog: this.#topologyLog,
+        rounds: this.#voterRounds,
+        askVoters: () => this.#contactSoon(),
+        believed: (topology) => this.#feed.learnRecord(topology),
+      },
+      failureTimes(options).passedOverAfterMs,
+    )
     this.#feed = new TopologyFeed(options, {
       ...ports,
+      claims: this.#claims,
       topologyLog: this.#topologyLog,
       links: this.#links,
       store: () => this.#store,
@@ -162,7 +178,10 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       ports.clock,
       ports.liveness,
       this.snapshotPositions,
-      { isLinked: (nodeId) => this.#links.to(nodeId) !== undefined, isHung: ports.isHung },
+      {
+        isLinked: (nodeId) => this.#links.to(nodeId) !== undefined,
+        isHung: keeps(ports.brokenRules, 'silent-gets-no-learners') ? ports.isHung : () => false,
+      },
       (process) => this.#levelsOf(process),
     )
     this.#failures = new FailureReports(ports.liveness, failureTimes(options).contradictionMs)
@@ -261,6 +280,14 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     return state === 'gone' && topology.nodes.some((one) => one.nodeId === nodeId && one.state !== 'gone')
   }
 
+  acceptedRecord(): Topology | undefined {
+    return this.#consensus?.acceptedRecord
+  }
+
+  refused(nodeId: string, reason: string): void {
+    this.#ports.refused(nodeId, reason)
+  }
+
   /** This process has loaded these partitions from its snapshots. Notifies all nodes. */
   announceLoaded(partitions: readonly LoadedPosition[]): void {
     this.#loadedPositions = partitions
@@ -329,6 +356,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       link.hangUp(`${peer.nodeId} belongs to cluster ${peer.clusterId}, this node to ${this.clusterId}`)
       return
     }
+    this.#claims.reported(peer, peer.epoch)
     if (peer.epoch > this.epoch) this.#feed.fetch(link)
     else if (this.#topologyLog.topology === undefined && peer.clusterId === '')
       this.#perform(this.#bootstrap?.met(peer.nodeId, peer))
@@ -337,8 +365,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     // Pending work may be waiting for this voter.
     if (this.#consensus !== undefined && peer.epoch === this.epoch)
       this.#consensus.repeat(voterName(peer.nodeId, peer.diskId))
-    this.#voterRounds.hasten()
-    this.#ticker.beatSoon()
+    this.#contactSoon()
   }
 
   answered(link: ControlLink, message: ControlMessage): void {
@@ -402,6 +429,8 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       consensus: this.#consensus,
       bootstrap: this.#bootstrap,
       feed: this.#feed,
+      claims: this.#claims,
+      votes: new VoteChecks({ ...ports, topologyLog: this.#topologyLog }),
       links: this.#links,
       voterRounds: this.#voterRounds,
       calls: this.calls,
@@ -420,6 +449,11 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       })
       this.#adopted(true)
     }
+  }
+
+  #contactSoon(): void {
+    this.#voterRounds.hasten()
+    this.#ticker.beatSoon()
   }
 
   /** The feature levels a process announced on this node's stream to it. */
@@ -464,6 +498,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     this.#links.update(this.#topologyLog.topology, this.self >= 0)
     this.#proposals.adopted(topology, last?.changes)
     this.#consensus?.adopted()
+    this.#claims.adopted()
     this.#ticker.beatSoon()
     try {
       this.#ports.adopted(topology, self)
@@ -499,8 +534,10 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   }
 
   #tick(): void {
+    if (this.#closed) return
+    this.#claims.decide()
     const { topology } = this.#topologyLog
-    if (this.#closed || topology === undefined) return
+    if (topology === undefined) return
     const nowMs = this.#ports.clock.monotonicMs()
     this.#voterRounds.tick(topology, nowMs)
     if (this.#ports.mayJoin?.() !== false) {

@@ -16,6 +16,7 @@ import { levelOf } from '../topology/feature-levels/features.ts'
 import type { Topology } from '../topology/topology.ts'
 import type { ControlMessage } from '../wire/control-frames.ts'
 import { requireLevel } from '../wire/feature-levels.ts'
+import type { Claimant, RecordClaims } from './claims/record-claims.ts'
 import type { ControlLink } from './links/control-link.ts'
 import type { ControlLinks } from './links/control-links.ts'
 import type { ControlSession } from './links/control-session.ts'
@@ -32,6 +33,7 @@ export interface TopologyFeedPorts {
   readonly log: Log
   readonly topologyLog: TopologyLog
   readonly links: ControlLinks
+  readonly claims: RecordClaims
   /** Undefined until the disk is open. */
   store(): ConsensusStore | undefined
   /** A first record is about to be adopted. */
@@ -95,14 +97,22 @@ export class TopologyFeed {
   }
 
   /**
+   * Another node sent a whole record.
+   * @throws CacheError WRONG_CLUSTER, PROTOCOL_ERROR if this node cannot serve under it
+   */
+  received(from: Claimant, topology: Topology): void {
+    if (topology.epoch <= this.#ports.topologyLog.epoch) return
+    this.#check(topology)
+    this.#ports.claims.received(from, topology)
+  }
+
+  /**
    * Learns a whole committed record.
    * @param founded this node founded the cluster, and notifies the others
-   * @throws CacheError WRONG_CLUSTER, PROTOCOL_ERROR if this node cannot serve under it
    */
   learnRecord(topology: Topology, founded = false): void {
     const { topologyLog: chain } = this.#ports
     if (topology.epoch <= chain.epoch) return
-    this.#check(topology)
     const store = this.#ports.store()
     if (store === undefined) return
     if (chain.topology !== undefined) {
@@ -174,6 +184,7 @@ export class TopologyFeed {
 
   /** The remote node knows a later epoch. */
   fetch(link: ControlLink): void {
+    if (link.peer !== undefined && this.#ports.claims.isRefuted(link.peer)) return
     const nowMs = this.#ports.clock.monotonicMs()
     const waitMs = this.#fetchedMs + FETCH_PAUSE_MS - nowMs
     if (waitMs > 0) {

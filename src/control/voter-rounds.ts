@@ -45,6 +45,16 @@ export class VoterRounds {
     return this.#contact.contactMs
   }
 
+  /** Number of the last round that began. */
+  get begun(): number {
+    return this.#contact.begun
+  }
+
+  /** Number of the last round in which a majority knew no later epoch than this node. */
+  get answered(): number {
+    return this.#contact.answered
+  }
+
   /** Monotonic time at which the next round is due. */
   get dueMs(): number {
     return this.#dueMs

@@ -118,6 +118,12 @@ export const RULES = [
   'weak-reads-in-touch',
   /** An acknowledgement that refuses a partition grants no lease on it (R66). */
   'refusal-ends-lease',
+  /** Clients send unanswered calls to the successor of their primary (R67). */
+  'unanswered-calls-move',
+  /** A silent node gets no learners (R68). */
+  'silent-gets-no-learners',
+  /** A node that was silent gets primaries once it is steady (R69). */
+  'steady-before-primary',
   /** A primary passes messages on only while no other node can be primary (R80). */
   'message-under-lease',
   /** The primary notes who keeps an answer when it reads the value, absence included (R70). */
@@ -162,6 +168,20 @@ export const RULES = [
   'lock-reads-clock',
   /** A client that gave up releases what it is granted (R95). */
   'lock-unwanted-released',
+  /** A record that skips epochs is believed once a second voter confirms it (R96). */
+  'far-record-confirmed',
+  /** It is also believed if the voters can neither confirm nor refute it (R96). */
+  'unrefuted-record-believed',
+  /** No ballot is taken that the others could not outbid (R97). */
+  'ballot-can-be-outbid',
+  /** A node that keeps outbidding the others has to leave them pauses (R98). */
+  'ballots-leave-pauses',
+  /** A value is accepted or completed only if it yields the next record (R99). */
+  'value-yields-record',
+  /** A replica follows another primary once consensus names it (R100). */
+  'asked-epoch-confirmed',
+  /** The record replaces an epoch that a primary only claimed (R100). */
+  'record-overrules-claim',
 ] as const
 
 export type Rule = (typeof RULES)[number]

@@ -36,6 +36,7 @@ import type { Hello } from '../wire/handshake.ts'
 import type { LocalNode } from '../wire/local-node.ts'
 import type { Accept, Dialer, FrameHandler, FrameStream, Remote, StreamService } from '../wire/transport.ts'
 import { IDENTIFY, identifyForOthers } from './cluster-authenticator.ts'
+import { falseClaimReporter } from './false-claims.ts'
 import { CLEANUP, cleanupJob, cleanupShare } from './jobs/cleanup.ts'
 import { COMPACT, compactJob, compactShare } from './jobs/compact.ts'
 import { NodeJobs } from './jobs/node-jobs.ts'
@@ -164,6 +165,7 @@ export class NodeCore {
       isHung: (nodeId) => this.#plane?.replicator.isHung(nodeId) === true,
       streamLost: (nodeId, error) => this.#gossip.streamLost(nodeId, error),
       adopted: (topology, self) => this.#adopted(topology, self),
+      refused: falseClaimReporter({ clock, log, observer, audit }),
       failed: (error) => this.#failed(error),
       ...(options.snapshots === undefined ? {} : { mayJoin: () => this.#snapshots?.isReady !== false }),
     })

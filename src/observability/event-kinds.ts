@@ -7,6 +7,7 @@ export type Severity = 'info' | 'warning' | 'error'
 
 export type EventKind =
   | 'node.started'
+  | 'node.disbelieved'
   | 'snapshot.failed'
   | 'snapshot.recovered'
   | 'snapshot.unusable'
@@ -33,6 +34,13 @@ export const EVENT_KINDS: Readonly<Record<EventKind, EventKindFacts>> = {
     severity: 'info',
     meaning: 'the process of a node started',
     advice: 'nothing. If nobody restarted the node, its previous process crashed: see its log',
+  },
+  'node.disbelieved': {
+    severity: 'error',
+    meaning:
+      "another node of the cluster sent a topology, an epoch or a ballot that can't be true. It was ignored",
+    advice:
+      'stop the node that the message names, move its data directory away, and start it again. If somebody else may have its certificate or the secret, replace these',
   },
   'snapshot.failed': {
     severity: 'error',

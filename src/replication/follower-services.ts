@@ -6,7 +6,7 @@
 import { ByteReader } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import { FrameType } from '../wire/frames.ts'
-import { decodeAsk, decodeCompare, decodeFetchTail, encodePositions } from '../wire/replica-frames.ts'
+import { decodeAsk, decodeCompare, decodeFetchTail } from '../wire/replica-frames.ts'
 import { decodeSilence } from '../wire/silence-frames.ts'
 import type { AntiEntropy } from './catch-up/anti-entropy.ts'
 import type { SyncTarget } from './catch-up/sync-target.ts'
@@ -40,7 +40,7 @@ export class FollowerServices {
     const r = new ByteReader(body, 1)
     switch (body[0]) {
       case FrameType.ask:
-        receiver.send(encodePositions(fence.answer(node, decodeAsk(r))))
+        fence.answer(receiver, decodeAsk(r))
         return
       case FrameType.fetchTail: {
         const tail = tails.answer(node, decodeFetchTail(r))

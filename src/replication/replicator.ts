@@ -139,6 +139,7 @@ export class Replicator {
   readonly syncs: SyncSource
   readonly antiEntropy: AntiEntropy
   readonly #receiverParts: LogReceiverParts
+  readonly #fence: EpochFence
   readonly #services: FollowerServices
   readonly #answers: FollowerAnswers
   /** In quarantine a node answers only reads that accept stale values. */
@@ -157,7 +158,7 @@ export class Replicator {
     this.#clock = clock
     this.#options = options
     this.#failureTimes = options.failureTimes ?? FAILURE_TIMES.lan
-    this.#hearing = new Hearing(clock, this.#failureTimes.silentAfterMs)
+    this.#hearing = new Hearing(clock, this.#failureTimes.silentAfterMs, brokenRules)
 
     // State
     const regions = new RegionTable(engine)
@@ -296,8 +297,9 @@ export class Replicator {
 
     // Requests and answers of other nodes
     this.#receiverParts = { ...state, follower, receivers, grants }
+    this.#fence = new EpochFence({ ...state, roles, cluster })
     this.#services = new FollowerServices({
-      fence: new EpochFence({ ...state, roles }),
+      fence: this.#fence,
       tails: new TailSource(log, replicas),
       syncs: new SyncTarget({
         ...state,
@@ -363,6 +365,7 @@ export class Replicator {
     this.#replicas.list()
     this.shipping.flushSoon()
     this.#silence.adopted()
+    this.#fence.review()
   }
 
   replica(partition: number): Replica | undefined {
@@ -494,6 +497,7 @@ export class Replicator {
     const { primaries } = this.#replicas
     this.shipping.heartbeat(this.#options.replicaTimeoutMs)
     this.failover.tick(primaries)
+    this.#fence.review()
     this.syncs.tick()
     this.#heartbeats = (this.#heartbeats + 1) % COMPARE_HEARTBEATS
     if (this.#heartbeats === 0) this.antiEntropy.tick(primaries, COMPARE_HEARTBEATS * HEARTBEAT_MS)

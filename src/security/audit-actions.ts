@@ -15,6 +15,7 @@ const actions = {
     'another node, or something that claims to be one, opened a stream; only refusals are recorded',
   'node.answered':
     'this node called another one, and what answered did not prove that it is a node of the cluster',
+  'node.claimed': "a node of the cluster sent a topology, an epoch or a ballot that can't be true",
   'admin.called': 'a call that changes nothing, such as a look at the status; only refusals are recorded',
   'node.started': 'the node started, with the settings that matter for security',
   'node.stopped': 'the node stopped in an orderly way',

@@ -11,6 +11,7 @@
 import type { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
+import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { readPartitionChanges } from '../../topology/partition-changes.ts'
 import { NO_RING, type NodeRecord, type Topology } from '../../topology/topology.ts'
@@ -37,6 +38,7 @@ export interface RouterOptions extends LinkOptions {
   readonly status: ConnectionStatus
   /** Answers reads without a link, if a node runs in this process. */
   readonly direct?: DirectReads | undefined
+  readonly brokenRules?: BrokenRules | undefined
 }
 
 /** What subscriptions need to know of the connections. */
@@ -390,7 +392,8 @@ export class Router {
         if (partition !== former.partitions[p]) this.#lead(p, this.#nodes[partition.primary], replaced)
       })
     } else this.#adoptNodes(topology, former.nodes, replaced)
-    for (const link of replaced) this.#moveUnanswered(link)
+    if (keeps(this.#options.brokenRules, 'unanswered-calls-move'))
+      for (const link of replaced) this.#moveUnanswered(link)
     this.#retries.topologyChanged()
     this.listener?.topologyChanged()
     this.#onContact?.(undefined, '')

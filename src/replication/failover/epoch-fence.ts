@@ -2,12 +2,21 @@
  * Answers a primary's ASK with what this node holds. The replica adopts the asked epoch in the same event-loop turn
  * (R30). From then on it refuses older epochs, also where this node itself was primary.
  *
- * The asker is the record's primary of that epoch, since no other node asks. This node may learn of the record later.
+ * The asker may know the record of that epoch before this node does. But an epoch that no record ever names would stop
+ * the partition. So a question that this node can't check is refused, and answered again once the record is there (R100).
  */
 
 import { keeps } from '../../kernel/rule-switch.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
-import { type Ask, type Position, PositionStatus } from '../../wire/replica-frames.ts'
+import {
+  ASKS_PER_FRAME,
+  type Ask,
+  encodePositions,
+  type Position,
+  PositionStatus,
+} from '../../wire/replica-frames.ts'
+import type { LogReceiver } from '../followers/log-receiver.ts'
+import type { ClusterPort } from '../state/cluster-port.ts'
 import { foldDigest } from '../state/digests.ts'
 import type { NodeState } from '../state/node-state.ts'
 import type { Replica } from '../state/replica.ts'
@@ -16,6 +25,13 @@ import type { Roles } from './roles.ts'
 
 export interface EpochFenceParts extends NodeState {
   readonly roles: Roles
+  readonly cluster: ClusterPort
+}
+
+/** A question about an epoch that the record does not have yet. */
+interface Early {
+  readonly ask: Ask
+  readonly arrivedMs: number
 }
 
 export class EpochFence {
@@ -24,23 +40,57 @@ export class EpochFence {
   readonly #answersUnadopted: boolean
   /** Test switch: a learner that is not whole answers as a member. */
   readonly #anyLearnerCounts: boolean
+  /** Test switch: adopts any epoch. */
+  readonly #believesAll: boolean
+  /** By stream and partition. */
+  readonly #early = new Map<LogReceiver, Map<number, Early>>()
 
   constructor(parts: EpochFenceParts) {
     this.#parts = parts
     this.#answersUnadopted = !keeps(parts.brokenRules, 'adopt-before-answer')
     this.#anyLearnerCounts = !keeps(parts.brokenRules, 'promote-only-whole')
+    this.#believesAll = !keeps(parts.brokenRules, 'asked-epoch-confirmed')
   }
 
-  answer(from: NodeIndex, asks: readonly Ask[]): Position[] {
-    return asks.map((ask) => this.#answer(from, ask))
+  answer(receiver: LogReceiver, asks: readonly Ask[]): void {
+    receiver.send(encodePositions(asks.map((ask) => this.#answer(receiver, ask))))
   }
 
-  #answer(from: NodeIndex, ask: Ask): Position {
+  /** Answers the questions that the record has caught up with, and drops those that the voters have refuted. */
+  review(): void {
+    const { topology, cluster } = this.#parts
+    for (const [receiver, early] of this.#early) {
+      const due: Ask[] = []
+      let isRefuted = false
+      for (const [partition, { ask, arrivedMs }] of early) {
+        if (ask.partitionEpoch <= (topology.current?.partitions[partition]?.partitionEpoch ?? 0))
+          due.push(ask)
+        else if (cluster.voterContactMs() > arrivedMs) isRefuted = true
+        else continue
+        early.delete(partition)
+      }
+      if (early.size === 0 || receiver.isClosed) this.#early.delete(receiver)
+      if (receiver.isClosed) continue
+      if (isRefuted)
+        cluster.refused(
+          topology.nodeId(receiver.node) ?? '',
+          'an epoch of a partition that the voters did not decide on',
+        )
+      while (due.length > 0) this.answer(receiver, due.splice(0, ASKS_PER_FRAME))
+    }
+  }
+
+  #answer(receiver: LogReceiver, ask: Ask): Position {
+    const from = receiver.node
     const replica = this.#parts.replicas.get(ask.partition)
     if (replica === undefined) return refusal(ask, PositionStatus.noRole, 0)
     if (ask.partitionEpoch < replica.partitionEpoch)
       return refusal(ask, PositionStatus.later, replica.partitionEpoch)
     if (!this.#canBe(replica, ask.session)) return refusal(ask, PositionStatus.noRole, replica.partitionEpoch)
+    if (ask.partitionEpoch > replica.partitionEpoch && !this.#isCredible(from, ask)) {
+      this.#postpone(receiver, ask)
+      return refusal(ask, PositionStatus.noRole, replica.partitionEpoch)
+    }
     if (ask.partitionEpoch > replica.partitionEpoch && !this.#answersUnadopted) {
       const role = ask.session > 0 ? replica.state : BACKUP
       this.#parts.roles.enter(replica, ask.partitionEpoch, role, from, [])
@@ -69,6 +119,25 @@ export class EpochFence {
         this.#parts.untold.leftMs(ask.partition),
       ),
     }
+  }
+
+  /** Whether the asker is the primary and goes on to the next epoch, or a value that this node accepted names it. */
+  #isCredible(from: NodeIndex, { partition, partitionEpoch }: Ask): boolean {
+    const known = this.#parts.topology.current?.partitions[partition]
+    if (known?.primary === from && partitionEpoch <= known.partitionEpoch + 1) return true
+    const next = this.#parts.cluster.acceptedRecord()?.partitions[partition]
+    return (next?.primary === from && next.partitionEpoch === partitionEpoch) || this.#believesAll
+  }
+
+  #postpone(receiver: LogReceiver, ask: Ask): void {
+    const early = this.#early.get(receiver) ?? new Map<number, Early>()
+    this.#early.set(receiver, early)
+    const before = early.get(ask.partition)
+    const isRepeated = before?.ask.partitionEpoch === ask.partitionEpoch
+    early.set(ask.partition, {
+      ask,
+      arrivedMs: isRepeated ? before.arrivedMs : this.#parts.clock.monotonicMs(),
+    })
   }
 
   /** Whether the replica has the role in which it is asked: learner of this session, or member. */

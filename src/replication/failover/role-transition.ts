@@ -40,10 +40,12 @@ export type PartitionChange =
 
 const FIRST_EPOCH = 1
 
+/** @param isOverruled whether the replica follows another primary than the record names (R100) */
 export function roleTransition(
   record: PartitionRecord,
   self: NodeIndex,
   held: HeldReplica | undefined,
+  isOverruled = false,
 ): PartitionChange {
   const session = record.learners.find((learner) => learner.node === self)?.session
   const wanted =
@@ -73,7 +75,7 @@ export function roleTransition(
   }
   if (record.partitionEpoch < held.partitionEpoch) return { kind: 'ignore' }
   const { state } = held
-  const isNew = record.partitionEpoch > held.partitionEpoch
+  const isNew = record.partitionEpoch > held.partitionEpoch || isOverruled
   switch (wanted) {
     case 'none':
       return { kind: 'drop' }

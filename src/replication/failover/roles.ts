@@ -73,6 +73,7 @@ export class Roles {
   readonly #quorumLess: number
   readonly #endsRightsWithRole: boolean
   readonly #endsRightsWithEpoch: boolean
+  readonly #overrules: boolean
 
   constructor(parts: RolesParts) {
     this.#parts = parts
@@ -85,6 +86,7 @@ export class Roles {
     this.#quorumLess = keeps(brokenRules, 'set-majority') ? 0 : 1
     this.#endsRightsWithRole = keeps(brokenRules, 'right-ends-with-role')
     this.#endsRightsWithEpoch = !keeps(brokenRules, 'right-outlasts-epoch')
+    this.#overrules = keeps(brokenRules, 'record-overrules-claim')
   }
 
   close(): void {
@@ -146,7 +148,7 @@ export class Roles {
       replica = undefined
     }
     if (replica !== undefined && !isUntouched(replica)) this.#loaded.delete(partition)
-    const change = roleTransition(record, self, replica)
+    const change = roleTransition(record, self, replica, this.#overrules && replica?.primary !== primary)
     switch (change.kind) {
       case 'none':
       case 'ignore':

@@ -54,6 +54,10 @@ export class LogReceiver {
     parts.receivers.set(node, this)
   }
 
+  get isClosed(): boolean {
+    return this.#closed
+  }
+
   /** This node's positions in the partitions of which the sender is primary. */
   positions(replicas: Iterable<Replica>): ReplicaPosition[] {
     const positions: ReplicaPosition[] = []

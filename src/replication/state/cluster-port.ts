@@ -3,7 +3,7 @@
  */
 
 import type { TopologyChange } from '../../topology/changes.ts'
-import type { NodeIndex } from '../../topology/topology.ts'
+import type { NodeIndex, Topology } from '../../topology/topology.ts'
 
 export interface ClusterPort {
   /** Proposes a change of the topology. There is no reply; a later topology shows whether it was committed. */
@@ -14,9 +14,19 @@ export interface ClusterPort {
    * Monotonic time at which the last round was *sent* that a majority of voters answered without knowing a later epoch.
    */
   voterContactMs(): number
+  /** A later record that may be decided already, as far as this node knows one as a voter. */
+  acceptedRecord(): Topology | undefined
+  /** Reports that a node sent something that can't be true. */
+  refused(nodeId: string, reason: string): void
 }
 
 /** For a topology that never changes. */
 export function staticCluster(monotonicMs: () => number): ClusterPort {
-  return { propose: () => {}, isProvenDead: () => false, voterContactMs: monotonicMs }
+  return {
+    propose: () => {},
+    isProvenDead: () => false,
+    voterContactMs: monotonicMs,
+    acceptedRecord: () => undefined,
+    refused: () => {},
+  }
 }

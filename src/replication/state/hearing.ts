@@ -7,6 +7,7 @@
  */
 
 import type { Clock } from '../../kernel/clock.ts'
+import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import type { NodeIndex, Topology } from '../../topology/topology.ts'
 
 interface Heard {
@@ -24,10 +25,12 @@ export class Hearing {
   /** A process that was not heard for this long is silent, in milliseconds. */
   readonly silentAfterMs: number
   readonly #clock: Clock
+  readonly #steadyAfterMs: number
   /** By position in the topology. A process that was never heard counts from when it got its position. */
   #heard: Heard[] = []
 
-  constructor(clock: Clock, silentAfterMs: number) {
+  constructor(clock: Clock, silentAfterMs: number, brokenRules?: BrokenRules) {
+    this.#steadyAfterMs = keeps(brokenRules, 'steady-before-primary') ? STEADY_AFTER_MS : 0
     this.#clock = clock
     this.silentAfterMs = silentAfterMs
   }
@@ -66,7 +69,7 @@ export class Hearing {
   isSteady(node: NodeIndex, nowMs: number): boolean {
     const heard = this.#heard[node]
     if (heard === undefined || this.isSilent(node, nowMs)) return false
-    const waitMs = Math.min(STEADY_AFTER_MAX_MS, STEADY_AFTER_MS * 2 ** (heard.gaps - 1))
+    const waitMs = Math.min(STEADY_AFTER_MAX_MS, this.#steadyAfterMs * 2 ** (heard.gaps - 1))
     return heard.gaps === 0 || nowMs - heard.sinceMs >= waitMs
   }
 }

@@ -61,6 +61,8 @@ export class Invariants {
   /** Whatever is held under a version is what it says, of learners too. */
   #look(): void {
     for (const { nodeId, core } of this.#cluster.nodes) {
+      for (const { message } of core?.observer.events.list({ kinds: ['node.disbelieved'] }) ?? [])
+        this.#log.violation(`${nodeId} accuses a sound node: ${message}`)
       const { replicator, engine } = core?.dataPlane ?? {}
       if (replicator === undefined || engine === undefined) continue
       for (const { partition, role } of replicator.replicas())

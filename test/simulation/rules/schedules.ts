@@ -1,6 +1,8 @@
 /** For each rule of the protocol, the schedules in which breaking it does harm. */
 
 import { RULES, type Rule } from '../../../src/kernel/rule-switch.ts'
+import { FALSE_CLAIM_SCHEDULES } from './false-claims.ts'
+import { HUNG_NODE_SCHEDULES } from './hung-nodes.ts'
 import { LEARNER_SCHEDULES } from './learners.ts'
 import { LEASE_SCHEDULES } from './leases.ts'
 import { LOADING_SCHEDULES } from './loading.ts'
@@ -28,6 +30,8 @@ export const SCHEDULES: readonly Schedule[] = [
   ...MESSAGE_SCHEDULES,
   ...NEAR_SCHEDULES,
   ...LOCK_SCHEDULES,
+  ...HUNG_NODE_SCHEDULES,
+  ...FALSE_CLAIM_SCHEDULES,
 ]
 
 /** The schedules that show what a rule is for. */

@@ -189,6 +189,7 @@ export class ReplicaCluster {
         brokenRules: this.#options.brokenRules,
         log: this.#options.log,
         propose: (transform) => this.register.propose(host, [transform]),
+        newestRecord: () => this.register.topology,
         isProvenDead: (nodeId, incarnation) =>
           this.dead.some((node) => node.nodeId === nodeId && node.incarnation === incarnation),
       },

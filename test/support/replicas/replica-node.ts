@@ -36,6 +36,8 @@ export interface ReplicaNodePorts {
   readonly log: Log | undefined
   propose(transform: TopologyChange): void
   isProvenDead(nodeId: string, incarnation: string): boolean
+  /** What this node would have accepted as a voter. */
+  newestRecord(): Topology
 }
 
 interface Greeting {
@@ -128,6 +130,8 @@ export class ReplicaNode {
             return this.#ports.isProvenDead(nodeId, incarnation)
           },
           voterContactMs: () => this.contactMs,
+          acceptedRecord: () => this.#ports.newestRecord(),
+          refused: () => {},
         },
       })
     } else {

@@ -223,7 +223,7 @@ class PeerFrames {
   control(wrong: boolean): Uint8Array {
     const random = this.#random
     const slot = integerBetween(random, 1, 3)
-    const ballot = { round: integerBetween(random, 0, 5), proposer: 'a/1' }
+    const ballot = { round: integerBetween(random, 0, 5), proposer: 'a/aaaaaaaaaaaaaaaa' }
     const value = new Uint8Array(integerBetween(random, 0, 20))
     const messages: ControlMessage[] = [
       { kind: 'prepare', slot, ballot },

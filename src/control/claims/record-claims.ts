@@ -1,0 +1,146 @@
+/**
+ * Holds back whole records that skip epochs, since no node can check how they came about (R96). A false one could never be
+ * undone: epochs only rise.
+ *
+ * - A majority of the voters knew epoch e − 1 before e was decided. So a record is *confirmed* by a second voter that
+ *   reports at least that epoch.
+ * - It is *refuted* if, after it arrived, a majority of the voters has accepted nothing beyond this node's epoch. That is a
+ *   proof, so the records of that process are ignored from then on.
+ * - If neither happens, it is believed after a while: its sender and this node may be the only majority that is left.
+ */
+
+import type { TopologyLog } from '../../consensus/topology-log.ts'
+import type { Clock } from '../../kernel/clock.ts'
+import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import type { Topology } from '../../topology/topology.ts'
+import { voterName, voterNames } from '../../topology/voters.ts'
+import type { VoterRounds } from '../voter-rounds.ts'
+
+/** A process, as it named itself when its stream opened. */
+export interface Claimant {
+  readonly nodeId: string
+  readonly incarnation: string
+  readonly diskId: string
+}
+
+export interface RecordClaimsPorts {
+  readonly clock: Clock
+  readonly topologyLog: Pick<TopologyLog, 'topology' | 'epoch'>
+  readonly brokenRules?: BrokenRules | undefined
+  readonly rounds: Pick<VoterRounds, 'begun' | 'answered'>
+  /** Begins a round of contact with the voters soon. */
+  askVoters(): void
+  believed(topology: Topology): void
+  refused(nodeId: string, reason: string): void
+}
+
+interface Claim {
+  readonly from: Claimant
+  readonly topology: Topology
+  readonly arrived: Moment
+}
+
+interface Moment {
+  readonly ms: number
+  /** The last round of contact that had begun. */
+  readonly round: number
+}
+
+/** Unlike time, rounds do not pass while this process stands still. */
+const ROUNDS_MIN = 3
+/** Nodes whose claims are remembered. */
+const NODES_MAX = 16
+
+export class RecordClaims {
+  readonly #ports: RecordClaimsPorts
+  readonly #waitMs: number
+  readonly #holdsBack: boolean
+  /** By node. */
+  readonly #claims = new Map<string, Claim>()
+  /** Incarnations, by node. */
+  readonly #refuted = new Map<string, string>()
+  /** The last epoch that each voter reported, by node. */
+  readonly #reported = new Map<string, number>()
+  #adopted: Moment | undefined
+
+  /** @param waitMs how long a voter may take to answer */
+  constructor(ports: RecordClaimsPorts, waitMs: number) {
+    this.#ports = ports
+    this.#holdsBack = keeps(ports.brokenRules, 'far-record-confirmed')
+    this.#waitMs = keeps(ports.brokenRules, 'unrefuted-record-believed') ? waitMs : Number.POSITIVE_INFINITY
+  }
+
+  isRefuted({ nodeId, incarnation }: Claimant): boolean {
+    return this.#refuted.get(nodeId) === incarnation
+  }
+
+  /** Another node sent a record of a later epoch. */
+  received(from: Claimant, topology: Topology): void {
+    const { topologyLog } = this.#ports
+    if (this.isRefuted(from)) return
+    const claim = { from, topology, arrived: this.#now() }
+    const isNext = topologyLog.topology === undefined || topology.epoch <= topologyLog.epoch + 1
+    if (isNext || !this.#holdsBack || this.#isConfirmed(claim)) {
+      this.#ports.believed(topology)
+      return
+    }
+    // The first one stays: later ones would begin the wait anew.
+    if (this.#claims.has(from.nodeId)) return
+    setBounded(this.#claims, from.nodeId, claim)
+    this.#ports.askVoters()
+  }
+
+  /** Another node reported its epoch. */
+  reported(from: Claimant, epoch: number): void {
+    const { topology } = this.#ports.topologyLog
+    if (topology === undefined || this.isRefuted(from)) return
+    if (voterNames(topology).includes(voterName(from.nodeId, from.diskId)))
+      setBounded(this.#reported, from.nodeId, epoch)
+  }
+
+  /** This node has learned an epoch. As long as it does, it is not locked out, and need not believe anybody. */
+  adopted(): void {
+    this.#adopted = this.#now()
+  }
+
+  /** Believes or refuses the records that wait, as far as that is possible. */
+  decide(): void {
+    const { topologyLog, rounds } = this.#ports
+    for (const [nodeId, claim] of this.#claims) {
+      const isOverdue = this.#isLongAgo(claim.arrived) && this.#isLongAgo(this.#adopted ?? claim.arrived)
+      if (claim.topology.epoch <= topologyLog.epoch) {
+        this.#claims.delete(nodeId)
+      } else if (rounds.answered > claim.arrived.round) {
+        this.#claims.delete(nodeId)
+        this.#reported.delete(nodeId)
+        setBounded(this.#refuted, nodeId, claim.from.incarnation)
+        this.#ports.refused(nodeId, 'a topology that the voters did not decide on')
+      } else if (isOverdue || this.#isConfirmed(claim)) {
+        this.#claims.delete(nodeId)
+        this.#ports.believed(claim.topology)
+      }
+    }
+  }
+
+  #now(): Moment {
+    return { ms: this.#ports.clock.monotonicMs(), round: this.#ports.rounds.begun }
+  }
+
+  #isLongAgo({ ms, round }: Moment): boolean {
+    const now = this.#now()
+    return now.ms - ms >= this.#waitMs && now.round - round >= ROUNDS_MIN
+  }
+
+  #isConfirmed({ from, topology }: Claim): boolean {
+    return [...this.#reported].some(
+      ([nodeId, epoch]) => nodeId !== from.nodeId && epoch >= topology.epoch - 1,
+    )
+  }
+}
+
+/** Forgets the node that was set longest ago. */
+function setBounded<T>(byNode: Map<string, T>, nodeId: string, value: T): void {
+  byNode.delete(nodeId)
+  byNode.set(nodeId, value)
+  if (byNode.size > NODES_MAX) byNode.delete(byNode.keys().next().value as string)
+}

@@ -1,0 +1,113 @@
+/**
+ * Drops messages of consensus with which one node could keep the others from deciding (R97 to R99). To Paxos they are lost
+ * messages, so its safety does not depend on anything here.
+ *
+ * - Any fixed limit for rounds could be reached and never be outbid. So the limit rises: it is the wall-clock time in
+ *   milliseconds. Rounds of sound nodes begin at 1 in each slot, and stay below where clocks matter.
+ * - A node that keeps outbidding the others has to leave them pauses.
+ * - A value that yields no record would be completed by the voters, and could never be learned.
+ */
+
+import type { TopologyLog } from '../../consensus/topology-log.ts'
+import type { Clock } from '../../kernel/clock.ts'
+import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { voterName } from '../../topology/voters.ts'
+import type { ControlMessage, Vote } from '../../wire/control-frames.ts'
+import type { Claimant } from './record-claims.ts'
+
+export interface VoteChecksPorts {
+  readonly clock: Clock
+  readonly topologyLog: Pick<TopologyLog, 'epoch' | 'successor'>
+  readonly brokenRules?: BrokenRules | undefined
+  refused(nodeId: string, reason: string): void
+}
+
+type Question = Extract<ControlMessage, { kind: 'prepare' | 'accept' }>
+
+/** The ballots of one node in the open slot. */
+interface Bids {
+  readonly count: number
+  readonly round: number
+  readonly lastMs: number
+}
+
+/** Allowed whatever the clock shows. */
+const ROUND_LIMIT_MIN = 2 ** 32
+/** Ballots of one node in one slot that need no pause. */
+const BIDS_AT_ONCE = 32
+const BID_PAUSE_MS = 1000
+const BIDDERS_MAX = 512
+
+export class VoteChecks {
+  readonly #ports: VoteChecksPorts
+  readonly #limitsRounds: boolean
+  readonly #pausesBids: boolean
+  readonly #checksValues: boolean
+  readonly #bids = new Map<string, Bids>()
+  #slot = 0
+
+  constructor(ports: VoteChecksPorts) {
+    this.#ports = ports
+    this.#limitsRounds = keeps(ports.brokenRules, 'ballot-can-be-outbid')
+    this.#pausesBids = keeps(ports.brokenRules, 'ballots-leave-pauses')
+    this.#checksValues = keeps(ports.brokenRules, 'value-yields-record')
+  }
+
+  /** Whether the acceptor gets to see the message of a proposer. */
+  admitsQuestion(from: Claimant, question: Question): boolean {
+    const { slot, ballot } = question
+    // Other slots are closed: the answer only says so.
+    if (slot !== this.#ports.topologyLog.epoch + 1) return true
+    return (
+      this.#isOwn(from, ballot.proposer === `${from.nodeId}/${from.incarnation}`) &&
+      this.#canBeOutbid(from, ballot.round) &&
+      this.#mayBid(from, slot, ballot.round) &&
+      (question.kind === 'prepare' || this.#yieldsRecord(from, question.value))
+    )
+  }
+
+  /** Whether the proposer gets to see the vote. */
+  admitsVote(from: Claimant, vote: Vote): boolean {
+    if (!this.isVoter(from, vote.voter)) return false
+    if (vote.slot !== this.#ports.topologyLog.epoch + 1) return true
+    if (vote.kind === 'refused') return this.#canBeOutbid(from, vote.promised.round)
+    if (vote.kind !== 'promised' || vote.accepted === undefined) return true
+    return this.#yieldsRecord(from, vote.accepted.value)
+  }
+
+  /** Whether the node answers in its own name. */
+  isVoter(from: Claimant, voter: string): boolean {
+    return this.#isOwn(from, voter === voterName(from.nodeId, from.diskId))
+  }
+
+  #isOwn(from: Claimant, isOwn: boolean): boolean {
+    return isOwn || this.#refuse(from, 'a ballot or vote in the name of another node')
+  }
+
+  #canBeOutbid(from: Claimant, round: number): boolean {
+    if (!this.#limitsRounds || round <= Math.max(ROUND_LIMIT_MIN, this.#ports.clock.wallMs())) return true
+    return this.#refuse(from, 'a ballot that nobody could outbid')
+  }
+
+  #yieldsRecord(from: Claimant, value: Uint8Array): boolean {
+    if (!this.#checksValues || this.#ports.topologyLog.successor(value) !== undefined) return true
+    return this.#refuse(from, 'a change that does not yield the topology that it names')
+  }
+
+  /** Not reported: sound proposers, too, can outbid each other for long while disks are slow. */
+  #mayBid({ nodeId }: Claimant, slot: number, round: number): boolean {
+    if (slot !== this.#slot || this.#bids.size > BIDDERS_MAX) this.#bids.clear()
+    this.#slot = slot
+    const bids = this.#bids.get(nodeId)
+    if (!this.#pausesBids || round === bids?.round) return true
+    const nowMs = this.#ports.clock.monotonicMs()
+    if (bids !== undefined && bids.count >= BIDS_AT_ONCE && nowMs - bids.lastMs < BID_PAUSE_MS) return false
+    this.#bids.set(nodeId, { count: (bids?.count ?? 0) + 1, round, lastMs: nowMs })
+    return true
+  }
+
+  #refuse({ nodeId }: Claimant, reason: string): false {
+    this.#ports.refused(nodeId, reason)
+    return false
+  }
+}

@@ -1,0 +1,147 @@
+/** A node of the cluster sends what can't be true. The others go on, and still believe a node that is really ahead. */
+
+import type { Epoch } from '../../../src/kernel/ids.ts'
+import { every } from '../../../src/kernel/scheduler.ts'
+import { encodeTopology } from '../../../src/topology/codec.ts'
+import { type Ballot, type ControlMessage, encodeControl } from '../../../src/wire/control-frames.ts'
+import { encodeAsk } from '../../../src/wire/replica-frames.ts'
+import { clusterSchedule, type RuleCluster } from './cluster-schedule.ts'
+import type { Schedule } from './schedule.ts'
+
+const FAULTY = 2
+const FAR = 1_000_000
+
+function send(cluster: RuleCluster, message: ControlMessage): void {
+  cluster.sendAs(cluster.node(FAULTY), 'control', encodeControl(message))
+}
+
+function bid(cluster: RuleCluster, round: number): { slot: number; ballot: Ballot } {
+  const { nodeId, core } = cluster.node(FAULTY)
+  return { slot: cluster.record.epoch + 1, ballot: { round, proposer: `${nodeId}/${core?.incarnation}` } }
+}
+
+function sendFarRecord(cluster: RuleCluster): void {
+  send(cluster, {
+    kind: 'record',
+    topology: encodeTopology({ ...cluster.record, epoch: FAR as Epoch }, 'node'),
+  })
+}
+
+/** Claims later epochs of the partitions that the faulty node leads, or of the others. */
+function ask(cluster: RuleCluster, whose: 'own' | 'others', ahead: number): void {
+  const asks = cluster.record.partitions.flatMap(({ primary, partitionEpoch }, partition) =>
+    (primary === FAULTY) === (whose === 'own')
+      ? [{ partition, partitionEpoch: partitionEpoch + ahead, session: 0 }]
+      : [],
+  )
+  cluster.sendAs(cluster.node(FAULTY), 'operations', encodeAsk(asks))
+}
+
+/** @returns harm: the cluster has stopped, or believes the faulty node, or nobody is told of it */
+async function goesOn(cluster: RuleCluster, limitMs?: number): Promise<string | undefined> {
+  await cluster.time.advance(1000)
+  if (cluster.record.epoch >= FAR) return 'a topology that nobody decided on is in force'
+  const [event] = cluster.node(0).core?.observer.events.list({ kinds: ['node.disbelieved'] }) ?? []
+  const untold = event?.message.startsWith('node-3 sent ') === true ? undefined : 'operators are not told'
+  return (await cluster.commits(limitMs)) ?? (await cluster.serves()) ?? untold
+}
+
+/** The third node misses many epochs, of which the others keep only the last record. */
+async function leaveBehind(cluster: RuleCluster): Promise<number> {
+  cluster.killNode(cluster.node(2))
+  for (let i = 0; i < 20; i++) await cluster.commits(100)
+  const { epoch } = cluster.record
+  for (const at of [0, 1]) cluster.killNode(cluster.node(at))
+  return epoch
+}
+
+async function returns(
+  cluster: RuleCluster,
+  started: readonly number[],
+  limitMs: number,
+): Promise<string | undefined> {
+  const epoch = await leaveBehind(cluster)
+  for (const at of started) cluster.startNode(cluster.node(at))
+  await cluster.time.advance(limitMs)
+  return (cluster.node(2).core?.control.epoch ?? 0) > epoch ? undefined : 'the node is locked out'
+}
+
+export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
+  clusterSchedule(
+    'a far epoch of one node is not believed',
+    ['far-record-confirmed'],
+    {},
+    async (cluster) => {
+      sendFarRecord(cluster)
+      await cluster.time.advance(500)
+      // Nor later, while no other voter answers.
+      cluster.node(1).host.pause()
+      sendFarRecord(cluster)
+      cluster.node(FAULTY).host.pause()
+      await cluster.time.advance(2500)
+      for (const { host } of cluster.nodes) host.resume()
+      return goesOn(cluster)
+    },
+  ),
+  clusterSchedule('a node that returns believes two others at once', [], {}, (cluster) =>
+    returns(cluster, [0, 1, 2], 600),
+  ),
+  clusterSchedule(
+    'a node that returns believes the only other one',
+    ['unrefuted-record-believed'],
+    {},
+    (cluster) => returns(cluster, [0, 2], 3000),
+  ),
+  clusterSchedule('the highest ballot blocks nothing', ['ballot-can-be-outbid'], {}, async (cluster) => {
+    send(cluster, { kind: 'prepare', ...bid(cluster, Number.MAX_SAFE_INTEGER) })
+    return goesOn(cluster)
+  }),
+  clusterSchedule(
+    'a node that keeps outbidding blocks nothing',
+    ['ballots-leave-pauses'],
+    {},
+    async (cluster) => {
+      const { host } = cluster.node(FAULTY)
+      every(host, 2, () => send(cluster, { kind: 'prepare', ...bid(cluster, Math.floor(host.wallMs())) }))
+      return cluster.commits()
+    },
+  ),
+  clusterSchedule('a malformed value blocks nothing', ['value-yields-record'], {}, async (cluster) => {
+    send(cluster, { kind: 'accept', ...bid(cluster, 7), value: Uint8Array.of(1, 0, 0) })
+    return goesOn(cluster)
+  }),
+  clusterSchedule('no node takes a partition by asking', ['asked-epoch-confirmed'], {}, async (cluster) => {
+    ask(cluster, 'others', 1)
+    ask(cluster, 'own', FAR)
+    return goesOn(cluster)
+  }),
+  clusterSchedule(
+    'a primary that claimed the next epoch can be replaced',
+    ['record-overrules-claim'],
+    {},
+    async (cluster) => {
+      ask(cluster, 'own', 1)
+      await cluster.time.advance(10)
+      cluster.killNode(cluster.node(FAULTY))
+      return cluster.serves()
+    },
+  ),
+  clusterSchedule(
+    'all false claims together do not keep a dead node from being replaced',
+    [],
+    { nodes: 5 },
+    async (cluster) => {
+      const { host } = cluster.node(FAULTY)
+      every(host, 10, () => {
+        sendFarRecord(cluster)
+        ask(cluster, 'others', FAR)
+        for (const round of [Math.floor(host.wallMs()), Number.MAX_SAFE_INTEGER]) {
+          send(cluster, { kind: 'prepare', ...bid(cluster, round) })
+          send(cluster, { kind: 'accept', ...bid(cluster, round), value: Uint8Array.of(1) })
+        }
+      })
+      await cluster.time.advance(300)
+      return (await cluster.serves(() => cluster.killNode(cluster.node(1)))) ?? goesOn(cluster, 2000)
+    },
+  ),
+]
