@@ -42,6 +42,7 @@ export type {
   WriteOptions,
 } from './client/options.ts'
 export type { RateLimitOptions, RateLimitResult } from './client/rate-limit.ts'
+export type { ReencryptOptions, ReencryptProgress } from './client/reencryption/reencryption.ts'
 export type { InvalidateTagsOptions } from './client/region-calls.ts'
 export type { Scan } from './client/scan.ts'
 export type { NodeStats, Stats } from './client/stats.ts'

@@ -1,14 +1,17 @@
 /** A client for commands that read and write entries. It works on stored values, whichever client wrote them. */
 
 import { GrpcDialer } from '../adapters/grpc/dialer.ts'
+import { keysFrom } from '../adapters/keys/key-places.ts'
 import { systemClock } from '../adapters/system/clock.ts'
 import { environmentToken } from '../adapters/system/environment-token.ts'
 import { systemRandom } from '../adapters/system/random.ts'
 import { systemScheduler } from '../adapters/system/scheduler.ts'
-import { CacheClient } from '../client/cache-client.ts'
+import { CacheClient, openClient } from '../client/cache-client.ts'
 import { RegionHandle } from '../client/calls/target.ts'
+import type { ClientPorts } from '../client/client-core.ts'
 import type { RawValue } from '../client/codecs/raw-value.ts'
-import { resolveSettings } from '../client/options.ts'
+import type { EncryptionOptions } from '../client/encryption.ts'
+import { type ConnectOptions, resolveSettings } from '../client/options.ts'
 import { RawClientCore } from '../client/raw-client.ts'
 import type { Stats } from '../client/stats.ts'
 import type { Topology } from '../topology/topology.ts'
@@ -43,27 +46,49 @@ export async function withCache(
   timeoutMs: number,
   run: (access: CacheAccess) => Promise<void>,
 ): Promise<void> {
-  const token = environmentToken(process.env)
-  const settings = resolveSettings({
-    nodes: await addressesOf(options),
-    // Other replicas may lag behind.
-    read: 'primary',
-    timeout: timeoutMs,
-    name: 'ringcache command',
-    ...(token === undefined ? {} : { auth: { token } }),
-  })
-  const ports = {
-    clock: systemClock,
-    scheduler: systemScheduler,
-    random: systemRandom,
-    dialer: new GrpcDialer(await connectorOf(options.config)),
-  }
-  const core = new RawClientCore(ports, settings)
+  const settings = resolveSettings(await connectOptions(options, timeoutMs))
+  const core = new RawClientCore(await portsOf(options), settings)
   const client = new CacheClient<RawValue>(core, new RegionHandle(region, settings.keyPrefix))
   try {
     await core.contact()
     await run({ client, topology: () => core.router.topology })
   } finally {
     await client.close()
+  }
+}
+
+/** A client that has encryption keys, as applications do. The caller closes it. */
+export async function openEncryptingClient(
+  options: SharedOptions,
+  region: string,
+  timeoutMs: number,
+  keys: NonNullable<EncryptionOptions['keys']>,
+): Promise<CacheClient> {
+  const settings = resolveSettings({
+    ...(await connectOptions(options, timeoutMs)),
+    region,
+    encryption: { keys },
+  })
+  return openClient({ ...(await portsOf(options)), keysFrom }, settings)
+}
+
+async function connectOptions(options: SharedOptions, timeoutMs: number): Promise<ConnectOptions> {
+  const token = environmentToken(process.env)
+  return {
+    nodes: await addressesOf(options),
+    // Other replicas may lag behind.
+    read: 'primary',
+    timeout: timeoutMs,
+    name: 'ringcache command',
+    ...(token === undefined ? {} : { auth: { token } }),
+  }
+}
+
+async function portsOf(options: SharedOptions): Promise<ClientPorts> {
+  return {
+    clock: systemClock,
+    scheduler: systemScheduler,
+    random: systemRandom,
+    dialer: new GrpcDialer(await connectorOf(options.config)),
   }
 }

@@ -15,9 +15,13 @@ export const KEYS_OPTION: readonly [string, string] = [
   `file with encryption keys; by default they are in the environment variable ${KEYS_VARIABLE}`,
 ]
 
+export function keyPlace(file: string | undefined): { readonly env: string } | { readonly file: string } {
+  return file === undefined ? { env: KEYS_VARIABLE } : { file }
+}
+
 /** @throws CacheError CONFIGURATION if there are none */
 export async function openStorageKeys(file: string | undefined): Promise<StorageKeys> {
-  const provider = keysFrom(file === undefined ? { env: KEYS_VARIABLE } : { file })
+  const provider = keysFrom(keyPlace(file))
   const ring = await KeyRing.open(
     { provider, timeoutMs: KEYS_TIMEOUT_MS, refreshMs: Number.POSITIVE_INFINITY },
     { clock: systemClock, scheduler: systemScheduler, failed: () => {} },

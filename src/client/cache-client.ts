@@ -62,6 +62,7 @@ import {
   type WriteOptions,
 } from './options.ts'
 import { type RateLimitOptions, type RateLimitResult, rateLimit } from './rate-limit.ts'
+import { type ReencryptOptions, type ReencryptProgress, reencrypt } from './reencryption/reencryption.ts'
 import { clearRegion, type InvalidateTagsOptions, invalidateTags, regionStats } from './region-calls.ts'
 import { changeAndReturn } from './returned-values.ts'
 import { Scan } from './scan.ts'
@@ -296,6 +297,10 @@ export class CacheClient<V = unknown> implements Cache<V> {
 
   clear(options?: WriteOptions): Promise<number> {
     return clearRegion(this.#calls, options)
+  }
+
+  reencrypt(options?: ReencryptOptions): Promise<ReencryptProgress> {
+    return reencrypt(this.#calls, options)
   }
 
   publish(channel: string, message: unknown, options?: PublishOptions): Promise<number> {

@@ -33,6 +33,7 @@ import type {
   WriteOptions,
 } from './options.ts'
 import type { RateLimitOptions, RateLimitResult } from './rate-limit.ts'
+import type { ReencryptOptions, ReencryptProgress } from './reencryption/reencryption.ts'
 import type { InvalidateTagsOptions } from './region-calls.ts'
 import type { Scan } from './scan.ts'
 import type { Stats } from './stats.ts'
@@ -167,6 +168,11 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   registerInvalidationStrategy(name: string, strategy: InvalidationStrategy): void
   /** Deletes every entry of this region, or those under the client's `keyPrefix`. Returns how many; not atomic. */
   clear(options?: WriteOptions): Promise<number>
+  /**
+   * Encrypts the stored values of this region with the first of `encryption.keys`, while the application goes on. Expiry, tags
+   * and `valueVersion` stay. If the result has no `failed` entries, those that this client can see need no other key.
+   */
+  reencrypt(options?: ReencryptOptions): Promise<ReencryptProgress>
 
   /**
    * Sends a message to those who have subscribed to the channel now, at most once, and returns how many subscriptions that

@@ -35,6 +35,7 @@ type WriteMethod =
   | 'delete'
   | 'mdelete'
   | 'clear'
+  | 'reencrypt'
   | 'expire'
   | 'touch'
   | 'getAndDelete'
@@ -108,6 +109,7 @@ const WRITES: Readonly<Record<WriteMethod, ReadonlySet<string>>> = {
   delete: new Set([...WRITE, 'when', 'mode']),
   mdelete: new Set(WRITE),
   clear: new Set(WRITE),
+  reencrypt: new Set([...CALL, 'pattern', 'encryptPlain', 'rate', 'cursor', 'onProgress']),
   expire: new Set(WRITE),
   touch: new Set(WRITE),
   getAndDelete: new Set(WRITE),

@@ -13,6 +13,8 @@ import { ClientCore, type ClientPorts } from './client-core.ts'
 import type { ChannelPattern, SubscribeOptions } from './messages/messaging-calls.ts'
 import type { MessageHandler, Subscription } from './messages/subscription.ts'
 import type { CallOptions, ClientSettings, ScanOptions, WriteOptions } from './options.ts'
+import type { ReencryptOptions, ReencryptProgress } from './reencryption/reencryption.ts'
+import type { InvalidateTagsOptions } from './region-calls.ts'
 import type { Scan } from './scan.ts'
 import { checkSignal } from './signals.ts'
 import type { Stats } from './stats.ts'
@@ -51,6 +53,19 @@ class LazyClient<V> extends CacheClient<V> {
   override async clear(options?: WriteOptions): Promise<number> {
     await this.#contact(options)
     return super.clear(options)
+  }
+
+  override async invalidateTags(
+    tags: string | readonly string[],
+    options?: InvalidateTagsOptions,
+  ): Promise<void> {
+    await this.#contact(options)
+    return super.invalidateTags(tags, options)
+  }
+
+  override async reencrypt(options?: ReencryptOptions): Promise<ReencryptProgress> {
+    await this.#contact(options)
+    return super.reencrypt(options)
   }
 
   override async stats(options?: CallOptions): Promise<Stats> {

@@ -70,6 +70,12 @@ export class Scan implements AsyncIterable<string> {
     return `1:${encodeURIComponent(this.#region.name)}:${this.#partition}:${this.#bucket}`
   }
 
+  /** The part of the region that lies before the cursor, 0 to 1. */
+  get share(): number {
+    const partitions = this.#partition + this.#bucket / SCAN_BUCKETS
+    return partitions === 0 ? 0 : Math.min(1, partitions / this.#group().partitionCount)
+  }
+
   async *[Symbol.asyncIterator](): AsyncIterator<string> {
     const group = this.#group()
     if (this.#partition > group.partitionCount) throw wrongCursor()

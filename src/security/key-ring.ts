@@ -42,7 +42,8 @@ export class KeyRing {
   #askedMs: number = Number.NEGATIVE_INFINITY
   /** Ids that the last answer did not contain. */
   readonly #missed = new Set<string>()
-  #hasFailed = false
+  /** Why the last reading failed. */
+  #failure: CacheError | undefined
 
   private constructor(options: KeyRingOptions, ports: KeyRingPorts) {
     this.#options = options
@@ -83,17 +84,24 @@ export class KeyRing {
     this.#reading ??= this.#read()
       .then(
         () => {
-          this.#hasFailed = false
+          this.#failure = undefined
         },
         (error: unknown) => {
-          if (!this.#hasFailed) this.#ports.failed(toCacheError(error))
-          this.#hasFailed = true
+          if (this.#failure === undefined) this.#ports.failed(toCacheError(error))
+          this.#failure = toCacheError(error)
         },
       )
       .finally(() => {
         this.#reading = undefined
       })
     return this.#reading
+  }
+
+  /** Reads the keys as they are after this call. @throws CacheError CONFIGURATION, TIMEOUT */
+  async reload(): Promise<void> {
+    await this.#reading
+    await this.refresh()
+    if (this.#failure !== undefined) throw this.#failure
   }
 
   /**

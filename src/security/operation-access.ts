@@ -54,6 +54,8 @@ const OPERATION_ACCESS: Readonly<Record<keyof typeof Opcode, OperationAccess>> =
   atomic: { concerns: 'members', needs: 0 },
   fill: { concerns: 'key', needs: write },
   fillUploaded: { concerns: 'key', needs: write },
+  rewrite: { concerns: 'key', needs: read | write },
+  rewriteUploaded: { concerns: 'key', needs: read | write },
   scan: { concerns: 'some-keys', needs: read },
   clear: { concerns: 'prefix', needs: remove },
   stats: { concerns: 'statistics', needs: monitor },

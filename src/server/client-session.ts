@@ -31,7 +31,7 @@ import {
   type Hello,
   negotiate,
 } from '../wire/handshake.ts'
-import { Flag, Opcode, type Operation } from '../wire/operations.ts'
+import { Flag, hasUploadedValue, Opcode, type Operation } from '../wire/operations.ts'
 import { writeErrorResult } from '../wire/results.ts'
 import type { FrameHandler, FrameStream, Remote } from '../wire/transport.ts'
 import { CallerAccess } from './caller-access.ts'
@@ -455,8 +455,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
       if (!isOperation) continue
       const { requestId } = requests
       if (requests.takeCancellation()) {
-        if (op.opcode === Opcode.setUploaded || op.opcode === Opcode.fillUploaded)
-          this.#uploaded.drop(op.uploadId)
+        if (hasUploadedValue(op.opcode)) this.#uploaded.drop(op.uploadId)
         writeErrorResult(this.#out, requestId, 'ABORTED', 'cancelled before it was carried out')
         continue
       }
@@ -551,6 +550,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
           return
         case Opcode.setUploaded:
         case Opcode.fillUploaded:
+        case Opcode.rewriteUploaded:
           this.#uploaded.set(plane, op, body, requestId)
           return
         default:

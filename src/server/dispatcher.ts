@@ -490,11 +490,12 @@ export class Dispatcher {
     const keys = this.#scan
     keys.clear()
     const glob = new Glob(body, op.patternStart, op.patternEnd)
+    const oldest = op.flags & Flag.stale ? Freshness.stale : Freshness.fresh
     let count = 0
     let bucket = op.bucket
     for (let isDue = false; bucket < BUCKETS && keys.length < bytesMax && !isDue; bucket++) {
       engine.forEachInBucket(op.partition, bucket, (entry) => {
-        if (engine.regionId(entry) !== op.regionId || !engine.isFresh(entry, nowMs)) return
+        if (engine.regionId(entry) !== op.regionId || engine.freshness(entry, nowMs) > oldest) return
         const before = keys.length
         keys.varint(engine.keyBytes(entry))
         const start = keys.length

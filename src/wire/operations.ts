@@ -40,6 +40,10 @@ export const Opcode = {
   fill: 0x17,
   /** A fill whose value was uploaded on a bulk stream. Version 2. */
   fillUploaded: 0x18,
+  /** Stores a value in another form, and keeps all else of its entry. Version 6. */
+  rewrite: 0x19,
+  /** A rewrite whose value was uploaded on a bulk stream. Version 6. */
+  rewriteUploaded: 0x1a,
   scan: 0x20,
   clear: 0x21,
   stats: 0x22,
@@ -70,6 +74,16 @@ export const Opcode = {
 } as const
 export type Opcode = (typeof Opcode)[keyof typeof Opcode]
 
+/** Whether the operation stores a value that it contains. */
+export function hasInlineValue(opcode: number): boolean {
+  return opcode === Opcode.set || opcode === Opcode.fill || opcode === Opcode.rewrite
+}
+
+/** Whether the operation stores the value of an upload. */
+export function hasUploadedValue(opcode: number): boolean {
+  return opcode === Opcode.setUploaded || opcode === Opcode.fillUploaded || opcode === Opcode.rewriteUploaded
+}
+
 /** Bits of `flags`. Each names the operations it applies to. */
 export const Flag = {
   /** Any: a timeout follows. Otherwise HELLO's applies. */
@@ -85,7 +99,7 @@ export const Flag = {
   condition: 0x30,
   /** Set: tags follow. Reads: further tags to check follow; version 2. */
   tags: 0x40,
-  /** Delete: keeps the entry as a stale one for its grace period. Version 2. */
+  /** Delete: keeps the entry as a stale one for its grace period; version 2. Scan: lists stale entries, too; version 6. */
   stale: 0x40,
   /** Writes: the operation id belongs to another session of this client; its id follows. */
   session: 0x80,
@@ -318,6 +332,7 @@ export function readOperation(r: ByteReader, op: Operation): void {
       op.leaseMs = r.varint()
       return
     case Opcode.set:
+    case Opcode.rewrite:
       readWrite(r, op)
       readCondition(r, op)
       readTags(r, op)
@@ -325,6 +340,7 @@ export function readOperation(r: ByteReader, op: Operation): void {
       readValue(r, op)
       return
     case Opcode.setUploaded:
+    case Opcode.rewriteUploaded:
       readWrite(r, op)
       readCondition(r, op)
       readTags(r, op)

@@ -1,5 +1,8 @@
 /** Rules of access on real sockets: for streams, unary calls and administration, and their change through the admin API. */
 
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { AdminChannel } from '../../src/adapters/grpc/admin-channel.ts'
 import { adminServiceOf, loadProtos } from '../../src/adapters/grpc/proto.ts'
@@ -8,6 +11,7 @@ import { connect } from '../../src/client/connect.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
 import type { AdminApi } from '../../src/wire/admin.ts'
+import { runCommand } from '../support/launched-command.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 
 const FIRST_PORT = 17_690
@@ -15,12 +19,14 @@ const ROLES = ['web', 'support', 'admin']
 const TOKENS = new Map(ROLES.map((role, i) => [role, newToken(new SeededRandom(i + 1))]))
 const tokenOf = (role: string): string => TOKENS.get(role) as string
 
+const folder = mkdtempSync(join(tmpdir(), 'ringcache-access-'))
 let cluster: NodeCluster
 const channels: AdminChannel[] = []
 
 beforeAll(async () => {
   cluster = await startNodeCluster(FIRST_PORT, 3, {
     auth: { tokens: ROLES.map((role) => ({ name: role, hash: hashOfToken(tokenOf(role)), roles: [role] })) },
+    backup: { storage: { type: 'directory', path: join(folder, 'backups') } },
     access: [
       { pattern: 'user:*', permissions: ['read', 'write'], roles: ['web'] },
       { permissions: ['monitor'], roles: ['support'] },
@@ -30,6 +36,7 @@ beforeAll(async () => {
 afterAll(async () => {
   for (const channel of channels) channel.close()
   await cluster?.close()
+  rmSync(folder, { recursive: true, force: true })
 })
 
 function adminAs(role: string): AdminApi {
@@ -61,4 +68,55 @@ it('rules of cluster.yaml hold for clients and operators, and change while they 
   await expect.poll(() => web.get('order:1').catch(String), { timeout: 5000 }).toBeUndefined()
   const asked = { role: 'web', region: '', isChannel: false, permission: 'read', name: 'order:7' }
   expect(await admin.testAccess(asked)).toMatchObject({ allowed: true, rule })
+})
+
+const commandAs = (role: string, ...args: string[]) =>
+  runCommand([...args, '-a', cluster.addresses.join(), '--timeout', '20s'], {
+    RINGCACHE_TOKEN: tokenOf(role),
+  })
+
+it('the command gives and takes permissions, for administrators only', async () => {
+  const rule = ['cart:*', '--role', 'web', '--may', 'read']
+  const question = ['access', 'test', 'web', 'read', 'cart:1']
+  expect(await commandAs('web', 'access', 'allow', ...rule)).toMatchObject({ code: 3, stdout: '' })
+  expect((await commandAs('admin', 'access', 'allow', ...rule)).stdout).toMatch(/web +read +cart:\*/)
+  expect(await commandAs('admin', ...question)).toMatchObject({
+    code: 0,
+    stdout: expect.stringMatching(/^yes/),
+  })
+  expect(await commandAs('admin', 'access', 'deny', ...rule)).toMatchObject({ code: 0 })
+  expect(await commandAs('admin', ...question)).toMatchObject({
+    code: 3,
+    stdout: expect.stringMatching(/^no/),
+  })
+})
+
+it.each([
+  [
+    ['create', 'one'],
+    ['restore', 'one'],
+  ],
+  [
+    ['export', '--file', join(folder, 'entries.jsonl')],
+    ['import', '--file', join(folder, 'entries.jsonl')],
+  ],
+])('an entry for one role stays hidden from others after %j', async (save, load) => {
+  await using admin = await connect({
+    nodes: cluster.addresses,
+    auth: { token: tokenOf('admin') },
+    timeout: '20s',
+  })
+  await using web = await connect({
+    nodes: cluster.addresses,
+    auth: { token: tokenOf('web') },
+    timeout: '20s',
+  })
+  const accessControl = { roles: ['support'] }
+  await admin.set('user:hidden', 1, { accessControl })
+  await admin.set('user:open', 2)
+  expect(await commandAs('admin', 'snapshot', ...save)).toMatchObject({ code: 0 })
+  await admin.clear()
+  expect(await commandAs('admin', 'snapshot', ...load)).toMatchObject({ code: 0 })
+  expect(await admin.getEntry('user:hidden')).toMatchObject({ value: 1, accessControl })
+  expect(await web.mget(['user:hidden', 'user:open'])).toEqual([undefined, 2])
 })

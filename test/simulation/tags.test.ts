@@ -2,6 +2,8 @@
 
 import { afterEach, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
+import { openLazyClient } from '../../src/client/lazy-client.ts'
+import { resolveSettings } from '../../src/client/options.ts'
 import { createTestCluster, type TestCluster } from '../../src/testing/test-cluster.ts'
 
 let cluster: TestCluster
@@ -69,4 +71,14 @@ it('so it is when the wall clocks were set back meanwhile', async () => {
   expect(await cluster.run(cache.get('k1'))).toBe('old')
   await cluster.run(cache.invalidateTags('page'))
   expect(await cluster.run(cache.get('k1', { tags: 'page' }))).toBeUndefined()
+})
+
+it('a client that is still connecting invalidates tags', async () => {
+  const cache = await open(14)
+  await cluster.run(cache.set('k', 'old', { tags: 't' }))
+  const host = cluster.clientHost('lazy')
+  const ports = { clock: host, scheduler: host, random: cluster.random, dialer: cluster.network.dialer(host) }
+  const lazy = openLazyClient(ports, resolveSettings({ nodes: cluster.nodes.map(({ address }) => address) }))
+  await cluster.run(lazy.invalidateTags('t'))
+  expect(await cluster.run(cache.get('k'))).toBeUndefined()
 })

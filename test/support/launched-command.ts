@@ -1,6 +1,6 @@
 /** The `ringcache` command as a process whose output and signals are the test's. */
 
-import { type ChildProcess, type StdioOptions, spawn } from 'node:child_process'
+import { type ChildProcess, execFile, type StdioOptions, spawn } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
@@ -31,6 +31,25 @@ export function launch(
     child.once('exit', (code, signal) => done({ code, signal }))
   })
   return { child, ended }
+}
+
+export interface Printed {
+  readonly code: number
+  readonly stdout: string
+  readonly stderr: string
+}
+
+/** Runs a command to its end. @param env further variables */
+export function runCommand(args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<Printed> {
+  return new Promise((done) => {
+    execFile(
+      process.execPath,
+      [MAIN, ...args],
+      { env: { ...process.env, ...env } },
+      (error, stdout, stderr) =>
+        done({ code: error === null ? 0 : Number(error.code ?? -1), stdout, stderr }),
+    )
+  })
 }
 
 export interface Configured extends Disposable {

@@ -9,6 +9,8 @@ import {
   beginRequest,
   Codec,
   Flag,
+  hasInlineValue,
+  hasUploadedValue,
   Opcode,
   writeOperationId,
   writeOperationStart,
@@ -127,6 +129,8 @@ export class RequestMaker {
       case Opcode.setUploaded:
       case Opcode.fill:
       case Opcode.fillUploaded:
+      case Opcode.rewrite:
+      case Opcode.rewriteUploaded:
         this.#write(opcode, durability, timeoutMs, true)
         return
       case Opcode.delete:
@@ -240,7 +244,7 @@ export class RequestMaker {
     const random = this.#random
     const w = this.#w
     const isFill = opcode === Opcode.fill || opcode === Opcode.fillUploaded
-    const isSet = isFill || opcode === Opcode.set || opcode === Opcode.setUploaded
+    const isSet = hasInlineValue(opcode) || hasUploadedValue(opcode)
     const condition = conditional && uniform(random) < 0.4 ? integerBetween(random, 1, 3) : 0
     const ttl = uniform(random) < 0.4 || opcode === Opcode.expire
     const tags = isSet && uniform(random) < 0.2
@@ -264,7 +268,7 @@ export class RequestMaker {
       w.varint(this.#token())
     }
     w.uint8(Codec.bytes)
-    if (opcode === Opcode.set || opcode === Opcode.fill) w.blob(new Uint8Array(integerBetween(random, 0, 40)))
+    if (hasInlineValue(opcode)) w.blob(new Uint8Array(integerBetween(random, 0, 40)))
     else w.uint32(this.uploads)
   }
 

@@ -4,6 +4,7 @@ import { Command } from 'commander'
 import { explainCommand } from './explain.ts'
 import { deleteCommand, listCommand } from './many-keys.ts'
 import { getCommand, setCommand, ttlCommand } from './one-key.ts'
+import { reencryptCommand } from './reencrypt.ts'
 
 export function keyCommand(): Command {
   return new Command('key')
@@ -14,4 +15,5 @@ export function keyCommand(): Command {
     .addCommand(ttlCommand())
     .addCommand(listCommand())
     .addCommand(explainCommand())
+    .addCommand(reencryptCommand())
 }

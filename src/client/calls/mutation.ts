@@ -6,6 +6,7 @@ import { roleTag } from '../../kernel/role-tags.ts'
 import {
   ConditionCode,
   Flag,
+  hasInlineValue,
   OF_VALUE,
   Opcode,
   TAG_BYTES_MAX,
@@ -34,6 +35,7 @@ import type { RegionHandle, Target } from './target.ts'
 export type WriteOpcode =
   | typeof Opcode.set
   | typeof Opcode.fill
+  | typeof Opcode.rewrite
   | typeof Opcode.delete
   | typeof Opcode.expire
   | typeof Opcode.touch
@@ -105,6 +107,23 @@ export class Mutation {
     this.flags |= Flag.ttl
   }
 
+  /** Copies the value that was just encoded. @throws CacheError VALUE_TOO_LARGE */
+  setValue(values: ValueCodec, valueBytesMax: number, copies: CopyPool | undefined): void {
+    const length = checkSize(values, valueBytesMax)
+    const encoded =
+      values.start === 0 && values.end === values.bytes.length
+        ? values.bytes
+        : values.bytes.subarray(values.start, values.end)
+    if (length > INLINE_SET_BYTES_MAX && copies !== undefined) {
+      this.copy = copies.copy(encoded)
+      this.value = this.copy.bytes
+    } else {
+      this.value = Buffer.allocUnsafe(length)
+      this.value.set(encoded)
+    }
+    this.codec = values.codec
+  }
+
   setMode(mode: DeleteOptions['mode']): void {
     if (mode !== undefined && mode !== 'delete' && mode !== 'stale')
       throw new CacheError('INVALID_ARGUMENT', `mode is ${String(mode)}; give 'delete' or 'stale'`)
@@ -166,19 +185,7 @@ export function setMutation(
     }
   }
   values.encodeFor(region, key, value, options?.encryption)
-  const length = checkSize(values, valueBytesMax)
-  const encoded =
-    values.start === 0 && values.end === values.bytes.length
-      ? values.bytes
-      : values.bytes.subarray(values.start, values.end)
-  if (length > INLINE_SET_BYTES_MAX && copies !== undefined) {
-    mutation.copy = copies.copy(encoded)
-    mutation.value = mutation.copy.bytes
-  } else {
-    mutation.value = Buffer.allocUnsafe(length)
-    mutation.value.set(encoded)
-  }
-  mutation.codec = values.codec
+  mutation.setValue(values, valueBytesMax, copies)
   return mutation
 }
 
@@ -237,9 +244,8 @@ export function writeMutation(
   const { opcode } = mutation
   const flags = session === undefined ? mutation.flags : mutation.flags | Flag.session
   const isFill = opcode === Opcode.fill
-  const isSet = isFill || opcode === Opcode.set
-  const uploaded = isFill ? Opcode.fillUploaded : Opcode.setUploaded
-  writeOperationStart(w, uploadId < 0 ? opcode : uploaded, flags, timeoutMs)
+  const isSet = hasInlineValue(opcode)
+  writeOperationStart(w, uploadId < 0 ? opcode : uploadedForm(opcode), flags, timeoutMs)
   writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
   writeOperationId(w, counter, session)
   if (flags & Flag.ttl) w.varint(mutation.ttlMs)
@@ -269,6 +275,11 @@ export function writeMutation(
     w.uint8(algorithm)
     for (const part of [limit, windowMs, cost, blockMs]) w.varint(part)
   }
+}
+
+function uploadedForm(opcode: WriteOpcode): Opcode {
+  if (opcode === Opcode.rewrite) return Opcode.rewriteUploaded
+  return opcode === Opcode.fill ? Opcode.fillUploaded : Opcode.setUploaded
 }
 
 /** @throws CacheError INVALID_ARGUMENT */

@@ -7,7 +7,7 @@ import { Status } from '../../wire/results.ts'
 import { type CallBudget, OneCall } from './call.ts'
 import type { OperationIds } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
-import { LOADING_VERSION, needVersion } from './protocol-version.ts'
+import { LOADING_VERSION, needVersion, REWRITE_VERSION } from './protocol-version.ts'
 import { expectStatus } from './read-call.ts'
 import type { RegionHandle, Target } from './target.ts'
 
@@ -33,6 +33,7 @@ export class ScanCall extends OneCall<ScanPage> implements Call {
   readonly #bucket: number
   readonly #bytesMax: number
   readonly #pattern: Uint8Array
+  readonly #listsStale: boolean
   readonly #timeoutMs: number
 
   constructor(
@@ -44,6 +45,7 @@ export class ScanCall extends OneCall<ScanPage> implements Call {
     readKind: number,
     budget: CallBudget,
     operation: string,
+    listsStale = false,
   ) {
     super(budget.deadlineMs, undefined)
     this.operation = operation
@@ -53,6 +55,7 @@ export class ScanCall extends OneCall<ScanPage> implements Call {
     this.#bucket = bucket
     this.#bytesMax = bytesMax
     this.#pattern = pattern
+    this.#listsStale = listsStale
     this.#timeoutMs = budget.timeoutMs
   }
 
@@ -60,8 +63,14 @@ export class ScanCall extends OneCall<ScanPage> implements Call {
     target.setPartition(this.#region, this.#partition)
   }
 
-  encode(_slot: number, w: ByteWriter, target: Target): void {
-    writeOperationStart(w, Opcode.scan, this.readKind << 2, this.#timeoutMs)
+  encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
+    if (this.#listsStale) needVersion(REWRITE_VERSION, link)
+    writeOperationStart(
+      w,
+      Opcode.scan,
+      (this.readKind << 2) | (this.#listsStale ? Flag.stale : 0),
+      this.#timeoutMs,
+    )
     w.varint(target.regionId)
     w.varint(target.partitionEpoch)
     w.varint(this.#partition)

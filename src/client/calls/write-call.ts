@@ -18,7 +18,13 @@ import { type CallBudget, type CallServices, OneCall } from './call.ts'
 import { type Mutation, writeMutation } from './mutation.ts'
 import type { OperationIds } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
-import { LOADING_VERSION, needVersion, SECURITY_VERSION, TELLING_VERSION } from './protocol-version.ts'
+import {
+  LOADING_VERSION,
+  needVersion,
+  REWRITE_VERSION,
+  SECURITY_VERSION,
+  TELLING_VERSION,
+} from './protocol-version.ts'
 import { expectStatus, LargeRead, type ValueReceiver } from './read-call.ts'
 import type { RegionHandle, Target } from './target.ts'
 
@@ -167,6 +173,7 @@ function settleLater(late: LateValue, call: WriteCall): void {
 
 /** The protocol version that a node needs to know the write; 0: any. */
 export function versionOf({ opcode, flags, isReserved }: Mutation): number {
+  if (opcode === Opcode.rewrite) return REWRITE_VERSION
   if (isReserved) return SECURITY_VERSION
   if (opcode >= Opcode.getAndDelete) return TELLING_VERSION
   const needsLoading = opcode === Opcode.fill || (opcode === Opcode.delete && (flags & Flag.stale) !== 0)

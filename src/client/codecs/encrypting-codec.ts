@@ -25,6 +25,7 @@ import { KEY_BYTES_ROOM, type RegionHandle, storedKey } from '../calls/target.ts
 import { asBuffer } from './compression.ts'
 import { COUNTER_BYTES, FORMAT, HEADER_BYTES_MAX, headerEnd, ID_AT, keyIdOf } from './encrypted-value.ts'
 import { LateValue } from './late-value.ts'
+import type { RawValue } from './raw-value.ts'
 import type { EncodedValue } from './value-codec.ts'
 import { ValueCodec, type ValueCodecOptions } from './value-codec.ts'
 
@@ -160,6 +161,29 @@ export class EncryptingCodec extends ValueCodec {
 
   override plainOf(codec: number, bytes: Uint8Array, start: number, end: number): EncodedValue {
     return codec === Codec.encrypted ? this.#plain : { codec, bytes, start, end }
+  }
+
+  /** Reads the master keys now. @throws CacheError CONFIGURATION, TIMEOUT */
+  readKeys(): Promise<void> {
+    return this.#ports.keys.reload()
+  }
+
+  /** Whether the stored value is encrypted with the master key that encrypts now. @throws CacheError SERIALIZATION */
+  hasFirstKey({ codec, bytes }: RawValue): boolean {
+    return codec === Codec.encrypted && keyIdOf(bytes, 0, bytes.length) === this.#ports.keys.current.id
+  }
+
+  /** As `encodeFor`, for a stored value, encrypted or not. @throws CacheError SERIALIZATION */
+  encodeAnew(region: RegionHandle, key: string, { codec, bytes }: RawValue): void {
+    const plain =
+      codec === Codec.encrypted
+        ? this.#open(bytes, 0, bytes.length, region, key, Purpose.value)
+        : { codec, bytes, start: 0, end: bytes.length }
+    this.codec = plain.codec
+    this.bytes = plain.bytes
+    this.start = plain.start
+    this.end = plain.end
+    this.#seal(region, key, Purpose.value)
   }
 
   #encode(

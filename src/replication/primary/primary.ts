@@ -18,6 +18,8 @@ import {
   Codec,
   DurabilityCode,
   Flag,
+  hasInlineValue,
+  hasUploadedValue,
   Opcode,
   type Operation,
   tagRanges,
@@ -48,6 +50,7 @@ import { writeCurrent } from './entry-result.ts'
 import { EVICTIONS_PER_WRITE, type ExpiryAndEviction } from './expiry-and-eviction.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
 import type { PendingOutcomes } from './pending-outcomes.ts'
+import { rewrittenFields } from './rewritten-entry.ts'
 import type { TagSweeps } from './tag-sweeps.ts'
 import { ToldSink } from './told-sink.ts'
 import { checkSum } from './write-limits.ts'
@@ -184,10 +187,8 @@ export class Primary {
       )
     }
     const adds =
-      op.opcode === Opcode.set ||
-      op.opcode === Opcode.setUploaded ||
-      op.opcode === Opcode.fill ||
-      op.opcode === Opcode.fillUploaded ||
+      hasInlineValue(op.opcode) ||
+      hasUploadedValue(op.opcode) ||
       op.opcode === Opcode.increment ||
       op.opcode === Opcode.atomic ||
       op.opcode === Opcode.count ||
@@ -270,6 +271,12 @@ export class Primary {
         if (!this.#holds(op, entry)) this.#showFailed(replica, op, entry, outcome)
         else this.#set(replica, region, request, id, outcome, nowMs)
         return
+      case Opcode.rewrite:
+      case Opcode.rewriteUploaded:
+        if (freshness === Freshness.gone || !this.#holds(op, found)) this.#nothing(replica, outcome)
+        else
+          this.#store(replica, region, request, id, outcome, rewrittenFields(engine, found, op.codec), nowMs)
+        return
       case Opcode.delete:
         if (!this.#holds(op, entry)) {
           this.#showFailed(replica, op, entry, outcome)
@@ -331,15 +338,7 @@ export class Primary {
     outcome: Outcome,
     nowMs: number,
   ): void {
-    const { op, body, staged } = request
-    const valueBytes = staged === undefined ? op.valueEnd - op.valueStart : staged.value.totalBytes
-    const budgetBytes = this.#parts.regions.budgetBytes(op.regionId)
-    if (budgetBytes > 0 && valueBytes > budgetBytes) {
-      throw new CacheError(
-        'VALUE_TOO_LARGE',
-        `the value has ${valueBytes} bytes, but this node may hold ${budgetBytes} of region ${region.name}: raise its size`,
-      )
-    }
+    const { op, body } = request
     const fields = this.#fields
     const ageMs =
       op.token > 0 && isFill(op)
@@ -358,10 +357,32 @@ export class Primary {
     fields.tags = body
     fields.tagsStart = op.tagsStart
     fields.tagsEnd = op.tagsEnd
+    this.#store(replica, region, request, id, outcome, fields, nowMs)
+  }
+
+  /** Logs a set of the request's value. */
+  #store(
+    replica: Replica,
+    region: RegionRecord,
+    request: WriteRequest,
+    id: OperationId | undefined,
+    outcome: Outcome,
+    fields: SetFields,
+    nowMs: number,
+  ): void {
+    const { op, body, staged } = request
+    const valueBytes = staged === undefined ? op.valueEnd - op.valueStart : staged.value.totalBytes
+    const budgetBytes = this.#parts.regions.budgetBytes(op.regionId)
+    if (budgetBytes > 0 && valueBytes > budgetBytes) {
+      throw new CacheError(
+        'VALUE_TOO_LARGE',
+        `the value has ${valueBytes} bytes, but this node may hold ${budgetBytes} of region ${region.name}: raise its size`,
+      )
+    }
     const w = this.#log.effect
     w.clear()
     // With a number, followers do not take the time of creation for the present time.
-    const number = ageMs > 0 ? 0 : NO_NUMBER
+    const number = fields.createdAtMs === nowMs ? NO_NUMBER : 0
     writeSetStart(w, id, number, op.regionId, body, op.keyStart, op.keyEnd, fields, staged !== undefined)
     if (staged === undefined) {
       w.varint(op.valueEnd - op.valueStart)

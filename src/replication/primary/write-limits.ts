@@ -5,7 +5,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
-import { Opcode, type Operation, TTL_MS_MAX } from '../../wire/operations.ts'
+import { hasInlineValue, Opcode, type Operation, TTL_MS_MAX } from '../../wire/operations.ts'
 
 export interface WriteLimits {
   readonly keyBytesMax: number
@@ -52,7 +52,7 @@ export function checkWrite(op: Operation, limits: WriteLimits): void {
       `a grace period of ${op.graceMs} ms; at most ${TTL_MS_MAX} (100 years) is allowed`,
     )
   }
-  if (op.opcode !== Opcode.set && op.opcode !== Opcode.fill) return
+  if (!hasInlineValue(op.opcode)) return
   const bytes = op.valueEnd - op.valueStart
   if (bytes > limits.valueBytesMax) {
     throw new CacheError(

@@ -57,6 +57,8 @@ const PARTS: Readonly<Record<number, readonly Part[]>> = {
   [Opcode.atomic]: [...WRITE, varint('count'), 'rest'],
   [Opcode.fill]: [...FILLED, 'value'],
   [Opcode.fillUploaded]: [...FILLED, { u32: 'uploadId' }],
+  [Opcode.rewrite]: [...CHANGED, 'tags', u8('codec'), 'value'],
+  [Opcode.rewriteUploaded]: [...CHANGED, 'tags', u8('codec'), { u32: 'uploadId' }],
   [Opcode.scan]: [...PLACE, varint('bucket'), varint('bytesMax'), 'pattern'],
   [Opcode.clear]: [...PLACE, 'id', 'pattern'],
   [Opcode.stats]: [varint('regionId')],

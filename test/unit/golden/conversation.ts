@@ -7,7 +7,7 @@
  */
 
 import { type CacheClient, openClient } from '../../../src/client/cache-client.ts'
-import { resolveSettings } from '../../../src/client/options.ts'
+import { type ConnectOptions, resolveSettings } from '../../../src/client/options.ts'
 import { DEFAULT_REGION } from '../../../src/control/node-options.ts'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import type { Epoch, NodeId, PartitionEpoch, RegionId } from '../../../src/kernel/ids.ts'
@@ -269,6 +269,7 @@ export const messageSamples = (): Promise<Sample[]> => converse(messageSteps, 3)
 export async function converse(
   make: (client: CacheClient, ear: Ear) => Step[],
   featureLevel: number,
+  options: ConnectOptions = {},
 ): Promise<Sample[]> {
   const { node, topology } = await openNode(1, 2, featureLevel)
   const { time, core } = node
@@ -281,7 +282,7 @@ export async function converse(
   const ear = new Ear(network.dialer())
   const random = { uint32: () => 0x0102_0304 }
   const ports = { clock: time, scheduler: time, random, dialer: ear.dialer }
-  const settings = resolveSettings({ nodes: [ADDRESS_B], compression: false })
+  const settings = resolveSettings({ nodes: [ADDRESS_B], compression: false, ...options })
   const client: CacheClient = await time.until(openClient(ports, settings))
   const samples: Sample[] = []
 

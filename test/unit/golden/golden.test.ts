@@ -24,6 +24,7 @@ import { lockSamples } from './lock-samples.ts'
 import { nearSamples } from './near-samples.ts'
 import { partitionChangeSamples } from './partition-change-samples.ts'
 import { limitedGroupSamples, primitivesSamples } from './primitives-samples.ts'
+import { rewriteSamples } from './rewrite-samples.ts'
 import { backupSamples, readSnapshot, SNAPSHOT, snapshotSamples } from './storage-samples.ts'
 import { TRANSFORM_COUNT, topologySamples } from './topology-samples.ts'
 import { valueSamples } from './value-samples.ts'
@@ -47,6 +48,7 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
   'backups.txt': backupSamples,
   'values.txt': valueSamples,
   'encryption.txt': encryptionSamples,
+  'rewrites.txt': rewriteSamples,
 }
 
 describe.each(Object.entries(FILES))('%s', (file, make) => {
@@ -85,6 +87,7 @@ describe('nothing is missing', () => {
     ...bodies('watching.txt'),
     ...bodies('primitives.txt'),
     ...bodies('locks.txt'),
+    ...bodies('rewrites.txt'),
   ]
   const named = (prefix: string): Uint8Array[] =>
     frames.filter(([name]) => name.startsWith(prefix)).map(([, bytes]) => bytes)

@@ -145,6 +145,8 @@ function mayDo(
     case Opcode.extendLock:
       return onKey('write')
     case Opcode.fetch:
+    case Opcode.rewrite:
+    case Opcode.rewriteUploaded:
     case Opcode.increment:
     case Opcode.count:
     case Opcode.rateLimit:

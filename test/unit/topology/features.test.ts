@@ -162,8 +162,8 @@ describe('between nodes', () => {
   })
 
   it('without a common version are told both ranges, whatever follows them', () => {
-    const hello = Uint8Array.of(6, 0, 9, 0, 255)
-    expect(() => decodePeerHello(new ByteReader(hello))).toThrow(/versions 1 to 5, the other side 6 to 9/)
+    const hello = Uint8Array.of(7, 0, 9, 0, 255)
+    expect(() => decodePeerHello(new ByteReader(hello))).toThrow(/versions 1 to 6, the other side 7 to 9/)
   })
 
   it('only what the other one reads is sent', () => {

@@ -81,10 +81,10 @@ describe('a HELLO', () => {
   })
 
   it('of a version that is not spoken here is told both ranges', () => {
-    const message = encodeHello({ ...HELLO, versionMin: 6, versionMax: 9 })
+    const message = encodeHello({ ...HELLO, versionMin: 7, versionMax: 9 })
     const decode = (): Hello => decodeHello(inside(message, FrameType.hello))
     expect(decode).toThrow(expect.objectContaining({ code: 'VERSION_MISMATCH' }))
-    expect(decode).toThrow(/versions 1 to 5, the other side 6 to 9/)
+    expect(decode).toThrow(/versions 1 to 6, the other side 7 to 9/)
   })
 
   it('without the magic number is no HELLO', () => {
@@ -110,14 +110,14 @@ describe('a HELLO', () => {
 describe('negotiation', () => {
   it.each([
     [1, 1, 1],
-    [0, 6, 5],
-    [1, 65_535, 5],
+    [0, 7, 6],
+    [1, 65_535, 6],
   ])('of %d to %d ends in version %d', (min, max, version) => {
     expect(negotiate(min, max)).toBe(version)
   })
 
   it.each([
-    [6, 7],
+    [7, 8],
     [0, 0],
     [6, 5],
   ])('of %d to %d fails', (min, max) => {

@@ -56,8 +56,14 @@ interface Sample {
 
 const READS: readonly Opcode[] = [Opcode.get, Opcode.getEntry, Opcode.has, Opcode.ttl, Opcode.fetch]
 const FILLS: readonly Opcode[] = [Opcode.fill, Opcode.fillUploaded]
-const SETS: readonly Opcode[] = [Opcode.set, Opcode.setUploaded, ...FILLS]
-const UPLOADED: readonly Opcode[] = [Opcode.setUploaded, Opcode.fillUploaded]
+const SETS: readonly Opcode[] = [
+  Opcode.set,
+  Opcode.setUploaded,
+  Opcode.rewrite,
+  Opcode.rewriteUploaded,
+  ...FILLS,
+]
+const UPLOADED: readonly Opcode[] = [Opcode.setUploaded, Opcode.fillUploaded, Opcode.rewriteUploaded]
 /** Operations that may name tags. */
 const TAGGED: readonly Opcode[] = [...READS, ...SETS, Opcode.invalidate]
 const CONDITIONAL: readonly Opcode[] = [

@@ -1,0 +1,80 @@
+/**
+ * Encrypts one stored value with the first master key. The value is not decoded, so its serializer does not matter.
+ *
+ * The write names the version of the value that was read. So it never undoes a write, a delete or an invalidation.
+ */
+
+import { CacheError } from '../../kernel/errors.ts'
+import { Codec, Flag, Opcode, ReadCode } from '../../wire/operations.ts'
+import type { CallServices } from '../calls/call.ts'
+import { Mutation } from '../calls/mutation.ts'
+import { ReadCall } from '../calls/read-call.ts'
+import { WriteCall } from '../calls/write-call.ts'
+import type { EncryptingCodec } from '../codecs/encrypting-codec.ts'
+import { type RawValue, RawValueCodec } from '../codecs/raw-value.ts'
+import type { Entry } from '../entry.ts'
+import type { RegionCalls } from '../many-keys.ts'
+import type { CallOptions } from '../options.ts'
+
+/** `current`: it has the first key already, or is gone. `plain`: it stays in clear. */
+export type EntryOutcome = 'reencrypted' | 'current' | 'plain'
+
+const ATTEMPTS = 5
+
+export class EntryReencryption {
+  readonly #calls: RegionCalls
+  readonly #codec: EncryptingCodec
+  readonly #options: CallOptions
+  readonly #encryptsPlain: boolean
+  /** Reads values as they are stored. */
+  readonly #raw: CallServices
+
+  constructor(calls: RegionCalls, codec: EncryptingCodec, options: CallOptions, encryptsPlain: boolean) {
+    this.#calls = calls
+    this.#codec = codec
+    this.#options = options
+    this.#encryptsPlain = encryptsPlain
+    const { core } = calls.starter
+    const { router, clock, signals } = core
+    this.#raw = { router, clock, signals, values: new RawValueCodec(), wallMs: () => core.wallMs() }
+  }
+
+  /** @throws CacheError SERIALIZATION if the value can't be decrypted, and the errors of any write */
+  async run(key: string): Promise<EntryOutcome> {
+    for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
+      const entry = await this.#read(key)
+      if (entry === undefined || this.#codec.hasFirstKey(entry.value)) return 'current'
+      const { codec } = entry.value
+      if (codec === Codec.counter || (codec !== Codec.encrypted && !this.#encryptsPlain)) return 'plain'
+      if (await this.#write(key, entry)) return 'reencrypted'
+    }
+    throw new CacheError(
+      'SERIALIZATION',
+      'another process keeps writing this entry without the first key: give the keys to all processes',
+    )
+  }
+
+  #read(key: string): Promise<Entry<RawValue> | undefined> {
+    const { starter, region } = this.#calls
+    return starter.start('reencrypt', key, this.#options, (own) => {
+      const budget = starter.core.budget(own)
+      // With `allowStale` alone, a node that is cut off would answer.
+      const kind = ReadCode.majority
+      return new ReadCall(this.#raw, region, key, Opcode.getEntry, kind, Flag.allowStale, budget, undefined)
+    }) as Promise<Entry<RawValue> | undefined>
+  }
+
+  /** @returns false if the value was replaced or removed meanwhile */
+  #write(key: string, { value, valueVersion }: Entry<RawValue>): Promise<boolean> {
+    const { starter, region, defaults } = this.#calls
+    const { core } = starter
+    return starter.start('reencrypt', key, this.#options, (own) => {
+      // Once the old key is gone, a failover must not bring back what it encrypted.
+      const mutation = new Mutation(Opcode.rewrite, { durability: 'quorum' }, defaults)
+      mutation.setCondition({ valueVersion })
+      this.#codec.encodeAnew(region, key, value)
+      mutation.setValue(this.#codec, core.valueBytesMax, core.copies)
+      return new WriteCall(core, region, key, mutation, core.budget(own), 'reencrypt')
+    }) as Promise<boolean>
+  }
+}

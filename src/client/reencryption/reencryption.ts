@@ -1,0 +1,181 @@
+/** `reencrypt`: goes through the entries of a region, a few at a time, so that old master keys can be removed. */
+
+import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
+import { ReadCode } from '../../wire/operations.ts'
+import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
+import { ScanCall } from '../calls/partition-calls.ts'
+import { EncryptingCodec } from '../codecs/encrypting-codec.ts'
+import type { RegionCalls } from '../many-keys.ts'
+import type { CallOptions } from '../options.ts'
+import { type FetchPage, Scan } from '../scan.ts'
+import { EntryReencryption } from './reencrypted-entry.ts'
+
+/** `timeout` limits each read and write, not the whole. */
+export interface ReencryptOptions extends CallOptions {
+  /** Only keys that match this glob pattern. Default `'*'`. */
+  readonly pattern?: string
+  /** Also encrypts values that are stored in clear, except counters. Default false. */
+  readonly encryptPlain?: boolean
+  /** Most entries per second, at least 1. Default 5,000. */
+  readonly rate?: number
+  /** Continues where an earlier call was: the `cursor` of its progress. */
+  readonly cursor?: string
+  /** Called about once per second, and at the end, also before an error. */
+  readonly onProgress?: (progress: ReencryptProgress) => void
+}
+
+export interface ReencryptProgress {
+  /** Entries that were looked at. Those that the other counts leave have the first key already, or are gone. */
+  readonly scanned: number
+  readonly reencrypted: number
+  /** Entries that stay in clear. */
+  readonly plain: number
+  /** Entries that stay as they are because of an error. They may still need an old key. */
+  readonly failed: number
+  /** The first 10 of these. */
+  readonly failures: readonly { readonly key: string; readonly error: CacheError }[]
+  /** The part of the region that is done, 0 to 1. */
+  readonly share: number
+  /** Estimated time until the end. Undefined at first. */
+  readonly remainingMs: number | undefined
+  readonly cursor: string
+}
+
+const RATE_DEFAULT = 5000
+/** Entries under way, whose values are in memory. */
+const AT_ONCE = 32
+/** At low rates, fewer go together, so that a signal is noticed soon. */
+const STEPS_PER_SECOND_MIN = 10
+const PROGRESS_MS = 1000
+const FAILURES_MAX = 10
+/** Errors that concern one entry. All others end the call. */
+const OF_AN_ENTRY: ReadonlySet<ErrorCode> = new Set(['SERIALIZATION', 'VALUE_TOO_LARGE', 'PERMISSION_DENIED'])
+
+export async function reencrypt(
+  calls: RegionCalls,
+  given: ReencryptOptions | undefined,
+): Promise<ReencryptProgress> {
+  try {
+    const options = calls.starter.check('reencrypt', given) ?? {}
+    const { values } = calls.starter.core
+    if (!(values instanceof EncryptingCodec))
+      throw invalid('this client has no keys: connect with the option `encryption`')
+    const run = new Reencryption(calls, values, options)
+    await values.readKeys()
+    return await run.finish()
+  } catch (error) {
+    return rejectWithCallers(errorOfCall(toCacheError(error), { operation: 'reencrypt' }))
+  }
+}
+
+class Reencryption {
+  readonly #calls: RegionCalls
+  readonly #entries: EntryReencryption
+  readonly #scan: Scan
+  readonly #rate: number
+  readonly #onProgress: ReencryptOptions['onProgress']
+  readonly #counts = { reencrypted: 0, current: 0, plain: 0, failed: 0 }
+  readonly #failures: ReencryptProgress['failures'][number][] = []
+  readonly #startMs: number
+  readonly #startShare: number
+  /** All entries before this position are done. */
+  #done: Pick<Scan, 'cursor' | 'share'>
+  #reportedMs: number
+
+  constructor(calls: RegionCalls, codec: EncryptingCodec, options: ReencryptOptions) {
+    const { pattern = '*', encryptPlain = false, rate = RATE_DEFAULT, onProgress } = options
+    if (typeof rate !== 'number' || !(rate >= 1)) throw invalid('rate must be at least 1 entry per second')
+    if (typeof encryptPlain !== 'boolean') throw invalid('encryptPlain must be true or false')
+    if (onProgress !== undefined && typeof onProgress !== 'function')
+      throw invalid('onProgress must be a function')
+    this.#calls = calls
+    this.#rate = rate
+    this.#onProgress = onProgress
+    this.#entries = new EntryReencryption(calls, codec, options, encryptPlain)
+    this.#scan = scanWithStale(calls, pattern, options)
+    this.#done = { cursor: this.#scan.cursor, share: this.#scan.share }
+    this.#startShare = this.#done.share
+    this.#startMs = calls.starter.core.clock.nowMs()
+    this.#reportedMs = this.#startMs
+  }
+
+  async finish(): Promise<ReencryptProgress> {
+    const stepSize = Math.min(AT_ONCE, Math.ceil(this.#rate / STEPS_PER_SECOND_MIN))
+    const keys: string[] = []
+    try {
+      for await (const key of this.#scan) if (keys.push(key) === stepSize) await this.#step(keys.splice(0))
+      await this.#step(keys)
+      return this.#progress()
+    } finally {
+      this.#onProgress?.(this.#progress())
+    }
+  }
+
+  async #step(keys: readonly string[]): Promise<void> {
+    const { core } = this.#calls.starter
+    const endMs = core.clock.nowMs() + (1000 * keys.length) / this.#rate
+    // Nothing is under way any more when the call ends with an error.
+    for (const result of await Promise.allSettled(keys.map((key) => this.#visit(key))))
+      if (result.status === 'rejected') throw result.reason
+    this.#done = { cursor: this.#scan.cursor, share: this.#scan.share }
+    const nowMs = core.clock.nowMs()
+    if (nowMs - this.#reportedMs >= PROGRESS_MS) {
+      this.#reportedMs = nowMs
+      this.#onProgress?.(this.#progress())
+    }
+    if (endMs > nowMs) await core.rest(endMs - nowMs)
+  }
+
+  async #visit(key: string): Promise<void> {
+    try {
+      const outcome = await this.#entries.run(key)
+      this.#counts[outcome]++
+    } catch (cause) {
+      const error = toCacheError(cause)
+      if (!OF_AN_ENTRY.has(error.code)) throw error
+      if (this.#counts.failed++ < FAILURES_MAX) this.#failures.push({ key, error })
+    }
+  }
+
+  #progress(): ReencryptProgress {
+    const { reencrypted, current, plain, failed } = this.#counts
+    const { cursor, share } = this.#done
+    const elapsedMs = this.#calls.starter.core.clock.nowMs() - this.#startMs
+    const gained = share - this.#startShare
+    return {
+      scanned: reencrypted + current + plain + failed,
+      reencrypted,
+      plain,
+      failed,
+      failures: [...this.#failures],
+      share,
+      remainingMs: gained > 0 ? Math.round((elapsedMs * (1 - share)) / gained) : undefined,
+      cursor,
+    }
+  }
+}
+
+/** Stale entries need their keys, too. */
+function scanWithStale({ starter, region }: RegionCalls, pattern: string, options: ReencryptOptions): Scan {
+  const { core } = starter
+  const fetch: FetchPage = (partition, bucket, bytes, bytesMax) =>
+    starter.start('reencrypt', undefined, options, (own) => {
+      const budget = core.budget(own)
+      return new ScanCall(
+        region,
+        partition,
+        bucket,
+        bytesMax,
+        bytes,
+        ReadCode.primary,
+        budget,
+        'reencrypt',
+        true,
+      )
+    })
+  return new Scan(region, () => region.group(core.router.topology), fetch, pattern, options)
+}
+
+function invalid(message: string): CacheError {
+  return new CacheError('INVALID_ARGUMENT', message)
+}

@@ -1,0 +1,70 @@
+/** The rotation of docs/encryption.md, with a file of keys and the command, while two clients read and write. */
+
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { expect, it, onTestFinished } from 'vitest'
+import { connect } from '../../src/index.ts'
+import { keysText } from '../support/encryption-keys.ts'
+import { runCommand } from '../support/launched-command.ts'
+import { startNodeCluster } from '../support/node-cluster.ts'
+import { sized } from '../support/test-size.ts'
+
+const PORT = 18_520
+const ENTRIES = sized(500, 5000)
+const ROTATIONS = sized(1, 2)
+
+it('keys are replaced under load without a failed call', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'ringcache-keys-'))
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
+  const file = join(folder, 'keys.txt')
+  const useKeys = async (...ids: string[]) => {
+    writeFileSync(file, keysText(...ids))
+    await sleep(1500)
+  }
+  writeFileSync(file, keysText('k0'))
+  await using cluster = await startNodeCluster(PORT, 3)
+  const common = { nodes: cluster.addresses, timeout: '20s' } as const
+  const encryption = {
+    keys: { file },
+    required: true,
+    refreshInterval: '1s',
+    keyRotationInterval: '1s',
+  } as const
+  await using one = await connect({ ...common, encryption })
+  await using other = await connect({ ...common, encryption })
+  const keys = Array.from({ length: ENTRIES }, (_, i) => `resting:${i}`)
+  await one.mset(keys.map((key) => [key, key] as const))
+
+  let isOver = false
+  const load = Promise.allSettled(
+    Array.from({ length: 8 }, async (_, worker) => {
+      const [writer, reader] = worker % 2 === 0 ? [one, other] : [other, one]
+      for (let n = 0; !isOver; n++) {
+        const resting = keys[(n * 8 + worker) % ENTRIES] as string
+        await writer.set(`busy:${worker}`, n)
+        expect(await reader.mget([`busy:${worker}`, resting])).toEqual([n, resting])
+      }
+    }),
+  )
+  const command = ['key', 'reencrypt', '-a', cluster.addresses.join(), '--timeout', '20s']
+  for (let next = 1; next <= ROTATIONS; next++) {
+    await useKeys(`k${next}`, `k${next - 1}`)
+    const { code, stdout } = await runCommand([...command, '--encryption-keys', file, '-o', 'json'])
+    expect({ code, ...JSON.parse(stdout) }).toMatchObject({ code: 0, scanned: ENTRIES + 8, failed: 0 })
+    await useKeys(`k${next}`)
+  }
+  isOver = true
+  expect((await load).filter(({ status }) => status === 'rejected')).toEqual([])
+
+  await using last = await connect({ ...common, encryption: { keys: keysText(`k${ROTATIONS}`) } })
+  expect(await last.mget(keys)).toEqual(keys)
+  expect(
+    await runCommand([...command, 'resting:1'], { RINGCACHE_ENCRYPTION_KEYS: keysText('wrong') }),
+  ).toMatchObject({
+    code: 3,
+    stdout: expect.stringContaining(`encrypted with the key k${ROTATIONS}`),
+    stderr: expect.stringContaining('keep the old keys'),
+  })
+})
