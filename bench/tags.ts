@@ -3,7 +3,8 @@
  * entries at a steady rate, and measures the memory that a tag takes.
  *
  * The phase *invalidating* is the call itself. *Removing* lasts until the nodes have freed the memory of all invalidated
- * entries.
+ * entries. One call lasts for too few reads to tell their p99, so those of several rounds are taken together, each with
+ * new nodes. Only the last round waits for the removal.
  */
 
 import { writeFileSync } from 'node:fs'
@@ -27,6 +28,7 @@ import { parseOptions, type TagsBenchOptions, USAGE } from './tags/options.ts'
 
 const DRIVER_PROCESS = fileURLToPath(new URL('./rebalance/driver-process.ts', import.meta.url))
 const TAG = 'products'
+const PHASES = ['before', 'invalidating', 'removing', 'after']
 const COPIES = 3
 const FILL_BATCH = 1000
 const FILL_AT_ONCE = 8
@@ -70,7 +72,7 @@ async function measure(options: TagsBenchOptions): Promise<number> {
   if (problem !== undefined) throw new Error(problem)
   const busy = await busyCores(1000)
   if (busy > 0.25) console.log(`other processes keep ${busy.toFixed(1)} cores busy: figures will be worse`)
-  const invalidation = await measureInvalidation(options)
+  const invalidation = await measureRounds(options)
   const { entries, valueBytes, readsPerSecond } = options
   const pairBytes = {
     ofThree: bytesPerTag(entries, valueBytes, TAG, 1 / COPIES),
@@ -89,7 +91,30 @@ async function measure(options: TagsBenchOptions): Promise<number> {
 
 type Invalidation = Pick<TagsReport, 'invalidationMs' | 'removalSeconds' | 'phases'>
 
-async function measureInvalidation(options: TagsBenchOptions): Promise<Invalidation> {
+interface Round extends Omit<Invalidation, 'phases'> {
+  readonly phases: readonly PhaseSamples[]
+}
+
+async function measureRounds(options: TagsBenchOptions): Promise<Invalidation> {
+  const rounds: Round[] = []
+  for (let round = 1; round <= options.rounds; round++) {
+    console.error(`round ${round} of ${options.rounds}`)
+    rounds.push(await measureRound(options, round === options.rounds))
+  }
+  const samples = rounds.flatMap(({ phases }) => phases)
+  return {
+    invalidationMs: Math.max(...rounds.map(({ invalidationMs }) => invalidationMs)),
+    removalSeconds: Math.max(...rounds.map(({ removalSeconds }) => removalSeconds)),
+    phases: PHASES.map((name) =>
+      figuresOf(
+        name,
+        samples.filter((one) => one.name === name),
+      ),
+    ),
+  }
+}
+
+async function measureRound(options: TagsBenchOptions, isLast: boolean): Promise<Round> {
   const { entries, valueBytes, others, readsPerSecond, restSeconds } = options
   const { connect } = await fromDist<{ connect: (given: ConnectOptions) => Promise<Cache> }>(
     THIS_BUILD,
@@ -115,6 +140,7 @@ async function measureInvalidation(options: TagsBenchOptions): Promise<Invalidat
     const calledMs = nowMs()
     await cache.invalidateTags(TAG)
     const invalidationMs = nowMs() - calledMs
+    if (!isLast) return { invalidationMs, removalSeconds: 0, ...(await driver.call('stop', null)) }
     await driver.call('phase', { name: 'removing' })
     await requireAbsent(cache, entries)
     while ((await cache.stats()).entries > others) {
@@ -125,11 +151,7 @@ async function measureInvalidation(options: TagsBenchOptions): Promise<Invalidat
     await driver.call('phase', { name: 'after' })
     await sleep(1000 * restSeconds)
     const { phases } = await driver.call('stop', null)
-    return {
-      invalidationMs,
-      removalSeconds,
-      phases: phases.filter(({ name }) => name !== 'warm-up').map(figuresOf),
-    }
+    return { invalidationMs, removalSeconds, phases }
   } finally {
     await servers.stop()
   }
@@ -162,16 +184,16 @@ function keyOf(at: number): string {
   return `product:${at}`
 }
 
-function figuresOf({ name, reads, readMaxMs, errors }: PhaseSamples): ReadFigures {
+function figuresOf(name: string, samples: readonly PhaseSamples[]): ReadFigures {
   const latencies = new LatencyHistogram()
-  latencies.add(reads)
+  for (const { reads } of samples) latencies.add(reads)
   return {
     name,
     reads: latencies.total,
     p50Us: Math.round(latencies.percentileUs(0.5)),
     p99Us: Math.round(latencies.percentileUs(0.99)),
-    maxMs: readMaxMs,
-    errors,
+    maxMs: Math.max(...samples.map(({ readMaxMs }) => readMaxMs)),
+    errors: samples.reduce((sum, { errors }) => sum + errors, 0),
   }
 }
 
@@ -192,7 +214,7 @@ function brokenLimits({ invalidationMs, phases }: Invalidation, pairBytes: numbe
 function render(report: TagsReport): string[] {
   const { entries, readsPerSecond, invalidationMs, removalSeconds, phases, pairBytes, broken } = report
   return [
-    `invalidateTags of ${entries.toLocaleString('en-US')} entries returned in ${invalidationMs.toFixed(0)} ms; ` +
+    `invalidateTags of ${entries.toLocaleString('en-US')} entries returned within ${invalidationMs.toFixed(0)} ms; ` +
       `their memory was free after ${removalSeconds.toFixed(1)} s`,
     `other reads, ${readsPerSecond} per second:`,
     ...table([

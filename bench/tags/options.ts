@@ -11,6 +11,7 @@ export interface TagsBenchOptions {
   readonly others: number
   readonly readsPerSecond: number
   readonly restSeconds: number
+  readonly rounds: number
   readonly firstPort: number
   readonly json: string | undefined
 }
@@ -22,11 +23,21 @@ export const USAGE: string = `npm run bench -- tags [options]
   --others N       entries without tags (100000)
   --reads N        reads of these per second (2000)
   --rest N         seconds of reads before the invalidation (10)
+  --rounds N       invalidations, each with new nodes (5)
   --port-base N    first of the three loopback ports used (7540)
   --json FILE      also write the results there
 `
 
-const TEXT_OPTIONS = ['entries', 'value-bytes', 'others', 'reads', 'rest', 'port-base', 'json'] as const
+const TEXT_OPTIONS = [
+  'entries',
+  'value-bytes',
+  'others',
+  'reads',
+  'rest',
+  'rounds',
+  'port-base',
+  'json',
+] as const
 
 /** @throws UsageError */
 export function parseOptions(args: readonly string[]): TagsBenchOptions | 'help' {
@@ -49,6 +60,7 @@ export function parseOptions(args: readonly string[]): TagsBenchOptions | 'help'
     others: whole('others', 100_000, 100, 10_000_000),
     readsPerSecond: whole('reads', 2000, 1, 1_000_000),
     restSeconds: whole('rest', 10, 1, 600),
+    rounds: whole('rounds', 5, 1, 100),
     firstPort: whole('port-base', 7540, 1024, 65_000),
     json: typeof json === 'string' ? json : undefined,
   }

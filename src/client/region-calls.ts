@@ -2,6 +2,7 @@
 
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Duration } from '../kernel/units.ts'
+import type { Topology } from '../topology/topology.ts'
 import { TTL_MS_MAX } from '../wire/operations.ts'
 import { errorOfCall, rejectWithCallers } from './calls/call-error.ts'
 import { encodeTags } from './calls/mutation.ts'
@@ -10,23 +11,22 @@ import type { RegionCalls } from './many-keys.ts'
 import { type CallOptions, durabilityCode, parseTtlMs, type WriteOptions } from './options.ts'
 import { type NodeStats, parseNodeStats, type Stats, sumStats } from './stats.ts'
 
-/** How a call goes through the partitions of a region. Between its steps, other calls find the nodes idle. */
+/** How a call goes through the partitions of a region. After each step it rests as long, so that others find the nodes idle. */
 interface Steps {
-  /** Partitions that are asked at the same time: in the first step, and at most. Each step doubles them. */
-  readonly partitionsFirst: number
-  readonly partitionsMax: number
-  /** After each step the client rests for so many times as long as the step took. */
-  readonly restFactor: number
+  /** Partitions that are asked at the same time. */
+  readonly partitions: number
+  /** Whether partitions of the same nodes go together, and share their messages. */
+  readonly isGrouped: boolean
   readonly restMsMax: number
+  /** Steps grow if the call would take longer: with many partitions, or with nodes that are far away. */
+  readonly aimMs: number
 }
 
 /** Each partition deletes all of its entries. */
-const CLEAR_STEPS: Steps = { partitionsFirst: 16, partitionsMax: 16, restFactor: 1, restMsMax: 5 }
-/**
- * Each partition logs a small record, which costs less than the messages of a step. The first ones cost more, in a node
- * that did so never before: its code is not compiled yet.
- */
-const INVALIDATION_STEPS: Steps = { partitionsFirst: 2, partitionsMax: 64, restFactor: 3, restMsMax: 12 }
+const CLEAR_STEPS: Steps = { partitions: 16, isGrouped: false, restMsMax: 5, aimMs: Number.POSITIVE_INFINITY }
+/** Each partition logs a small record. More of them at once keep a node busy for so long that others wait. */
+const INVALIDATION_STEPS: Steps = { partitions: 8, isGrouped: true, restMsMax: 2, aimMs: 700 }
+const STEP_PARTITIONS_MAX = 128
 
 /** Rejects with an error that says how many entries were deleted. */
 export async function clearRegion(calls: RegionCalls, given: WriteOptions | undefined): Promise<number> {
@@ -116,11 +116,20 @@ async function onEachPartition(
   change: (partition: number) => Promise<void>,
 ): Promise<void> {
   const { core } = starter
-  const { firstPartition, partitionCount } = region.group(core.router.topology)
-  const end = firstPartition + partitionCount
-  let count = steps.partitionsFirst
-  for (let from = firstPartition; from < end; ) {
-    const partitions = Array.from({ length: Math.min(count, end - from) }, (_, i) => from + i)
+  const { topology } = core.router
+  const { firstPartition, partitionCount: end } = region.group(topology)
+  const all = Array.from({ length: end }, (_, i) => firstPartition + i)
+  if (steps.isGrouped)
+    all.sort(
+      (a, b) =>
+        replicaOf(topology, a, 0) - replicaOf(topology, b, 0) ||
+        replicaOf(topology, a, 1) - replicaOf(topology, b, 1),
+    )
+  const dueMs = core.clock.nowMs() + steps.aimMs
+  let count = steps.partitions
+  let formerMs = 0
+  for (let from = 0; from < end; ) {
+    const partitions = all.slice(from, from + count)
     const startMs = core.clock.nowMs()
     const answers = await Promise.allSettled(partitions.map(change))
     const failures = answers.flatMap((answer) => (answer.status === 'rejected' ? [answer.reason] : []))
@@ -128,10 +137,20 @@ async function onEachPartition(
     if (failures.length > 0)
       throw failures.find((failure) => toCacheError(failure).outcome === 'unknown') ?? failures[0]
     from += count
-    count = Math.min(2 * count, steps.partitionsMax)
-    const restMs = Math.min(steps.restMsMax, steps.restFactor * (core.clock.nowMs() - startMs))
+    const restMs = Math.min(steps.restMsMax, core.clock.nowMs() - startMs)
     if (restMs > 0 && from < end) await core.rest(restMs)
+    const nowMs = core.clock.nowMs()
+    // One slow step says little.
+    const needed =
+      ((end - from) * Math.min(formerMs, nowMs - startMs)) / Math.max(steps.aimMs / 8, dueMs - nowMs)
+    count = Math.max(steps.partitions, Math.min(Math.round(needed), 2 * count, STEP_PARTITIONS_MAX))
+    formerMs = nowMs - startMs
   }
+}
+
+/** @param rank 0: the primary; 1: the backup that completes its quorum */
+function replicaOf({ partitions, nodes }: Topology, partition: number, rank: number): number {
+  return partitions[partition]?.inSync[rank] ?? nodes.length
 }
 
 /** Sums the statistics of the nodes that answer. Rejects if none does. */

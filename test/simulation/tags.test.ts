@@ -82,3 +82,17 @@ it('a client that is still connecting invalidates tags', async () => {
   await cluster.run(lazy.invalidateTags('t'))
   expect(await cluster.run(cache.get('k'))).toBeUndefined()
 })
+
+it('a client far from its nodes invalidates more partitions at a time', async () => {
+  cluster = await createTestCluster({ node: { partitionCount: 1024 }, network: { slowShare: 0 } })
+  const cache = await cluster.connect()
+  await cluster.run(
+    cache.mset(
+      KEYS.map((key) => [key, 'old'] as const),
+      { tags: 't' },
+    ),
+  )
+  for (const { nodeId } of cluster.nodes) cluster.network.delay('app', nodeId, 30)
+  await cluster.run(cache.invalidateTags('t'), 1000)
+  expect(await cluster.run(cache.mget(KEYS))).toEqual(KEYS.map(() => undefined))
+})
