@@ -75,14 +75,11 @@ const tsx = pathToFileURL(createRequire(import.meta.url).resolve('tsx')).href
 
 export interface JobOptions {
   readonly timeoutMs: number
-  /** Environment variables of the driver, in addition to those of this process. */
-  readonly variables?: Readonly<Record<string, string>>
 }
 
 /** @throws with the driver's own message when the job failed. */
 export function runJob<J extends Job>(job: J, options: JobOptions): Promise<JobResults[J['kind']]> {
-  const env = { ...process.env, ...options.variables }
-  const child = fork(driver, [], { execArgv: ['--import', tsx], env })
+  const child = fork(driver, [], { execArgv: ['--import', tsx] })
   return new Promise((resolve, reject) => {
     let answer: Answer = { error: 'the driver ended without an answer' }
     const timer = setTimeout(() => {

@@ -1,8 +1,15 @@
-/** Two clusters that differ in one point, measured in turns under the same load. */
+/**
+ * Two clusters that differ in one point, under the same load. The speed of a shared machine changes from second to second
+ * by more than what is measured here, so they take turns several times a second. Each pass has new nodes, since V8 does
+ * not compile the same code equally well each time.
+ */
 
-import { runJob } from '../peers/jobs.ts'
-import type { Servers } from '../peers/peer.ts'
+import { SeededRandom } from '../../src/kernel/random.ts'
+import { nowMs } from '../../test/chaos/monotonic.ts'
+import { connectRingcache, type RingcacheClient } from '../peers/clients/ringcache.ts'
+import { type DataSet, makeDataSet, type UserRecord } from '../peers/records.ts'
 import { type RingcacheSettings, startRingcache } from '../peers/servers/ringcache.ts'
+import { zipf } from '../peers/workload.ts'
 
 /** How nodes are configured and clients connect. */
 export interface Variant {
@@ -21,50 +28,84 @@ export interface Load {
 
 export const PLAIN: Variant = { name: 'plain', settings: {}, variables: {} }
 const CONCURRENCY = 256
-const WARMUP_SECONDS = 3
-const JOB_MARGIN_MS = 60_000
+const WARMUP_SECONDS = 6
+const TURN_MS = 100
 const PORTS_APART = 10
+const DRAWS = 2 ** 18
+/** YCSB's B: one call of so many is an update. */
+const UPDATE_EVERY = 20
 
 /** @returns the share of the throughput that `other` costs, as the median of the passes */
 export async function costOf(base: Variant, other: Variant, load: Load): Promise<number> {
-  const clusters: { variant: Variant; servers: Servers }[] = []
+  const data = makeDataSet(load.keys)
+  const costs: number[] = []
+  for (let pass = 0; pass < load.passes; pass++) {
+    await using first = await loadedCluster(base, load.portBase, data)
+    await using second = await loadedCluster(other, load.portBase + PORTS_APART, data)
+    await inTurns(first, second, WARMUP_SECONDS)
+    const [before, after] = await inTurns(first, second, load.seconds)
+    costs.push(1 - after / before)
+    console.log(`${base.name} ${shown(before)} op/s, ${other.name} ${shown(after)} op/s`)
+  }
+  return costs.sort((a, b) => a - b)[Math.floor(costs.length / 2)] as number
+}
+
+interface LoadedCluster extends AsyncDisposable {
+  /** @returns calls per second */
+  turn(): Promise<number>
+}
+
+/** @returns calls per second of each */
+async function inTurns(
+  first: LoadedCluster,
+  second: LoadedCluster,
+  seconds: number,
+): Promise<[number, number]> {
+  const turns = (1000 * seconds) / TURN_MS
+  const rates: [number, number] = [0, 0]
+  for (let turn = 0; turn < turns; turn++) {
+    rates[0] += (await first.turn()) / turns
+    rates[1] += (await second.turn()) / turns
+  }
+  return rates
+}
+
+async function loadedCluster(variant: Variant, port: number, data: DataSet): Promise<LoadedCluster> {
+  const servers = await startRingcache(port, variant.settings)
+  let cache: RingcacheClient<UserRecord> | undefined
+  const close = async (): Promise<void> => {
+    await cache?.close()
+    await servers.stop()
+  }
+  Object.assign(process.env, variant.variables)
   try {
-    for (const [at, variant] of [base, other].entries()) {
-      const servers = await startRingcache(load.portBase + at * PORTS_APART, variant.settings)
-      clusters.push({ variant, servers })
-      const job = { kind: 'load', peer: 'ringcache', addresses: servers.addresses, keys: load.keys } as const
-      await runJob(job, { timeoutMs: JOB_MARGIN_MS, variables: variant.variables })
-    }
-    const costs: number[] = []
-    for (let pass = 0; pass < load.passes; pass++) {
-      const rates = new Map<Variant, number>()
-      // In turns, so that both meet the same machine.
-      for (const { variant, servers } of pass % 2 === 0 ? clusters : [...clusters].reverse()) {
-        const { calls, seconds, mismatches } = await runJob(
-          {
-            kind: 'measure',
-            peer: 'ringcache',
-            addresses: servers.addresses,
-            serverPids: servers.pids,
-            workload: 'B',
-            concurrency: CONCURRENCY,
-            keys: load.keys,
-            seconds: load.seconds,
-            warmupSeconds: WARMUP_SECONDS,
-            profileFile: undefined,
-          },
-          { timeoutMs: load.seconds * 2000 + JOB_MARGIN_MS, variables: variant.variables },
-        )
-        if (mismatches > 0) throw new Error(`${variant.name}: ${mismatches} values were not what was stored`)
-        rates.set(variant, calls / seconds)
-      }
-      const [before, after] = [base, other].map((variant) => rates.get(variant) as number) as [number, number]
-      costs.push(1 - after / before)
-      console.log(`${base.name} ${shown(before)} op/s, ${other.name} ${shown(after)} op/s`)
-    }
-    return costs.sort((a, b) => a - b)[Math.floor(costs.length / 2)] as number
+    cache = await connectRingcache<UserRecord>(servers.addresses)
+    await cache.mset(data.keys.map((key, at) => [key, data.records[at] as UserRecord]))
+    return { turn: turnsOf(cache, data), [Symbol.asyncDispose]: close }
+  } catch (error) {
+    await close()
+    throw error
   } finally {
-    await Promise.all(clusters.map(({ servers }) => servers.stop()))
+    for (const name of Object.keys(variant.variables)) delete process.env[name]
+  }
+}
+
+function turnsOf(cache: RingcacheClient<UserRecord>, { keys, records }: DataSet): LoadedCluster['turn'] {
+  const draws = Uint32Array.from({ length: DRAWS }, zipf(keys.length, new SeededRandom(1)))
+  let calls = 0
+  const work = async (untilMs: number): Promise<void> => {
+    while (nowMs() < untilMs) {
+      const at = draws[++calls % DRAWS] as number
+      const key = keys[at] as string
+      const record = records[at] as UserRecord
+      if (calls % UPDATE_EVERY === 0) await cache.set(key, record)
+      else if ((await cache.get(key))?.id !== record.id) throw new Error(`${key} is not what was stored`)
+    }
+  }
+  return async () => {
+    const [startMs, before] = [nowMs(), calls]
+    await Promise.all(Array.from({ length: CONCURRENCY }, () => work(startMs + TURN_MS)))
+    return (1000 * (calls - before)) / (nowMs() - startMs)
   }
 }
 
