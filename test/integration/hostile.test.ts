@@ -81,7 +81,7 @@ describe('a node among hostile clients', () => {
 
   it('tells an unknown protocol version which ones it speaks', async () => {
     for (const [min, max] of [
-      [6, 9],
+      [7, 9],
       [0, 0],
       [65_535, 65_535],
     ] as const) {
@@ -89,7 +89,7 @@ describe('a node among hostile clients', () => {
       call.write(Buffer.from(hello(1, min, max)))
       expect(await error).toMatchObject({
         code: 'VERSION_MISMATCH',
-        message: expect.stringContaining(`1 to 5, the other side ${min} to ${max}`),
+        message: expect.stringContaining(`1 to 6, the other side ${min} to ${max}`),
       })
     }
   })

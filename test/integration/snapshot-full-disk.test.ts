@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -44,7 +44,11 @@ it('a disk too small for its snapshots costs those, and neither data nor changes
     await using node = await CacheNode.start({ config, nodeId: 'node1', log })
     await node.whenServing()
     await using cache = await connect({ nodes: [ADDRESS], timeout: 5000 })
+    // A snapshot of only the first entries would fit, and keep the room that the last one needs.
+    const ballast = join(disk.dataDir, 'ballast')
+    writeFileSync(ballast, Buffer.alloc(80 * 2 ** 20))
     for (let at = 0; at < KEYS; at++) await cache.set(`key-${at}`, randomBytes(VALUE_BYTES))
+    rmSync(ballast)
     const failed = () => warnings.filter(({ message }) => message.startsWith('no snapshot can be made'))
     for (let waits = 0; failed().length === 0; waits++) {
       expect(waits).toBeLessThan(200)
