@@ -388,6 +388,9 @@ export class CacheNode implements AsyncDisposable {
     const { state } = this.#core.status()
     this.#health.answering = state === 'serving' || state === 'no-role'
     this.#health.holdsReplicas = state === 'serving'
+    // A node that joins gets its first partitions a second later. Until then no client waits for it.
+    const ring = this.#core.control.topology?.ring
+    if (ring?.nodes.every(({ nodeId }) => nodeId !== this.nodeId) === true) this.#server.loadServices()
     const delayMs = state === 'starting' ? START_CHECK_MS : STATE_CHECK_MS
     this.#stateCheck = systemScheduler.after(delayMs, () => this.#report())
   }

@@ -68,9 +68,8 @@ export function takeoverSet(
   const members = partition.inSync.filter(isNodeUp)
   // A failure affects all partitions of a node at once, and nearly all are settled. This path allocates no lists for
   // them.
-  if (partition.unsettled.length === 0) {
-    if (members.length > 0 && holds(partition.primary, partition.inSync, members)) return members
-  }
+  if (partition.unsettled.length === 0)
+    return members.length > 0 && holds(partition.primary, partition.inSync, members) ? members : undefined
   const sets = setsToHold(partition, broken)
   if (validInSync(sets, members)) return members
   const named = new Set(sets.flatMap((set) => [set.primary, ...set.members]))

@@ -127,9 +127,14 @@ export function unexpectedFrame(type: number | undefined, where: string): CacheE
       )
 }
 
-/** Whether frames of this type contain chunks of large values. The receiver must copy their bytes at once. */
+/** Whether frames of this type contain chunks of large values or of partitions. The receiver must copy their bytes at once. */
 export function isChunk(type: number | undefined): boolean {
-  return type === FrameType.upload || type === FrameType.stage || type === FrameType.value
+  return (
+    type === FrameType.upload ||
+    type === FrameType.stage ||
+    type === FrameType.value ||
+    type === FrameType.syncRange
+  )
 }
 
 /** Starts a frame in `writer`, which is cleared first. */

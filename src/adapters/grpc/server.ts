@@ -64,6 +64,7 @@ const KEEPALIVE_TIMEOUT_MS = 5_000
 export class GrpcServer {
   readonly #options: GrpcServerOptions
   readonly #server: Server
+  readonly #usual: readonly LoadedOnce[]
   readonly #injector: ConnectionInjector
   readonly #listener: TcpServer
   readonly #tls: TlsPort | undefined
@@ -93,13 +94,17 @@ export class GrpcServer {
     takeStreams(this.#server, this.#take, (path) =>
       services.find((one) => path.startsWith(one.path))?.ready(),
     )
-    this.#loading = setTimeout(() => {
-      // What fails now is reported by the first call, which tries again.
-      for (const one of services) if (one.isUsual) one.ready()?.catch(() => {})
-    }, LOAD_AFTER_MS).unref()
+    this.#usual = services.filter(({ isUsual }) => isUsual)
+    this.#loading = setTimeout(() => this.loadServices(), LOAD_AFTER_MS).unref()
     const inject = (socket: Socket): void => this.#injector.injectConnection(socket)
     this.#tls = options.tls && new TlsPort(options.tls, inject)
     this.#listener = createServer({ noDelay: true }, (socket) => this.#connected(socket))
+  }
+
+  /** Loads the usual services now instead of some seconds after the start. */
+  loadServices(): void {
+    // What fails now is reported by the first call, which tries again.
+    for (const one of this.#usual) one.ready()?.catch(() => {})
   }
 
   /**

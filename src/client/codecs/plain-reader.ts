@@ -45,7 +45,7 @@ export class PlainReader {
   #view: DataView = new DataView(new ArrayBuffer(0))
   #at = 0
   #end = 0
-  /** The value's bytes as a Latin-1 string. */
+  /** The value's bytes as a Latin-1 string, from its first string on. */
   #text = ''
   #textStart = 0
   #depth = 0
@@ -66,8 +66,6 @@ export class PlainReader {
     }
     this.#at = start
     this.#end = end
-    this.#text = bytes.toString('latin1', start, end)
-    this.#textStart = start
     this.#depth = 0
     try {
       const value = this.#value()
@@ -143,6 +141,10 @@ export class PlainReader {
       if (view.getUint32(at) & 0x8080_8080) return bytes.toString('utf8', start, end)
     }
     for (; at < end; at++) if ((bytes[at] as number) >= 0x80) return bytes.toString('utf8', start, end)
+    if (this.#text === '') {
+      this.#text = bytes.toString('latin1', start, this.#end)
+      this.#textStart = start
+    }
     return this.#text.slice(start - this.#textStart, end - this.#textStart)
   }
 

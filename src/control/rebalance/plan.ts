@@ -47,7 +47,8 @@ export function nextMoves(
 ): TopologyChange[] {
   const wanted = wantedPlacement(topology)
   // Computed once per node, since there are many partitions.
-  const able = topology.nodes.map(({ state }, node) => state === 'active' && isReachable(node))
+  const reachable = topology.nodes.map((_, node) => isReachable(node))
+  const able = topology.nodes.map(({ state }, node) => state === 'active' && reachable[node] === true)
   const incoming = topology.nodes.map(() => 0)
   const outgoing = topology.nodes.map(() => 0)
   for (const { primary, learners } of topology.partitions) {
@@ -69,7 +70,8 @@ export function nextMoves(
       if (!places.includes(node)) dropped.push({ ...at, node, session })
     const copies = record.inSync.filter((node) => isUp(topology.nodes[node]?.state)).length
     for (const node of places) {
-      if (able[node] !== true) continue
+      // A primary that is about to be replaced copies nothing.
+      if (able[node] !== true || reachable[record.primary] !== true) continue
       if (record.inSync.includes(node) || record.learners.some((learner) => learner.node === node)) continue
       if (isKept(record, node)) continue
       lacks.push({ partition, node, copies, isRepair: copies < places.length })

@@ -18,7 +18,7 @@ import type { Epoch, PartitionEpoch } from '../../kernel/ids.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
-import { FrameType, finishFrame, REQUEST_FRAME_BYTES_TARGET } from '../../wire/frames.ts'
+import { FrameType, REQUEST_FRAME_BYTES_TARGET } from '../../wire/frames.ts'
 import {
   beginSyncFrame,
   encodeSyncBegin,
@@ -57,7 +57,8 @@ export interface SyncSourceParts extends NodeState {
 }
 
 const WINDOW_BYTES = 1024 * 1024
-const SLICE_BYTES = 64 * 1024
+/** Limits slices of large entries, which cost little per byte. SLICE_MS limits those of small ones. */
+const SLICE_BYTES = 256 * 1024
 const SLICE_MS = 2
 /** Size of a range, and unacknowledged bytes of all ranges, of copies that only move data while clients are served. */
 const SHARED_RANGE_BYTES = 32 * 1024
@@ -395,7 +396,7 @@ export class SyncSource {
           beginSyncFrame(w, FrameType.syncEnd, session.name)
           w.uint48(session.replica.lastSequence)
           session.phase = { kind: 'ending' }
-          return this.#send(peer, finishFrame(w))
+          return this.#send(peer, w)
         }
         if (session.inFlightBytes >= WINDOW_BYTES) return 0
         if (rests && this.#inFlightBytes() >= SHARED_WINDOW_BYTES) return 0
@@ -437,12 +438,12 @@ export class SyncSource {
           w.blob(one.payload ?? NOTHING)
         }
         if (w.length < REQUEST_FRAME_BYTES_TARGET) continue
-        this.#send(peer, finishFrame(w))
+        this.#send(peer, w)
         beginSyncFrame(w, FrameType.syncIds, session.name)
       }
     }
     if (w.length === empty) return 1
-    return this.#send(peer, finishFrame(w))
+    return this.#send(peer, w)
   }
 
   #sendRange(session: SyncSession, peer: LogSender, bytesTarget: number): number {
@@ -482,16 +483,17 @@ export class SyncSource {
     w.uint32(toHash)
     cutter.write(w, (value) => range?.stages.get(value))
     stages.sent(session.rangeNumber)
-    const bytes = this.#send(peer, finishFrame(w))
+    const bytes = this.#send(peer, w)
     session.sent(fromHash, toHash + 1, bytes)
     return bytes
   }
 
-  #send(peer: LogSender, message: Uint8Array): number {
-    peer.send(message)
-    this.sentBytes += message.length
-    this.#rate.spend(message.length)
-    return message.length
+  #send(peer: LogSender, w: ByteWriter): number {
+    const { length } = w
+    peer.sendWritten(w)
+    this.sentBytes += length
+    this.#rate.spend(length)
+    return length
   }
 }
 

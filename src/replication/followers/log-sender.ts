@@ -261,6 +261,11 @@ export class LogSender {
     return true
   }
 
+  /** As `send`, for the frame in the writer, which needs no memory of its own then. */
+  sendWritten(w: ByteWriter): void {
+    if (this.#following && this.#stream !== undefined) sendFrame(this.#stream, w)
+  }
+
   /**
    * A write waits for this peer's acknowledgement. An idle peer is sent to at once. Otherwise the records wait until
    * the frame in flight is acknowledged and share the next one, so frames grow with the load.
