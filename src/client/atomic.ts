@@ -119,7 +119,8 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
     return this.#add('atomic.set', key, () => {
       const region = this.#region
       const { values } = this.#starter.core
-      const own = this.#starter.check('atomic.set', options)
+      // The check has warned of `grace`. Nodes would refuse the whole frame for it.
+      const { grace: _grace, ...own }: SetOptions = this.#starter.check('atomic.set', options) ?? {}
       const mutation = setMutation(values, region, key, value, own, this.#defaults, INLINE_VALUE_BYTES_MAX)
       this.#writes.push({ key, mutation })
     })

@@ -22,7 +22,12 @@ import type { ConnectionEvent, ConnectionState, EventDetails, LoaderError } from
 import { openKeys } from './encryption.ts'
 import type { Entry } from './entry.ts'
 import { withFallback } from './fallback.ts'
-import { type InvalidationStrategy, invalidate, registerStrategy } from './invalidation.ts'
+import {
+  type InvalidatedRegion,
+  type InvalidationStrategy,
+  invalidate,
+  registerStrategy,
+} from './invalidation.ts'
 import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
 import { getOrSet, getOrSetMany, wrap } from './loading/loading-calls.ts'
 import type { Lock } from './locks/lock.ts'
@@ -67,6 +72,7 @@ import { clearRegion, type InvalidateTagsOptions, invalidateTags, regionStats } 
 import { changeAndReturn } from './returned-values.ts'
 import { Scan } from './scan.ts'
 import type { Stats } from './stats.ts'
+import { thoroughScan } from './thorough-scan.ts'
 import type { KeyPattern, Watch, WatchOptions } from './watching/watch.ts'
 import { watch } from './watching/watching-calls.ts'
 
@@ -288,7 +294,13 @@ export class CacheClient<V = unknown> implements Cache<V> {
   }
 
   invalidate(strategy: string, ...args: readonly unknown[]): Promise<void> {
-    return invalidate(this, this.#core.strategies, strategy, args)
+    const region: InvalidatedRegion = {
+      delete: (key) => this.delete(key),
+      mdelete: (keys) => this.mdelete(keys),
+      scan: (pattern) => thoroughScan(this.#calls, 'scan', pattern, undefined, 0),
+      invalidateTags: (tags) => this.invalidateTags(tags),
+    }
+    return invalidate(region, this.#core.strategies, strategy, args)
   }
 
   registerInvalidationStrategy(name: string, strategy: InvalidationStrategy): void {

@@ -66,6 +66,8 @@ export class ClientCore implements CallServices {
   readonly pending: PendingBudget
   readonly signals: Signals = new Signals()
   readonly status: ConnectionStatus
+  /** Stands around all loaders. */
+  readonly breaker: Breaker
   /** Set if the client has near caches. */
   readonly near: NearCaches | undefined
   readonly #credentials: Credentials
@@ -95,6 +97,7 @@ export class ClientCore implements CallServices {
     this.settings = settings
     this.clock = new TurnClock(ports.clock, ports.scheduler)
     this.status = new ConnectionStatus(ports.scheduler)
+    this.breaker = new Breaker(ports.clock, settings.breaker)
     const { localNode } = ports
     const places = localNode && new PendingPlaces()
     this.pending = new PendingCount(settings.maxPending, ports.processHold, places)
@@ -188,7 +191,7 @@ export class ClientCore implements CallServices {
   /** The loads of all regions. */
   get loads(): GetOrSet {
     const { clock, scheduler, random, processHold } = this.#ports
-    const { ttlMs, durability, breaker } = this.settings
+    const { ttlMs, durability } = this.settings
     this.#loads ??= new GetOrSet({
       core: this,
       clock,
@@ -196,7 +199,6 @@ export class ClientCore implements CallServices {
       processHold,
       random,
       defaults: { ttlMs, durability },
-      breaker: new Breaker(clock, breaker),
       durations: new LoadDurations(),
       report: (key, error) => this.status.loaderFailed({ key, error }),
     })
@@ -215,6 +217,10 @@ export class ClientCore implements CallServices {
     const { timeoutMs } = this.settings
     this.#locking ??= new Locking({ core: this, clock, scheduler, random, timeoutMs, brokenRules })
     return this.#locking
+  }
+
+  get brokenRules(): BrokenRules | undefined {
+    return this.#ports.brokenRules
   }
 
   get random(): Random {

@@ -6,29 +6,32 @@ import { CacheError } from '../kernel/errors.ts'
 export type InvalidationStrategy = (...args: readonly never[]) => unknown
 
 /** What strategies need of a region. */
-interface Region {
+export interface InvalidatedRegion {
   delete(key: string): Promise<boolean>
   mdelete(keys: AsyncIterable<string>): Promise<number>
+  /** Includes stale entries, and keys that are being loaded: a delete ends their loads (R49). */
   scan(pattern: string): AsyncIterable<string>
   invalidateTags(tags: readonly string[]): Promise<void>
 }
 
 /** Deletes an entry and all whose key begins with its key and a colon. */
-async function cascade(region: Region, [key]: readonly unknown[]): Promise<void> {
+async function cascade(region: InvalidatedRegion, [key]: readonly unknown[]): Promise<void> {
   const name = text(key, "the key: invalidate('cascade', 'user:1')")
-  const below = `${name.replaceAll(/[*?[\]\\]/g, '\\$&')}:*`
-  await Promise.all([region.delete(name), region.mdelete(region.scan(below))])
+  const below = region.scan(`${name.replaceAll(/[*?[\]\\]/g, '\\$&')}:*`)
+  await Promise.all([region.delete(name), region.mdelete(below)])
 }
 
-async function byPattern(region: Region, [pattern]: readonly unknown[]): Promise<void> {
+async function byPattern(region: InvalidatedRegion, [pattern]: readonly unknown[]): Promise<void> {
   await region.mdelete(region.scan(text(pattern, "the pattern: invalidate('pattern', 'user:*')")))
 }
 
-async function byTag(region: Region, tags: readonly unknown[]): Promise<void> {
+async function byTag(region: InvalidatedRegion, tags: readonly unknown[]): Promise<void> {
   await region.invalidateTags(tags.flat().map((tag) => text(tag, "tags: invalidate('tag', 'users')")))
 }
 
-const BUILT_IN: Readonly<Record<string, (region: Region, args: readonly unknown[]) => Promise<void>>> = {
+const BUILT_IN: Readonly<
+  Record<string, (region: InvalidatedRegion, args: readonly unknown[]) => Promise<void>>
+> = {
   cascade,
   pattern: byPattern,
   tag: byTag,
@@ -36,7 +39,7 @@ const BUILT_IN: Readonly<Record<string, (region: Region, args: readonly unknown[
 
 /** @param own strategies of the application, by name */
 export async function invalidate(
-  region: Region,
+  region: InvalidatedRegion,
   own: ReadonlyMap<string, InvalidationStrategy>,
   strategy: string,
   args: readonly unknown[],

@@ -63,6 +63,11 @@ class LazyClient<V> extends CacheClient<V> {
     return super.invalidateTags(tags, options)
   }
 
+  override async invalidate(strategy: string, ...args: readonly unknown[]): Promise<void> {
+    if (!this.#core.strategies.has(strategy)) await this.#contact(undefined)
+    return super.invalidate(strategy, ...args)
+  }
+
   override async reencrypt(options?: ReencryptOptions): Promise<ReencryptProgress> {
     await this.#contact(options)
     return super.reencrypt(options)

@@ -158,7 +158,7 @@ async function sendKeys<O extends CallOptions>(
 }
 
 /** Refuses a string, which is iterable but is not a list of keys. */
-function listOf<T extends Iterable<string> | AsyncIterable<string>>(keys: T, method: string): T {
+export function listOf<T extends Iterable<string> | AsyncIterable<string>>(keys: T, method: string): T {
   const isList =
     typeof keys === 'object' &&
     keys !== null &&

@@ -55,6 +55,9 @@ const CALLERS_FAULT: ReadonlySet<string> = new Set([
   'WRONG_TYPE',
   'UNSUPPORTED',
   'ABORTED',
+  'CLOSED',
+  'UNAUTHENTICATED',
+  'PERMISSION_DENIED',
 ])
 
 export async function rateLimit(
@@ -73,7 +76,9 @@ export async function rateLimit(
   } catch (thrown) {
     const error = toCacheError(thrown)
     const instead = given?.whenUnavailable ?? 'throw'
-    if (instead === 'throw' || CALLERS_FAULT.has(error.code)) throw thrown
+    // From a node, CLOSED means that it is stopping.
+    const isOfNode = error.code === 'CLOSED' && error.node !== undefined
+    if (instead === 'throw' || (CALLERS_FAULT.has(error.code) && !isOfNode)) throw thrown
     const { limit, cost = 1 } = given
     const windowMs = parseSpanMs(given.window, 'window')
     const allowed = instead === 'allow'

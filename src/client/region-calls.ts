@@ -1,6 +1,7 @@
 /** Calls on a whole region: clear, invalidateTags and stats. */
 
 import { CacheError, toCacheError } from '../kernel/errors.ts'
+import { keeps } from '../kernel/rule-switch.ts'
 import type { Duration } from '../kernel/units.ts'
 import type { Topology } from '../topology/topology.ts'
 import { TTL_MS_MAX } from '../wire/operations.ts'
@@ -125,11 +126,14 @@ async function onEachPartition(
         replicaOf(topology, a, 0) - replicaOf(topology, b, 0) ||
         replicaOf(topology, a, 1) - replicaOf(topology, b, 1),
     )
+  const followsMoves = keeps(core.brokenRules, 'invalidation-by-partition')
+  const isAsked = (partition: number): boolean =>
+    followsMoves || replicaOf(core.router.topology, partition, 0) === replicaOf(topology, partition, 0)
   const dueMs = core.clock.nowMs() + steps.aimMs
   let count = steps.partitions
   let formerMs = 0
   for (let from = 0; from < end; ) {
-    const partitions = all.slice(from, from + count)
+    const partitions = all.slice(from, from + count).filter(isAsked)
     const startMs = core.clock.nowMs()
     const answers = await Promise.allSettled(partitions.map(change))
     const failures = answers.flatMap((answer) => (answer.status === 'rejected' ? [answer.reason] : []))

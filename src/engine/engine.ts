@@ -704,11 +704,12 @@ export class Engine {
     tag: Uint8Array,
     start: number,
     end: number,
+    nowMs: number,
   ): boolean {
     const { invalidations } = this.#partitions[this.#word(e, RECORD_SLOTS) >>> 16] as Partition
     if (invalidations === undefined) return false
     const hash = this.#tags.hash(this.regionId(e), tag, start, end)
-    return this.createdAtMs(e) <= invalidations.invalidatedMs(hash, isStaleAccepted)
+    return this.createdAtMs(e) <= invalidations.invalidatedMs(hash, isStaleAccepted, nowMs)
   }
 
   // Budgets and time

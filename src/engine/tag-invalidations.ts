@@ -29,8 +29,12 @@ export interface PendingInvalidation {
 export const PENDING_MAX = 256
 const HISTORY_TAGS_MAX = 1024
 const HISTORY_TAGS_MIN = 16
-/** Hash of the tag, time of its last invalidation, and of the last one that left no stale entries. */
-const COLUMNS = 3
+/**
+ * Hash of the tag, time of its last invalidation, that of the last one that leaves no stale entries, and when those end
+ * that later ones leave. The end is not written: in a copy it counts as past.
+ */
+const COLUMNS = 4
+const WRITTEN_COLUMNS = 3
 /** In place of the hash 0, which marks a free row. */
 const ZERO = 1
 
@@ -54,7 +58,12 @@ export class TagInvalidations {
     this.settle(settled)
     this.pending.push(invalidation)
     const { timeMs, graceMaxMs } = invalidation
-    this.#remember(tagHash, timeMs, graceMaxMs === 0 ? timeMs : 0)
+    const row = this.#find(tagHash)
+    const [, lastMs = 0, , endMs = 0] = row < 0 ? [] : this.#rows.subarray(row, row + COLUMNS)
+    // With one end for all stale entries of the tag, the earliest counts.
+    if (graceMaxMs === 0) this.#remember(tagHash, timeMs, timeMs, 0)
+    else if (endMs > timeMs) this.#remember(tagHash, timeMs, 0, Math.min(endMs, timeMs + graceMaxMs))
+    else this.#remember(tagHash, timeMs, lastMs, timeMs + graceMaxMs)
   }
 
   settle(sequence: number): void {
@@ -66,10 +75,11 @@ export class TagInvalidations {
    * When the tag was invalidated last.
    * @param isStaleAccepted whether invalidations that left stale entries do not count
    */
-  invalidatedMs(tagHash: number, isStaleAccepted: boolean): number {
+  invalidatedMs(tagHash: number, isStaleAccepted: boolean, nowMs: number): number {
     const row = this.#find(tagHash)
     if (row < 0 || this.#rows[row] === 0) return this.floorMs
-    return Math.max(this.floorMs, this.#rows[row + (isStaleAccepted ? 2 : 1)] as number)
+    const hasStale = isStaleAccepted && nowMs < (this.#rows[row + 3] as number)
+    return Math.max(this.floorMs, this.#rows[row + (hasStale ? 2 : 1)] as number)
   }
 
   write(w: ByteWriter): void {
@@ -85,7 +95,7 @@ export class TagInvalidations {
     w.varint(this.#count)
     for (let row = 0; row < this.#rows.length; row += COLUMNS) {
       if (this.#rows[row] === 0) continue
-      for (let column = 0; column < COLUMNS; column++) w.float64(this.#rows[row + column] as number)
+      for (let column = 0; column < WRITTEN_COLUMNS; column++) w.float64(this.#rows[row + column] as number)
     }
   }
 
@@ -105,12 +115,12 @@ export class TagInvalidations {
     for (let left = r.varint(); left > 0; left--) {
       const tagHash = r.float64()
       if (tagHash !== tagHash >>> 0) throw new CacheError('PROTOCOL_ERROR', `the hash ${tagHash} of a tag`)
-      read.#remember(tagHash, readTime(r), readTime(r))
+      read.#remember(tagHash, readTime(r), readTime(r), 0)
     }
     return read
   }
 
-  #remember(tagHash: number, timeMs: number, goneMs: number): void {
+  #remember(tagHash: number, timeMs: number, goneMs: number, endMs: number): void {
     if (2 * (this.#count + 1) * COLUMNS > this.#rows.length) this.#grow()
     const row = this.#find(tagHash)
     if (this.#rows[row] === 0) {
@@ -120,6 +130,7 @@ export class TagInvalidations {
     }
     this.#rows[row + 1] = timeMs
     if (goneMs > 0) this.#rows[row + 2] = goneMs
+    this.#rows[row + 3] = endMs
   }
 
   /** The row of the hash, or the free one where it belongs; −1 if there are no rows. */
@@ -149,7 +160,13 @@ export class TagInvalidations {
     const tags = Math.max(HISTORY_TAGS_MIN, 2 ** Math.ceil(Math.log2(kept.length + 1)))
     this.#rows = new Float64Array(2 * tags * COLUMNS)
     this.#count = 0
-    for (const row of kept) this.#remember(old[row] as number, old[row + 1] as number, old[row + 2] as number)
+    for (const row of kept)
+      this.#remember(
+        old[row] as number,
+        old[row + 1] as number,
+        old[row + 2] as number,
+        old[row + 3] as number,
+      )
   }
 }
 

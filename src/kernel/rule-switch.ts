@@ -100,6 +100,8 @@ export const RULES = [
   'hidden-until-removed',
   /** An entry loaded before the invalidation of a tag is absent to reads that name the tag (R57). */
   'load-dated-by-grant',
+  /** An invalidation reaches each partition, also one that moves meanwhile (R58). */
+  'invalidation-by-partition',
   /** A silent process is replaced once so many members do not hear it that it has no majority (R60). */
   'silence-of-majority',
   /** Members look for silence after they have read what arrived during a stall (R61). */
@@ -146,6 +148,14 @@ export const RULES = [
   'coherent-in-order',
   /** A new primary waits for clients of which only an earlier one knows (R79). */
   'coherent-takeover-waits',
+  /** A near cache reads the clock at each hit (R73). */
+  'near-reads-clock',
+  /** Coherent regions send no new values to near caches (R77). */
+  'coherent-no-update',
+  /** The lease of a client runs on when its stream ends (R76). */
+  'coherent-lease-outlasts-stream',
+  /** Clients drop a partition before it is handed over (R79). */
+  'coherent-move-drops',
   /** The fencing token of a lock is the version of its grant (R85). */
   'lock-token-is-version',
   /** A lock is granted once a quorum holds the grant (R86). */

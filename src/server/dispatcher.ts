@@ -19,7 +19,16 @@ import { reservedForOthers } from '../replication/state/reserved-entries.ts'
 import { type Grants, May } from '../security/access.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../wire/frames.ts'
-import { FetchMode, Flag, NameKind, Opcode, type Operation, ReadCode, tagRanges } from '../wire/operations.ts'
+import {
+  FetchMode,
+  Flag,
+  NameKind,
+  Opcode,
+  type Operation,
+  ReadCode,
+  tagRanges,
+  tagsOf,
+} from '../wire/operations.ts'
 import { Status, writeResult } from '../wire/results.ts'
 import { Glob } from './glob.ts'
 import type { NearFeed } from './near-feed.ts'
@@ -30,6 +39,9 @@ const SCAN_BYTES_MAX = 128 * 1024
 /** A page of a scan ends after the bucket in which this much time has passed: other requests wait meanwhile. */
 const SCAN_MS_MAX = 5
 const BUCKETS = 64
+const BUCKET_SHIFT = 26
+/** A wait ends up to 50 ms late. A client with less time would take that for a dead node, so it asks again instead. */
+const FETCH_WAIT_MS_MIN = 100
 
 export interface DispatcherPorts {
   readonly engine: Engine
@@ -161,7 +173,7 @@ export class Dispatcher {
     const shown = isHeld ? new ToldSink(sink, replicator.untold, replica.partition, hash) : sink
     const waiting = (): Outcome => new Outcome(shown, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
     if (status === Status.again) {
-      if (canWait && op.mode !== FetchMode.refresh)
+      if (canWait && timeoutMs >= FETCH_WAIT_MS_MIN && op.mode !== FetchMode.refresh)
         replicator.fillLeases.await(replica.partition, hash, waiting())
       else writeResult(w, requestId, status)
       return
@@ -234,6 +246,7 @@ export class Dispatcher {
       op.regionId,
       holder,
       op.leaseMs,
+      body.subarray(op.keyStart, op.keyEnd),
     )
     const held = fresh !== NO_ENTRY ? fresh : this.#visible(replica, op, body, hash, nowMs, true)
     const shown = held === NO_ENTRY ? undefined : held
@@ -269,7 +282,7 @@ export class Dispatcher {
     const isHeld =
       op.leaseMs > 0
         ? fillLeases.renew(partition, hash, op.token)
-        : fillLeases.release(partition, hash, op.token)
+        : fillLeases.release(partition, hash, op.token, tagsOf(op, body))
     writeResult(w, requestId, isHeld ? Status.ok : Status.absent)
   }
 
@@ -288,7 +301,15 @@ export class Dispatcher {
   ): void {
     const { engine, replicator } = this.#ports
     if (replica.role !== 'primary' || op.tagCount > 0) return
-    const isCoherent = replicator.region(op.regionId)?.coherent === true
+    const region = replicator.region(op.regionId)
+    const isCoherent = region?.coherent === true
+    // A `get` there promises more than a kept answer can.
+    if (
+      op.opcode === Opcode.fetch &&
+      !isCoherent &&
+      (region?.read === 'majority' || region?.read === 'linearizable')
+    )
+      return
     // Whoever takes over must not wait for leases that begin now.
     if (isCoherent && replica.frozen) return
     if (this.#access.readKind(op) !== 'primary') return
@@ -318,9 +339,13 @@ export class Dispatcher {
     const freshness = engine.freshness(entry, nowMs)
     if (freshness === Freshness.gone || (freshness === Freshness.stale && !isStaleAccepted)) return NO_ENTRY
     if (!engine.admits(entry, op.roles)) return NO_ENTRY
+    op.isStaleByTag = false
     if (op.tagCount === 0) return entry
-    for (const { start, end } of tagRanges(op, body))
-      if (engine.isInvalidated(entry, isStaleAccepted, body, start, end)) return NO_ENTRY
+    for (const { start, end } of tagRanges(op, body)) {
+      if (!engine.isInvalidated(entry, false, body, start, end, nowMs)) continue
+      if (engine.isInvalidated(entry, isStaleAccepted, body, start, end, nowMs)) return NO_ENTRY
+      op.isStaleByTag = true
+    }
     return entry
   }
 
@@ -507,6 +532,14 @@ export class Dispatcher {
       })
       isDue = clock.monotonicMs() - begunMs >= SCAN_MS_MAX
     }
+    const loads = op.flags & Flag.stale ? replicator.fillLeases.loading(op.partition, op.regionId) : []
+    for (const { hash, key } of loads) {
+      const at = hash >>> BUCKET_SHIFT
+      if (at < op.bucket || at >= bucket || !glob.matches(key, 0, key.length)) continue
+      if (grants?.allow(May.read, key, 0, key.length) === false) continue
+      keys.blob(key)
+      count++
+    }
     writeResult(w, requestId, Status.ok)
     w.varint(bucket)
     w.varint(count)
@@ -531,7 +564,7 @@ export class Dispatcher {
     const withHead = op.opcode === Opcode.getEntry
     if (bytes <= INLINE_VALUE_BYTES_MAX) {
       writeResult(w, requestId, Status.ok)
-      if (withHead) writeEntryHead(engine, entry, w, op.clientVersion)
+      if (withHead) writeEntryHead(engine, entry, w, op.clientVersion, op.isStaleByTag)
       else w.uint8(engine.codec(entry))
       writeEntryValue(engine, entry, w)
       return
@@ -543,7 +576,7 @@ export class Dispatcher {
       return
     }
     writeResult(w, requestId, Status.chunked)
-    if (withHead) writeEntryHead(engine, entry, w, op.clientVersion)
+    if (withHead) writeEntryHead(engine, entry, w, op.clientVersion, op.isStaleByTag)
     else w.uint8(engine.codec(entry))
     w.varint(bytes)
     download(requestId, value)

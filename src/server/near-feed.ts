@@ -229,7 +229,7 @@ export class NearFeed implements Keeper {
     const { clock, kept, scheduler } = this.#ports
     const leftMs = this.#leaseUntilMs - clock.monotonicMs()
     const gone = (): void => kept.gone(this)
-    if (leftMs > 0 && kept.hasLeases) scheduler.after(leftMs, gone)
+    if (leftMs > 0 && kept.hasLeases && kept.leasesOutlastStreams) scheduler.after(leftMs, gone)
     // Not at once: a record may be telling its clients of a change.
     else scheduler.nextTurn(gone)
   }

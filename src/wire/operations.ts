@@ -99,7 +99,7 @@ export const Flag = {
   condition: 0x30,
   /** Set: tags follow. Reads: further tags to check follow; version 2. */
   tags: 0x40,
-  /** Delete: keeps the entry as a stale one for its grace period; version 2. Scan: lists stale entries, too; version 6. */
+  /** Delete: keeps the entry as a stale one for its grace period; version 2. Scan: lists stale entries and loads, too; version 6. */
   stale: 0x40,
   /** Writes: the operation id belongs to another session of this client; its id follows. */
   session: 0x80,
@@ -180,6 +180,8 @@ export class Operation {
   clientVersion = 0
   /** Roles of the caller, for entries that are reserved for some. */
   roles: RoleTags
+  /** Reads: one of the tags that it names has made the entry stale. Set when the entry is looked up. */
+  isStaleByTag = false
   opcode = 0
   flags = 0
   /** Milliseconds; 0: the stream's timeout. */
@@ -330,6 +332,7 @@ export function readOperation(r: ByteReader, op: Operation): void {
       readTarget(r, op)
       op.token = r.varint()
       op.leaseMs = r.varint()
+      readTags(r, op)
       return
     case Opcode.set:
     case Opcode.rewrite:

@@ -1,6 +1,6 @@
 /** What changes do to entries that are being loaded, or are stale. */
 
-import { afterEach, beforeEach, expect, it } from 'vitest'
+import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import { createTestCluster, type TestCluster } from '../../src/testing/test-cluster.ts'
 
@@ -18,6 +18,7 @@ const CHANGES: Readonly<Record<string, () => Promise<unknown>>> = {
   mdelete: () => cache.mdelete(['k', 'other']),
   'atomic delete': () => cache.atomic().delete('k').execute(),
   clear: () => cache.clear(),
+  pattern: () => cache.invalidate('pattern', 'k*'),
   invalidateTags: () => cache.invalidateTags('t'),
   'invalidateTags as stale': () => cache.invalidateTags('t', { mode: 'stale' }),
 }
@@ -48,4 +49,134 @@ it('an atomic group deletes a stale entry, too', async () => {
   expect(await cluster.run(cache.get('k', { allowStale: true }))).toBe('old')
   await cluster.run(cache.atomic().delete('k').execute())
   expect(await cluster.run(cache.get('k', { allowStale: true }))).toBeUndefined()
+})
+
+const after = <T>(ms: number, value: T) =>
+  new Promise<T>((resolve) => cluster.clientHost('app').after(ms, () => resolve(value)))
+const down = () => Promise.reject(new Error('the database is down'))
+
+it.each([
+  ['pattern', 'k:*'],
+  ['cascade', 'k'],
+])('invalidate by %s deletes stale entries', async (strategy, target) => {
+  await cluster.run(cache.set('k:1', 'old', { ttl: 50, grace: '1m' }))
+  await cluster.time.advance(100)
+  await cluster.run(cache.invalidate(strategy, target))
+  expect(await cluster.run(cache.get('k:1', { allowStale: true }))).toBeUndefined()
+})
+
+it('callers share a value that can not be stored', async () => {
+  cache.on('loaderError', () => {})
+  const value = { method: () => 1 }
+  const load = vi.fn(() => after(200, value))
+  const values = await cluster.run(Promise.all(Array.from({ length: 50 }, () => cache.getOrSet('k', load))))
+  expect(new Set(values)).toEqual(new Set([value]))
+  expect(load).toHaveBeenCalledOnce()
+})
+
+it.each([
+  ['t', 'new'],
+  ['other', undefined],
+])('that a load found nothing is not shared once its tag is invalidated (%s)', async (tag, expected) => {
+  void cache.getOrSet('k', () => after(400, undefined), { tags: 't' })
+  await cluster.time.advance(100)
+  await cluster.run(cache.invalidateTags(tag))
+  expect(await cluster.run(cache.getOrSet('k', () => 'new', { tags: 't' }))).toBe(expected)
+})
+
+it('a load may take its whole hardTimeout', async () => {
+  const load = vi.fn(() => after(35_000, 1))
+  expect(
+    await cluster.run(Promise.all([1, 2].map(() => cache.getOrSet('k', load, { hardTimeout: '2m' })))),
+  ).toEqual([1, 1])
+  expect(load).toHaveBeenCalledOnce()
+})
+
+it('with a short cacheTimeout, others wait, and one late renewal costs no right', async () => {
+  cluster.close()
+  cluster = await createTestCluster({ network: { slowShare: 0 } })
+  cache = await cluster.connect()
+  const load = vi.fn(() => after(5000, 1))
+  await cluster.run(Promise.all([1, 2].map(() => cache.getOrSet('j', load, { cacheTimeout: 50 }))))
+  expect(load).toHaveBeenCalledOnce()
+  const loading = cache.getOrSet('k', load, { cacheTimeout: 50 })
+  await cluster.time.advance(300)
+  for (const { nodeId } of cluster.nodes) cluster.network.delay(nodeId, 'app', 150)
+  await cluster.time.advance(400)
+  cluster.network.healAll()
+  await cluster.run(loading)
+  expect(await cluster.run(cache.get('k'))).toBe(1)
+})
+
+it('an entry that never expires has its grace', async () => {
+  await cluster.run(cache.set('k', 'old', { ttl: 'never', grace: '2s' }))
+  await cluster.run(cache.delete('k', { mode: 'stale' }))
+  expect(await cluster.run(cache.getEntry('k', { allowStale: true }))).toMatchObject({ stale: true })
+  await cluster.time.advance(2100)
+  expect(await cluster.run(cache.get('k', { allowStale: true }))).toBeUndefined()
+})
+
+it('a tag that a read names makes an entry stale now, and absent after expireAfter', async () => {
+  const read = () => cluster.run(cache.getEntry('k', { tags: 't', allowStale: true }))
+  await cluster.run(cache.set('k', 'old'))
+  await cluster.run(cache.invalidateTags('t', { mode: 'stale', expireAfter: '2s' }))
+  expect(await read()).toMatchObject({ value: 'old', stale: true })
+  expect(await cluster.run(cache.getEntry('k'))).toMatchObject({ stale: false })
+  await cluster.time.advance(2000)
+  expect(await read()).toBeUndefined()
+  await cluster.run(cache.invalidateTags('t', { mode: 'stale' }))
+  expect(await read()).toBeUndefined()
+})
+
+it('the breaker counts a load of many keys once', async () => {
+  const guarded = await cluster.connect({ circuitBreaker: { failures: 2, retryAfter: '1s' } })
+  const keys = ['a', 'b', 'c']
+  for (const message of ['is down', 'is down', 'last 2 loads']) {
+    await expect(cluster.run(guarded.getOrSetMany(keys, down))).rejects.toThrow(message)
+    await cluster.time.advance(200)
+  }
+  await cluster.time.advance(1000)
+  expect(await cluster.run(guarded.getOrSetMany(keys, (missing) => missing))).toEqual(keys)
+})
+
+it('a refresh that failed waits for graceBackoff, and an aborted call loads nothing', async () => {
+  cache.on('loaderError', () => {})
+  await cluster.run(cache.set('k', 1, { ttl: '10s' }))
+  const load = vi.fn(down)
+  await expect(cluster.run(cache.getOrSet('j', load, { signal: AbortSignal.abort() }))).rejects.toMatchObject(
+    { code: 'ABORTED' },
+  )
+  for (let i = 0; i < 10; i++) {
+    await cluster.time.advance(300)
+    await cluster.run(cache.getOrSet('k', load, { refreshAhead: 1 }))
+  }
+  expect(load).toHaveBeenCalledOnce()
+})
+
+it('without cluster and database, a near cache serves its stale value for maxStaleness', async () => {
+  const near = await cluster.connect({ nearCache: { maxStaleness: '10s' } })
+  near.on('loaderError', () => {})
+  await cluster.run(cache.set('k', 'old', { ttl: '1s', grace: '1h' }))
+  await cluster.run(near.get('k'))
+  for (const node of cluster.nodes) cluster.killNode(node)
+  await cluster.time.advance(1200)
+  expect(near.peek('k')).toBeUndefined()
+  await expect(cluster.run(near.getOrSet('k', down))).rejects.toThrow('is down')
+  expect(await cluster.run(near.getOrSet('k', down, { grace: '1h' }))).toBe('old')
+  await cluster.time.advance(9000)
+  await expect(cluster.run(near.getOrSet('k', down, { grace: '1h' }))).rejects.toThrow('is down')
+})
+
+it('getOrSet fills no near cache of a region with linearizable reads', async () => {
+  cluster.close()
+  cluster = await createTestCluster({ regions: [{ read: 'linearizable' }] })
+  const near = await cluster.connect({ nearCache: true })
+  for (let i = 0; i < 3; i++) await cluster.run(near.getOrSet('k', () => 1))
+  expect(near.peek('k')).toBeUndefined()
+})
+
+it('an atomic group that is given a grace fails no other call', async () => {
+  const options = { ttl: '1m', grace: '1h' } as const
+  await cluster.run(Promise.all([cache.atomic().set('{a}1', 1, options).execute(), cache.set('{a}2', 2)]))
+  expect(await cluster.run(cache.mget(['{a}1', '{a}2']))).toEqual([1, 2])
 })

@@ -295,3 +295,24 @@ it('tools list and break locks', async () => {
   await expect(cluster.run(lock.extend())).rejects.toMatchObject({ code: 'LOCK_LOST' })
   expect(lock.signal.aborted).toBe(true)
 })
+
+it.each([7000, 12_000])(
+  'after a wait of %i ms, a lock of 1 s has its whole time and its turn',
+  async (waitMs) => {
+    const [one, other] = clients()
+    const first = await cluster.run(one.lock('k', { ttl: '30s' }))
+    const order: string[] = []
+    const work = (name: string) =>
+      other.withLock(
+        'k',
+        () => new Promise((resolve) => cluster.clientHost('b').after(600, () => resolve(order.push(name)))),
+        { ttl: '1s', waitTimeout: '1m' },
+      )
+    const early = work('early')
+    await cluster.time.advance(waitMs)
+    const late = work('late')
+    await cluster.time.advance(200)
+    await cluster.run(Promise.all([first.release(), early, late]))
+    expect(order).toEqual(['early', 'late'])
+  },
+)

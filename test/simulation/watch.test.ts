@@ -108,3 +108,17 @@ it.each([
     expect(watch.closed).toBe(false)
   },
 )
+
+it('a cursor from before a takeover leads to every change since', async () => {
+  cluster = await createTestCluster({ nodes: 3, seed: 2 })
+  const cache = await cluster.connect({ timeout: 5000 })
+  const first = await cluster.run(cache.watch({ pattern: 'key-*' }))
+  await cluster.run(first.close())
+  await cluster.run(write(cache, 3))
+  cluster.killNode(cluster.nodes[0] as TestNode)
+  await cluster.run(write(cache, 2))
+  const seen: Seen = { values: new Map(), missed: 0 }
+  void follow(await cluster.run(cache.watch({ pattern: 'key-*' }, { from: first.cursor })), seen)
+  await cluster.time.advance(1000)
+  expect(seen).toEqual({ missed: 0, values: new Map(KEYS.map((key) => [key, [0, 1, 2, 0, 1]])) })
+})

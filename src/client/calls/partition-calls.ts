@@ -7,7 +7,7 @@ import { Status } from '../../wire/results.ts'
 import { type CallBudget, OneCall } from './call.ts'
 import type { OperationIds } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
-import { LOADING_VERSION, needVersion, REWRITE_VERSION } from './protocol-version.ts'
+import { LOADING_VERSION, needVersion } from './protocol-version.ts'
 import { expectStatus } from './read-call.ts'
 import type { RegionHandle, Target } from './target.ts'
 
@@ -33,7 +33,8 @@ export class ScanCall extends OneCall<ScanPage> implements Call {
   readonly #bucket: number
   readonly #bytesMax: number
   readonly #pattern: Uint8Array
-  readonly #listsStale: boolean
+  /** Set if stale entries and keys that are being loaded are listed, too. */
+  readonly #thorough: { readonly versionMin: number } | undefined
   readonly #timeoutMs: number
 
   constructor(
@@ -45,7 +46,7 @@ export class ScanCall extends OneCall<ScanPage> implements Call {
     readKind: number,
     budget: CallBudget,
     operation: string,
-    listsStale = false,
+    thorough?: { readonly versionMin: number },
   ) {
     super(budget.deadlineMs, undefined)
     this.operation = operation
@@ -55,7 +56,7 @@ export class ScanCall extends OneCall<ScanPage> implements Call {
     this.#bucket = bucket
     this.#bytesMax = bytesMax
     this.#pattern = pattern
-    this.#listsStale = listsStale
+    this.#thorough = thorough
     this.#timeoutMs = budget.timeoutMs
   }
 
@@ -64,11 +65,11 @@ export class ScanCall extends OneCall<ScanPage> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    if (this.#listsStale) needVersion(REWRITE_VERSION, link)
+    needVersion(this.#thorough?.versionMin ?? 0, link)
     writeOperationStart(
       w,
       Opcode.scan,
-      (this.readKind << 2) | (this.#listsStale ? Flag.stale : 0),
+      (this.readKind << 2) | (this.#thorough === undefined ? 0 : Flag.stale),
       this.#timeoutMs,
     )
     w.varint(target.regionId)

@@ -9,7 +9,7 @@ export const LOADING_VERSION: number = 2
 export const TELLING_VERSION: number = 4
 /** From this version on clients renew their tokens, entries may be reserved for roles, and groups have rate limits. */
 export const SECURITY_VERSION: number = 5
-/** From this version on values can be stored in another form, and scans list stale entries on request. */
+/** From this version on values can be stored in another form, scans can list all keys, and LEASE takes tags. */
 export const REWRITE_VERSION: number = 6
 
 /** @throws CacheError UNSUPPORTED if the node is too old, UNAVAILABLE if its release is not known yet. */

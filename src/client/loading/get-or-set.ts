@@ -16,9 +16,11 @@ import type { RegionHandle } from '../calls/target.ts'
 import { type Entry, makeEntry } from '../entry.ts'
 import { MISS, type NearCache } from '../near/near-cache.ts'
 import { NearRead } from '../near/near-read.ts'
+import { parseGraceMs } from '../options.ts'
+import type { Breaker } from './breaker.ts'
 import { FetchCall, type Fetched } from './fetch-call.ts'
 import { LeaseCall } from './lease-call.ts'
-import { isRefreshDue, LOAD_MAX_MS, type Loader, type LoadSettings } from './load-options.ts'
+import { isRefreshDue, type Loader, type LoadSettings } from './load-options.ts'
 import { type LoadEnd, LoadRun } from './load-run.ts'
 import { KeyMap, type LoadServices } from './load-services.ts'
 
@@ -44,6 +46,8 @@ export interface LoadCall {
   readonly key: string
   readonly load: Loader<unknown>
   readonly settings: LoadSettings
+  /** Undefined: the loader asks it itself. */
+  readonly breaker: Breaker | undefined
 }
 
 interface Unstored {
@@ -124,7 +128,7 @@ export class GetOrSet {
     const { region, key, settings } = call
     const { clock, scheduler, random } = this.#services
     const limitMs = startMs + settings.timeoutMs + settings.hardMs
-    const waitLimitMs = Math.min(limitMs, startMs + settings.timeoutMs + LOAD_MAX_MS)
+    const waitLimitMs = startMs + settings.timeoutMs + settings.rightMs
     let mode = settings.options.fresh === true ? FetchMode.reload : FetchMode.load
     let answer = first
     for (let askedMs = startMs; ; ) {
@@ -162,12 +166,12 @@ export class GetOrSet {
 
   #fetch({ region, key, settings }: LoadCall, mode: number, timeoutMs: number): Promise<Fetched> {
     const { core } = this.#services
-    const { hardMs, acceptsStale } = settings
+    const { rightMs, acceptsStale } = settings
     const request = {
       key,
       mode: mode as typeof FetchMode.load,
       acceptsStale,
-      loadMs: Math.min(hardMs, LOAD_MAX_MS),
+      loadMs: rightMs,
       deadlineMs: core.clock.nowMs() + timeoutMs,
       timeoutMs,
     }
@@ -204,8 +208,8 @@ export class GetOrSet {
   }
 
   #start(call: LoadCall, token: number, previous: Entry<unknown> | undefined): LoadRun {
-    const { region, key, load, settings } = call
-    const run = new LoadRun(this.#services, { region, key, load, settings, previous, token })
+    const { region, key } = call
+    const run = new LoadRun(this.#services, { ...call, previous, token })
     const unstored: Unstored = { end: run.end, endMs: Number.POSITIVE_INFINITY }
     this.#runs.set(region, key, unstored)
     void run.end.then((end) => {
@@ -216,7 +220,7 @@ export class GetOrSet {
   }
 
   /** The value for the caller. After a failure: the stale one, the fallback, or the loader's own error. */
-  #answer(call: LoadCall, end: LoadEnd, stale: Entry<unknown> | undefined): unknown {
+  #answer(call: LoadCall, end: LoadEnd, stale: { readonly value: unknown } | undefined): unknown {
     if (!end.isFailed) return end.value
     if (stale !== undefined) {
       this.#failedBehind(call, end)
@@ -235,18 +239,33 @@ export class GetOrSet {
     report(key, end.error)
   }
 
-  /** The cluster can't be reached. */
+  /** The cluster can't be reached. Only a near cache may have a stale value. */
   async #loadAlone(call: LoadCall, limitMs: number): Promise<unknown> {
-    const { region, key, load, settings } = call
+    const { region, key, settings } = call
+    const nowMs = this.#services.clock.monotonicMs()
+    const stale = this.#staleNearby(call)
+    if (stale !== undefined && (this.#backoffMs.get(region, key) ?? 0) > nowMs) return stale.value
     let end = this.#alone.get(region, key)
     if (end === undefined) {
-      const own = new LoadRun(this.#services, { region, key, load, settings, previous: undefined, token: 0 })
-        .end
+      const own = new LoadRun(this.#services, { ...call, previous: undefined, token: 0 }).end
       this.#alone.set(region, key, own)
       void own.then(() => this.#alone.delete(region, key, own))
       end = own
     }
-    return this.#answer(call, (await this.#endBefore(end, limitMs)) ?? tooLate(key), undefined)
+    if (stale !== undefined && !(await this.#endBefore(end, Math.min(limitMs, nowMs + settings.softMs)))) {
+      const still = this.#staleNearby(call)
+      if (still !== undefined) {
+        void end.then((late) => this.#failedBehind(call, late))
+        return still.value
+      }
+    }
+    return this.#answer(call, (await this.#endBefore(end, limitMs)) ?? tooLate(key), this.#staleNearby(call))
+  }
+
+  #staleNearby({ region, key, settings }: LoadCall): { readonly value: unknown } | undefined {
+    const { grace } = settings.options
+    if (!settings.acceptsStale || grace === undefined) return undefined
+    return this.#services.core.near?.of(region).stale(key, parseGraceMs(grace))
   }
 
   /** Loads a fresh entry again, in the background. */
@@ -266,7 +285,9 @@ export class GetOrSet {
       .then(async ({ kind, token }) => {
         if (kind !== 'granted') return
         const end = await this.#start(call, token, entry).end
-        if (end.isFailed) report(key, end.error)
+        if (!end.isFailed) return
+        this.#refreshMs.set(region, key, this.#services.clock.monotonicMs() + settings.backoffMs)
+        report(key, end.error)
       })
       // The entry is fresh: the next call tries again.
       .catch(() => {})

@@ -1,11 +1,11 @@
 /** LEASE: renews the right to load an entry, or ends it. Resolves to whether the client had it. */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { Opcode, ReadCode, writeOperationStart, writeTarget } from '../../wire/operations.ts'
+import { Flag, Opcode, ReadCode, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { OneCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { LOADING_VERSION, needVersion } from '../calls/protocol-version.ts'
+import { LOADING_VERSION, needVersion, REWRITE_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
@@ -19,13 +19,23 @@ export class LeaseCall extends OneCall<boolean> implements Call {
   readonly #key: string
   readonly #token: number
   readonly #isOver: boolean
+  readonly #tags: Uint8Array | undefined
 
-  constructor(region: RegionHandle, key: string, token: number, isOver: boolean, deadlineMs: number) {
+  /** @param tags of a value that is not stored, encoded. If one was invalidated since the grant, the answer is false */
+  constructor(
+    region: RegionHandle,
+    key: string,
+    token: number,
+    isOver: boolean,
+    deadlineMs: number,
+    tags?: Uint8Array,
+  ) {
     super(deadlineMs, undefined)
     this.#region = region
     this.#key = key
     this.#token = token
     this.#isOver = isOver
+    this.#tags = tags
   }
 
   locate(_slot: number, target: Target): void {
@@ -34,10 +44,12 @@ export class LeaseCall extends OneCall<boolean> implements Call {
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     needVersion(LOADING_VERSION, link)
-    writeOperationStart(w, Opcode.lease, 0, 0)
+    const tags = link.protocolVersion >= REWRITE_VERSION ? this.#tags : undefined
+    writeOperationStart(w, Opcode.lease, tags === undefined ? 0 : Flag.tags, 0)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
     w.varint(this.#token)
     w.varint(this.#isOver ? 0 : 1)
+    if (tags !== undefined) w.raw(tags)
   }
 
   result(_slot: number, status: number, _r: ByteReader): void {

@@ -5,6 +5,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import type { Breaker } from './breaker.ts'
 import type { Loader, LoaderContext, LoaderOfMany } from './load-options.ts'
 
 const WAIT_MS = 20
@@ -18,12 +19,14 @@ interface Waiting {
 export class LoadBatch {
   readonly #load: LoaderOfMany<unknown>
   readonly #scheduler: Scheduler
+  readonly #breaker: Breaker
   #waiting: Waiting[] = []
   #timer: Timer | undefined
   /** Keys of which nothing is known yet. */
   readonly #unknown: Set<string>
 
-  constructor(load: LoaderOfMany<unknown>, keys: Iterable<string>, scheduler: Scheduler) {
+  constructor(load: LoaderOfMany<unknown>, keys: Iterable<string>, scheduler: Scheduler, breaker: Breaker) {
+    this.#breaker = breaker
     this.#load = load
     this.#unknown = new Set(keys)
     this.#scheduler = scheduler
@@ -50,11 +53,28 @@ export class LoadBatch {
     if (first === undefined) return
     try {
       const keys = waiting.map(({ context }) => context.key)
-      const loaded = await this.#load(keys, { signal: first.context.signal })
+      const loaded = await this.#call(keys, first.context.signal)
       const valueFor = reader(loaded, keys.length)
       for (const [i, { context, resolve }] of waiting.entries()) resolve(valueFor(context.key, i))
     } catch (error) {
       for (const { reject } of waiting) reject(error)
+    }
+  }
+
+  /** To the breaker this is one load, however many keys it has. */
+  async #call(keys: readonly string[], signal: AbortSignal): Promise<unknown> {
+    this.#breaker.admit()
+    const timedOut = (): void => this.#breaker.failed(signal.reason)
+    signal.addEventListener('abort', timedOut, { once: true })
+    try {
+      const loaded = await this.#load(keys, { signal })
+      if (!signal.aborted) this.#breaker.succeeded()
+      return loaded
+    } catch (error) {
+      if (!signal.aborted) this.#breaker.failed(error)
+      throw error
+    } finally {
+      signal.removeEventListener('abort', timedOut)
     }
   }
 }

@@ -40,7 +40,7 @@ export interface LoaderContext<V = unknown> {
   readonly previous: Entry<V> | undefined
   /** Stores nothing: `return context.skip()`. */
   skip(): undefined
-  /** Changes how this value is stored. */
+  /** Changes how this value is stored. Only calls that have the option `grace` are served a stale value. */
   set(options: Pick<SetOptions, 'ttl' | 'grace' | 'tags'>): void
 }
 
@@ -59,8 +59,8 @@ export interface WrapOptions<A extends readonly unknown[], T> extends GetOrSetOp
   readonly key: string | ((...args: A) => string)
 }
 
-/** Longest time that one client may have the right to load an entry. */
-export const LOAD_MAX_MS = 30_000
+/** How long one client may have the right to load an entry, unless it has a `hardTimeout`. */
+const LOAD_MAX_MS = 30_000
 /** The time to live where neither call, client nor region names one. */
 export const LOADED_TTL_MS = 30_000
 
@@ -70,6 +70,8 @@ export interface LoadSettings {
   readonly softMs: number
   /** Infinity: no limit. */
   readonly hardMs: number
+  /** How long the right to load lasts at most. */
+  readonly rightMs: number
   readonly cacheMs: number
   readonly backoffMs: number
   /** Whether a stale entry may be returned. */
@@ -95,11 +97,13 @@ function settingsOf(given: GetOrSetOptions, timeoutMs: number): LoadSettings {
   // Wrong options are reported at once, not after the load.
   if (given.ttl !== undefined) parseTtlMs(given.ttl)
   if (given.negativeTtl !== undefined) parseTtlMs(given.negativeTtl)
+  const hardMs = positiveMs(given.hardTimeout, 'hardTimeout', Number.POSITIVE_INFINITY)
   return {
     options: given,
     timeoutMs,
     softMs: positiveMs(given.softTimeout, 'softTimeout', 500),
-    hardMs: positiveMs(given.hardTimeout, 'hardTimeout', Number.POSITIVE_INFINITY),
+    hardMs,
+    rightMs: Number.isFinite(hardMs) ? Math.ceil(hardMs) : LOAD_MAX_MS,
     cacheMs: Math.min(timeoutMs, positiveMs(given.cacheTimeout, 'cacheTimeout', 1000)),
     backoffMs: positiveMs(given.graceBackoff, 'graceBackoff', 10_000),
     acceptsStale: given.fresh !== true && given.grace !== undefined && parseGraceMs(given.grace) > 0,

@@ -6,11 +6,12 @@
 import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
-import { setMutation } from '../calls/mutation.ts'
+import { encodeTags, setMutation } from '../calls/mutation.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import type { Entry } from '../entry.ts'
 import { parseTtlMs, type SetOptions } from '../options.ts'
+import type { Breaker } from './breaker.ts'
 import { LeaseCall } from './lease-call.ts'
 import { LOADED_TTL_MS, type Loader, type LoaderContext, type LoadSettings } from './load-options.ts'
 import type { LoadServices } from './load-services.ts'
@@ -25,6 +26,7 @@ export interface LoadRequest {
   readonly key: string
   readonly load: Loader<unknown>
   readonly settings: LoadSettings
+  readonly breaker: Breaker | undefined
   readonly previous: Entry<unknown> | undefined
   /** The right to store the value; 0: none. */
   readonly token: number
@@ -60,29 +62,29 @@ export class LoadRun {
   }
 
   async #run(): Promise<LoadEnd> {
-    const { clock, durations, breaker } = this.#services
-    const { region, key, settings } = this.#request
+    const { clock, durations } = this.#services
+    const { region, key, settings, breaker } = this.#request
     if (this.#hasRight) this.#renewLater()
     const startMs = clock.monotonicMs()
     let isAsked = false
     try {
-      breaker.admit()
+      breaker?.admit()
       isAsked = true
       const value = await this.#load()
-      breaker.succeeded()
+      breaker?.succeeded()
       durations.add(region, key, clock.monotonicMs() - startMs)
       const returned = value === SKIPPED ? undefined : value
       const isStored =
         this.#hasRight &&
         value !== SKIPPED &&
         (value !== undefined || settings.options.negativeTtl !== undefined)
-      const isShared = isStored ? false : await this.#release()
-      const end = { value: returned, error: undefined, isFailed: false, isShared }
+      const end = { value: returned, error: undefined, isFailed: false, isShared: false }
       this.loaded = end
-      if (isStored) await this.#store(value)
-      return end
+      if (isStored && (await this.#store(value))) return end
+      // Otherwise each caller that waits would load in turn, and store nothing either.
+      return { ...end, isShared: await this.#release(this.#tags()) }
     } catch (error) {
-      if (isAsked) breaker.failed(error)
+      if (isAsked) breaker?.failed(error)
       return { value: undefined, error, isFailed: true, isShared: await this.#release() }
     } finally {
       this.#hasRight = false
@@ -126,8 +128,8 @@ export class LoadRun {
     })
   }
 
-  /** Stores the value. A failure is reported, and the caller gets the value all the same. */
-  async #store(value: unknown): Promise<void> {
+  /** Stores the value. A failure is reported, and the caller gets the value all the same. @returns whether it is stored */
+  async #store(value: unknown): Promise<boolean> {
     const { core, defaults, clock, random, report } = this.#services
     const { region, key, settings, token } = this.#request
     const { options, cacheMs } = settings
@@ -158,11 +160,20 @@ export class LoadRun {
       const budget = { deadlineMs: clock.monotonicMs() + cacheMs, timeoutMs: cacheMs }
       const call = new WriteCall(core, region, key, mutation, budget, 'getOrSet')
       core.router.submit(call, 0)
-      await call.promise
+      return (await call.promise) !== false
     } catch (error) {
       // While the cluster is away nothing can be stored, which is no fault of the value.
       if (!toCacheError(error).retryable && toCacheError(error).code !== 'OUTCOME_UNKNOWN') report(key, error)
-      await this.#release()
+      return false
+    }
+  }
+
+  #tags(): Uint8Array | undefined {
+    try {
+      return encodeTags(this.#stored.tags ?? this.#request.settings.options.tags ?? [])
+    } catch {
+      // Nobody can invalidate tags that are not valid.
+      return undefined
     }
   }
 
@@ -176,25 +187,28 @@ export class LoadRun {
   #renewLater(): void {
     const { scheduler } = this.#services
     this.#renewal = scheduler.after(RENEW_MS, () => {
-      void this.#lease(false).then((isHeld) => {
-        if (!isHeld) this.#renewal = undefined
-        else if (this.#hasRight) this.#renewLater()
-      })
+      // Without an answer the right may last.
+      void this.#lease(false)
+        .catch(() => true)
+        .then((isHeld) => {
+          if (!isHeld) this.#renewal = undefined
+          else if (this.#hasRight) this.#renewLater()
+        })
     })
   }
 
-  /** Lets others load. Resolves to whether this client had the right until now. */
-  #release(): Promise<boolean> {
+  /** Lets others load. Resolves to whether this client had the right until now, also for a value with these tags. */
+  #release(tags?: Uint8Array): Promise<boolean> {
     if (!this.#hasRight) return Promise.resolve(false)
     this.#hasRight = false
-    return this.#lease(true)
+    return this.#lease(true, tags).catch(() => false)
   }
 
-  #lease(isOver: boolean): Promise<boolean> {
+  #lease(isOver: boolean, tags?: Uint8Array): Promise<boolean> {
     const { core, clock } = this.#services
     const { region, key, token, settings } = this.#request
-    const call = new LeaseCall(region, key, token, isOver, clock.monotonicMs() + settings.cacheMs)
+    const call = new LeaseCall(region, key, token, isOver, clock.monotonicMs() + settings.cacheMs, tags)
     core.router.submit(call, 0)
-    return call.promise.catch(() => false)
+    return call.promise
   }
 }

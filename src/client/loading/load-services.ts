@@ -9,7 +9,6 @@ import type { WriteDefaults } from '../calls/mutation.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { CopyPool } from '../connection/copy-pool.ts'
 import type { NearCaches } from '../near/near-caches.ts'
-import type { Breaker } from './breaker.ts'
 
 /** What loads need of a client. */
 export interface LoadCore extends CallServices {
@@ -26,7 +25,6 @@ export interface LoadServices {
   readonly processHold: ProcessHold | undefined
   readonly random: Random
   readonly defaults: WriteDefaults
-  readonly breaker: Breaker
   readonly durations: LoadDurations
   /** Tells of an error that no caller gets. */
   readonly report: (key: string, error: unknown) => void

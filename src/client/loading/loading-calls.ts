@@ -1,8 +1,8 @@
 /** `getOrSet`, `getOrSetMany` and `wrap` of a region. */
 
-import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
 import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
-import type { RegionCalls } from '../many-keys.ts'
+import { listOf, type RegionCalls } from '../many-keys.ts'
 import { parseTimeoutMs } from '../options.ts'
 import { LoadBatch } from './load-batch.ts'
 import {
@@ -19,6 +19,7 @@ export function getOrSet(
   key: string,
   load: Loader<unknown>,
   given: GetOrSetOptions | undefined,
+  isBatched = false,
 ): Promise<unknown> {
   const { starter, region } = calls
   const { core } = starter
@@ -35,10 +36,11 @@ export function getOrSet(
     settings = loadSettings(options, timeoutMs)
     // Wrong options are reported at once, not after the load.
     if (options?.encryption !== undefined) core.values.encrypts(options.encryption)
+    throwIfAborted(options?.signal)
   } catch (error) {
     return rejectWithCallers(errorOfCall(toCacheError(error), { operation: 'getOrSet', key }))
   }
-  const value = core.loads.run({ region, key, load, settings })
+  const value = core.loads.run({ region, key, load, settings, breaker: isBatched ? undefined : core.breaker })
   const { signal } = settings.options
   return signal === undefined ? value : untilAborted(value, signal, core.signals)
 }
@@ -61,12 +63,12 @@ export async function getOrSetMany(
         'INVALID_ARGUMENT',
         'getOrSetMany needs a function that loads values: (keys) => values',
       )
-    const all = [...keys]
+    const all = [...listOf(keys, 'getOrSetMany')]
     for (let from = 0; from < all.length; from += PORTION) {
       const portion = all.slice(from, from + PORTION)
-      const batch = new LoadBatch(load, portion, starter.core.scheduler)
+      const batch = new LoadBatch(load, portion, starter.core.scheduler, starter.core.breaker)
       const one = (key: string): Promise<unknown> =>
-        getOrSet(calls, key, batch.load, options).finally(() => batch.settled(key))
+        getOrSet(calls, key, batch.load, options, true).finally(() => batch.settled(key))
       values.push(...(await Promise.all(portion.map(one))))
     }
     return values
@@ -105,11 +107,6 @@ function untilAborted(
   return new Promise((resolve, reject) => {
     const abort = (cause: unknown): void =>
       reject(new CacheError('ABORTED', 'the call was aborted by its signal', { cause }))
-    if (signal.aborted) {
-      value.catch(() => {})
-      abort(signal.reason)
-      return
-    }
     const stop = signals.watch(signal, abort)
     value.then(resolve, reject).finally(stop)
   })

@@ -1,6 +1,7 @@
 /** The locks of one client: asks for them, extends and releases them, and gives back those that nobody wants any more. */
 
 import type { Clock } from '../../kernel/clock.ts'
+import { CacheError } from '../../kernel/errors.ts'
 import { type Random, randomHex } from '../../kernel/random.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
@@ -35,6 +36,7 @@ export class Locking {
   readonly #ports: LockingPorts
   readonly #client: string
   #attempts = 0
+  #isClosed = false
   readonly #held = new Set<HeldLock>()
   readonly #readsClock: boolean
   readonly #countsFromSend: boolean
@@ -56,16 +58,15 @@ export class Locking {
     for (;;) {
       const call = this.#call(operation, place, settings, attempt, untilMs)
       const grant = await this.#ask(call, place, attempt, settings.signal)
-      const nowMs = clock.monotonicMs()
       if (grant !== undefined) {
-        const { token, waitedMs } = grant
-        const lock = this.#hold(place, attempt, token, settings.ttlMs, this.#since(call, waitedMs))
-        if (lock.isHeld) return lock
+        const since = await this.#heldSince(call, grant, place, attempt, settings)
+        const lock = since && this.#hold(place, attempt, grant.token, settings.ttlMs, since)
+        if (lock?.isHeld === true) return lock
         // The answer took too long.
-        void lock.release().catch(() => {})
+        void lock?.release().catch(() => {})
         attempt = this.#next()
       }
-      if (nowMs >= untilMs) return undefined
+      if (clock.monotonicMs() >= untilMs) return undefined
     }
   }
 
@@ -74,6 +75,7 @@ export class Locking {
   }
 
   close(): void {
+    this.#isClosed = true
     for (const lock of this.#held) lock.lose('the client was closed')
     this.#held.clear()
   }
@@ -123,6 +125,30 @@ export class Locking {
     void this.#unlock('lock', place, attempt, token, this.#ports.timeoutMs, undefined).catch(() => {})
   }
 
+  /**
+   * A tenth of the wait counts against the lock (R93). After a long one little would be left of it, so it is extended first.
+   * @returns undefined if the lock is lost already
+   */
+  async #heldSince(
+    call: LockCall,
+    { token, waitedMs }: Grant,
+    place: LockPlace,
+    attempt: Attempt,
+    { ttlMs, timeoutMs, signal }: LockSettings,
+  ): Promise<Moment | undefined> {
+    const since = this.#since(call, waitedMs)
+    if (waitedMs < ttlMs) return since
+    try {
+      return await this.#extend(place, token, Math.min(timeoutMs, ttlMs), signal)
+    } catch (error) {
+      if (signal?.aborted !== true && !this.#isClosed) return since
+      this.#giveBack(place, attempt, token)
+      throw new CacheError(this.#isClosed ? 'CLOSED' : 'ABORTED', 'the wait for the lock was ended', {
+        cause: error,
+      })
+    }
+  }
+
   /** From when on the lock is held for its whole time. */
   #since(call: LockCall, waitedMs: number): Moment {
     const { clock } = this.#ports
@@ -139,7 +165,13 @@ export class Locking {
       clock,
       scheduler,
       readsClock: this.#readsClock,
-      extend: (lock, options) => this.#extend(place, lock, options),
+      extend: (lock, options) =>
+        this.#extend(
+          place,
+          token,
+          Math.min(this.#timeoutMs(options), Math.max(1, lock.leftMs)),
+          options?.signal,
+        ),
       release: async (lock, options) => {
         this.#held.delete(lock)
         await this.#unlock('release', place, attempt, token, this.#timeoutMs(options), options?.signal)
@@ -154,13 +186,13 @@ export class Locking {
   /** Resolves to when the extension began, or to undefined if the lock is lost. */
   async #extend(
     place: LockPlace,
-    lock: HeldLock,
-    options: CallOptions | undefined,
+    token: LockToken,
+    timeoutMs: number,
+    signal: AbortSignal | undefined,
   ): Promise<Moment | undefined> {
     const { clock, core } = this.#ports
-    const endMs = clock.monotonicMs() + Math.min(this.#timeoutMs(options), Math.max(1, lock.leftMs))
-    const call = new ExtendCall('extend', place, clock, endMs, lock.token)
-    if (options?.signal !== undefined) watchSignal(call, options.signal, core)
+    const call = new ExtendCall('extend', place, clock, clock.monotonicMs() + timeoutMs, token)
+    if (signal !== undefined) watchSignal(call, signal, core)
     if (!call.isSettled(0)) core.router.submit(call, 0)
     return (await call.promise) ? call.sent : undefined
   }

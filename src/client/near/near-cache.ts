@@ -29,6 +29,8 @@ const ENTRY_BYTES = 300
 
 export interface NearCacheParts {
   readonly clock: Clock
+  /** Test switch, if false: a hit takes the time of the last answer for the present. */
+  readonly readsClock: boolean
   readonly region: RegionHandle
   readonly values: ValueCodec
   readonly settings: NearSettings
@@ -92,6 +94,12 @@ export class NearCache implements NearStore {
     return this.#find(key, stalenessMs)
   }
 
+  /** A value that expired at most `graceMs` ago. `maxStaleness` applies all the same: somebody may have deleted it. */
+  stale(key: string, graceMs: number): { readonly value: unknown } | undefined {
+    const entry = this.#find(key, this.#stalenessMs, graceMs)
+    return entry === undefined || entry.isAbsent ? undefined : { value: this.valueOf(entry) }
+  }
+
   /** What a hit returns. */
   valueOf(entry: NearEntry): unknown {
     const { template, bytes } = entry
@@ -114,19 +122,19 @@ export class NearCache implements NearStore {
     entry.bytes = undefined
   }
 
-  #find(key: string, stalenessMs: number): NearEntry | undefined {
+  #find(key: string, stalenessMs: number, graceMs = 0): NearEntry | undefined {
     const entry = this.#entries.get(key)
     if (entry === undefined) {
       this.misses++
       return undefined
     }
     const { fence } = entry
-    const nowMs = this.#parts.clock.monotonicMs()
+    const nowMs = this.#parts.readsClock ? this.#parts.clock.monotonicMs() : fence.stream.trustedMs
     const trustedUntilMs = fence.stream.trustedMs + Math.min(stalenessMs, this.#stalenessMs, entry.leaseMs)
-    if (!fence.isOpen || nowMs >= entry.freshUntilMs || nowMs >= trustedUntilMs) {
+    if (!fence.isOpen || nowMs >= entry.freshUntilMs + graceMs || nowMs >= trustedUntilMs) {
       this.misses++
-      // Without an answer of the node it may still be trusted again.
-      if (!fence.isOpen || nowMs >= entry.freshUntilMs) this.drop(entry)
+      // Without an answer of the node it may still be trusted again, or serve as a stale one.
+      if (!fence.isOpen) this.drop(entry)
       return undefined
     }
     this.hits++

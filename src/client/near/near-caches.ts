@@ -97,6 +97,7 @@ export class NearCaches {
       const { clock, values, settings } = this.#ports
       cache = new NearCache({
         clock,
+        readsClock: keeps(this.#ports.brokenRules, 'near-reads-clock'),
         region,
         values,
         settings,

@@ -1,13 +1,13 @@
 /** `reencrypt`: goes through the entries of a region, a few at a time, so that old master keys can be removed. */
 
 import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
-import { ReadCode } from '../../wire/operations.ts'
 import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
-import { ScanCall } from '../calls/partition-calls.ts'
+import { REWRITE_VERSION } from '../calls/protocol-version.ts'
 import { EncryptingCodec } from '../codecs/encrypting-codec.ts'
 import type { RegionCalls } from '../many-keys.ts'
 import type { CallOptions } from '../options.ts'
-import { type FetchPage, Scan } from '../scan.ts'
+import type { Scan } from '../scan.ts'
+import { thoroughScan } from '../thorough-scan.ts'
 import { EntryReencryption } from './reencrypted-entry.ts'
 
 /** `timeout` limits each read and write, not the whole. */
@@ -92,7 +92,7 @@ class Reencryption {
     this.#rate = rate
     this.#onProgress = onProgress
     this.#entries = new EntryReencryption(calls, codec, options, encryptPlain)
-    this.#scan = scanWithStale(calls, pattern, options)
+    this.#scan = thoroughScan(calls, 'reencrypt', pattern, options, REWRITE_VERSION)
     this.#done = { cursor: this.#scan.cursor, share: this.#scan.share }
     this.#startShare = this.#done.share
     this.#startMs = calls.starter.core.clock.nowMs()
@@ -153,27 +153,6 @@ class Reencryption {
       cursor,
     }
   }
-}
-
-/** Stale entries need their keys, too. */
-function scanWithStale({ starter, region }: RegionCalls, pattern: string, options: ReencryptOptions): Scan {
-  const { core } = starter
-  const fetch: FetchPage = (partition, bucket, bytes, bytesMax) =>
-    starter.start('reencrypt', undefined, options, (own) => {
-      const budget = core.budget(own)
-      return new ScanCall(
-        region,
-        partition,
-        bucket,
-        bytesMax,
-        bytes,
-        ReadCode.primary,
-        budget,
-        'reencrypt',
-        true,
-      )
-    })
-  return new Scan(region, () => region.group(core.router.topology), fetch, pattern, options)
 }
 
 function invalid(message: string): CacheError {

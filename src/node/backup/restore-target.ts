@@ -122,11 +122,12 @@ export class ClusterTarget implements RestoreTarget {
     if (expiresAtMs !== 0 && leftMs < 1) return undefined
     // A stale entry is written as one that becomes stale at once.
     const ttlMs = Math.max(1, leftMs - graceMs)
+    const grace = expiresAtMs === 0 ? graceMs : leftMs - ttlMs
     const record = this.#ports.regions().find(({ name }) => name === region)
     return {
       ttl: expiresAtMs === 0 ? 'never' : ttlMs,
       durability: record?.durability === 'all' ? 'all' : 'quorum',
-      ...(graceMs === 0 || leftMs <= ttlMs ? {} : { grace: leftMs - ttlMs }),
+      ...(grace > 0 ? { grace } : {}),
       ...(tags.length === 0 ? {} : { tags }),
       ...(roles.length === 0 ? {} : { accessControl: { roles } }),
     }

@@ -68,7 +68,7 @@ export class PrimaryMoves {
     const { partitionEpoch } = replica
     this.#moves.set(replica, { replica, target, partitionEpoch, timer, phase: 'freezing' })
     this.#shipping.flushSoon()
-    if (this.#kept.hasLeases) {
+    if (this.#kept.hasLeases && this.#kept.dropsBeforeMove) {
       // Clients drop what they keep, so that the next primary need not wait for their leases (R79).
       this.#kept.left(replica.partition)
       this.#untold.whenTold(replica.partition, undefined, () => this.advanced(replica))

@@ -11,18 +11,20 @@ import { OLDER_VALUE } from '../../wire/results.ts'
 /**
  * Writes version, times by the wall clock of this node, tags and codec: everything but the value.
  * @param clientVersion the protocol version of the reader: not all know versions of values, and roles among the tags
+ * @param isStale to this reader the entry is stale, whatever its times say
  */
 export function writeEntryHead(
   engine: Engine,
   entry: EntryIndex,
   w: ByteWriter,
   clientVersion: number,
+  isStale = false,
 ): void {
   w.varint(engine.versionEpoch(entry))
   w.varint(engine.versionSequence(entry))
   w.float64(engine.shownMs(entry, engine.createdAtMs(entry)))
   w.float64(engine.shownMs(entry, engine.expiresAtMs(entry)))
-  w.float64(engine.shownMs(entry, staleAtMs(engine, entry)))
+  w.float64(engine.shownMs(entry, isStale ? engine.createdAtMs(entry) : staleAtMs(engine, entry)))
   const isOlder = clientVersion >= VALUES_VERSION && engine.hasOlderValue(entry)
   const showsRoles = clientVersion >= ROLES_VERSION
   const hidden = showsRoles ? 0 : engine.roleCount(entry)

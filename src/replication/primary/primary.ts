@@ -351,7 +351,7 @@ export class Primary {
     fields.codec = op.codec
     fields.createdAtMs = Math.max(0, nowMs - ageMs)
     const ttlMs = op.ttlMs < 0 ? region.ttlMs : op.ttlMs
-    fields.graceMs = ttlMs > 0 && isFill(op) && this.#knowsGrace() ? op.graceMs : 0
+    fields.graceMs = isFill(op) && this.#knowsGrace() ? op.graceMs : 0
     fields.expiresAtMs = expiryOf(ttlMs, fields.graceMs, nowMs)
     fields.tagCount = op.tagCount
     fields.tags = body

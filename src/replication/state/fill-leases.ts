@@ -33,6 +33,7 @@ const EPOCHS = 2 ** 24
 interface FillLease {
   readonly token: number
   readonly regionId: number
+  readonly key: Uint8Array
   readonly holder: object
   readonly grantedMs: number
   readonly endMs: number
@@ -85,6 +86,7 @@ export class FillLeases {
     regionId: number,
     holder: object,
     longestMs: number,
+    key: Uint8Array,
   ): number | undefined {
     const nowMs = this.#clock.monotonicMs()
     const held = this.#leases.get(partition)?.get(hash)
@@ -102,6 +104,8 @@ export class FillLeases {
     const lease: FillLease = {
       token: (partitionEpoch % EPOCHS) * NUMBERS + this.#number,
       regionId,
+      // Not a view of the whole frame.
+      key: new Uint8Array(key),
       holder,
       grantedMs: nowMs,
       endMs: nowMs + longestMs,
@@ -135,6 +139,10 @@ export class FillLeases {
     if (!this.#checksToken) return true
     const lease = this.#leases.get(partition)?.get(hash)
     if (lease?.token !== token || isOver(lease, this.#clock.monotonicMs())) return false
+    return this.#isCurrent(lease, tags)
+  }
+
+  #isCurrent(lease: FillLease, tags: Iterable<string>): boolean {
     if (lease.tags.length === 0 || !this.#checksTags) return true
     for (const tag of tags) if (lease.tags.includes(tag)) return false
     return true
@@ -159,11 +167,19 @@ export class FillLeases {
     return true
   }
 
-  release(partition: number, hash: number, token: number): boolean {
+  /** The keys of a region that are being loaded, with their hashes. */
+  loading(partition: number, regionId: number): { readonly hash: number; readonly key: Uint8Array }[] {
+    return [...(this.#leases.get(partition) ?? [])].flatMap(([hash, lease]) =>
+      lease.regionId === regionId ? [{ hash, key: lease.key }] : [],
+    )
+  }
+
+  /** Ends the right. @returns whether nothing has outdated a value with these tags that its holder loaded */
+  release(partition: number, hash: number, token: number, tags: Iterable<string> = []): boolean {
     const lease = this.#leases.get(partition)?.get(hash)
     if (lease?.token !== token) return false
     this.#end(partition, hash, lease)
-    return true
+    return this.#isCurrent(lease, tags)
   }
 
   /** The key was written or deleted. */

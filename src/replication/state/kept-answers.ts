@@ -83,6 +83,10 @@ export class KeptAnswers {
   readonly #notesReaders: boolean
   /** Test switch: changes are told between the results. Otherwise they are not told. */
   readonly tellsInOrder: boolean
+  /** Test switches for coherent regions: see kernel/rule-switch.ts. */
+  readonly leasesOutlastStreams: boolean
+  readonly dropsBeforeMove: boolean
+  readonly #updatesLeased: boolean
 
   readonly #untold: UntoldChanges | undefined
   /** Whether any answer is of a coherent region. */
@@ -92,6 +96,9 @@ export class KeptAnswers {
     this.#untold = untold
     this.#notesReaders = keeps(brokenRules, 'near-notes-readers')
     this.tellsInOrder = keeps(brokenRules, 'near-told-in-order')
+    this.leasesOutlastStreams = keeps(brokenRules, 'coherent-lease-outlasts-stream')
+    this.dropsBeforeMove = keeps(brokenRules, 'coherent-move-drops')
+    this.#updatesLeased = !keeps(brokenRules, 'coherent-no-update')
   }
 
   /** Records, including those that ended with their partition. */
@@ -151,7 +158,7 @@ export class KeptAnswers {
     if (this.#count === 0 || t === undefined) return
     const record = this.#find(t, partition, hash)
     if (record === NONE) return
-    const isLeased = ((t.flags[record] as number) & LEASED) !== 0
+    const isLeased = ((t.flags[record] as number) & LEASED) !== 0 && !this.#updatesLeased
     // In a coherent region one client must not see the new value while others still use the old one.
     if (entry !== undefined && this.#takesValues && !isLeased && this.#replace(t, record, entry)) return
     this.#tell(t, record)

@@ -47,7 +47,7 @@ const PARTS: Readonly<Record<number, readonly Part[]>> = {
   [Opcode.has]: ['target', 'tags'],
   [Opcode.ttl]: ['target', 'tags'],
   [Opcode.fetch]: ['target', 'tags', u8('mode'), varint('leaseMs')],
-  [Opcode.lease]: ['target', varint('token'), varint('leaseMs')],
+  [Opcode.lease]: ['target', varint('token'), varint('leaseMs'), 'tags'],
   [Opcode.set]: [...CHANGED, 'tags', u8('codec'), 'value'],
   [Opcode.setUploaded]: [...CHANGED, 'tags', u8('codec'), { u32: 'uploadId' }],
   [Opcode.delete]: CHANGED,

@@ -296,7 +296,12 @@ class Run {
     const host = this.#cluster.clientHost(name)
     host.setClockRate(0.95 + uniform(random) * 0.1)
     const cache = await this.#cluster.connect(
-      { region: COHERENT, timeout: timeoutMs, connectTimeout: 20_000, nearCache: process % 2 === 0 },
+      {
+        region: COHERENT,
+        timeout: timeoutMs,
+        connectTimeout: 20_000,
+        nearCache: process % 2 === 0 && { mode: process % 4 === 0 ? 'update' : 'invalidate' },
+      },
       name,
     )
     return new CoherentApplication({

@@ -182,6 +182,68 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
       return harm(cached.peek('k'))
     },
   ),
+  near(
+    'code that runs after a pause gets no old answer',
+    ['near-reads-clock'],
+    { maxStaleness: 500 },
+    async ({ cluster, near: cache, other }) => {
+      await cluster.run(other.set('k', 'old'))
+      await cluster.run(cache.get('k'))
+      cluster.clientHost('app').pause()
+      await cluster.run(other.set('k', 'new'))
+      await cluster.time.advance(600)
+      return harm(cache.peek('k'))
+    },
+  ),
+  near(
+    'no client is sent a new value while another uses the old one',
+    ['coherent-no-update'],
+    { mode: 'update' },
+    async (bench) => {
+      const { cluster, cached, others } = await coherent(bench)
+      const quick = await cluster.connect({ region: 'coherent', nearCache: { mode: 'update' } }, 'quick')
+      await cluster.run(quick.get('k'))
+      cluster.network.delay(primaryOf(cluster).nodeId, 'app', 300)
+      void others.set('k', 'new')
+      await cluster.time.advance(150)
+      return quick.peek('k') === 'new' ? harm(cached.peek('k')) : undefined
+    },
+  ),
+  near(
+    'a write waits for a client whose stream broke',
+    ['coherent-lease-outlasts-stream'],
+    {},
+    async (bench) => {
+      const { cluster, cached, others } = await coherent(bench)
+      cluster.network.reset(primaryOf(cluster).nodeId, 'app')
+      await cluster.time.advance(50)
+      await cluster.run(others.set('k', 'new'))
+      return harm(cached.peek('k'))
+    },
+  ),
+  near(
+    'a new primary shows no write that was never told',
+    ['coherent-takeover-waits', 'coherent-shown-when-told'],
+    {},
+    async (bench) => {
+      const { cluster, cached, others } = await coherent(bench)
+      cluster.network.cut(primaryOf(cluster).nodeId, 'app')
+      void others.set('k', 'new', { timeout: 20_000 })
+      await cluster.time.advance(100)
+      cluster.killNode(primaryOf(cluster))
+      const read = await cluster.run(others.get('k', { timeout: 20_000 }))
+      return read === 'new' ? harm(cached.peek('k')) : 'the write is lost'
+    },
+  ),
+  near('a handover does not wait for leases', ['coherent-move-drops'], {}, async (bench) => {
+    const { cluster, cached, others } = await coherent(bench)
+    const { control, dataPlane } = primaryOf(cluster).core ?? {}
+    const startMs = cluster.time.monotonicMs()
+    if (dataPlane?.replicator.movePrimary(0, ((control?.self ?? 0) + 1) % 3) !== true)
+      throw new Error('no move')
+    await cluster.run(others.set('k', 'new'))
+    return cluster.time.monotonicMs() - startMs > 400 ? 'writes stall' : harm(cached.peek('k'))
+  }),
 ]
 
 /** Both clients on a key of the coherent region. The first keeps it. */

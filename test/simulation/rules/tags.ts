@@ -4,6 +4,7 @@ import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { shown, text } from '../../support/cluster-bench.ts'
 import type { RawClient } from '../../support/raw-client.ts'
 import { fill, getWithTags, invalidate } from '../../support/raw-loading.ts'
+import { clusterSchedule } from './cluster-schedule.ts'
 import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedule.ts'
 
 /** The cluster knows invalidated tags and grace periods. */
@@ -69,6 +70,35 @@ export const TAG_SCHEDULES: readonly Schedule[] = [
       await bench.waitFor(() => bench.serves(3))
       const found = shown(await bench.run(getWithTags(await bench.client(3), 'k', ['page'])))
       return found === 'absent' ? undefined : `an entry older than the invalidation is read: ${found}`
+    },
+  ),
+  clusterSchedule(
+    'an invalidation reaches partitions that move',
+    ['invalidation-by-partition'],
+    { node: { partitionCount: 64 } },
+    async (cluster) => {
+      const cache = await cluster.connect()
+      await cluster.run(
+        cache.mset(
+          Array.from({ length: 200 }, (_, i) => [`k${i}`, 'old'] as const),
+          { tags: 't' },
+        ),
+      )
+      const invalidated = cache.invalidateTags('t')
+      cluster.killNode(cluster.node(2))
+      await cluster.run(invalidated)
+      return (await cluster.run(cache.keys())).length === 0 ? undefined : 'invalidated entries are read'
+    },
+  ),
+  clusterSchedule(
+    'an invalidation that leaves stale entries refuses older loads, too',
+    ['tag-refuses-load'],
+    {},
+    async (cluster) => {
+      const cache = await cluster.connect()
+      const load = (): Promise<string> => cache.invalidateTags('t', { mode: 'stale' }).then(() => 'old')
+      await cluster.run(cache.getOrSet('k', load, { tags: 't', grace: '1m' }))
+      return (await cluster.run(cache.has('k'))) ? 'old data is fresh' : undefined
     },
   ),
 ]

@@ -227,7 +227,7 @@ class Run {
         const bytes = bytesOf(tag)
         if (isInvalidated)
           assert.ok(
-            this.engine.isInvalidated(number, isStaleAccepted, bytes, 0, bytes.length),
+            this.engine.isInvalidated(number, isStaleAccepted, bytes, 0, bytes.length, this.nowMs),
             'a further tag',
           )
       }
@@ -278,8 +278,8 @@ describe('tags', () => {
         sequence - 1,
       )
     }
-    assert.ok(run.engine.isInvalidated(entry.number, false, old, 0, old.length))
-    assert.ok((run.engine.invalidations(entry.partition)?.bytes ?? 0) <= 2 * 1024 * 3 * 8)
+    assert.ok(run.engine.isInvalidated(entry.number, false, old, 0, old.length, run.nowMs))
+    assert.ok((run.engine.invalidations(entry.partition)?.bytes ?? 0) <= 2 * 1024 * 4 * 8)
   })
 
   it('cost nothing where none are used', () => {

@@ -87,9 +87,9 @@ describe('what the fuzzer found', () => {
     tags.write(w)
     const again = TagInvalidations.read(new ByteReader(w.toBytes()))
     expect([
-      again.invalidatedMs(0, false),
-      again.invalidatedMs(12, false),
-      again.invalidatedMs(13, false),
+      again.invalidatedMs(0, false, 1000),
+      again.invalidatedMs(12, false, 1000),
+      again.invalidatedMs(13, false, 1000),
     ]).toEqual([500, 900, 0])
   })
 
