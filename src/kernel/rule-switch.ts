@@ -192,6 +192,8 @@ export const RULES = [
   'asked-epoch-confirmed',
   /** The record replaces an epoch that a primary only claimed (R100). */
   'record-overrules-claim',
+  /** A client gives up a record that one of a lower epoch disproves (R101). */
+  'client-drops-disproved-record',
 ] as const
 
 export type Rule = (typeof RULES)[number]

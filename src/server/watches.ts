@@ -12,7 +12,7 @@ import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../kernel/scheduler.ts'
-import { Effect, EffectKind, readEffect } from '../replication/log/effects.ts'
+import { Effect, EffectKind, isRewrite, readEffect } from '../replication/log/effects.ts'
 import { LogReader } from '../replication/log/log-reader.ts'
 import type { Replicator } from '../replication/replicator.ts'
 import { NO_RECORD } from '../replication/state/backlog.ts'
@@ -329,7 +329,7 @@ export class Watches {
     for (let left = isBatch ? effect.count : 1; left > 0; left--) {
       if (isBatch) readEffect(r, effect)
       const kind = KINDS[effect.kind]
-      if (kind === undefined || effect.regionId !== request.regionId) continue
+      if (kind === undefined || effect.regionId !== request.regionId || isRewrite(effect)) continue
       const { keyStart, keyEnd, valueStart, valueEnd, staged } = effect
       if (!concerns(request, w.bytes, keyStart, keyEnd, kind)) continue
       if (!this.#isShown(request, record, kind)) continue

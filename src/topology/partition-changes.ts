@@ -10,7 +10,7 @@ import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { Epoch } from '../kernel/ids.ts'
 import { type Audience, readClientPartition, readPartition, writePartition } from './codec.ts'
-import { check } from './record-codec.ts'
+import { check, NODES_MAX } from './record-codec.ts'
 import type { PartitionRecord, Topology } from './topology.ts'
 
 const SEEN_BY_CLIENTS = ['nodes', 'groups', 'regions'] as const
@@ -61,12 +61,16 @@ export function writePartitionChanges(
 
 /**
  * The topology after the step, or the given one if it is as new.
- * @throws CacheError PROTOCOL_ERROR if the step is malformed, or steps between the topology and it are missing
+ * @throws CacheError PROTOCOL_ERROR if the step is malformed, steps between the topology and it are missing, or it
+ * disproves the topology of a client. A new stream then brings the whole topology.
  */
 export function readPartitionChanges(r: ByteReader, topology: Topology, audience: Audience): Topology {
   const fromEpoch = r.varint()
   const epoch = r.varint() as Epoch
-  if (epoch <= topology.epoch) return topology
+  if (epoch <= topology.epoch) {
+    if (audience === 'client') checkIncluded(r, topology)
+    return topology
+  }
   if (fromEpoch > topology.epoch) {
     throw new CacheError(
       'PROTOCOL_ERROR',
@@ -85,4 +89,22 @@ export function readPartitionChanges(r: ByteReader, topology: Topology, audience
   }
   check(r.remaining === 0, 'bytes follow its end')
   return { ...topology, epoch, partitions }
+}
+
+/** Whether a topology that claims to be no later knows a later epoch of a partition. One of the two is false (R101). */
+export function disproves(earlier: Topology, later: Topology): boolean {
+  return earlier.partitions.some((record, p) => isAhead(record, later.partitions[p]))
+}
+
+/** As `disproves`, for the partitions of an earlier step. */
+function checkIncluded(r: ByteReader, { partitions }: Topology): void {
+  for (let left = r.varint(); left > 0; left--) {
+    const known = partitions[r.varint()]
+    const record = readClientPartition(r, NODES_MAX, known)
+    check(!isAhead(record, known), 'an earlier change has a later epoch of a partition')
+  }
+}
+
+function isAhead(record: PartitionRecord, known: PartitionRecord | undefined): boolean {
+  return known !== undefined && record.partitionEpoch > known.partitionEpoch
 }

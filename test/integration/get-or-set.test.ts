@@ -119,11 +119,13 @@ describe('an application with 1,000 requests per second whose whole cluster is k
       const after = await application.call('counts', null)
       return after.requests > before.requests + keys && after.loads === before.loads
     }
+    const loads = async (): Promise<number> => (await application.call('counts', null)).loads
+    // Requests that wait for a cluster that has just started cause no loads either.
+    await expect.poll(loads, SOON).toBeGreaterThanOrEqual(keys)
     await expect.poll(hasHits, SOON).toBe(true)
-    expect((await application.call('counts', null)).loads).toBe(keys)
+    expect(await loads()).toBe(keys)
 
     await Promise.all(processes.nodes.map(({ id }) => processes.kill(id)))
-    const loads = async (): Promise<number> => (await application.call('counts', null)).loads
     await expect.poll(loads, SOON).toBeGreaterThan(10 * keys)
     for (const { id } of processes.nodes) processes.start(id)
     await expect.poll(hasHits, { timeout: 60_000 }).toBe(true)

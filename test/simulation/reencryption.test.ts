@@ -68,6 +68,40 @@ it('invalidated entries stay invalidated', async () => {
   expect(await cluster.run(fresh.get('untagged', { tags: ['a'] }))).toBeUndefined()
 })
 
+it('a load that is under way is stored, and a watch reports only that', async () => {
+  const { old, both, fresh } = await start()
+  await cluster.run(old.set('key', 'before'))
+  const watch = await cluster.run(both.watch({ pattern: '*' }))
+  const loader = async () => `after ${(await both.reencrypt()).reencrypted}`
+  await cluster.run(both.getOrSet('key', loader, { fresh: true }))
+  await cluster.time.advance(100)
+  expect(await cluster.run(fresh.get('key'))).toBe('after 1')
+  expect((await cluster.run(watch[Symbol.asyncIterator]().next())).value).toMatchObject({ value: 'after 1' })
+})
+
+it('rate limits go on counting', async () => {
+  const { both } = await start()
+  const call = () => cluster.run(both.rateLimit('user', { limit: 5, window: '1h' }))
+  await call()
+  expect(await cluster.run(both.reencrypt({ encryptPlain: true }))).toMatchObject({
+    reencrypted: 0,
+    plain: 1,
+  })
+  expect((await call()).remaining).toBe(3)
+})
+
+it('another key of the same id stops the run', async () => {
+  const { fresh } = await start()
+  await cluster.run(fresh.set('key', 1))
+  const other = await cluster.connect(
+    { encryption: { keys: keysText('other').replace('other', 'new') } },
+    'other',
+  )
+  await expect(cluster.run(other.reencrypt())).rejects.toThrow(
+    '"key" is encrypted with another key of the id new',
+  )
+})
+
 it('values in clear are encrypted on request, counters never, and unreadable ones are named', async () => {
   const { old, both, fresh } = await start()
   await cluster.run(old.set('plain', 'text', { encryption: false }))

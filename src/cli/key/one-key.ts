@@ -4,6 +4,7 @@ import { Command, Option } from 'commander'
 import { EntryLines } from '../../admin/export/entry-line.ts'
 import { ReadableValues } from '../../admin/export/readable-value.ts'
 import type { Cache } from '../../client/cache.ts'
+import { keyIdOf } from '../../client/codecs/encrypted-value.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { SetOptions } from '../../client/options.ts'
 import { CacheError } from '../../kernel/errors.ts'
@@ -39,9 +40,14 @@ export function getCommand(): Command {
         const line = JSON.parse(new EntryLines().write(options.region, key, entry, true)) as object
         print(options, line, () => {
           if ('value' in line) return shownJson(line.value)
+          const { codec, bytes } = entry.value
+          const reason =
+            codec === Codec.encrypted
+              ? `is encrypted with the key ${shownText(keyIdOf(bytes, 0, bytes.length))}`
+              : 'has no form in JSON, or is too large for it'
           throw new CacheError(
             'SERIALIZATION',
-            `the value of ${shownText(key)} has no form in JSON, or is too large for it; -o json shows its stored bytes`,
+            `the value of ${shownText(key)} ${reason}; -o json shows its stored bytes`,
           )
         })
       }),

@@ -53,7 +53,7 @@ async function run(pattern: string, options: Options): Promise<void> {
     )
   } catch (error) {
     // A run from the cursor would not report the entries that failed before it.
-    if (last !== undefined && last.share > 0 && last.failed === 0)
+    if (last !== undefined && last.scanned > 0 && last.failed === 0)
       report(`to continue, add --cursor ${last.cursor}`)
     throw error
   } finally {

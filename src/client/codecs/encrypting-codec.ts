@@ -168,9 +168,23 @@ export class EncryptingCodec extends ValueCodec {
     return this.#ports.keys.reload()
   }
 
-  /** Whether the stored value is encrypted with the master key that encrypts now. @throws CacheError SERIALIZATION */
-  hasFirstKey({ codec, bytes }: RawValue): boolean {
-    return codec === Codec.encrypted && keyIdOf(bytes, 0, bytes.length) === this.#ports.keys.current.id
+  /**
+   * Whether the stored value is encrypted with the master key that encrypts now.
+   * @throws CacheError SERIALIZATION; CONFIGURATION if its key has the same id, but other bytes
+   */
+  hasFirstKey(key: string, { codec, bytes }: RawValue): boolean {
+    const { id } = this.#ports.keys.current
+    if (codec !== Codec.encrypted || keyIdOf(bytes, 0, bytes.length) !== id) return false
+    const wrappedEnd = headerEnd(bytes, 0, bytes.length) - COUNTER_BYTES
+    try {
+      return this.#openedFor(bytes, 0, wrappedEnd) !== undefined
+    } catch (cause) {
+      throw new CacheError(
+        'CONFIGURATION',
+        `the entry ${JSON.stringify(key)} is encrypted with another key of the id ${id}: use the keys that the applications have. If these are the same, delete the entry`,
+        { cause },
+      )
+    }
   }
 
   /** As `encodeFor`, for a stored value, encrypted or not. @throws CacheError SERIALIZATION */

@@ -13,7 +13,7 @@ import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts
 import type { Random } from '../../kernel/random.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { readPartitionChanges } from '../../topology/partition-changes.ts'
+import { disproves, readPartitionChanges } from '../../topology/partition-changes.ts'
 import { NO_RING, type NodeRecord, type Topology } from '../../topology/topology.ts'
 import type { Welcome } from '../../wire/handshake.ts'
 import { ReadCode } from '../../wire/operations.ts'
@@ -381,7 +381,9 @@ export class Router {
 
   #adopt(topology: Topology): void {
     const former = this.topology
-    if (topology.epoch <= former.epoch || this.#closed) return
+    if (topology === former || this.#closed) return
+    const mayGoBack = keeps(this.#options.brokenRules, 'client-drops-disproved-record')
+    if (topology.epoch <= former.epoch && !(mayGoBack && disproves(topology, former))) return
     this.#clusterId = topology.clusterId
     this.#target.topology = topology
     this.#adoptedMs = this.#options.clock.nowMs()

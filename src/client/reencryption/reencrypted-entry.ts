@@ -4,8 +4,9 @@
  * The write names the version of the value that was read. So it never undoes a write, a delete or an invalidation.
  */
 
+import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { Codec, Flag, Opcode, ReadCode } from '../../wire/operations.ts'
+import { Codec, Flag, LIMIT_MARK, Opcode, ReadCode } from '../../wire/operations.ts'
 import type { CallServices } from '../calls/call.ts'
 import { Mutation } from '../calls/mutation.ts'
 import { ReadCall } from '../calls/read-call.ts'
@@ -43,9 +44,9 @@ export class EntryReencryption {
   async run(key: string): Promise<EntryOutcome> {
     for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
       const entry = await this.#read(key)
-      if (entry === undefined || this.#codec.hasFirstKey(entry.value)) return 'current'
-      const { codec } = entry.value
-      if (codec === Codec.counter || (codec !== Codec.encrypted && !this.#encryptsPlain)) return 'plain'
+      if (entry === undefined || this.#codec.hasFirstKey(key, entry.value)) return 'current'
+      const isPlain = entry.value.codec !== Codec.encrypted
+      if (isPlain && (!this.#encryptsPlain || isReadByNodes(entry.value))) return 'plain'
       if (await this.#write(key, entry)) return 'reencrypted'
     }
     throw new CacheError(
@@ -77,4 +78,10 @@ export class EntryReencryption {
       return new WriteCall(core, region, key, mutation, core.budget(own), 'reencrypt')
     }) as Promise<boolean>
   }
+}
+
+/** Counters and rate limits. */
+function isReadByNodes({ codec, bytes }: RawValue): boolean {
+  if (codec === Codec.counter) return true
+  return codec === Codec.bytes && bytes.length >= 4 && new ByteReader(bytes).uint32() === LIMIT_MARK
 }

@@ -14,7 +14,7 @@ import { EntryReencryption } from './reencrypted-entry.ts'
 export interface ReencryptOptions extends CallOptions {
   /** Only keys that match this glob pattern. Default `'*'`. */
   readonly pattern?: string
-  /** Also encrypts values that are stored in clear, except counters. Default false. */
+  /** Also encrypts values that are stored in clear, except counters and rate limits. Default false. */
   readonly encryptPlain?: boolean
   /** Most entries per second, at least 1. Default 5,000. */
   readonly rate?: number
@@ -114,8 +114,10 @@ class Reencryption {
   async #step(keys: readonly string[]): Promise<void> {
     const { core } = this.#calls.starter
     const endMs = core.clock.nowMs() + (1000 * keys.length) / this.#rate
+    // The scan names an entry twice while it is being loaded again.
+    const distinct = [...new Set(keys)]
     // Nothing is under way any more when the call ends with an error.
-    for (const result of await Promise.allSettled(keys.map((key) => this.#visit(key))))
+    for (const result of await Promise.allSettled(distinct.map((key) => this.#visit(key))))
       if (result.status === 'rejected') throw result.reason
     this.#done = { cursor: this.#scan.cursor, share: this.#scan.share }
     const nowMs = core.clock.nowMs()

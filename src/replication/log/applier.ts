@@ -20,7 +20,7 @@ import type { RegionTable } from '../state/region-table.ts'
 import type { Replica } from '../state/replica.ts'
 import { ReservedRemovals } from '../state/reserved-entries.ts'
 import { fillDraft } from './effect-draft.ts'
-import { Effect, EffectKind, readEffect } from './effects.ts'
+import { Effect, EffectKind, isRewrite, readEffect } from './effects.ts'
 
 /** Returns the large value of a stage. */
 export type ResolveStage = (stageId: number) => LargeValue | undefined
@@ -209,7 +209,7 @@ export class Applier {
       return
     }
     const hash = engine.hashKey(regionId, bytes, keyStart, keyEnd)
-    if (effect.kind === EffectKind.set || effect.kind === EffectKind.deleted)
+    if ((effect.kind === EffectKind.set && !isRewrite(effect)) || effect.kind === EffectKind.deleted)
       this.#fillLeases?.written(partition, hash)
     if (effect.kind === EffectKind.set) {
       this.latestMs = Math.max(this.latestMs, effect.createdAtMs)

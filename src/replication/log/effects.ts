@@ -38,7 +38,7 @@ const HAS_TAGS = 0x08
 const IS_STAGED = 0x10
 /** Feature `grace`. */
 const HAS_GRACE = 0x20
-/** Copies of entries only. Feature `valueVersions`. */
+/** Copies of entries and REWRITE only. Feature `valueVersions`. */
 const HAS_VALUE_VERSION = 0x40
 
 /** Id of the client operation that caused an effect. */
@@ -252,4 +252,9 @@ export function writeKey(w: ByteWriter, regionId: number, key: Uint8Array, start
   w.varint(regionId)
   w.varint(end - start)
   w.raw(key, start, end)
+}
+
+/** Whether an effect of the log stores the value that its entry had, in another form. */
+export function isRewrite(effect: Effect): boolean {
+  return effect.kind === EffectKind.set && effect.valueEpoch > 0
 }

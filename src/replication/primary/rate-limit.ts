@@ -15,7 +15,7 @@
 
 import { ByteReader, type ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { LimitAlgorithm } from '../../wire/operations.ts'
+import { LIMIT_MARK, LimitAlgorithm } from '../../wire/operations.ts'
 
 export interface LimitedCall {
   /** A LimitAlgorithm. */
@@ -39,8 +39,6 @@ export interface Verdict {
   readonly refused: number
 }
 
-/** Begins the bytes of a state, so that other values are not taken for one. */
-const MARK = 0x726c_0001
 const TIME_MS_END = 2 ** 47
 const SLOTS = 32
 /** Bounds a state whose window grew again and again. */
@@ -66,7 +64,7 @@ export class LimitState {
     const state = new LimitState()
     try {
       const r = new ByteReader(bytes)
-      if (r.uint32() !== MARK) throw notLimit()
+      if (r.uint32() !== LIMIT_MARK) throw notLimit()
       state.algorithm = r.uint8()
       state.blockedUntilMs = readTime(r)
       state.refusedSinceMs = readTime(r)
@@ -81,7 +79,7 @@ export class LimitState {
   }
 
   write(w: ByteWriter): void {
-    w.uint32(MARK)
+    w.uint32(LIMIT_MARK)
     w.uint8(this.algorithm)
     w.float64(this.blockedUntilMs)
     w.float64(this.refusedSinceMs)

@@ -83,6 +83,15 @@ export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
       return goesOn(cluster)
     },
   ),
+  clusterSchedule(
+    'a client that was told a far epoch learns later changes',
+    ['client-drops-disproved-record'],
+    {},
+    (cluster) => {
+      cluster.node(FAULTY).core?.dataPlane?.adopt({ ...cluster.record, epoch: FAR as Epoch }, FAULTY)
+      return cluster.serves(() => cluster.killNode(cluster.node(FAULTY)))
+    },
+  ),
   clusterSchedule('a node that returns believes two others at once', [], {}, (cluster) =>
     returns(cluster, [0, 1, 2], 600),
   ),

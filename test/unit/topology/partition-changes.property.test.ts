@@ -4,6 +4,7 @@ import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts'
 import {
   changedPartitions,
+  disproves,
   readPartitionChanges,
   writePartitionChanges,
 } from '../../../src/topology/partition-changes.ts'
@@ -80,6 +81,21 @@ it('changes from several nodes, each at its own pace, make the topology that one
       },
     ),
   )
+})
+
+it('only a false topology is disproved, by a record or by a change', () => {
+  const records = history()
+  let refused = 0
+  records.slice(1).forEach((next, at) => {
+    const before = records[at] as Topology
+    expect(disproves(before, next)).toBe(false)
+    if (!changedPartitions(before, next, 'client')?.length) return
+    const far = { ...seenBy(before), epoch: 1e6 as Topology['epoch'] }
+    expect(disproves(next, far)).toBe(true)
+    expect(() => new Stream(before).push(next, far)).toThrow('a later epoch of a partition')
+    refused++
+  })
+  expect(refused).toBeGreaterThan(0)
 })
 
 it('a change that follows others that are missing is refused', () => {
