@@ -123,10 +123,12 @@ export async function measure(seconds: number, bytes: number): Promise<Encryptio
     write: median(write),
     read: median(read),
   })) as [Cost, Cost, Cost]
-  const own = {
-    write: encrypted.write - plain.write - cipher.write,
-    read: encrypted.read - plain.read - cipher.read,
+  // Round by round, because the speed of the machine changes by more than the difference.
+  const beyond = (kind: 0 | 1): number => {
+    const [without = [], whole = [], alone = []] = samples.map((sample) => sample[kind])
+    return median(whole.map((cost, round) => cost - (without[round] ?? 0) - (alone[round] ?? 0)))
   }
+  const own = { write: beyond(0), read: beyond(1) }
   return { plain, encrypted, cipher, own }
 }
 

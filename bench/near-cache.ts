@@ -190,9 +190,7 @@ async function timeWrites(addresses: readonly string[], writes: number): Promise
       })
     })
     const beganMs = performance.now()
-    void other.set(key, 2)
-    await gone
-    tookMs.push(performance.now() - beganMs)
+    await Promise.all([other.set(key, 2), gone.then(() => tookMs.push(performance.now() - beganMs))])
   }
   tookMs.sort((a, b) => a - b)
   const at = (share: number): string => (tookMs[Math.floor(share * (tookMs.length - 1))] as number).toFixed(2)
