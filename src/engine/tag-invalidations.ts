@@ -31,10 +31,10 @@ const HISTORY_TAGS_MAX = 1024
 const HISTORY_TAGS_MIN = 16
 /**
  * Hash of the tag, time of its last invalidation, that of the last one that leaves no stale entries, and when those end
- * that later ones leave. The end is not written: in a copy it counts as past.
+ * that later ones leave.
  */
 const COLUMNS = 4
-const WRITTEN_COLUMNS = 3
+const NO_END_MS = Number.MAX_SAFE_INTEGER
 /** In place of the hash 0, which marks a free row. */
 const ZERO = 1
 
@@ -82,6 +82,7 @@ export class TagInvalidations {
     return Math.max(this.floorMs, this.#rows[row + (hasStale ? 2 : 1)] as number)
   }
 
+  /** The ends follow all rows, so a release that does not know them reads the rest. Nothing may follow them. */
   write(w: ByteWriter): void {
     w.varint(this.pending.length)
     for (const { regionId, tag, sequence, timeMs, graceMaxMs } of this.pending) {
@@ -95,8 +96,10 @@ export class TagInvalidations {
     w.varint(this.#count)
     for (let row = 0; row < this.#rows.length; row += COLUMNS) {
       if (this.#rows[row] === 0) continue
-      for (let column = 0; column < WRITTEN_COLUMNS; column++) w.float64(this.#rows[row + column] as number)
+      for (let column = 0; column < COLUMNS - 1; column++) w.float64(this.#rows[row + column] as number)
     }
+    for (let row = 0; row < this.#rows.length; row += COLUMNS)
+      if (this.#rows[row] !== 0) w.float64(this.#rows[row + 3] as number)
   }
 
   /** @throws CacheError PROTOCOL_ERROR if it is malformed */
@@ -112,11 +115,14 @@ export class TagInvalidations {
       })
     }
     read.floorMs = readTime(r)
+    const rows: [tagHash: number, timeMs: number, goneMs: number][] = []
     for (let left = r.varint(); left > 0; left--) {
       const tagHash = r.float64()
       if (tagHash !== tagHash >>> 0) throw new CacheError('PROTOCOL_ERROR', `the hash ${tagHash} of a tag`)
-      read.#remember(tagHash, readTime(r), readTime(r), 0)
+      rows.push([tagHash, readTime(r), readTime(r)])
     }
+    const hasEnds = r.remaining > 0
+    for (const row of rows) read.#remember(...row, hasEnds ? readTime(r) : NO_END_MS)
     return read
   }
 

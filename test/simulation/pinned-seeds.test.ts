@@ -16,6 +16,11 @@ const PINNED: readonly (readonly [number, string])[] = [
   [1_001_998, 'a node on a suspended machine took its old lease for one that still ran'],
 ]
 
+/** The same, with all kinds of clients. */
+const PINNED_WITH_LOADS: readonly (readonly [number, string])[] = [
+  [25_000_008, 'a copy did not know when the stale entries of a tag end'],
+]
+
 /** Clients that wait for locks, with what happens meanwhile. */
 const LOCKING: readonly (readonly [number, number, string])[] = [
   [1293, 4, 'primaries move back to where they belong'],
@@ -45,6 +50,10 @@ describe('a cluster on virtual time, under faults', () => {
   it.each(PINNED)('seed %i: %s', async (seed) => {
     const report = await simulate(seed, { loaders: 0 })
     expect(report.violations).toEqual([])
+  })
+
+  it.each(PINNED_WITH_LOADS)('seed %i: %s', async (seed) => {
+    expect((await simulate(seed)).violations).toEqual([])
   })
 
   it.each(LOCKING)('seed %i: %i clients get locks in their order while %s', async (seed, lockers) => {

@@ -38,5 +38,6 @@ function historyOf(r: ByteReader): string {
   }
   const floorMs = r.float64()
   const rows = Array.from({ length: r.varint() }, () => `${r.float64()} ${r.float64()} ${r.float64()}`)
-  return `${floorMs}, ${rows.sort().join()}`
+  const withEnds = rows.map((row) => `${row} ${r.float64()}`)
+  return `${floorMs}, ${withEnds.sort().join()}`
 }
