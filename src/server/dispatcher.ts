@@ -421,6 +421,8 @@ export class Dispatcher {
     sink: OutcomeSink,
     timeoutMs: number,
   ): void {
+    // With `allowStale` other replicas get here. One that takes over would confirm a value from before its log was whole.
+    this.#access.requirePrimary(replica)
     const { engine, clock, counters, replicator } = this.#ports
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const isCoherent = this.#isCoherent(op)

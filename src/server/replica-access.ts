@@ -70,9 +70,14 @@ export class ReplicaAccess {
   /** @throws CacheError when this node is not the partition's primary, or may not be it any more */
   primaryOf(partition: number, op: Operation): Replica {
     const replica = this.#checkEpoch(this.#replicator.replica(partition), op)
-    if (replica.role !== 'primary') throw this.#notPrimary(replica)
+    this.requirePrimary(replica)
     if (this.#replicator.quarantine.isOutOfTouch) throw this.#outOfTouch()
     return replica
+  }
+
+  /** @throws CacheError unless the replica serves as primary */
+  requirePrimary(replica: Replica): void {
+    if (replica.role !== 'primary') throw this.#notPrimary(replica)
   }
 
   #refusal(replica: Replica, op: Operation): Refusal | undefined {

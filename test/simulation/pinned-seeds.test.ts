@@ -19,6 +19,7 @@ const PINNED: readonly (readonly [number, string])[] = [
 /** The same, with all kinds of clients. */
 const PINNED_WITH_LOADS: readonly (readonly [number, string])[] = [
   [25_000_008, 'a copy did not know when the stale entries of a tag end'],
+  [25_004_206, 'a majority read with allowStale took its value from a node that was still taking over'],
 ]
 
 /** Clients that wait for locks, with what happens meanwhile. */
