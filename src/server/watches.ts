@@ -244,7 +244,9 @@ export class Watches {
     }
     replica.watchedMs = clock.monotonicMs()
     if (place.sequence === replica.lastSequence && place.epoch === replica.lastEpoch) return
-    const first = this.#reader.after(replica, place)
+    // The log that a partition starts over with has no trace of the acknowledged changes that were lost.
+    const recoveredAt = replicator.topology?.partitions[place.partition]?.recoveredAt ?? 0
+    const first = place.epoch < recoveredAt ? undefined : this.#reader.after(replica, place)
     if (first === undefined) {
       Object.assign(place, this.#reader.end(replica))
       this.#section(place, SectionState.gap)

@@ -20,6 +20,7 @@ const PINNED: readonly (readonly [number, string])[] = [
 const PINNED_WITH_LOADS: readonly (readonly [number, string])[] = [
   [25_000_008, 'a copy did not know when the stale entries of a tag end'],
   [25_004_206, 'a majority read with allowStale took its value from a node that was still taking over'],
+  [25_005_907, 'a watch was not told that its partition started over without some changes'],
 ]
 
 /** Clients that wait for locks, with what happens meanwhile. */

@@ -5,6 +5,7 @@ import type { Cache } from '../../src/client/cache.ts'
 import type { Change, Watch } from '../../src/client/watching/watch.ts'
 import { integerBetween, SeededRandom } from '../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
+import { partitionOfKey } from './harness/partition-history.ts'
 
 let cluster: TestCluster
 afterEach(() => cluster.close())
@@ -121,4 +122,25 @@ it('a cursor from before a takeover leads to every change since', async () => {
   void follow(await cluster.run(cache.watch({ pattern: 'key-*' }, { from: first.cursor })), seen)
   await cluster.time.advance(1000)
   expect(seen).toEqual({ missed: 0, values: new Map(KEYS.map((key) => [key, [0, 1, 2, 0, 1]])) })
+})
+
+it('says that changes are missing after the loss of a majority, but not to a watch that begins later', async () => {
+  cluster = await createTestCluster({ nodes: 5, seed: 2 })
+  const cache = await cluster.connect({ timeout: 5000 })
+  const early = new Map(KEYS.map((key): [string, Seen] => [key, { values: new Map(), missed: 0 }]))
+  const late: Seen = { values: new Map(), missed: 0 }
+  await cluster.run(write(cache, 1))
+  for (const [key, seen] of early) void follow(await cluster.run(cache.watch(key)), seen)
+  for (const node of cluster.nodes.slice(0, 2)) cluster.killNode(node)
+  await cluster.time.advance(30_000)
+  const partitions = cluster.nodes[2]?.core?.dataPlane?.replicator.topology?.partitions ?? []
+  const recovered = KEYS.filter(
+    (key) => partitions[partitionOfKey(key, partitions.length)]?.recoveredAt !== 0,
+  )
+  expect(recovered).not.toEqual([])
+  expect(KEYS.filter((key) => early.get(key)?.missed !== 0)).toEqual(recovered)
+  void follow(await cluster.run(cache.watch({ pattern: 'key-*' })), late)
+  await cluster.run(write(cache, 2))
+  await cluster.time.advance(1000)
+  expect(late).toEqual({ missed: 0, values: new Map(KEYS.map((key) => [key, [0, 1]])) })
 })
