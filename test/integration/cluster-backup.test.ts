@@ -10,6 +10,7 @@ import type { BackupListing } from '../../src/backup/cluster-backups.ts'
 import type { RestoreReport } from '../../src/backup/restore-run.ts'
 import type { Verification } from '../../src/backup/verify-run.ts'
 import { connect } from '../../src/client/connect.ts'
+import type { NodeViewMessage } from '../../src/wire/admin.ts'
 import { resultOf, runCommand } from '../support/backup/command.ts'
 import { expectVaried, REGIONS, writeVaried } from '../support/backup/varied-data.ts'
 import { startNodeProcesses } from '../support/node-processes.ts'
@@ -29,6 +30,10 @@ it('a backup of three nodes comes back into another number of nodes and partitio
   await using three = await startNodeProcesses(PORT, 3, { ...FAST, regions: REGIONS })
   await using from = await connect({ nodes: three.addresses, timeout: 20_000 })
   const known = await writeVaried(from, 1000)
+  // Only primaries write parts, and a node that was slow on a busy machine leads nothing for a while.
+  const leaders = async () =>
+    (await resultOf<NodeViewMessage[]>(three.addresses, 'node', 'list')).filter((node) => node.primaries > 0)
+  await expect.poll(leaders, { timeout: 30_000, interval: 500 }).toHaveLength(3)
   // Longer than the backup takes to reach it.
   const ttl = 8000
   await from.set('gone', 'soon', { ttl })

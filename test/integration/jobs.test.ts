@@ -114,14 +114,15 @@ describe('a backup on a schedule', () => {
         processes.start(victim.id)
         await sleep(3000)
       }
+      const runs = (): Promise<EndedRunMessage[]> => ask(addresses, 'jobs', 'history', 'backup')
+      const done = async (): Promise<number> =>
+        (await runs()).filter(({ outcome }) => outcome === 'done').length
+      await expect.poll(done, { timeout: 30_000, interval: 500 }).toBeGreaterThan(sized(2, 3))
       await ask(addresses, 'snapshot', 'schedule', '--never')
       const underWay = async (): Promise<number> =>
         (await ask<ListJobsReply>(addresses, 'jobs', 'list')).runs.length
       await expect.poll(underWay, { timeout: 30_000, interval: 500 }).toBe(0)
-      const history = await ask<EndedRunMessage[]>(addresses, 'jobs', 'history', 'backup')
-      const done = history.filter(({ outcome }) => outcome === 'done')
-      expect(done.length).toBeGreaterThan(sized(2, 3))
-      expect(history.filter(({ outcome }) => outcome === 'failed')).toEqual([])
+      expect((await runs()).filter(({ outcome }) => outcome === 'failed')).toEqual([])
       const backups = await ask<{ name: string; state: string }[]>(addresses, 'snapshot', 'list')
       const complete = backups.filter(({ state }) => state === 'complete')
       // The newest two; one more where the last owner died before it removed any.

@@ -51,6 +51,12 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
   'rewrites.txt': rewriteSamples,
 }
 
+/** Files with samples that are written with a further field, and where that form is. The shorter form is still read. */
+const EXTENDED: Readonly<Record<string, string>> = {
+  'loading.txt': 'tag-ends.txt',
+  'snapshots-2.txt': 'tag-ends.txt',
+}
+
 describe.each(Object.entries(FILES))('%s', (file, make) => {
   const golden = readGolden(file)
   let samples: readonly Sample[]
@@ -64,7 +70,8 @@ describe.each(Object.entries(FILES))('%s', (file, make) => {
     const lines = samples.map(({ name, bytes }) => [name, describeBytes(bytes)] as const)
     const missing = lines.filter(([name]) => !golden.has(name)).map((line) => line.join(': '))
     if (missing.length > 0) throw new Error(`to be added to ${file}:\n${missing.join('\n')}`)
-    expect(Object.fromEntries(lines)).toEqual(Object.fromEntries(golden))
+    const extended = [...readGolden(EXTENDED[file] ?? file)].filter(([name]) => golden.has(name))
+    expect(Object.fromEntries(lines)).toEqual(Object.fromEntries([...golden, ...extended]))
   })
 
   it('can be read', async () => {
