@@ -1,0 +1,44 @@
+/** Everything that the shop asks of its cache, and how ringcache does it. */
+
+import type { Store } from 'express-session'
+import { connect } from 'ringcache'
+import { RingcacheStore } from 'ringcache/express-session'
+
+export interface ShopCache {
+  readonly sessions: Store
+  /** Returns the cached page, or renders it. The page is dropped when one of its tags is invalidated. */
+  page(
+    key: string,
+    tags: readonly string[],
+    render: () => Promise<string | undefined>,
+  ): Promise<string | undefined>
+  /** Once this has returned, no process serves an older page with the tag. */
+  invalidate(tag: string): Promise<unknown>
+  /** Counts a request of this client in all processes. */
+  admit(client: string): Promise<{ readonly allowed: boolean; readonly retryAfterMs: number }>
+  /** Runs `work` in one process at a time. The token rises with each grant of the lock. */
+  withLock<T>(name: string, work: (fencingToken: bigint) => Promise<T>): Promise<T>
+  close(): Promise<void>
+}
+
+export const REQUESTS_PER_MINUTE = 120
+
+/** @param nodes addresses of a cluster with the regions of cluster.yaml. Without any, the cache is in this process. */
+export async function openCache(nodes: readonly string[]): Promise<ShopCache> {
+  const regions = [{ name: 'pages' }, { name: 'sessions', size: '16mb' }, { name: 'limits', size: '8mb' }]
+  const pages = await connect({
+    ...(nodes.length > 0 ? { nodes, nearCache: true } : { embedded: { regions } }),
+    region: 'pages',
+    timeout: '10s', // a customer would rather wait for a failover than see an error
+  })
+  const limits = pages.region('limits')
+  return {
+    sessions: new RingcacheStore({ cache: pages.region('sessions') }),
+    page: (key, tags, render) => pages.getOrSet(key, render, { ttl: '1d', grace: '1h', tags }),
+    invalidate: (tag) => pages.invalidateTags(tag),
+    admit: (client) =>
+      limits.rateLimit(client, { limit: REQUESTS_PER_MINUTE, window: '1m', whenUnavailable: 'allow' }),
+    withLock: (name, work) => pages.withLock(name, ({ fencingToken }) => work(fencingToken)),
+    close: () => pages.close(),
+  }
+}

@@ -1,0 +1,15 @@
+# A cluster with the regions that the shop uses: npm start -- --config examples/shop/cluster.yaml
+
+name: shop
+
+nodes:
+  - { id: node1, address: '127.0.0.1:7401', zone: a }
+  - { id: node2, address: '127.0.0.1:7402', zone: b }
+  - { id: node3, address: '127.0.0.1:7403', zone: c }
+
+regions:
+  # No budget: pages take the memory that is left. Coherent: no near cache keeps a price once its change has returned.
+  pages: { coherent: true }
+  # Within its budget a region loses nothing, however many pages there are.
+  sessions: { size: 16mb }
+  limits: { size: 8mb }
