@@ -9,10 +9,10 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { gunzipSync } from 'node:zlib'
 import { Engine, EntryDraft, NO_ENTRY } from '../src/engine/engine.ts'
 import { EVICTION_POLICIES, type EvictionPolicyName } from '../src/engine/eviction/policy.ts'
 import { MemoryAccount } from '../src/kernel/memory-account.ts'
+import { readTrace } from './trace.ts'
 
 const HELP = `npm run bench -- hit-ratio --traces DIR [--json FILE]
   --traces DIR   folder with hit-counts.json and NAME.keys.gz
@@ -77,13 +77,6 @@ export async function run(args: readonly string[]): Promise<number> {
   console.log(`${cells.length - unequal} of ${cells.length} equal`)
   if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify({ cells }, undefined, 2)}\n`)
   return unequal === 0 && cells.length > 0 ? 0 : 1
-}
-
-function readTrace(file: string): Uint32Array {
-  const bytes = gunzipSync(readFileSync(file))
-  const keys = new Uint32Array(bytes.length / 4)
-  for (let i = 0; i < keys.length; i++) keys[i] = bytes.readUInt32LE(4 * i)
-  return keys
 }
 
 /** Hits of an initially empty region with room for `capacity` entries of equal size. */

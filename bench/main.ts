@@ -23,6 +23,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   rebalance: () => import('./rebalance.ts'),
   restart: () => import('./restart.ts'),
   security: () => import('./security.ts'),
+  shop: () => import('./shop.ts'),
   snapshot: () => import('./snapshot.ts'),
   tags: () => import('./tags.ts'),
 }

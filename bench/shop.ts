@@ -1,0 +1,60 @@
+/**
+ * `npm run bench -- shop`: customers use two processes of examples/shop, first on BentoCache with Redis, then on a full
+ * ringcache cluster in which a node dies, returns, and another joins. docs/shop.md describes the method.
+ */
+
+import { spawnSync } from 'node:child_process'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { cpus, tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { runCommand } from './command.ts'
+import { busyCores } from './peers/process-usage.ts'
+import { requireFreePorts } from './peers/servers/process.ts'
+import { clockOf } from './shop/meter.ts'
+import { parseOptions, type ShopBenchOptions, USAGE } from './shop/options.ts'
+import { runPeer } from './shop/peer-run.ts'
+import { planOf } from './shop/plan.ts'
+import { goalsOf, render } from './shop/report.ts'
+import { runRingcache } from './shop/ringcache-run.ts'
+
+const BUSY_CORES_MAX = 0.25
+
+/** @returns the exit code: 0; 1 after a fault of the shop on ringcache, or if the run failed; 2 for invalid arguments. */
+export function run(args: readonly string[]): Promise<number> {
+  return runCommand(args, { usage: USAGE, parse: parseOptions, run: measure })
+}
+
+async function measure(options: ShopBenchOptions): Promise<number> {
+  if (options.hasPeer && spawnSync('redis-server', ['--version']).error !== undefined) {
+    console.error('redis-server is missing: run sudo scripts/install-services.sh, or give --no-peer')
+    return 1
+  }
+  const busy = await busyCores(1000)
+  if (busy > BUSY_CORES_MAX)
+    console.log(
+      `other processes keep ${busy.toFixed(1)} of ${cpus().length} cores busy: figures will be lower`,
+    )
+
+  const folder = mkdtempSync(join(tmpdir(), 'ringcache-shop-'))
+  const removeFolder = (): void => rmSync(folder, { recursive: true, force: true, maxRetries: 3 })
+  process.once('exit', removeFolder)
+  let isRight = false
+  try {
+    const plan = planOf(options, folder)
+    await requireFreePorts([...plan.nodePorts, ...plan.shopPorts, ...plan.redisPorts])
+    const peerTime = options.hasPeer ? `${clockOf(plan.comparedMs)} on BentoCache and ` : ''
+    console.error(`${peerTime}${clockOf(plan.endMs)} on ringcache, after filling each cache`)
+    const peer = options.hasPeer ? await runPeer(plan) : undefined
+    const ringcache = await runRingcache(plan)
+    for (const line of render(plan, ringcache, peer)) console.log(line)
+    const results = { node: process.version, goals: goalsOf(plan, ringcache, peer), peer, ringcache }
+    if (options.json !== undefined) writeFileSync(options.json, `${JSON.stringify(results, undefined, 2)}\n`)
+    isRight = Object.values(ringcache.faults).every((count) => count === 0)
+  } catch (error) {
+    console.error(error instanceof Error ? error.message : error)
+  }
+  process.off('exit', removeFolder)
+  if (isRight) removeFolder()
+  else console.error(`FAILED. The logs of the nodes are in ${folder}`)
+  return isRight ? 0 : 1
+}

@@ -1,0 +1,67 @@
+/**
+ * The cache of the shop as one would build it without ringcache: BentoCache with its memory layer, Redis and its bus for
+ * pages, connect-redis for sessions, and scripts in Redis for the rate limit and the lock.
+ */
+
+import { setTimeout as sleep } from 'node:timers/promises'
+import { BentoCache, bentostore } from 'bentocache'
+import { memoryDriver } from 'bentocache/drivers/memory'
+import { redisBusDriver, redisDriver } from 'bentocache/drivers/redis'
+import { RedisStore } from 'connect-redis'
+import { Redis } from 'ioredis'
+import { REQUESTS_PER_MINUTE, type ShopCache } from '../../examples/shop/cache.ts'
+
+/** Each page has an entry for its tag beside it: 10,000 pages and 64 MB, as in a near cache of ringcache. */
+const MEMORY_ITEMS = 20_000
+const LOCK_POLL_MS = 2
+
+const COUNT = `local count = redis.call('incr', KEYS[1])
+if count == 1 then redis.call('pexpire', KEYS[1], 60000) end
+return { count, redis.call('pttl', KEYS[1]) }`
+const LOCK = `if redis.call('exists', KEYS[1]) == 1 then return 0 end
+local token = redis.call('incr', KEYS[2])
+redis.call('set', KEYS[1], token, 'px', 10000)
+return token`
+const UNLOCK = "if redis.call('get', KEYS[1]) == ARGV[1] then redis.call('del', KEYS[1]) end"
+
+/** @param ports of the Redis that evicts pages, and of the one that keeps everything else. */
+export function openBentoCache([pagesPort = 0, statePort = 0]: readonly number[]): ShopCache {
+  const connection = { host: '127.0.0.1', port: pagesPort }
+  const state = new Redis({ ...connection, port: statePort })
+  const pages = bentostore()
+    // Not `serialize: false`: with it, BentoCache 1.6.1 fails on entries that came from Redis.
+    .useL1Layer(memoryDriver({ maxItems: MEMORY_ITEMS, maxSize: '64mb' }))
+    .useL2Layer(redisDriver({ connection: new Redis(connection) }))
+    .useBus(redisBusDriver({ connection }))
+  // With its default timeout of 0, BentoCache serves an invalidated page while it renders the new one.
+  const bento = new BentoCache({
+    default: 'pages',
+    stores: { pages },
+    ttl: '1d',
+    grace: '1h',
+    timeout: '500ms',
+  })
+  return {
+    sessions: new RedisStore({ client: state }),
+    page: (key, tags, render) =>
+      bento.getOrSet({ key, tags: [...tags], factory: async ({ skip }) => (await render()) ?? skip() }),
+    invalidate: (tag) => bento.deleteByTag({ tags: [tag] }),
+    async admit(client) {
+      const [count, retryAfterMs] = (await state.eval(COUNT, 1, `limit:${client}`)) as [number, number]
+      return { allowed: count <= REQUESTS_PER_MINUTE, retryAfterMs }
+    },
+    async withLock(name, work) {
+      const tryLock = (): Promise<number> => state.eval(LOCK, 2, name, 'tokens') as Promise<number>
+      let token = await tryLock()
+      while (token === 0) token = await sleep(LOCK_POLL_MS).then(tryLock)
+      try {
+        return await work(BigInt(token))
+      } finally {
+        await state.eval(UNLOCK, 1, name, token)
+      }
+    },
+    async close() {
+      await Promise.all([bento.disconnectAll(), state.quit()])
+    },
+  }
+}

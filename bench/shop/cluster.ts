@@ -1,0 +1,94 @@
+/** Three nodes and a fourth that joins later, with the regions of the shop. All else but the memory is the default. */
+
+import { execFile } from 'node:child_process'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { promisify } from 'node:util'
+import { parse, stringify } from 'yaml'
+import { ChaosNode } from '../../test/chaos/cluster/chaos-node.ts'
+import { DirectNetwork } from '../../test/chaos/network/direct-network.ts'
+import { THIS_BUILD } from '../peers/build.ts'
+
+const MAIN = join(THIS_BUILD, 'dist', 'cli', 'main.js')
+const FOUNDERS = 3
+const SETTLE_TIMEOUT_MS = 600_000
+const POLL_MS = 2000
+
+export class ShopCluster implements AsyncDisposable {
+  readonly nodes: readonly [ChaosNode, ChaosNode, ChaosNode, ChaosNode]
+  /** Of the first three nodes. */
+  readonly addresses: readonly string[]
+
+  constructor(ports: readonly number[], memoryBytes: number, folder: string) {
+    const example = parse(readFileSync(join(THIS_BUILD, 'examples/shop/cluster.yaml'), 'utf8')) as object
+    const network = new DirectNetwork(ports[0] as number)
+    const listed = ports.map((port, at) => {
+      const id = `node${at + 1}`
+      return { id, address: `127.0.0.1:${port}`, zone: id, dataDir: join(folder, id) }
+    })
+    const node = (at: number): ChaosNode => {
+      const { id, dataDir } = listed[at] as (typeof listed)[number]
+      const configFile = `${dataDir}.yaml`
+      const nodes = listed.slice(0, Math.max(FOUNDERS, at + 1))
+      writeFileSync(configFile, stringify({ ...example, nodes, memory: { limit: memoryBytes } }))
+      void network.addNode(id)
+      return new ChaosNode({
+        id,
+        network,
+        main: MAIN,
+        configFile,
+        dataDir,
+        logFile: `${dataDir}.log`,
+        clock: undefined,
+      })
+    }
+    this.nodes = [node(0), node(1), node(2), node(3)]
+    this.addresses = listed.slice(0, FOUNDERS).map(({ address }) => address)
+  }
+
+  async start(): Promise<void> {
+    await Promise.all(this.nodes.slice(0, FOUNDERS).map((node) => node.start()))
+    await this.#until('cluster', 'safe')
+  }
+
+  kill(): Promise<void> {
+    return this.nodes[1].kill()
+  }
+
+  /** Resolves when the killed node has its copies again. */
+  async restart(): Promise<void> {
+    await this.nodes[1].start()
+    await this.#until('cluster', 'safe')
+  }
+
+  /** Resolves when the fourth node has its share. */
+  async join(): Promise<void> {
+    await this.nodes[3].start()
+    await this.#until('node', 'info', this.nodes[3].id)
+    await this.#until('cluster', 'rebalance', '--wait')
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await Promise.all(this.nodes.map((node) => node.kill()))
+  }
+
+  /** Repeats a command of the command line until it succeeds. */
+  async #until(...words: readonly string[]): Promise<void> {
+    const giveUpMs = performance.now() + SETTLE_TIMEOUT_MS
+    const args = [MAIN, ...words, '--address', this.addresses.join()]
+    for (;;) {
+      try {
+        await promisify(execFile)(process.execPath, args, { timeout: SETTLE_TIMEOUT_MS })
+        return
+      } catch (error) {
+        const [surprise] = this.nodes.flatMap(({ surprises }) => surprises)
+        if (surprise !== undefined) throw new Error(surprise)
+        const { stdout, stderr } = error as { stdout: string; stderr: string }
+        if (performance.now() > giveUpMs)
+          throw new Error(`ringcache ${words.join(' ')} fails: ${stdout}${stderr}`)
+      }
+      await sleep(POLL_MS)
+    }
+  }
+}

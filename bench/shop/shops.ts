@@ -1,0 +1,65 @@
+/** The two processes of the shop, on a new database. */
+
+import { createRequire } from 'node:module'
+import { join } from 'node:path'
+import { fileURLToPath, pathToFileURL } from 'node:url'
+import { Database } from '../../examples/shop/database.ts'
+import { accepts, ServerProcess } from '../peers/servers/process.ts'
+
+export type Subject = 'ringcache' | 'bentocache'
+
+export interface Counts {
+  readonly queries: number
+  /** Pages that the cache did not have. */
+  readonly renders: number
+}
+
+const SHOP_PROCESS = fileURLToPath(new URL('./shop-process.ts', import.meta.url))
+/** The processes run outside the checkout. There tsx ignores tsconfig.json, so `ringcache` is dist, as for users. */
+const TSX = pathToFileURL(createRequire(import.meta.url).resolve('tsx')).href
+
+export class Shops implements AsyncDisposable {
+  readonly ports: readonly number[]
+  readonly #processes: ServerProcess[] = []
+
+  constructor(ports: readonly number[]) {
+    this.ports = ports
+  }
+
+  get pids(): number[] {
+    return this.#processes.map(({ pid }) => pid)
+  }
+
+  async start(
+    subject: Subject,
+    serverPorts: readonly number[],
+    products: number,
+    folder: string,
+  ): Promise<void> {
+    const file = join(folder, `${subject}.db`)
+    new Database(file, products).close()
+    for (const port of this.ports) {
+      const args = ['--import', TSX, SHOP_PROCESS, subject, port, file, ...serverPorts].map(String)
+      const shop = new ServerProcess(process.execPath, () => args, { NODE_ENV: 'production' })
+      this.#processes.push(shop)
+      await shop.waitFor('listening', () => accepts(port))
+    }
+  }
+
+  /** Sums since the start. */
+  async counts(): Promise<Counts> {
+    const sum = { queries: 0, renders: 0 }
+    for (const port of this.ports) {
+      const { queries, renders } = (await (await fetch(`http://127.0.0.1:${port}/counts`)).json()) as Counts
+      sum.queries += queries
+      sum.renders += renders
+    }
+    return sum
+  }
+
+  /** Shows the end of what each process has printed: the errors behind a status 500. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const { output } of this.#processes) if (output !== '') console.error(output.slice(-2000))
+    await Promise.all(this.#processes.map((shop) => shop.stop()))
+  }
+}
