@@ -117,7 +117,8 @@ function compile(log) {
   // tsc does not delete the output of a deleted source.
   if (before?.files !== files) fs.rmSync(path.join(root, 'dist'), { recursive: true, force: true })
   for (const step of [
-    [compiler, '-p', 'tsconfig.build.json'],
+    // `npm run check` checks the types. Without that, the same output takes less than half the time.
+    [compiler, '-p', 'tsconfig.build.json', '--noCheck'],
     [path.join(root, 'scripts', 'build-lib.mjs')],
     [path.join(root, 'scripts', 'build-commonjs.mjs')],
   ]) {
