@@ -116,7 +116,7 @@ it('there are none in a cluster that does not ask who its callers are', async ()
   const cluster = await createTestCluster({ seed: 24 })
   try {
     await cluster.waitFor(
-      () => cluster.nodes.every(({ core }) => core?.dataPlane?.topology.featureLevel === 6),
+      () => cluster.nodes.every(({ core }) => (core?.dataPlane?.topology.featureLevel ?? 1) >= 6),
       30_000,
     )
     const cache = await cluster.connect()

@@ -14,7 +14,7 @@ import { NOTE_TO_OLDER_RELEASES } from '../../../src/topology/feature-levels/old
 import { NO_JOBS } from '../../../src/topology/jobs.ts'
 import type { NodeState, Topology } from '../../../src/topology/topology.ts'
 import { FIRST_LEVEL, SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
-import { openFrame } from '../../../src/wire/frames.ts'
+import { openFrame, PROTOCOL_VERSION_MAX } from '../../../src/wire/frames.ts'
 import {
   decodePeerHello,
   decodePeerWelcome,
@@ -86,8 +86,11 @@ describe('at level 2', () => {
   })
 
   it('a record of a level to come is refused with the advice to upgrade', () => {
-    const bytes = encodeTopology({ ...SECOND, featureLevel: 7 }, 'node')
-    expect(() => decodeTopology(bytes)).toThrow(/feature level 7, .* supports 6 at most: upgrade/)
+    const { max } = SUPPORTED_LEVELS
+    const bytes = encodeTopology({ ...SECOND, featureLevel: max + 1 }, 'node')
+    expect(() => decodeTopology(bytes)).toThrow(
+      new RegExp(`feature level ${max + 1}, .* supports ${max} at most: upgrade`),
+    )
   })
 })
 
@@ -154,16 +157,18 @@ describe('between nodes', () => {
   })
 
   it('a later release can say more, and speak more versions', () => {
-    const hello = encodePeerHello({ ...HELLO, versionMax: 7, levels: { min: 1, max: 9 } })
-    expect(decodePeerHello(reader(hello, 0, [0, 1, 2, 3])).levels).toEqual({ min: 1, max: 9 })
+    const hello = encodePeerHello({ ...HELLO, versionMax: 90, levels: { min: 1, max: 99 } })
+    expect(decodePeerHello(reader(hello, 0, [0, 1, 2, 3])).levels).toEqual({ min: 1, max: 99 })
     expect(decodePeerWelcome(reader(encodePeerWelcome(WELCOME), 0, [0, 1, 2, 3])).levels).toEqual(
       SUPPORTED_LEVELS,
     )
   })
 
   it('without a common version are told both ranges, whatever follows them', () => {
-    const hello = Uint8Array.of(7, 0, 9, 0, 255)
-    expect(() => decodePeerHello(new ByteReader(hello))).toThrow(/versions 1 to 6, the other side 7 to 9/)
+    const hello = Uint8Array.of(90, 0, 99, 0, 255)
+    expect(() => decodePeerHello(new ByteReader(hello))).toThrow(
+      `versions 1 to ${PROTOCOL_VERSION_MAX}, the other side 90 to 99`,
+    )
   })
 
   it('only what the other one reads is sent', () => {

@@ -21,6 +21,7 @@ import { textOfBytes } from '../../support/arbitrary-text.ts'
 import { mutated, noise } from '../../support/hostile-bytes.ts'
 import { sized } from '../../support/test-size.ts'
 
+const NEXT = PROTOCOL_VERSION_MAX + 1
 const HELLO: Hello = {
   versionMin: 1,
   versionMax: 1,
@@ -81,10 +82,10 @@ describe('a HELLO', () => {
   })
 
   it('of a version that is not spoken here is told both ranges', () => {
-    const message = encodeHello({ ...HELLO, versionMin: 7, versionMax: 9 })
+    const message = encodeHello({ ...HELLO, versionMin: NEXT, versionMax: 99 })
     const decode = (): Hello => decodeHello(inside(message, FrameType.hello))
     expect(decode).toThrow(expect.objectContaining({ code: 'VERSION_MISMATCH' }))
-    expect(decode).toThrow(/versions 1 to 6, the other side 7 to 9/)
+    expect(decode).toThrow(`versions 1 to ${PROTOCOL_VERSION_MAX}, the other side ${NEXT} to 99`)
   })
 
   it('without the magic number is no HELLO', () => {
@@ -110,14 +111,14 @@ describe('a HELLO', () => {
 describe('negotiation', () => {
   it.each([
     [1, 1, 1],
-    [0, 7, 6],
-    [1, 65_535, 6],
+    [0, NEXT, PROTOCOL_VERSION_MAX],
+    [1, 65_535, PROTOCOL_VERSION_MAX],
   ])('of %d to %d ends in version %d', (min, max, version) => {
     expect(negotiate(min, max)).toBe(version)
   })
 
   it.each([
-    [7, 8],
+    [NEXT, NEXT + 1],
     [0, 0],
     [6, 5],
   ])('of %d to %d fails', (min, max) => {
