@@ -1,19 +1,20 @@
 /**
  * One project per kind of test. `npm test` runs all but `services`, which needs servers of other makes.
  *
- * unit and contract run side by side; the others follow one kind after the other, because they load the machine (simulation) or
- * need it to answer in time (integration, services). Files of integration tests run side by side, too: each has ports of its own.
+ * Tests that only compute (unit, simulation) run first. Those that need the machine to answer in real time follow (contract,
+ * integration). Their files run side by side, so each has ports of its own.
  */
 
 import { availableParallelism } from 'node:os'
 import { defineConfig, type ViteUserConfig } from 'vitest/config'
+import { WAIT_MS_MAX } from './test/support/patience.ts'
+import { FULL_ONLY_FILES, isFull } from './test/support/test-size.ts'
 
 interface Kind {
   readonly name: string
   /** Kinds with a higher number wait for those with a lower one. */
   readonly groupOrder: number
-  readonly testTimeout: number
-  /** Test files of a kind that run at a time. */
+  /** Test files of a group that run at a time. */
   readonly maxWorkers: number
   /** Whether each file has a process of its own; else those of a worker share it, and load every module once. */
   readonly isolate: boolean
@@ -23,25 +24,33 @@ interface Kind {
 const cores = availableParallelism()
 
 const kinds: readonly Kind[] = [
-  { name: 'unit', groupOrder: 0, testTimeout: 20_000, maxWorkers: cores, isolate: false },
-  { name: 'contract', groupOrder: 0, testTimeout: 20_000, maxWorkers: cores, isolate: true },
-  { name: 'simulation', groupOrder: 1, testTimeout: 120_000, maxWorkers: cores, isolate: false },
+  { name: 'unit', groupOrder: 0, maxWorkers: cores, isolate: false },
+  { name: 'simulation', groupOrder: 0, maxWorkers: cores, isolate: false },
   // They wait more than they compute.
-  { name: 'integration', groupOrder: 2, testTimeout: 120_000, maxWorkers: cores + 1, isolate: true },
-  { name: 'services', groupOrder: 3, testTimeout: 120_000, maxWorkers: 1, isolate: true },
+  { name: 'contract', groupOrder: 1, maxWorkers: cores + 1, isolate: true },
+  { name: 'integration', groupOrder: 1, maxWorkers: cores + 1, isolate: true },
+  { name: 'services', groupOrder: 2, maxWorkers: 1, isolate: true },
 ]
+
+/** Ends a test that hangs. It says nothing about speed: a slow and busy machine stays far below it. */
+const TEST_MS_MAX = isFull ? 900_000 : 300_000
 
 const config: ViteUserConfig = defineConfig({
   test: {
-    projects: kinds.map(({ name, groupOrder, testTimeout, maxWorkers, isolate }) => ({
+    projects: kinds.map(({ name, groupOrder, maxWorkers, isolate }) => ({
       test: {
         name,
         include: [`test/${name}/**/*.test.ts`],
+        exclude: isFull ? [] : FULL_ONLY_FILES.map((file) => `test/${file}`),
         environment: 'node',
-        setupFiles: ['test/support/property-seed.ts'],
+        setupFiles: ['test/support/property-seed.ts', 'test/support/byte-equality.ts'],
         pool: 'forks',
-        testTimeout,
-        hookTimeout: testTimeout,
+        // Node.js loads the modules itself, which takes less time than Vite. `vi.mock` is not available.
+        execArgv: ['--import', new URL('test/support/typescript.mjs', import.meta.url).href],
+        experimental: { viteModuleRunner: false, nodeLoader: false },
+        testTimeout: TEST_MS_MAX,
+        hookTimeout: TEST_MS_MAX,
+        expect: { poll: { timeout: WAIT_MS_MAX, interval: 20 } },
         sequence: { groupOrder },
         maxWorkers,
         isolate,

@@ -7,7 +7,7 @@ import { spawnSync } from 'node:child_process'
 import path from 'node:path'
 import { prepare, root, runScript } from './prepare.mjs'
 
-export const PROJECTS = ['unit', 'contract', 'simulation', 'integration']
+const PROJECTS = ['unit', 'contract', 'simulation', 'integration']
 
 /** Runs vitest once and returns its exit code. */
 export function runTests(projects, args) {
@@ -20,14 +20,17 @@ export function runTests(projects, args) {
   return result.status ?? 1
 }
 
+/** Runs the tests that the arguments of this process choose. */
+export function prepareAndTest() {
+  prepare()
+  const args = process.argv.slice(2)
+  const chosen = args.some((arg) => arg === '--project' || arg.startsWith('--project='))
+  process.exitCode = runTests(chosen ? [] : PROJECTS, args)
+}
+
 if (
   process.argv[1] !== undefined &&
   path.resolve(process.argv[1]) === path.join(root, 'scripts', 'test.mjs')
 ) {
-  runScript(() => {
-    prepare()
-    const args = process.argv.slice(2)
-    const chosen = args.some((arg) => arg === '--project' || arg.startsWith('--project='))
-    process.exitCode = runTests(chosen ? [] : PROJECTS, args)
-  })
+  runScript(prepareAndTest)
 }

@@ -4,6 +4,7 @@ import { platform } from 'node:os'
 import { afterEach, describe, expect, it } from 'vitest'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
 import { GrpcServer, type GrpcServerOptions } from '../../src/adapters/grpc/server.ts'
+import { until } from '../support/patience.ts'
 import { callHeaders, Http2Frame, http2Frame, RawHttp2 } from '../support/raw-http2.ts'
 import { Recorder } from './transport.contract.ts'
 
@@ -53,10 +54,6 @@ async function expectServed(accepted: readonly Recorder[]): Promise<void> {
   const before = accepted.length
   dialer.open(`127.0.0.1:${PORT}`, { service: 'cache' }, new Recorder())
   await until(() => accepted.length > before)
-}
-
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setTimeout(resolve, 5))
 }
 
 describe('the port of a node', () => {

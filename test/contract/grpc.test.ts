@@ -10,6 +10,7 @@ import { ByteReader } from '../../src/kernel/bytes.ts'
 import type { CacheError } from '../../src/kernel/errors.ts'
 import { FrameType, openFrame } from '../../src/wire/frames.ts'
 import { decodeError } from '../../src/wire/handshake.ts'
+import { until } from '../support/patience.ts'
 import { frame, Recorder } from './transport.contract.ts'
 
 const ADDRESS = '127.0.0.1:7555'
@@ -292,12 +293,4 @@ function errorIn(recorder: Recorder): CacheError | undefined {
 
 function decodeErrorFrame(message: Buffer): CacheError {
   return decodeError(new ByteReader(openFrame(message), 1))
-}
-
-async function until(condition: () => boolean): Promise<void> {
-  const giveUpAt = performance.now() + 5000
-  while (!condition()) {
-    if (performance.now() > giveUpAt) throw new Error(`does not hold within 5 s: ${condition}`)
-    await new Promise((resolve) => setTimeout(resolve, 1))
-  }
 }

@@ -12,7 +12,9 @@ import { Worker } from 'node:worker_threads'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { HttpSender } from '../../src/adapters/backup/s3/http-sender.ts'
 import { S3Store, type S3StoreOptions } from '../../src/adapters/backup/s3-store.ts'
+import { PATIENT } from '../support/patience.ts'
 import { type Asked, type Scripted, ScriptedHttp } from '../support/scripted-http.ts'
+import { isFull } from '../support/test-size.ts'
 import { pieces, whole } from './backup-store.contract.ts'
 
 const MIB = 1024 * 1024
@@ -241,7 +243,10 @@ it('tells no secrets and no markup of the server in errors', async () => {
 })
 
 describe('a connection', () => {
-  const senderFor = (connectMs = 1000, silenceMs = 1000): HttpSender => {
+  const senderFor = (
+    connectMs: number = PATIENT.timeout,
+    silenceMs: number = PATIENT.timeout,
+  ): HttpSender => {
     const sender = new HttpSender(connectMs, silenceMs)
     closings.push(() => sender.close())
     return sender
@@ -282,17 +287,17 @@ describe('a connection', () => {
     server.on('checkContinue', (incoming, outgoing) => {
       void whole(incoming).then(({ length }) => outgoing.end(String(length)))
     })
-    const answer = await senderFor(1000, 5000).send(large(await listen(server)))
+    const answer = await senderFor().send(large(await listen(server)))
     expect((await whole(answer.body)).toString()).toBe(String(8 * MIB))
   })
 
-  it('waits for a slow reader, and not for a silent server', async () => {
+  it.runIf(isFull)('waits for a slow reader, and not for a silent server', async () => {
     const server = createServer(({ url }, outgoing) => {
       outgoing.write(Buffer.alloc(8 * MIB))
       if (url === '/whole') outgoing.end()
     })
     const origin = await listen(server)
-    const { send } = senderFor(1000, 500)
+    const { send } = senderFor(PATIENT.timeout, 500)
     const readSlowly = async (path: string): Promise<number> => {
       const { body } = await send({ method: 'GET', origin, path, headers: {} })
       let bytes = 0
@@ -306,7 +311,7 @@ describe('a connection', () => {
     await expect(readSlowly('/silent')).rejects.toThrow('no answer for 500 ms')
   })
 
-  it('survives a stall of the process that is longer than the limit', async () => {
+  it.runIf(isFull)('survives a stall of the process that is longer than the limit', async () => {
     const stall = new Worker(
       `const { createServer } = require('node:http')
       const server = createServer((_request, response) => setTimeout(() => response.end('late'), 100))
@@ -315,7 +320,7 @@ describe('a connection', () => {
     )
     closings.push(() => stall.terminate())
     const port = await new Promise((resolve) => stall.once('message', resolve))
-    const { send } = senderFor(1000, 500)
+    const { send } = senderFor(PATIENT.timeout, 500)
     const answer = send({ method: 'GET', origin: `http://127.0.0.1:${port}`, path: '/', headers: {} })
     await sleep(50)
     // What stalls here is followed by timers, not by what was received.

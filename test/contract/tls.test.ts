@@ -8,6 +8,7 @@ import { TlsConnector } from '../../src/adapters/tls/tls-connector.ts'
 import type { TlsPortOptions } from '../../src/adapters/tls/tls-port.ts'
 import type { CacheError } from '../../src/kernel/errors.ts'
 import type { FrameStream, Remote } from '../../src/wire/transport.ts'
+import { PATIENT } from '../support/patience.ts'
 import { TestAuthority, validity } from '../support/tls/certificates.ts'
 
 const ADDRESS = '127.0.0.1:7560'
@@ -59,7 +60,7 @@ describe('TLS', () => {
       }, 1)
       stream = dialer.open(
         address,
-        { service: 'cache', connectTimeoutMs: 5000 },
+        { service: 'cache', connectTimeoutMs: PATIENT.connectTimeout },
         {
           frame(): void {},
           drained(): void {},

@@ -9,6 +9,8 @@ import { SimulatedHost } from '../../src/testing/simulated-host.ts'
 import { SimulatedNetwork } from '../../src/testing/simulated-network.ts'
 import { VirtualTime } from '../../src/testing/virtual-time.ts'
 import { LoopbackNetwork } from '../../src/wire/loopback.ts'
+import { until } from '../support/patience.ts'
+import { isFull } from '../support/test-size.ts'
 import { TestAuthority } from '../support/tls/certificates.ts'
 import { type TransportHarness, transportContract } from './transport.contract.ts'
 
@@ -19,15 +21,18 @@ transportContract('gRPC with TLS', async () => {
   return overGrpc({ certificates, mode: 'required', clients: 'optional' }, new TlsConnector(trusted))
 })
 
-transportContract('gRPC without TLS, where it is optional', async () => {
-  const { certificates } = await localCertificates()
-  return overGrpc({ certificates, mode: 'optional', clients: 'optional' })
-})
+// For a cluster that changes over to TLS. tls.test.ts has these modes in quick size.
+if (isFull) {
+  transportContract('gRPC without TLS, where it is optional', async () => {
+    const { certificates } = await localCertificates()
+    return overGrpc({ certificates, mode: 'optional', clients: 'optional' })
+  })
 
-transportContract('gRPC that tries TLS with a node that does not speak it', async () => {
-  const { trusted } = await localCertificates()
-  return overGrpc(undefined, new TlsConnector(trusted, { fallsBack: true }))
-})
+  transportContract('gRPC that tries TLS with a node that does not speak it', async () => {
+    const { trusted } = await localCertificates()
+    return overGrpc(undefined, new TlsConnector(trusted, { fallsBack: true }))
+  })
+}
 
 transportContract('in process', async (): Promise<TransportHarness> => {
   const network = new LoopbackNetwork(systemScheduler)
@@ -38,7 +43,7 @@ transportContract('in process', async (): Promise<TransportHarness> => {
     dialer,
     holdsSenderBack: true,
     listen: async (accept) => network.listen('node:1', accept),
-    until: poll,
+    until: (condition) => until(condition, 1),
     quiet: () => pause(2),
     close: async () => dialer.close(),
   }
@@ -79,7 +84,7 @@ function overGrpc(tls?: TlsPortOptions, connector?: TlsConnector): TransportHarn
         ...(tls && { tls }),
       })
     },
-    until: poll,
+    until: (condition) => until(condition, 1),
     quiet: () => pause(40),
     close: async () => {
       dialer.close()
@@ -91,14 +96,6 @@ function overGrpc(tls?: TlsPortOptions, connector?: TlsConnector): TransportHarn
 async function localCertificates(): Promise<{ certificates: CertificateFiles; trusted: CertificateFiles }> {
   const authority = await TestAuthority.create()
   return { certificates: await authority.files(await authority.node()), trusted: await authority.files() }
-}
-
-async function poll(condition: () => boolean): Promise<void> {
-  const giveUpAt = performance.now() + 8000
-  while (!condition()) {
-    if (performance.now() > giveUpAt) throw new Error(`does not hold within 8 s: ${condition}`)
-    await pause(1)
-  }
 }
 
 function pause(ms: number): Promise<void> {

@@ -13,6 +13,8 @@ import { hashOfToken, newToken } from '../../src/security/tokens.ts'
 import type { AdminApi } from '../../src/wire/admin.ts'
 import { runCommand } from '../support/launched-command.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
+import { isFull } from '../support/test-size.ts'
 
 const FIRST_PORT = 17_690
 const ROLES = ['web', 'support', 'admin']
@@ -43,11 +45,11 @@ function adminAs(role: string): AdminApi {
   const definition = adminServiceOf(loadProtos())
   const channel = new AdminChannel(cluster.addresses[1] as string, definition, undefined, () => tokenOf(role))
   channels.push(channel)
-  return adminClient([channel], 10_000)
+  return adminClient([channel], PATIENT.timeout)
 }
 
 it('rules of cluster.yaml hold for clients and operators, and change while they are connected', async () => {
-  await using web = await connect({ nodes: cluster.addresses, auth: { token: tokenOf('web') } })
+  await using web = await connect({ ...PATIENT, nodes: cluster.addresses, auth: { token: tokenOf('web') } })
   await web.set('user:1', 'Ada')
   await expect(web.get('order:1')).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
   const [support, admin] = [adminAs('support'), adminAs('admin')]
@@ -58,20 +60,15 @@ it('rules of cluster.yaml hold for clients and operators, and change while they 
   // Once every node has announced its release.
   const rule = { pattern: 'order:*', regions: [], channels: [], permissions: ['read'], roles: ['web'] }
   await expect
-    .poll(
-      () => admin.changeAccess({ action: 'ALLOW', rule, open: false }).then(({ rules }) => rules.length),
-      {
-        timeout: 20_000,
-      },
-    )
+    .poll(() => admin.changeAccess({ action: 'ALLOW', rule, open: false }).then(({ rules }) => rules.length))
     .toBe(3)
-  await expect.poll(() => web.get('order:1').catch(String), { timeout: 5000 }).toBeUndefined()
+  await expect.poll(() => web.get('order:1').catch(String)).toBeUndefined()
   const asked = { role: 'web', region: '', isChannel: false, permission: 'read', name: 'order:7' }
   expect(await admin.testAccess(asked)).toMatchObject({ allowed: true, rule })
 })
 
 const commandAs = (role: string, ...args: string[]) =>
-  runCommand([...args, '-a', cluster.addresses.join(), '--timeout', '20s'], {
+  runCommand([...args, '-a', cluster.addresses.join(), ...PATIENT_COMMAND], {
     RINGCACHE_TOKEN: tokenOf(role),
   })
 
@@ -91,7 +88,7 @@ it('the command gives and takes permissions, for administrators only', async () 
   })
 })
 
-it.each([
+it.runIf(isFull).each([
   [
     ['create', 'one'],
     ['restore', 'one'],
@@ -102,15 +99,11 @@ it.each([
   ],
 ])('an entry for one role stays hidden from others after %j', async (save, load) => {
   await using admin = await connect({
+    ...PATIENT,
     nodes: cluster.addresses,
     auth: { token: tokenOf('admin') },
-    timeout: '20s',
   })
-  await using web = await connect({
-    nodes: cluster.addresses,
-    auth: { token: tokenOf('web') },
-    timeout: '20s',
-  })
+  await using web = await connect({ ...PATIENT, nodes: cluster.addresses, auth: { token: tokenOf('web') } })
   const accessControl = { roles: ['support'] }
   await admin.set('user:hidden', 1, { accessControl })
   await admin.set('user:open', 2)

@@ -2,13 +2,13 @@
 
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, expect, it } from 'vitest'
 import { connect } from '../../src/client/connect.ts'
 import type { AuditRecord } from '../../src/security/audit-chain.ts'
 import type { AuditVerdict } from '../../src/security/audit-check.ts'
 import { type Ended, runCommand } from '../support/backup/command.ts'
 import { configure, type Launched, launch } from '../support/launched-command.ts'
+import { PATIENT } from '../support/patience.ts'
 
 const PORT = 9330
 
@@ -37,7 +37,7 @@ it('the audit log of a node survives its crash, and names who did what', async (
   const start = async (): Promise<Launched> => {
     const node = launch(config.start(1), 'ignore')
     started.push(node)
-    await using cache = await connect({ nodes: config.addresses, timeout: '20s' })
+    await using cache = await connect({ ...PATIENT, nodes: config.addresses })
     await cache.set('greeting', 'secret value')
     return node
   }
@@ -49,13 +49,10 @@ it('the audit log of a node survives its crash, and names who did what', async (
 
   const first = await start()
   expect((await ringcache('region', 'create', 'sessions')).code).toBe(0)
-  await using cache = await connect({ nodes: config.addresses, timeout: '20s' })
+  await using cache = await connect({ ...PATIENT, nodes: config.addresses })
   await cache.lock('job', { ttl: '30s' })
   expect((await ringcache('lock', 'break', 'job')).code).toBe(0)
-  for (let waits = 0; !text().includes('lock.broken'); waits++) {
-    expect(waits).toBeLessThan(100)
-    await sleep(50)
-  }
+  await expect.poll(text).toContain('lock.broken')
   first.child.kill('SIGKILL')
   await first.ended
   // What a crash in the middle of a write leaves behind.
@@ -96,4 +93,4 @@ it('the audit log of a node survives its crash, and names who did what', async (
   const changed = await audit('verify', '--config', join(config.folder, 'cluster.yaml'))
   expect(changed.code).toBe(4)
   expect(changed.text).toMatch(/NOT WHOLE.*\n.*entry 2 was changed/)
-}, 120_000)
+})

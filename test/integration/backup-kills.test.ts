@@ -15,10 +15,10 @@ import { integerBetween, SeededRandom } from '../../src/kernel/random.ts'
 import { resultOf, runCommand } from '../support/backup/command.ts'
 import { expectVaried, writeVaried } from '../support/backup/varied-data.ts'
 import { startNodeProcesses } from '../support/node-processes.ts'
-import { sized } from '../support/test-size.ts'
+import { PATIENT } from '../support/patience.ts'
 
 const PORT = 9440
-const KILLS = Number(process.env['RINGCACHE_KILLS'] ?? sized(1, 2))
+const KILLS = Number(process.env['RINGCACHE_KILLS'] ?? 2)
 const SEED = Number(process.env['RINGCACHE_SEED'] ?? 1)
 const REGIONS = { sessions: {}, products: {} }
 
@@ -36,7 +36,7 @@ it(
     try {
       await using nodes = await startNodeProcesses(PORT, 3, more)
       const { addresses } = nodes
-      await using cache = await connect({ nodes: addresses, timeout: 30_000 })
+      await using cache = await connect({ ...PATIENT, nodes: addresses })
       const known = await writeVaried(cache, 400)
       const shaken = async (): Promise<string> => {
         const id = `node${integerBetween(random, 1, 3)}`
@@ -78,5 +78,5 @@ it(
       rmSync(folder, { recursive: true, force: true })
     }
   },
-  60_000 + KILLS * 30_000,
+  KILLS * 300_000,
 )

@@ -10,6 +10,7 @@ import { parseHistory } from '../../src/testing/history.ts'
 import { PairProxy } from '../chaos/network/pair-proxy.ts'
 import { parseOptions } from '../chaos/options.ts'
 import { runChaos } from '../chaos/runner.ts'
+import { until } from '../support/patience.ts'
 
 const NODE_PORT = 7890
 const PROXY_PORT = 7891
@@ -32,7 +33,7 @@ describe('a chaos run of a few seconds', () => {
     } finally {
       rmSync(folder, { recursive: true, force: true })
     }
-  }, 110_000)
+  })
 })
 
 describe('a proxy between two processes', () => {
@@ -76,11 +77,6 @@ describe('a proxy between two processes', () => {
     })
     await new Promise((resolve) => socket.once('connect', resolve).once('error', resolve))
     return { socket, heard: () => text, failed: () => code }
-  }
-
-  async function until(isTrue: () => boolean): Promise<void> {
-    for (let at = 0; !isTrue() && at < 200; at++) await sleep(10)
-    expect(isTrue()).toBe(true)
   }
 
   it('passes bytes both ways', async () => {
@@ -137,12 +133,10 @@ describe('a proxy between two processes', () => {
     between.reset()
     await until(() => first.failed() === 'ECONNRESET')
     between.nodeIsUp(false)
-    await sleep(20)
-    const second = await dial()
-    await until(() => second.failed() === 'ECONNREFUSED')
+    await until(async () => (await dial()).failed() === 'ECONNREFUSED')
     between.nodeIsUp(true)
-    await sleep(20)
-    const third = await dial()
+    let third = await dial()
+    while (third.failed() !== undefined) third = await dial()
     third.socket.write('a')
     await until(() => third.heard() === 'A')
   })

@@ -1,6 +1,6 @@
 /** Backups of a cluster of real processes, by the commands of operators, brought back into another cluster. */
 
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -14,6 +14,7 @@ import type { NodeViewMessage } from '../../src/wire/admin.ts'
 import { resultOf, runCommand } from '../support/backup/command.ts'
 import { expectVaried, REGIONS, writeVaried } from '../support/backup/varied-data.ts'
 import { startNodeProcesses } from '../support/node-processes.ts'
+import { PATIENT, until } from '../support/patience.ts'
 import { isFull, sized } from '../support/test-size.ts'
 
 const PORT = 9400
@@ -28,23 +29,29 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }))
 it('a backup of three nodes comes back into another number of nodes and partitions', async () => {
   const to = ['--to', join(folder, 'first')]
   await using three = await startNodeProcesses(PORT, 3, { ...FAST, regions: REGIONS })
-  await using from = await connect({ nodes: three.addresses, timeout: 20_000 })
-  const known = await writeVaried(from, 1000)
+  await using from = await connect({ ...PATIENT, nodes: three.addresses })
+  const known = await writeVaried(from, sized(100, 1000))
   // Only primaries write parts, and a node that was slow on a busy machine leads nothing for a while.
   const leaders = async () =>
     (await resultOf<NodeViewMessage[]>(three.addresses, 'node', 'list')).filter((node) => node.primaries > 0)
-  await expect.poll(leaders, { timeout: 30_000, interval: 500 }).toHaveLength(3)
-  // Longer than the backup takes to reach it.
-  const ttl = 8000
-  await from.set('gone', 'soon', { ttl })
-  const goneAtMs = Date.now() + ttl
-
+  await expect.poll(leaders, { interval: 500 }).toHaveLength(3)
   // Others write meanwhile.
   let isStopped = false
   const load = (async () => {
-    for (let i = 0; !isStopped; i++) await from.set(`busy:${i % 300}`, i)
+    for (let i = 0; !isStopped; i++) {
+      await from.set(`busy:${i % 300}`, i)
+      await sleep(10)
+    }
   })()
-  const made = await resultOf<BackupManifest>(three.addresses, 'snapshot', 'create', 'monday', ...to)
+  /** With an entry that outlives the making of the backup, but not by much. */
+  const create = async (ttl: number): Promise<BackupManifest> => {
+    await from.set('gone', 'soon', { ttl })
+    const manifest = await resultOf<BackupManifest>(three.addresses, 'snapshot', 'create', 'monday', ...to)
+    if (await from.has('gone')) return manifest
+    await resultOf(three.addresses, 'snapshot', 'delete', 'monday', ...to)
+    return create(3 * ttl)
+  }
+  const made = await create(5000)
   isStopped = true
   await load
   expect(made.nodes).toEqual(['node1', 'node2', 'node3'])
@@ -64,8 +71,8 @@ it('a backup of three nodes comes back into another number of nodes and partitio
     regions: { sessions: { ttl: '2h' } },
   }
   await using target = await startNodeProcesses(PORT + 10, sized(1, 5), more)
-  await using into = await connect({ nodes: target.addresses, timeout: 20_000 })
-  await sleep(Math.max(0, goneAtMs - Date.now()))
+  await using into = await connect({ ...PATIENT, nodes: target.addresses })
+  await expect.poll(() => from.has('gone')).toBe(false)
   const planned = await resultOf<RestoreReport>(
     target.addresses,
     'snapshot',
@@ -82,7 +89,8 @@ it('a backup of three nodes comes back into another number of nodes and partitio
     'region sessions: ttlMs is 7200000 here, 3600000 in the backup',
   )
   expect(report.regions.find(({ name }) => name === 'products')).toMatchObject({ created: true })
-  await expectVaried(into, known)
+  // An expiry moves by the time that its entry was under way.
+  await expectVaried(into, known, sized(PATIENT.timeout, 3000))
   expect(await into.has('gone')).toBe(false)
   // Counters count on.
   expect(await into.increment('count:3', 1)).toBe(9)
@@ -93,13 +101,13 @@ it('a backup of three nodes comes back into another number of nodes and partitio
 
   await resultOf(target.addresses, 'snapshot', 'delete', 'monday', ...to)
   expect(await resultOf(target.addresses, 'snapshot', 'list', ...to)).toEqual([])
-}, 120_000)
+})
 
-it('a restore writes what it is told to, and no more', async () => {
+it.runIf(isFull)('a restore writes what it is told to, and no more', async () => {
   const to = ['--to', join(folder, 'second')]
   await using nodes = await startNodeProcesses(PORT + 20, 1, { ...FAST, regions: { other: {} } })
   const { addresses } = nodes
-  await using cache = await connect({ nodes: addresses, timeout: 20_000 })
+  await using cache = await connect({ ...PATIENT, nodes: addresses })
   const other = cache.region('other')
   for (const region of [cache, other])
     for (let n = 0; n < 50; n++) await region.set(`${n % 2 === 0 ? 'a' : 'b'}:${n}`, `old ${n}`)
@@ -144,21 +152,20 @@ it('a restore writes what it is told to, and no more', async () => {
   expect([rest.code, report.damaged.length]).toEqual([3, 1])
   expect(report.written).toBeGreaterThan(80)
   expect(report.written).toBeLessThan(100)
-}, 120_000)
+})
 
-// In quick size backup-kills.test.ts has the death of a node during a backup.
 it.runIf(isFull)(
   'kill -9 of the node that sees to a backup, and of another, leaves nothing that is listed and is not whole',
   async () => {
     const to = ['--to', join(folder, 'third')]
     await using nodes = await startNodeProcesses(PORT + 30, 3, { ...FAST, regions: REGIONS })
     const { addresses } = nodes
-    await using cache = await connect({ nodes: addresses, timeout: 20_000 })
+    await using cache = await connect({ ...PATIENT, nodes: addresses })
     const known = await writeVaried(cache, 600)
     const [first = '', second = '', third = ''] = addresses
     // Slow, so that it is under way when its node ends; the command asks the next one.
     const create = runCommand([first, second, third], 'snapshot', 'create', 'x', '--rate', '800kb', ...to)
-    await sleep(2500)
+    await until(() => existsSync(join(folder, 'third', 'x', 'parts')))
     await nodes.kill('node1')
     const [listed] = await resultOf<BackupListing[]>([second], 'snapshot', 'list', ...to)
     expect(listed).toMatchObject({ name: 'x', state: 'incomplete' })
@@ -171,5 +178,4 @@ it.runIf(isFull)(
     expect(verified.isGood).toBe(true)
     expect(verified.entries).toBeGreaterThanOrEqual(known.length)
   },
-  120_000,
 )

@@ -10,6 +10,7 @@ import type { NodeViewMessage } from '../../src/wire/admin.ts'
 import { type Ended, runCommand } from '../support/backup/command.ts'
 import { launch } from '../support/launched-command.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT } from '../support/patience.ts'
 
 const PORT = 7920
 const ASKED = [`127.0.0.1:${PORT}`, `127.0.0.1:${PORT + 1}`]
@@ -53,7 +54,7 @@ it('a cluster grows by a node and gives it up again under load, without an error
   const more = { replication: { partitions: 32, backlog: '16mb' } }
   await using cluster = await startNodeCluster(PORT, 3, more)
   expect(await ringcache('cluster', 'safe', '--wait')).toMatchObject({ code: 0, stdout: 'safe\n' })
-  await using cache = await connect({ nodes: cluster.addresses })
+  await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
   let stop = false
   let writes = 0
   const failures: unknown[] = []
@@ -78,20 +79,20 @@ it('a cluster grows by a node and gives it up again under load, without an error
       const node = list.find(({ nodeId }) => nodeId === 'node4')
       return (node?.primaries ?? 0) + (node?.backups ?? 0)
     }
-    await expect.poll(holds, { timeout: 40_000, interval: 500 }).toBeGreaterThan(20)
+    await expect.poll(holds, { interval: 500 }).toBeGreaterThan(20)
     expect((await ringcache('cluster', 'rebalance', '--wait')).code).toBe(0)
     expect((await ringcache('cluster', 'safe', '--wait')).code).toBe(0)
     const left = await ringcache('node', 'decommission', 'node4', '--wait')
     expect(left.stdout).toBe('node4 has left the cluster\n')
     expect(await json<NodeViewMessage[]>('node', 'list')).toHaveLength(3)
+    await expect.poll(() => writes).toBeGreaterThan(500)
   } finally {
+    stop = true
     await fourth.stop()
   }
-  stop = true
   await load
   expect(failures).toEqual([])
-  expect(writes).toBeGreaterThan(500)
-}, 120_000)
+})
 
 it('commands say what is wrong, by words and by exit code', async () => {
   await using cluster = await startNodeCluster(PORT, 3, { replication: { partitions: 8, backlog: '16mb' } })
@@ -112,10 +113,8 @@ it('commands say what is wrong, by words and by exit code', async () => {
     'sessions is dropped\n',
   )
   await cluster.nodes[2]?.close(500)
-  await expect
-    .poll(async () => (await ringcache('cluster', 'safe')).code, { timeout: 20_000, interval: 500 })
-    .toBe(4)
+  await expect.poll(async () => (await ringcache('cluster', 'safe')).code, { interval: 500 }).toBe(4)
   expect((await ringcache('cluster', 'check')).stdout).toMatch(/warning {3}failed: node3/)
   await cluster.close()
   expect(await ringcache('status')).toMatchObject({ code: 2, stdout: '' })
-}, 120_000)
+})

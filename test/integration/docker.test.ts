@@ -36,7 +36,7 @@ describe('Dockerfile', () => {
     }
     image = buildStages(context, path.join(folder, 'stages'), sized(ROOT, undefined))
     app = path.join(image.root, 'app')
-  }, 300_000)
+  })
   afterAll(() => {
     node?.kill('SIGKILL')
     rmSync(folder, { recursive: true, force: true })
@@ -76,8 +76,7 @@ describe('Dockerfile', () => {
     }
     expect(healthy()).toBe(2)
     node = spawn(command, [...args, ...cmd], { cwd: app, env, stdio: ['ignore', 'pipe', 'inherit'] })
-    const giveUpAt = Date.now() + 20_000
-    while (healthy() !== 0) expect(Date.now()).toBeLessThan(giveUpAt)
+    await expect.poll(healthy, { interval: 200 }).toBe(0)
     const exit = new Promise((resolve) => node?.once('exit', (code) => resolve(code)))
     node.kill('SIGTERM')
     expect(await exit).toBe(0)

@@ -3,6 +3,7 @@
  * are refused. Nodes, certificates, tokens and clients are real.
  */
 
+import { setTimeout as sleep } from 'node:timers/promises'
 import {
   type Client,
   credentials as grpcCredentials,
@@ -27,6 +28,7 @@ import { decodeError } from '../../src/wire/handshake.ts'
 import { encodePeerHello } from '../../src/wire/peer-frames.ts'
 import type { Lane } from '../../src/wire/transport.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT } from '../support/patience.ts'
 import { isFull } from '../support/test-size.ts'
 import { CertificateFolder, TestAuthority } from '../support/tls/certificates.ts'
 
@@ -125,10 +127,12 @@ describe('every way into a node', () => {
     const join = [first]
     members = await Promise.all([
       connect({
+        ...PATIENT,
         embedded: { join, address: told, nodeId: 'app1', auth: settings.auth },
         tls: folder.sources,
       }),
       connect({
+        ...PATIENT,
         embedded: { join, address: untold, nodeId: 'app2', clients: 'optional' },
         tls: folder.sources,
       }),
@@ -136,7 +140,7 @@ describe('every way into a node', () => {
     const admin = stubOf(first, adminProto, 'Admin')
     await call(admin, 'RevokeCredential', { id: 'revoked' }, await token(['admin']))
     admin.close()
-  }, 60_000)
+  })
   afterAll(async () => {
     await Promise.all(members.map((member) => member.close()))
     await cluster?.close()
@@ -150,7 +154,8 @@ describe('every way into a node', () => {
     return new (at as ServiceClientConstructor)(address, ssl) as unknown as Stub
   }
 
-  describe('is open to clients with the right credentials only', () => {
+  // Side by side, because a node delays its refusals.
+  describe.concurrent('is open to clients with the right credentials only', () => {
     const OPERATIONS: Partial<Record<Permission, (cache: Cache) => Promise<unknown>>> = {
       read: (cache) => cache.get('key'),
       write: (cache) => cache.set('key', 1),
@@ -163,6 +168,7 @@ describe('every way into a node', () => {
           const shown = await tokenOf(kind, permission as Permission)
           const open = async (): Promise<void> => {
             await using cache = await connect({
+              ...PATIENT,
               nodes: [address],
               tls: { ca: folder.sources.ca },
               ...(shown === undefined ? {} : { auth: { token: shown } }),
@@ -176,7 +182,7 @@ describe('every way into a node', () => {
     }
   })
 
-  describe('is open to unary calls with the right credentials only', () => {
+  describe.concurrent('is open to unary calls with the right credentials only', () => {
     const value = { data: Buffer.from('x'), encoding: 'TEXT' }
     const CALLS: readonly [Permission, ReturnType<typeof loadSync>, string, string, object][] = [
       ['read', cacheProto, 'Cache', 'Get', { key: 'key' }],
@@ -231,17 +237,18 @@ describe('every way into a node', () => {
     it.each(LANES.flatMap((lane) => POSES.map((pose) => [lane, pose] as const)))(
       '%s: %s',
       async (lane, pose) => {
-        const strangers = await TestAuthority.create('strangers')
-        const own = {
-          'no certificate': undefined,
-          'a client': await authority.client('node1', ['admin']),
-          'another authority': await strangers.node(),
-          'a node elsewhere': await authority.node({ hosts: ['cache.example'] }),
-          'the node': await authority.node(),
-        }[pose]
+        const own = await {
+          'no certificate': () => undefined,
+          'a client': () => authority.client('node1', ['admin']),
+          'another authority': async () => (await TestAuthority.create('strangers')).node(),
+          'a node elsewhere': () => authority.node({ hosts: ['cache.example'] }),
+          'the node': () => authority.node(),
+        }[pose]()
         for (const address of doors()) {
           const dialer = new GrpcDialer(new TlsConnector(await authority.files(own)))
-          const outcome = await greet(dialer, address, lane)
+          const answer = greet(dialer, address, lane)
+          // A node that says nothing on the lane for gossip has taken it.
+          const outcome = await (pose === 'the node' ? Promise.race([answer, sleep(1000, 'taken')]) : answer)
           dialer.close()
           if (pose === 'the node') expect(outcome).not.toBe('UNAUTHENTICATED')
           else expect(['UNAUTHENTICATED', 'closed']).toContain(outcome)
@@ -261,6 +268,7 @@ describe('a member without TLS and without settings for callers', () => {
   const SHOWN: readonly [Credentials, string | undefined][] = [
     ['none', undefined],
     ['wrong', newToken(systemRandom)],
+    ['wrong', `${tokenNamed('reader')}x`],
     ['revoked', tokenNamed('leaver')],
     ['other role', tokenNamed('nobody')],
     ['right', tokenNamed('reader')],
@@ -268,7 +276,7 @@ describe('a member without TLS and without settings for callers', () => {
   let cluster: NodeCluster
   let member: Cache
   const openWith = (shown: string | undefined): Promise<Cache> =>
-    connect({ nodes: [address], ...(shown === undefined ? {} : { auth: { token: shown } }) })
+    connect({ ...PATIENT, nodes: [address], ...(shown === undefined ? {} : { auth: { token: shown } }) })
   const stub = (proto: ReturnType<typeof loadSync>, service: string): Stub => {
     const at = (loadPackageDefinition(proto) as Reply).ringcache.v1[service] as ServiceClientConstructor
     return new at(address, grpcCredentials.createInsecure()) as unknown as Stub
@@ -286,18 +294,18 @@ describe('a member without TLS and without settings for callers', () => {
       },
       access: [{ pattern: '*', permissions: ['read'], roles: ['reader', 'leaver'] }],
     })
-    member = await connect({ embedded: { join: cluster.addresses, address, nodeId: 'app' } })
+    member = await connect({ ...PATIENT, embedded: { join: cluster.addresses, address, nodeId: 'app' } })
     // What the other nodes said of the token is remembered for a while, and must not outlive the credential.
     await using leaver = await openWith(tokenNamed('leaver'))
     expect(await leaver.get('key')).toBeUndefined()
     await revoke('leaver')
-  }, 60_000)
+  })
   afterAll(async () => {
     await member?.close()
     await cluster?.close()
   })
 
-  it.each(SHOWN)('asks clients for the credentials of its cluster: %s', async (kind, shown) => {
+  it.concurrent.each(SHOWN)('asks clients for the credentials of its cluster: %s', async (kind, shown) => {
     const open = async (): Promise<unknown> => {
       await using cache = await openWith(shown)
       return await cache.mget(Array.from({ length: 50 }, (_, i) => `key${i}`))
@@ -306,7 +314,7 @@ describe('a member without TLS and without settings for callers', () => {
     else await expect(open()).rejects.toMatchObject({ code: REFUSED[kind] })
   })
 
-  it.each(SHOWN)('asks unary calls for them: %s', async (kind, shown) => {
+  it.concurrent.each(SHOWN)('asks unary calls for them: %s', async (kind, shown) => {
     const cache = stub(cacheProto, 'Cache')
     const answer = call(cache, 'Get', { key: 'key' }, shown)
     if (kind === 'right') await answer
@@ -314,7 +322,7 @@ describe('a member without TLS and without settings for callers', () => {
     cache.close()
   })
 
-  it.each(SHOWN)('asks administrators for them: %s', async (kind, shown) => {
+  it.concurrent.each(SHOWN)('asks administrators for them: %s', async (kind, shown) => {
     const admin = stub(adminProto, 'Admin')
     const answer = call(admin, 'Status', {}, shown)
     // The rules give nobody the permission to monitor.
@@ -358,8 +366,6 @@ function greet(dialer: GrpcDialer, address: string, lane: Lane): Promise<string>
         lane,
       }),
     )
-    // A node that says nothing on the lane for gossip has taken it.
-    setTimeout(() => resolve('taken'), 1_000)
   })
 }
 
@@ -376,7 +382,7 @@ function call(stub: Stub, method: string, request: object, shown: string | undef
       stub,
       request,
       metadataOf(shown),
-      { deadline: Date.now() + 10_000 },
+      { deadline: Date.now() + PATIENT.timeout },
       (error: ServiceError | null, reply: Reply) => (error === null ? resolve(reply) : reject(error)),
     )
   })

@@ -5,6 +5,7 @@ import { connect } from '../../src/client/connect.ts'
 import { type Ended, runCommand } from '../support/backup/command.ts'
 import { MAIN } from '../support/launched-command.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT } from '../support/patience.ts'
 
 const PORT = 9120
 const ASKED = [`127.0.0.1:${PORT}`, `127.0.0.1:${PORT + 1}`]
@@ -29,7 +30,7 @@ const badBackup = (place: string): Promise<Ended> => ringcache('snapshot', 'crea
 
 it('shows what happened on all nodes, and their figures, also when one is away', async () => {
   await using cluster = await startNodeCluster(PORT, 3, { replication: { partitions: 8, backlog: '16mb' } })
-  await using cache = await connect({ nodes: cluster.addresses })
+  await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
   for (let i = 0; i < 100; i++) await cache.set(`key-${i}`, i)
   await cache.get('key-1')
   await cache.get('nothing')
@@ -86,7 +87,7 @@ it('shows what happened on all nodes, and their figures, also when one is away',
   expect(figures.code).toBe(2)
   expect(figures.stderr).toMatch(/^missing: node3 /)
   expect(figures.stdout).toContain('ringcache_node_serving{node="node1"} 1')
-}, 120_000)
+})
 
 it('follows events as they come, and names a node that goes once', async () => {
   await using cluster = await startNodeCluster(PORT, 3, { replication: { partitions: 8, backlog: '16mb' } })
@@ -105,17 +106,16 @@ it('follows events as they come, and names a node that goes once', async () => {
         .split('\n')
         .filter((line) => line !== '')
         .map((line) => (JSON.parse(line) as { kind: string }).kind)
-    const wait = { timeout: 20_000, interval: 100 }
-    await expect.poll(kinds, wait).toEqual(['node.started', 'node.started', 'node.started'])
+    await expect.poll(kinds).toEqual(['node.started', 'node.started', 'node.started'])
     await badBackup(FILE)
-    await expect.poll(() => kinds().slice(3), wait).toEqual(['backup.failed'])
+    await expect.poll(() => kinds().slice(3)).toEqual(['backup.failed'])
     await cluster.nodes[2]?.close(500)
-    await expect.poll(() => said, wait).toMatch(/missing: node3 /)
+    await expect.poll(() => said).toMatch(/missing: node3 /)
     await badBackup(OTHER_FILE)
-    await expect.poll(() => kinds().slice(3), wait).toEqual(['backup.failed', 'backup.failed'])
+    await expect.poll(() => kinds().slice(3)).toEqual(['backup.failed', 'backup.failed'])
     expect(said.match(/missing: node3/g)).toHaveLength(1)
   } finally {
     tail.kill('SIGINT')
     await ended
   }
-}, 120_000)
+})

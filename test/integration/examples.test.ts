@@ -11,6 +11,7 @@ import { createApi } from '../../examples/catalogue/server.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT } from '../support/patience.ts'
 
 const ROOT = path.resolve(import.meta.dirname, '../..')
 const FIRST_PORT = 7620
@@ -29,10 +30,10 @@ describe.each(['in this process', 'on three nodes'])('the catalogue, its cache %
       cluster = await startNodeCluster(FIRST_PORT, 3, { regions })
       // Two application processes, each with its own client and an entry of its own into the cluster.
       caches = await Promise.all(
-        cluster.addresses.slice(0, 2).map((address) => connect({ nodes: [address] })),
+        cluster.addresses.slice(0, 2).map((address) => connect({ ...PATIENT, nodes: [address] })),
       )
     } else {
-      const cache = await connect({ embedded: { regions: REGIONS.map((name) => ({ name })) } })
+      const cache = await connect({ ...PATIENT, embedded: { regions: REGIONS.map((name) => ({ name })) } })
       caches = [cache, cache]
     }
     const database = new ProductSource(100, 5)

@@ -9,8 +9,12 @@ import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import { MAIN } from '../support/launched-command.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
+import { isFull, sized } from '../support/test-size.ts'
 
 const PORT = 8160
+const LARGE_BYTES = sized(1_500_000, 16_000_000)
+const WORDS = sized(100_000, 1_000_000)
 const folder: string = mkdtempSync(join(tmpdir(), 'ringcache-export-'))
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
@@ -28,7 +32,7 @@ interface Ended {
 }
 
 function start(...args: string[]): { child: ChildProcess; ended: Promise<Ended> } {
-  const all = [MAIN, 'snapshot', ...args, '-a', `127.0.0.1:${PORT}`]
+  const all = [MAIN, 'snapshot', ...args, '-a', `127.0.0.1:${PORT}`, ...PATIENT_COMMAND]
   const child = spawn(process.execPath, all, { stdio: 'pipe' })
   const out = { stdout: '', stderr: '' }
   child.stdout?.on('data', (chunk) => {
@@ -55,13 +59,14 @@ it('what one cluster exports another imports, with the regions it had', async ()
   const file = join(folder, 'all.jsonl')
   {
     await using cluster = await startNodeCluster(PORT, 3, settings)
-    await using cache = await connect({ nodes: cluster.addresses, timeout: '20s' })
+    await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
     await fill(cache, 2000, (i) => ({ i, at: new Date(i) }))
-    await cache.set('large', Buffer.alloc(16_000_000, 7))
-    await cache.set('noise', 'grüße '.repeat(1_000_000))
+    await cache.set('large', Buffer.alloc(LARGE_BYTES, 7))
+    await cache.set('noise', 'grüße '.repeat(WORDS))
     await cache.increment('visits', 12)
     await cache.region('sessions').set('s', new Map([[1, undefined]]), { tags: ['t'] })
     await using foreign = await connect({
+      ...PATIENT,
       nodes: cluster.addresses,
       serializer: { encode: () => new Uint8Array([0xff, 0]), decode: (bytes) => [...bytes] },
     })
@@ -78,7 +83,7 @@ it('what one cluster exports another imports, with the regions it had', async ()
     expect(some.stderr).toMatch(/^11 entries of default written, /)
   }
   await using cluster = await startNodeCluster(PORT, 4, { ...settings, regions: { default: {} } })
-  await using cache = await connect({ nodes: cluster.addresses, timeout: '20s' })
+  await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
   const refused = await snapshot('import', '--file', file)
   expect(refused.code).toBe(1)
   expect(refused.stderr).toContain(
@@ -92,64 +97,70 @@ it('what one cluster exports another imports, with the regions it had', async ()
     isCutOff: false,
   })
   expect(await cache.get('key:77')).toEqual({ i: 77, at: new Date(77) })
-  expect(Buffer.alloc(16_000_000, 7).equals((await cache.get('large')) as Buffer)).toBe(true)
-  expect((await cache.get('noise')) === 'grüße '.repeat(1_000_000)).toBe(true)
+  expect(Buffer.alloc(LARGE_BYTES, 7).equals((await cache.get('large')) as Buffer)).toBe(true)
+  expect((await cache.get('noise')) === 'grüße '.repeat(WORDS)).toBe(true)
   expect(await cache.increment('visits')).toBe(13)
   const session = await cache.region('sessions').getEntry('s')
   expect(session).toMatchObject({ value: new Map([[1, undefined]]), tags: ['t'] })
   expect(session?.ttlRemaining).toBeGreaterThan(60_000)
   await using foreign = await connect({
+    ...PATIENT,
     nodes: cluster.addresses,
     serializer: { encode: () => new Uint8Array(), decode: (bytes) => [...bytes] },
   })
   expect(await foreign.get('foreign')).toEqual([0xff, 0])
-}, 120_000)
+})
 
-it('Ctrl-C, a full disk, a reader that goes away and bad lines end with a word and a code', async () => {
-  await using cluster = await startNodeCluster(PORT, 1, settings)
-  await using cache = await connect({ nodes: cluster.addresses, timeout: '20s' })
-  await fill(cache, 3000, () => 'x'.repeat(200))
-  const file = join(folder, 'stopped.jsonl')
-  const slow = start('export', '--file', file, '--rate', '50')
-  await expect.poll(() => existsSync(`${file}.partial`), { timeout: 20_000 }).toBe(true)
-  slow.child.kill('SIGINT')
-  const stopped = await slow.ended
-  expect(stopped.code).toBe(3)
-  expect(stopped.stderr).toMatch(/stopped after \d+ entries\n$/)
-  expect(readdirSync(folder).filter((name) => name.startsWith('stopped'))).toEqual([])
+it.runIf(isFull)(
+  'Ctrl-C, a full disk, a reader that goes away and bad lines end with a word and a code',
+  async () => {
+    await using cluster = await startNodeCluster(PORT, 1, settings)
+    await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
+    await fill(cache, 3000, () => 'x'.repeat(200))
+    const file = join(folder, 'stopped.jsonl')
+    const slow = start('export', '--file', file, '--rate', '50')
+    await expect.poll(() => existsSync(`${file}.partial`)).toBe(true)
+    slow.child.kill('SIGINT')
+    const stopped = await slow.ended
+    expect(stopped.code).toBe(3)
+    expect(stopped.stderr).toMatch(/stopped after \d+ entries\n$/)
+    expect(readdirSync(folder).filter((name) => name.startsWith('stopped'))).toEqual([])
 
-  const full = await snapshot('export', '--file', '/dev/full')
-  expect(full.code).toBe(3)
-  expect(full.stderr).toMatch(/\/dev\/full: .*no space left/)
+    const full = await snapshot('export', '--file', '/dev/full')
+    expect(full.code).toBe(3)
+    expect(full.stderr).toMatch(/\/dev\/full: .*no space left/)
 
-  const piped = start('export')
-  piped.child.stdout?.once('data', () => piped.child.stdout?.destroy())
-  const unread = await piped.ended
-  expect(unread.code).toBe(3)
-  expect(unread.stderr).toMatch(/stopped: the reader of the output has closed it\nended after \d+ entries\n$/)
+    const piped = start('export')
+    piped.child.stdout?.once('data', () => piped.child.stdout?.destroy())
+    const unread = await piped.ended
+    expect(unread.code).toBe(3)
+    expect(unread.stderr).toMatch(
+      /stopped: the reader of the output has closed it\nended after \d+ entries\n$/,
+    )
 
-  const bad = join(folder, 'bad.jsonl')
-  writeFileSync(bad, '{"key":"a","value":1}\n{"key":"b","value":{"$dat":1}}\n{"key":"c","value":1}\n')
-  const refused = await snapshot('import', '--file', bad)
-  expect(refused.code).toBe(3)
-  expect(refused.stderr).toContain(`${bad}:2: "$dat" is no tag`)
-  const skipped = await snapshot('import', '--file', bad, '--skip-bad-lines', '-o', 'json')
-  expect(skipped.code).toBe(0)
-  expect(JSON.parse(skipped.stdout)).toMatchObject({ stored: 1, kept: 1, badLines: 1 })
+    const bad = join(folder, 'bad.jsonl')
+    writeFileSync(bad, '{"key":"a","value":1}\n{"key":"b","value":{"$dat":1}}\n{"key":"c","value":1}\n')
+    const refused = await snapshot('import', '--file', bad)
+    expect(refused.code).toBe(3)
+    expect(refused.stderr).toContain(`${bad}:2: "$dat" is no tag`)
+    const skipped = await snapshot('import', '--file', bad, '--skip-bad-lines', '-o', 'json')
+    expect(skipped.code).toBe(0)
+    expect(JSON.parse(skipped.stdout)).toMatchObject({ stored: 1, kept: 1, badLines: 1 })
 
-  const waiting = start('import')
-  waiting.child.stdin?.write('{"key":"from stdin","value":1}\n')
-  await expect.poll(() => cache.get('from stdin'), { timeout: 20_000 }).toBe(1)
-  waiting.child.kill('SIGINT')
-  const interrupted = await waiting.ended
-  expect(interrupted).toMatchObject({ code: 3, stderr: 'stopped\n' })
-  expect(interrupted.stdout).toMatch(/^1 entries stored, in /)
+    const waiting = start('import')
+    waiting.child.stdin?.write('{"key":"from stdin","value":1}\n')
+    await expect.poll(() => cache.get('from stdin')).toBe(1)
+    waiting.child.kill('SIGINT')
+    const interrupted = await waiting.ended
+    expect(interrupted).toMatchObject({ code: 3, stderr: 'stopped\n' })
+    expect(interrupted.stdout).toMatch(/^1 entries stored, in /)
 
-  const whole = join(folder, 'whole.jsonl')
-  expect((await snapshot('export', '--file', whole)).code).toBe(0)
-  writeFileSync(whole, readFileSync(whole, 'utf8').split('\n').slice(0, 10).join('\n'))
-  const cut = await snapshot('import', '--file', whole)
-  expect(cut.code).toBe(3)
-  expect(cut.stderr).toContain('the file is incomplete, and entries are missing')
-  expect((await snapshot('import', '--file', join(folder, 'none'))).code).toBe(1)
-}, 120_000)
+    const whole = join(folder, 'whole.jsonl')
+    expect((await snapshot('export', '--file', whole)).code).toBe(0)
+    writeFileSync(whole, readFileSync(whole, 'utf8').split('\n').slice(0, 10).join('\n'))
+    const cut = await snapshot('import', '--file', whole)
+    expect(cut.code).toBe(3)
+    expect(cut.stderr).toContain('the file is incomplete, and entries are missing')
+    expect((await snapshot('import', '--file', join(folder, 'none'))).code).toBe(1)
+  },
+)

@@ -12,6 +12,7 @@ import { encodeHello } from '../../src/wire/handshake.ts'
 import { beginRequest, Opcode, writeOperationStart, writeTarget } from '../../src/wire/operations.ts'
 import { partitionOfKey, shown, text, written } from '../support/cluster-bench.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
+import { until } from '../support/patience.ts'
 import { RawClient } from '../support/raw-client.ts'
 import { callHeaders, Http2Frame, http2Frame, RawHttp2 } from '../support/raw-http2.ts'
 
@@ -105,10 +106,6 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
     expect(answered.length).toBeLessThan(scanning.length / 2)
   })
 })
-
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setTimeout(resolve, 10))
-}
 
 /** A gRPC message in a DATA frame of the first stream. */
 function data(message: Uint8Array): Buffer {

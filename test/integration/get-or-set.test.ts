@@ -19,7 +19,6 @@ const CALLERS = 250
 const LOAD_MS = 200
 const TIMEOUT_MS = 10_000
 const HARD_TIMEOUT_MS = 5_000
-const SOON = { timeout: 30_000, interval: 5 }
 const KEY = 'report'
 
 type Application = RemoteProcess<LoadingMethods>
@@ -81,7 +80,7 @@ describe('1,000 callers in 4 processes that ask for one missing key', () => {
 
   it('get the value of a second load if the process of the first is killed', async () => {
     const { loads, answers } = await askAll(FIRST_PORT + 3, 1, async ({ loaders, killApplication }) => {
-      await expect.poll(() => loaders.length, SOON).toBe(1)
+      await expect.poll(() => loaders.length).toBe(1)
       await killApplication(loaders[0] as string)
     })
     expect(answers.map(({ ends }) => ends)).toEqual(NAMES.slice(1).map(() => ['answer 2']))
@@ -90,9 +89,9 @@ describe('1,000 callers in 4 processes that ask for one missing key', () => {
 
   it('cause at most three loads if the primary of the key is killed, too, and wait no longer than promised', async () => {
     const { loads, answers } = await askAll(FIRST_PORT + 6, 1, async (scene) => {
-      await expect.poll(() => scene.loaders.length, SOON).toBe(1)
+      await expect.poll(() => scene.loaders.length).toBe(1)
       await scene.killApplication(scene.loaders[0] as string)
-      await expect.poll(() => scene.loaders.length, SOON).toBe(2)
+      await expect.poll(() => scene.loaders.length).toBe(2)
       await scene.killPrimary()
     })
     expect(answers).toHaveLength(NAMES.length - 1)
@@ -121,14 +120,14 @@ describe('an application with 1,000 requests per second whose whole cluster is k
     }
     const loads = async (): Promise<number> => (await application.call('counts', null)).loads
     // Requests that wait for a cluster that has just started cause no loads either.
-    await expect.poll(loads, SOON).toBeGreaterThanOrEqual(keys)
-    await expect.poll(hasHits, SOON).toBe(true)
+    await expect.poll(loads).toBeGreaterThanOrEqual(keys)
+    await expect.poll(hasHits).toBe(true)
     expect(await loads()).toBe(keys)
 
     await Promise.all(processes.nodes.map(({ id }) => processes.kill(id)))
-    await expect.poll(loads, SOON).toBeGreaterThan(10 * keys)
+    await expect.poll(loads).toBeGreaterThan(10 * keys)
     for (const { id } of processes.nodes) processes.start(id)
-    await expect.poll(hasHits, { timeout: 60_000 }).toBe(true)
+    await expect.poll(hasHits).toBe(true)
 
     const { failed, errors, longestMs } = await application.call('stop', null)
     expect({ failed, errors }).toEqual({ failed: 0, errors: {} })

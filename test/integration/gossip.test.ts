@@ -1,14 +1,11 @@
-/**
- * Gossip between real processes over gRPC: what only the system's own sockets and signals can show. Processes that stand still are left to
- * the full size; test/simulation/membership.test.ts has them on virtual time.
- */
+/** Gossip between real processes over gRPC: what only the system's own sockets and signals can show. */
 
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { isFull } from '../support/test-size.ts'
+import { until } from '../support/patience.ts'
 
 const SCRIPT = fileURLToPath(new URL('../support/gossip-process.ts', import.meta.url))
 const ADDRESSES = [7585, 7586, 7587].map((port) => `127.0.0.1:${port}`)
@@ -36,22 +33,13 @@ describe('gossip between processes', () => {
     return found
   }
 
-  async function until(condition: () => boolean, limitMs: number): Promise<void> {
-    const giveUpMs = Date.now() + limitMs
-    while (!condition()) {
-      if (Date.now() > giveUpMs)
-        throw new Error(`not within ${limitMs} ms: ${condition}\n${JSON.stringify(seen)}`)
-      await sleep(5)
-    }
-  }
-
   const count = (of: string, verdict: string): number =>
     new Set(seen.filter((one) => one.of === of && one.verdict === verdict).map(({ by }) => by)).size
 
   beforeEach(async () => {
     seen = []
     for (const nodeId of ['n1', 'n2', 'n3']) start(nodeId)
-    await until(() => ['n1', 'n2', 'n3'].every((nodeId) => count(nodeId, 'alive') === 2), 20_000)
+    await until(() => ['n1', 'n2', 'n3'].every((nodeId) => count(nodeId, 'alive') === 2))
     await sleep(500)
     seen = []
   })
@@ -68,31 +56,28 @@ describe('gossip between processes', () => {
 
   it('proves a killed process dead, and takes its successor in', async () => {
     child('n3').kill('SIGKILL')
-    await until(() => count('n3', 'dead') === 2, 5000)
+    await until(() => count('n3', 'dead') === 2)
     const dead = seen.filter(({ verdict }) => verdict === 'dead')
     expect(dead.every(({ of, proven }) => of === 'n3' && proven)).toBe(true)
     start('n3')
-    await until(() => count('n3', 'alive') === 2, 15_000)
+    await until(() => count('n3', 'alive') === 2)
   })
 
-  it.runIf(isFull)('gives a stopped process up, without proof, and takes it back', async () => {
+  it('gives a stopped process up, without proof, and takes it back', async () => {
     child('n2').kill('SIGSTOP')
-    await until(() => count('n2', 'dead') === 2, 10_000)
+    await until(() => count('n2', 'dead') === 2)
     const dead = seen.filter(({ verdict }) => verdict === 'dead')
     expect(dead.every(({ of, proven }) => of === 'n2' && !proven)).toBe(true)
     seen = []
     child('n2').kill('SIGCONT')
-    await until(() => count('n2', 'alive') === 2, 10_000)
+    await until(() => count('n2', 'alive') === 2)
     expect(seen.filter(({ verdict }) => verdict === 'dead' || verdict === 'declared-dead')).toEqual([])
   })
 
-  it.runIf(isFull)(
-    'holds nobody for dead because of a process whose event loop stalls for two seconds',
-    async () => {
-      child('n1').send(2000)
-      await sleep(6000)
-      expect(seen.filter(({ verdict }) => verdict === 'dead')).toEqual([])
-      expect(seen.filter(({ verdict, of }) => verdict === 'suspect' && of !== 'n1')).toEqual([])
-    },
-  )
+  it('holds nobody for dead because of a process whose event loop stalls for two seconds', async () => {
+    child('n1').send(2000)
+    await sleep(6000)
+    expect(seen.filter(({ verdict }) => verdict === 'dead')).toEqual([])
+    expect(seen.filter(({ verdict, of }) => verdict === 'suspect' && of !== 'n1')).toEqual([])
+  })
 })

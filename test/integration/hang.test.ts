@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { stringify } from 'yaml'
-import { sized } from '../support/test-size.ts'
+import { until } from '../support/patience.ts'
 
 const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 const FIRST_PORT = 7_960
@@ -24,11 +24,6 @@ let nodes: readonly ChildProcess[]
 
 const committed = (kind: string): number =>
   [...changes.values()].flat().filter((change) => change === kind).length
-
-async function until(condition: () => boolean): Promise<void> {
-  const deadline = AbortSignal.timeout(60_000)
-  while (!condition()) await sleep(20, undefined, { signal: deadline })
-}
 
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'ringcache-hang-'))
@@ -60,7 +55,7 @@ afterAll(async () => {
   rmSync(folder, { recursive: true, force: true })
 })
 
-it.each(sized([0], [0, 1, 2]))('process %i fails once and returns once', async (at) => {
+it.each([0, 1, 2])('process %i fails once and returns once', async (at) => {
   const before = { failed: committed('NodeFailed'), joined: committed('NodeJoined') }
   nodes[at]?.kill('SIGSTOP')
   // The voters that are left commit it; one of them logs that.

@@ -9,12 +9,19 @@ import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
 import { ByteReader, ByteWriter } from '../../src/kernel/bytes.ts'
 import type { CacheError } from '../../src/kernel/errors.ts'
 import { integerBetween, SeededRandom } from '../../src/kernel/random.ts'
-import { FRAME_HEADROOM, FrameType, openFrame, sealFrame } from '../../src/wire/frames.ts'
+import {
+  FRAME_HEADROOM,
+  FrameType,
+  openFrame,
+  PROTOCOL_VERSION_MAX,
+  sealFrame,
+} from '../../src/wire/frames.ts'
 import { decodeError, encodeHello } from '../../src/wire/handshake.ts'
 import { beginRequest, Opcode, writeOperationStart, writeTarget } from '../../src/wire/operations.ts'
 import { written } from '../support/cluster-bench.ts'
 import { mutated, noise } from '../support/hostile-bytes.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT, until } from '../support/patience.ts'
 import { RawClient } from '../support/raw-client.ts'
 import { RequestMaker } from '../support/valid-requests.ts'
 
@@ -81,7 +88,7 @@ describe('a node among hostile clients', () => {
 
   it('tells an unknown protocol version which ones it speaks', async () => {
     for (const [min, max] of [
-      [7, 9],
+      [PROTOCOL_VERSION_MAX + 1, PROTOCOL_VERSION_MAX + 3],
       [0, 0],
       [65_535, 65_535],
     ] as const) {
@@ -89,7 +96,7 @@ describe('a node among hostile clients', () => {
       call.write(Buffer.from(hello(1, min, max)))
       expect(await error).toMatchObject({
         code: 'VERSION_MISMATCH',
-        message: expect.stringContaining(`1 to 6, the other side ${min} to ${max}`),
+        message: expect.stringContaining(`1 to ${PROTOCOL_VERSION_MAX}, the other side ${min} to ${max}`),
       })
     }
   })
@@ -132,12 +139,15 @@ describe('a node among hostile clients', () => {
     }
     // 8 × 30 × 200 × 60,000 bytes were asked for: 2.9 GB.
     let highest = 0
-    for (let i = 0; i < 50; i++) {
+    const served = async (): Promise<number> => {
       expect(written(await honest.set('honest', new Uint8Array(10)))).toBeGreaterThan(0)
       highest = Math.max(highest, process.memoryUsage().arrayBuffers)
       await pause(20)
+      return highest - before
     }
-    expect(highest - before).toBeGreaterThan(8 * MIB)
+    await until(async () => (await served()) > 8 * MIB)
+    // It stays there.
+    for (let i = 0; i < 50; i++) await served()
     expect(highest - before).toBeLessThan(64 * MIB)
     for (const session of sessions) session.destroy()
   })
@@ -167,8 +177,7 @@ describe('a node among hostile clients', () => {
     expect(codes.get('OVERLOADED')).toBeGreaterThan(800)
     expect(cluster.nodes[0]?.status().sessions).toBeLessThanOrEqual(200)
     for (const call of calls) call.cancel()
-    for (let i = 0; i < 200 && (cluster.nodes[0]?.status().sessions ?? 0) > 5; i++) await pause(20)
-    expect(cluster.nodes[0]?.status().sessions).toBeLessThanOrEqual(5)
+    await expect.poll(() => cluster.nodes[0]?.status().sessions).toBeLessThanOrEqual(5)
   })
 
   it('is not impressed by sockets that speak no HTTP/2, or nothing at all', async () => {
@@ -221,7 +230,7 @@ function unary(client: Client, method: string, message: Buffer): Promise<number>
       identity,
       message,
       new Metadata(),
-      { deadline: Date.now() + 5000 },
+      { deadline: Date.now() + PATIENT.timeout },
       (error: ServiceError | null) => resolve(error?.code ?? 0),
     )
   })

@@ -9,11 +9,12 @@ import { describe, expect, it } from 'vitest'
 import { connect } from '../../src/client/connect.ts'
 import type { EndedRunMessage, ListJobsReply } from '../../src/wire/admin-jobs.ts'
 import { startNodeProcesses } from '../support/node-processes.ts'
-import { sized } from '../support/test-size.ts'
+import { PATIENT, PATIENT_COMMAND, until } from '../support/patience.ts'
+import { isFull, sized } from '../support/test-size.ts'
 
 const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
-/** In full size each node once; `RINGCACHE_KILLS=30` for more. The simulation of jobs has every moment of a death. */
-const KILLS = Number(process.env['RINGCACHE_KILLS'] ?? sized(1, 3))
+/** Each node once; `RINGCACHE_KILLS=30` for more. The simulation of jobs has every moment of a death. */
+const KILLS = Number(process.env['RINGCACHE_KILLS'] ?? 3)
 const OPTIONS = {
   replication: { partitions: 64 },
   maintenance: {
@@ -31,12 +32,13 @@ async function ask<T>(addresses: readonly string[], ...words: string[]): Promise
     'json',
     '-a',
     addresses.join(),
+    ...PATIENT_COMMAND,
   ])
   return JSON.parse(stdout) as T
 }
 
 describe('a job of every second', () => {
-  it('is done once at each time, or reported missed, whichever node is killed', async () => {
+  it.runIf(isFull)('is done once at each time, or reported missed, whichever node is killed', async () => {
     await using processes = await startNodeProcesses(9600, 3, OPTIONS)
     const { addresses, nodes } = processes
     const ended = new Map<number, string>()
@@ -56,20 +58,25 @@ describe('a job of every second', () => {
         ended.set(run.atMs, text)
       }
     }
+    let lastKillMs = 0
     for (let kill = 0; kill < KILLS; kill++) {
       // Nodes take turns: each is the driver or the owner of some run.
       const victim = nodes[kill % nodes.length]
       if (victim === undefined) throw new Error('three nodes')
       await sleep(1500 + 137 * kill)
       await processes.kill(victim.id)
+      lastKillMs = Date.now()
       await sleep(2500)
       await look()
       processes.start(victim.id)
       await sleep(2500)
       await look()
     }
-    await sleep(5000)
-    await look()
+    const lastStartMs = Date.now()
+    await until(async () => {
+      await look()
+      return Math.max(...ended.keys()) > lastStartMs
+    }, 500)
     const { jobs } = await ask<ListJobsReply>(addresses, 'jobs', 'list')
     expect(problems).toEqual([])
 
@@ -86,28 +93,28 @@ describe('a job of every second', () => {
     expect(jobs[0]?.done).toBeGreaterThan(KILLS * 2)
     // Not one that was killed left a run open.
     const { runs } = await ask<ListJobsReply>(addresses, 'jobs', 'list')
-    expect(runs.filter((run) => Date.now() - run.startedMs > 5000)).toEqual([])
-  }, 120_000)
+    expect(runs.filter((run) => run.startedMs < lastKillMs)).toEqual([])
+  })
 })
 
 describe('a backup on a schedule', () => {
-  it('goes on elsewhere when its node is killed, and keeps the newest', async () => {
+  it(`keeps the newest${sized('', ', and goes on elsewhere when its node is killed')}`, async () => {
     const folder = mkdtempSync(join(tmpdir(), 'ringcache-backups-'))
     try {
-      await using processes = await startNodeProcesses(9610, 3, {
-        replication: { partitions: 64 },
+      await using processes = await startNodeProcesses(9610, sized(1, 3), {
+        replication: { partitions: sized(8, 64) },
         backup: {
-          schedule: '*/3 * * * * *',
+          schedule: sized('* * * * * *', '*/3 * * * * *'),
           keep: 2,
           storage: { type: 'directory', path: folder },
         },
       })
       const { addresses, nodes } = processes
-      await using cache = await connect({ nodes: addresses, timeout: 10_000 })
+      await using cache = await connect({ ...PATIENT, nodes: addresses })
       await cache.mset(Array.from({ length: 2000 }, (_, i) => [`k${i}`, 'v'.repeat(500)] as const))
       const rateless = (await ask<ListJobsReply>(addresses, 'jobs', 'list')).jobs[0]
       expect(rateless?.definition).toMatchObject({ name: 'backup', kind: 'backup', spec: '{"keep":2}' })
-      for (const victim of nodes.slice(0, sized(1, 3))) {
+      for (const victim of sized([], nodes)) {
         await sleep(2900)
         await processes.kill(victim.id)
         await sleep(3000)
@@ -117,11 +124,11 @@ describe('a backup on a schedule', () => {
       const runs = (): Promise<EndedRunMessage[]> => ask(addresses, 'jobs', 'history', 'backup')
       const done = async (): Promise<number> =>
         (await runs()).filter(({ outcome }) => outcome === 'done').length
-      await expect.poll(done, { timeout: 30_000, interval: 500 }).toBeGreaterThan(sized(2, 3))
+      await expect.poll(done, { interval: 500 }).toBeGreaterThan(sized(2, 3))
       await ask(addresses, 'snapshot', 'schedule', '--never')
       const underWay = async (): Promise<number> =>
         (await ask<ListJobsReply>(addresses, 'jobs', 'list')).runs.length
-      await expect.poll(underWay, { timeout: 30_000, interval: 500 }).toBe(0)
+      await expect.poll(underWay, { interval: 500 }).toBe(0)
       expect((await runs()).filter(({ outcome }) => outcome === 'failed')).toEqual([])
       const backups = await ask<{ name: string; state: string }[]>(addresses, 'snapshot', 'list')
       const complete = backups.filter(({ state }) => state === 'complete')
@@ -132,5 +139,5 @@ describe('a backup on a schedule', () => {
     } finally {
       rmSync(folder, { recursive: true, force: true })
     }
-  }, 120_000)
+  })
 })

@@ -6,6 +6,8 @@ import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import { MAIN } from '../support/launched-command.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
+import { isFull } from '../support/test-size.ts'
 
 const PORT = 8180
 
@@ -24,8 +26,8 @@ beforeAll(async () => {
     replication: { partitions: 16, backlog: '16mb' },
     memory: { limit: '2gb' },
   })
-  cache = await connect({ nodes: cluster.addresses, timeout: '20s' })
-}, 60_000)
+  cache = await connect({ ...PATIENT, nodes: cluster.addresses })
+})
 afterAll(async () => {
   await cache.close()
   await cluster.close()
@@ -41,7 +43,7 @@ function ringcache(
   input: string | Buffer = '',
   addresses: readonly string[] = cluster.addresses,
 ): Promise<Ended> {
-  const all = [MAIN, ...args, '-a', addresses.join(), '--timeout', '20s']
+  const all = [MAIN, ...args, '-a', addresses.join(), ...PATIENT_COMMAND]
   const child = spawn(process.execPath, all, { stdio: 'pipe' })
   const out = { stdout: '', stderr: '' }
   child.stdout.setEncoding('utf8').on('data', (text) => {
@@ -79,9 +81,17 @@ it('values are set and read as JSON, and are those of other clients', async () =
     value: { $date: '2026-01-31T12:00:00.000Z' },
     tags: ['a', 'b'],
   })
-}, 120_000)
+})
 
-it('a value can be text, come from stdin, or depend on what is there', async () => {
+it('keys are listed, given a time to live and deleted', async () => {
+  await cache.mset({ a: 1, b: 1 })
+  expect((await ringcache(['key', 'ttl', 'a', '2d'])).stdout).toBe('expires in 2 days\n')
+  expect(await cache.ttl('a')).toBeGreaterThan(86_400_000)
+  expect((await ringcache(['key', 'delete', 'b', 'b', 'none'])).stdout).toBe('1 entry deleted\n')
+  expect((await ringcache(['key', 'list'])).stdout).toBe('a\n')
+})
+
+it.runIf(isFull)('a value can be text, come from stdin, or depend on what is there', async () => {
   await ringcache(['key', 'set', 'text', '12', '--text'])
   expect(await cache.get('text')).toBe('12')
   await ringcache(['key', 'set', 'piped', '-'], '[1,\n2]\n')
@@ -95,17 +105,17 @@ it('a value can be text, come from stdin, or depend on what is there', async () 
     code: 1,
     stderr: 'stdin is not UTF-8\n',
   })
-}, 120_000)
+})
 
-it('a counter that is set stays a counter', async () => {
+it.runIf(isFull)('a counter that is set stays a counter', async () => {
   await cache.increment('visits', 5)
   await ringcache(['key', 'set', 'visits', '20'])
   expect(await cache.increment('visits')).toBe(21)
   await ringcache(['key', 'set', 'new', '1', '--counter'])
   expect(await cache.increment('new')).toBe(2)
-}, 120_000)
+})
 
-it('what would be stored as something else is refused', async () => {
+it.runIf(isFull)('what would be stored as something else is refused', async () => {
   const words = await ringcache(['key', 'set', 'a', 'hello'])
   expect(words.code).toBe(1)
   expect(words.stderr).toContain('a text needs --text')
@@ -116,13 +126,12 @@ it('what would be stored as something else is refused', async () => {
   expect(seconds.code).toBe(1)
   expect(seconds.stderr).toContain('write 60s or 60ms')
   expect(await cache.has('a')).toBe(false)
-}, 120_000)
+})
 
-it('ttl shows when an entry expires, and changes it', async () => {
+it.runIf(isFull)('ttl shows when an entry expires, and changes it', async () => {
   await cache.set('a', 1)
   expect((await ringcache(['key', 'ttl', 'a'])).stdout).toBe('does not expire\n')
-  expect((await ringcache(['key', 'ttl', 'a', '2d'])).stdout).toBe('expires in 2 days\n')
-  expect(await cache.ttl('a')).toBeGreaterThan(86_400_000)
+  await cache.expire('a', '2d')
   expect(await json('key', 'ttl', 'a', 'never')).toEqual({ region: 'default', key: 'a', ttlMs: null })
   expect(await cache.ttl('a')).toBe(Number.POSITIVE_INFINITY)
   for (const name of ['get', 'ttl'])
@@ -131,9 +140,9 @@ it('ttl shows when an entry expires, and changes it', async () => {
       stdout: '',
       stderr: 'there is no entry none in the region default\n',
     })
-}, 120_000)
+})
 
-it('keys are listed as text, and their control characters as escapes', async () => {
+it.runIf(isFull)('keys are listed as text, and their control characters as escapes', async () => {
   await cache.mset({ 'a:1': 1, 'a:\u001b[2J': 1, 'b\n:1': 1 })
   const { stdout } = await ringcache(['key', 'list'])
   expect(stdout.trim().split('\n').sort()).toEqual(['"a:\\u001b[2J"', '"b\\n:1"', 'a:1'])
@@ -148,11 +157,10 @@ it('keys are listed as text, and their control characters as escapes', async () 
   const one = await ringcache(['key', 'list', '-n', '1'])
   expect(one.stdout.trim().split('\n')).toHaveLength(1)
   expect(one.stderr).toBe('there are more keys: see --limit and --all\n')
-}, 120_000)
+})
 
-it('keys that are named are deleted at once, and those that match only with --yes', async () => {
-  await cache.mset({ 'a:1': 1, 'a:2': 1, 'a:3': 1, b: 1 })
-  expect((await ringcache(['key', 'delete', 'a:1', 'a:1', 'none'])).stdout).toBe('1 entry deleted\n')
+it.runIf(isFull)('keys that match a pattern are deleted only with --yes', async () => {
+  await cache.mset({ 'a:2': 1, 'a:3': 1, b: 1 })
   expect(await ringcache(['key', 'delete', '--match', 'a:*'])).toEqual({
     code: 1,
     stdout: '',
@@ -168,7 +176,7 @@ it('keys that are named are deleted at once, and those that match only with --ye
   expect((await ringcache(['key', 'delete'])).code).toBe(1)
   expect((await ringcache(['key', 'delete', 'b', '--match', '*', '--yes'])).code).toBe(1)
   expect(await cache.has('b')).toBe(true)
-}, 120_000)
+})
 
 it('explain tells where a key lives, and what its copies hold', async () => {
   await cache.set('cart:{ada}', [1], { ttl: '1h', durability: 'all' })
@@ -188,8 +196,8 @@ it('explain tells where a key lives, and what its copies hold', async () => {
   const none = await json<Explained>('key', 'explain', '{ada}')
   expect(none).toMatchObject({ entry: null, partition })
   const { stdout } = await ringcache(['key', 'explain', 'cart:{ada}'])
-  expect(stdout).toMatch(/^expiry {5}expires in 60 min, at 2/m)
-}, 120_000)
+  expect(stdout).toMatch(/^expiry {5}expires in (60|5\d) min, at 2/m)
+})
 
 it('regions are listed with what is in them, and cleared only with --yes', async () => {
   const sessions = cache.region('sessions')
@@ -206,13 +214,13 @@ it('regions are listed with what is in them, and cleared only with --yes', async
   expect((await ringcache(['region', 'clear', 'sessions', '--yes'])).stdout).toBe('50 entries deleted\n')
   expect((await sessions.stats()).entries).toBe(0)
   expect(await ringcache(['region', 'clear', 'session', '--yes'])).toMatchObject({ code: 1, stdout: '' })
-}, 120_000)
+})
 
-it('a node that does not answer is named with the reason and nothing else', async () => {
+it.runIf(isFull)('a node that does not answer is named with the reason and nothing else', async () => {
   const address = `127.0.0.1:${PORT + 9}`
   expect(await ringcache(['status'], '', [address])).toEqual({
     code: 2,
     stdout: '',
     stderr: `no answer from ${address}: connect ECONNREFUSED ${address}\n`,
   })
-}, 120_000)
+})

@@ -5,10 +5,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, it, onTestFinished } from 'vitest'
+import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/index.ts'
 import { keysText } from '../support/encryption-keys.ts'
 import { runCommand } from '../support/launched-command.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT, PATIENT_COMMAND, until } from '../support/patience.ts'
 import { sized } from '../support/test-size.ts'
 
 const PORT = 18_520
@@ -19,13 +21,9 @@ it('keys are replaced under load without a failed call', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-keys-'))
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
   const file = join(folder, 'keys.txt')
-  const useKeys = async (...ids: string[]) => {
-    writeFileSync(file, keysText(...ids))
-    await sleep(1500)
-  }
   writeFileSync(file, keysText('k0'))
   await using cluster = await startNodeCluster(PORT, 3)
-  const common = { nodes: cluster.addresses, timeout: '20s' } as const
+  const common = { ...PATIENT, nodes: cluster.addresses } as const
   const encryption = {
     keys: { file },
     required: true,
@@ -45,15 +43,27 @@ it('keys are replaced under load without a failed call', async () => {
         const resting = keys[(n * 8 + worker) % ENTRIES] as string
         await writer.set(`busy:${worker}`, n)
         expect(await reader.mget([`busy:${worker}`, resting])).toEqual([n, resting])
+        await sleep(2)
       }
     }),
   )
-  const command = ['key', 'reencrypt', '-a', cluster.addresses.join(), '--timeout', '20s']
+  /** Whether one client reads what the other has written. */
+  const reads = async (reader: Cache, writer: Cache): Promise<boolean> => {
+    await writer.set('probe', 1)
+    const value = await reader.get('probe').catch(() => undefined)
+    await writer.delete('probe')
+    return value === 1
+  }
+  const command = ['key', 'reencrypt', '-a', cluster.addresses.join(), ...PATIENT_COMMAND]
   for (let next = 1; next <= ROTATIONS; next++) {
-    await useKeys(`k${next}`, `k${next - 1}`)
+    await using former = await connect({ ...common, encryption: { keys: keysText(`k${next - 1}`) } })
+    await using latest = await connect({ ...common, encryption: { keys: keysText(`k${next}`) } })
+    writeFileSync(file, keysText(`k${next}`, `k${next - 1}`))
+    for (const client of [one, other]) await until(() => reads(latest, client), 50)
     const { code, stdout } = await runCommand([...command, '--encryption-keys', file, '-o', 'json'])
     expect({ code, ...JSON.parse(stdout) }).toMatchObject({ code: 0, scanned: ENTRIES + 8, failed: 0 })
-    await useKeys(`k${next}`)
+    writeFileSync(file, keysText(`k${next}`))
+    for (const client of [one, other]) await until(async () => !(await reads(client, former)), 50)
   }
   isOver = true
   expect((await load).filter(({ status }) => status === 'rejected')).toEqual([])

@@ -5,7 +5,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { PATIENT_COMMAND } from '../support/patience.ts'
+import { isFull } from '../support/test-size.ts'
 
 const ROOT = path.resolve(import.meta.dirname, '../..')
 const FIRST_PORT = 7600
@@ -19,9 +21,6 @@ describe('launcher', () => {
   let folder: string
   let config: string
 
-  beforeAll(async () => {
-    expect((await run('scripts/prepare.mjs')).code).toBe(0)
-  }, 120_000)
   beforeEach(() => {
     folder = mkdtempSync(path.join(tmpdir(), 'ringcache-launcher-'))
     config = path.join(folder, 'cluster.yaml')
@@ -37,7 +36,7 @@ describe('launcher', () => {
   const pidOf = (node: string): number =>
     Number(readFileSync(path.join(folder, '.ringcache', `${node}.pid`), 'utf8'))
 
-  it('brings nodes up and down, kills one, restarts one and all', async () => {
+  it.runIf(isFull)('brings nodes up and down, kills one, restarts one and all', async () => {
     expect((await cluster('status')).code).toBe(3)
     const up = await cluster('up')
     expect(up).toMatchObject({ code: 0, output: expect.stringMatching(/node1 +127\.0\.0\.1:7601 +serving/) })
@@ -62,27 +61,30 @@ describe('launcher', () => {
     await ended(pids)
   })
 
-  it('derives a configuration for another number of nodes', async () => {
+  it.runIf(isFull)('derives a configuration for another number of nodes', async () => {
     const up = await cluster('up', '--nodes', '5')
     expect(up).toMatchObject({ code: 0, output: expect.stringMatching(/node5 +127\.0\.0\.1:7605 +serving/) })
     expect((await cluster('down', '--nodes', '5')).output).toContain('5 nodes stopped')
   })
 
-  it('runs a cluster with TLS after one more command, also with another number of nodes', async () => {
-    const cert = await run('dist/cli/main.js', 'cert', 'init', '-c', config)
-    expect(cert).toMatchObject({ code: 0, output: expect.stringContaining('has a new section `tls`') })
-    const start = new Start(config)
-    await start.until(/^ready {2}3 nodes of test serve/m)
-    expect(start.output).toContain("certs/ca.crt', cert: '")
-    const status = await run('dist/cli/main.js', 'status', '-c', config)
-    expect(status).toMatchObject({ code: 0, output: expect.stringContaining('3 of 3 up') })
-    expect(await start.signal('SIGINT')).toBe(0)
-    const fewer = await cluster('up', '--nodes', '2')
-    expect(fewer).toMatchObject({ code: 0, output: expect.stringMatching(/node2 .* serving/) })
-    await cluster('down', '--nodes', '2')
-  })
+  it.runIf(isFull)(
+    'runs a cluster with TLS after one more command, also with another number of nodes',
+    async () => {
+      const cert = await run('dist/cli/main.js', 'cert', 'init', '-c', config)
+      expect(cert).toMatchObject({ code: 0, output: expect.stringContaining('has a new section `tls`') })
+      const start = new Start(config)
+      await start.until(/^ready {2}3 nodes of test serve/m)
+      expect(start.output).toContain("certs/ca.crt', cert: '")
+      const status = await run('dist/cli/main.js', 'status', '-c', config, ...PATIENT_COMMAND)
+      expect(status).toMatchObject({ code: 0, output: expect.stringContaining('3 of 3 up') })
+      expect(await start.signal('SIGINT')).toBe(0)
+      const fewer = await cluster('up', '--nodes', '2')
+      expect(fewer).toMatchObject({ code: 0, output: expect.stringMatching(/node2 .* serving/) })
+      await cluster('down', '--nodes', '2')
+    },
+  )
 
-  it('names the port that is in use and starts nothing', async () => {
+  it.runIf(isFull)('names the port that is in use and starts nothing', async () => {
     const blocker = createServer().listen(FIRST_PORT + 2, '127.0.0.1')
     const up = await cluster('up')
     expect(up).toMatchObject({
@@ -111,18 +113,21 @@ describe('launcher', () => {
     })
   })
 
-  it('refuses a node that the configuration does not have, and an address beyond loopback', async () => {
-    const main = 'dist/cli/main.js'
-    expect(await run(main, 'start', '--config', config, '--node', 'node9')).toMatchObject({
-      code: 1,
-      output: expect.stringContaining('it has node1, node2, node3'),
-    })
-    writeFileSync(config, `nodes:\n  - { id: node1, address: '0.0.0.0:${FIRST_PORT + 1}' }\n`)
-    expect(await run(main, 'start', '--config', config, '--node', 'node1')).toMatchObject({
-      code: 1,
-      output: expect.stringContaining('insecure: true'),
-    })
-  })
+  it.runIf(isFull)(
+    'refuses a node that the configuration does not have, and an address beyond loopback',
+    async () => {
+      const main = 'dist/cli/main.js'
+      expect(await run(main, 'start', '--config', config, '--node', 'node9')).toMatchObject({
+        code: 1,
+        output: expect.stringContaining('it has node1, node2, node3'),
+      })
+      writeFileSync(config, `nodes:\n  - { id: node1, address: '0.0.0.0:${FIRST_PORT + 1}' }\n`)
+      expect(await run(main, 'start', '--config', config, '--node', 'node1')).toMatchObject({
+        code: 1,
+        output: expect.stringContaining('insecure: true'),
+      })
+    },
+  )
 
   it('npm start prints a ready line, survives a killed node and stops all on Ctrl-C', async () => {
     const start = new Start(config)
@@ -141,7 +146,7 @@ describe('launcher', () => {
     await ended(pids)
   })
 
-  it('npm start takes its nodes along when it is killed', async () => {
+  it.runIf(isFull)('npm start takes its nodes along when it is killed', async () => {
     const start = new Start(config)
     await start.until(/^ready/m)
     const pids = ['node1', 'node2', 'node3'].map(pidOf)
@@ -170,11 +175,7 @@ class Start {
   }
 
   async until(pattern: RegExp): Promise<void> {
-    const giveUpAt = Date.now() + 30_000
-    while (!pattern.test(this.output)) {
-      if (Date.now() > giveUpAt) throw new Error(`${pattern} is not in:\n${this.output}`)
-      await new Promise((resolve) => setTimeout(resolve, 20))
-    }
+    await expect.poll(() => this.output).toMatch(pattern)
   }
 
   signal(name: NodeJS.Signals): Promise<number | null> {
@@ -203,11 +204,7 @@ function clusterIdOf(folder: string): string | undefined {
 
 /** Soon: whoever inherits an orphan also has to collect it. */
 async function ended(pids: readonly number[]): Promise<void> {
-  const giveUpAt = Date.now() + 5000
-  while (pids.some(isAlive)) {
-    if (Date.now() > giveUpAt) throw new Error(`of ${pids.join(', ')} some are still alive`)
-    await new Promise((resolve) => setTimeout(resolve, 20))
-  }
+  await expect.poll(() => pids.filter(isAlive)).toEqual([])
 }
 
 function isAlive(pid: number): boolean {

@@ -7,6 +7,8 @@ import { connect } from '../../src/client/connect.ts'
 import type { Lock } from '../../src/client/locks/lock.ts'
 import { MAIN } from '../support/launched-command.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
+import { isFull } from '../support/test-size.ts'
 
 const PORT = 8490
 const LONGEST = 'x'.repeat(1024)
@@ -30,8 +32,8 @@ let held: Lock[] = []
 
 beforeAll(async () => {
   cluster = await startNodeCluster(PORT, 3, { regions: { default: {}, jobs: {} } })
-  cache = await connect({ nodes: cluster.addresses, timeout: '20s' })
-}, 60_000)
+  cache = await connect({ ...PATIENT, nodes: cluster.addresses })
+})
 afterAll(async () => {
   await cache.close()
   await cluster.close()
@@ -42,7 +44,7 @@ afterEach(async () => {
 })
 
 function ringcache(...args: readonly string[]): Promise<Ended> {
-  const all = [MAIN, 'lock', ...args, '-a', cluster.addresses.join(), '--timeout', '20s']
+  const all = [MAIN, 'lock', ...args, '-a', cluster.addresses.join(), ...PATIENT_COMMAND]
   const child = spawn(process.execPath, all, { stdio: ['ignore', 'pipe', 'pipe'] })
   const out = { stdout: '', stderr: '' }
   child.stdout.setEncoding('utf8').on('data', (text) => {
@@ -70,8 +72,8 @@ it('list shows who has which lock, and how many wait', async () => {
   expect(await ringcache('list')).toEqual({ code: 0, stdout: 'nobody has a lock\n', stderr: '' })
   const lock = await take('report')
   await take('import', cache.region('jobs'))
-  const next = cache.lock('report', { waitTimeout: '60s' })
-  await expect.poll(async () => (await listed()).locks[0]?.waiting, { timeout: 20_000 }).toBe(1)
+  const next = cache.lock('report', { waitTimeout: '5m' })
+  await expect.poll(async () => (await listed()).locks[0]?.waiting).toBe(1)
   expect(await listed()).toMatchObject({
     region: 'default',
     locks: [{ key: 'report', fencingToken: String(lock.fencingToken) }],
@@ -87,7 +89,7 @@ it('list shows who has which lock, and how many wait', async () => {
 
 it('break gives a lock to the next client, and only from the holder that was meant', async () => {
   const lock = await take('report')
-  const next = cache.lock('report', { waitTimeout: '60s' })
+  const next = cache.lock('report', { waitTimeout: '5m' })
   const wrong = await ringcache('break', 'report', '--token', '1')
   expect(wrong).toMatchObject({ code: 3, stdout: '' })
   expect(wrong.stderr).toContain('nobody with the token 1 has the lock report of the region default')
@@ -107,7 +109,7 @@ it('break gives a lock to the next client, and only from the holder that was mea
   expect((await ringcache('break', 'report', '--token', 'x')).stderr).toContain('ringcache lock list')
 })
 
-it('odd keys are shown on one line each, and can be broken', async () => {
+it.runIf(isFull)('odd keys are shown on one line each, and can be broken', async () => {
   const keys = [...ODD, LONGEST]
   for (const key of keys) await take(key)
   const { stdout } = await ringcache('list')

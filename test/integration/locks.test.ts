@@ -7,14 +7,16 @@ import { expect, it } from 'vitest'
 import { TopologyWatch } from '../chaos/client/topology-watch.ts'
 import { GuardedCounter } from '../support/guarded-counter.ts'
 import { startNodeProcesses } from '../support/node-processes.ts'
-import { sized } from '../support/test-size.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const FIRST_PORT = 18_300
-const [USERS, INCREMENTS, KILLS, STOPS, TAKEOVERS] = sized([4, 300, 1, 1, 1], [8, 16_000, 10, 10, 5])
+const USERS = 8
+const INCREMENTS = 16_000
+const KILLS = 10
+const STOPS = 10
+const TAKEOVERS = 5
 /** Longer than the lock lasts. */
 const STOP_MS = 3000
-const SOON = { timeout: 60_000, interval: 20 }
 
 it('a counter behind a lock loses no addition, whoever is killed or stopped', async () => {
   await using counter = await GuardedCounter.open(INCREMENTS)
@@ -41,7 +43,7 @@ it('a counter behind a lock loses no addition, whoever is killed or stopped', as
   /** Lets the others go on. */
   const progress = async (): Promise<void> => {
     const before = counter.writes
-    await expect.poll(() => counter.writes, SOON).toBeGreaterThan(before + USERS)
+    await expect.poll(() => counter.writes).toBeGreaterThan(before + USERS)
   }
   const faults = [
     ...Array.from({ length: KILLS }, () => async () => {
@@ -58,7 +60,7 @@ it('a counter behind a lock loses no addition, whoever is killed or stopped', as
       child.kill('SIGCONT')
     }),
     ...Array.from({ length: TAKEOVERS }, () => async () => {
-      await expect.poll(() => watch.problem(), SOON).toBeUndefined()
+      await expect.poll(() => watch.problem()).toBeUndefined()
       const node = watch.owners(['counter'])[0] as string
       await processes.kill(node)
       await progress()
@@ -76,9 +78,7 @@ it('a counter behind a lock loses no addition, whoever is killed or stopped', as
     counter.mayEnd = true
     expect(done).toBe(KILLS + STOPS + TAKEOVERS)
     await expect.poll(() => counter.isDone, { timeout: 600_000, interval: 100 }).toBe(true)
-    await expect
-      .poll(() => [...users.values()].filter(({ exitCode }) => exitCode === null).length, SOON)
-      .toBe(0)
+    await expect.poll(() => [...users.values()].filter(({ exitCode }) => exitCode === null).length).toBe(0)
     expect(counter.value).toBe(counter.writes)
     // Those who were stopped came too late.
     expect(counter.refused).toBeGreaterThanOrEqual(STOPS)
@@ -87,4 +87,4 @@ it('a counter behind a lock loses no addition, whoever is killed or stopped', as
     for (const child of users.values()) child.kill('SIGKILL')
     await watch.close()
   }
-}, 900_000)
+})

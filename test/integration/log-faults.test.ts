@@ -10,6 +10,7 @@ import { connect } from '../../src/client/connect.ts'
 import { frame } from '../contract/transport.contract.ts'
 import { configure, type Launched, launch, MAIN } from '../support/launched-command.ts'
 import { ObservedNode } from '../support/observed-node.ts'
+import { PATIENT } from '../support/patience.ts'
 
 const PORT = 9210
 const DROPPED = 'ringcache_log_lines_dropped_total'
@@ -49,7 +50,7 @@ it('nodes on a full disk outlive one that dies', async () => {
   const full = openSync('/dev/full', 'w')
   const nodes = [1, 2, 3].map((node) => run(cluster.start(node), ['ignore', full, full]))
   closeSync(full)
-  await using cache = await connect({ nodes: cluster.addresses, connectTimeout: '30s', timeout: '20s' })
+  await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
   await cache.set('before', 1, { durability: 'all' })
   nodes[2]?.child.kill('SIGKILL')
   await nodes[2]?.ended
@@ -71,7 +72,7 @@ it('a node whose output nobody reads any more goes on, and stops in order', asyn
   node.child.stdout?.destroy()
   node.child.stderr?.destroy()
   const [address = ''] = cluster.addresses
-  await using cache = await connect({ nodes: [address], connectTimeout: '30s', timeout: '20s' })
+  await using cache = await connect({ ...PATIENT, nodes: [address] })
   await provoke(address, 20)
   expect(await cache.increment('visits')).toBe(1)
   using observed = new ObservedNode(address)
@@ -85,7 +86,7 @@ it('a node whose output is full, for its reader hangs, goes on, and stops in ord
   const node = run(cluster.start(1), ['ignore', 'pipe', 'ignore'])
   node.child.stdout?.pause()
   const [address = ''] = cluster.addresses
-  await using cache = await connect({ nodes: [address], connectTimeout: '30s', timeout: '20s' })
+  await using cache = await connect({ ...PATIENT, nodes: [address] })
   // A pipe holds 64 KiB, and a socket some more.
   await provoke(address, 1500)
   expect(await cache.increment('visits')).toBe(1)
@@ -102,7 +103,7 @@ it('a log that has room again says how many lines are missing, and has the last 
   const node = run(cluster.start(1), ['ignore', fd, 'inherit'], limit)
   closeSync(fd)
   const [address = ''] = cluster.addresses
-  await (await connect({ nodes: [address], connectTimeout: '30s' })).close()
+  await (await connect({ ...PATIENT, nodes: [address] })).close()
   await provoke(address, 30)
   using observed = new ObservedNode(address)
   const dropped = (await observed.figure(DROPPED)) ?? 0

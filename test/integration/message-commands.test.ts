@@ -6,17 +6,18 @@ import { createInterface } from 'node:readline'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { MAIN } from '../support/launched-command.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT_COMMAND } from '../support/patience.ts'
 
 const PORT = 8470
 
 let cluster: NodeCluster
 beforeAll(async () => {
   cluster = await startNodeCluster(PORT, 3)
-}, 60_000)
+})
 afterAll(() => cluster.close())
 
 function ringcache(...args: readonly string[]): ReturnType<typeof spawn> {
-  const all = [MAIN, 'message', ...args, '-a', cluster.addresses.join(), '--timeout', '20s']
+  const all = [MAIN, 'message', ...args, '-a', cluster.addresses.join(), ...PATIENT_COMMAND]
   return spawn(process.execPath, all, { stdio: 'pipe' })
 }
 

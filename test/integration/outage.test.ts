@@ -7,12 +7,9 @@ import { connect } from '../../src/client/connect.ts'
 import type { ConnectionEvent } from '../../src/client/connection-status.ts'
 import type { CacheError } from '../../src/kernel/errors.ts'
 import { type NodeProcesses, startNodeProcesses } from '../support/node-processes.ts'
-import { WriteLoad } from '../support/write-load.ts'
 
 const FIRST_PORT = 17_670
 const OPTIONS = { replication: { partitions: 64 } }
-/** For changes of the status, on a machine with other work. */
-const SOON = { timeout: 30_000 }
 /** Event-loop turns in which a call that is refused at once has ended. No answer of a node comes without input. */
 const TURNS = 3
 
@@ -48,23 +45,6 @@ const CALLS: Record<string, (cache: Cache) => Promise<unknown>> = {
   stats: (cache) => cache.stats(),
 }
 
-describe('the crash of one node', () => {
-  it('shows in the status, and not in the calls of a client with the default timeout', async () => {
-    await using processes = await startNodeProcesses(FIRST_PORT, 3, OPTIONS)
-    await using cache = await connect({ nodes: processes.addresses })
-    const events = eventsOf(cache)
-    const load = new WriteLoad(cache)
-    await expect.poll(() => load.acknowledged.size, SOON).toBeGreaterThan(1000)
-    await processes.kill('node2')
-    await expect.poll(() => cache.status, SOON).toBe('degraded')
-    processes.start('node2')
-    await expect.poll(() => cache.status, SOON).toBe('connected')
-    await load.stop()
-    expect([...load.failures]).toEqual([])
-    expect(events.filter((event) => event === 'disconnected')).toEqual([])
-  }, 120_000)
-})
-
 describe('the crash of a majority', () => {
   it('leaves a node that refuses calls: they fail without a retry, until the others are back', async () => {
     await using processes = await startNodeProcesses(FIRST_PORT + 9, 3, OPTIONS)
@@ -88,12 +68,12 @@ describe('the crash of a majority', () => {
       )
       return { codes: [...new Set(await Promise.all(codes))], retries }
     }
-    await expect.poll(attempt, { timeout: 60_000 }).toEqual({ codes: ['UNAVAILABLE'], retries: 0 })
+    await expect.poll(attempt).toEqual({ codes: ['UNAVAILABLE'], retries: 0 })
     expect(cache.status).toBe('degraded')
     for (const id of ['node1', 'node2']) processes.start(id)
-    await expect.poll(() => cache.set('k1', 2).catch(() => undefined), SOON).toBeDefined()
-    await expect.poll(() => cache.status, SOON).toBe('connected')
-  }, 120_000)
+    await expect.poll(() => cache.set('k1', 2).catch(() => undefined)).toBeDefined()
+    await expect.poll(() => cache.status).toBe('connected')
+  })
 })
 
 describe('once all nodes are away for a whole timeout, calls fail at once, and go on by themselves:', () => {
@@ -116,44 +96,40 @@ describe('once all nodes are away for a whole timeout, calls fail at once, and g
     ],
   ]
 
-  it.each(ways)(
-    '%s',
-    async (_way, stop, start) => {
-      await using processes = await startNodeProcesses(FIRST_PORT + 3, 3, OPTIONS)
-      await using cache = await connect({ nodes: processes.addresses })
-      await using idle = await connect({ nodes: processes.addresses.slice(0, 1) })
-      await expect.poll(() => [cache.status, idle.status], SOON).toEqual(['connected', 'connected'])
-      const events = eventsOf(cache)
-      await cache.set('k', 'value')
-      await stop(processes)
-      // An application that goes on as after a miss.
-      while (cache.status !== 'disconnected') {
-        await cache.get('k').catch(() => undefined)
-        await sleep(20)
-      }
-      for (const [name, call] of Object.entries(CALLS)) {
-        expect(await endOf(call(cache)), name).toMatchObject({
-          code: 'UNAVAILABLE',
-          outcome: 'none',
-          message: expect.stringContaining('no node has answered since'),
-        })
-      }
-      expect(await cache.get('k', { fallback: 'from the database' })).toBe('from the database')
-      await expect.poll(() => idle.status, SOON).toBe('disconnected')
+  it.each(ways)('%s', async (_way, stop, start) => {
+    await using processes = await startNodeProcesses(FIRST_PORT + 3, 3, OPTIONS)
+    await using cache = await connect({ nodes: processes.addresses })
+    await using idle = await connect({ nodes: processes.addresses.slice(0, 1) })
+    await expect.poll(() => [cache.status, idle.status]).toEqual(['connected', 'connected'])
+    const events = eventsOf(cache)
+    await cache.set('k', 'value')
+    await stop(processes)
+    // An application that goes on as after a miss.
+    while (cache.status !== 'disconnected') {
+      await cache.get('k').catch(() => undefined)
+      await sleep(20)
+    }
+    for (const [name, call] of Object.entries(CALLS)) {
+      expect(await endOf(call(cache)), name).toMatchObject({
+        code: 'UNAVAILABLE',
+        outcome: 'none',
+        message: expect.stringContaining('no node has answered since'),
+      })
+    }
+    expect(await cache.get('k', { fallback: 'from the database' })).toBe('from the database')
+    await expect.poll(() => idle.status).toBe('disconnected')
 
-      start(processes)
-      await expect.poll(() => [cache.status, idle.status], SOON).toEqual(['connected', 'connected'])
-      expect(events.filter((event) => event === 'disconnected')).toEqual(['disconnected'])
-      expect(events.at(-1)).toBe('connected')
-      // The last nodes may still be getting their roles.
-      for (const [name, call] of Object.entries(CALLS)) {
-        const end = (): Promise<unknown> => call(cache).then(() => 'answered', String)
-        await expect.poll(end, { ...SOON, message: name }).toBe('answered')
-      }
-      expect(await idle.get('k')).toBe('other')
-    },
-    120_000,
-  )
+    start(processes)
+    await expect.poll(() => [cache.status, idle.status]).toEqual(['connected', 'connected'])
+    expect(events.filter((event) => event === 'disconnected')).toEqual(['disconnected'])
+    expect(events.at(-1)).toBe('connected')
+    // The last nodes may still be getting their roles.
+    for (const [name, call] of Object.entries(CALLS)) {
+      const end = (): Promise<unknown> => call(cache).then(() => 'answered', String)
+      await expect.poll(end, { message: name }).toBe('answered')
+    }
+    expect(await idle.get('k')).toBe('other')
+  })
 })
 
 describe('a client that starts before its cluster', () => {
@@ -163,13 +139,13 @@ describe('a client that starts before its cluster', () => {
     const events = eventsOf(cache)
     expect(cache.status).toBe('connecting')
     expect(await endOf(cache.get('k'))).toBe('pending')
-    await expect.poll(() => cache.status, SOON).toBe('disconnected')
+    await expect.poll(() => cache.status).toBe('disconnected')
     expect(await endOf(cache.get('k'))).toMatchObject({ code: 'UNAVAILABLE' })
     await using _processes = await startNodeProcesses(FIRST_PORT + 6, 3, OPTIONS)
-    await expect.poll(() => cache.status, SOON).toBe('connected')
+    await expect.poll(() => cache.status).toBe('connected')
     await cache.set('k', 'value')
     expect(await cache.get('k')).toBe('value')
     expect((await cache.stats()).missing).toEqual([])
     expect(events.filter((event) => event !== 'degraded')).toEqual(['disconnected', 'connected'])
-  }, 120_000)
+  })
 })

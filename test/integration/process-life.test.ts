@@ -3,9 +3,10 @@
 import { execFile } from 'node:child_process'
 import { afterEach, describe, expect, it } from 'vitest'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT, WAIT_MS_MAX } from '../support/patience.ts'
 
-const PORT = 17_660
-const INDEX = new URL('../../src/index.ts', import.meta.url).href
+const PORT = 17_620
+const INDEX = new URL('../../dist/lib/index.js', import.meta.url).href
 
 /** What a process that was not ended prints, after a timer that does not keep it alive. */
 const STAYS = "setTimeout(() => { console.log('alive'); void end() }, 300).unref()"
@@ -19,8 +20,8 @@ interface Ended {
 function run(body: string): Promise<Ended> {
   const code = `import { connect } from ${JSON.stringify(INDEX)}\n${body}`
   return new Promise((resolve, reject) => {
-    const args = ['--import', 'tsx', '--input-type=module', '--eval', code]
-    execFile(process.execPath, args, { timeout: 90_000 }, (error, stdout, stderr) => {
+    const args = ['--input-type=module', '--eval', code]
+    execFile(process.execPath, args, { timeout: WAIT_MS_MAX }, (error, stdout, stderr) => {
       if (error !== null && typeof error.code !== 'number') reject(error)
       else if (stderr !== '') reject(new Error(stderr))
       else resolve({ code: Number(error?.code ?? 0), lines: stdout.trimEnd().split('\n') })
@@ -31,16 +32,16 @@ function run(body: string): Promise<Ended> {
 describe('an embedded cache without a socket', () => {
   it('lets the process end once its calls have ended', async () => {
     const { code, lines } = await run(`
-      const cache = await connect({ embedded: true })
+      const cache = await connect({ embedded: true, ...${JSON.stringify(PATIENT)} })
       await cache.set('k', 'value', { ttl: '1h' })
       console.log(await cache.get('k'))
-      setTimeout(() => process.exit(3), 30_000).unref()`)
+      setTimeout(() => process.exit(3), 60_000).unref()`)
     expect({ code, lines }).toEqual({ code: 0, lines: ['value'] })
   })
 
   it('keeps it alive while calls are pending, however long they take', async () => {
     const { code, lines } = await run(`
-      const cache = await connect({ embedded: true })
+      const cache = await connect({ embedded: true, ...${JSON.stringify(PATIENT)} })
       const large = Buffer.alloc(8 * 1024 * 1024)
       void Promise.all(Array.from({ length: 8 }, (_, i) => cache.set('large' + i, large, { timeout: '30s' })))
         .then(() => cache.keys())
@@ -59,7 +60,7 @@ describe('keeps the process alive until close:', () => {
   it('a client', async () => {
     cluster = await startNodeCluster(PORT, 1)
     const { code, lines } = await run(`
-      const cache = await connect({ nodes: ${JSON.stringify(cluster.addresses)} })
+      const cache = await connect({ nodes: ${JSON.stringify(cluster.addresses)}, connectTimeout: '60s' })
       const end = () => cache.close()
       ${STAYS}`)
     expect({ code, lines }).toEqual({ code: 0, lines: ['alive'] })
@@ -67,7 +68,7 @@ describe('keeps the process alive until close:', () => {
 
   it('a client that has not reached its cluster yet', async () => {
     const { code, lines } = await run(`
-      const cache = await connect({ nodes: ['127.0.0.1:${PORT + 1}'], lazy: true })
+      const cache = await connect({ nodes: ['127.0.0.1:${PORT + 1}'], lazy: true, ...${JSON.stringify(PATIENT)} })
       const end = () => { console.log(cache.status); return cache.close() }
       ${STAYS}`)
     expect({ code, lines }).toEqual({ code: 0, lines: ['alive', 'connecting'] })

@@ -7,7 +7,6 @@ import { expect, it } from 'vitest'
 import { TopologyWatch } from '../chaos/client/topology-watch.ts'
 import type { LimitedAnswer, LimitedReport, NamedLimit } from '../support/limited-process.ts'
 import { startNodeProcesses } from '../support/node-processes.ts'
-import { isFull } from '../support/test-size.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const FIRST_PORT = 18_400
@@ -16,7 +15,6 @@ const PROCESSES = 8
 const HANG_MS = 5000
 /** How far the clock of a partition may be off. */
 const CLOCK_MS = 20
-const SOON = { timeout: 60_000, interval: 10 }
 
 /** The processes, and what they were answered. */
 class Callers implements AsyncDisposable {
@@ -64,7 +62,7 @@ class Callers implements AsyncDisposable {
   }
 
   async #whenIdle(): Promise<void> {
-    await expect.poll(() => this.#idle, SOON).toBe(PROCESSES)
+    await expect.poll(() => this.#idle).toBe(PROCESSES)
   }
 }
 
@@ -84,61 +82,57 @@ function mostWithin(ms: number, passed: readonly LimitedAnswer[]): number {
   return Math.max(...counts)
 }
 
-it.runIf(isFull)(
-  'exactly the limit passes per window, from 8 processes, also when the primary fails',
-  async () => {
-    await using processes = await startNodeProcesses(FIRST_PORT, 3, { replication: { partitions: 64 } })
-    await using callers = new Callers(processes.addresses)
-    const watch = await TopologyWatch.open(ROOT, processes.addresses)
-    const primary = (): string => watch.owners(['{limits}'])[0] as string
+it('exactly the limit passes per window, from 8 processes, also when the primary fails', async () => {
+  await using processes = await startNodeProcesses(FIRST_PORT, 3, { replication: { partitions: 64 } })
+  await using callers = new Callers(processes.addresses)
+  const watch = await TopologyWatch.open(ROOT, processes.addresses)
+  const primary = (): string => watch.owners(['{limits}'])[0] as string
 
-    /** One window, with a fault after a quarter of the limit, until calls are refused that were made after it. */
-    const exhaust = async (name: string, fault: (node: string) => Promise<void>): Promise<void> => {
-      // The bucket gets no token back meanwhile.
-      const limits = limitsOf(name, 800, '10m', '365d')
-      await callers.call(limits, async () => {
-        const passed = (): number => Math.min(...limits.map((one) => callers.of(one, true).length))
-        await expect.poll(passed, SOON).toBeGreaterThan(200)
-        expect(passed()).toBeLessThan(800)
-        await fault(primary())
-        const { length } = callers.answers
-        const refused = (): boolean =>
-          limits.every(({ key }) =>
-            callers.answers.slice(length).some((one) => one.key === key && !one.allowed),
-          )
-        await expect.poll(refused, SOON).toBe(true)
-      })
-      expect(callers.errors).toEqual([])
-      expect(limits.map((one) => callers.of(one, true).length)).toEqual([800, 800, 800])
-    }
-
-    await exhaust('killed', async (node) => {
-      await processes.kill(node)
-      processes.start(node)
+  /** One window, with a fault after a quarter of the limit, until calls are refused that were made after it. */
+  const exhaust = async (name: string, fault: (node: string) => Promise<void>): Promise<void> => {
+    // The bucket gets no token back meanwhile.
+    const limits = limitsOf(name, 800, '10m', '365d')
+    await callers.call(limits, async () => {
+      const passed = (): number => Math.min(...limits.map((one) => callers.of(one, true).length))
+      await expect.poll(passed).toBeGreaterThan(200)
+      expect(passed()).toBeLessThan(800)
+      await fault(primary())
+      const { length } = callers.answers
+      const refused = (): boolean =>
+        limits.every(({ key }) =>
+          callers.answers.slice(length).some((one) => one.key === key && !one.allowed),
+        )
+      await expect.poll(refused).toBe(true)
     })
-    await expect.poll(() => watch.problem(), SOON).toBeUndefined()
-    await exhaust('hung', async (node) => {
-      const child = processes.nodes.find(({ id }) => id === node)?.child
-      child?.kill('SIGSTOP')
-      await sleep(HANG_MS)
-      // Now it finds what it had not read, and is no longer primary.
-      child?.kill('SIGCONT')
-      await expect.poll(() => primary(), SOON).not.toBe(node)
-    })
-
-    const [fixed, sliding, bucket] = limitsOf('short', 50, '1s') as [NamedLimit, NamedLimit, NamedLimit]
-    const begins = (): readonly LimitedAnswer[] =>
-      callers.of(fixed, true).filter(({ remaining }) => remaining === 49)
-    const ends = (): readonly LimitedAnswer[] =>
-      callers.of(fixed, true).filter(({ remaining }) => remaining === 0)
-    await callers.call([fixed, sliding, bucket], () => expect.poll(() => ends().length, SOON).toBe(4))
     expect(callers.errors).toEqual([])
-    expect([begins().length, callers.of(fixed, true).length]).toEqual([4, 200])
-    for (const [i, { receivedMs }] of begins().slice(1).entries())
-      expect(receivedMs - (begins()[i]?.sentMs ?? 0)).toBeGreaterThan(1000 - CLOCK_MS)
-    expect(mostWithin(1000 - CLOCK_MS, callers.of(sliding, true))).toBeLessThanOrEqual(50)
-    expect(mostWithin(1000 - CLOCK_MS, callers.of(bucket, true))).toBeLessThanOrEqual(100)
-    await watch.close()
-  },
-  120_000,
-)
+    expect(limits.map((one) => callers.of(one, true).length)).toEqual([800, 800, 800])
+  }
+
+  await exhaust('killed', async (node) => {
+    await processes.kill(node)
+    processes.start(node)
+  })
+  await expect.poll(() => watch.problem()).toBeUndefined()
+  await exhaust('hung', async (node) => {
+    const child = processes.nodes.find(({ id }) => id === node)?.child
+    child?.kill('SIGSTOP')
+    await sleep(HANG_MS)
+    // Now it finds what it had not read, and is no longer primary.
+    child?.kill('SIGCONT')
+    await expect.poll(() => primary()).not.toBe(node)
+  })
+
+  const [fixed, sliding, bucket] = limitsOf('short', 50, '1s') as [NamedLimit, NamedLimit, NamedLimit]
+  const begins = (): readonly LimitedAnswer[] =>
+    callers.of(fixed, true).filter(({ remaining }) => remaining === 49)
+  const ends = (): readonly LimitedAnswer[] =>
+    callers.of(fixed, true).filter(({ remaining }) => remaining === 0)
+  await callers.call([fixed, sliding, bucket], () => expect.poll(() => ends().length).toBe(4))
+  expect(callers.errors).toEqual([])
+  expect([begins().length, callers.of(fixed, true).length]).toEqual([4, 200])
+  for (const [i, { receivedMs }] of begins().slice(1).entries())
+    expect(receivedMs - (begins()[i]?.sentMs ?? 0)).toBeGreaterThan(1000 - CLOCK_MS)
+  expect(mostWithin(1000 - CLOCK_MS, callers.of(sliding, true))).toBeLessThanOrEqual(50)
+  expect(mostWithin(1000 - CLOCK_MS, callers.of(bucket, true))).toBeLessThanOrEqual(100)
+  await watch.close()
+})

@@ -5,6 +5,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, it } from 'vitest'
+import { WAIT_MS_MAX } from '../support/patience.ts'
 
 const ROOT = join(import.meta.dirname, '../..')
 const ADDRESS = "{ nodes: ['127.0.0.1:7401'] }"
@@ -21,7 +22,7 @@ function blocks(document: string, language: string): string[] {
 async function run(code: string, type = 'module'): Promise<string> {
   const { stdout } = await promisify(execFile)(process.execPath, [`--input-type=${type}`, '--eval', code], {
     cwd: ROOT,
-    timeout: 30_000,
+    timeout: WAIT_MS_MAX,
   })
   return stdout.trimEnd()
 }

@@ -22,4 +22,4 @@ it('a node that restarts with its snapshots takes a twentieth of a full copy whe
   } finally {
     rmSync(folder, { recursive: true, force: true, maxRetries: 3 })
   }
-}, 110_000)
+})

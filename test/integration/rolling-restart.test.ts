@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
 import { connect } from '../../src/client/connect.ts'
 import { runCommand } from '../support/backup/command.ts'
@@ -10,7 +9,7 @@ describe('SIGTERM of node after node under load', () => {
     await using processes = await startNodeProcesses(7880, 3, { replication: { partitions: 64 } })
     await using cache = await connect({ nodes: processes.addresses, timeout: 5000 })
     const load = new WriteLoad(cache)
-    await sleep(500)
+    await load.progress()
     for (const { id } of processes.nodes) {
       expect(await processes.stop(id)).toBe(0)
       processes.start(id)
@@ -22,5 +21,5 @@ describe('SIGTERM of node after node under load', () => {
     await load.stop()
     expect([...load.failures]).toEqual([])
     expect(await load.lost(cache)).toEqual([])
-  }, 60_000)
+  })
 })

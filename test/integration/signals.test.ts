@@ -9,7 +9,8 @@ import { afterEach, describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
 import { configure, type Launched, launch } from '../support/launched-command.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
-import { sized } from '../support/test-size.ts'
+import { PATIENT_COMMAND } from '../support/patience.ts'
+import { isFull, sized } from '../support/test-size.ts'
 
 const PORT = 9220
 /** Makes a command the first process of a PID namespace, as that of a container is. */
@@ -17,6 +18,7 @@ const CONTAINER = ['unshare', '--pid', '--fork', '--kill-child', '--mount-proc']
 /** Long enough for a node to have started, in milliseconds. */
 const MOMENTS_MS = sized([0, 400], [0, 10, 100, 400, 1500]).map((most) => Math.round(most * Math.random()))
 
+const SIGNALS: readonly NodeJS.Signals[] = sized(['SIGTERM'], ['SIGTERM', 'SIGINT'])
 const launched: Launched[] = []
 afterEach(async () => {
   for (const { child, ended } of launched.splice(0)) {
@@ -75,7 +77,7 @@ describe('a node', () => {
     ]).toContainEqual(await node.ended)
   })
 
-  it.for(MOMENTS_MS)(
+  it.runIf(isFull).for(MOMENTS_MS)(
     'is ended as PID 1 by SIGTERM %i ms after its program began, which handles it before it loads anything',
     async (delayMs, { skip }) => {
       const problem = containerProblem()
@@ -102,7 +104,7 @@ describe('a node', () => {
     },
   )
 
-  it.each(['SIGTERM', 'SIGINT'] as const)('that waits for its peers is ended by %s', async (signal) => {
+  it.each(SIGNALS)('that waits for its peers is ended by %s', async (signal) => {
     using cluster = configure(PORT + 2, 3)
     const node = run(cluster.start(1), ['ignore', 'pipe', 'inherit'])
     await said(node.child.stdout, 'listening')
@@ -124,23 +126,30 @@ describe('a node behind an init process, as compose.yaml starts it', () => {
     for (const service of Object.values(compose.services)) expect(service).toMatchObject({ init: true })
   })
 
-  it.for(MOMENTS_MS)('is ended by SIGTERM %i ms after it was launched', async (delayMs, { skip }) => {
-    const problem = containerProblem()
-    if (problem !== undefined) skip(problem)
-    using cluster = configure(PORT + 6, 1)
-    const node = run(cluster.start(1), ['ignore', 'pipe', 'inherit'], [...CONTAINER, 'sh', '-c', init, 'sh'])
-    await said(node.child.stdout, 'up')
-    node.child.stdout?.resume()
-    await sleep(delayMs)
-    signalInside(node, 'SIGTERM')
-    expect([0, 143]).toContain((await node.ended).code)
-  })
+  it.runIf(isFull).for(MOMENTS_MS)(
+    'is ended by SIGTERM %i ms after it was launched',
+    async (delayMs, { skip }) => {
+      const problem = containerProblem()
+      if (problem !== undefined) skip(problem)
+      using cluster = configure(PORT + 6, 1)
+      const node = run(
+        cluster.start(1),
+        ['ignore', 'pipe', 'inherit'],
+        [...CONTAINER, 'sh', '-c', init, 'sh'],
+      )
+      await said(node.child.stdout, 'up')
+      node.child.stdout?.resume()
+      await sleep(delayMs)
+      signalInside(node, 'SIGTERM')
+      expect([0, 143]).toContain((await node.ended).code)
+    },
+  )
 })
 
 describe('a command that follows', () => {
-  const follow = ['events', 'tail', '--follow', '--address', `127.0.0.1:${PORT + 5}`]
+  const follow = ['events', 'tail', '--follow', '--address', `127.0.0.1:${PORT + 5}`, ...PATIENT_COMMAND]
 
-  it.each(['SIGTERM', 'SIGINT'] as const)('ends at once by %s, also when nobody reads it', async (signal) => {
+  it.each(SIGNALS)('ends at once by %s, also when nobody reads it', async (signal) => {
     await using _node = await startNodeCluster(PORT + 5, 1)
     const read = run(follow, ['ignore', 'pipe', 'inherit'])
     await said(read.child.stdout, 'node.started')
@@ -154,7 +163,7 @@ describe('a command that follows', () => {
     expect(await unread.ended).toEqual({ code: null, signal })
   })
 
-  it('ends as PID 1 with the exit code that shells give a signal', async ({ skip }) => {
+  it.runIf(isFull)('ends as PID 1 with the exit code that shells give a signal', async ({ skip }) => {
     const problem = containerProblem()
     if (problem !== undefined) skip(problem)
     await using _node = await startNodeCluster(PORT + 5, 1)

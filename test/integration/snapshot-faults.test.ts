@@ -25,10 +25,10 @@ import { connect } from '../../src/client/connect.ts'
 import { silentLog } from '../../src/kernel/log.ts'
 import { CacheNode } from '../../src/node/cache-node.ts'
 import { ObservedNode } from '../support/observed-node.ts'
+import { PATIENT, WAIT_MS_MAX } from '../support/patience.ts'
 
 const ADDRESS = '127.0.0.1:9110'
 const KEYS = 300
-const WAIT = { timeout: 20_000, interval: 100 }
 /** Holds the lock of a folder until its process ends. */
 const LOCKER = `const { ClassicLevel } = require('classic-level'); new ClassicLevel(process.argv[1]).open().then(() => console.log('open')); setInterval(() => {}, 1000)`
 
@@ -63,7 +63,7 @@ async function expectService(cache: Cache, value: string): Promise<void> {
 
 async function expectFailing(observed: ObservedNode, why: RegExp): Promise<void> {
   await expect
-    .poll(() => observed.figure('ringcache_snapshots_total', { result: 'failed' }), WAIT)
+    .poll(() => observed.figure('ringcache_snapshots_total', { result: 'failed' }))
     .toBeGreaterThan(1)
   const [event, ...others] = await observed.events('snapshot')
   expect(others).toEqual([])
@@ -77,7 +77,7 @@ async function expectFailing(observed: ObservedNode, why: RegExp): Promise<void>
 
 async function expectRecovered(observed: ObservedNode): Promise<void> {
   await expect
-    .poll(async () => (await observed.events('snapshot')).map(({ kind }) => kind), WAIT)
+    .poll(async () => (await observed.events('snapshot')).map(({ kind }) => kind))
     .toEqual(['snapshot.failed', 'snapshot.recovered'])
   expect(await observed.figure('ringcache_snapshot_last_failed')).toBe(0)
   expect(await observed.figure('ringcache_snapshots_total', { result: 'done' })).toBeGreaterThan(0)
@@ -92,9 +92,9 @@ async function run(
 ): Promise<void> {
   await spoil()
   await using node = await startNode()
-  await node.whenServing()
+  await node.whenServing(WAIT_MS_MAX)
   using observed = new ObservedNode(ADDRESS)
-  await using cache = await connect({ nodes: [ADDRESS], timeout: 5000 })
+  await using cache = await connect({ ...PATIENT, nodes: [ADDRESS] })
   await expectService(cache, 'a')
   await expectFailing(observed, why)
   await expectService(cache, 'b')
@@ -132,7 +132,7 @@ describe('a node whose snapshot folder', () => {
     } finally {
       await kill(holder)
     }
-  }, 60_000)
+  })
 
   it('may not be written serves on', async ({ skip }) => {
     mkdirSync(snapshots)
@@ -150,7 +150,7 @@ describe('a node whose snapshot folder', () => {
     } finally {
       if (isRoot) spawnSync('umount', ['-l', snapshots])
     }
-  }, 60_000)
+  })
 
   it('has damaged files of its database serves on', async () => {
     await run(
@@ -162,7 +162,7 @@ describe('a node whose snapshot folder', () => {
       /snapshots is damaged: move it away/,
       () => rmSync(snapshots, { recursive: true }),
     )
-  }, 60_000)
+  })
 
   it.each([
     ['damaged records', /\.ldb$/, 'snapshot.unusable', 'ringcache_snapshot_partitions_unusable_total'],
@@ -171,25 +171,24 @@ describe('a node whose snapshot folder', () => {
     'holds a snapshot with %s comes back without it, says so, and makes new ones',
     async (_, files, kind, metric) => {
       await using first = await startNode()
-      await first.whenServing()
-      await using cache = await connect({ nodes: [ADDRESS], timeout: 10_000 })
+      await first.whenServing(WAIT_MS_MAX)
+      await using cache = await connect({ ...PATIENT, nodes: [ADDRESS] })
       await fill(cache, 'a')
       using before = new ObservedNode(ADDRESS)
-      await expect.poll(() => before.figure('ringcache_snapshot_last_entries'), WAIT).toBe(KEYS)
+      await expect.poll(() => before.figure('ringcache_snapshot_last_entries')).toBe(KEYS)
       await first.close()
       damage(files)
       await using second = await startNode()
-      await second.whenServing()
+      await second.whenServing(WAIT_MS_MAX)
       using observed = new ObservedNode(ADDRESS)
-      await expect.poll(() => observed.events('snapshot'), WAIT).toMatchObject([{ kind, nodeId: 'node1' }])
+      await expect.poll(() => observed.events('snapshot')).toMatchObject([{ kind, nodeId: 'node1' }])
       expect((await observed.events(kind))[0]?.message).toMatch(/damaged|Corruption/)
       expect(await observed.figure(metric)).toBeGreaterThan(0)
       await expectService(cache, 'b')
       await expect
-        .poll(() => observed.figure('ringcache_snapshots_total', { result: 'done' }), WAIT)
+        .poll(() => observed.figure('ringcache_snapshots_total', { result: 'done' }))
         .toBeGreaterThan(0)
     },
-    60_000,
   )
 })
 

@@ -3,7 +3,6 @@ import { randomBytes } from 'node:crypto'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { expect, it } from 'vitest'
 import { connect } from '../../src/client/connect.ts'
@@ -11,10 +10,12 @@ import { silentLog } from '../../src/kernel/log.ts'
 import { CacheNode } from '../../src/node/cache-node.ts'
 import { SmallDisk } from '../chaos/cluster/small-disk.ts'
 import { ObservedNode } from '../support/observed-node.ts'
+import { PATIENT, PATIENT_COMMAND, WAIT_MS_MAX } from '../support/patience.ts'
 
 const MAIN = resolve(import.meta.dirname, '../../dist/cli/main.js')
 const ADDRESS = '127.0.0.1:7895'
 const KEYS = 640
+const KEPT = 100
 const VALUE_BYTES = 100_000
 
 it('a disk too small for its snapshots costs those, and neither data nor changes of the cluster', async ({
@@ -25,7 +26,6 @@ it('a disk too small for its snapshots costs those, and neither data nor changes
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-full-'))
   const disk = await SmallDisk.mount(join(folder, 'disk'), 96)
   const warnings: { readonly message: string; readonly reason?: string }[] = []
-  const snapshots: string[] = []
   const config = {
     name: 'full-disk',
     nodes: [{ id: 'node1', address: ADDRESS, dataDir: disk.dataDir }],
@@ -35,25 +35,21 @@ it('a disk too small for its snapshots costs those, and neither data nor changes
   }
   const log = {
     ...silentLog,
-    info: (message: string) => void (message === 'snapshot' && snapshots.push(message)),
     warn: (message: string, fields: object = {}) => void warnings.push({ message, ...fields }),
   }
   const ringcache = (...words: string[]) =>
-    promisify(execFile)(process.execPath, [MAIN, ...words, '--address', ADDRESS], { timeout: 20_000 })
+    promisify(execFile)(process.execPath, [MAIN, ...words, '--address', ADDRESS, ...PATIENT_COMMAND])
   try {
     await using node = await CacheNode.start({ config, nodeId: 'node1', log })
-    await node.whenServing()
-    await using cache = await connect({ nodes: [ADDRESS], timeout: 5000 })
+    await node.whenServing(WAIT_MS_MAX)
+    await using cache = await connect({ ...PATIENT, nodes: [ADDRESS] })
     // A snapshot of only the first entries would fit, and keep the room that the last one needs.
     const ballast = join(disk.dataDir, 'ballast')
     writeFileSync(ballast, Buffer.alloc(80 * 2 ** 20))
     for (let at = 0; at < KEYS; at++) await cache.set(`key-${at}`, randomBytes(VALUE_BYTES))
     rmSync(ballast)
     const failed = () => warnings.filter(({ message }) => message.startsWith('no snapshot can be made'))
-    for (let waits = 0; failed().length === 0; waits++) {
-      expect(waits).toBeLessThan(200)
-      await sleep(100)
-    }
+    await expect.poll(() => failed().length).toBeGreaterThan(0)
     expect(failed()[0]?.reason).toMatch(/MiB left, and snapshots leave the last .* free some space/)
     expect(node.status().snapshots?.failure).toMatch(/free some space/)
     using observed = new ObservedNode(ADDRESS)
@@ -61,31 +57,27 @@ it('a disk too small for its snapshots costs those, and neither data nor changes
     for (let i = 0; i < 3; i++) {
       await ringcache('region', 'create', `region-${i}`, '--size', '1mb')
       expect(await cache.get(`key-${i}`)).toHaveLength(VALUE_BYTES)
-      await sleep(1000)
     }
     // One event, however often it was tried meanwhile.
-    const failures = await observed.figure('ringcache_snapshots_total', { result: 'failed' })
-    expect(failures).toBeGreaterThan(1)
+    await expect
+      .poll(() => observed.figure('ringcache_snapshots_total', { result: 'failed' }))
+      .toBeGreaterThan(1)
     const [event, ...others] = await observed.events('snapshot')
     expect(others).toEqual([])
     expect(event).toMatchObject({ kind: 'snapshot.failed', severity: 'error', nodeId: 'node1' })
     expect(event?.message).toMatch(/MiB left, and snapshots leave the last .* free some space/)
     expect(event?.count).toBeGreaterThan(1)
     // With less to write there is room.
-    for (let at = 100; at < KEYS; at++) await cache.delete(`key-${at}`)
-    const before = snapshots.length
-    for (let waits = 0; snapshots.length === before; waits++) {
-      expect(waits).toBeLessThan(200)
-      await sleep(100)
-    }
+    await cache.mdelete(Array.from({ length: KEYS - KEPT }, (_, at) => `key-${KEPT + at}`))
+    await expect.poll(() => observed.figure('ringcache_snapshot_last_entries')).toBe(KEPT)
+    await expect.poll(() => observed.figure('ringcache_snapshot_last_failed')).toBe(0)
     expect((await observed.events('snapshot')).map(({ kind }) => kind)).toEqual([
       'snapshot.failed',
       'snapshot.recovered',
     ])
-    expect(await observed.figure('ringcache_snapshot_last_failed')).toBe(0)
     expect(warnings.filter(({ message }) => !message.startsWith('no snapshot can be made'))).toEqual([])
   } finally {
     await disk[Symbol.asyncDispose]()
     rmSync(folder, { recursive: true, force: true })
   }
-}, 90_000)
+})

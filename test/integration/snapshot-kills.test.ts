@@ -16,4 +16,4 @@ it('nodes killed at random moments of their snapshots list no damaged one, and l
   } finally {
     rmSync(folder, { recursive: true, force: true })
   }
-}, 90_000)
+})

@@ -3,13 +3,13 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { connect } from '../../src/client/connect.ts'
 import { silentLog } from '../../src/kernel/log.ts'
 import { CacheNode } from '../../src/node/cache-node.ts'
 import { resultOf } from '../support/backup/command.ts'
 import { keysText } from '../support/encryption-keys.ts'
+import { PATIENT, WAIT_MS_MAX } from '../support/patience.ts'
 
 const PORT = 9470
 /** Without a common beginning, which compression would take out. */
@@ -40,14 +40,19 @@ async function store(name: string, encryption: object): Promise<string> {
     ...encryption,
   }
   await using node = await CacheNode.start({ config, nodeId: 'a', log: silentLog })
-  await node.whenServing(20_000)
-  await using cache = await connect({ nodes: [address], timeout: 20_000 })
+  await node.whenServing(WAIT_MS_MAX)
+  await using cache = await connect({ ...PATIENT, nodes: [address] })
   await cache.set('quokka:17', 'Marmalade', { tags: 'zeppelins' })
   await cache.set('large', 'BUTTERFLY'.repeat(20_000))
   await cache.set('gone', 'x', { tags: 'hexagonal', grace: '1h', ttl: '1h' })
   await cache.invalidateTags('hexagonal', { mode: 'stale' })
   await resultOf([address], 'snapshot', 'create', 'one')
-  await sleep(2500)
+  // The second one began after the last write.
+  for (const key of ['first', 'second']) {
+    const writtenMs = Date.now()
+    await cache.set(key, 1)
+    await expect.poll(() => node.status().snapshots?.lastMs ?? 0).toBeGreaterThan(writtenMs)
+  }
   return place
 }
 
@@ -57,4 +62,4 @@ it('with keys, nothing that users stored can be found in data directories and ba
   // The search finds what is there.
   expect(found(await store('clear', {}))).toEqual(KNOWN)
   expect(found(await store('encrypted', { encryption: { file: keys } }))).toEqual([])
-}, 90_000)
+})

@@ -15,10 +15,12 @@ import { certificatesOf, type TlsConfig } from '../../src/config/tls.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT, until } from '../support/patience.ts'
+import { isFull, sized } from '../support/test-size.ts'
 import { LOCAL_HOSTS, TestAuthority } from '../support/tls/certificates.ts'
 import { WireTap } from '../support/tls/wire-tap.ts'
 
-const FIRST_PORT = 7570
+const FIRST_PORT = 7630
 const PORTS = [0, 1, 2].map((n) => FIRST_PORT + n)
 const NODES = ['node1', 'node2', 'node3']
 const SECRET_KEY = 'user:ada:session'
@@ -50,7 +52,11 @@ describe('a cluster with TLS', () => {
   }
 
   const client = (): Promise<Cache> =>
-    connect({ nodes: PORTS.map((port) => `127.0.0.1:${port}`), tls: certificatesOf(tls, 'application') })
+    connect({
+      ...PATIENT,
+      nodes: PORTS.map((port) => `127.0.0.1:${port}`),
+      tls: certificatesOf(tls, 'application'),
+    })
 
   it('shows no key, value or token to who listens between clients and nodes, or between nodes', async () => {
     const token = newToken(new SeededRandom(1))
@@ -59,7 +65,7 @@ describe('a cluster with TLS', () => {
       await using tap = await WireTap.open(PORTS)
       await using cluster = await startNodeCluster(FIRST_PORT, 3, isEncrypted ? { tls, auth } : { auth })
       const own = isEncrypted ? { tls: certificatesOf(tls, 'application') } : {}
-      await using cache = await connect({ nodes: cluster.addresses, auth: { token }, ...own })
+      await using cache = await connect({ ...PATIENT, nodes: cluster.addresses, auth: { token }, ...own })
       await cache.set(SECRET_KEY, SECRET_VALUE, { durability: 'all' })
       expect(await cache.get(SECRET_KEY)).toBe(SECRET_VALUE)
       const [keys = 0, values = 0, tokens = 0] = [SECRET_KEY, SECRET_VALUE, token].map((text) =>
@@ -75,9 +81,9 @@ describe('a cluster with TLS', () => {
     }
   })
 
-  it('says at once why a client can not connect', async () => {
-    // Far beyond the time limit of the test.
-    const connectTimeout = 60_000
+  it.runIf(isFull)('says at once why a client can not connect', async () => {
+    // Beyond the time limit of the test.
+    const connectTimeout = 1_000_000
     const refused = async (nodes: readonly string[], own?: TlsOptions): Promise<unknown> =>
       connect({ nodes, connectTimeout, ...(own && { tls: own }) }).catch((error: unknown) => error)
     {
@@ -101,20 +107,24 @@ describe('a cluster with TLS', () => {
     })
   })
 
-  it('takes an application as a member that has the certificate of a server', async () => {
+  it.runIf(isFull)('takes an application as a member that has the certificate of a server', async () => {
     await using cluster = await startNodeCluster(FIRST_PORT, 3, { tls })
     const address = `127.0.0.1:${FIRST_PORT + 3}`
     const embedded = { join: cluster.addresses, address, clients: 'required' } as const
-    const asClient = connect({ embedded, tls: certificatesOf(tls, 'application') })
+    const asClient = connect({ ...PATIENT, embedded, tls: certificatesOf(tls, 'application') })
     await expect(asClient).rejects.toThrow(/application\.crt is not valid for servers/)
     await store.issue({ name: 'app1', hosts: LOCAL_HOSTS }, 30)
     const { ca, cert, key } = certificatesOf(tls, 'app1')
     const texts = { ca: await readFile(ca), cert: await readFile(cert), key: await readFile(key) }
-    await using member = await connect({ embedded, tls: texts })
+    await using member = await connect({ ...PATIENT, embedded, tls: texts })
     await using cache = await client()
     await cache.set('x', 1, { durability: 'all' })
     expect(await member.get('x')).toBe(1)
-    await using near = await connect({ nodes: [address], tls: certificatesOf(tls, 'application') })
+    await using near = await connect({
+      ...PATIENT,
+      nodes: [address],
+      tls: certificatesOf(tls, 'application'),
+    })
     expect(await near.get('x')).toBe(1)
   })
 
@@ -129,11 +139,11 @@ describe('a cluster with TLS', () => {
       // The nodes trust the new authority once they accept a client that it has signed.
       await store.issue({ name: 'probe' }, 30)
       for (const address of cluster.addresses)
-        await until(() => isAccepted(address, certificatesOf(tls, 'probe')))
+        await until(() => isAccepted(address, certificatesOf(tls, 'probe')), 100)
       await load.progress()
 
       await issueAll()
-      await until(async () => (await servedBy(cluster.addresses)).every((name, i) => name !== former[i]))
+      await until(async () => (await servedBy(cluster.addresses)).every((name, i) => name !== former[i]), 100)
       await load.progress()
 
       expect(await store.dropFormerAuthorities()).toBe(1)
@@ -190,8 +200,8 @@ class Load {
 
   /** Waits for further calls and connections. */
   async progress(): Promise<void> {
-    const [calls, connections] = [this.#calls + 100, this.#connections + 3]
-    await until(async () => this.#calls >= calls && this.#connections >= connections)
+    const [calls, connections] = [this.#calls + sized(30, 100), this.#connections + sized(2, 3)]
+    await until(async () => this.#calls >= calls && this.#connections >= connections, 20)
   }
 
   async stop(): Promise<void> {
@@ -202,12 +212,12 @@ class Load {
   async #stay(open: () => Promise<Cache>): Promise<void> {
     await using cache = await open()
     while (!this.#isOver)
-      await this.#try(async () => void (await cache.increment(`key-${this.#calls++ % 100}`)))
+      await this.#try(sized(10, 2), async () => void (await cache.increment(`key-${this.#calls++ % 100}`)))
   }
 
   async #comeAndGo(open: () => Promise<Cache>): Promise<void> {
     while (!this.#isOver) {
-      await this.#try(async () => {
+      await this.#try(sized(200, 2), async () => {
         await using cache = await open()
         await cache.mset(Array.from({ length: 50 }, (_, i) => [`other-${i}`, i] as const))
         this.#connections++
@@ -215,30 +225,23 @@ class Load {
     }
   }
 
-  async #try(call: () => Promise<void>): Promise<void> {
+  async #try(pauseMs: number, call: () => Promise<void>): Promise<void> {
     try {
       await call()
     } catch (error) {
       this.failures.push(String(error))
       this.#isOver ||= this.failures.length > 10
     }
+    await sleep(pauseMs)
   }
 }
 
 async function isAccepted(address: string, own: { ca: string; cert: string; key: string }): Promise<boolean> {
   try {
-    await using cache = await connect({ nodes: [address], tls: own, connectTimeout: 1000 })
+    await using cache = await connect({ nodes: [address], tls: own, connectTimeout: 5000 })
     return (await cache.has('x')) === false
   } catch {
     return false
-  }
-}
-
-async function until(condition: () => Promise<boolean>): Promise<void> {
-  const giveUpAt = performance.now() + 30_000
-  while (!(await condition())) {
-    if (performance.now() > giveUpAt) throw new Error(`does not hold within 30 s: ${condition}`)
-    await sleep(20)
   }
 }
 

@@ -15,6 +15,7 @@ import { loadSync } from '@grpc/proto-loader'
 import { protoPath as healthProto } from 'grpc-health-check'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT } from '../support/patience.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: replies of a stub made at run time have no static type.
 type Reply = any
@@ -81,10 +82,11 @@ describe('unary calls', () => {
     const before = Date.now()
     await call(stub, 'Set', { key: 'ttl', value: text('x'), ttlMs: 60_000 })
     await call(stub, 'Set', { region: 'small', key: 'ttl', value: text('x') })
+    const after = Date.now()
     const own = (await call(stub, 'Get', { key: 'ttl' })).entry.expiresAtMs
     const regions = (await call(stub, 'Get', { region: 'small', key: 'ttl' })).entry.expiresAtMs
     expect(own - before).toBeGreaterThan(59_000)
-    expect(own - before).toBeLessThan(65_000)
+    expect(own - after).toBeLessThan(61_000)
     expect(regions - before).toBeGreaterThan(3_590_000)
     expect(await call(stub, 'Expire', { key: 'ttl', ttlMs: 600_000 })).toEqual({ found: true })
     expect((await call(stub, 'Get', { key: 'ttl' })).entry.expiresAtMs).toBeGreaterThan(own)
@@ -272,7 +274,12 @@ function constructorOf(definition: ReturnType<typeof loadSync>, ...path: string[
   return at
 }
 
-function call(stub: Stub, method: string, request: object, deadline = Date.now() + 10_000): Promise<Reply> {
+function call(
+  stub: Stub,
+  method: string,
+  request: object,
+  deadline = Date.now() + PATIENT.timeout,
+): Promise<Reply> {
   return new Promise((resolve, reject) => {
     const rpc = stub[method] as (...args: unknown[]) => void
     rpc.call(stub, request, { deadline }, (error: ServiceError | null, reply: Reply) => {

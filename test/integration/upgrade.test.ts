@@ -1,6 +1,6 @@
 /**
  * A cluster of an earlier release is taken to this one node by node, back, and forward again until the feature level is raised, while clients of
- * both releases write to it all the time. In full size only: test/simulation/releases.test.ts shows the same on virtual time.
+ * both releases write to it all the time. test/simulation/releases.test.ts shows the same on virtual time.
  */
 
 import { once } from 'node:events'
@@ -13,7 +13,6 @@ import { connect } from '../../src/client/connect.ts'
 import type { Version } from '../../src/kernel/ids.ts'
 import { buildRelease, hasCommit } from '../support/earlier-release.ts'
 import { MixedProcesses, THIS_RELEASE } from '../support/mixed-processes.ts'
-import { isFull } from '../support/test-size.ts'
 import { WriteLoad } from '../support/write-load.ts'
 
 /** The last state without feature levels. */
@@ -52,14 +51,8 @@ async function serving(processes: MixedProcesses, client: typeof connect): Promi
 }
 
 describe('a cluster of an earlier release', () => {
-  if (!hasCommit(EARLIER)) {
-    it.skip(
-      `is upgraded: the history here has no commit ${EARLIER} to build it from (a shallow clone, or no clone)`,
-    )
-    return
-  }
-
-  it.runIf(isFull)(
+  // A shallow clone or an archive of the files has no commit to build it from.
+  it.runIf(hasCommit(EARLIER))(
     'is upgraded, taken back and upgraded again without a failed call or a lost write',
     async () => {
       const earlier = buildRelease(EARLIER)
@@ -111,6 +104,5 @@ describe('a cluster of an earlier release', () => {
       const unread = processes.complaints.filter((line) => /PROTOCOL_ERROR|malformed|contradict/.test(line))
       expect(unread).toEqual([])
     },
-    600_000,
   )
 })

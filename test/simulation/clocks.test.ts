@@ -202,7 +202,7 @@ describe('snapshots', () => {
 })
 
 describe('any run', () => {
-  it.each(sized([1, 2], [1, 2, 3, 4, 5, 6]))(
+  it.each(sized([1], [1, 2, 3, 4, 5, 6]))(
     'with jumps, deaths and restarts keeps to each time to live (seed %i)',
     async (seed) => {
       await start([0, 0, 0], { seed })

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { sized } from '../support/test-size.ts'
 import { disaster } from './harness/disaster.ts'
 
-const SEEDS = sized(2, 6)
+const SEEDS = sized(1, 6)
 
 it('a cluster that ends as a whole, again and again, comes back with what its snapshots held and nothing else', async () => {
   let found = 0
@@ -18,4 +18,4 @@ it('a cluster that ends as a whole, again and again, comes back with what its sn
   expect(found).toBeGreaterThan(30 * SEEDS)
   expect(rolledBack).toBeGreaterThan(8 * SEEDS)
   expect(verified).toBeGreaterThan(SEEDS)
-}, 120_000)
+})

@@ -85,5 +85,4 @@ it.runIf(isFull)(
     }
     expect.fail(`${SEEDS_MAX} seeds noticed nothing`)
   },
-  300_000,
 )

@@ -97,7 +97,7 @@ describe('a cluster with jobs', () => {
     bench.cluster.close()
   })
 
-  it.each(sized([0, 4], [0, 1, 2, 3, 4, 5, 6, 7, 8]))(
+  it.each(sized([0], [0, 1, 2, 3, 4, 5, 6, 7, 8]))(
     'goes on elsewhere when the owner dies in the middle (seed %i)',
     async (seed) => {
       const bench = await openBench(100 + seed)
@@ -125,7 +125,7 @@ describe('a cluster with jobs', () => {
 
   it.each(
     sized(
-      [0, 5, 9],
+      [5],
       Array.from({ length: 12 }, (_, i) => i),
     ),
   )('gives the scheduled time to one run when the driver dies at that moment (seed %i)', async (seed) => {
@@ -144,7 +144,7 @@ describe('a cluster with jobs', () => {
     cluster.close()
   })
 
-  it.each(sized([0, 3], [0, 1, 2, 3, 4, 5]))(
+  it.each(sized([0], [0, 1, 2, 3, 4, 5]))(
     'has one owner at a time when the owner is cut off (seed %i)',
     async (seed) => {
       // The others notice sooner than its work would end by itself.
@@ -205,7 +205,7 @@ describe('a cluster with jobs', () => {
     bench.cluster.close()
   })
 
-  it.each(Array.from({ length: sized(5, 40) }, (_, i) => i))(
+  it.each(Array.from({ length: sized(1, 40) }, (_, i) => i))(
     'keeps its promises under faults (seed %i)',
     async (seed) => {
       const bench = await openBench(1000 + seed)

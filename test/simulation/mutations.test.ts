@@ -2,25 +2,17 @@
 
 import { describe, expect, it } from 'vitest'
 import type { Rule } from '../../src/kernel/rule-switch.ts'
-import { sized } from '../support/test-size.ts'
 import { simulate } from './harness/simulation.ts'
 
 const SEEDS_MAX = 60
-const RULES: readonly Rule[] = sized(
-  ['read-under-lease', 'takeover-hears-all'],
-  ['read-under-lease', 'takeover-hears-all', 'takeover-waits-for-leases'],
-)
+const RULES: readonly Rule[] = ['read-under-lease', 'takeover-hears-all', 'takeover-waits-for-leases']
 
 describe('a simulation of nodes that break a rule', () => {
-  it.each(RULES)(
-    'shows violations without %s',
-    async (rule) => {
-      for (let seed = 1; seed <= SEEDS_MAX; seed++) {
-        const { violations } = await simulate(seed, { brokenRules: new Set([rule]) })
-        if (violations.length > 0) return
-      }
-      expect.fail(`${SEEDS_MAX} seeds noticed nothing`)
-    },
-    300_000,
-  )
+  it.each(RULES)('shows violations without %s', async (rule) => {
+    for (let seed = 1; seed <= SEEDS_MAX; seed++) {
+      const { violations } = await simulate(seed, { brokenRules: new Set([rule]) })
+      if (violations.length > 0) return
+    }
+    expect.fail(`${SEEDS_MAX} seeds noticed nothing`)
+  })
 })

@@ -168,7 +168,7 @@ it('a process that was idle during a rotation writes with the new key', async ()
   expect(await cluster.run(fresh.get('k'))).toBe(1)
 })
 
-it.each(Array.from({ length: sized(3, 30) }, (_, i) => i + 1))(
+it.each(Array.from({ length: sized(1, 30) }, (_, i) => i + 1))(
   'no write or delete is undone, though a node dies (seed %i)',
   async (seed) => {
     const { old, both, fresh } = await start(seed)

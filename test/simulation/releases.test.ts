@@ -23,7 +23,7 @@ import { FIRST_LEVEL, type LevelRange, SUPPORTED_LEVELS } from '../../src/wire/f
 import { sized } from '../support/test-size.ts'
 import { unhealed } from './harness/healing.ts'
 
-const SEEDS = sized(3, 12)
+const SEEDS = sized(1, 12)
 const STEPS = 14
 /** Longer than a raise waits for the last node to announce the level. */
 const SETTLE_MS = 15_000
@@ -238,7 +238,7 @@ describe('a cluster of two releases', () => {
     await planned.cluster.waitFor(() => planned.level === SUPPORTED_LEVELS.max, SETTLE_MS)
     planned.cluster.close()
     let raisedMeanwhile = 0
-    for (let beforeMs = 0; beforeMs <= 8; beforeMs += sized(4, 1)) {
+    for (let beforeMs = 0; beforeMs <= 8; beforeMs += sized(8, 1)) {
       // The same up to that moment.
       const releases = await Releases.upgraded(1)
       const { cluster, nodes } = releases
@@ -284,7 +284,9 @@ describe('a cluster of two releases', () => {
     expect(last.core?.status()).toMatchObject({ state: 'starting' })
     const reasons = [...releases.reasons].filter((reason) => !reason.includes('is still opening its data'))
     expect(reasons).toEqual([
-      expect.stringMatching(/feature level 6, node-3 supports 1 at most: upgrade ringcache on node-3/),
+      expect.stringContaining(
+        `feature level ${SUPPORTED_LEVELS.max}, node-3 supports 1 at most: upgrade ringcache on node-3`,
+      ),
     ])
     expect([...releases.violations]).toEqual([])
   })

@@ -6,9 +6,9 @@
 import { describe, expect, it } from 'vitest'
 import type { Rule } from '../../src/kernel/rule-switch.ts'
 import { runReplicas } from '../support/replicas/run.ts'
-import { sized } from '../support/test-size.ts'
+import { isFull, sized } from '../support/test-size.ts'
 
-const SEEDS = Array.from({ length: sized(5, 24) }, (_, i) => i + 1)
+const SEEDS = Array.from({ length: sized(3, 24) }, (_, i) => i + 1)
 
 /** Rules whose breaking a few runs show; test/unit/replication/broken-rules.simulated.test.ts has schedules for others. */
 const SHOWN: readonly Rule[] = [
@@ -35,7 +35,7 @@ describe('replicas under faults', () => {
     expect(synced).toBeGreaterThan(SEEDS.length)
   })
 
-  it.each(sized(SHOWN.slice(0, 4), SHOWN))('show that %s is broken', async (rule) => {
+  it.runIf(isFull).each(SHOWN)('show that %s is broken', async (rule) => {
     const brokenRules = new Set<Rule>([rule])
     for (let seed = 1; seed <= TRIES; seed++) {
       const { violations } = await runReplicas(seed, { brokenRules })

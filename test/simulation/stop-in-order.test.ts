@@ -2,6 +2,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import { compareVersions, type Version } from '../../src/kernel/ids.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
+import { sized } from '../support/test-size.ts'
 
 let cluster: TestCluster
 
@@ -88,25 +89,28 @@ async function expectNothingLost(cache: Cache, load: Load): Promise<void> {
 }
 
 describe('an orderly stop of a node', () => {
-  it.each([1, 2, 3, 4])('shows nothing to clients but a moment, node after node (seed %i)', async (seed) => {
-    cluster = await createTestCluster({ nodes: 3, seed })
-    const cache = await cluster.connect({ timeout: 5000 })
-    const load = new Load(cache)
-    await cluster.time.advance(300)
-    for (const node of cluster.nodes) {
-      await cluster.run(cluster.stopNode(node))
-      // It went only once the others lead what it led.
-      expect(cluster.nodes.flatMap((other) => led(other, node.nodeId))).toEqual([])
+  it.each(sized([1], [1, 2, 3, 4]))(
+    'shows nothing to clients but a moment, node after node (seed %i)',
+    async (seed) => {
+      cluster = await createTestCluster({ nodes: 3, seed })
+      const cache = await cluster.connect({ timeout: 5000 })
+      const load = new Load(cache)
       await cluster.time.advance(300)
-      cluster.startNode(node)
-      await cluster.waitFor(() => cluster.isServing(), 20_000)
-      await cluster.waitFor(() => isWhole(), 20_000)
-    }
-    await cluster.run(load.stop())
-    expect(load.calls).toBeGreaterThan(1000)
-    expect(load.worstMs).toBeLessThan(400)
-    await expectNothingLost(cache, load)
-  })
+      for (const node of cluster.nodes) {
+        await cluster.run(cluster.stopNode(node))
+        // It went only once the others lead what it led.
+        expect(cluster.nodes.flatMap((other) => led(other, node.nodeId))).toEqual([])
+        await cluster.time.advance(300)
+        cluster.startNode(node)
+        await cluster.waitFor(() => cluster.isServing(), 20_000)
+        await cluster.waitFor(() => isWhole(), 20_000)
+      }
+      await cluster.run(load.stop())
+      expect(load.calls).toBeGreaterThan(1000)
+      expect(load.worstMs).toBeLessThan(400)
+      await expectNothingLost(cache, load)
+    },
+  )
 
   it('answers writes that reach their replicas late', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 5, node: { replicaTimeoutMs: 60_000 } })

@@ -5,6 +5,7 @@ import type { Cache } from '../../src/client/cache.ts'
 import type { Change, Watch } from '../../src/client/watching/watch.ts'
 import { integerBetween, SeededRandom } from '../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
+import { sized } from '../support/test-size.ts'
 import { partitionOfKey } from './harness/partition-history.ts'
 
 let cluster: TestCluster
@@ -62,14 +63,16 @@ it('says that changes are missing when the nodes no longer have them', async () 
   for (const key of KEYS) expect(seen.values.get(key)?.slice(-5)).toEqual([0, 1, 2, 3, 4])
 })
 
-it.each([
+const SEEDS_AND_COPIES = [
   [1, 3],
+  [5, 2],
   [2, 3],
   [3, 3],
   [4, 3],
-  [5, 2],
   [6, 2],
-])(
+] as const
+
+it.each(SEEDS_AND_COPIES.slice(0, sized(2, 6)))(
   'a watch that goes on after takeovers lacks nothing (seed %i, %i copies)',
   async (seed, replicationFactor) => {
     const random = new SeededRandom(seed)

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { stringify } from 'yaml'
+import { PATIENT_COMMAND } from './patience.ts'
 
 export const THIS_RELEASE: string = fileURLToPath(new URL('../..', import.meta.url))
 
@@ -71,7 +72,15 @@ export class MixedProcesses implements AsyncDisposable {
 
   /** Runs `ringcache` of that release and returns what it prints as JSON. @throws Error when it fails */
   async command(release: string, ...words: string[]): Promise<unknown> {
-    const args = [join(release, 'dist/cli/main.js'), ...words, '-o', 'json', '-c', this.#config]
+    const args = [
+      join(release, 'dist/cli/main.js'),
+      ...words,
+      '-o',
+      'json',
+      '-c',
+      this.#config,
+      ...PATIENT_COMMAND,
+    ]
     const { stdout } = await execFileAsync(process.execPath, args)
     return JSON.parse(stdout)
   }

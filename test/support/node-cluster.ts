@@ -2,6 +2,7 @@
 
 import { silentLog } from '../../src/kernel/log.ts'
 import { CacheNode } from '../../src/node/cache-node.ts'
+import { WAIT_MS_MAX } from './patience.ts'
 
 export interface NodeCluster extends AsyncDisposable {
   readonly nodes: readonly CacheNode[]
@@ -35,7 +36,7 @@ export async function startNodeCluster(
     await Promise.all(nodes.map((node) => node.close(1000)))
   }
   try {
-    await Promise.all(nodes.map((node) => node.whenServing(10_000)))
+    await Promise.all(nodes.map((node) => node.whenServing(WAIT_MS_MAX)))
   } catch (error) {
     await close()
     throw error

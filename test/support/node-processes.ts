@@ -9,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { stringify } from 'yaml'
 import { connect } from '../../src/client/connect.ts'
+import { PATIENT, WAIT_MS_MAX } from './patience.ts'
 
 const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 
@@ -82,16 +83,17 @@ export async function startNodeProcesses(
 
 /** Waits until a write that every replica has to acknowledge goes through on each node's partitions. */
 async function serving(addresses: readonly string[]): Promise<void> {
-  for (let attempt = 0; ; attempt++) {
+  const giveUpMs = performance.now() + WAIT_MS_MAX
+  for (;;) {
     try {
-      await using cache = await connect({ nodes: addresses, connectTimeout: 10_000, durability: 'all' })
+      await using cache = await connect({ nodes: addresses, ...PATIENT, durability: 'all' })
       const probes = Array.from({ length: 32 }, (_, i) => [`probe-${i}`, i] as const)
       const results = await cache.mset(probes, { ttl: 1000 })
       const failed = [...results.values()].find((result) => result instanceof Error)
       if (failed !== undefined) throw failed
       return
     } catch (error) {
-      if (attempt === 20) throw error
+      if (performance.now() > giveUpMs) throw error
       await sleep(200)
     }
   }

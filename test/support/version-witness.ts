@@ -10,46 +10,68 @@ const HASHES = 2 ** 32
 /** Of a large value only its length is compared. */
 const VALUE_BYTES_MAX = 64 * 1024
 
+interface Held {
+  readonly valueBytes: number
+  readonly value: Uint8Array
+  readonly expiresAtMs: number
+}
+
 export class VersionWitness {
-  readonly #seen = new Map<string, { readonly content: string; readonly who: string }>()
+  readonly #seen = new Map<string, Held & { readonly who: string }>()
   readonly #key: ByteWriter = new ByteWriter(256)
   readonly #value: ByteWriter = new ByteWriter(1024)
 
   /** @returns what contradicts what was seen before */
   look(who: string, engine: Engine, partition: number): string[] {
     const contradictions: string[] = []
-    for (const [name, content] of contentOf(engine, partition, this.#key, this.#value)) {
-      const version = `${partition}/${name}`
+    for (const e of entriesOf(engine, partition)) {
+      const version = `${partition}/${nameOf(engine, e, this.#key)}`
+      const held = heldBy(engine, e, this.#value)
       const known = this.#seen.get(version)
-      if (known === undefined) this.#seen.set(version, { content, who })
-      else if (known.content !== content)
-        contradictions.push(`${who} holds ${content} as ${version}, ${known.who} held ${known.content}`)
+      if (known === undefined) this.#seen.set(version, { ...held, who, value: held.value.slice() })
+      else if (!isSame(known, held))
+        contradictions.push(`${who} holds ${textOf(held)} as ${version}, ${known.who} held ${textOf(known)}`)
     }
     return contradictions
   }
 }
 
 /** What a partition holds: by region, key and version, what is stored and when it expires. */
-export function contentOf(
-  engine: Engine,
-  partition: number,
-  key: ByteWriter = new ByteWriter(256),
-  value: ByteWriter = new ByteWriter(1024),
-): Map<string, string> {
-  const content = new Map<string, string>()
+export function contentOf(engine: Engine, partition: number): Map<string, string> {
+  const [key, value] = [new ByteWriter(256), new ByteWriter(1024)]
+  return new Map(
+    entriesOf(engine, partition).map((e) => [nameOf(engine, e, key), textOf(heldBy(engine, e, value))]),
+  )
+}
+
+function entriesOf(engine: Engine, partition: number): EntryIndex[] {
   const entries: EntryIndex[] = []
   for (let hash = 0; hash < HASHES; ) hash = engine.collectFrom(partition, hash, entries)
-  for (const e of entries) {
-    key.clear()
-    engine.copyKey(e, key)
-    value.clear()
-    if (engine.valueBytes(e) <= VALUE_BYTES_MAX) engine.copyValue(e, value)
-    const version = `${engine.versionEpoch(e)}.${engine.versionSequence(e)}`
-    const bytes = Buffer.from(value.bytes.buffer, value.bytes.byteOffset, value.length).toString('latin1')
-    content.set(
-      `${engine.regionId(e)}/${Buffer.from(key.toBytes()).toString()}@${version}`,
-      `${engine.valueBytes(e)}:${bytes} until ${engine.expiresAtMs(e)}`,
-    )
-  }
-  return content
+  return entries
+}
+
+function nameOf(engine: Engine, e: EntryIndex, key: ByteWriter): string {
+  key.clear()
+  engine.copyKey(e, key)
+  const text = Buffer.from(key.bytes.buffer, key.bytes.byteOffset, key.length).toString()
+  return `${engine.regionId(e)}/${text}@${engine.versionEpoch(e)}.${engine.versionSequence(e)}`
+}
+
+/** Its value is a view of `into`. */
+function heldBy(engine: Engine, e: EntryIndex, into: ByteWriter): Held {
+  const valueBytes = engine.valueBytes(e)
+  into.clear()
+  if (valueBytes <= VALUE_BYTES_MAX) engine.copyValue(e, into)
+  const value = new Uint8Array(into.bytes.buffer, into.bytes.byteOffset, into.length)
+  return { valueBytes, value, expiresAtMs: engine.expiresAtMs(e) }
+}
+
+function isSame(a: Held, b: Held): boolean {
+  return (
+    a.valueBytes === b.valueBytes && a.expiresAtMs === b.expiresAtMs && Buffer.compare(a.value, b.value) === 0
+  )
+}
+
+function textOf({ valueBytes, value, expiresAtMs }: Held): string {
+  return `${valueBytes}:${Buffer.from(value).toString('latin1')} until ${expiresAtMs}`
 }

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cache } from '../../src/client/cache.ts'
 import { CacheError } from '../../src/kernel/errors.ts'
 import { compareVersions, type Version } from '../../src/kernel/ids.ts'
+import { until } from './patience.ts'
 
 const WRITERS = 32
 /** Between two writes of one writer, so that nodes that start find time, too. */
@@ -15,10 +16,17 @@ export class WriteLoad {
   readonly acknowledged: Map<string, { version: Version; value: string }> = new Map()
   readonly failures: Map<string, number> = new Map()
   #stop = false
+  #ended = 0
   readonly #writers: Promise<void>[]
 
   constructor(cache: Cache) {
     this.#writers = Array.from({ length: WRITERS }, (_, id) => this.#write(cache, id))
+  }
+
+  /** Waits until the writers have ended some more writes. */
+  async progress(): Promise<void> {
+    const target = this.#ended + 10 * WRITERS
+    await until(() => this.#ended >= target, PAUSE_MS)
   }
 
   async stop(): Promise<void> {
@@ -49,6 +57,7 @@ export class WriteLoad {
         const code = error instanceof CacheError ? error.code : String(error)
         this.failures.set(code, (this.failures.get(code) ?? 0) + 1)
       }
+      this.#ended++
     }
   }
 }

@@ -2,6 +2,7 @@
 
 import { type ChildProcess, execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
+import { PATIENT_COMMAND } from '../patience.ts'
 
 const MAIN = fileURLToPath(new URL('../../../dist/cli/main.js', import.meta.url))
 
@@ -20,7 +21,7 @@ export interface Running {
 export function runCommand(addresses: readonly string[], ...args: readonly string[]): Running {
   let child: ChildProcess | undefined
   const ended = new Promise<Ended>((resolve) => {
-    const all = [MAIN, ...args, '-a', addresses.join()]
+    const all = [MAIN, ...args, '-a', addresses.join(), ...PATIENT_COMMAND]
     child = execFile(process.execPath, all, { timeout: 240_000 }, (error, stdout, stderr) => {
       const code = typeof error?.code === 'number' ? error.code : error === null ? 0 : -1
       resolve({ code, stdout, stderr })

@@ -8,7 +8,7 @@ import { CacheError } from '../../../src/kernel/errors.ts'
 // The first embedded node loads the whole engine, which a test must not have to wait for.
 beforeAll(async () => {
   await import('../../../src/node/node-core.ts')
-}, 120_000)
+})
 
 async function failure(promise: Promise<unknown>): Promise<CacheError> {
   const error = await promise.then(

@@ -12,4 +12,4 @@ it('a counter refuses a sum that would not be exact, alone and in an atomic grou
   await expect(cache.atomic().increment('n', 1).execute()).rejects.toMatchObject(refused)
   expect(await cache.mget(['n', 'new'])).toEqual([max, undefined])
   expect(await cache.decrement('n', 1)).toBe(max - 1)
-}, 60_000)
+})

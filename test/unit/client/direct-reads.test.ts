@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { toCacheError } from '../../../src/kernel/errors.ts'
 import { type EmbeddedClient, openEmbedded } from '../../support/embedded-client.ts'
+import { sized } from '../../support/test-size.ts'
 
 /** What a promise comes to, as text that can be compared. */
 async function outcome(promise: Promise<unknown>): Promise<unknown> {
@@ -147,7 +148,7 @@ describe('a read that follows a write which nobody awaited', () => {
         }
         expect(results[0]).toEqual(results[1])
       }),
-      { numRuns: 60 },
+      { numRuns: sized(15, 60) },
     )
   })
 })

@@ -14,7 +14,7 @@ let cache: Cache
 // Loads the engine, which takes longer than a test on a busy machine.
 beforeAll(async () => {
   cache = await connect({ embedded: true, nearCache: true })
-}, 120_000)
+})
 
 function blocks(language: string): string[] {
   return [...DOCUMENT.matchAll(new RegExp(`^\`\`\`${language}\n([\\s\\S]*?)^\`\`\``, 'gm'))].map(

@@ -1,12 +1,24 @@
-/** docs/features.md names a test for each feature, and the tests exist. */
+/** docs/features.md names a test for each feature, the tests exist, and `npm test` runs one of them. */
 
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
+import { FULL_ONLY_FILES } from '../../support/test-size.ts'
 
 const ROOT = join(import.meta.dirname, '../../..')
 
-it('each available feature names tests that exist', () => {
+function isQuick(file: string, name: string | undefined): boolean {
+  if (/^(packages|services)\//.test(file) || FULL_ONLY_FILES.includes(file)) return false
+  if (name === undefined) return true
+  const [before = ''] = readFileSync(join(ROOT, 'test', file), 'utf8').split(name)
+  return [...before.matchAll(/^ *it(\.runIf\(isFull\))?[.(]/gm)].at(-1)?.[1] === undefined
+}
+
+it('the files that only the full size runs exist', () => {
+  expect(FULL_ONLY_FILES.filter((file) => !existsSync(join(ROOT, 'test', file)))).toEqual([])
+})
+
+it('each available feature names tests that exist, and one of them has a quick size', () => {
   const document = readFileSync(join(ROOT, 'docs/features.md'), 'utf8')
   const [available = '', missing] = document.split(/^## Not available yet$/m)
   expect(missing).toBeDefined()
@@ -16,7 +28,10 @@ it('each available feature names tests that exist', () => {
     const tests = [
       ...(row.split(' | ').at(-1) ?? '').matchAll(/`([\w/.-]+\.test\.ts|packages\/[\w-]+)`(?: › ([^;|]+))?/g),
     ]
-    expect(tests.length, row).toBeGreaterThan(0)
+    expect(
+      tests.some(([, file = '', name]) => isQuick(file, name?.trim())),
+      row,
+    ).toBe(true)
     for (const [, file = '', name] of tests) {
       const path = join(ROOT, 'test', file)
       expect(existsSync(path), file).toBe(true)

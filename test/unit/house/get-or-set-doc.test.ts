@@ -12,7 +12,7 @@ let cache: Cache
 // Loads the engine, which takes longer than a test on a busy machine.
 beforeAll(async () => {
   cache = await connect({ embedded: true })
-}, 120_000)
+})
 
 it('the examples of docs/get-or-set.md do what the page says', async () => {
   const blocks = [...readFileSync(DOCUMENT, 'utf8').matchAll(/^```ts\n([\s\S]*?)^```/gm)].map(

@@ -79,7 +79,7 @@ describe('the layer check', () => {
       writeFileSync(join(copy, file), `${text}\n`)
     }
     report = checkLayers(copy)
-  }, 60_000)
+  })
 
   afterAll(() => rmSync(copy, { recursive: true, force: true }))
 

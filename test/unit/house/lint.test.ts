@@ -69,7 +69,7 @@ describe('lint', () => {
       const path = typeof location.path === 'string' ? location.path : location.path.file
       found.set(path, [...(found.get(path) ?? []), category])
     }
-  }, 60_000)
+  })
 
   afterAll(() => rmSync(copy, { recursive: true, force: true }))
 

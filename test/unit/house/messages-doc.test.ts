@@ -12,7 +12,7 @@ let cache: Cache
 // Loads the engine, which takes longer than a test on a busy machine.
 beforeAll(async () => {
   cache = await connect({ embedded: true })
-}, 120_000)
+})
 
 it('the examples of docs/messages.md do what the page says', async () => {
   const blocks = [...readFileSync(DOCUMENT, 'utf8').matchAll(/^```ts\n([\s\S]*?)^```/gm)].map(
@@ -34,7 +34,7 @@ it('the examples of docs/messages.md do what the page says', async () => {
   ])
   expect([orders.closed, news.closed, updates.closed]).toEqual([true, true, false])
   await cache.publish('prices', ['apple', 3])
-  await vi.waitFor(() => expect([...prices]).toEqual([['apple', 3]]))
+  await expect.poll(() => [...prices]).toEqual([['apple', 3]])
   await cache.close()
   expect([updates.closed, later.closed]).toEqual([true, true])
 })

@@ -21,7 +21,7 @@ let cache: Cache
 // Loads the engine, which takes longer than a test on a busy machine.
 beforeAll(async () => {
   cache = await connect({ embedded: true })
-}, 120_000)
+})
 
 it('the application in docs/outages.md goes on without its cache', async () => {
   const [, code = ''] = /^```ts\n([\s\S]*?)^```/m.exec(readFileSync(DOCUMENT, 'utf8')) ?? []

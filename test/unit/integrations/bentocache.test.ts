@@ -1,6 +1,6 @@
 import { BentoCache, bentostore } from 'bentocache'
 import { memoryDriver } from 'bentocache/drivers/memory'
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
 import {
@@ -90,7 +90,7 @@ describe('ringcacheBus', () => {
     // A store connects to its bus on first use.
     for (const one of both) await one.get({ key: 'none' })
     const nothing = { busId: '', payload: { type: 'none', keys: [] } }
-    await vi.waitFor(async () => expect(await cache.publish(CHANNEL, nothing)).toBe(2))
+    await expect.poll(() => cache.publish(CHANNEL, nothing)).toBe(2)
     return both
   }
 
@@ -100,15 +100,15 @@ describe('ringcacheBus', () => {
     await one.set({ key: 'k', value: 'old' })
     expect(await other.get({ key: 'k' })).toBe('old')
     await one.set({ key: 'k', value: 'new' })
-    await vi.waitFor(async () => expect(await other.get({ key: 'k' })).toBe('new'))
+    await expect.poll(() => other.get({ key: 'k' })).toBe('new')
     await one.delete({ key: 'k' })
-    await vi.waitFor(async () => expect(await other.get({ key: 'k' })).toBeUndefined())
+    await expect.poll(() => other.get({ key: 'k' })).toBeUndefined()
 
     await other.set({ key: many[2999] as string, value: 1 })
     expect(await one.get({ key: many[2999] as string })).toBe(1)
     // More than one message holds.
     await other.deleteMany({ keys: many })
-    await vi.waitFor(async () => expect(await one.get({ key: many[2999] as string })).toBeUndefined())
+    await expect.poll(() => one.get({ key: many[2999] as string })).toBeUndefined()
     await Promise.all([one.disconnect(), other.disconnect()])
     expect(await cache.publish(CHANNEL, {})).toBe(0)
   })

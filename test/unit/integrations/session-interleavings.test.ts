@@ -23,7 +23,6 @@ async function create(store: RingcacheStore, members: Members): Promise<string> 
 }
 
 const REQUESTS = 3
-const TIMEOUT_MS = sized(20_000, 120_000)
 const MEMBERS = ['a', 'b', 'c']
 
 type Step = { readonly request: number } & (
@@ -88,9 +87,7 @@ class Model {
   }
 }
 
-it('a save applies what its request has changed to what is stored, and nothing follows a destroy', {
-  timeout: TIMEOUT_MS,
-}, async () => {
+it('a save applies what its request has changed to what is stored, and nothing follows a destroy', async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(aStep, { minLength: 5, maxLength: 40 }), async (steps) => {
       // Every request has a store of its own, as if it ran in another process.
@@ -148,9 +145,7 @@ function scheduled(scheduler: fc.Scheduler): Cache {
   })
 }
 
-it('requests that run at the same time and change different members all persist', {
-  timeout: TIMEOUT_MS,
-}, async () => {
+it('requests that run at the same time and change different members all persist', async () => {
   await fc.assert(
     fc.asyncProperty(fc.scheduler(), fc.integer({ min: 2, max: 5 }), async (scheduler, count) => {
       const quiet = new RingcacheStore({ cache })
@@ -178,7 +173,7 @@ it('requests that run at the same time and change different members all persist'
   )
 })
 
-it('nothing persists after destroy, whatever runs at the same time', { timeout: TIMEOUT_MS }, async () => {
+it('nothing persists after destroy, whatever runs at the same time', async () => {
   await fc.assert(
     fc.asyncProperty(fc.scheduler(), fc.integer({ min: 1, max: 4 }), async (scheduler, count) => {
       const quiet = new RingcacheStore({ cache })

@@ -70,7 +70,7 @@ async function expectWhole(world: SnapshotWorld, library: SnapshotLibrary): Prom
 }
 
 describe('a process that dies', () => {
-  it.each(['full', 'incremental'] as const)(
+  it.each(sized<readonly ('full' | 'incremental')[]>(['incremental'], ['full', 'incremental']))(
     'during a %s snapshot leaves those before it whole',
     async (kind) => {
       const outcomes = new Set<number>()
@@ -106,7 +106,6 @@ describe('a process that dies', () => {
         }
       }
     },
-    120_000,
   )
 
   it('during a deletion leaves the snapshot whole, or nothing of it', async () => {
@@ -129,7 +128,7 @@ describe('a process that dies', () => {
         await expectWhole(world, again)
       }
     }
-  }, 60_000)
+  })
 })
 
 describe('damage', () => {

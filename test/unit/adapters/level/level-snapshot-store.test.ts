@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { ClassicLevel } from 'classic-level'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { LevelSnapshotStore } from '../../../../src/adapters/level/level-snapshot-store.ts'
+import { isFull } from '../../../support/test-size.ts'
 
 /** What `level` has on Node.js. */
 interface Compacting {
@@ -33,24 +34,27 @@ describe('LevelSnapshotStore', () => {
     await store.close()
   })
 
-  it('writes nothing of a batch that took too long once what came before it was cleared', async () => {
-    const hanging = vi.spyOn(ClassicLevel.prototype as unknown as Compacting, 'compactRange')
-    let goOn = (): void => {}
-    hanging.mockImplementationOnce(() => new Promise((resolve) => (goOn = resolve)))
-    try {
-      const store = await LevelSnapshotStore.open(folder, { timeoutMs: 1000, reservedBytes: 0 })
-      await store.write([{ key: 'a/1', value }], { sync: false })
-      const late = store.write([{ key: 'a/~', value }], { sync: true })
-      await expect(late).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
-      await store.clear('a/', 'a0')
-      goOn()
-      await store.write([{ key: 'b', value }], { sync: true })
-      expect(await store.firstKey('a/', 'a0')).toBeUndefined()
-      await store.close()
-    } finally {
-      hanging.mockRestore()
-    }
-  })
+  it.runIf(isFull)(
+    'writes nothing of a batch that took too long once what came before it was cleared',
+    async () => {
+      const hanging = vi.spyOn(ClassicLevel.prototype as unknown as Compacting, 'compactRange')
+      let goOn = (): void => {}
+      hanging.mockImplementationOnce(() => new Promise((resolve) => (goOn = resolve)))
+      try {
+        const store = await LevelSnapshotStore.open(folder, { timeoutMs: 1000, reservedBytes: 0 })
+        await store.write([{ key: 'a/1', value }], { sync: false })
+        const late = store.write([{ key: 'a/~', value }], { sync: true })
+        await expect(late).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
+        await store.clear('a/', 'a0')
+        goOn()
+        await store.write([{ key: 'b', value }], { sync: true })
+        expect(await store.firstKey('a/', 'a0')).toBeUndefined()
+        await store.close()
+      } finally {
+        hanging.mockRestore()
+      }
+    },
+  )
 
   it('says so when the folder is a file', async () => {
     writeFileSync(join(folder, 'file'), '')
@@ -101,24 +105,27 @@ describe('LevelSnapshotStore', () => {
     })
   })
 
-  it('says so when there is hardly any room left, before the disk is full', async ({ skip }) => {
-    const mount = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=20m', 'tmpfs', folder])
-    if (mount.status !== 0) skip('only root may mount a small disk')
-    try {
-      const store = await LevelSnapshotStore.open(join(folder, 'snapshots'))
-      await store.checkRoom()
-      writeFileSync(join(folder, 'other'), new Uint8Array(18.5 * 1024 * 1024))
-      await expect(store.checkRoom()).rejects.toMatchObject({
-        code: 'STORAGE_FAILED',
-        message: expect.stringMatching(
-          /has only 1 MiB left, and snapshots leave the last 8 MiB alone: free some space/,
-        ),
-      })
-      await store.close()
-    } finally {
-      spawnSync('umount', [folder])
-    }
-  })
+  it.runIf(isFull)(
+    'says so when there is hardly any room left, before the disk is full',
+    async ({ skip }) => {
+      const mount = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=20m', 'tmpfs', folder])
+      if (mount.status !== 0) skip('only root may mount a small disk')
+      try {
+        const store = await LevelSnapshotStore.open(join(folder, 'snapshots'))
+        await store.checkRoom()
+        writeFileSync(join(folder, 'other'), new Uint8Array(18.5 * 1024 * 1024))
+        await expect(store.checkRoom()).rejects.toMatchObject({
+          code: 'STORAGE_FAILED',
+          message: expect.stringMatching(
+            /has only 1 MiB left, and snapshots leave the last 8 MiB alone: free some space/,
+          ),
+        })
+        await store.close()
+      } finally {
+        spawnSync('umount', [folder])
+      }
+    },
+  )
 
   it('brings what was written before a synced batch into files that are on the medium', async () => {
     const store = await LevelSnapshotStore.open(folder)
