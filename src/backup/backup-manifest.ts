@@ -13,7 +13,7 @@
  * **Formats.** A node reads the formats from FORMAT_MIN to FORMAT. Changes that older readers would misread raise FORMAT,
  * including those to entries and records; optional fields do not. Each object has the lowest format that can hold it, so
  * that older releases read it: format 2 has grace periods, and entries that an invalidated tag hides; format 3 has values
- * older than the version of their entry; format 4 is encrypted. FORMAT_MIN follows at least two minor releases later.
+ * older than the version of their entry; format 4 is encrypted; format 5 has stamps, and may be encrypted. FORMAT_MIN follows at least two minor releases later.
  */
 
 import { crc32 } from 'node:zlib'
@@ -24,7 +24,7 @@ import { isCount, isListOf, isNumber, isRecordOf, isText, parseDescription } fro
 import { isSummary, type PartitionSummary } from '../snapshot/manifest.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 
-const FORMAT = 4
+const FORMAT = 5
 export const FORMAT_MIN = 1
 /** A partition takes about 2 KiB in the description of a part. */
 const JSON_BYTES_MAX = 256 * 1024 * 1024

@@ -22,6 +22,7 @@ const COMMANDS: Readonly<Record<string, () => Promise<Command>>> = {
   node: async () => (await import('./node.ts')).nodeCommand(),
   region: async () => (await import('./region.ts')).regionCommand(),
   key: async () => (await import('./key/key.ts')).keyCommand(),
+  tag: async () => (await import('./tag.ts')).tagCommand(),
   lock: async () => (await import('./lock.ts')).lockCommand(),
   message: async () => (await import('./message.ts')).messageCommand(),
   snapshot: async () => (await import('./snapshot/snapshot.ts')).snapshotCommand(),

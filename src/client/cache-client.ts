@@ -68,11 +68,12 @@ import {
 } from './options.ts'
 import { type RateLimitOptions, type RateLimitResult, rateLimit } from './rate-limit.ts'
 import { type ReencryptOptions, type ReencryptProgress, reencrypt } from './reencryption/reencryption.ts'
-import { clearRegion, type InvalidateTagsOptions, invalidateTags, regionStats } from './region-calls.ts'
+import { clearRegion, regionStats } from './region-calls.ts'
 import { changeAndReturn } from './returned-values.ts'
 import { Scan } from './scan.ts'
 import type { Stats } from './stats.ts'
-import { thoroughScan } from './thorough-scan.ts'
+import { type InvalidateTagsOptions, invalidateTags } from './tag-invalidation.ts'
+import { keysToDelete } from './thorough-scan.ts'
 import type { KeyPattern, Watch, WatchOptions } from './watching/watch.ts'
 import { watch } from './watching/watching-calls.ts'
 
@@ -297,7 +298,7 @@ export class CacheClient<V = unknown> implements Cache<V> {
     const region: InvalidatedRegion = {
       delete: (key) => this.delete(key),
       mdelete: (keys) => this.mdelete(keys),
-      scan: (pattern) => thoroughScan(this.#calls, 'scan', pattern, undefined, 0),
+      scan: (pattern) => keysToDelete(this.#calls, pattern),
       invalidateTags: (tags) => this.invalidateTags(tags),
     }
     return invalidate(region, this.#core.strategies, strategy, args)

@@ -34,9 +34,9 @@ import type {
 } from './options.ts'
 import type { RateLimitOptions, RateLimitResult } from './rate-limit.ts'
 import type { ReencryptOptions, ReencryptProgress } from './reencryption/reencryption.ts'
-import type { InvalidateTagsOptions } from './region-calls.ts'
 import type { Scan } from './scan.ts'
 import type { Stats } from './stats.ts'
+import type { InvalidateTagsOptions } from './tag-invalidation.ts'
 import type { KeyPattern, Watch, WatchOptions } from './watching/watch.ts'
 
 /**
@@ -155,7 +155,7 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   keys(pattern?: string, options?: ScanOptions): Promise<string[]>
   /**
    * Invalidates the entries of this region that carry one of the tags. Once it has resolved, no read sees an older entry
-   * of them. A `keyPrefix` makes no difference.
+   * of them. A call may name any number of tags. A `keyPrefix` makes no difference.
    */
   invalidateTags(tags: string | readonly string[], options?: InvalidateTagsOptions): Promise<void>
   /**

@@ -57,6 +57,12 @@ export interface ClientPorts {
   readonly brokenRules?: BrokenRules | undefined
 }
 
+/** The tags of calls of `invalidateTags` that differ in nothing else. */
+interface SharedInvalidation {
+  readonly tags: Set<string>
+  readonly done: Promise<void>
+}
+
 export class ClientCore implements CallServices {
   readonly settings: ClientSettings
   readonly router: Router
@@ -77,6 +83,8 @@ export class ClientCore implements CallServices {
   #closed: Promise<void> | undefined
   /** Invalidation strategies of the application, by name. */
   readonly strategies: Map<string, InvalidationStrategy> = new Map()
+  /** Calls of `invalidateTags` that are sent at the end of this event-loop turn. */
+  readonly invalidations: Map<string, SharedInvalidation> = new Map()
   #loads: GetOrSet | undefined
   #messaging: Messaging | undefined
   /** To be closed with the client. */

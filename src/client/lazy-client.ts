@@ -14,10 +14,10 @@ import type { ChannelPattern, SubscribeOptions } from './messages/messaging-call
 import type { MessageHandler, Subscription } from './messages/subscription.ts'
 import type { CallOptions, ClientSettings, ScanOptions, WriteOptions } from './options.ts'
 import type { ReencryptOptions, ReencryptProgress } from './reencryption/reencryption.ts'
-import type { InvalidateTagsOptions } from './region-calls.ts'
 import type { Scan } from './scan.ts'
 import { checkSignal } from './signals.ts'
 import type { Stats } from './stats.ts'
+import type { InvalidateTagsOptions } from './tag-invalidation.ts'
 import type { KeyPattern, Watch, WatchOptions } from './watching/watch.ts'
 
 /**

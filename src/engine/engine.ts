@@ -17,6 +17,7 @@ import type { ByteWriter } from '../kernel/bytes.ts'
 import { type HashKey, halfSipHash } from '../kernel/hash.ts'
 import type { MemoryAccount } from '../kernel/memory-account.ts'
 import type { RoleTags } from '../kernel/role-tags.ts'
+import type { BrokenRules } from '../kernel/rule-switch.ts'
 import { toggleDigest } from './digest.ts'
 import type { EntryDraft } from './entry-draft.ts'
 import { type EntryIndex, EntryTable, NIL } from './entry-table.ts'
@@ -24,6 +25,7 @@ import { beginsWithRole, EntryTags, tagCountOf } from './entry-tags.ts'
 import { FifoPolicy } from './eviction/fifo.ts'
 import { LruPolicy } from './eviction/lru.ts'
 import type { EvictionPolicyName } from './eviction/policy.ts'
+import { Freshness } from './freshness.ts'
 import { broken, invariant } from './invariant.ts'
 import { KeyIndex } from './key-index.ts'
 import { INLINE_VALUE_BYTES_MAX, type LargeValue, LargeValues } from './large-value.ts'
@@ -56,16 +58,19 @@ import {
 import { Region, type RegionStats } from './region.ts'
 import { SegmentPool } from './segment-pool.ts'
 import type { PendingInvalidation, TagInvalidations } from './tag-invalidations.ts'
+import { TagMarks } from './tag-marks.ts'
 import { EXPIRY_MS_MAX, TimingWheel } from './timing-wheel.ts'
 
 export { EntryDraft } from './entry-draft.ts'
 export type { EntryIndex } from './entry-table.ts'
 export { carriesTag } from './entry-tags.ts'
 export type { EvictionPolicyName } from './eviction/policy.ts'
+export { Freshness } from './freshness.ts'
 export { INLINE_VALUE_BYTES_MAX, type LargeValue } from './large-value.ts'
 export type { PartitionWatcher } from './partition.ts'
 export type { RegionStats } from './region.ts'
 export { PENDING_MAX, type PendingInvalidation, TagInvalidations } from './tag-invalidations.ts'
+export { MARK_END, type MarkScope, type TagMarks, WHOLE_TABLE } from './tag-marks.ts'
 
 /** Returned if there is no entry. */
 export const NO_ENTRY = -1
@@ -84,13 +89,6 @@ const SHOWN_STEP_MS = 100
 export const RemovalReason = { deleted: 0, evicted: 1, expired: 2 } as const
 export type RemovalReason = (typeof RemovalReason)[keyof typeof RemovalReason]
 
-/**
- * A `stale` entry is past its time to live, or one of its tags was invalidated, but its grace is not over. Only callers
- * that accept stale values see it. One that is `gone` waits for its removal.
- */
-export const Freshness = { fresh: 0, stale: 1, gone: 2 } as const
-export type Freshness = (typeof Freshness)[keyof typeof Freshness]
-
 export interface EngineOptions {
   /** Secret of the key hash. The same on all nodes of a cluster, so that digests can be compared. */
   readonly hashKey: HashKey
@@ -98,6 +96,7 @@ export interface EngineOptions {
   readonly memory: MemoryAccount
   /** A power of two, 128 KiB at least. Default 1 MiB. */
   readonly segmentBytes?: number
+  readonly brokenRules?: BrokenRules | undefined
 }
 
 export interface EngineStats {
@@ -120,13 +119,13 @@ export class Engine {
   readonly table: EntryTable
   readonly index: KeyIndex
   readonly wheel: TimingWheel
+  readonly marks: TagMarks
   readonly #hashKey: HashKey
   readonly #pool: SegmentPool
   readonly #largeValues: LargeValues
   readonly #tags: EntryTags
   /** Whether there was ever a grace period or an invalidated tag. Without them, reads look at the expiry only. */
   #mayBeStale = false
-  /** Whether any entry was ever reserved for some roles. */
   #hasReserved = false
   readonly #large: (LargeValue | undefined)[] = []
   readonly #largeFree: number[] = []
@@ -154,6 +153,7 @@ export class Engine {
     this.log = new MemoryLog(this.#pool, this.table)
     this.index = new KeyIndex(memory, this.table, this.log)
     this.wheel = new TimingWheel(this.table, (e) => this.#dueMs(e))
+    this.marks = new TagMarks(hashKey, memory, options.brokenRules)
     this.#largeValues = new LargeValues(this.#pool)
     this.#tags = new EntryTags(
       this.table,
@@ -324,6 +324,11 @@ export class Engine {
       : Freshness.fresh
   }
 
+  /** Whether any entry was ever reserved for some roles. */
+  get hasReserved(): boolean {
+    return this.#hasReserved
+  }
+
   /** Whether a caller with these roles may see and change the entry. */
   admits(e: EntryIndex, roles: RoleTags): boolean {
     if (roles === undefined || !this.#hasReserved) return true
@@ -436,6 +441,11 @@ export class Engine {
 
   createdAtMs(e: EntryIndex): number {
     return this.#word(e, RECORD_CREATED) + (this.#word(e, RECORD_HIGHS) >>> 16) * TWO_32
+  }
+
+  /** The highest mark that its primary knew when the value was written (tag-marks.ts). */
+  stamp(e: EntryIndex): number {
+    return this.table.stamp(e)
   }
 
   /** 0: never. */
@@ -553,6 +563,7 @@ export class Engine {
       this.index.reserve(p.directory, hash)
       if (draft.expiresAtMs !== 0) this.table.reserveExpiry(this.table.nextEntry)
       if (draft.valueEpoch !== 0) this.table.reserveValueVersion(this.table.nextEntry)
+      if (draft.stamp !== 0) this.table.reserveStamp(this.table.nextEntry)
       large?.retain()
       e = this.table.add(hash, this.log.append(words))
       this.index.add(p.directory, hash, e)
@@ -560,6 +571,7 @@ export class Engine {
     } else {
       if (draft.expiresAtMs !== 0) this.table.reserveExpiry(e)
       if (draft.valueEpoch !== 0) this.table.reserveValueVersion(e)
+      if (draft.stamp !== 0) this.table.reserveStamp(e)
       // Before the old value is released, since it may be the same.
       large?.retain()
       this.#replace(p, region, e, words)
@@ -573,6 +585,8 @@ export class Engine {
     p.bytes += cost
     this.table.setExpiresAtMs(e, draft.expiresAtMs)
     this.table.setValueVersion(e, draft.valueEpoch, draft.valueSequence)
+    this.table.setStamp(e, draft.stamp)
+    this.marks.stamped(draft.stamp)
     if (p.primary) {
       this.#link(region, e, cost)
       if (draft.tagCount > 0) this.#tags.index(p, e)
@@ -664,18 +678,33 @@ export class Engine {
 
   // Tags
 
-  /** Entries that carry the tag. Only for partitions of which this node is primary. */
-  tagged(partition: number, regionId: number, tag: Uint8Array): EntryIndex[] {
-    return this.#tags.find(this.#partition(partition), regionId, tag)
+  /** The hash of a tag, for `mayBeTagged` and for marks. */
+  hashTag(regionId: number, bytes: Uint8Array, start: number, end: number): number {
+    return this.#tags.hash(regionId, bytes, start, end)
+  }
+
+  /** False if no entry carries a tag with this hash. It reads one word of a filter. */
+  mayBeTagged(partition: number, tagHash: number): boolean {
+    return this.#partition(partition).tags?.mayHave(tagHash) === true
+  }
+
+  /** Entries that carry the tag, `limit` at most. Only for partitions of which this node is primary. */
+  tagged(partition: number, regionId: number, tag: Uint8Array, limit?: number): EntryIndex[] {
+    return this.#tags.find(this.#partition(partition), regionId, tag, limit)
+  }
+
+  carries(e: EntryIndex, tag: Uint8Array): boolean {
+    return this.#tags.carries(e, this.regionId(e), tag)
   }
 
   /**
    * Hides the older entries that carry the tag.
    * @param settled entries of invalidations up to this sequence are removed
+   * @param isMarked whether the tag has a mark, so that the history of the partition need not hold it
    */
-  invalidate(partition: number, invalidation: PendingInvalidation, settled: number): void {
+  invalidate(partition: number, invalidation: PendingInvalidation, settled: number, isMarked = false): void {
     this.#mayBeStale = true
-    this.#tags.invalidate(this.#partition(partition), invalidation, settled)
+    this.#tags.invalidate(this.#partition(partition), invalidation, settled, isMarked)
   }
 
   /** Undefined if no tag was ever invalidated. */
@@ -697,7 +726,7 @@ export class Engine {
     return this.#tags.endIfHidden(this.#partition(partition), e)
   }
 
-  /** Whether the tag was invalidated since the entry was created, even if the entry does not carry it. */
+  /** Whether the partition's history says that the tag was invalidated since the entry was created. */
   isInvalidated(
     e: EntryIndex,
     isStaleAccepted: boolean,

@@ -28,6 +28,8 @@ export class EntryDraft {
   valueSequence = 0
   /** Times in milliseconds since the Unix epoch, whole, below 2^48. */
   createdAtMs = 0
+  /** See tag-marks.ts. 0: older than every mark. */
+  stamp = 0
   /** 0: never. */
   expiresAtMs = 0
   /** The last part of the entry's life, in which it is stale. 0: none. */
@@ -44,7 +46,7 @@ export class EntryDraft {
     this.keyStart = this.keyEnd = this.valueStart = this.valueEnd = this.tagsStart = this.tagsEnd = 0
     this.large = undefined
     this.codec = this.tagCount = this.expiresAtMs = this.graceMs = 0
-    this.valueEpoch = this.valueSequence = 0
+    this.valueEpoch = this.valueSequence = this.stamp = 0
     return this
   }
 }

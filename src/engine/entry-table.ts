@@ -7,7 +7,8 @@
  *
  * Expiry takes another 16 bytes per entry (the time and two links of the timing wheel), allocated for a chunk of
  * entries when one of them first gets an expiry. The version of a value takes 12, allocated when the expiry of an entry
- * in the chunk first changes: until then it is the version of the entry.
+ * in the chunk first changes: until then it is the version of the entry. Stamps take 8, from the first invalidation of a
+ * tag on.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -60,6 +61,8 @@ export class EntryTable {
   #expiryBytes = 0
   readonly #valueVersions: (ValueVersionChunk | undefined)[] = []
   #valueVersionBytes = 0
+  readonly #stamps: (Float64Array | undefined)[] = []
+  #stampBytes = 0
 
   constructor(memory: MemoryAccount) {
     this.#memory = memory
@@ -70,7 +73,9 @@ export class EntryTable {
   }
 
   get bytes(): number {
-    return this.#rows.length * CHUNK_ENTRIES * 16 + this.#expiryBytes + this.#valueVersionBytes
+    return (
+      this.#rows.length * CHUNK_ENTRIES * 16 + this.#expiryBytes + this.#valueVersionBytes + this.#stampBytes
+    )
   }
 
   /** Ensures that the next `add` succeeds. @throws CacheError OVERLOADED */
@@ -83,6 +88,7 @@ export class EntryTable {
     this.#rows.push(new Uint32Array(CHUNK_ENTRIES * 4))
     this.#expiry.push(undefined)
     this.#valueVersions.push(undefined)
+    this.#stamps.push(undefined)
   }
 
   /** The number that the next `add` returns. Only after `reserve`. */
@@ -184,6 +190,25 @@ export class EntryTable {
     if (chunk === undefined) return
     chunk.epochs[e & CHUNK_MASK] = epoch
     chunk.sequences[e & CHUNK_MASK] = sequence
+  }
+
+  /** Ensures that a stamp can be set on `e`. @throws CacheError OVERLOADED */
+  reserveStamp(e: EntryIndex): void {
+    const chunk = e >>> CHUNK_SHIFT
+    if (this.#stamps[chunk] !== undefined) return
+    chargeMemory(this.#memory, CHUNK_ENTRIES * 8)
+    this.#stampBytes += CHUNK_ENTRIES * 8
+    this.#stamps[chunk] = new Float64Array(CHUNK_ENTRIES)
+  }
+
+  stamp(e: EntryIndex): number {
+    const chunk = this.#stamps[e >>> CHUNK_SHIFT]
+    return chunk === undefined ? 0 : (chunk[e & CHUNK_MASK] as number)
+  }
+  /** A stamp other than 0 only after `reserveStamp`. */
+  setStamp(e: EntryIndex, stamp: number): void {
+    const chunk = this.#stamps[e >>> CHUNK_SHIFT]
+    if (chunk !== undefined) chunk[e & CHUNK_MASK] = stamp
   }
 
   wheelPrevious(e: EntryIndex): number {

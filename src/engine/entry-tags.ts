@@ -75,11 +75,18 @@ export class EntryTags {
   }
 
   /** Entries of the partition that carry the tag, each once. Only at its primary. */
-  find(p: Partition, regionId: number, tag: Uint8Array): EntryIndex[] {
-    if (p.tags === undefined) return []
-    const candidates: EntryIndex[] = []
-    p.tags.collect(this.hash(regionId, tag, 0, tag.length), candidates)
-    return [...new Set(candidates)].filter((e) => this.#holds(p, e) && this.carries(e, regionId, tag))
+  find(
+    p: Partition,
+    regionId: number,
+    tag: Uint8Array,
+    limit: number = Number.POSITIVE_INFINITY,
+  ): EntryIndex[] {
+    const found = new Set<EntryIndex>()
+    p.tags?.some(this.hash(regionId, tag, 0, tag.length), (e) => {
+      if (this.#holds(p, e) && this.carries(e, regionId, tag)) found.add(e)
+      return found.size >= limit
+    })
+    return [...found]
   }
 
   carries(e: EntryIndex, regionId: number, tag: Uint8Array): boolean {
@@ -118,11 +125,11 @@ export class EntryTags {
    * Hides entries that carry the tag and are older than the invalidation.
    * @param settled entries of invalidations up to this sequence are removed
    */
-  invalidate(p: Partition, invalidation: PendingInvalidation, settled: number): void {
+  invalidate(p: Partition, invalidation: PendingInvalidation, settled: number, isMarked: boolean): void {
     const { regionId, tag } = invalidation
     p.invalidations ??= new TagInvalidations()
     const before = p.invalidations.bytes
-    p.invalidations.add(invalidation, this.hash(regionId, tag, 0, tag.length), settled)
+    p.invalidations.add(invalidation, isMarked ? undefined : this.hash(regionId, tag, 0, tag.length), settled)
     this.#memory.add('engine', p.invalidations.bytes - before)
   }
 

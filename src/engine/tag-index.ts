@@ -7,6 +7,9 @@
  *
  * Pairs are not removed with their entries: callers check each candidate. Once half of the pairs may be dead, a merge
  * removes those that are.
+ *
+ * An invalidation asks the index of every partition, and most do not have the tag. A Bloom filter of two bytes per tag
+ * tells them by one word. Each merge builds it anew.
  */
 
 import type { MemoryAccount } from '../kernel/memory-account.ts'
@@ -42,6 +45,8 @@ export class TagIndex {
   #tail: Float64Array = new Float64Array(TAIL_MIN)
   #waiting = 0
   #dead = 0
+  /** Each tag sets three bits of one word. */
+  #filter: Uint32Array = new Uint32Array(filterWords(TAIL_MIN))
 
   constructor(memory: MemoryAccount, space: MergeSpace, carries: CarriesHash) {
     this.#memory = memory
@@ -51,10 +56,11 @@ export class TagIndex {
   }
 
   get bytes(): number {
-    return this.#runs.byteLength + this.#tail.byteLength
+    return this.#runs.byteLength + this.#tail.byteLength + this.#filter.byteLength
   }
 
   add(tagHash: number, e: EntryIndex): void {
+    this.#admit(hashBits(tagHash))
     this.#tail[this.#waiting++] = hashBits(tagHash) * ENTRIES + e
     if (this.#waiting === this.#tail.length) this.#merge()
   }
@@ -64,21 +70,33 @@ export class TagIndex {
     this.#dead += tagCount
   }
 
-  /** Appends the entries that may carry the tag. The same entry may occur twice. */
-  collect(tagHash: number, into: EntryIndex[]): void {
+  /** False if no entry carries the tag. */
+  mayHave(tagHash: number): boolean {
+    const bits = hashBits(tagHash)
+    const mask = filterMask(bits)
+    return ((this.#filter[bits % this.#filter.length] as number) & mask) === mask
+  }
+
+  /** Visits the entries that may carry the tag, until `visit` returns true. The same entry may occur twice. */
+  some(tagHash: number, visit: (e: EntryIndex) => boolean): void {
     const runs = this.#runs
     const bits = hashBits(tagHash)
     for (let at = this.#find(TAG + bits) + 1; at < runs.length && (runs[at] as number) < TAG; at++)
-      into.push(runs[at] as number)
+      if (visit(runs[at] as number)) return
     const from = bits * ENTRIES
     for (let i = 0; i < this.#waiting; i++) {
       const pair = this.#tail[i] as number
-      if (pair >= from && pair < from + ENTRIES) into.push(pair - from)
+      if (pair >= from && pair < from + ENTRIES && visit(pair - from)) return
     }
   }
 
   close(): void {
     this.#memory.add('engine', -this.bytes)
+  }
+
+  #admit(bits: number): void {
+    const at = bits % this.#filter.length
+    this.#filter[at] = (this.#filter[at] as number) | filterMask(bits)
   }
 
   /** Where the run of the tag starts, or the length of all runs. */
@@ -133,8 +151,19 @@ export class TagIndex {
     this.#waiting = 0
     const tailLength = Math.max(TAIL_MIN, pairs >>> 3)
     if (tailLength !== this.#tail.length) this.#tail = new Float64Array(tailLength)
+    this.#filter = new Uint32Array(filterWords(length - pairs))
+    for (const word of this.#runs) if (word >= TAG) this.#admit(word - TAG)
     this.#memory.add('engine', this.bytes - bytes)
   }
+}
+
+function filterWords(tags: number): number {
+  return Math.max(TAIL_MIN, tags) >>> 1
+}
+
+/** Shifts count modulo 32. */
+function filterMask(bits: number): number {
+  return (1 << (bits >>> 11)) | (1 << (bits >>> 16)) | (1 << (bits >>> 21))
 }
 
 /** The part of a tag's hash that the index contains. */

@@ -6,6 +6,7 @@
  * - The *history* holds when tags were invalidated last, for reads that name further tags: such a read takes an entry
  *   that was created before as invalidated, although the entry does not carry the tag. The history is limited. What it
  *   no longer holds counts as invalidated at its `floorMs`, so an entry may be missed, but is never shown wrongly.
+ *   Only INVALIDATE adds to it, which clients use before feature level 7. From then on marks do this job (tag-marks.ts).
  *
  * Times are those of the partition's clock. All replicas apply the same invalidations in the same order, so they hide
  * the same entries.
@@ -52,11 +53,13 @@ export class TagInvalidations {
 
   /**
    * Adds an invalidation.
+   * @param tagHash undefined: it stays out of the history
    * @param settled pending invalidations up to this sequence are removed: the primary has removed their entries
    */
-  add(invalidation: PendingInvalidation, tagHash: number, settled: number): void {
+  add(invalidation: PendingInvalidation, tagHash: number | undefined, settled: number): void {
     this.settle(settled)
     this.pending.push(invalidation)
+    if (tagHash === undefined) return
     const { timeMs, graceMaxMs } = invalidation
     const row = this.#find(tagHash)
     const [, lastMs = 0, , endMs = 0] = row < 0 ? [] : this.#rows.subarray(row, row + COLUMNS)

@@ -194,6 +194,48 @@ export const RULES = [
   'record-overrules-claim',
   /** A client gives up a record that one of a lower epoch disproves (R101). */
   'client-drops-disproved-record',
+  /** A search covers only partitions whose epoch the client has named (R121). */
+  'search-names-epoch',
+  /** A full bucket of marks keeps what it drops as a floor (R122). */
+  'mark-floor',
+  /** Stale entries match an invalidation, too (R123). */
+  'search-finds-stale',
+  /** The record of a marked tag stays out of the partition's history (R123). */
+  'match-outside-history',
+  /** A search covers a partition once a quorum holds the log that was searched (R124). */
+  'search-waits-for-commit',
+  /** A search covers a partition once a quorum has acknowledged a later frame (R124). */
+  'search-confirmed',
+  /** A search covers a coherent partition once clients know of its changes (R124). */
+  'search-waits-for-clients',
+  /** An invalidation waits until the other nodes have its mark (R124). */
+  'search-waits-for-peers',
+  /** The pages of a scan that deletes wait likewise (R124). */
+  'scan-page-confirmed',
+  /** A node passes on the marks of others (R125). */
+  'marks-relayed',
+  /** Marks that were not acknowledged are sent again on the next stream (R125). */
+  'marks-resent',
+  /** A member sends its marks before its position (R125). */
+  'marks-before-positions',
+  /** A loaded entry has the stamp of its grant (R126). */
+  'load-stamped-at-grant',
+  /** A value that is stored in another form keeps its stamp (R126). */
+  'rewrite-keeps-stamp',
+  /** Reads that name tags compare their marks with the stamp of the entry (R127). */
+  'read-checks-marks',
+  /** A strong read that a mark affects waits for a round (R127). */
+  'marked-read-confirmed',
+  /** Of two ends of stale entries the earlier one counts (R128). */
+  'earliest-stale-end',
+  /** A snapshot contains the marks (R129). */
+  'snapshot-has-marks',
+  /** Marks are used from their feature level on (R130). */
+  'marks-need-level',
+  /** A caller invalidates only entries that it may delete (R131). */
+  'invalidation-within-grants',
+  /** Its marks concern only keys that it may delete (R131). */
+  'mark-within-grants',
 ] as const
 
 export type Rule = (typeof RULES)[number]

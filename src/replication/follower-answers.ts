@@ -17,10 +17,11 @@ import type { Failover } from './failover/failover.ts'
 import type { PrimaryMoves } from './failover/primary-moves.ts'
 import type { SilenceWatch } from './failover/silence-watch.ts'
 import type { LogShipping } from './followers/log-shipping.ts'
+import { type MarksParts, mergeMarks } from './followers/mark-frames.ts'
 import type { LinearizableReads } from './primary/linearizable-reads.ts'
 import type { Replica } from './state/replica.ts'
 
-export interface FollowerAnswersParts {
+export interface FollowerAnswersParts extends MarksParts {
   readonly shipping: LogShipping
   readonly reads: LinearizableReads
   readonly failover: Failover
@@ -77,6 +78,9 @@ export class FollowerAnswers {
         return
       case FrameType.compared:
         for (const compared of decodeCompared(new ByteReader(body, 1))) antiEntropy.answered(node, compared)
+        return
+      case FrameType.heldMarks:
+        mergeMarks(this.#parts, body)
         return
       default:
         throw new CacheError('PROTOCOL_ERROR', `unexpected frame type 0x${(body[0] ?? 0).toString(16)}`)

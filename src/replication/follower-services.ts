@@ -13,9 +13,10 @@ import type { SyncTarget } from './catch-up/sync-target.ts'
 import type { EpochFence } from './failover/epoch-fence.ts'
 import type { SilenceWatch } from './failover/silence-watch.ts'
 import type { LogReceiver } from './followers/log-receiver.ts'
+import { type MarksParts, mergeMarks } from './followers/mark-frames.ts'
 import type { TailSource } from './followers/tail-source.ts'
 
-export interface FollowerServicesParts {
+export interface FollowerServicesParts extends MarksParts {
   readonly fence: EpochFence
   readonly tails: TailSource
   readonly syncs: SyncTarget
@@ -64,6 +65,9 @@ export class FollowerServices {
         return
       case FrameType.silence:
         silence.asked(decodeSilence(r), (message) => receiver.send(message))
+        return
+      case FrameType.marks:
+        mergeMarks(this.#parts, body)
         return
       default:
         throw new CacheError('PROTOCOL_ERROR', `unexpected frame type 0x${(body[0] ?? 0).toString(16)}`)

@@ -48,6 +48,8 @@ import { LinearizableReads } from './primary/linearizable-reads.ts'
 import { Locks } from './primary/locks.ts'
 import { PendingOutcomes } from './primary/pending-outcomes.ts'
 import { Primary } from './primary/primary.ts'
+import { Searches } from './primary/searches.ts'
+import { TagInvalidator } from './primary/tag-invalidator.ts'
 import { TagSweeps } from './primary/tag-sweeps.ts'
 import { WriteStages } from './primary/write-stages.ts'
 import { AdoptedTopology } from './state/adopted-topology.ts'
@@ -120,6 +122,9 @@ export class Replicator {
   /** Removals that this node decides as primary. */
   readonly expiryAndEviction: ExpiryAndEviction
   readonly tagSweeps: TagSweeps
+  readonly tagInvalidator: TagInvalidator
+  /** Searches for keys. They take longer than those for tags, which must not wait for them. */
+  readonly keySearches: Searches
   readonly fillLeases: FillLeases
   /** Answers in the near caches of clients. */
   readonly kept: KeptAnswers
@@ -169,7 +174,7 @@ export class Replicator {
       ...(keeps(brokenRules, 'ids-until-watermark') ? {} : { foundMax: 0 }),
     })
     const faults = new ReplicaFaults(logger, topology, (learner, why) => this.syncs.broken(learner, why))
-    const fillLeases = new FillLeases(clock, brokenRules, () => this.#sweep.wake())
+    const fillLeases = new FillLeases(engine, clock, brokenRules, () => this.#sweep.wake())
     const untold = new UntoldChanges(clock, scheduler, brokenRules)
     const kept = new KeptAnswers(untold, brokenRules)
     const state: NodeState = {
@@ -243,6 +248,8 @@ export class Replicator {
     this.reads = reads
     this.expiryAndEviction = expiryAndEviction
     this.tagSweeps = tagSweeps
+    this.tagInvalidator = new TagInvalidator({ ...state, ...written })
+    this.keySearches = new Searches({ ...state, ...written })
     this.fillLeases = fillLeases
     this.kept = kept
     this.untold = untold
@@ -297,8 +304,9 @@ export class Replicator {
 
     // Requests and answers of other nodes
     this.#receiverParts = { ...state, follower, receivers, grants }
-    this.#fence = new EpochFence({ ...state, roles, cluster })
+    this.#fence = new EpochFence({ ...state, shipping, roles, cluster })
     this.#services = new FollowerServices({
+      ...state,
       fence: this.#fence,
       tails: new TailSource(log, replicas),
       syncs: new SyncTarget({
@@ -311,7 +319,16 @@ export class Replicator {
       antiEntropy,
       silence,
     })
-    this.#answers = new FollowerAnswers({ shipping, reads, failover, moves, syncs, antiEntropy, silence })
+    this.#answers = new FollowerAnswers({
+      ...state,
+      shipping,
+      reads,
+      failover,
+      moves,
+      syncs,
+      antiEntropy,
+      silence,
+    })
 
     this.#timers = [
       every(scheduler, HEARTBEAT_MS, () => this.#heartbeat()),
@@ -467,6 +484,8 @@ export class Replicator {
     this.proposals.close()
     this.#moves.close()
     this.roles.close()
+    this.tagInvalidator.close()
+    this.keySearches.close()
     this.reads.close()
     this.fillLeases.close()
     this.locks.close()

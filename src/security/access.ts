@@ -80,6 +80,11 @@ export class Grants {
     })
   }
 
+  /** The names and prefixes for which the caller has one permission; undefined if it has it everywhere. */
+  where(need: number): readonly Omit<Grant, 'bits'>[] | undefined {
+    return (this.everywhere & need) !== 0 ? undefined : this.#some.filter(({ bits }) => (bits & need) !== 0)
+  }
+
   #allow(needs: number, bytes: Uint8Array, start: number, end: number, isPrefix: boolean): boolean {
     let bits = this.everywhere & needs
     if (bits === needs) return true

@@ -61,6 +61,10 @@ const OPERATION_ACCESS: Readonly<Record<keyof typeof Opcode, OperationAccess>> =
   stats: { concerns: 'statistics', needs: monitor },
   // Any entry may carry the tag.
   invalidate: { concerns: 'region', needs: remove },
+  // The search refuses a tag that other entries carry.
+  invalidateTags: { concerns: 'some-keys', needs: remove },
+  findPattern: { concerns: 'some-keys', needs: read },
+  findPrefix: { concerns: 'prefix', needs: remove },
   publish: { concerns: 'channel', needs: write },
   subscribe: { concerns: 'channel', needs: read },
   unsubscribe: { concerns: 'nothing', needs: 0 },

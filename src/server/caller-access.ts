@@ -159,21 +159,26 @@ export class CallerAccess {
   }
 
   #refuse(op: Operation, needs: number, kind: NameKind, body: Uint8Array | undefined): never {
-    const { identity, table, audit, address, clock } = this.#ports
-    const caller = identity()
+    const { identity, table } = this.#ports
     const name = body?.subarray(op.keyStart, op.keyEnd)
     const error =
-      table()?.refusal(caller, needs, kind, op.regionId, name) ??
+      table()?.refusal(identity(), needs, kind, op.regionId, name) ??
       new CacheError('PERMISSION_DENIED', 'the rules of access are not known yet')
+    throw this.refused(error)
+  }
+
+  /** Records a refusal in the audit log, and returns it. */
+  refused(error: CacheError): CacheError {
+    const { identity, audit, address, clock } = this.#ports
     this.#refused++
     const nowMs = clock.monotonicMs()
     if (nowMs - this.#recordedMs >= RECORD_MS) {
       this.#recordedMs = nowMs
       const details = { reason: error.message, operations: this.#refused }
-      audit.record({ action: 'client.called', outcome: 'refused', caller, address, details })
+      audit.record({ action: 'client.called', outcome: 'refused', caller: identity(), address, details })
       this.#refused = 0
     }
-    throw error
+    return error
   }
 
   #follow(): void {

@@ -516,8 +516,15 @@ export class ClientSession implements FrameHandler, OutcomeSink {
         case Opcode.lease:
           dispatcher.lease(op, body, requestId, this.#out)
           return
-        case Opcode.scan:
-          dispatcher.scan(op, body, requestId, this.#out, this.#access.keys(op.regionId))
+        case Opcode.scan: {
+          const grants = this.#access.keys(op.regionId)
+          dispatcher.scan(op, body, requestId, this.#out, this.#reads, this.#timeoutMs(op), grants)
+          return
+        }
+        case Opcode.invalidateTags:
+        case Opcode.findPattern:
+        case Opcode.findPrefix:
+          plane.searches.execute(op, body, requestId, this.#reads, this.#timeoutMs(op), this.#access)
           return
         case Opcode.publish:
           plane.messages.publish(op, body, requestId, this.#out, this.#reads, this.#timeoutMs(op))

@@ -28,6 +28,7 @@ import { Dispatcher } from './dispatcher.ts'
 import { LockRequests } from './lock-requests.ts'
 import { MessageHub } from './messages/message-hub.ts'
 import { RegionCounters } from './region-counters.ts'
+import { SearchRequests } from './search-requests.ts'
 import { UploadRoom } from './uploads.ts'
 import { Watches } from './watches.ts'
 
@@ -65,6 +66,7 @@ export class DataPlane {
   readonly messages: MessageHub
   readonly watches: Watches
   readonly locks: LockRequests
+  readonly searches: SearchRequests
   /** Who may do what. */
   readonly access: AccessTable = new AccessTable()
   readonly counters: RegionCounters = new RegionCounters()
@@ -89,7 +91,7 @@ export class DataPlane {
     this.#topology = topology
     this.#self = self
     this.clusterId = topology.clusterId
-    this.engine = new Engine({ hashKey: topology.hashKey, memory })
+    this.engine = new Engine({ hashKey: topology.hashKey, memory, brokenRules: ports.brokenRules })
     this.#maintenance = onDemand(scheduler, MAINTENANCE_MS, () => this.maintain())
     this.replicator = new Replicator(
       {
@@ -125,6 +127,7 @@ export class DataPlane {
         counters: this.counters,
         nodeId: options.nodeId,
         limits: options,
+        brokenRules: ports.brokenRules,
         stats: (regionId) => JSON.stringify(this.regionStats(regionId)),
       },
       new ByteWriter(4096),
@@ -144,6 +147,7 @@ export class DataPlane {
       led: (op) => this.dispatcher.watched(op),
     })
     this.locks = new LockRequests({ replicator: this.replicator, clock, options })
+    this.searches = new SearchRequests(this.engine, this.replicator, clock, ports.brokenRules)
     this.#foreseenRing = new ForeseenRing(scheduler)
     this.#handovers = new Handovers({
       clock,

@@ -7,6 +7,7 @@ import { type Engine, type EntryIndex, Freshness, type LargeValue, NO_ENTRY } fr
 import type { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
+import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import { writeCurrent, writeEntryHead, writeEntryValue } from '../replication/primary/entry-result.ts'
 import type { Assurance } from '../replication/primary/linearizable-reads.ts'
 import type { WriteRequest } from '../replication/primary/primary.ts'
@@ -27,7 +28,7 @@ import {
   type Operation,
   ReadCode,
   tagRanges,
-  tagsOf,
+  tagViews,
 } from '../wire/operations.ts'
 import { Status, writeResult } from '../wire/results.ts'
 import { Glob } from './glob.ts'
@@ -50,6 +51,7 @@ export interface DispatcherPorts {
   readonly counters: RegionCounters
   readonly nodeId: string
   readonly limits: WriteLimits
+  readonly brokenRules?: BrokenRules | undefined
   /** The answer to STATS, as JSON. */
   stats(regionId: number): string
 }
@@ -61,11 +63,17 @@ export class Dispatcher {
   readonly #ports: DispatcherPorts
   readonly #access: ReplicaAccess
   readonly #scan: ByteWriter
+  readonly #checksMarks: boolean
+  readonly #confirmsMarks: boolean
+  readonly #confirmsPages: boolean
 
   constructor(ports: DispatcherPorts, scratch: ByteWriter) {
     this.#ports = ports
     this.#access = new ReplicaAccess(ports.replicator, ports.nodeId)
     this.#scan = scratch
+    this.#checksMarks = keeps(ports.brokenRules, 'read-checks-marks')
+    this.#confirmsMarks = keeps(ports.brokenRules, 'marked-read-confirmed')
+    this.#confirmsPages = keeps(ports.brokenRules, 'scan-page-confirmed')
   }
 
   /**
@@ -96,7 +104,8 @@ export class Dispatcher {
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const entry = this.#visible(replica, op, body, hash, nowMs)
-    if (isCoherent && (!this.#isSettled(replica, hash, entry) || this.#isLater(op, replica))) {
+    const isUnsettled = isCoherent && (!this.#isSettled(replica, hash, entry) || this.#isLater(op, replica))
+    if (isUnsettled || this.#showsMark(op)) {
       this.#readLater(replica, op, body, requestId, download !== undefined, sink, timeoutMs)
       return
     }
@@ -117,7 +126,7 @@ export class Dispatcher {
     const nowMs = replica.clock.nowMs(monotonicMs)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const entry = this.#visible(replica, op, body, hash, nowMs)
-    if (this.#isCoherent(op) && !this.#isSettled(replica, hash, entry)) return false
+    if ((this.#isCoherent(op) && !this.#isSettled(replica, hash, entry)) || this.#showsMark(op)) return false
     // A large value takes a stream.
     if (entry !== NO_ENTRY && engine.valueBytes(entry) > INLINE_VALUE_BYTES_MAX) return false
     this.#answer(op, entry, nowMs, 0, w, undefined)
@@ -179,7 +188,7 @@ export class Dispatcher {
       return
     }
     // A primary that was cut off must not answer for its successor.
-    const assurance = this.#assurance(op)
+    const assurance = this.#showsMark(op) ? 'round' : this.#assurance(op)
     const isSettled = !isCoherent || this.#isSettled(replica, hash, this.#fresh(replica, op, body, hash))
     const isNow =
       isSettled &&
@@ -282,7 +291,7 @@ export class Dispatcher {
     const isHeld =
       op.leaseMs > 0
         ? fillLeases.renew(partition, hash, op.token)
-        : fillLeases.release(partition, hash, op.token, tagsOf(op, body))
+        : fillLeases.release(partition, hash, op.token, tagViews(op, body))
     writeResult(w, requestId, isHeld ? Status.ok : Status.absent)
   }
 
@@ -334,6 +343,7 @@ export class Dispatcher {
     isStaleAccepted: boolean = (op.flags & Flag.allowStale) !== 0,
   ): EntryIndex {
     const { engine } = this.#ports
+    op.isMarked = false
     const entry = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
     if (entry === NO_ENTRY) return NO_ENTRY
     const freshness = engine.freshness(entry, nowMs)
@@ -342,11 +352,34 @@ export class Dispatcher {
     op.isStaleByTag = false
     if (op.tagCount === 0) return entry
     for (const { start, end } of tagRanges(op, body)) {
-      if (!engine.isInvalidated(entry, false, body, start, end, nowMs)) continue
-      if (engine.isInvalidated(entry, isStaleAccepted, body, start, end, nowMs)) return NO_ENTRY
+      const marked = this.#marked(entry, op, body, start, end)
+      if (marked !== Freshness.fresh) op.isMarked = true
+      else if (!engine.isInvalidated(entry, false, body, start, end, nowMs)) continue
+      if (!isStaleAccepted || marked === Freshness.gone) return NO_ENTRY
+      if (engine.isInvalidated(entry, true, body, start, end, nowMs)) return NO_ENTRY
       op.isStaleByTag = true
     }
     return entry
+  }
+
+  /** What the marks of the tag in `body[start..end)` make of the entry. For tags that it carries, the log decides (R127). */
+  #marked(entry: EntryIndex, op: Operation, body: Uint8Array, start: number, end: number): Freshness {
+    const { engine, clock } = this.#ports
+    const stamp = engine.stamp(entry)
+    if (stamp === engine.marks.highest || !this.#checksMarks) return Freshness.fresh
+    const hash = engine.hashTag(op.regionId, body, start, end)
+    const marked = engine.marks.freshness(hash, stamp, body, op.keyStart, op.keyEnd, clock.monotonicMs())
+    return marked === Freshness.fresh || engine.carries(entry, body.subarray(start, end))
+      ? Freshness.fresh
+      : marked
+  }
+
+  /**
+   * Whether an answer that must not be taken back depends on a mark. A round brings the mark to a quorum first (R127).
+   * Only after `#visible`.
+   */
+  #showsMark(op: Operation): boolean {
+    return op.isMarked && this.#confirmsMarks && (this.#assurance(op) !== undefined || this.#isCoherent(op))
   }
 
   #entry(
@@ -448,7 +481,8 @@ export class Dispatcher {
       outcome.status = w.bytes[4] as number
       outcome.payload = w.bytes.slice(5, w.length)
     }
-    replicator.reads.admit(replica, outcome, this.#assurance(op) ?? (isCoherent ? 'lease' : undefined))
+    const assurance = this.#showsMark(op) ? 'round' : this.#assurance(op)
+    replicator.reads.admit(replica, outcome, assurance ?? (isCoherent ? 'lease' : undefined))
   }
 
   /** The replica that a write goes to. @throws CacheError when this node is not its primary */
@@ -500,7 +534,15 @@ export class Dispatcher {
    * SCAN: returns whole buckets of one partition, from `op.bucket`, until they hold `op.bytesMax` bytes of keys.
    * @param grants what the caller may do; undefined: everything
    */
-  scan(op: Operation, body: Uint8Array, requestId: number, w: ByteWriter, grants?: Grants): void {
+  scan(
+    op: Operation,
+    body: Uint8Array,
+    requestId: number,
+    w: ByteWriter,
+    sink: OutcomeSink,
+    timeoutMs: number,
+    grants?: Grants,
+  ): void {
     const { engine, replicator, clock } = this.#ports
     this.#checkPartition(op)
     if (op.bucket >= BUCKETS) {
@@ -542,10 +584,24 @@ export class Dispatcher {
       keys.blob(key)
       count++
     }
-    writeResult(w, requestId, Status.ok)
+    // Whoever deletes these keys relies on the absence of all others (R124).
+    const waits =
+      (op.flags & Flag.stale) !== 0 && op.readKind === ReadCode.linearizable && this.#confirmsPages
+    const start = w.length
+    if (!waits) writeResult(w, requestId, Status.ok)
     w.varint(bucket)
     w.varint(count)
     w.raw(keys.bytes, 0, keys.length)
+    if (!waits) return
+    const told = this.#isCoherent(op)
+      ? new ToldSink(sink, replicator.untold, replica.partition, undefined)
+      : sink
+    const outcome = new Outcome(told, requestId, op.opcode, begunMs + timeoutMs)
+    outcome.applied = false
+    outcome.waitSequence = replica.lastSequence
+    outcome.payload = w.bytes.slice(start, w.length)
+    w.length = start
+    replicator.reads.admit(replica, outcome)
   }
 
   stats(op: Operation, requestId: number, w: ByteWriter): void {

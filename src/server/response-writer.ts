@@ -83,6 +83,10 @@ export class ResponseWriter {
         return
       case Opcode.atomic:
       case Opcode.watch:
+      case Opcode.scan:
+      case Opcode.invalidateTags:
+      case Opcode.findPattern:
+      case Opcode.findPrefix:
         if (outcome.payload !== undefined) w.raw(outcome.payload)
         return
       default:

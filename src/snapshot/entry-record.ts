@@ -27,6 +27,8 @@ export class EntryBatch {
   hasGrace = false
   /** Whether an entry ever had a value older than its version. */
   hasOlderValues = false
+  /** Whether an entry ever had a stamp. */
+  hasStamps = false
   readonly #engine: Engine
   readonly #encoder: EntryEncoder
 
@@ -51,6 +53,7 @@ export class EntryBatch {
     this.#encoder.writeSet(e, w, large?.totalBytes)
     if (engine.graceMs(e) > 0) this.hasGrace = true
     if (engine.hasOlderValue(e)) this.hasOlderValues = true
+    if (engine.stamp(e) > 0) this.hasStamps = true
     this.entries++
     if (large === undefined) return
     this.large.push(large.retain())

@@ -4,6 +4,7 @@
  * ```
  * <id>/p0000012/00000034   a record of a partition
  * <id>/p0000012/~          the partition's summary, after its other records
+ * <id>/t00000001           a record with marks of tags, after all partitions
  * <id>/~                   the manifest, after all others
  * ```
  */
@@ -54,6 +55,10 @@ export function partitionKey(id: string, partition: number): string {
 
 export function recordKey(id: string, partition: number, number: number): string {
   return `${partitionPrefix(id, partition)}/${String(number).padStart(8, '0')}`
+}
+
+export function marksKey(id: string, number: number): string {
+  return `${id}/t${String(number).padStart(8, '0')}`
 }
 
 export function snapshotRange(id: string): KeyRange {

@@ -5,7 +5,7 @@
  * **Formats.** A node reads the formats from FORMAT_MIN to FORMAT and writes FORMAT. Changes that older readers would
  * misread (to entries, records, keys or terms) raise FORMAT; optional fields do not. A snapshot without any such change
  * keeps the format that can hold it, so that older releases read it: format 1 has no grace periods and no entries that
- * an invalidated tag hides, format 2 no values older than the version of their entry, format 3 no encrypted records. FORMAT_MIN follows at least two minor releases later, so a cluster that is upgraded release
+ * an invalidated tag hides, format 2 no values older than the version of their entry, format 3 no encrypted records, format 4 no marks of tags and no stamps. FORMAT_MIN follows at least two minor releases later, so a cluster that is upgraded release
  * by release can always read its snapshots.
  */
 
@@ -14,8 +14,10 @@ import type { SealedWith } from '../security/sealer.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 import { isCount, isListOf, isNumber, isOptional, isRecordOf, isText, parseDescription } from './described.ts'
 
-export const FORMAT = 4
-/** The format of snapshots that are not encrypted. */
+export const FORMAT = 5
+/** The format of encrypted snapshots without marks and stamps. */
+export const FORMAT_SEALED = 4
+/** The format of snapshots that are not encrypted, either. */
 export const FORMAT_CLEAR = 3
 /** The format of snapshots without values older than their entries' versions. */
 export const FORMAT_GRACE = 2
@@ -66,6 +68,8 @@ export interface SnapshotManifest {
   readonly records: number
   /** Checksum over those of the partition summaries. */
   readonly crc: number
+  /** Number of records with marks of tags. Missing: none. */
+  readonly markRecords?: number
   /** What all other records are encrypted with. Missing: nothing. */
   readonly sealedWith?: SealedWith
 }
@@ -108,6 +112,7 @@ const isManifest = isRecordOf({
   regions: isListOf(isRegion),
   entries: isCount,
   crc: isCount,
+  markRecords: isOptional(isCount),
 })
 
 /** @throws CacheError DATA_LOSS, VERSION_MISMATCH */

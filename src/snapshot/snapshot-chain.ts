@@ -12,7 +12,7 @@ import { CacheError } from '../kernel/errors.ts'
 import type { Opener } from '../security/sealer.ts'
 import { openerFor } from '../security/storage-keys.ts'
 import type { Compression } from './compression.ts'
-import { partitionKey, recordKey } from './layout.ts'
+import { marksKey, partitionKey, recordKey } from './layout.ts'
 import { readTerms } from './live-terms.ts'
 import { decodeSummary, type PartitionSummary, type SnapshotManifest } from './manifest.ts'
 import type { RecordSource } from './read-ahead.ts'
@@ -149,6 +149,19 @@ export class SnapshotChain {
     }
     for (const opened of ahead) yield await opened
     if (number !== to) throw damaged(recordKey(id, partition, number), 'it is missing')
+  }
+
+  /** The records with the marks of tags, which the newest snapshot has in full. @throws CacheError DATA_LOSS */
+  async *marks(): AsyncGenerator<OpenedRecord> {
+    const { id, markRecords = 0 } = this.newest
+    for (let number = 0; number < markRecords; number++) {
+      const key = marksKey(id, number)
+      const bytes = await this.#store.get(key)
+      if (bytes === undefined) throw damaged(key, 'it is missing')
+      const record = await this.#open(id, key, bytes)
+      if (record.kind !== RecordKind.marks) throw damaged(key, 'it is of another kind')
+      yield record
+    }
   }
 
   /** Undefined: the snapshot is not encrypted. */

@@ -9,7 +9,8 @@
  * - An incremental snapshot builds on the newest one. After `chainMax` in a row a full one follows.
  */
 
-import type { Engine } from '../engine/engine.ts'
+import type { Engine, TagMarks } from '../engine/engine.ts'
+import { ByteReader } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
@@ -37,7 +38,7 @@ import {
 import { type EntrySink, invalidationsOf, type PartitionRead, PartitionReader } from './partition-reader.ts'
 import { ReadAhead, type RecordSource } from './read-ahead.ts'
 import { expendable, type Retention } from './retention.ts'
-import { SnapshotChain } from './snapshot-chain.ts'
+import { asDamage, SnapshotChain } from './snapshot-chain.ts'
 import type { SnapshotStore } from './snapshot-store.ts'
 import { type SnapshotProgress, type SnapshotSource, SnapshotWriter } from './snapshot-writer.ts'
 import { chainCrc, damaged, openRecord, RecordKind } from './stored-record.ts'
@@ -246,6 +247,21 @@ export class SnapshotLibrary {
     return read && { ...read, loaded, ofUnknownRegions }
   }
 
+  /** Merges the marks of tags in a snapshot into the table. @throws CacheError as `show`, and DATA_LOSS */
+  loadMarks(id: string, marks: TagMarks): Promise<void> {
+    const { clock } = this.#ports
+    return this.#reading(id, async (chain) => {
+      for await (const { key, raw } of chain.marks()) {
+        const ageMs = Math.max(0, clock.wallMs() - chain.newest.finishedMs)
+        try {
+          marks.merge(new ByteReader(raw), clock.monotonicMs(), ageMs)
+        } catch (error) {
+          throw asDamage(key, error)
+        }
+      }
+    })
+  }
+
   /**
    * Reads all data of a snapshot and of those on which it builds. @throws CacheError as `show`, ABORTED, STORAGE_FAILED
    */
@@ -271,7 +287,9 @@ export class SnapshotLibrary {
         }
         options.onPartition?.(partition)
       }
-      if (problems.length === 0) await this.#checkManifest(chain.newest)
+      if (problems.length > 0) return
+      await this.#checkManifest(chain.newest)
+      for await (const record of chain.marks()) storedBytes += record.storedBytes
     })
     return { id, partitions: partitions.length, entries, storedBytes, problems }
   }

@@ -10,7 +10,7 @@
  */
 
 import { DIGEST_BUCKETS } from '../engine/digest.ts'
-import type { Engine, LargeValue } from '../engine/engine.ts'
+import { type Engine, type LargeValue, type TagMarks, WHOLE_TABLE } from '../engine/engine.ts'
 import { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
@@ -19,7 +19,7 @@ import type { Sealer } from '../security/sealer.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 import type { Compression } from './compression.ts'
 import { EntryBatch, PIECE_BYTES, piecesOf } from './entry-record.ts'
-import { manifestKey, partitionKey, partitionRange, recordKey } from './layout.ts'
+import { manifestKey, marksKey, partitionKey, partitionRange, recordKey } from './layout.ts'
 import { LiveTerms } from './live-terms.ts'
 import {
   encodeJson,
@@ -27,6 +27,7 @@ import {
   FORMAT_CLEAR,
   FORMAT_GRACE,
   FORMAT_PLAIN,
+  FORMAT_SEALED,
   type PartitionSummary,
   type SkippedPartition,
   type SnapshotManifest,
@@ -43,6 +44,8 @@ import type { TimeSlicer } from './time-slicer.ts'
 /** The node, as the writer sees it. */
 export interface SnapshotSource {
   readonly engine: Engine
+  /** Missing for a backup, whose entries are restored as new writes. */
+  readonly marks?: TagMarks | undefined
   /** Partitions to write, ascending. */
   partitions(): readonly number[]
   /** The partition's present position; undefined if it is not held here, or not whole. */
@@ -111,6 +114,7 @@ export class SnapshotWriter {
   #entries = 0
   #writtenEntries = 0
   #records = 0
+  #markRecords = 0
   /** Whether a tag is invalidated whose entries still exist. */
   #hidesEntries = false
   readonly #total: Tally = { crc: 0, rawBytes: 0, storedBytes: 0 }
@@ -137,6 +141,7 @@ export class SnapshotWriter {
         }
         this.#report()
       }
+      await this.#writeMarks()
       // After this, all that the manifest counts is framed.
       await this.#pipe.flush()
       return await this.#writeManifest(startedMs)
@@ -232,6 +237,26 @@ export class SnapshotWriter {
         if (seal !== undefined) return seal
         batch = this.#takeBatch()
       }
+    }
+  }
+
+  /** After the last partition, so that no entry has a stamp of marks that are missing (R129). */
+  async #writeMarks(): Promise<void> {
+    const { source, clock, pace, id } = this.#options
+    for (const section of source.marks?.sections(WHOLE_TABLE, () => clock.monotonicMs()) ?? []) {
+      const raw = section.slice()
+      await this.#pipe.add({
+        key: marksKey(id, this.#markRecords++),
+        kind: RecordKind.marks,
+        raw,
+        framed: (_, storedBytes) => {
+          this.#total.rawBytes += raw.length
+          this.#total.storedBytes += storedBytes
+        },
+      })
+      this.#records++
+      pace.moved(raw.length)
+      if (pace.over) await pace.turn({ hurry: false })
     }
   }
 
@@ -350,7 +375,8 @@ export class SnapshotWriter {
 
   /** The lowest that can hold what was written. */
   #format(): number {
-    if (this.#options.sealer !== undefined) return FORMAT
+    if (this.#markRecords > 0 || this.#batches.some((batch) => batch.hasStamps)) return FORMAT
+    if (this.#options.sealer !== undefined) return FORMAT_SEALED
     if (this.#batches.some((batch) => batch.hasOlderValues)) return FORMAT_CLEAR
     return this.#hidesEntries || this.#batches.some((batch) => batch.hasGrace) ? FORMAT_GRACE : FORMAT_PLAIN
   }
@@ -376,6 +402,7 @@ export class SnapshotWriter {
       storedBytes: this.#total.storedBytes,
       records: this.#records,
       crc: this.#total.crc,
+      ...(this.#markRecords === 0 ? {} : { markRecords: this.#markRecords }),
       ...(sealer === undefined ? {} : { sealedWith: sealer.sealedWith }),
     }
     await this.#pipe.add({

@@ -54,6 +54,8 @@ export const FrameType = {
   stage: 0x23,
   stageDrop: 0x24,
   peerProof: 0x25,
+  /** From feature level 7 on, as `heldMarks`. */
+  marks: 0x26,
   ask: 0x28,
   fetchTail: 0x29,
   syncBegin: 0x2a,
@@ -100,6 +102,7 @@ export const FrameType = {
   compared: 0xab,
   syncHeld: 0xac,
   silent: 0xad,
+  heldMarks: 0xae,
 
   vote: 0xb0,
   contacted: 0xb2,

@@ -61,6 +61,12 @@ export const Opcode = {
   extendLock: 0x2b,
   /** Lists the locks of one partition. */
   locks: 0x2c,
+  /** Invalidates tags in many partitions of one node (wire/searches.ts). Version 7, as the next two. */
+  invalidateTags: 0x2d,
+  /** Tells which partitions have keys that match a pattern. */
+  findPattern: 0x2e,
+  /** Tells which partitions have keys with a prefix. */
+  findPrefix: 0x2f,
   /** Deletes an entry and returns its value. Version 4. */
   getAndDelete: 0x30,
   /** Changes the expiry of an entry and returns its value. Version 4. */
@@ -171,6 +177,8 @@ export const ROLES_VERSION = 5
 /** Longest time to live, in milliseconds: 100 years. */
 export const TTL_MS_MAX: number = 100 * 365.25 * 86_400_000
 export const TAGS_MAX: number = 64
+/** Most tags of one INVALIDATE_TAGS. */
+export const INVALIDATED_TAGS_MAX: number = 1024
 export const TAG_BYTES_MAX: number = 256
 
 /**
@@ -184,6 +192,8 @@ export class Operation {
   roles: RoleTags
   /** Reads: one of the tags that it names has made the entry stale. Set when the entry is looked up. */
   isStaleByTag = false
+  /** Reads: the mark of a tag that it names has made the entry stale or absent. Set likewise. */
+  isMarked = false
   opcode = 0
   flags = 0
   /** Milliseconds; 0: the stream's timeout. */
@@ -250,7 +260,7 @@ export class Operation {
   patternEnd = 0
   /**
    * Atomic: number of operations that follow; `readOperation` reads them one by one. Publish: number of messages in
-   * [valueStart, valueEnd). Watch: number of positions there. Locks: how many to pass over.
+   * [valueStart, valueEnd). Watch: number of positions there. Searches: of partitions. Locks: how many to pass over.
    */
   count = 0
 
@@ -423,6 +433,18 @@ export function readOperation(r: ByteReader, op: Operation): void {
       op.graceMs = r.varint()
       readTags(r, op)
       return
+    case Opcode.invalidateTags:
+      op.regionId = r.varint()
+      readNumbers(r, op, 2)
+      op.graceMs = r.varint()
+      readTags(r, op, INVALIDATED_TAGS_MAX)
+      return
+    case Opcode.findPattern:
+    case Opcode.findPrefix:
+      op.regionId = r.varint()
+      readNumbers(r, op, 2)
+      readPattern(r, op)
+      return
     case Opcode.publish:
       readTarget(r, op)
       readMessages(r, op)
@@ -445,7 +467,7 @@ export function readOperation(r: ByteReader, op: Operation): void {
       op.leaseMs = r.varint()
       op.mode = r.uint8()
       readKey(r, op)
-      readPositions(r, op)
+      readNumbers(r, op, 4)
       return
     case Opcode.lock:
     case Opcode.unlock:
@@ -498,12 +520,12 @@ function readCondition(r: ByteReader, op: Operation): void {
   op.conditionSequence = r.varint()
 }
 
-function readTags(r: ByteReader, op: Operation): void {
+function readTags(r: ByteReader, op: Operation, countMax = TAGS_MAX): void {
   op.tagCount = 0
   if (!(op.flags & Flag.tags)) return
   const count = r.varint()
-  if (count > TAGS_MAX)
-    throw new CacheError('PROTOCOL_ERROR', `${count} tags; at most ${TAGS_MAX} are allowed`)
+  if (count > countMax)
+    throw new CacheError('PROTOCOL_ERROR', `${count} tags; at most ${countMax} are allowed`)
   op.tagsStart = r.at
   for (let i = 0; i < count; i++) {
     const bytes = r.varint()
@@ -531,10 +553,9 @@ export function* tagRanges(
   }
 }
 
-/** The tags of an operation, each byte as one character. */
-export function* tagsOf(op: Operation, body: Uint8Array): Generator<string> {
-  for (const { start, end } of tagRanges(op, body))
-    yield Buffer.from(body.buffer, body.byteOffset + start, end - start).toString('latin1')
+/** The tags of an operation, as views of its body. */
+export function* tagViews(op: Operation, body: Uint8Array): Generator<Uint8Array> {
+  for (const { start, end } of tagRanges(op, body)) yield body.subarray(start, end)
 }
 
 /** Who wants or has a lock, and what is asked for. */
@@ -563,11 +584,11 @@ function readMessages(r: ByteReader, op: Operation): void {
   op.valueEnd = r.at
 }
 
-/** Each position is four numbers. */
-function readPositions(r: ByteReader, op: Operation): void {
+/** A list whose items are `width` numbers each. */
+function readNumbers(r: ByteReader, op: Operation, width: number): void {
   op.count = r.varint()
   op.valueStart = r.at
-  for (let left = 4 * op.count; left > 0; left--) r.varint()
+  for (let left = width * op.count; left > 0; left--) r.varint()
   op.valueEnd = r.at
 }
 

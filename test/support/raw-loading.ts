@@ -74,9 +74,14 @@ export function invalidate(
 }
 
 /** Reads the entry, unless one of these tags was invalidated since it was created. */
-export function getWithTags(client: RawClient, key: string, tags: readonly string[]): Promise<RawResult> {
+export function getWithTags(
+  client: RawClient,
+  key: string,
+  tags: readonly string[],
+  flags: number = ReadCode.linearizable << 2,
+): Promise<RawResult> {
   return client.request((w) => {
-    writeOperationStart(w, Opcode.get, Flag.tags | (ReadCode.linearizable << 2), 0)
+    writeOperationStart(w, Opcode.get, Flag.tags | flags, 0)
     target(w, key, 0)
     writeTags(w, tags)
   })

@@ -16,6 +16,7 @@ import {
   writeOperationStart,
   writeTarget,
 } from '../../src/wire/operations.ts'
+import { writeAsked } from '../../src/wire/searches.ts'
 
 /** Bytes of a REQUEST's header: type, two numbers, and a watermark below 128. */
 export const REQUEST_HEADER_BYTES = 10
@@ -116,6 +117,22 @@ export class RequestMaker {
         w.varint(this.#token())
         w.varint(integerBetween(random, 0, 1))
         return
+      case Opcode.invalidateTags:
+      case Opcode.findPattern:
+      case Opcode.findPrefix: {
+        const hasTags = opcode === Opcode.invalidateTags
+        writeOperationStart(w, opcode, durability | (hasTags ? Flag.tags : 0), timeoutMs)
+        w.varint(integerBetween(random, 0, this.#regions - 1))
+        const partitions = Array.from({ length: integerBetween(random, 1, this.#partitions) }, (_, i) => i)
+        writeAsked(w, partitions, () => integerBetween(random, 1, 2))
+        if (!hasTags) {
+          w.text(['', 'k', 'k1*'][integerBetween(random, 0, 2)] as string)
+          return
+        }
+        w.varint(integerBetween(random, 0, 1) * 300)
+        this.#tags()
+        return
+      }
       case Opcode.invalidate:
         writeOperationStart(w, opcode, Flag.tags, timeoutMs)
         w.varint(integerBetween(random, 0, this.#regions - 1))

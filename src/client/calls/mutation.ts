@@ -306,9 +306,7 @@ export function encodeTags(
   given: string | readonly string[],
   roles: readonly Uint8Array[] = [],
 ): Uint8Array | undefined {
-  const tags = typeof given === 'string' ? [given] : given
-  if (!Array.isArray(tags))
-    throw new CacheError('INVALID_ARGUMENT', 'tags must be a text or an array of texts')
+  const tags = listOfTags(given)
   if (tags.length + roles.length === 0) return undefined
   const unique = new Set(tags)
   if (unique.size + roles.length > TAGS_MAX)
@@ -320,13 +318,24 @@ export function encodeTags(
   w.varint(unique.size + roles.length)
   for (const role of roles) w.blob(role)
   for (const tag of unique) {
-    const bytes = typeof tag === 'string' ? Buffer.byteLength(tag) : 0
-    if (bytes === 0 || bytes > TAG_BYTES_MAX) {
-      throw new CacheError('INVALID_ARGUMENT', `a tag must be a text of 1 to ${TAG_BYTES_MAX} bytes`)
-    }
+    checkTag(tag)
     w.text(tag)
   }
   return w.toBytes()
+}
+
+/** @throws CacheError INVALID_ARGUMENT */
+export function listOfTags(given: string | readonly string[]): readonly string[] {
+  if (typeof given === 'string') return [given]
+  if (Array.isArray(given)) return given
+  throw new CacheError('INVALID_ARGUMENT', 'tags must be a string or an array of strings')
+}
+
+/** @throws CacheError INVALID_ARGUMENT */
+export function checkTag(tag: unknown): void {
+  const bytes = typeof tag === 'string' ? Buffer.byteLength(tag) : 0
+  if (bytes === 0 || bytes > TAG_BYTES_MAX)
+    throw new CacheError('INVALID_ARGUMENT', `a tag must be a string of 1 to ${TAG_BYTES_MAX} bytes`)
 }
 
 function isVersion(version: unknown): version is { partitionEpoch: number; sequence: number } {

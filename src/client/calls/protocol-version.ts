@@ -11,6 +11,8 @@ export const TELLING_VERSION: number = 4
 export const SECURITY_VERSION: number = 5
 /** From this version on values can be stored in another form, scans can list all keys, and LEASE takes tags. */
 export const REWRITE_VERSION: number = 6
+/** From this version on one operation searches many partitions of a node. */
+export const SEARCH_VERSION: number = 7
 
 /** @throws CacheError UNSUPPORTED if the node is too old, UNAVAILABLE if its release is not known yet. */
 export function needVersion(needed: number, link: Link): void {

@@ -47,6 +47,8 @@ export class NearCache implements NearStore {
   readonly #stalenessMs: number
   /** Rises with each write of the client to a key with this hash. */
   readonly #marks = new Uint32Array(MARKS)
+  /** Counts as part of each mark. */
+  #generation = 0
 
   constructor(parts: NearCacheParts) {
     const { entriesMax, bytesMax, stalenessMs } = parts.settings
@@ -150,7 +152,7 @@ export class NearCache implements NearStore {
 
   /** The state of a key before it is asked for. The answer is kept only if the client has not written it since. */
   markOf(key: string): number {
-    return this.#marks[markIndex(key)] as number
+    return (this.#marks[markIndex(key)] as number) + this.#generation
   }
 
   /** Keeps an answer. The value belongs to whoever asked. */
@@ -189,28 +191,13 @@ export class NearCache implements NearStore {
 
   /** The client changes many keys, or has done so. */
   wroteMany(): void {
-    this.#bumpMarks()
+    this.wroteSome()
     this.#entries.clear()
   }
 
-  /**
-   * The client invalidates these tags, or has done so. Streams that have ended do not tell of it.
-   * @returns the tags of dropped entries
-   */
-  invalidated(tags: readonly string[]): Set<string> {
-    this.#bumpMarks()
-    const found = new Set<string>()
-    for (const entry of [...this.#entries.values()]) {
-      const own = entry.tags.filter((tag) => tags.includes(tag))
-      if (own.length === 0) continue
-      for (const tag of own) found.add(tag)
-      this.drop(entry)
-    }
-    return found
-  }
-
-  #bumpMarks(): void {
-    for (let i = 0; i < MARKS; i++) this.#marks[i] = (this.#marks[i] as number) + 1
+  /** The client changes keys that it can't name. No answer that is under way is kept. */
+  wroteSome(): void {
+    this.#generation++
   }
 
   /** Gives an entry the new value that its node sent. */

@@ -13,6 +13,7 @@ import { NearCache } from './near-cache.ts'
 import type { NearEntry } from './near-entry.ts'
 import type { NearSettings } from './near-options.ts'
 import { NearStream } from './near-stream.ts'
+import { TaggedEntries } from './tagged-entries.ts'
 
 /**
  * What `cache.on('invalidation')` tells: entries of this client's near cache were dropped or replaced.
@@ -59,6 +60,7 @@ export class NearCaches {
   /** By name of the region. */
   readonly #caches = new Map<string, NearCache>()
   readonly #streams = new Map<NearStream, NearConnection>()
+  readonly #tagged = new TaggedEntries()
   /** Events of this event-loop turn that concern many entries. */
   readonly #toldInTurn = new Set<string>()
   readonly #beat: SleepingTimer
@@ -115,6 +117,7 @@ export class NearCaches {
     const stream =
       another ??
       new NearStream({
+        tagged: this.#tagged,
         sentMs: (atMs) => (this.#trustsFromSend ? atMs : clock.monotonicMs()),
         events: {
           changed: (entry) => this.#tell('key', entry.fence.regionId, { key: entry.key }),
@@ -154,11 +157,17 @@ export class NearCaches {
     if (before > 0) this.#ports.listener()?.({ kind: 'clear', region: region.name, source: 'client' })
   }
 
-  /** The client invalidates tags, or has done so. */
+  /** The client invalidates tags, or has done so. Streams that have ended do not tell of it. */
   invalidated(region: RegionHandle, tags: readonly string[]): void {
+    const cache = this.#caches.get(region.name)
+    if (cache === undefined) return
+    cache.wroteSome()
+    const isOfRegion = (entry: NearEntry): boolean => entry.store === cache
+    // An entry may have several of the tags. Each of them is reported, after all are dropped.
+    const found = [...new Set(tags)].filter((tag) => this.#tagged.find(tag, isOfRegion).length > 0)
+    for (const tag of found) for (const entry of this.#tagged.find(tag, isOfRegion)) cache.drop(entry)
     const listener = this.#ports.listener()
-    for (const tag of this.#caches.get(region.name)?.invalidated(tags) ?? [])
-      listener?.({ kind: 'tag', region: region.name, tag, source: 'client' })
+    for (const tag of found) listener?.({ kind: 'tag', region: region.name, tag, source: 'client' })
   }
 
   close(): void {

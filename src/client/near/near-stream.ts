@@ -13,6 +13,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import { beginFrame, FrameType, finishFrame } from '../../wire/frames.ts'
 import { KEEPS_NOTHING, type Kept, readKept, readTagList, Status } from '../../wire/results.ts'
 import type { AnswerSource, Fence, NearEntry } from './near-entry.ts'
+import type { TaggedEntries } from './tagged-entries.ts'
 
 /** What happened to answers, for `cache.on('invalidation')`. */
 export interface NearEvents {
@@ -33,6 +34,8 @@ export interface Replacement {
 
 export interface NearStreamOptions {
   readonly events: NearEvents
+  /** Shared by all streams. */
+  readonly tagged: TaggedEntries
   /** From when an answer is trusted whose request was sent at this time. */
   sentMs(atMs: number): number
   /** Stores the new value. @returns false if the entry can't have it */
@@ -58,8 +61,6 @@ export class NearStream implements AnswerSource {
   readonly #entries = new Map<number, NearEntry>()
   /** By region, then by partition. */
   readonly #fences = new Map<number, Map<number, Fence>>()
-  /** Entries by region and tag. */
-  readonly #tagged = new Map<string, Set<NearEntry>>()
   readonly #used: NearEntry[] = []
   /** Changes that the node has told, and how many of them it knows to be applied. */
   #told = 0
@@ -169,12 +170,7 @@ export class NearStream implements AnswerSource {
     entry.fence.entries++
     entry.next = this.#entries.get(entry.record)
     this.#entries.set(entry.record, entry)
-    for (const tag of entry.tags) {
-      const id = tagId(entry.fence.regionId, tag)
-      const entries = this.#tagged.get(id)
-      if (entries === undefined) this.#tagged.set(id, new Set([entry]))
-      else entries.add(entry)
-    }
+    this.#options.tagged.add(entry)
   }
 
   /** The entry has left its store. */
@@ -188,7 +184,7 @@ export class NearStream implements AnswerSource {
       for (let other = first; other !== undefined; other = other.next)
         if (other.next === entry) other.next = entry.next
     }
-    this.#untag(entry)
+    this.#options.tagged.remove(entry)
   }
 
   /** The entry was read, and is not in the next report yet. If that is full, it may be in the one after it. */
@@ -224,7 +220,7 @@ export class NearStream implements AnswerSource {
     for (let entry = this.#entries.get(record); entry !== undefined; ) {
       const { next } = entry
       this.#options.events.changed(entry)
-      this.#untag(entry)
+      this.#options.tagged.remove(entry)
       // Two keys may share a record: the other one is read again.
       if (!this.#options.replace(entry, replacement)) entry.store.drop(entry)
       entry = next
@@ -247,19 +243,11 @@ export class NearStream implements AnswerSource {
   }
 
   #invalidated(partition: number, regionId: number, tag: string): void {
-    const entries = [...(this.#tagged.get(tagId(regionId, tag)) ?? [])]
-    const dropped = entries.filter((entry) => entry.fence.partition === partition)
+    const isConcerned = ({ fence }: NearEntry): boolean =>
+      fence.partition === partition && fence.regionId === regionId && fence.stream === this
+    const dropped = this.#options.tagged.find(tag, isConcerned)
     for (const entry of dropped) entry.store.drop(entry)
     if (dropped.length > 0) this.#options.events.invalidated(regionId, tag)
-  }
-
-  #untag(entry: NearEntry): void {
-    for (const tag of entry.tags) {
-      const id = tagId(entry.fence.regionId, tag)
-      const entries = this.#tagged.get(id)
-      entries?.delete(entry)
-      if (entries?.size === 0) this.#tagged.delete(id)
-    }
   }
 }
 
@@ -268,8 +256,4 @@ function toldFrame(changes: number): Uint8Array {
   beginFrame(w, FrameType.told)
   w.varint(changes)
   return finishFrame(w)
-}
-
-function tagId(regionId: number, tag: string): string {
-  return `${regionId} ${tag}`
 }

@@ -92,7 +92,7 @@ class Reencryption {
     this.#rate = rate
     this.#onProgress = onProgress
     this.#entries = new EntryReencryption(calls, codec, options, encryptPlain)
-    this.#scan = thoroughScan(calls, 'reencrypt', pattern, options, REWRITE_VERSION)
+    this.#scan = thoroughScan(calls, pattern, options, REWRITE_VERSION)
     this.#done = { cursor: this.#scan.cursor, share: this.#scan.share }
     this.#startShare = this.#done.share
     this.#startMs = calls.starter.core.clock.nowMs()

@@ -126,6 +126,7 @@ export class PeerLink {
       case FrameType.syncHeld:
       case FrameType.compared:
       case FrameType.silent:
+      case FrameType.heldMarks:
         this.#handler.answered(this, body)
         return
       default:

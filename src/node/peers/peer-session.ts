@@ -144,6 +144,7 @@ export class PeerSession implements FrameHandler {
       case FrameType.syncEnd:
       case FrameType.compare:
       case FrameType.silence:
+      case FrameType.marks:
         if (this.#receiver === undefined) throw new CacheError('PROTOCOL_ERROR', 'a question before RESUME')
         this.#ports.dataPlane()?.replicator.peerAsked(this.#receiver, body)
         return

@@ -18,6 +18,7 @@ import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
 import type { Random } from '../../kernel/random.ts'
+import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import type { Observer } from '../../observability/observer.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
@@ -45,6 +46,7 @@ export interface SnapshotKeeperPorts {
   readonly random: Random
   readonly log: Log
   readonly observer: Observer
+  readonly brokenRules?: BrokenRules | undefined
   plane(): DataPlane | undefined
   /** Loading is complete; called again when less of the loaded data is left. */
   loaded(partitions: readonly LoadedPosition[]): void
@@ -319,7 +321,8 @@ export class SnapshotKeeper {
     const library = this.#library
     if (library === undefined || plane === undefined || this.#mustWait(plane)) return false
     if (!isLast) await library.tidy()
-    const source = sourceOf(plane)
+    const marks = keeps(this.#ports.brokenRules, 'snapshot-has-marks') ? plane.engine.marks : undefined
+    const source = { ...sourceOf(plane), marks }
     const content = contentOf(source)
     if (content === this.#content || content === '') return this.#recovered()
     const begunMs = clock.monotonicMs()
@@ -398,13 +401,11 @@ function sourceOf(plane: DataPlane): SnapshotSource {
 
 /** Changes whenever a snapshot would. Empty: there is nothing to write. */
 function contentOf(source: SnapshotSource): string {
-  return source
-    .partitions()
-    .map((partition) => {
-      const { lastEpoch = 0, lastSequence = 0 } = source.position(partition) ?? {}
-      return `${partition}/${lastEpoch}/${lastSequence}`
-    })
-    .join(' ')
+  const positions = source.partitions().map((partition) => {
+    const { lastEpoch = 0, lastSequence = 0 } = source.position(partition) ?? {}
+    return `${partition}/${lastEpoch}/${lastSequence}`
+  })
+  return positions.length === 0 ? '' : `${positions.join(' ')} ${source.marks?.changes}`
 }
 
 /** Number of newest snapshots that contain `fulls` full ones and the increments that build on them. */

@@ -108,6 +108,8 @@ class Loader {
     string,
     { readonly partition: number; readonly error: CacheError; count: number }
   >()
+  /** By snapshot: settles once its marks of tags are merged. */
+  readonly #marks = new Map<string, Promise<void>>()
   /** Partitions that are in a snapshot but could not be read from any. */
   failed = 0
 
@@ -173,6 +175,10 @@ class Loader {
     if (!roles.beginLoading(partition)) return undefined
     try {
       // Does not wait for a disk that hangs: its later results are ignored.
+      // Without its marks, the entries of a snapshot could pass for newer than an invalidation (R129).
+      const marks = this.#marks.get(id) ?? library.loadMarks(id, engine.marks)
+      this.#marks.set(id, marks)
+      await Promise.race([marks, this.#aborted])
       const read = await Promise.race([
         library.loadInto(id, partition, engine, {
           nowMs: clock.wallMs(),

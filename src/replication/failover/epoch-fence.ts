@@ -8,6 +8,7 @@
 
 import { keeps } from '../../kernel/rule-switch.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
+import { FrameType } from '../../wire/frames.ts'
 import {
   ASKS_PER_FRAME,
   type Ask,
@@ -16,6 +17,8 @@ import {
   PositionStatus,
 } from '../../wire/replica-frames.ts'
 import type { LogReceiver } from '../followers/log-receiver.ts'
+import type { LogShipping } from '../followers/log-shipping.ts'
+import { markFrames } from '../followers/mark-frames.ts'
 import type { ClusterPort } from '../state/cluster-port.ts'
 import { foldDigest } from '../state/digests.ts'
 import type { NodeState } from '../state/node-state.ts'
@@ -25,6 +28,7 @@ import type { Roles } from './roles.ts'
 
 export interface EpochFenceParts extends NodeState {
   readonly roles: Roles
+  readonly shipping: LogShipping
   readonly cluster: ClusterPort
 }
 
@@ -42,6 +46,7 @@ export class EpochFence {
   readonly #anyLearnerCounts: boolean
   /** Test switch: adopts any epoch. */
   readonly #believesAll: boolean
+  readonly #sendsMarks: boolean
   /** By stream and partition. */
   readonly #early = new Map<LogReceiver, Map<number, Early>>()
 
@@ -50,9 +55,11 @@ export class EpochFence {
     this.#answersUnadopted = !keeps(parts.brokenRules, 'adopt-before-answer')
     this.#anyLearnerCounts = !keeps(parts.brokenRules, 'promote-only-whole')
     this.#believesAll = !keeps(parts.brokenRules, 'asked-epoch-confirmed')
+    this.#sendsMarks = keeps(parts.brokenRules, 'marks-before-positions')
   }
 
   answer(receiver: LogReceiver, asks: readonly Ask[]): void {
+    if (this.#sendsMarks) this.#sendMarks(receiver)
     receiver.send(encodePositions(asks.map((ask) => this.#answer(receiver, ask))))
   }
 
@@ -78,6 +85,13 @@ export class EpochFence {
         )
       while (due.length > 0) this.answer(receiver, due.splice(0, ASKS_PER_FRAME))
     }
+  }
+
+  /** This node may be the only one left that has a mark of the former primary (R125). */
+  #sendMarks(receiver: LogReceiver): void {
+    const since = Math.max(receiver.marksSent, this.#parts.shipping.peer(receiver.node)?.marksAcked ?? 0)
+    for (const frame of markFrames(this.#parts, FrameType.heldMarks, since)) receiver.send(frame)
+    receiver.marksSent = this.#parts.engine.marks.changes
   }
 
   #answer(receiver: LogReceiver, ask: Ask): Position {

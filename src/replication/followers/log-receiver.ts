@@ -45,6 +45,8 @@ export class LogReceiver {
   #closed = false
   /** Records applied since the stream began. */
   applied = 0
+  /** Changes of this node's marks that were sent back on this stream. */
+  marksSent = 0
 
   constructor(node: NodeIndex, stream: FrameStream, parts: LogReceiverParts) {
     this.node = node

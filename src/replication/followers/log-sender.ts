@@ -9,6 +9,7 @@
  * - A follower is sent its records in sequence order without a gap, or it is not `replicating`.
  * - At most `windowBytes` plus one frame are unacknowledged.
  * - Only an ACK or an answer raises `acked`, and never above what the peer applied under the present epoch (R18).
+ * - Each frame is preceded by all marks of tags that this node knows (R125).
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
@@ -30,6 +31,7 @@ import type { LogEnd } from '../state/log-end.ts'
 import type { NodeState } from '../state/node-state.ts'
 import type { SessionOutcomes } from '../state/operation-table.ts'
 import type { FollowerProgress, Replica } from '../state/replica.ts'
+import { markFrames } from './mark-frames.ts'
 
 export interface LogSenderParts extends NodeState {
   readonly log: ReplicationLog
@@ -59,6 +61,8 @@ class SentFrame {
   count = 0
   sentMs = 0
   stamp = 0
+  /** The changes of marks that preceded it. */
+  marks = 0
   partitions: Int32Array = new Int32Array(64)
   epochs: Uint32Array = new Uint32Array(64)
   sequences: Float64Array = new Float64Array(64)
@@ -114,6 +118,10 @@ export class LogSender {
   grantSentMs: number = Number.NEGATIVE_INFINITY
   /** Stamp of the newest acknowledged frame. */
   ackedStamp = 0
+  /** Changes of marks that the peer was sent, and that it has acknowledged. A process never loses them. */
+  #marksSent = 0
+  marksAcked = 0
+  readonly #resendsMarks: boolean
   /** Partitions for which the peer is to be asked for its position. */
   readonly #asks = new Set<Replica>()
   /** Sessions whose watermark the peer does not know yet. */
@@ -126,6 +134,7 @@ export class LogSender {
     this.#parts = parts
     this.#keepsAcks = !keeps(parts.brokenRules, 'acks-per-epoch')
     this.#heedsRefusals = keeps(parts.brokenRules, 'refusal-ends-lease')
+    this.#resendsMarks = keeps(parts.brokenRules, 'marks-resent')
     this.#windowBytes = windowBytes
   }
 
@@ -155,6 +164,7 @@ export class LogSender {
   start(stream: FrameStream, positions: readonly ReplicaPosition[]): ReadonlySet<Replica> {
     const touched = new Set<Replica>()
     this.#stream = stream
+    if (this.#resendsMarks) this.#marksSent = this.marksAcked
     this.#following = true
     this.#available = true
     this.lastAckMs = this.#parts.clock.monotonicMs()
@@ -257,13 +267,16 @@ export class LogSender {
   /** Sends a frame in order with the log. @returns whether there is a stream */
   send(message: Uint8Array): boolean {
     if (!this.#following || this.#stream === undefined) return false
+    this.#sendMarks(this.#stream)
     this.#stream.send(message)
     return true
   }
 
   /** As `send`, for the frame in the writer, which needs no memory of its own then. */
   sendWritten(w: ByteWriter): void {
-    if (this.#following && this.#stream !== undefined) sendFrame(this.#stream, w)
+    if (!this.#following || this.#stream === undefined) return
+    this.#sendMarks(this.#stream)
+    sendFrame(this.#stream, w)
   }
 
   /**
@@ -323,6 +336,7 @@ export class LogSender {
       done++
       this.grantSentMs = frame.sentMs
       this.ackedStamp = frame.stamp
+      this.marksAcked = frame.marks
       this.#inFlightBytes -= frame.bytes
       for (let i = 0; i < frame.count; i++) {
         const partition = frame.partitions[i] as number
@@ -530,7 +544,17 @@ export class LogSender {
     this.#sent.push(frame)
     this.lastSentMs = this.#parts.clock.monotonicMs()
     frame.sentMs = this.lastSentMs
-    if (this.#stream !== undefined) sendFrame(this.#stream, this.#w)
+    if (this.#stream === undefined) return
+    this.#sendMarks(this.#stream)
+    frame.marks = this.#marksSent
+    sendFrame(this.#stream, this.#w)
+  }
+
+  #sendMarks(stream: FrameStream): void {
+    const { changes } = this.#parts.engine.marks
+    if (this.#marksSent === changes) return
+    for (const frame of markFrames(this.#parts, FrameType.marks, this.#marksSent)) stream.send(frame)
+    this.#marksSent = changes
   }
 
   #countsEpoch(partitionEpoch: number, replica: Replica): boolean {

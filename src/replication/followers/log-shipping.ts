@@ -142,6 +142,19 @@ export class LogShipping {
     this.#flushEagerSoon()
   }
 
+  /** As `probe`, for every peer. */
+  probeAll(): void {
+    for (const peer of this.#peers) if (peer !== undefined) this.#probed.add(peer)
+    this.flushSoon()
+  }
+
+  /** Whether a peer that answered after `sinceMs` has not acknowledged a frame with a later stamp yet. */
+  isAwaited(stamp: number, sinceMs: number): boolean {
+    return this.#peers.some(
+      (peer) => peer?.linked === true && peer.ackedStamp <= stamp && peer.lastAckMs > sinceMs,
+    )
+  }
+
   /** Sends pending records to every peer at the end of this event-loop turn. */
   flushSoon(): void {
     for (const peer of this.#peers) if (peer !== undefined) this.#eager.add(peer)

@@ -47,6 +47,7 @@ export class Applier {
   readonly #kept: KeptAnswers | undefined
   readonly #sharesInvalidations: boolean
   readonly #hidesUntilRemoved: boolean
+  readonly #sparesHistory: boolean
   readonly reservedRemovals: ReservedRemovals = new ReservedRemovals()
   /** Entries removed by the last clear. */
   removed = 0
@@ -65,6 +66,7 @@ export class Applier {
   ) {
     this.#sharesInvalidations = keeps(brokenRules, 'invalidation-hides')
     this.#hidesUntilRemoved = keeps(brokenRules, 'hidden-until-removed')
+    this.#sparesHistory = keeps(brokenRules, 'match-outside-history')
     this.#regions = regions
     this.#fillLeases = clients?.fillLeases
     this.#kept = clients?.kept
@@ -197,14 +199,15 @@ export class Applier {
       this.#kept?.cleared(partition, regionId)
       return
     }
-    if (effect.kind === EffectKind.tagInvalidated) {
+    if (effect.kind === EffectKind.tagInvalidated || effect.kind === EffectKind.tagMatched) {
       if (!this.#sharesInvalidations && replica.role !== 'primary') return
       const tag = bytes.slice(keyStart, keyEnd)
       const { createdAtMs: timeMs, graceMs: graceMaxMs } = effect
       this.latestMs = timeMs
       const settled = this.#hidesUntilRemoved ? effect.settled : sequence - 1
-      engine.invalidate(partition, { regionId, tag, sequence, timeMs, graceMaxMs }, settled)
-      this.#fillLeases?.invalidated(partition, regionId, Buffer.from(tag).toString('latin1'))
+      const isMarked = effect.kind === EffectKind.tagMatched && this.#sparesHistory
+      engine.invalidate(partition, { regionId, tag, sequence, timeMs, graceMaxMs }, settled, isMarked)
+      if (!isMarked) this.#fillLeases?.invalidated(partition, regionId, tag)
       this.#kept?.invalidated(partition, regionId, tag)
       return
     }

@@ -12,6 +12,7 @@ export function fillDraft(draft: EntryDraft, effect: Effect, bytes: Uint8Array):
   draft.keyEnd = effect.keyEnd
   draft.codec = effect.codec
   draft.createdAtMs = effect.createdAtMs
+  draft.stamp = effect.stamp
   draft.expiresAtMs = effect.expiresAtMs
   draft.graceMs = effect.graceMs
   draft.valueEpoch = effect.valueEpoch

@@ -7,6 +7,7 @@
  * through the same code as its followers, so they cannot differ.
  */
 
+import { MARK_END } from '../../engine/engine.ts'
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { KEY_BYTES_MAX } from '../../kernel/key.ts'
@@ -28,6 +29,8 @@ export const EffectKind = {
   batch: 7,
   /** A tag was invalidated (feature `tagInvalidations`). Its key is the tag. */
   tagInvalidated: 8,
+  /** The same for a tag that has a mark (feature `tagMarks`). Logged only where entries carry the tag. */
+  tagMatched: 9,
 } as const
 const KIND_MAX = Math.max(...Object.values(EffectKind))
 
@@ -40,6 +43,8 @@ const IS_STAGED = 0x10
 const HAS_GRACE = 0x20
 /** Copies of entries and REWRITE only. Feature `valueVersions`. */
 const HAS_VALUE_VERSION = 0x40
+/** Feature `tagMarks`: before it, every stamp is 0. */
+const HAS_STAMP = 0x80
 
 /** Id of the client operation that caused an effect. */
 export interface OperationId {
@@ -62,6 +67,7 @@ export class Effect {
   keyEnd = 0
   codec = 0
   createdAtMs = 0
+  stamp = 0
   /** 0: never. */
   expiresAtMs = 0
   /** Set: the last part of the entry's life. Invalidated tag: the longest time that entries stay as stale ones. */
@@ -125,6 +131,7 @@ export function readEffect(r: ByteReader, effect: Effect): void {
       effect.expiresAtMs = readTime(r)
       return
     case EffectKind.tagInvalidated:
+    case EffectKind.tagMatched:
       effect.createdAtMs = readTime(r)
       effect.graceMs = readTime(r)
       effect.settled = r.uint48()
@@ -147,6 +154,8 @@ function readSet(r: ByteReader, effect: Effect, flags: number): void {
   if (effect.valueEpoch > EPOCH_MAX) {
     throw new CacheError('PROTOCOL_ERROR', `a value of the epoch ${effect.valueEpoch}`)
   }
+  effect.stamp = flags & HAS_STAMP ? r.varint() : 0
+  if (effect.stamp >= MARK_END) throw new CacheError('PROTOCOL_ERROR', `the stamp ${effect.stamp}`)
   effect.tagCount = 0
   if (flags & HAS_TAGS) {
     effect.tagCount = r.varint()
@@ -183,6 +192,8 @@ function readTime(r: ByteReader): number {
 export interface SetFields {
   readonly codec: number
   readonly createdAtMs: number
+  /** See engine/tag-marks.ts. Missing: 0. */
+  readonly stamp?: number
   readonly expiresAtMs: number
   readonly graceMs: number
   /** Copies of entries: the version of the value if it is older; epoch 0: it is not. */
@@ -223,11 +234,12 @@ export function writeSetStart(
   fields: SetFields,
   staged: boolean,
 ): void {
-  const { valueEpoch = 0, valueSequence = 0 } = fields
+  const { valueEpoch = 0, valueSequence = 0, stamp = 0 } = fields
   const flags =
     (fields.expiresAtMs > 0 ? HAS_EXPIRY : 0) |
     (fields.graceMs > 0 ? HAS_GRACE : 0) |
     (valueEpoch > 0 ? HAS_VALUE_VERSION : 0) |
+    (stamp > 0 ? HAS_STAMP : 0) |
     (fields.tagCount > 0 ? HAS_TAGS : 0) |
     (staged ? IS_STAGED : 0)
   writeEffectStart(w, EffectKind.set, id, number, flags)
@@ -240,6 +252,7 @@ export function writeSetStart(
     w.varint(valueEpoch)
     w.uint48(valueSequence)
   }
+  if (stamp > 0) w.varint(stamp)
   if (fields.tagCount > 0 && fields.tags !== undefined) {
     w.varint(fields.tagCount)
     w.varint(fields.tagsEnd - fields.tagsStart)
@@ -252,6 +265,28 @@ export function writeKey(w: ByteWriter, regionId: number, key: Uint8Array, start
   w.varint(regionId)
   w.varint(end - start)
   w.raw(key, start, end)
+}
+
+/**
+ * Writes the invalidation of a tag.
+ * @param staleMs how long entries stay as stale ones at most
+ * @param settled entries of invalidations up to this sequence are removed
+ */
+export function writeInvalidation(
+  w: ByteWriter,
+  kind: typeof EffectKind.tagInvalidated | typeof EffectKind.tagMatched,
+  id: OperationId | undefined,
+  regionId: number,
+  tag: Uint8Array,
+  timeMs: number,
+  staleMs: number,
+  settled: number,
+): void {
+  writeEffectStart(w, kind, id, Number.NaN)
+  writeKey(w, regionId, tag, 0, tag.length)
+  w.float64(timeMs)
+  w.float64(staleMs)
+  w.uint48(settled)
 }
 
 /** Whether an effect of the log stores the value that its entry had, in another form. */

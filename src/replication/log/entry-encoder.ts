@@ -15,6 +15,7 @@ export class EntryEncoder {
   readonly #fields: { -readonly [K in keyof SetFields]: SetFields[K] } = {
     codec: 0,
     createdAtMs: 0,
+    stamp: 0,
     expiresAtMs: 0,
     graceMs: 0,
     valueEpoch: 0,
@@ -76,6 +77,7 @@ export class EntryEncoder {
     const fields = this.#fields
     fields.codec = engine.codec(e)
     fields.createdAtMs = engine.createdAtMs(e)
+    fields.stamp = engine.stamp(e)
     fields.expiresAtMs = engine.expiresAtMs(e)
     fields.graceMs = engine.graceMs(e)
     fields.valueEpoch = engine.hasOlderValue(e) ? engine.valueEpoch(e) : 0

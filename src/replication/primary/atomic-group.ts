@@ -33,6 +33,7 @@ interface Changed {
   readonly counter: number
   readonly expiresAtMs: number
   readonly createdAtMs: number
+  readonly stamp?: number
   readonly graceMs: number
   /** Where the value is: in the entry, or in the group that set it. A counter's is `counter`. */
   readonly value: EntryIndex | Uint8Array
@@ -304,6 +305,7 @@ export class AtomicGroup {
     const fields: SetFields = {
       codec: isSet ? op.codec : Codec.counter,
       createdAtMs: keep ? before.createdAtMs : nowMs,
+      stamp: keep ? (before.stamp ?? 0) : this.#parts.engine.marks.highest,
       expiresAtMs: keep ? keptMs : ttlExpiryMs,
       graceMs: keep ? before.graceMs : 0,
       tagCount: isSet ? op.tagCount : 0,
@@ -415,6 +417,7 @@ export class AtomicGroup {
       counter,
       expiresAtMs: engine.expiresAtMs(entry),
       createdAtMs: engine.createdAtMs(entry),
+      stamp: engine.stamp(entry),
       graceMs: engine.graceMs(entry),
       value: entry,
     }

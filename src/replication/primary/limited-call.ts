@@ -53,6 +53,7 @@ export function decideLimitedCall(
   const fields = {
     codec: Codec.bytes,
     createdAtMs: nowMs,
+    stamp: engine.marks.highest,
     expiresAtMs: state.endMs(call),
     graceMs: 0,
     tagCount: 0,

@@ -44,14 +44,18 @@ export interface VotersPort extends ClusterPort {
 /** Proof that no other node was primary when the value was read. */
 export type Assurance = 'round' | 'lease'
 
-/** An answer that waits until a quorum confirms that this node is still primary. */
-interface Unconfirmed {
-  readonly outcome: Outcome
+/** A request to confirm that this node is still primary. */
+export interface Round {
   /** Frames with a later stamp were sent after the request arrived. */
   readonly stamp: number
   readonly arrivedMs: number
   /** The voters' round that confirms it, once requested. */
   votersRound: number | undefined
+}
+
+/** An answer that waits for its round. */
+interface Unconfirmed extends Round {
+  readonly outcome: Outcome
 }
 
 const RECENT_MS = 600
@@ -62,6 +66,8 @@ export class LinearizableReads {
   /** In order of arrival. */
   readonly #unconfirmed = new Map<Replica, Unconfirmed[]>()
   #waiting = 0
+  /** Rounds of all partitions, and whom to tell when they may be confirmed. */
+  readonly #rounds = new Map<Round, () => void>()
   /** The end of the last suspension that `wasSuspended` reported. */
   #lookedMs = Number.NEGATIVE_INFINITY
   /** The last round that a majority of the voters answered. */
@@ -90,7 +96,7 @@ export class LinearizableReads {
   }
 
   get waiting(): number {
-    return this.#waiting
+    return this.#waiting + this.#rounds.size
   }
 
   /** Whether no other node can be primary of the partition in this event-loop turn, by the clocks of this machine. */
@@ -168,8 +174,35 @@ export class LinearizableReads {
     if (!this.#confirmsAfterArrival) this.check()
   }
 
+  /**
+   * Sends every peer a frame, for a request that concerns many partitions.
+   * @param advanced called after each acknowledgement, and every now and then, until `endRound`
+   */
+  beginRound(advanced: () => void): Round {
+    const { stamps, clock, outcomes } = this.#parts
+    const round: Round = { stamp: stamps.next(), arrivedMs: clock.monotonicMs(), votersRound: undefined }
+    this.#rounds.set(round, advanced)
+    outcomes.confirmAll()
+    return round
+  }
+
+  /** Whether no other node was primary of the partition when the round began. */
+  confirms(round: Round, replica: Replica): boolean {
+    if (replica.quorum === 1) return this.#isConfirmedByVoters(round, this.#parts.cluster.voterContactMs())
+    let confirmed = 1
+    for (const member of replica.members)
+      if (hasAdopted(member) && (this.#parts.shipping.peer(member.node)?.ackedStamp ?? 0) > round.stamp)
+        confirmed++
+    return confirmed >= replica.quorum
+  }
+
+  endRound(round: Round): void {
+    this.#rounds.delete(round)
+  }
+
   /** To be called after acknowledgements or answers of voters: waiting answers may be confirmed. */
   check(): void {
+    if (this.#rounds.size > 0) for (const advanced of this.#rounds.values()) advanced()
     for (const [replica, waiting] of this.#unconfirmed) {
       const confirmed = replica.role === 'primary' ? this.#countConfirmed(replica, waiting) : waiting.length
       if (confirmed === 0) continue
@@ -254,7 +287,7 @@ export class LinearizableReads {
     return count
   }
 
-  #isConfirmedByVoters(one: Unconfirmed, contactMs: number): boolean {
+  #isConfirmedByVoters(one: Round, contactMs: number): boolean {
     // The other members may have left the set while it waited.
     one.votersRound ??= this.#askVoters()
     return one.votersRound === undefined ? contactMs > one.arrivedMs : one.votersRound <= this.#votersRound

@@ -33,4 +33,10 @@ export class PendingOutcomes {
     this.#sweep.wake()
     this.#shipping.probe(replica)
   }
+
+  /** As `confirm`, for all partitions. */
+  confirmAll(): void {
+    this.#sweep.wake()
+    this.#shipping.probeAll()
+  }
 }

@@ -16,14 +16,13 @@ import { isSupported } from '../../topology/feature-levels/features.ts'
 import type { Durability, RegionRecord } from '../../topology/topology.ts'
 import {
   Codec,
-  DurabilityCode,
   Flag,
   hasInlineValue,
   hasUploadedValue,
   Opcode,
   type Operation,
   tagRanges,
-  tagsOf,
+  tagViews,
 } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
@@ -34,6 +33,7 @@ import {
   type OperationId,
   type SetFields,
   writeEffectStart,
+  writeInvalidation,
   writeKey,
   writeSetStart,
 } from '../log/effects.ts'
@@ -53,6 +53,7 @@ import type { PendingOutcomes } from './pending-outcomes.ts'
 import { rewrittenFields } from './rewritten-entry.ts'
 import type { TagSweeps } from './tag-sweeps.ts'
 import { ToldSink } from './told-sink.ts'
+import { durabilityOf, requireWritable } from './write-admission.ts'
 import { checkSum } from './write-limits.ts'
 
 export interface PrimaryParts extends NodeState {
@@ -95,11 +96,13 @@ export class Primary {
   readonly #log: ReplicationLog
   /** Test switch: retries are answered at once. */
   readonly #answersRetriesEarly: boolean
+  readonly #rewriteKeepsStamp: boolean
   readonly #value: ByteWriter = new ByteWriter(64)
   readonly #valueReader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #fields: { -readonly [K in keyof SetFields]: SetFields[K] } = {
     codec: 0,
     createdAtMs: 0,
+    stamp: 0,
     expiresAtMs: 0,
     graceMs: 0,
     tagCount: 0,
@@ -112,6 +115,7 @@ export class Primary {
     this.#parts = parts
     this.#log = parts.log
     this.#answersRetriesEarly = !keeps(parts.brokenRules, 'retry-waits-for-commit')
+    this.#rewriteKeepsStamp = keeps(parts.brokenRules, 'rewrite-keeps-stamp')
   }
 
   /**
@@ -169,23 +173,7 @@ export class Primary {
 
   #admit(replica: Replica, region: RegionRecord, op: Operation): Durability {
     const durability = durabilityOf(op.durability, region)
-    if (durability === 'one' && this.#parts.quarantine.mayBeReplaced(replica)) {
-      throw new CacheError('UNAVAILABLE', 'this node has lost contact with the cluster: use another node')
-    }
-    if (replica.frozen) {
-      throw new CacheError('UNAVAILABLE', 'the partition is moving to another node: try again')
-    }
-    const available = this.#parts.shipping.available(replica)
-    const needed =
-      durability === 'one'
-        ? 1
-        : Math.max(region.minInSync, durability === 'all' ? replica.members.length + 1 : replica.quorum)
-    if (available < needed) {
-      throw new CacheError(
-        'NOT_ENOUGH_REPLICAS',
-        `${durability} needs ${needed} replicas in sync and ${available} can be reached: bring nodes back, or write with a lower durability`,
-      )
-    }
+    requireWritable(this.#parts, replica, region, durability)
     const adds =
       hasInlineValue(op.opcode) ||
       hasUploadedValue(op.opcode) ||
@@ -260,7 +248,7 @@ export class Primary {
       case Opcode.fillUploaded:
         if (
           op.token > 0 &&
-          !this.#parts.fillLeases.mayFill(replica.partition, hash, op.token, tagsOf(op, body))
+          !this.#parts.fillLeases.mayFill(replica.partition, hash, op.token, tagViews(op, body))
         )
           this.#nothing(replica, outcome)
         else if (!this.#holds(op, entry)) this.#showFailed(replica, op, entry, outcome)
@@ -274,8 +262,7 @@ export class Primary {
       case Opcode.rewrite:
       case Opcode.rewriteUploaded:
         if (freshness === Freshness.gone || !this.#holds(op, found)) this.#nothing(replica, outcome)
-        else
-          this.#store(replica, region, request, id, outcome, rewrittenFields(engine, found, op.codec), nowMs)
+        else this.#store(replica, region, request, id, outcome, this.#rewritten(found, op.codec), nowMs)
         return
       case Opcode.delete:
         if (!this.#holds(op, entry)) {
@@ -309,6 +296,12 @@ export class Primary {
     }
   }
 
+  #rewritten(entry: EntryIndex, codec: number): SetFields {
+    const { engine } = this.#parts
+    const fields = rewrittenFields(engine, entry, codec)
+    return this.#rewriteKeepsStamp ? fields : { ...fields, stamp: engine.marks.highest }
+  }
+
   #holds(op: Operation, entry: EntryIndex | undefined): boolean {
     return conditionHolds(this.#parts.engine, op, entry)
   }
@@ -340,16 +333,18 @@ export class Primary {
   ): void {
     const { op, body } = request
     const fields = this.#fields
-    const ageMs =
+    const { engine, fillLeases } = this.#parts
+    const load =
       op.token > 0 && isFill(op)
-        ? this.#parts.fillLeases.ageMs(
+        ? fillLeases.begun(
             replica.partition,
-            this.#parts.engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd),
+            engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd),
             op.token,
           )
-        : 0
+        : undefined
     fields.codec = op.codec
-    fields.createdAtMs = Math.max(0, nowMs - ageMs)
+    fields.createdAtMs = Math.max(0, nowMs - (load?.ageMs ?? 0))
+    fields.stamp = load?.stamp ?? engine.marks.highest
     const ttlMs = op.ttlMs < 0 ? region.ttlMs : op.ttlMs
     fields.graceMs = isFill(op) && this.#knowsGrace() ? op.graceMs : 0
     fields.expiresAtMs = expiryOf(ttlMs, fields.graceMs, nowMs)
@@ -474,6 +469,7 @@ export class Primary {
     const fields = this.#fields
     fields.codec = Codec.counter
     fields.createdAtMs = nowMs
+    fields.stamp = engine.marks.highest
     fields.expiresAtMs = expiryOf(op.ttlMs < 0 ? region.ttlMs : op.ttlMs, 0, nowMs)
     fields.graceMs = 0
     fields.tagCount = 0
@@ -490,6 +486,7 @@ export class Primary {
       engine.copyValue(entry, value)
       sum = this.#valueReader.reset(value.bytes, 0, 8).float64() + op.by
       fields.createdAtMs = engine.createdAtMs(entry)
+      fields.stamp = engine.stamp(entry)
       fields.expiresAtMs = engine.expiresAtMs(entry)
       fields.graceMs = engine.graceMs(entry)
     }
@@ -529,7 +526,7 @@ export class Primary {
     outcome.number = applier.removed
   }
 
-  /** Hides the entries that carry one of the tags, and removes them later (R52). */
+  /** INVALIDATE: hides the entries that carry one of the tags, and removes them later (R52). */
   #invalidate(
     replica: Replica,
     op: Operation,
@@ -545,9 +542,7 @@ export class Primary {
         throw reservedForOthers('some of the entries with these tags are')
     }
     tagSweeps.admit(replica, op.tagCount)
-    // Older invalidations, whose entries are removed.
-    const settled =
-      (engine.invalidations(replica.partition)?.pending[0]?.sequence ?? replica.lastSequence + 1) - 1
+    const settled = tagSweeps.settled(replica)
     const w = this.#log.effect
     w.clear()
     if (op.tagCount > 1) {
@@ -557,11 +552,8 @@ export class Primary {
     }
     const ownId = op.tagCount > 1 ? undefined : id
     for (const { start, end } of tagRanges(op, body)) {
-      writeEffectStart(w, EffectKind.tagInvalidated, ownId, NO_NUMBER)
-      writeKey(w, op.regionId, body, start, end)
-      w.float64(nowMs)
-      w.float64(op.graceMs)
-      w.uint48(settled)
+      const tag = body.subarray(start, end)
+      writeInvalidation(w, EffectKind.tagInvalidated, ownId, op.regionId, tag, nowMs, op.graceMs, settled)
     }
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
     tagSweeps.begin(replica)
@@ -667,22 +659,4 @@ function expiryOf(ttlMs: number, graceMs: number, nowMs: number): number {
 
 function isFill(op: Operation): boolean {
   return op.opcode === Opcode.fill || op.opcode === Opcode.fillUploaded
-}
-
-function durabilityOf(code: number, region: RegionRecord): Durability {
-  const durability = givenDurability(code, region)
-  return durability === 'one' && region.coherent === true ? 'quorum' : durability
-}
-
-function givenDurability(code: number, region: RegionRecord): Durability {
-  switch (code) {
-    case DurabilityCode.one:
-      return 'one'
-    case DurabilityCode.quorum:
-      return 'quorum'
-    case DurabilityCode.all:
-      return 'all'
-    default:
-      return region.durability
-  }
 }

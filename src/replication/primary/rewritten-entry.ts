@@ -17,6 +17,7 @@ export function rewrittenFields(engine: Engine, entry: EntryIndex, codec: number
   return {
     codec,
     createdAtMs: engine.createdAtMs(entry),
+    stamp: engine.stamp(entry),
     expiresAtMs: expiresAtMs === 0 ? endMs : Math.min(endMs, expiresAtMs),
     graceMs: engine.graceMs(entry),
     valueEpoch: engine.keepsValueVersions ? engine.valueEpoch(entry) : 0,

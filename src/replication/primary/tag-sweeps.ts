@@ -76,15 +76,32 @@ export class TagSweeps {
     )
   }
 
+  /** Whether another invalidation may be logged. If not, it removes some entries of earlier ones. */
+  makeRoom(replica: Replica): boolean {
+    const pending = this.#parts.engine.invalidations(replica.partition)?.pending.length ?? 0
+    if (pending > PENDING_HIGH) this.#isHurried = true
+    if (pending < PENDING_MAX) return true
+    if (this.#sweep?.replica !== replica) this.#sweep = this.#oldest(replica)
+    this.#run(STEP_ENTRIES_MAX)
+    return false
+  }
+
+  /** The sequence up to which the entries of all invalidations are removed. */
+  settled(replica: Replica): number {
+    const oldest = this.#parts.engine.invalidations(replica.partition)?.pending[0]
+    return oldest === undefined ? replica.lastSequence : oldest.sequence - 1
+  }
+
   /** A tag was invalidated: removes its entries at once if they are few, otherwise later. */
   begin(replica: Replica): void {
-    const isFirst = this.#due.size === 0
-    this.#add(replica)
-    if (isFirst) {
-      this.#sweep = this.#next()
-      if (this.#sweep !== undefined && this.#sweep.entries.length <= AT_ONCE) this.#run(AT_ONCE)
+    const sweep = this.#due.has(replica) ? undefined : this.#oldest(replica, AT_ONCE + 1)
+    if (sweep !== undefined && sweep.entries.length <= AT_ONCE) {
+      for (const entry of sweep.entries) this.#settle(replica, entry)
+      this.#parts.engine.invalidations(replica.partition)?.settle(sweep.sequence)
+      if (this.settled(replica) === replica.lastSequence) return
     }
-    if (this.#due.size > 0) this.#steps.wake()
+    this.#add(replica)
+    this.#steps.wake()
   }
 
   /** Finds partitions whose former primary did not finish. */
@@ -137,19 +154,24 @@ export class TagSweeps {
   }
 
   #next(): Sweep | undefined {
-    const { engine } = this.#parts
     for (const replica of this.#due) {
-      const pending = this.#leads(replica) ? (engine.invalidations(replica.partition)?.pending ?? []) : []
-      const sequence = pending[0]?.sequence
-      if (sequence === undefined) {
-        this.#due.delete(replica)
-        continue
-      }
-      const tags = pending.filter((one) => one.sequence === sequence)
-      const entries = tags.flatMap(({ regionId, tag }) => engine.tagged(replica.partition, regionId, tag))
-      return { replica, sequence, entries, next: 0 }
+      const sweep = this.#oldest(replica)
+      if (sweep !== undefined) return sweep
+      this.#due.delete(replica)
     }
     return undefined
+  }
+
+  /** The sweep for the oldest pending invalidations. @param limit most entries of each tag */
+  #oldest(replica: Replica, limit?: number): Sweep | undefined {
+    const { engine } = this.#parts
+    const pending = this.#leads(replica) ? (engine.invalidations(replica.partition)?.pending ?? []) : []
+    const sequence = pending[0]?.sequence
+    if (sequence === undefined) return undefined
+    const entries = pending
+      .filter((one) => one.sequence === sequence)
+      .flatMap(({ regionId, tag }) => engine.tagged(replica.partition, regionId, tag, limit))
+    return { replica, sequence, entries, next: 0 }
   }
 
   #leads(replica: Replica): boolean {

@@ -6,7 +6,8 @@
  *   `SILENCE_MS`, and at the time limit of the load.
  * - Every write and delete of the key ends it, also if nothing is stored: the loaded value may be older (R49). Expiry
  *   and eviction do not.
- * - A value is refused if one of its tags was invalidated since the right was granted (R50).
+ * - A value is refused if one of its tags was invalidated since the right was granted: by a mark above the
+ *   stamp of the right (R127), or by INVALIDATE (R50).
  * - Only the token of the present right stores a value (R51).
  * - One client at a time has the right (R54).
  * - Rights exist in memory only. They end with the role of the primary, not with the partition's epoch (R55).
@@ -16,6 +17,7 @@
  * Bounds: `LEASES_MAX` rights, and `TAGS_MAX` invalidated tags for each. More invalidations end it.
  */
 
+import { type Engine, Freshness } from '../../engine/engine.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
@@ -36,16 +38,19 @@ interface FillLease {
   readonly key: Uint8Array
   readonly holder: object
   readonly grantedMs: number
+  /** The highest mark when it was granted. */
+  readonly stamp: number
   readonly endMs: number
   /** Without a sign of life the right ends then. */
   silentMs: number
-  /** Tags that were invalidated since it was granted. */
+  /** Tags of INVALIDATE since it was granted, each byte as one character. */
   readonly tags: string[]
   /** Answered once it ends. */
   readonly waiting: Set<Outcome>
 }
 
 export class FillLeases {
+  readonly #engine: Engine
   readonly #clock: Clock
   /** By partition, then by the hash of the key. */
   readonly #leases = new Map<number, Map<number, FillLease>>()
@@ -56,11 +61,13 @@ export class FillLeases {
   readonly #checksToken: boolean
   readonly #isExclusive: boolean
   readonly #datesLoads: boolean
+  readonly #stampsAtGrant: boolean
 
   readonly #expireSoon: () => void
 
   /** @param expireSoon has `expire` called every now and then, until it returns false */
-  constructor(clock: Clock, brokenRules: BrokenRules | undefined, expireSoon: () => void) {
+  constructor(engine: Engine, clock: Clock, brokenRules: BrokenRules | undefined, expireSoon: () => void) {
+    this.#engine = engine
     this.#clock = clock
     this.#expireSoon = expireSoon
     this.#endsOnWrite = keeps(brokenRules, 'write-ends-load')
@@ -68,6 +75,7 @@ export class FillLeases {
     this.#checksToken = keeps(brokenRules, 'load-needs-token')
     this.#isExclusive = keeps(brokenRules, 'one-load-at-a-time')
     this.#datesLoads = keeps(brokenRules, 'load-dated-by-grant')
+    this.#stampsAtGrant = keeps(brokenRules, 'load-stamped-at-grant')
   }
 
   get size(): number {
@@ -108,6 +116,7 @@ export class FillLeases {
       key: new Uint8Array(key),
       holder,
       grantedMs: nowMs,
+      stamp: this.#engine.marks.highest,
       endMs: nowMs + longestMs,
       silentMs: nowMs + SILENCE_MS,
       tags: [],
@@ -135,27 +144,38 @@ export class FillLeases {
   }
 
   /** Whether the holder of this token may store a value now. @param tags those of the value */
-  mayFill(partition: number, hash: number, token: number, tags: Iterable<string>): boolean {
+  mayFill(partition: number, hash: number, token: number, tags: Iterable<Uint8Array>): boolean {
     if (!this.#checksToken) return true
     const lease = this.#leases.get(partition)?.get(hash)
     if (lease?.token !== token || isOver(lease, this.#clock.monotonicMs())) return false
     return this.#isCurrent(lease, tags)
   }
 
-  #isCurrent(lease: FillLease, tags: Iterable<string>): boolean {
-    if (lease.tags.length === 0 || !this.#checksTags) return true
-    for (const tag of tags) if (lease.tags.includes(tag)) return false
+  #isCurrent(lease: FillLease, tags: Iterable<Uint8Array>): boolean {
+    const engine = this.#engine
+    const { regionId, key, stamp } = lease
+    if ((lease.tags.length === 0 && stamp === engine.marks.highest) || !this.#checksTags) return true
+    const nowMs = this.#clock.monotonicMs()
+    for (const tag of tags) {
+      if (lease.tags.length > 0 && lease.tags.includes(latin1(tag))) return false
+      const hash = engine.hashTag(regionId, tag, 0, tag.length)
+      if (engine.marks.freshness(hash, stamp, key, 0, key.length, nowMs) !== Freshness.fresh) return false
+    }
     return true
   }
 
   /**
-   * How long ago the right was granted, in whole milliseconds, if any tag of the region was invalidated since; else 0. The
-   * loaded value may be older than that invalidation (R57).
+   * When the load began. Its value may be older than invalidations since then (R57, R126).
+   * @returns `ageMs`: whole milliseconds since then if INVALIDATE named a tag of the region meanwhile, else 0
    */
-  ageMs(partition: number, hash: number, token: number): number {
+  begun(partition: number, hash: number, token: number): { ageMs: number; stamp: number } | undefined {
     const lease = this.#leases.get(partition)?.get(hash)
-    if (lease?.token !== token || lease.tags.length === 0 || !this.#datesLoads) return 0
-    return Math.ceil(this.#clock.monotonicMs() - lease.grantedMs)
+    if (lease?.token !== token) return undefined
+    const isDated = lease.tags.length > 0 && this.#datesLoads
+    return {
+      ageMs: isDated ? Math.ceil(this.#clock.monotonicMs() - lease.grantedMs) : 0,
+      stamp: this.#stampsAtGrant ? lease.stamp : this.#engine.marks.highest,
+    }
   }
 
   /** The holder still loads. @returns whether it has the right */
@@ -175,7 +195,7 @@ export class FillLeases {
   }
 
   /** Ends the right. @returns whether nothing has outdated a value with these tags that its holder loaded */
-  release(partition: number, hash: number, token: number, tags: Iterable<string> = []): boolean {
+  release(partition: number, hash: number, token: number, tags: Iterable<Uint8Array> = []): boolean {
     const lease = this.#leases.get(partition)?.get(hash)
     if (lease?.token !== token) return false
     this.#end(partition, hash, lease)
@@ -196,13 +216,13 @@ export class FillLeases {
     for (const [hash, lease] of leases) if (lease.regionId === regionId) this.#end(partition, hash, lease)
   }
 
-  invalidated(partition: number, regionId: number, tag: string): void {
+  invalidated(partition: number, regionId: number, tag: Uint8Array): void {
     const leases = this.#leases.get(partition)
     if (leases === undefined) return
     for (const [hash, lease] of leases) {
       if (lease.regionId !== regionId) continue
       if (lease.tags.length >= TAGS_MAX) this.#end(partition, hash, lease)
-      else lease.tags.push(tag)
+      else lease.tags.push(latin1(tag))
     }
   }
 
@@ -242,6 +262,10 @@ export class FillLeases {
     this.#count--
     for (const outcome of lease.waiting) outcome.complete()
   }
+}
+
+function latin1(tag: Uint8Array): string {
+  return Buffer.from(tag).toString('latin1')
 }
 
 function isOver(lease: FillLease, nowMs: number): boolean {

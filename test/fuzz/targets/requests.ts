@@ -38,6 +38,7 @@ const varint = (name: NumberField): Part => ({ varint: name })
 const f64 = (name: NumberField): Part => ({ f64: name })
 const WRITE: readonly Part[] = ['target', 'id', 'ttl']
 const PLACE: readonly Part[] = [varint('regionId'), varint('partitionEpoch'), varint('partition')]
+const SEARCHED: readonly Part[] = [varint('regionId'), varint('count'), 'rest']
 const CHANGED: readonly Part[] = [...WRITE, 'condition']
 const FILLED: readonly Part[] = [...CHANGED, 'tags', varint('graceMs'), varint('token'), u8('codec')]
 
@@ -71,6 +72,9 @@ const PARTS: Readonly<Record<number, readonly Part[]>> = {
   [Opcode.unlock]: ['target', 'lock'],
   [Opcode.extendLock]: ['target', 'lock'],
   [Opcode.locks]: [...PLACE, varint('count')],
+  [Opcode.invalidateTags]: [...SEARCHED, varint('graceMs'), 'tags'],
+  [Opcode.findPattern]: [...SEARCHED, 'pattern'],
+  [Opcode.findPrefix]: [...SEARCHED, 'pattern'],
   [Opcode.getAndDelete]: CHANGED,
   [Opcode.getAndTouch]: CHANGED,
   [Opcode.count]: [...CHANGED, f64('by'), f64('initial'), f64('floor'), u8('mode')],

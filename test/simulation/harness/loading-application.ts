@@ -119,8 +119,12 @@ export class LoadingApplication {
       const value = witness.given(key)
       const isOver = await this.#change('set', [key], () => cache.set(key, value, this.#life(key)))
       if (isOver) witness.settled(value)
-    } else if (dice < 0.98) {
+    } else if (dice < 0.96) {
       await this.#invalidate()
+    } else if (dice < 0.97) {
+      await this.#change('cascade', [key], () => cache.invalidate('cascade', key))
+    } else if (dice < 0.98) {
+      await this.#change('pattern', KEYS, () => cache.invalidate('pattern', 'load-?'))
     } else {
       await this.#change('clear', [...KEYS, CROWDED], () => cache.clear())
     }

@@ -78,7 +78,8 @@ function drawScenario(seed: number, limits: ScenarioLimits = ANY_SIZE): Scenario
     seed,
     nodes,
     replicationFactor,
-    partitions: between(4, 8),
+    // With more than 16, clients share invalidations and search before they clear.
+    partitions: between(4, 8) + (seed % 16 === 9 ? 13 : 0),
     backlogBytes: chance(0.3) ? 4096 : 1024 * 1024,
     minInSync: chance(0.2) ? 2 : 1,
     latencyMaxMs: chance(0.3) ? 12 : 3,

@@ -7,6 +7,7 @@ import { LEARNER_SCHEDULES } from './learners.ts'
 import { LEASE_SCHEDULES } from './leases.ts'
 import { LOADING_SCHEDULES } from './loading.ts'
 import { LOCK_SCHEDULES } from './locks.ts'
+import { MARK_SCHEDULES } from './marks.ts'
 import { MESSAGE_SCHEDULES } from './messages.ts'
 import { NEAR_SCHEDULES } from './near.ts'
 import { OPERATION_SCHEDULES } from './operations.ts'
@@ -26,6 +27,7 @@ export const SCHEDULES: readonly Schedule[] = [
   ...OPERATION_SCHEDULES,
   ...LOADING_SCHEDULES,
   ...TAG_SCHEDULES,
+  ...MARK_SCHEDULES,
   ...SILENCE_SCHEDULES,
   ...MESSAGE_SCHEDULES,
   ...NEAR_SCHEDULES,

@@ -220,7 +220,7 @@ describe('tags', () => {
     for (const tags of [5, new Set(['a']), null, { 0: 'a' }]) {
       expect(await failure(untyped['set']?.('k', 1, { tags }) as Promise<unknown>)).toMatchObject({
         code: 'INVALID_ARGUMENT',
-        message: 'tags must be a text or an array of texts',
+        message: 'tags must be a string or an array of strings',
       })
     }
   })

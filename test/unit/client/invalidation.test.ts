@@ -4,6 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { SetOptions } from '../../../src/client/options.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
+import { GuardedCluster } from '../../support/guarded-cluster.ts'
 
 const running: TestCluster[] = []
 afterEach(() => {
@@ -11,7 +12,7 @@ afterEach(() => {
 })
 
 async function open(nodes = 1): Promise<{ cluster: TestCluster; cache: Cache }> {
-  const cluster = await createTestCluster({ nodes })
+  const cluster = await createTestCluster({ nodes, node: { partitionCount: 32 } })
   running.push(cluster)
   return { cluster, cache: await cluster.connect() }
 }
@@ -97,6 +98,53 @@ describe('invalidateTags', () => {
     expect(await cluster.run(cache.has('k'))).toBe(false)
   })
 
+  it('takes any number of tags, also if one partition has more than it can hide at a time', async () => {
+    const { cluster, cache } = await open(3)
+    const tags = Array.from({ length: 1500 }, (_, i) => `${'long'.repeat(i % 50)}:${i}`)
+    const crowd = Array.from({ length: 40 * 6 }, (_, i): Entries[number] => {
+      const first = 60 * Math.floor(i / 40)
+      return [`{one}${i}`, i, { tags: tags.slice(first, first + 60) }]
+    })
+    const single = tags.map((tag, i): Entries[number] => [`k${i}`, i, { tags: tag }])
+    await cluster.run(cache.mset([...crowd, ...single, ['kept', 1, { tags: 'other' }]]))
+    await cluster.run(cache.invalidateTags(tags))
+    expect(await cluster.run(cache.keys())).toEqual(['kept'])
+  })
+
+  it('logs only where entries carry the tag, and calls of one turn share their requests', async () => {
+    const { cluster, cache } = await open(3)
+    await cluster.run(cache.mset(KEYS.map((key): Entries[number] => [key, 1, { tags: key }])))
+    const records = (): number =>
+      cluster.nodes
+        .flatMap(({ core }) => core?.dataPlane?.replicator.primaries ?? [])
+        .reduce((sum, { lastSequence }) => sum + lastSequence, 0)
+    const before = records()
+    await cluster.run(Promise.all(KEYS.slice(0, 10).map((tag) => cache.invalidateTags(tag))))
+    // One hides the entry, one removes it.
+    expect(records() - before).toBe(20)
+    // Each node marks the tags of a request with one number.
+    for (const { core } of cluster.nodes) expect(core?.dataPlane?.engine.marks.highest).toBeLessThanOrEqual(3)
+    expect(await cluster.run(cache.keys())).toHaveLength(90)
+  })
+
+  it('drops the entries of the own near cache at once, and only those', async () => {
+    const { cluster, cache } = await open()
+    const near = await cluster.connect({ nearCache: true }, 'near')
+    await cluster.run(cache.mset(['a', 'b'].map((key): Entries[number] => [key, key, { tags: [key, 'x'] }])))
+    await cluster.run(Promise.all([near.get('a'), near.get('b')]))
+    const done = near.invalidateTags('a')
+    expect([near.peek('a'), near.peek('b')]).toEqual([undefined, 'b'])
+    await cluster.run(done)
+  })
+
+  it('keeps what it did to a counter, whatever is added', async () => {
+    const { cluster, cache } = await open()
+    await cluster.run(cache.increment('n'))
+    await cluster.run(cache.invalidateTags('page'))
+    await cluster.run(Promise.all([cache.increment('n'), cache.count('n'), cache.count('new')]))
+    expect(await cluster.run(cache.mget(['n', 'new'], { tags: 'page' }))).toEqual([undefined, 1])
+  })
+
   it('refuses wrong arguments', async () => {
     const { cluster, cache } = await open()
     const codeOf = (promise: Promise<unknown>): Promise<unknown> =>
@@ -144,6 +192,28 @@ describe('invalidate', () => {
     expect((await cluster.run(cache.keys())).toSorted()).toEqual(left.toSorted())
   })
 
+  it.each(['cascade', 'pattern', 'clear'])('%s ends a load in a partition without entries', async (how) => {
+    const { cluster, cache } = await open(3)
+    const value = cache.getOrSet(
+      'user:1:cart',
+      () => new Promise((resolve) => cluster.time.after(500, () => resolve('old'))),
+    )
+    await cluster.time.advance(50)
+    await cluster.run<unknown>(
+      how === 'clear' ? cache.clear() : cache.invalidate(how, how === 'cascade' ? 'user:1' : 'user:*'),
+    )
+    expect(await cluster.run(value)).toBe('old')
+    expect(await cluster.run(cache.keys())).toEqual([])
+  })
+
+  it('finds keys on every page of a large partition', async () => {
+    const { cluster, cache } = await open()
+    await cluster.run(cache.mset(Array.from({ length: 3000 }, (_, i) => [`{one}${i}`, i] as const)))
+    const wanted = Array.from({ length: 10 }, (_, i) => `{one}${300 * i}`)
+    for (const key of wanted) await cluster.run(cache.invalidate('pattern', key))
+    expect(await cluster.run(cache.mget([...wanted, '{one}1']))).toEqual([...wanted.map(() => undefined), 1])
+  })
+
   it('takes strategies of the application', async () => {
     const { cluster, cache } = await open()
     await cluster.run(cache.mset({ a: 1, b: 2 }))
@@ -153,6 +223,30 @@ describe('invalidate', () => {
     const error = await cluster.run(cache.invalidate('none').catch((reason: Error) => reason.message))
     expect(error).toBe('there is no strategy "none"; there are: cascade, pattern, tag, both')
   })
+})
+
+it('a role that may delete only product:* invalidates the tags of those entries, and of no others', async () => {
+  const guarded = await GuardedCluster.open({ node: { partitionCount: 32 } })
+  const { cluster } = guarded
+  running.push(cluster)
+  await guarded.allow({ pattern: 'product:*', permissions: ['read', 'write', 'delete'], roles: ['shop'] })
+  const [shop, admin] = [await guarded.connect('shop'), await guarded.connect('admin')]
+  const keys = ['product:1', 'product:2', 'user:1']
+  await cluster.run(admin.mset(keys.map((key): Entries[number] => [key, 1, { tags: key }])))
+  const loaded = shop.getOrSet(
+    'product:3',
+    () => new Promise((resolve) => cluster.time.after(500, () => resolve('old'))),
+    { tags: 'product:1' },
+  )
+  await cluster.time.advance(50)
+  // Both calls share a request.
+  const codes = [shop.invalidateTags('product:1'), shop.invalidateTags('user:1')].map((call) =>
+    call.catch((error: { code: string }) => error.code),
+  )
+  expect(await cluster.run(Promise.all(codes))).toEqual([undefined, 'PERMISSION_DENIED'])
+  await cluster.run(loaded)
+  expect((await cluster.run(admin.keys())).toSorted()).toEqual(['product:2', 'user:1'])
+  expect(await cluster.run(admin.mget(keys.slice(1), { tags: 'product:1' }))).toEqual([undefined, 1])
 })
 
 describe('getOrSetMany', () => {

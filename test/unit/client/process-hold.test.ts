@@ -56,6 +56,7 @@ describe('a client without sockets holds the process', () => {
     const result = cache.clear().then(() => {
       isOver = true
     })
+    await time.advance(0)
     let steps = 0
     while (!isOver && steps < 1_000) {
       expect(processHold.held).toBe(1)

@@ -28,13 +28,22 @@ describe('the index by tag', () => {
     }
     for (const tag of new Set([...held.values(), 5 * HASH_STEP])) {
       const found: number[] = []
-      index.collect(tag, found)
+      index.some(tag, (e) => found.push(e) < 0)
+      if (found.some((e) => held.get(e) === tag)) expect(index.mayHave(tag)).toBe(true)
       const current = new Set(found.filter((e) => held.get(e) === tag))
       expect(current).toEqual(new Set([...held].filter(([, of]) => of === tag).map(([e]) => e)))
     }
     expect(memory.held('engine')).toBe(index.bytes)
     index.close()
     expect(memory.held('engine')).toBe(0)
+  })
+
+  it('rules out most tags that it does not have by its filter', () => {
+    const random = new SeededRandom(3)
+    const index = new TagIndex(new MemoryAccount(2 ** 30), new MergeSpace(), () => true)
+    for (let e = 0; e < 1000; e++) index.add(random.uint32(), e)
+    const passed = Array.from({ length: 10_000 }, () => index.mayHave(random.uint32())).filter(Boolean)
+    expect(passed.length).toBeLessThan(300)
   })
 
   it('takes about 4 bytes for an entry with a common tag, and forgets entries that are gone', () => {

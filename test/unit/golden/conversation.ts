@@ -16,6 +16,7 @@ import { encodeTopology } from '../../../src/topology/codec.ts'
 import type { PartitionRecord, Topology } from '../../../src/topology/topology.ts'
 import { encodeControl } from '../../../src/wire/control-frames.ts'
 import { FRAME_HEADROOM, FrameType, joinFrame, openFrame } from '../../../src/wire/frames.ts'
+import { decodeHello, encodeHello } from '../../../src/wire/handshake.ts'
 import { LoopbackNetwork } from '../../../src/wire/loopback.ts'
 import {
   encodeAck,
@@ -208,7 +209,11 @@ class Ear {
   /** Called once a frame of this type was sent, before anyone receives it. */
   after: { readonly type: FrameType; readonly run: () => void } | undefined
 
-  constructor(dialer: Dialer) {
+  /** The highest protocol version that the node is offered. */
+  readonly #version: number
+
+  constructor(dialer: Dialer, version: number) {
+    this.#version = version
     this.dialer = {
       close: () => dialer.close(),
       open: (address, options, handler) => {
@@ -237,7 +242,12 @@ class Ear {
     }
     stream.send = (message) => {
       heard(message)
-      return send.call(stream, message)
+      const body = openFrame(message)
+      if (body[0] !== FrameType.hello) return send.call(stream, message)
+      return send.call(
+        stream,
+        encodeHello({ ...decodeHello(new ByteReader(body, 1)), versionMax: this.#version }),
+      )
     }
     stream.sendParts = (head, parts, sent) => {
       heard(joinFrame(head, parts))
@@ -265,7 +275,7 @@ export const loadingSamples = (): Promise<Sample[]> => converse(loadingSteps, 3)
 /** Messages of channels, which protocol version 4 adds. */
 export const messageSamples = (): Promise<Sample[]> => converse(messageSteps, 3)
 
-/** Has the client take the steps, and returns what went to and fro. */
+/** Has the client take the steps, and returns what went to and fro. Below feature level 7 it speaks version 6. */
 export async function converse(
   make: (client: CacheClient, ear: Ear) => Step[],
   featureLevel: number,
@@ -279,7 +289,7 @@ export async function converse(
   await time.advance(0)
   const network = new LoopbackNetwork(time)
   network.listen(ADDRESS_B, (service, stream) => core.accept(service, stream, { address: 'client' }))
-  const ear = new Ear(network.dialer())
+  const ear = new Ear(network.dialer(), Math.max(6, featureLevel))
   const random = { uint32: () => 0x0102_0304 }
   const ports = { clock: time, scheduler: time, random, dialer: ear.dialer }
   const settings = resolveSettings({ nodes: [ADDRESS_B], compression: false, ...options })

@@ -25,7 +25,8 @@ import { nearSamples } from './near-samples.ts'
 import { partitionChangeSamples } from './partition-change-samples.ts'
 import { limitedGroupSamples, primitivesSamples } from './primitives-samples.ts'
 import { rewriteSamples } from './rewrite-samples.ts'
-import { backupSamples, readSnapshot, SNAPSHOT, snapshotSamples } from './storage-samples.ts'
+import { searchSamples } from './search-samples.ts'
+import { backupSamples, readMarks, readSnapshot, SNAPSHOT, snapshotSamples } from './storage-samples.ts'
 import { TRANSFORM_COUNT, topologySamples } from './topology-samples.ts'
 import { valueSamples } from './value-samples.ts'
 import { watchSamples } from './watch-samples.ts'
@@ -49,6 +50,8 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
   'values.txt': valueSamples,
   'encryption.txt': encryptionSamples,
   'rewrites.txt': rewriteSamples,
+  'searches.txt': searchSamples,
+  'snapshots-5.txt': () => snapshotSamples(5),
 }
 
 /** Files with samples that are written with a further field, and where that form is. The shorter form is still read. */
@@ -95,6 +98,7 @@ describe('nothing is missing', () => {
     ...bodies('primitives.txt'),
     ...bodies('locks.txt'),
     ...bodies('rewrites.txt'),
+    ...bodies('searches.txt'),
   ]
   const named = (prefix: string): Uint8Array[] =>
     frames.filter(([name]) => name.startsWith(prefix)).map(([, bytes]) => bytes)
@@ -136,7 +140,7 @@ describe('nothing is missing', () => {
   })
 
   it('of the records of a snapshot', () => {
-    const lines = [...readGolden('snapshots.txt').values()]
+    const lines = [...readGolden('snapshots-5.txt').values()]
     const kinds = new Set(lines.map((line) => Number.parseInt(line.slice(8, 10), 16)))
     expect(sorted(kinds)).toEqual(sorted(Object.values(RecordKind)))
   })
@@ -145,6 +149,7 @@ describe('nothing is missing', () => {
 it.each([
   [1, 'snapshots.txt', 3],
   [2, 'snapshots-2.txt', 4],
+  [5, 'snapshots-5.txt', 3],
 ] as const)(
   'a snapshot of format %i that was written down is loaded as it was',
   async (format, file, entries) => {
@@ -156,6 +161,7 @@ it.each([
     const { found, written } = await readSnapshot(records, format)
     expect(found.size).toBe(entries)
     expect(found).toEqual(written)
+    expect(await readMarks(records)).toEqual(format === 5 ? ['full', 'large'] : [])
   },
 )
 

@@ -1,6 +1,7 @@
 /** What nodes and clients tell each other of answers in near caches. */
 
 import { NearStream } from '../../../src/client/near/near-stream.ts'
+import { TaggedEntries } from '../../../src/client/near/tagged-entries.ts'
 import { Engine } from '../../../src/engine/engine.ts'
 import { EntryDraft } from '../../../src/engine/entry-draft.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -84,6 +85,7 @@ export function nearSamples(): readonly Sample[] {
 function clientSamples(told: readonly Sample[]): Sample[] {
   const stream = new NearStream({
     sentMs: (atMs) => atMs,
+    tagged: new TaggedEntries(),
     replace: () => false,
     events: { changed: () => {}, invalidated: () => {}, forgotten: () => {} },
   })

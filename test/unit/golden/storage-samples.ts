@@ -10,7 +10,7 @@ import {
   writeDescribed,
 } from '../../../src/backup/backup-manifest.ts'
 import { writePart } from '../../../src/backup/part-writer.ts'
-import { type Engine, EntryDraft } from '../../../src/engine/engine.ts'
+import { type Engine, EntryDraft, Freshness } from '../../../src/engine/engine.ts'
 import type { RegionId } from '../../../src/kernel/ids.ts'
 import { silentLog } from '../../../src/kernel/log.ts'
 import type { StorageKeys } from '../../../src/security/storage-keys.ts'
@@ -26,6 +26,7 @@ import { Collector, type Content, contentOf, newEngine } from '../../support/sna
 import type { Sample } from './golden-file.ts'
 
 const AT_MS = 1_704_067_200_000
+const PAGE_HASH = 0x0102_0304
 const LARGE_BYTES = 70_000
 const CLUSTER_ID = '00112233445566778899aabbccddeeff'
 /** What it packs would change with the library that packs. */
@@ -88,8 +89,8 @@ class OrderedStore implements SnapshotStore {
   }
 }
 
-/** @param format of what is written: 2 has a grace period, and an entry that an invalidated tag hides */
-function filledEngine(format: 1 | 2 = 1): Engine {
+/** @param format of what is written: 2 has a grace period, and an entry that an invalidated tag hides; 5 a mark and a stamp */
+function filledEngine(format: 1 | 2 | 5 = 1): Engine {
   const engine = newEngine()
   engine.addPartition(3)
   engine.setPrimary(3, true)
@@ -115,7 +116,8 @@ function filledEngine(format: 1 | 2 = 1): Engine {
     large?.release()
   }
   const tags = Buffer.from('\x04news\x05sport')
-  put('plain', { codec: 3, versionSequence: 300 }, Buffer.from('hello'))
+  if (format === 5) engine.marks.mark([PAGE_HASH], 0, 0)
+  put('plain', { codec: 3, versionSequence: 300, stamp: engine.marks.highest }, Buffer.from('hello'))
   put(
     'full',
     {
@@ -147,6 +149,7 @@ function filledEngine(format: 1 | 2 = 1): Engine {
 function sourceOf(engine: Engine): SnapshotSource {
   return {
     engine,
+    marks: engine.marks,
     partitions: () => [3, 4],
     position: (partition) =>
       partition === 3 ? { partitionEpoch: 2, lastEpoch: 2, lastSequence: 302, clockMs: AT_MS } : undefined,
@@ -184,7 +187,7 @@ class Bench {
 export const SNAPSHOT = 'snapshot '
 
 /** A snapshot, record by record. */
-export async function snapshotSamples(format: 1 | 2 = 1, keys?: StorageKeys): Promise<Sample[]> {
+export async function snapshotSamples(format: 1 | 2 | 5 = 1, keys?: StorageKeys): Promise<Sample[]> {
   const bench = new Bench()
   const store = new OrderedStore()
   const engine = filledEngine(format)
@@ -197,7 +200,7 @@ export async function snapshotSamples(format: 1 | 2 = 1, keys?: StorageKeys): Pr
 /** What this release makes of the records of a snapshot. */
 export async function readSnapshot(
   records: Iterable<readonly [string, Uint8Array]>,
-  format: 1 | 2 = 1,
+  format: 1 | 2 | 5 = 1,
 ): Promise<{ readonly found: Content; readonly written: Content }> {
   const bench = new Bench()
   const store = new OrderedStore(records)
@@ -209,6 +212,22 @@ export async function readSnapshot(
     engine.setExpiry(hidden, AT_MS + 1000, 2, 299)
   }
   return { found: await bench.read(store, listed?.id ?? ''), written: contentOf(engine, 3) }
+}
+
+/** The keys of a snapshot that count as invalidated for the tag that was marked. */
+export async function readMarks(records: Iterable<readonly [string, Uint8Array]>): Promise<string[]> {
+  const bench = new Bench()
+  const library = await bench.library(new OrderedStore(records))
+  const id = library.list()[0]?.id ?? ''
+  const engine = newEngine()
+  engine.addPartition(3)
+  await bench.time.until(library.loadMarks(id, engine.marks))
+  await bench.time.until(library.loadInto(id, 3, engine, { nowMs: AT_MS }))
+  return ['plain', 'full', 'large'].filter((name) => {
+    const key = Buffer.from(name)
+    const entry = engine.find(3, 1, engine.hashKey(1, key, 0, key.length), key, 0, key.length)
+    return engine.marks.freshness(PAGE_HASH, engine.stamp(entry), key, 0, key.length, 0) !== Freshness.fresh
+  })
 }
 
 export async function backupSamples(): Promise<Sample[]> {

@@ -49,6 +49,7 @@ class Bench {
         led: replicas,
         time: { nowMs: () => 1e12 },
       },
+      engine: { marks: { changes: 0 } },
       operations: this.operations,
       clock: { monotonicMs: () => this.nowMs, wallMs: () => 1e12 },
       faults: {

@@ -158,10 +158,14 @@ function mayDo(
       return onKey('read', 'delete')
     case Opcode.scan:
     case Opcode.locks:
+    case Opcode.findPattern:
       return onSome('read')
     case Opcode.watch:
       return op.mode === NameKind.pattern ? onSome('read') : onKey('read')
+    case Opcode.invalidateTags:
+      return onSome('delete')
     case Opcode.clear:
+    case Opcode.findPrefix:
       return onAll('delete', text(op.patternStart, op.patternEnd))
     case Opcode.invalidate:
       return onAll('delete', '')

@@ -2,7 +2,7 @@
 
 import { expect, it } from 'vitest'
 import { partitionKey } from '../../../src/snapshot/layout.ts'
-import { FORMAT } from '../../../src/snapshot/manifest.ts'
+import { FORMAT_SEALED } from '../../../src/snapshot/manifest.ts'
 import { simulatedSnapshotStore } from '../../../src/testing/simulated-snapshot-store.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { BackupWorld } from '../../support/backup/backup-world.ts'
@@ -21,7 +21,7 @@ it('an encrypted snapshot comes back with its key, also after a rotation', async
   const world = changed(1)
   const first = await world.open(await compressionWith(['k1'], world.time))
   const { id, format } = await world.create(first)
-  expect(format).toBe(FORMAT)
+  expect(format).toBe(FORMAT_SEALED)
   const sealed = new Map(world.sealed)
   for (let i = 0; i < 50; i++) world.mutate(i % 2)
   expect((await world.create(first)).kind).toBe('incremental')

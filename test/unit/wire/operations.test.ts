@@ -21,6 +21,7 @@ import {
   writeOperationStart,
   writeTarget,
 } from '../../../src/wire/operations.ts'
+import { readAsked, writeAsked } from '../../../src/wire/searches.ts'
 import { mutated, noise } from '../../support/hostile-bytes.ts'
 import { sized } from '../../support/test-size.ts'
 
@@ -88,6 +89,19 @@ const target = (w: ByteWriter, { regionId, partitionEpoch, key }: Sample): void 
   writeTarget(w, regionId, partitionEpoch, key, 0, key.length)
 const varints = (w: ByteWriter, values: readonly number[]): void => {
   for (const value of values) w.varint(value)
+}
+
+const KEY_SEARCH: OwnBody = {
+  write: (w, { regionId, count, key }) => {
+    w.varint(regionId)
+    writeAsked(w, [count, 2 * count + 1], (partition) => partition + 1)
+    w.blob(key)
+  },
+  expected: ({ count, key }) => [
+    [count, 2 * count + 1].map((partition) => ({ partition, partitionEpoch: partition + 1 })),
+    key,
+  ],
+  read: (op, body) => [readAsked(op, body, 1024), body.slice(op.patternStart, op.patternEnd)],
 }
 
 const OWN_BODIES: ReadonlyMap<Opcode, OwnBody> = new Map([
@@ -181,6 +195,17 @@ const OWN_BODIES: ReadonlyMap<Opcode, OwnBody> = new Map([
       read: (op) => [op.partition, op.count],
     },
   ],
+  [
+    Opcode.invalidateTags,
+    {
+      write: (w, { regionId, count, partitionEpoch, graceMs }) =>
+        varints(w, [regionId, 1, count, partitionEpoch, graceMs]),
+      expected: ({ count: partition, partitionEpoch, graceMs }) => [[{ partition, partitionEpoch }], graceMs],
+      read: (op, body) => [readAsked(op, body, 1024), op.graceMs],
+    },
+  ],
+  [Opcode.findPattern, KEY_SEARCH],
+  [Opcode.findPrefix, KEY_SEARCH],
 ] satisfies [Opcode, OwnBody][])
 
 const bytes = (maxLength: number): fc.Arbitrary<Uint8Array> => fc.uint8Array({ maxLength })

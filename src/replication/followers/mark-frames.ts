@@ -1,0 +1,26 @@
+/** Brings the marks of tags (engine/tag-marks.ts) to other nodes, in the frames MARKS and HELD_MARKS. */
+
+import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import { beginFrame, FRAME_HEADROOM, type FrameType, finishFrame } from '../../wire/frames.ts'
+import type { NodeState } from '../state/node-state.ts'
+
+export type MarksParts = Pick<NodeState, 'engine' | 'clock'>
+
+/** Frames with the changes after position `since`. Before feature level 7 there are none. */
+export function* markFrames(
+  { engine, clock }: MarksParts,
+  type: FrameType,
+  since: number,
+): Generator<Uint8Array> {
+  for (const section of engine.marks.sections(since, () => clock.monotonicMs())) {
+    const w = new ByteWriter(FRAME_HEADROOM + 1 + section.length)
+    beginFrame(w, type)
+    w.raw(section)
+    yield finishFrame(w)
+  }
+}
+
+/** @throws CacheError PROTOCOL_ERROR if the frame is malformed */
+export function mergeMarks({ engine, clock }: MarksParts, body: Uint8Array): void {
+  engine.marks.merge(new ByteReader(body, 1), clock.monotonicMs())
+}

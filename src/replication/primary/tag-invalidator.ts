@@ -1,0 +1,114 @@
+/**
+ * Invalidates tags in many partitions of this node (docs/replication.md, "Tags").
+ *
+ * It first marks the tags, which ends loads and affects reads that name them (R122). Then it asks the index of each
+ * partition, and logs the invalidation only where a stored entry carries the tag (R123). So a tag of two entries costs two
+ * records, whatever the number of partitions.
+ */
+
+import { type EntryIndex, Freshness, type MarkScope } from '../../engine/engine.ts'
+import { keeps } from '../../kernel/rule-switch.ts'
+import { EffectKind, writeInvalidation } from '../log/effects.ts'
+import type { ReplicationLog } from '../log/replication-log.ts'
+import type { Replica } from '../state/replica.ts'
+import type { SearchRequest } from './coverage.ts'
+import { Searches, type SearchesParts, type Visit } from './searches.ts'
+import type { TagSweeps } from './tag-sweeps.ts'
+
+export interface TagInvalidatorParts extends SearchesParts {
+  readonly log: ReplicationLog
+  readonly tagSweeps: TagSweeps
+}
+
+export interface TagRequest extends SearchRequest {
+  readonly tags: readonly Uint8Array[]
+  /** How long the entries stay as stale ones at most; 0: not at all. */
+  readonly staleMs: number
+  /** The keys that the caller may delete; undefined: all. */
+  readonly scopes: readonly MarkScope[] | undefined
+  /** @throws CacheError if the caller may not delete the entry. Undefined: it may delete all */
+  readonly require: ((entry: EntryIndex) => void) | undefined
+}
+
+/** Most records of one visit. */
+const MATCHES_PER_VISIT = 8
+
+export class TagInvalidator {
+  readonly #parts: TagInvalidatorParts
+  readonly #searches: Searches
+  readonly #findsStale: boolean
+
+  constructor(parts: TagInvalidatorParts) {
+    this.#parts = parts
+    this.#searches = new Searches(parts)
+    this.#findsStale = keeps(parts.brokenRules, 'search-finds-stale')
+  }
+
+  /** @throws CacheError OVERLOADED */
+  invalidate(request: TagRequest): void {
+    this.#searches.add(request, this.#visitor(request))
+  }
+
+  close(): void {
+    this.#searches.close()
+  }
+
+  #visitor(request: TagRequest): Visit {
+    const { engine, clock, tagSweeps } = this.#parts
+    const { tags, outcome } = request
+    const hashes = tags.map((tag) => engine.hashTag(request.region.regionId, tag, 0, tag.length))
+    let [visited, next, isFound] = [-1, 0, false]
+    return (replica) => {
+      if (!outcome.applied) engine.marks.mark(hashes, request.staleMs, clock.monotonicMs(), request.scopes)
+      outcome.applied = true
+      if (replica.partition !== visited) {
+        visited = replica.partition
+        next = 0
+        isFound = false
+      }
+      for (let matches = 0; next < tags.length; next++) {
+        const tag = tags[next] as Uint8Array
+        if (!engine.mayBeTagged(visited, hashes[next] as number) || !this.#matches(replica, request, tag))
+          continue
+        if (matches++ === MATCHES_PER_VISIT || !tagSweeps.makeRoom(replica)) return 'again'
+        this.#log(replica, request, tag)
+        isFound = true
+      }
+      return isFound ? 'found' : 'none'
+    }
+  }
+
+  /** Stale and hidden entries count: they may have to end sooner. @throws what `require` throws */
+  #matches(replica: Replica, { region, require }: TagRequest, tag: Uint8Array): boolean {
+    const { engine, log } = this.#parts
+    const entries = engine.tagged(
+      replica.partition,
+      region.regionId,
+      tag,
+      require === undefined ? 1 : undefined,
+    )
+    const nowMs = log.timeMs(replica)
+    if (require !== undefined)
+      for (const entry of entries) if (engine.freshness(entry, nowMs) !== Freshness.gone) require(entry)
+    return entries.some((entry) => this.#findsStale || engine.isFresh(entry, nowMs))
+  }
+
+  #log(replica: Replica, { region, staleMs }: TagRequest, tag: Uint8Array): void {
+    const { log, shipping, tagSweeps } = this.#parts
+    const nowMs = log.timeMs(replica)
+    const settled = tagSweeps.settled(replica)
+    log.effect.clear()
+    writeInvalidation(
+      log.effect,
+      EffectKind.tagMatched,
+      undefined,
+      region.regionId,
+      tag,
+      nowMs,
+      staleMs,
+      settled,
+    )
+    shipping.append(replica, undefined, nowMs, undefined)
+    tagSweeps.begin(replica)
+  }
+}

@@ -1,0 +1,156 @@
+/**
+ * Turns INVALIDATE_TAGS, FIND_PATTERN and FIND_PREFIX into searches (replication/primary/searches.ts), within what their
+ * caller may do. A search outlasts its frame and its `Operation`, so it gets copies.
+ */
+
+import { type Engine, type EntryIndex, Freshness } from '../engine/engine.ts'
+import { ByteWriter } from '../kernel/bytes.ts'
+import type { Clock } from '../kernel/clock.ts'
+import { CacheError } from '../kernel/errors.ts'
+import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import type { SearchRequest } from '../replication/primary/coverage.ts'
+import type { Visit } from '../replication/primary/searches.ts'
+import { durabilityOf } from '../replication/primary/write-admission.ts'
+import type { Replicator } from '../replication/replicator.ts'
+import { Outcome, type OutcomeSink } from '../replication/state/outcome.ts'
+import { reservedForOthers } from '../replication/state/reserved-entries.ts'
+import { May } from '../security/access.ts'
+import { isSupported } from '../topology/feature-levels/features.ts'
+import { Opcode, type Operation, TTL_MS_MAX, tagViews } from '../wire/operations.ts'
+import { readAsked } from '../wire/searches.ts'
+import type { CallerAccess } from './caller-access.ts'
+import { Glob } from './glob.ts'
+import { unknownRegion } from './replica-access.ts'
+
+const HASHES = 2 ** 32
+/** A visit ends after the page of the index in which it has seen so many entries. */
+const ENTRIES_PER_VISIT = 512
+
+export class SearchRequests {
+  readonly #engine: Engine
+  readonly #replicator: Replicator
+  readonly #clock: Clock
+  readonly #key = new ByteWriter(256)
+  readonly #needsLevel: boolean
+  readonly #checksGrants: boolean
+  readonly #scopesMarks: boolean
+
+  constructor(engine: Engine, replicator: Replicator, clock: Clock, brokenRules: BrokenRules | undefined) {
+    this.#engine = engine
+    this.#replicator = replicator
+    this.#clock = clock
+    this.#needsLevel = keeps(brokenRules, 'marks-need-level')
+    this.#checksGrants = keeps(brokenRules, 'invalidation-within-grants')
+    this.#scopesMarks = keeps(brokenRules, 'mark-within-grants')
+  }
+
+  /** @throws CacheError when it is refused: nothing happened */
+  execute(
+    op: Operation,
+    body: Uint8Array,
+    requestId: number,
+    sink: OutcomeSink,
+    timeoutMs: number,
+    access: CallerAccess,
+  ): void {
+    const { topology } = this.#replicator
+    const region = this.#replicator.region(op.regionId)
+    if (region === undefined || topology === undefined) throw unknownRegion(op.regionId)
+    const request: SearchRequest = {
+      region,
+      durability: durabilityOf(op.durability, region),
+      partitions: readAsked(op, body, topology.partitions.length),
+      outcome: new Outcome(sink, requestId, op.opcode, this.#clock.monotonicMs() + timeoutMs),
+    }
+    if (op.opcode !== Opcode.invalidateTags) {
+      this.#replicator.keySearches.add(request, this.#keyVisitor(op, body, access))
+      return
+    }
+    if (!isSupported(topology, 'tagMarks') && this.#needsLevel)
+      throw new CacheError('UNSUPPORTED', 'not every node knows this operation yet: use INVALIDATE')
+    if (op.tagCount === 0) throw new CacheError('INVALID_ARGUMENT', 'no tag to invalidate')
+    this.#replicator.tagInvalidator.invalidate({
+      ...request,
+      tags: Array.from(tagViews(op, body), (tag) => new Uint8Array(tag)),
+      staleMs: Math.min(op.graceMs, TTL_MS_MAX),
+      scopes: this.#scopesMarks ? access.keys(op.regionId)?.where(May.delete) : undefined,
+      require: this.#deletable(op, access),
+    })
+  }
+
+  /** The check that the caller may delete an entry (R131); undefined if it may delete all. */
+  #deletable(
+    { regionId, roles }: Operation,
+    access: CallerAccess,
+  ): ((entry: EntryIndex) => void) | undefined {
+    const engine = this.#engine
+    const grants = access.keys(regionId)
+    const isLimited = grants !== undefined && (grants.everywhere & May.delete) === 0 && this.#checksGrants
+    // An entry that gets reserved from now on is newer than the request.
+    if (!isLimited && (roles === undefined || !engine.hasReserved)) return undefined
+    return (entry) => {
+      if (!engine.admits(entry, roles)) throw reservedForOthers('some of the entries with these tags are')
+      const key = this.#keyOf(entry)
+      if (!isLimited || grants.allow(May.delete, key.bytes, 0, key.length)) return
+      // It names no key: the caller may not be allowed to know it.
+      throw access.refused(
+        new CacheError(
+          'PERMISSION_DENIED',
+          'entries that this caller may not delete carry one of these tags: grant it `delete` on their keys, or give them other tags',
+        ),
+      )
+    }
+  }
+
+  /**
+   * Looks for a key that a SCAN of stale entries and loads would list, or for one that a CLEAR would concern. Loads come
+   * first: one that ends later leaves an entry, perhaps on a page that was already read.
+   */
+  #keyVisitor(op: Operation, body: Uint8Array, access: CallerAccess): Visit {
+    const engine = this.#engine
+    const { regionId, roles } = op
+    const isPattern = op.opcode === Opcode.findPattern
+    const matches = keyMatcher(op, body, access)
+    let [visited, hash] = [-1, 0]
+    return (replica) => {
+      if (replica.partition !== visited) {
+        visited = replica.partition
+        hash = 0
+        const loads = this.#replicator.fillLeases.loading(visited, regionId)
+        if (loads.some(({ key }) => matches(key, key.length))) return 'found'
+      }
+      const entries: EntryIndex[] = []
+      while (hash < HASHES && entries.length < ENTRIES_PER_VISIT)
+        hash = engine.collectFrom(visited, hash, entries)
+      const nowMs = this.#replicator.timeMs(replica)
+      for (const entry of entries) {
+        if (engine.regionId(entry) !== regionId) continue
+        const key = this.#keyOf(entry)
+        if (!matches(key.bytes, key.length)) continue
+        if (!isPattern || (engine.freshness(entry, nowMs) !== Freshness.gone && engine.admits(entry, roles)))
+          return 'found'
+      }
+      return hash < HASHES ? 'again' : 'none'
+    }
+  }
+
+  /** Valid until the next call. */
+  #keyOf(entry: EntryIndex): ByteWriter {
+    this.#key.clear()
+    this.#engine.copyKey(entry, this.#key)
+    return this.#key
+  }
+}
+
+function keyMatcher(
+  op: Operation,
+  body: Uint8Array,
+  access: CallerAccess,
+): (key: Uint8Array, length: number) => boolean {
+  const wanted = new Uint8Array(body.subarray(op.patternStart, op.patternEnd))
+  if (op.opcode === Opcode.findPrefix)
+    return (key, length) => length >= wanted.length && wanted.every((byte, at) => key[at] === byte)
+  const glob = new Glob(wanted)
+  const grants = access.keys(op.regionId)
+  return (key, length) => glob.matches(key, 0, length) && grants?.allow(May.read, key, 0, length) !== false
+}

@@ -1,0 +1,317 @@
+/** Invalidation node by node: what a search covers stays invalidated, and what is newer stays. */
+
+import type { Cache } from '../../../src/client/cache.ts'
+import type { Rule } from '../../../src/kernel/rule-switch.ts'
+import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
+import { Flag, ReadCode } from '../../../src/wire/operations.ts'
+import { Status } from '../../../src/wire/results.ts'
+import { partitionOfKey, shown, text } from '../../support/cluster-bench.ts'
+import { GuardedCluster } from '../../support/guarded-cluster.ts'
+import type { RawClient, RawResult } from '../../support/raw-client.ts'
+import { fetchRight, fill, getWithTags } from '../../support/raw-loading.ts'
+import { invalidateTags, rewrite, scanToDelete } from '../../support/raw-searches.ts'
+import { clusterSchedule } from './cluster-schedule.ts'
+import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedule.ts'
+
+const LEVEL = { featureLevel: SUPPORTED_LEVELS.max }
+/** Frames arrive in the order in which they were sent, on whatever stream. */
+const STEADY = { ...LEVEL, network: { latencyMinMs: 0.2, latencyMaxMs: 0.2, slowShare: 0 } }
+
+/** A client of the first primary, which has stored `k`. */
+async function withEntry(bench: RuleBench, tags: readonly string[] = []): Promise<RawClient> {
+  const client = await bench.client(0)
+  await bench.run(fill(client, 'k', 'old', 0, tags))
+  await bench.time.advance(20)
+  return client
+}
+
+/** @returns harm: `k` is read although the tag `page` was invalidated since */
+async function readsOld(
+  bench: RuleBench,
+  client: RawClient,
+  flags = LINEARIZABLE,
+): Promise<string | undefined> {
+  const found = shown(await bench.run(getWithTags(client, 'k', ['page'], flags)))
+  return found === 'absent' ? undefined : `an entry older than the invalidation is read: ${found}`
+}
+
+/** The first primary dies. @returns a client of its successor */
+async function takeOver(bench: RuleBench): Promise<RawClient> {
+  bench.die(0)
+  bench.network.healAll()
+  const next = bench.primaryOf()
+  await bench.waitFor(() => bench.serves(next))
+  return bench.client(next)
+}
+
+/** @returns harm: the answer said that `k` is not there, and the next primary has it */
+async function returns(bench: RuleBench, answer: Promise<RawResult>): Promise<string | undefined> {
+  if ((await bench.run(answer)).status !== Status.ok) return undefined
+  const found = shown(await bench.run((await takeOver(bench)).get('k', LINEARIZABLE)))
+  return found === 'absent' ? undefined : 'an entry whose deletion was rolled back outlasts the invalidation'
+}
+
+/** Enough tags to fill the bucket of the tag `page`. */
+function neighbours(bench: RuleBench): string[] {
+  const bucketOf = (tag: string): number =>
+    (bench.node(0).plane?.engine.hashTag(0, Buffer.from(tag), 0, tag.length) ?? 0) >>> 18
+  const bucket = bucketOf('page')
+  const tags: string[] = []
+  for (let i = 0; tags.length < 16; i++) if (bucketOf(`t${i}`) === bucket) tags.push(`t${i}`)
+  return tags
+}
+
+/** The role `shop` may delete `product:*`; `admin` has stored the entry `page:1`, with the tag `t`. */
+function guarded(what: string, rule: Rule, act: (shop: Cache, admin: Cache) => Promise<unknown>): Schedule {
+  return {
+    what,
+    rules: [rule],
+    run: async (brokenRules) => {
+      const open = await GuardedCluster.open({
+        nodes: 1,
+        ...(brokenRules === undefined ? {} : { brokenRules }),
+      })
+      try {
+        await open.allow({ pattern: 'product:*', permissions: ['delete'], roles: ['shop'] })
+        const [shop, admin] = [await open.connect('shop'), await open.connect('admin')]
+        await open.cluster.run(admin.set('page:1', 1, { tags: 't' }))
+        return (await open.cluster.run(act(shop, admin))) === 1
+          ? undefined
+          : 'an entry of others is invalidated'
+      } finally {
+        open.cluster.close()
+      }
+    },
+  }
+}
+
+export const MARK_SCHEDULES: readonly Schedule[] = [
+  schedule('a late invalidation leaves newer entries alone', ['search-names-epoch'], LEVEL, async (bench) => {
+    const client = await bench.client(0)
+    const { epoch } = bench
+    for (const at of [1, 0]) {
+      await bench.waitFor(() => bench.record.unsettled.length === 0)
+      bench.moveTo(at)
+      await bench.waitFor(() => bench.serves(at) && !bench.serves(1 - at))
+    }
+    await bench.run(fill(client, 'k', 'new', 0, ['t']))
+    await bench.run(invalidateTags(client, epoch, ['t']))
+    return (await bench.read(0, 'k')) === 'new' ? undefined : 'an acknowledged write is gone'
+  }),
+  schedule(
+    'a mark that was dropped still counts',
+    ['mark-floor', 'read-checks-marks'],
+    LEVEL,
+    async (bench) => {
+      const client = await withEntry(bench)
+      await bench.run(invalidateTags(client, bench.epoch, ['page']))
+      await bench.run(invalidateTags(client, bench.epoch, neighbours(bench)))
+      return (await readsOld(bench, client)) ?? readsOld(bench, await takeOver(bench))
+    },
+  ),
+  schedule('an invalidation removes stale entries', ['search-finds-stale'], LEVEL, async (bench) => {
+    const client = await withEntry(bench, ['page'])
+    await bench.run(invalidateTags(client, bench.epoch, ['page'], { staleMs: 60_000 }))
+    await bench.run(invalidateTags(client, bench.epoch, ['page']))
+    return readsOld(bench, client, LINEARIZABLE | Flag.allowStale)
+  }),
+  schedule(
+    'many invalidations of other tags hide nothing',
+    ['match-outside-history'],
+    LEVEL,
+    async (bench) => {
+      const client = await withEntry(bench)
+      for (let entry = 0; entry < 17; entry++) {
+        const tags = Array.from({ length: 64 }, (_, i) => `${entry}/${i}`)
+        await bench.run(fill(client, `other-${entry}`, 'v', 0, tags))
+        await bench.run(invalidateTags(client, bench.epoch, tags, { staleMs: 60_000 }))
+      }
+      return (await readsOld(bench, client)) === undefined ? 'an entry is missed for no reason' : undefined
+    },
+  ),
+  schedule(
+    'an invalidation waits for the deletion of its entry',
+    ['search-waits-for-commit'],
+    STEADY,
+    async (bench) => {
+      const client = await withEntry(bench, ['t'])
+      const delay = (ms: number): void => {
+        for (const peer of ['n1', 'n2']) bench.network.delay('n0', peer, ms)
+      }
+      // While a frame is under way, the next records wait. An empty frame overtakes them.
+      delay(20)
+      void client.set('other', text('v'), { durability: 3 })
+      await bench.time.advance(1)
+      void client.delete('k')
+      const answer = invalidateTags(client, bench.epoch, ['t'], { timeoutMs: 300 })
+      await bench.time.advance(1)
+      delay(60_000)
+      return returns(bench, answer)
+    },
+  ),
+  schedule('so does a scan for keys to delete', ['scan-page-confirmed'], LEVEL, async (bench) => {
+    const client = await withEntry(bench)
+    bench.isolate(0)
+    void (await bench.client(0)).delete('k')
+    await bench.time.advance(10)
+    return returns(bench, scanToDelete(client, 'k*'))
+  }),
+  schedule('a mark outlasts the node that made it', ['search-confirmed'], LEVEL, async (bench) => {
+    const client = await withEntry(bench)
+    bench.isolate(0)
+    const { status } = await bench.run(invalidateTags(client, bench.epoch, ['page'], { timeoutMs: 300 }))
+    return status === Status.ok ? readsOld(bench, await takeOver(bench)) : undefined
+  }),
+  clusterSchedule(
+    'an invalidation waits for near caches that keep a deleted entry',
+    ['search-waits-for-clients'],
+    { node: { partitionCount: 1 }, regions: [{ coherent: true }] },
+    async (cluster) => {
+      const [near, other] = [await cluster.connect({ nearCache: true }), await cluster.connect({}, 'other')]
+      await cluster.run(other.set('k', 'old', { tags: 't' }))
+      await cluster.run(near.get('k'))
+      for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, 'app')
+      const deleted = other.delete('k')
+      await cluster.run(other.invalidateTags('t'))
+      const kept = near.peek('k')
+      await cluster.run(deleted)
+      return kept === undefined ? undefined : 'a coherent near cache keeps an invalidated entry'
+    },
+  ),
+  schedule(
+    'what is written after an invalidation is newer than all its marks',
+    ['search-waits-for-peers'],
+    { ...LEVEL, partitions: 2 },
+    async (bench) => {
+      const [first, second] = [await bench.client(0), await bench.client(1)]
+      const key = ['a', 'b', 'c', 'd'].find((one) => partitionOfKey(one, 2) === 0) ?? ''
+      await bench.run(invalidateTags(first, bench.epoch, ['page']))
+      for (const from of ['n1', 'n2']) bench.network.delay(from, 'n0', 100)
+      await bench.run(invalidateTags(second, bench.epoch, ['page'], { partition: 1 }))
+      await bench.run(first.set(key, text('new')))
+      await bench.time.advance(500)
+      const found = shown(await bench.run(getWithTags(first, key, ['page'])))
+      return found === 'new' ? undefined : `an entry newer than the invalidation is ${found}`
+    },
+  ),
+  schedule(
+    'a learner gets the marks of a dead primary',
+    ['marks-relayed'],
+    { ...LEVEL, nodes: 4 },
+    async (bench) => {
+      const client = await withEntry(bench)
+      bench.cut(0, 3)
+      await bench.run(invalidateTags(client, bench.epoch, ['page']))
+      await takeOver(bench)
+      bench.addLearner(3)
+      await bench.waitFor(() => bench.inSync.includes(3) && bench.record.unsettled.length === 0)
+      bench.moveTo(3)
+      await bench.waitFor(() => bench.serves(3))
+      return readsOld(bench, await bench.client(3))
+    },
+  ),
+  schedule('marks outlast a broken stream', ['marks-resent'], LEVEL, async (bench) => {
+    const client = await withEntry(bench)
+    bench.isolate(0)
+    const answer = invalidateTags(client, bench.epoch, ['page'])
+    await bench.time.advance(10)
+    for (const peer of ['n1', 'n2']) bench.network.reset('n0', peer)
+    bench.network.healAll()
+    if ((await bench.run(answer)).status !== Status.ok) return 'the invalidation failed'
+    return readsOld(bench, await takeOver(bench))
+  }),
+  schedule(
+    'a new primary gets the marks that it has missed',
+    ['marks-before-positions'],
+    LEVEL,
+    async (bench) => {
+      const client = await withEntry(bench)
+      // The next heartbeat of the other backup, which would bring the mark, is as far away as possible.
+      const sender = bench.node(2).plane?.replicator.shipping.peer(1)
+      const sentMs = sender?.lastSentMs
+      await bench.waitFor(() => sender?.lastSentMs !== sentMs)
+      bench.cut(0, 1)
+      await bench.run(invalidateTags(client, bench.epoch, ['page'], { timeoutMs: 60 }))
+      return readsOld(bench, await takeOver(bench))
+    },
+  ),
+  schedule('a value is as old as the grant of its load', ['load-stamped-at-grant'], LEVEL, async (bench) => {
+    const client = await bench.client(0)
+    const token = await bench.run(fetchRight(client, 'k'))
+    await bench.run(invalidateTags(client, bench.epoch, ['page']))
+    await bench.run(fill(client, 'k', 'old', token ?? 0))
+    return readsOld(bench, client)
+  }),
+  schedule('a value stays as old in another form', ['rewrite-keeps-stamp'], LEVEL, async (bench) => {
+    const client = await withEntry(bench)
+    await bench.run(invalidateTags(client, bench.epoch, ['page']))
+    await bench.run(rewrite(client, 'k', bench.epoch, bench.replica(0)?.lastSequence ?? 0))
+    return (await bench.read(0, 'k')) === 'rewritten' ? readsOld(bench, client) : 'it was not rewritten'
+  }),
+  schedule(
+    'a majority read shows no mark that may be lost',
+    ['marked-read-confirmed'],
+    LEVEL,
+    async (bench) => {
+      const client = await withEntry(bench)
+      bench.isolate(0)
+      void invalidateTags(await bench.client(0), bench.epoch, ['page'])
+      await bench.time.advance(10)
+      if ((await readsOld(bench, client, ReadCode.majority << 2)) !== undefined) return undefined
+      return readsOld(bench, await takeOver(bench))
+    },
+  ),
+  schedule(
+    'a later invalidation keeps no stale entry longer',
+    ['earliest-stale-end'],
+    LEVEL,
+    async (bench) => {
+      const client = await withEntry(bench)
+      for (const staleMs of [100, 60_000])
+        await bench.run(invalidateTags(client, bench.epoch, ['page'], { staleMs }))
+      await bench.time.advance(200)
+      return readsOld(bench, client, LINEARIZABLE | Flag.allowStale)
+    },
+  ),
+  clusterSchedule(
+    'marks outlast a restart',
+    ['snapshot-has-marks'],
+    { nodes: 1, node: { snapshots: { intervalMs: 1000, onStop: true, keepFulls: 2, bytesPerSecond: 0 } } },
+    async (cluster) => {
+      const cache = await cluster.connect()
+      await cluster.run(cache.set('k', 'old'))
+      await cluster.run(cache.invalidateTags('page'))
+      await cluster.time.advance(3000)
+      cluster.killNode(cluster.node(0))
+      cluster.startNode(cluster.node(0))
+      await cluster.waitFor(() => cluster.isServing(), 60_000)
+      const found = await cluster.run(Promise.all([cache.get('k'), cache.get('k', { tags: 'page' })]))
+      return found[0] === 'old' && found[1] === undefined
+        ? undefined
+        : `after the restart reads find ${found.join()}`
+    },
+  ),
+  schedule(
+    'nodes of an earlier release get no marks',
+    ['marks-need-level'],
+    { featureLevel: 6 },
+    async (bench) => {
+      await bench.run(invalidateTags(await bench.client(0), bench.epoch, ['page']))
+      return bench.node(1).plane?.engine.marks.highest === 0
+        ? undefined
+        : 'it was sent a frame that it may not know'
+    },
+  ),
+  guarded(
+    'a caller invalidates only what it may delete',
+    'invalidation-within-grants',
+    async (shop, admin) => {
+      await shop.invalidateTags('t').catch(() => {})
+      return admin.get('page:1')
+    },
+  ),
+  guarded('its marks hide nothing else', 'mark-within-grants', async (shop, admin) => {
+    await shop.invalidateTags('layout')
+    return admin.get('page:1', { tags: 'layout' })
+  }),
+]

@@ -1,0 +1,105 @@
+/** Tables of marks, against a list of all invalidations. */
+
+import { describe, expect, it } from 'vitest'
+import { Freshness } from '../../../src/engine/freshness.ts'
+import { TagMarks, WHOLE_TABLE } from '../../../src/engine/tag-marks.ts'
+import { ByteReader } from '../../../src/kernel/bytes.ts'
+import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
+import { sized } from '../../support/test-size.ts'
+
+const KEY = Buffer.from('product:1')
+
+const newTable = (memory = new MemoryAccount(2 ** 30)): TagMarks => new TagMarks({ low: 1, high: 2 }, memory)
+
+function copy(from: TagMarks, to: TagMarks, since: number, nowMs = 0): void {
+  for (const section of from.sections(since, () => nowMs)) to.merge(new ByteReader(section), nowMs)
+}
+
+function freshness(table: TagMarks, hash: number, stamp: number, nowMs = 0, key = KEY): Freshness {
+  return table.freshness(hash, stamp, key, 0, key.length, nowMs)
+}
+
+describe('tables that mark tags and exchange their changes', () => {
+  const seeds = Array.from({ length: sized(6, 200) }, (_, i) => i + 1)
+
+  it.each(seeds)('forget no invalidation, and invent none while there is room: seed %i', (seed) => {
+    const random = new SeededRandom(seed)
+    const pick = <T>(list: readonly T[]): T => list[integerBetween(random, 0, list.length - 1)] as T
+    // Crowded tags all fall into one bucket.
+    const isCrowded = seed % 2 === 0
+    const hashes = Array.from({ length: 40 }, () => random.uint32() >>> (isCrowded ? 14 : 0))
+    const nodes = [0, 1, 2].map(() => ({
+      table: newTable(),
+      sent: [0, 0, 0],
+      known: new Set<{ hash: number; mark: number; endMs: number }>(),
+    }))
+    for (let nowMs = 0; nowMs < 400; nowMs++) {
+      const node = pick(nodes)
+      if (integerBetween(random, 0, 2) > 0) {
+        const [hash, staleMs] = [pick(hashes), pick([0, 0, 20, 10_000])]
+        node.table.mark([hash], staleMs, nowMs)
+        node.known.add({ hash, mark: node.table.highest, endMs: nowMs + staleMs })
+      } else {
+        const to = pick(nodes.filter((other) => other !== node))
+        const at = nodes.indexOf(to)
+        copy(node.table, to.table, pick([node.sent[at] ?? 0, WHOLE_TABLE]), nowMs)
+        node.sent[at] = node.table.changes
+        for (const one of node.known) to.known.add(one)
+      }
+      for (const { table, known } of nodes) {
+        const [hash, stamp] = [pick(hashes), integerBetween(random, 0, table.highest)]
+        const later = [...known].filter((one) => one.hash === hash && one.mark > stamp)
+        const least = Math.max(
+          0,
+          ...later.map(({ endMs }) => (endMs <= nowMs ? Freshness.gone : Freshness.stale)),
+        )
+        const found = freshness(table, hash, stamp, nowMs)
+        expect(found).toBeGreaterThanOrEqual(least)
+        if (!isCrowded && least === Freshness.fresh) expect(found).toBe(Freshness.fresh)
+      }
+    }
+  })
+})
+
+it('a table stays within 7.2 MiB, and hides 1 % for no reason after 140,000 other tags', () => {
+  const memory = new MemoryAccount(2 ** 30)
+  const [table, far] = [newTable(memory), newTable()]
+  const random = new SeededRandom(1)
+  const hashes = Array.from({ length: 140_000 }, () => random.uint32())
+  for (const hash of hashes) table.mark([hash], 0, 0)
+  expect(memory.totalBytes).toBe(table.bytes)
+  expect(table.bytes).toBeLessThan(7.2 * 2 ** 20)
+  // It is further behind than the table remembers its changes.
+  copy(table, far, 0)
+  for (const one of [table, far]) {
+    expect(hashes.every((hash, i) => freshness(one, hash, i) === Freshness.gone)).toBe(true)
+    const others = Array.from({ length: 10_000 }, () => freshness(one, random.uint32(), 0))
+    expect(others.filter((found) => found !== Freshness.fresh).length).toBeLessThan(100)
+  }
+})
+
+it('a mark with scopes concerns their keys only, in each table', () => {
+  const [table, other] = [newTable(), newTable()]
+  const scopes = [
+    { bytes: Buffer.from('product:'), isPrefix: true },
+    { bytes: Buffer.from('menu'), isPrefix: false },
+  ]
+  table.mark([7], 0, 0, scopes)
+  copy(table, other, 0)
+  const keys = ['product:1', 'product:', 'menu', 'product', 'menu:1', 'men', 'page:1']
+  expect(keys.filter((key) => freshness(other, 7, 0, 0, Buffer.from(key)) === Freshness.gone)).toEqual(
+    keys.slice(0, 3),
+  )
+})
+
+it('the time since a section was written counts towards the end of stale entries', () => {
+  const [table, restarted] = [newTable(), newTable()]
+  table.mark([7], 1000, 5000)
+  for (const section of table.sections(WHOLE_TABLE, () => 5100))
+    restarted.merge(new ByteReader(section), 0, 600)
+  expect([299, 300].map((nowMs) => freshness(restarted, 7, 0, nowMs))).toEqual([
+    Freshness.stale,
+    Freshness.gone,
+  ])
+})
