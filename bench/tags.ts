@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- tags`: invalidates a tag that many entries of three nodes carry, while a separate driver reads other
- * entries at a steady rate, and measures the memory that a tag takes.
+ * entries at a steady rate, and measures the memory that a tag takes. Before that, it compares small invalidations with sets.
  *
  * The phase *invalidating* is the call itself. *Removing* lasts until the nodes have freed the memory of all invalidated
  * entries. One call lasts for too few reads to tell their p99, so those of several rounds are taken together, each with
@@ -23,6 +23,7 @@ import { LatencyHistogram } from './peers/latency-histogram.ts'
 import { busyCores } from './peers/process-usage.ts'
 import { missingRingcache, startRingcache } from './peers/servers/ringcache.ts'
 import type { DriverMethods, PhaseSamples } from './rebalance/messages.ts'
+import { COST_ENTRIES, type Cost, measureCosts } from './tags/cost.ts'
 import { bytesPerTag } from './tags/memory.ts'
 import { parseOptions, type TagsBenchOptions, USAGE } from './tags/options.ts'
 
@@ -37,11 +38,13 @@ const REMOVAL_TIMEOUT_MS = 300_000
 const INVALIDATION_MS_MAX = 1000
 /** Times the p99 before. */
 const P99_FACTOR_MAX = 2
+const SETS_MAX = 10
 const PAIR_BYTES_MAX = 16
 /** Invalidated entries that are read to see that they are absent. */
 const SAMPLES = 1000
 
 interface TagsReport {
+  readonly costs: readonly Cost[]
   readonly entries: number
   readonly valueBytes: number
   readonly readsPerSecond: number
@@ -72,6 +75,7 @@ async function measure(options: TagsBenchOptions): Promise<number> {
   if (problem !== undefined) throw new Error(problem)
   const busy = await busyCores(1000)
   if (busy > 0.25) console.log(`other processes keep ${busy.toFixed(1)} cores busy: figures will be worse`)
+  const costs = await measureSmall(options)
   const invalidation = await measureRounds(options)
   const { entries, valueBytes, readsPerSecond } = options
   const pairBytes = {
@@ -79,14 +83,33 @@ async function measure(options: TagsBenchOptions): Promise<number> {
     single: bytesPerTag(entries, valueBytes, TAG, 1),
   }
   const report: TagsReport = {
-    ...{ entries, valueBytes, readsPerSecond },
+    ...{ costs, entries, valueBytes, readsPerSecond },
     ...invalidation,
     pairBytes,
-    broken: brokenLimits(invalidation, pairBytes.single),
+    broken: brokenLimits(costs, invalidation, pairBytes.single),
   }
   for (const line of render(report)) console.log(line)
   if (options.json !== undefined) writeFileSync(options.json, `${JSON.stringify(report, undefined, 2)}\n`)
   return report.broken.length === 0 ? 0 : 1
+}
+
+async function measureSmall({ firstPort }: TagsBenchOptions): Promise<Cost[]> {
+  console.error('small invalidations')
+  const servers = await startRingcache(firstPort, {})
+  try {
+    await using cache = await connectTo(servers.addresses)
+    return await measureCosts(cache)
+  } finally {
+    await servers.stop()
+  }
+}
+
+async function connectTo(nodes: readonly string[]): Promise<Cache> {
+  const { connect } = await fromDist<{ connect: (given: ConnectOptions) => Promise<Cache> }>(
+    THIS_BUILD,
+    'index.js',
+  )
+  return connect({ nodes, timeout: '30s' })
 }
 
 type Invalidation = Pick<TagsReport, 'invalidationMs' | 'removalSeconds' | 'phases'>
@@ -116,10 +139,6 @@ async function measureRounds(options: TagsBenchOptions): Promise<Invalidation> {
 
 async function measureRound(options: TagsBenchOptions, isLast: boolean): Promise<Round> {
   const { entries, valueBytes, others, readsPerSecond, restSeconds } = options
-  const { connect } = await fromDist<{ connect: (given: ConnectOptions) => Promise<Cache> }>(
-    THIS_BUILD,
-    'index.js',
-  )
   const servers = await startRingcache(options.firstPort, {})
   await using driver = new RemoteProcess<DriverMethods>(new DirectNetwork(0), 'driver', DRIVER_PROCESS)
   try {
@@ -128,7 +147,7 @@ async function measureRound(options: TagsBenchOptions, isLast: boolean): Promise
       updateShare: 0,
     })
     await driver.call('fill', null)
-    await using cache = await connect({ nodes: servers.addresses, timeout: '30s' })
+    await using cache = await connectTo(servers.addresses)
     const startMs = nowMs()
     await fill(cache, entries, valueBytes)
     console.error(`stored ${entries} entries in ${((nowMs() - startMs) / 1000).toFixed(1)} s`)
@@ -197,8 +216,14 @@ function figuresOf(name: string, samples: readonly PhaseSamples[]): ReadFigures 
   }
 }
 
-function brokenLimits({ invalidationMs, phases }: Invalidation, pairBytes: number): string[] {
+function brokenLimits(
+  costs: readonly Cost[],
+  { invalidationMs, phases }: Invalidation,
+  pairBytes: number,
+): string[] {
   const broken: string[] = []
+  if (costs.some(({ what, sets }) => what === 'invalidateTags' && sets > SETS_MAX))
+    broken.push(`a small invalidation costs more than ${SETS_MAX} sets`)
   const p99Of = (wanted: string): number => phases.find(({ name }) => name === wanted)?.p99Us ?? 0
   if (invalidationMs > INVALIDATION_MS_MAX)
     broken.push(`invalidateTags took more than ${INVALIDATION_MS_MAX} ms`)
@@ -214,6 +239,16 @@ function brokenLimits({ invalidationMs, phases }: Invalidation, pairBytes: numbe
 function render(report: TagsReport): string[] {
   const { entries, readsPerSecond, invalidationMs, removalSeconds, phases, pairBytes, broken } = report
   return [
+    `two entries of a tag, or three of a cascade, among ${COST_ENTRIES.toLocaleString('en-US')}:`,
+    ...table([
+      ['call', 'under way', 'per second', 'cost in sets'],
+      ...report.costs.map(({ what, atOnce, perSecond, sets }) => [
+        what,
+        String(atOnce),
+        perSecond.toFixed(0),
+        sets.toFixed(1),
+      ]),
+    ]),
     `invalidateTags of ${entries.toLocaleString('en-US')} entries returned within ${invalidationMs.toFixed(0)} ms; ` +
       `their memory was free after ${removalSeconds.toFixed(1)} s`,
     `other reads, ${readsPerSecond} per second:`,
