@@ -17,6 +17,8 @@ import { WriteLoad } from '../support/write-load.ts'
 
 /** The last state without feature levels. */
 const EARLIER = 'a558e5e'
+/** The last state without marks of tags. */
+const WITHOUT_MARKS = '4118814'
 const MORE = {
   replication: { partitions: 64 },
   // So that all nodes can stop at one time.
@@ -51,6 +53,53 @@ async function serving(processes: MixedProcesses, client: typeof connect): Promi
 }
 
 describe('a cluster of an earlier release', () => {
+  it.runIf(hasCommit(WITHOUT_MARKS))(
+    'invalidates tags for clients of both releases at each step of an upgrade',
+    async () => {
+      const earlier = buildRelease(WITHOUT_MARKS)
+      const before: { connect: typeof connect } = await import(
+        pathToFileURL(join(earlier, 'dist/index.js')).href
+      )
+      await using processes = new MixedProcesses(8140, 3, MORE)
+      for (const id of processes.ids) processes.start(id, earlier)
+      await serving(processes, before.connect)
+      await using oldCache = await before.connect({ nodes: processes.addresses, timeout: 20_000 })
+      await using newCache = await connect({ nodes: processes.addresses, timeout: 20_000 })
+
+      const keys = Array.from({ length: 50 }, (_, i) => `k${i}`)
+      const none = keys.map(() => undefined)
+      /** Entries that only reads which name their tag miss. */
+      const hidden: string[] = []
+      const invalidate = async (): Promise<void> => {
+        for (const cache of [oldCache, newCache]) {
+          const page = `page:${hidden.length}`
+          hidden.push(page)
+          await cache.mset([[page, 1], ...keys.map((key) => [key, 1, { tags: 't' }] as const)])
+          await cache.invalidateTags(['t', page])
+          expect(await cache.mget(keys)).toEqual(none)
+          await cache.mset(keys.map((key) => [key, 1] as const))
+          await cache.invalidate('pattern', 'k*')
+          expect(await cache.mget(keys)).toEqual(none)
+          for (const key of hidden)
+            expect([await cache.get(key), await cache.get(key, { tags: key })]).toEqual([1, undefined])
+        }
+      }
+      for (const id of processes.ids) {
+        await invalidate()
+        await processes.stop(id)
+        processes.start(id, THIS_RELEASE)
+        await processes.safe()
+      }
+      while (await processes.isHeldBack()) await sleep(500)
+      await invalidate()
+
+      await Promise.all(processes.ids.map((id) => processes.stop(id)))
+      for (const id of processes.ids) processes.start(id, THIS_RELEASE)
+      await serving(processes, connect)
+      await invalidate()
+    },
+  )
+
   // A shallow clone or an archive of the files has no commit to build it from.
   it.runIf(hasCommit(EARLIER))(
     'is upgraded, taken back and upgraded again without a failed call or a lost write',
