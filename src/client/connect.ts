@@ -149,7 +149,7 @@ async function joinCluster<V>(
   const checked = resolveSettings({ ...options, nodes: [address] })
   const keys = lazy ? await keysOf(checked) : undefined
   const { CacheNode } = await import('../node/cache-node.ts')
-  const node = await CacheNode.start({ config, nodeId, join, log: silentLog })
+  const node = await CacheNode.start({ config, nodeId, join, log: silentLog, isEmbedded: true })
   const close = (): Promise<void> => node.close()
   // The node vouches for its own process.
   const settings = options.auth === undefined ? { ...checked, token: node.tokens } : checked

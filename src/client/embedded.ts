@@ -19,7 +19,7 @@ export interface EmbeddedRegion {
 export interface EmbeddedOptions {
   /** Regions in addition to `default`. A region named `default` replaces the built-in one. */
   readonly regions?: readonly EmbeddedRegion[]
-  /** Memory limit of the node. Default 1 GiB, at least 16 MiB; at least 128 MiB with `join`. */
+  /** Memory for the entries and the backlog of the node; the application's own does not count. Default 1 GiB, at least 16 MiB; at least 128 MiB with `join`. */
   readonly memory?: Bytes
   /**
    * Addresses of existing nodes. This process becomes a member of their cluster: it holds a share of the data and

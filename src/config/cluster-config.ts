@@ -15,6 +15,8 @@ import type { ClusterFile, LogLevel } from './schema.ts'
 import { type PeersConfig, peersOf } from './secret.ts'
 import { type TlsConfig, tlsOf } from './tls.ts'
 
+const BACKLOG_BYTES = 64 * 1024 * 1024
+
 export interface NodeConfig {
   readonly id: string
   /** `host:port` */
@@ -163,7 +165,7 @@ export function complete(file: ClusterFile, warnings: readonly string[]): Cluste
       minInSync: replication.minInSync,
       network: replication.network,
       replicaTimeoutMs: replication.replicaTimeout ?? FAILURE_TIMES[replication.network].replicaTimeoutMs,
-      backlogBytes: replication.backlog,
+      backlogBytes: backlogOf(file),
       onMajorityLoss: replication.onMajorityLoss,
     },
     memory: { limitBytes: file.memory.limit, highWatermark: file.memory.highWatermark },
@@ -229,4 +231,9 @@ function regionsOf(file: ClusterFile): RegionConfig[] {
       ...(own?.coherent === true ? { coherent: true } : {}),
     }
   })
+}
+
+/** By default a small node keeps a smaller backlog, so that most of its memory is left for entries. */
+export function backlogOf({ replication, memory, limits }: ClusterFile): number {
+  return replication.backlog ?? Math.max(limits.value, Math.min(BACKLOG_BYTES, Math.floor(memory.limit / 8)))
 }

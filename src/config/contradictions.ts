@@ -3,7 +3,7 @@
 import { isLoopback, isWildcard } from '../kernel/address.ts'
 import { accessContradictions } from './access.ts'
 import { authContradictions, needsTokens } from './auth.ts'
-import { factorOf } from './cluster-config.ts'
+import { backlogOf, factorOf } from './cluster-config.ts'
 import { correctionOf } from './corrections.ts'
 import { encryptionContradictions } from './encryption.ts'
 import { exposure } from './exposure.ts'
@@ -130,13 +130,14 @@ function replicationContradictions(file: ClusterFile): Problem[] {
     problems.push(problem(['replication', 'minInSync'], replication.minInSync, aboveFactor(factor)))
   }
   const path = ['replication', 'backlog']
-  if (replication.backlog < limits.value) {
+  const backlog = backlogOf(file)
+  if (backlog < limits.value) {
     const reason = `a value may have ${limits.value} bytes (limits.value), which the backlog has to hold; raise it or lower limits.value`
-    problems.push({ ...problem(path, replication.backlog, reason), related: ['limits', 'value'] })
+    problems.push({ ...problem(path, backlog, reason), related: ['limits', 'value'] })
   }
-  if (replication.backlog > memory.limit / 2) {
+  if (backlog > memory.limit / 2) {
     const reason = `that is over half of the ${memory.limit} of memory.limit; lower it or raise memory.limit`
-    problems.push({ ...problem(path, replication.backlog, reason), related: ['memory', 'limit'] })
+    problems.push({ ...problem(path, backlog, reason), related: ['memory', 'limit'] })
   }
   return problems
 }

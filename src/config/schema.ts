@@ -50,7 +50,7 @@ export interface ClusterFile {
     minInSync: number
     network: NetworkKind
     replicaTimeout?: number | undefined
-    backlog: number
+    backlog?: number | undefined
     onMajorityLoss: 'serve' | 'block'
   }
   memory: { limit: number; highWatermark: number }
@@ -186,10 +186,10 @@ const replication = section({
     description: 'How long a copy may be silent before it is removed from the in-sync set.',
     otherwise: '1.1s; 3s with `network: wan`',
   }),
-  backlog: option(size('1mb', '16gb'), {
+  backlog: inherited(size('1mb', '16gb'), {
     description:
       'Bytes of recent writes that a node keeps for copies that are behind. At least `limits.value`, at most half of `memory.limit`.',
-    default: '64mb',
+    otherwise: '64mb, or an eighth of `memory.limit` if that is less',
   }),
   onMajorityLoss: option(choice('serve', 'block'), {
     description:
@@ -206,7 +206,7 @@ const memory = section({
   }),
   highWatermark: option(share(0.5, 0.99), {
     description:
-      'Share of `memory.limit` above which entries are evicted, even if their region is within its budget.',
+      'Share of `memory.limit` above which entries are evicted, first those of regions without a budget. At least 6 % of the limit and 68 MB stay above it.',
     default: 0.85,
   }),
 })

@@ -140,6 +140,7 @@ export class Engine {
   #wallOffsetMs: number = Number.NaN
   /** The last region looked up. Consecutive operations often use the same one. */
   #lastRegion: Region | undefined
+  #entriesBytes = 0
 
   constructor(options: EngineOptions) {
     const { hashKey, memory, segmentBytes = 1024 * 1024 } = options
@@ -199,8 +200,12 @@ export class Engine {
   /** Sets this node's share of the region's size, over the entries of which it is primary. 0: no limit. */
   setBudget(regionId: number, bytes: number, entries: number): void {
     const region = this.#region(regionId)
+    const wasBudgeted = region.isBudgeted
     region.budgetBytes = bytes
     region.budgetEntries = entries
+    if (region.isBudgeted === wasBudgeted) return
+    for (const p of this.#partitions)
+      if (p !== undefined) p.budgetedBytes += (wasBudgeted ? -1 : 1) * region.storedBytes(p.slot)
   }
 
   /** Creates an empty replica, as a follower. @throws CacheError OVERLOADED */
@@ -582,7 +587,7 @@ export class Engine {
     this.#write(draft, record, this.log.bytesAt(location), at, e, region.slot | (p.slot << 16))
     const cost = this.#cost(record, at)
     toggle(p, hash, record, at)
-    p.bytes += cost
+    this.#count(p, region, cost)
     this.table.setExpiresAtMs(e, draft.expiresAtMs)
     this.table.setValueVersion(e, draft.valueEpoch, draft.valueSequence)
     this.table.setStamp(e, draft.stamp)
@@ -763,12 +768,12 @@ export class Engine {
     }
   }
 
-  /** The region with the most primary bytes, from which to evict while memory is short; undefined if all are empty. */
-  fullestRegion(): number | undefined {
+  /** The region with the most primary bytes, of the wanted ones with or without a budget; undefined if all are empty. */
+  fullestRegion(isBudgeted: boolean, isWanted: (regionId: number) => boolean): number | undefined {
     let fullest: Region | undefined
     for (const region of this.#regions) {
-      if (region.isKept || region.entries === 0) continue
-      if (fullest === undefined || region.bytes > fullest.bytes) fullest = region
+      if (region.isKept || region.entries === 0 || region.isBudgeted !== isBudgeted) continue
+      if ((fullest === undefined || region.bytes > fullest.bytes) && isWanted(region.id)) fullest = region
     }
     return fullest?.id
   }
@@ -836,6 +841,23 @@ export class Engine {
   /** Bytes of one partition, counted as for budgets. */
   partitionBytes(partition: number): number {
     return this.#partition(partition).bytes
+  }
+
+  /** The part of `partitionBytes` in regions with a budget, and in those that are never evicted. */
+  budgetedBytes(partition: number): number {
+    return this.#partition(partition).budgetedBytes
+  }
+
+  /** The sum of `partitionBytes`. */
+  get entriesBytes(): number {
+    return this.#entriesBytes
+  }
+
+  /** Held memory that new entries can use, at once or after compaction. */
+  get reusableBytes(): number {
+    return (
+      this.log.unusedBytes + this.#pool.idleCount * this.#pool.segmentBytes + this.#largeValues.reusableBytes
+    )
   }
 
   /** The numbers of the partitions held. */
@@ -989,11 +1011,18 @@ export class Engine {
     return cost + (this.#large[this.#largeIndex(words, at)] as LargeValue).heldBytes
   }
 
+  #count(p: Partition, region: Region, bytes: number): void {
+    this.#entriesBytes += bytes
+    p.bytes += bytes
+    if (region.isBudgeted) p.budgetedBytes += bytes
+    region.stored(p.slot, bytes)
+  }
+
   /** Removes an entry from its partition's statistics and unlinks it. Its record, at `at`, stays. */
   #forget(p: Partition, region: Region, e: EntryIndex, hash: number, words: Uint32Array, at: number): void {
     const cost = this.#cost(words, at)
     toggle(p, hash, words, at)
-    p.bytes -= cost
+    this.#count(p, region, -cost)
     p.tags?.removed(tagCountOf(words, at))
     if (p.primary) this.#unlink(region, e, cost)
   }

@@ -19,6 +19,7 @@ const BLOCK_SHIFT = 16
 const BLOCK_BYTES = 1 << BLOCK_SHIFT
 const TAIL_SHIFT = 13
 const TAIL_BYTES = 1 << TAIL_SHIFT
+const REUSABLE_SHARE_MAX = 1 / 32
 
 type FullBlock = Block<Segment>
 type TailBlock = Block<FullBlock>
@@ -29,10 +30,21 @@ export class LargeValues {
   readonly #full: BlockPool<Segment>
   readonly #tails: BlockPool<FullBlock>
   #heldBytes = 0
+  #segments = 0
 
   constructor(pool: SegmentPool) {
     this.#pool = pool
-    const source = { take: () => pool.take(), give: (segment: Segment) => pool.giveTurnover(segment) }
+    const source = {
+      take: (): Segment | undefined => {
+        const segment = pool.take()
+        if (segment !== undefined) this.#segments++
+        return segment
+      },
+      give: (segment: Segment): void => {
+        this.#segments--
+        pool.giveTurnover(segment)
+      },
+    }
     this.#full = new BlockPool(source, BLOCK_BYTES)
     this.#tails = new BlockPool(this.#full, TAIL_BYTES)
   }
@@ -40,6 +52,15 @@ export class LargeValues {
   /** Bytes of allocated blocks. */
   get heldBytes(): number {
     return this.#heldBytes
+  }
+
+  /**
+   * Bytes of free blocks, up to a share of the memory limit. Only large values can use them, and nothing compacts them,
+   * so more than that is memory in use.
+   */
+  get reusableBytes(): number {
+    const { segmentBytes, memory } = this.#pool
+    return Math.min(this.#segments * segmentBytes - this.#heldBytes, memory.limitBytes * REUSABLE_SHARE_MAX)
   }
 
   /** @throws CacheError OVERLOADED if there is no memory for that many bytes: nothing is held */

@@ -8,6 +8,7 @@
  *
  * - Dead words stay below a tenth of the log plus two segments. Each append pays for that by compacting a bounded
  *   multiple of its own size, so no append waits for a whole compaction.
+ * - The end of a full segment, in which the next record did not fit, is not dead: compaction would leave another one.
  * - Survivors have their own segment: records that lived long tend to live on, and their segments stay full.
  * - One segment is reserved for survivors, so compaction works when memory is full. Compacting one segment needs at
  *   most one new segment, and frees one.
@@ -51,6 +52,8 @@ export class MemoryLog {
   #victimAt = 0
   #used = 0
   #live = 0
+  /** Words of records, live or dead. */
+  #filled = 0
   #moved = 0
 
   constructor(pool: SegmentPool, table: EntryTable) {
@@ -68,9 +71,13 @@ export class MemoryLog {
   get usedBytes(): number {
     return this.#used * this.#segmentWords * 4
   }
-  /** Bytes in use that hold no live record and cannot be reused before they are compacted. */
+  /** Bytes of dead records. They cannot be reused before they are compacted. */
   get deadBytes(): number {
     return this.#deadWords() * 4
+  }
+  /** Dead bytes, and those that are still free in the open segments. */
+  get unusedBytes(): number {
+    return (this.#deadWords() + this.#room(this.#head) + this.#room(this.#survivors)) * 4
   }
   /** Bytes copied by compaction so far. */
   get movedBytes(): number {
@@ -205,11 +212,12 @@ export class MemoryLog {
   /** Chooses the full segment with the fewest live words, if compacting it gains anything. */
   #chooseVictim(): boolean {
     let best = NO_SEGMENT
-    let bestLive = this.#segmentWords - (this.#segmentWords >>> 6)
+    let bestLive = this.#segmentWords
     for (let segment = 0; segment < this.#liveWords.length; segment++) {
       const live = this.#liveWords[segment] as number
       if (live >= bestLive || segment === this.#head || segment === this.#survivors) continue
       if (this.#words[segment] === undefined) continue
+      if ((this.#filledWords[segment] as number) - live <= this.#segmentWords >>> 6) continue
       best = segment
       bestLive = live
     }
@@ -222,7 +230,7 @@ export class MemoryLog {
   }
 
   #deadWords(): number {
-    return this.#used * this.#segmentWords - this.#live - this.#room(this.#head) - this.#room(this.#survivors)
+    return this.#filled - this.#live
   }
 
   #room(segment: number): number {
@@ -238,6 +246,7 @@ export class MemoryLog {
     this.#filledWords[segment] = at + count
     this.#liveWords[segment] = (this.#liveWords[segment] as number) + count
     this.#live += count
+    this.#filled += count
     return segment * this.#segmentWords + at
   }
 
@@ -269,6 +278,7 @@ export class MemoryLog {
     this.#words[number] = undefined
     this.#freeNumbers.push(number)
     this.#used--
+    this.#filled -= this.#filledWords[number] as number
     if (this.#victim === number) this.#victim = NO_SEGMENT
     if (this.#reserve === undefined) this.#reserve = segment
     else this.#pool.give(segment)

@@ -23,6 +23,8 @@ export class Partition {
   primary = false
   entries = 0
   bytes = 0
+  /** The part of `bytes` in regions with a budget. */
+  budgetedBytes = 0
   /** Undefined: none was ever invalidated. */
   invalidations: TagInvalidations | undefined = undefined
   /** At the primary, once an entry has tags. */

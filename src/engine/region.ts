@@ -31,12 +31,33 @@ export class Region {
   bytes = 0
   evicted = 0
   expired = 0
+  /** By partition slot: the bytes of its entries, linked or not. */
+  #storedBytes: Float64Array = new Float64Array(0)
 
   constructor(id: number, slot: number, policy: EvictionPolicy, isKept = false) {
     this.id = id
     this.slot = slot
     this.policy = policy
     this.isKept = isKept
+  }
+
+  /** Whether it gets memory before the regions that only memory limits. */
+  get isBudgeted(): boolean {
+    return this.isKept || this.budgetBytes > 0 || this.budgetEntries > 0
+  }
+
+  storedBytes(partitionSlot: number): number {
+    return this.#storedBytes[partitionSlot] ?? 0
+  }
+
+  /** Counts bytes that a partition stores; negative ones when they are removed. */
+  stored(partitionSlot: number, bytes: number): void {
+    if (partitionSlot >= this.#storedBytes.length) {
+      const grown = new Float64Array(2 ** (32 - Math.clz32(partitionSlot)))
+      grown.set(this.#storedBytes)
+      this.#storedBytes = grown
+    }
+    this.#storedBytes[partitionSlot] = (this.#storedBytes[partitionSlot] as number) + bytes
   }
 
   get overBudget(): boolean {

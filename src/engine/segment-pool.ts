@@ -24,7 +24,7 @@ export interface Segment {
 /** Idle segments kept: at least this many, or this share of those in use. */
 const IDLE_MIN = 4
 const IDLE_SHARE = 1 / 8
-/** Idle segments kept while the account is above its high watermark: enough for compaction. */
+/** Idle segments kept while the account is near its limit: enough for compaction. */
 const IDLE_UNDER_PRESSURE = 2
 /** Limit of the segments kept for large values: four of the largest values that the default limit allows. */
 const TURNOVER_BYTES_MAX = 64 * 1024 * 1024
@@ -88,12 +88,11 @@ export class SegmentPool {
   }
 
   #drop(): void {
-    if (this.memory.level !== 'normal') this.#turnover = 0
-    const keep =
-      this.memory.level === 'normal'
-        ? Math.max(IDLE_MIN, Math.floor(this.#inUse * IDLE_SHARE), this.#turnover)
-        : IDLE_UNDER_PRESSURE
-    while (this.#idle.length > keep) {
+    const { memory } = this
+    const keep = Math.max(IDLE_MIN, Math.floor(this.#inUse * IDLE_SHARE), this.#turnover)
+    // A full cache stays at its watermark. What it gave up there, it would soon allocate again.
+    const nearLimitBytes = (memory.highBytes + memory.limitBytes) / 2
+    while (this.#idle.length > (memory.totalBytes > nearLimitBytes ? IDLE_UNDER_PRESSURE : keep)) {
       this.#idle.pop()
       this.memory.add('engine', -this.segmentBytes)
     }

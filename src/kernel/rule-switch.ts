@@ -178,6 +178,18 @@ export const RULES = [
   'lock-reads-clock',
   /** A client that gave up releases what it is granted (R95). */
   'lock-unwanted-released',
+  /** A node tells each primary how much of its memory that may fill (R102). */
+  'pressure-reaches-primaries',
+  /** The room of a node is divided by partitions, not by primaries (R103). */
+  'room-by-partition',
+  /** Regions with a budget get the room before those without (R104). */
+  'budgets-first',
+  /** Memory that awaits compaction or reuse does not reduce the room for entries (R105). */
+  'garbage-evicts-nothing',
+  /** A primary evicts from regions that have copies on the node that lacks room (R106). */
+  'evict-where-it-helps',
+  /** Partitions that an allowance does not include yet are no reason to evict (R107). */
+  'allowance-names-partitions',
   /** A record that skips epochs is believed once a second voter confirms it (R96). */
   'far-record-confirmed',
   /** It is also believed if the voters can neither confirm nor refute it (R96). */

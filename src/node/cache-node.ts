@@ -21,7 +21,7 @@ import { LevelStore } from '../adapters/level/level-store.ts'
 import { threadedCompression } from '../adapters/lz4/lz4-compression.ts'
 import { systemClock } from '../adapters/system/clock.ts'
 import { createSystemLog } from '../adapters/system/log.ts'
-import { processBytes } from '../adapters/system/memory.ts'
+import { processMemory } from '../adapters/system/memory.ts'
 import { systemRandom } from '../adapters/system/random.ts'
 import { systemScheduler } from '../adapters/system/scheduler.ts'
 import { NodeTls } from '../adapters/tls/node-tls.ts'
@@ -59,6 +59,7 @@ import { AccessAdmin } from './admin/access-admin.ts'
 import { AdminService } from './admin/admin-service.ts'
 import { CredentialsAdmin } from './admin/credentials-admin.ts'
 import { JobsAdmin } from './admin/jobs-admin.ts'
+import { gatherMemoryReports } from './admin/memory-reports.ts'
 import { ObservabilityAdmin } from './admin/observability-admin.ts'
 import { authenticatorOf } from './authenticator-choice.ts'
 import { NodeBackups } from './backup/node-backups.ts'
@@ -81,6 +82,8 @@ export interface CacheNodeOptions {
   readonly join?: readonly string[]
   /** Default: JSON lines on standard output, at the configured level. Exceptions it throws do not reach the node. */
   readonly log?: Log
+  /** Whether the process belongs to an application. `memory.limit` then covers entries and backlog only. Default false. */
+  readonly isEmbedded?: boolean
 }
 
 /** How often the node's state is checked during the start, and later for health checks, in milliseconds. */
@@ -172,7 +175,7 @@ export class CacheNode implements AsyncDisposable {
     for (const warning of config.warnings) log.warn(warning)
     const store = node.dataDir === undefined ? new MemoryStore() : await LevelStore.open(node.dataDir)
     try {
-      return await CacheNode.#start(config, node, options.join, store, log, logFlushed)
+      return await CacheNode.#start(config, node, options, store, log, logFlushed)
     } catch (error) {
       await store.close().catch(() => {})
       throw error
@@ -182,7 +185,7 @@ export class CacheNode implements AsyncDisposable {
   static async #start(
     config: ClusterConfig,
     node: NodeConfig,
-    join: readonly string[] | undefined,
+    { join, isEmbedded = false }: CacheNodeOptions,
     store: DurableStore,
     log: GuardedLog,
     logFlushed: () => Promise<void>,
@@ -219,7 +222,7 @@ export class CacheNode implements AsyncDisposable {
       authenticator,
       ...snapshotMedium(config, node, log, compression),
       uncompress: (stored) => decompress(new ByteReader(stored), config.limits.valueBytesMax),
-      processBytes,
+      processMemory: isEmbedded ? undefined : processMemory(),
       audit,
     })
     log.countWith((lines) => core.observer.count('ringcache_log_lines_dropped_total', {}, lines))
@@ -248,6 +251,7 @@ export class CacheNode implements AsyncDisposable {
       clock: systemClock,
       scheduler: systemScheduler,
       backups: backups.backups,
+      memoryReports: (topology) => gatherMemoryReports(core.control.calls, topology),
       jobs: new JobsAdmin(core.jobs, systemClock),
       observability: new ObservabilityAdmin(core, systemClock),
       access: new AccessAdmin({

@@ -12,7 +12,7 @@ import type { DurableStore } from '../kernel/durable-store.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { Incarnation, NodeId } from '../kernel/ids.ts'
 import type { Log } from '../kernel/log.ts'
-import { MemoryAccount } from '../kernel/memory-account.ts'
+import { MemoryAccount, type MemorySample } from '../kernel/memory-account.ts'
 import { MemoryStore } from '../kernel/memory-store.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
@@ -35,6 +35,7 @@ import { isUp, type NodeIndex, type Topology } from '../topology/topology.ts'
 import type { Hello } from '../wire/handshake.ts'
 import type { LocalNode } from '../wire/local-node.ts'
 import type { Accept, Dialer, FrameHandler, FrameStream, Remote, StreamService } from '../wire/transport.ts'
+import { MEMORY, reportMemory } from './admin/memory-reports.ts'
 import { IDENTIFY, identifyForOthers } from './cluster-authenticator.ts'
 import { falseClaimReporter } from './false-claims.ts'
 import { CLEANUP, cleanupJob, cleanupShare } from './jobs/cleanup.ts'
@@ -61,10 +62,8 @@ export interface NodePorts {
   readonly snapshots?: SnapshotMedium
   /** Decompresses clients' values, to compare them. */
   readonly uncompress: Uncompress
-  /**
-   * Total bytes of the process: JavaScript heap and array buffers. Undefined where that has no meaning (simulations).
-   */
-  readonly processBytes?: () => number
+  /** Samples the memory of the process. Undefined if that is not the node's own: embedded, and in simulations. */
+  readonly processMemory?: (() => MemorySample) | undefined
   /** Default: nothing is recorded. */
   readonly audit?: Audit
   /** How nodes prove that they belong to the cluster. Default: not at all. */
@@ -146,7 +145,8 @@ export class NodeCore {
     this.options = options
     this.#ports = ports
     this.incarnation = randomHex(ports.random, 16)
-    this.memory = new MemoryAccount(options.memoryLimitBytes, options.memoryHighShare)
+    const isProcess = ports.processMemory !== undefined
+    this.memory = new MemoryAccount(options.memoryLimitBytes, options.memoryHighShare, isProcess)
     const { clock, scheduler, log } = ports
     const observer = new NodeObserver(options.nodeId, clock)
     this.observer = observer
@@ -418,6 +418,7 @@ export class NodeCore {
     this.jobs.serve()
     calls.serve(CLEANUP, cleanupShare({ clock, scheduler, plane }))
     calls.serve(COMPACT, compactShare(clock, scheduler, plane))
+    calls.serve(MEMORY, reportMemory(plane))
     calls.serve(IDENTIFY, identifyForOthers(this.#ports.authenticator))
     this.jobs.register(cleanupJob({ calls, scheduler, topology }, clock))
     this.jobs.register(compactJob({ calls, scheduler, topology }))
@@ -558,8 +559,8 @@ export class NodeCore {
   }
 
   #observe(): void {
-    const { processBytes } = this.#ports
-    if (processBytes !== undefined) this.memory.observe(processBytes())
+    const { processMemory } = this.#ports
+    if (processMemory !== undefined) this.memory.observe(processMemory())
     this.#plane?.maintain()
     for (const session of this.#sessions) session.sweep()
     this.#links.checkSilence()

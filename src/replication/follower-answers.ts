@@ -6,6 +6,7 @@
 import { ByteReader } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { NodeIndex } from '../topology/topology.ts'
+import { decodeAllowance } from '../wire/allowance-frame.ts'
 import { FrameType } from '../wire/frames.ts'
 import type { Ack, ReplicaPosition } from '../wire/peer-frames.ts'
 import { decodeCompared, decodePositions, decodeSyncState, type Position } from '../wire/replica-frames.ts'
@@ -18,6 +19,7 @@ import type { PrimaryMoves } from './failover/primary-moves.ts'
 import type { SilenceWatch } from './failover/silence-watch.ts'
 import type { LogShipping } from './followers/log-shipping.ts'
 import { type MarksParts, mergeMarks } from './followers/mark-frames.ts'
+import type { Allowances } from './memory/allowances.ts'
 import type { LinearizableReads } from './primary/linearizable-reads.ts'
 import type { Replica } from './state/replica.ts'
 
@@ -29,6 +31,7 @@ export interface FollowerAnswersParts extends MarksParts {
   readonly syncs: SyncSource
   readonly antiEntropy: AntiEntropy
   readonly silence: SilenceWatch
+  readonly allowances: Allowances
 }
 
 export class FollowerAnswers {
@@ -41,6 +44,7 @@ export class FollowerAnswers {
   /** A log stream to the follower is up. */
   linked(node: NodeIndex, stream: FrameStream, positions: readonly ReplicaPosition[]): void {
     const sender = this.#parts.shipping.peer(node)
+    this.#parts.allowances.end(node)
     if (sender !== undefined) this.#advanced(sender.start(stream, positions))
   }
 
@@ -75,6 +79,9 @@ export class FollowerAnswers {
         return
       case FrameType.silent:
         silence.answered(node, decodeSilence(new ByteReader(body, 1)))
+        return
+      case FrameType.allowance:
+        this.#parts.allowances.set(node, decodeAllowance(new ByteReader(body, 1)))
         return
       case FrameType.compared:
         for (const compared of decodeCompared(new ByteReader(body, 1))) antiEntropy.answered(node, compared)

@@ -41,6 +41,8 @@ import { LargeValueSender } from './large-values/large-value-sender.ts'
 import { Applier } from './log/applier.ts'
 import { LogFollower } from './log/log-follower.ts'
 import { ReplicationLog } from './log/replication-log.ts'
+import { Allowances } from './memory/allowances.ts'
+import { EntryRoom } from './memory/entry-room.ts'
 import { AtomicGroup, type Uncompress } from './primary/atomic-group.ts'
 import { ExpiryAndEviction } from './primary/expiry-and-eviction.ts'
 import { KeptWatch } from './primary/kept-watch.ts'
@@ -121,6 +123,9 @@ export class Replicator {
   readonly reads: LinearizableReads
   /** Removals that this node decides as primary. */
   readonly expiryAndEviction: ExpiryAndEviction
+  /** The memory of this node for entries. */
+  readonly room: EntryRoom
+  readonly #allowances: Allowances
   readonly tagSweeps: TagSweeps
   readonly tagInvalidator: TagInvalidator
   /** Searches for keys. They take longer than those for tags, which must not wait for them. */
@@ -224,6 +229,13 @@ export class Replicator {
     this.reservedRemovals = applier.reservedRemovals
     this.shipping = shipping
 
+    // Memory
+    const receivers = new Map<NodeIndex, LogReceiver>()
+    const allowances = new Allowances({ ...state, evictSoon: () => maintenance?.wake() })
+    const room = new EntryRoom({ ...state, receivers, allowances })
+    this.#allowances = allowances
+    this.room = room
+
     // Client operations
     this.#sweep = onDemand(scheduler, WAIT_SWEEP_MS, () => this.#sweepWaiting())
     const outcomes = new PendingOutcomes(shipping, this.#sweep)
@@ -240,7 +252,7 @@ export class Replicator {
     )
     this.quarantine = quarantine
     const { removed, uncompress } = ports
-    const expiryAndEviction = new ExpiryAndEviction({ ...state, log, shipping, removed })
+    const expiryAndEviction = new ExpiryAndEviction({ ...state, log, shipping, room, allowances, removed })
     const tagSweeps = new TagSweeps({ ...state, log, shipping, pace })
     const atomic = new AtomicGroup({ ...state, uncompress, limits: options })
     const written = { log, shipping, outcomes, reads, quarantine, atomic, expiryAndEviction, tagSweeps }
@@ -259,7 +271,6 @@ export class Replicator {
     this.locks = locks
 
     // Roles
-    const receivers = new Map<NodeIndex, LogReceiver>()
     const grants = new LeaseGrants(LEASE_MS)
     const follower = new LogFollower({ ...state, applier, largeValues: largeValuesIn, log })
     const proposals = new ChangeBatcher(scheduler, (change) => cluster.propose(change))
@@ -328,6 +339,7 @@ export class Replicator {
       syncs,
       antiEntropy,
       silence,
+      allowances,
     })
 
     this.#timers = [
@@ -380,6 +392,7 @@ export class Replicator {
       )
     })
     this.#replicas.list()
+    this.room.divide()
     this.shipping.flushSoon()
     this.#silence.adopted()
     this.#fence.review()
@@ -425,6 +438,7 @@ export class Replicator {
 
   peerLost(node: NodeIndex): void {
     this.shipping.peer(node)?.stop()
+    this.#allowances.end(node)
   }
 
   peerAcked(node: NodeIndex, ack: Ack): void {
@@ -450,6 +464,7 @@ export class Replicator {
    */
   peerAsked(receiver: LogReceiver, body: Uint8Array): void {
     this.#services.asked(receiver, body)
+    this.room.check()
   }
 
   /**
@@ -521,6 +536,7 @@ export class Replicator {
     this.#heartbeats = (this.#heartbeats + 1) % COMPARE_HEARTBEATS
     if (this.#heartbeats === 0) this.antiEntropy.tick(primaries, COMPARE_HEARTBEATS * HEARTBEAT_MS)
     this.roles.dropSoon()
+    this.room.divide()
     this.tagSweeps.tick()
     this.locks.tick()
     this.expiryAndEviction.clearDropped(this.#regions.dropped(), primaries)

@@ -39,6 +39,8 @@ export interface TestClusterOptions {
   readonly regions?: readonly Partial<BootstrapRegion>[]
   /** Overrides for every node. */
   readonly node?: Partial<NodeOptions>
+  /** Overrides for single nodes, in addition. */
+  readonly eachNode?: (nodeId: string) => Partial<NodeOptions>
   readonly network?: NetworkOptions
   /** The log of all nodes, or a function that returns one for each node. Default: no log. */
   readonly log?: Log | ((nodeId: string) => Log)
@@ -279,6 +281,7 @@ export class TestCluster {
       partitionCount: 8,
       replicationFactor: Math.min(3, this.#bootstrapCount),
       ...this.#options.node,
+      ...this.#options.eachNode?.(node.nodeId),
     }
   }
 }

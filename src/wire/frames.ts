@@ -103,6 +103,7 @@ export const FrameType = {
   syncHeld: 0xac,
   silent: 0xad,
   heldMarks: 0xae,
+  allowance: 0xaf,
 
   vote: 0xb0,
   contacted: 0xb2,

@@ -34,6 +34,8 @@ const LOCKING: readonly (readonly [number, number, string])[] = [
 
 /** Enough to meet all that a run is there for. */
 const [FIRST, SEEDS] = sized([1010, 3], [1000, 24])
+/** Its nodes are full, and have unequal limits. */
+const FULL_SEED = 65
 
 const root = path.resolve(import.meta.dirname, '../..')
 
@@ -55,7 +57,7 @@ describe('a cluster on virtual time, under faults', () => {
   })
 
   it.each(PINNED_WITH_LOADS)('seed %i: %s', async (seed) => {
-    expect((await simulate(seed)).violations).toEqual([])
+    expect((await simulate(seed, { hasRoom: true })).violations).toEqual([])
   })
 
   it.each(LOCKING)('seed %i: %i clients get locks in their order while %s', async (seed, lockers) => {
@@ -66,7 +68,7 @@ describe('a cluster on virtual time, under faults', () => {
 
   it('holds every invariant, under everything it is there for', async () => {
     const sum = noCoverage()
-    for (let seed = FIRST; seed < FIRST + SEEDS; seed++) {
+    for (const seed of [...Array.from({ length: SEEDS }, (_, i) => FIRST + i), FULL_SEED]) {
       const { violations, coverage } = await simulate(seed)
       expect(violations, `seed ${seed}`).toEqual([])
       // Where faults come fast, the time is over before all operations are.

@@ -88,6 +88,11 @@ export function checkCluster(topology: Topology, liveness: Liveness): Finding[] 
   add('info', true, 'partitions-learning', learning, `${of(learning)} are being copied`)
   checkNodes(topology, liveness, add)
   checkVoters(topology, add)
+  return bySeverity(findings)
+}
+
+/** Sorts in place, the most severe first. */
+export function bySeverity(findings: Finding[]): Finding[] {
   const order: readonly Severity[] = ['critical', 'warning', 'info']
   return findings.sort((a, b) => order.indexOf(a.severity) - order.indexOf(b.severity))
 }

@@ -8,7 +8,12 @@
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
 import { DEFAULT_REGION } from '../../control/node-options.ts'
-import { checkCluster, countPartitions, type Finding } from '../../control/rebalance/cluster-check.ts'
+import {
+  bySeverity,
+  checkCluster,
+  countPartitions,
+  type Finding,
+} from '../../control/rebalance/cluster-check.ts'
 import { EtaEstimator, progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
 import { cancelledRing, drainedRing, fullRing, ringChange } from '../../control/rebalance/ring-change.ts'
 import type { Clock } from '../../kernel/clock.ts'
@@ -31,6 +36,8 @@ import type * as access from '../../wire/admin-access.ts'
 import type * as credentials from '../../wire/admin-credentials.ts'
 import type * as jobs from '../../wire/admin-jobs.ts'
 import type * as observability from '../../wire/admin-observability.ts'
+import { checkMemory } from './memory-check.ts'
+import type { MemoryReport } from './memory-reports.ts'
 import { withSettings } from './region-settings.ts'
 import {
   copiesToBuild,
@@ -53,6 +60,8 @@ export interface AdminPorts {
   readonly credentials: credentials.CredentialsApi
   /** Undefined: this node makes no backups. */
   readonly backups?: BackupCalls
+  /** Undefined: memory is not checked. */
+  readonly memoryReports?: (topology: Topology) => Promise<ReadonlyMap<NodeIndex, MemoryReport>>
 }
 
 /** Backup calls of operators and other nodes. Each throws a CacheError. */
@@ -106,7 +115,9 @@ export class AdminService implements api.AdminApi {
   }
 
   async clusterCheck(): Promise<api.ClusterCheckReply> {
-    const findings = this.#findings(this.#topology())
+    const topology = this.#topology()
+    const reports = (await this.#ports.memoryReports?.(topology)) ?? new Map()
+    const findings = bySeverity([...this.#findings(topology), ...checkMemory(topology, reports)])
     return {
       safe: !findings.some(({ unsafe }) => unsafe),
       findings: findings.map(({ severity, code, message, count }) => ({ severity, code, message, count })),

@@ -127,6 +127,7 @@ export class PeerLink {
       case FrameType.compared:
       case FrameType.silent:
       case FrameType.heldMarks:
+      case FrameType.allowance:
         this.#handler.answered(this, body)
         return
       default:

@@ -135,6 +135,7 @@ export class PeerSession implements FrameHandler {
       case FrameType.replicate:
         if (this.#receiver === undefined) throw new CacheError('PROTOCOL_ERROR', 'a log before RESUME')
         this.#receiver.replicate(body)
+        this.#ports.dataPlane()?.replicator.room.check()
         return
       case FrameType.ask:
       case FrameType.fetchTail:

@@ -1,7 +1,7 @@
 /**
- * Removes entries on the primary's own decision: expired ones, those over a region's budget or while memory is short,
- * those of dropped regions, and those that a cleanup selects. Each removal is logged like a write, since replicas never
- * decide (R11).
+ * Removes entries on the primary's own decision: expired ones, those over a region's budget or a node's allowance
+ * (memory/allowances.ts), those of dropped regions, and those that a cleanup selects. Each removal is logged like a write,
+ * since replicas never decide (R11).
  *
  * Each call removes a limited number of entries. Later writes and maintenance remove the rest.
  */
@@ -11,6 +11,8 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import { EffectKind, writeEffectStart, writeKey } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
+import type { Allowances } from '../memory/allowances.ts'
+import type { EntryRoom } from '../memory/entry-room.ts'
 import { isHiddenRegion } from '../state/lock-regions.ts'
 import type { NodeState } from '../state/node-state.ts'
 import type { Replica } from '../state/replica.ts'
@@ -18,6 +20,8 @@ import type { Replica } from '../state/replica.ts'
 export interface ExpiryAndEvictionParts extends NodeState {
   readonly log: ReplicationLog
   readonly shipping: LogShipping
+  readonly room: EntryRoom
+  readonly allowances: Allowances
   /** Counts a removed entry. */
   removed(regionId: number, why: 'evicted' | 'expired'): void
 }
@@ -89,32 +93,36 @@ export class ExpiryAndEviction {
     }
   }
 
-  /** Evicts at most `limit` entries: of regions over their budget, and while memory is short. Returns how many. */
+  /** Evicts at most `limit` entries: of regions over their budget, and while an allowance is exceeded. Returns how many. */
   evict(limit: number): number {
-    const { engine, memory } = this.#parts
+    const { engine } = this.#parts
     let count = 0
     for (const regionId of this.#parts.regions.ids) {
       while (count < limit && engine.overBudget(regionId) && this.#evictOne(regionId)) count++
     }
-    while (count < limit && memory.level !== 'normal') {
-      const regionId = engine.fullestRegion()
+    return count + this.#keepAllowances(limit - count)
+  }
+
+  /** To be called after each write that adds to the region. */
+  makeRoom(replica: Replica, regionId: number): void {
+    const { engine, allowances } = this.#parts
+    allowances.count(replica)
+    for (let i = 0; i < EVICTIONS_PER_WRITE && engine.overBudget(regionId); i++) {
+      if (!this.#evictOne(regionId)) break
+    }
+    this.#keepAllowances(EVICTIONS_PER_WRITE)
+  }
+
+  #keepAllowances(limit: number): number {
+    const { room, allowances } = this.#parts
+    room.check()
+    let count = 0
+    while (count < limit) {
+      const regionId = allowances.regionToEvict()
       if (regionId === undefined || !this.#evictOne(regionId)) break
       count++
     }
     return count
-  }
-
-  /** To be called after each write that adds to the region. */
-  makeRoom(regionId: number): void {
-    const { engine, memory } = this.#parts
-    for (let i = 0; i < EVICTIONS_PER_WRITE && engine.overBudget(regionId); i++) {
-      if (!this.#evictOne(regionId)) break
-    }
-    // Two evictions per write, so that memory shrinks while writes continue.
-    for (let i = 0; i < 2 && memory.level !== 'normal'; i++) {
-      const fullest = engine.fullestRegion()
-      if (fullest === undefined || !this.#evictOne(fullest)) break
-    }
   }
 
   #evictOne(regionId: number): boolean {
@@ -156,5 +164,6 @@ export class ExpiryAndEviction {
   #append(replica: Replica): void {
     const { log, shipping } = this.#parts
     shipping.append(replica, undefined, log.timeMs(replica), undefined)
+    this.#parts.allowances.count(replica)
   }
 }

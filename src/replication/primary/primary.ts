@@ -386,7 +386,7 @@ export class Primary {
       w.uint32(staged.stageId)
     }
     this.#parts.shipping.append(replica, outcome, nowMs, staged)
-    this.#parts.expiryAndEviction.makeRoom(op.regionId)
+    this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
   }
 
   #delete(
@@ -498,7 +498,7 @@ export class Primary {
     w.float64(sum)
     outcome.number = sum
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
-    this.#parts.expiryAndEviction.makeRoom(op.regionId)
+    this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
   }
 
   #clear(
@@ -585,7 +585,7 @@ export class Primary {
     w.varint(atomic.effectCount)
     w.raw(atomic.effects.bytes, 0, atomic.effects.length)
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
-    this.#parts.expiryAndEviction.makeRoom(op.regionId)
+    this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
   }
 
   #atomic(
@@ -638,7 +638,7 @@ export class Primary {
     w.varint(atomic.effectCount)
     w.raw(atomic.effects.bytes, 0, atomic.effects.length)
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
-    this.#parts.expiryAndEviction.makeRoom(op.regionId)
+    this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
   }
 }
 

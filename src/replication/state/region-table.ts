@@ -56,6 +56,10 @@ export class RegionTable {
     return this.#regions[regionId]
   }
 
+  groupOf(regionId: number): GroupRecord | undefined {
+    return this.#groups[regionId]
+  }
+
   budgetBytes(regionId: number): number {
     return this.#budgetBytes[regionId] ?? 0
   }

@@ -43,6 +43,8 @@ const LEVEL_OF = {
   locks: 5,
   /** The record has rules of access and revoked credentials (security-record.ts). */
   security: 6,
+  /** Nodes tell primaries how much of their memory these may fill (frame ALLOWANCE). */
+  allowances: 7,
   /** Nodes order invalidations of tags by marks, which they tell each other, and entries have stamps. */
   tagMarks: 7,
 } as const

@@ -3,6 +3,7 @@
 import { TagInvalidations } from '../../../src/engine/tag-invalidations.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { Effect, readEffect } from '../../../src/replication/log/effects.ts'
+import { decodeAllowance, encodeAllowance } from '../../../src/wire/allowance-frame.ts'
 import { decodeControl, encodeControl } from '../../../src/wire/control-frames.ts'
 import { FrameType, openFrame } from '../../../src/wire/frames.ts'
 import { decodeGossip, encodeGossip } from '../../../src/wire/gossip-frames.ts'
@@ -125,6 +126,7 @@ export const peerFrames: readonly Target[] = [
   frame('COMPARE', decodeCompare, encodeCompare),
   frame('COMPARED', decodeCompared, encodeCompared),
   frame('SILENCE', decodeSilence, (silence) => encodeSilence(FrameType.silence, silence)),
+  frame('ALLOWANCE', decodeAllowance, encodeAllowance),
   control,
   gossip,
   log,

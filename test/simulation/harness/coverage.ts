@@ -45,6 +45,8 @@ export interface Coverage {
   watched: number
   resumed: number
   missed: number
+  /** Entries evicted for lack of memory. */
+  evictions: number
   checks: number
   events: number
   virtualMs: number
@@ -92,6 +94,7 @@ export function noCoverage(): Coverage {
     watched: 0,
     resumed: 0,
     missed: 0,
+    evictions: 0,
     checks: 0,
     events: 0,
     virtualMs: 0,
@@ -125,6 +128,7 @@ const NEEDED: readonly Counter[] = [
   'primitives',
   'watched',
   'resumed',
+  'evictions',
 ]
 
 /** What a batch has to meet and did not. */

@@ -4,6 +4,7 @@ import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/rando
 import type { BrokenRules } from '../../../src/kernel/rule-switch.ts'
 import type { MembershipOptions } from '../../../src/membership/options.ts'
 import type { TestClusterOptions } from '../../../src/testing/test-cluster.ts'
+import { PAGES } from './memory-pressure.ts'
 
 export interface ScenarioLimits {
   readonly nodesMin: number
@@ -21,8 +22,10 @@ export const HASTY: Partial<MembershipOptions> = {
 /** The region of entries that are loaded, and its id: the third one. */
 export const LOADED: string = 'loaded'
 export const LOADED_ID: number = 2
-/** The coherent region. It is the last one. */
+/** The coherent region. It follows that one. */
 export const COHERENT: string = 'coherent'
+
+const MIB = 1024 * 1024
 
 export const ANY_SIZE: ScenarioLimits = { nodesMin: 3, nodesMax: 5 }
 
@@ -65,6 +68,8 @@ export interface Scenario {
   readonly primitives: number
   /** How many clients watch entries that they change. */
   readonly watchers: number
+  /** The memory limits of the nodes, in turn, if a client keeps them full; otherwise empty. */
+  readonly memoryLimitsBytes: readonly number[]
 }
 
 /** The same seed and limits draw the same scenario. */
@@ -80,7 +85,7 @@ function drawScenario(seed: number, limits: ScenarioLimits = ANY_SIZE): Scenario
     replicationFactor,
     // With more than 16, clients share invalidations and search before they clear.
     partitions: between(4, 8) + (seed % 16 === 9 ? 13 : 0),
-    backlogBytes: chance(0.3) ? 4096 : 1024 * 1024,
+    backlogBytes: chance(0.3) ? 4096 : MIB,
     minInSync: chance(0.2) ? 2 : 1,
     latencyMaxMs: chance(0.3) ? 12 : 3,
     slowShare: chance(0.3) ? 0.1 : 0.01,
@@ -102,7 +107,12 @@ function drawScenario(seed: number, limits: ScenarioLimits = ANY_SIZE): Scenario
   const primitives = between(0, 3)
   const lockers = chance(0.4) ? between(2, 4) : 0
   const watchers = chance(0.4) ? between(2, 3) : 0
-  return { ...drawn, readers, coherent, messengers, primitives, lockers, watchers }
+  // A page would overrun the small backlog.
+  const isFull = chance(0.2) && drawn.backlogBytes >= MIB
+  const memoryLimitsBytes = isFull
+    ? Array.from({ length: chance(0.5) ? 1 : nodes }, () => between(14, 20) * MIB)
+    : []
+  return { ...drawn, readers, coherent, messengers, primitives, lockers, watchers, memoryLimitsBytes }
 }
 
 export interface RunOptions {
@@ -121,6 +131,8 @@ export interface RunOptions {
   readonly primitives?: number
   /** Default: as the seed says; none without loaders. */
   readonly watchers?: number
+  /** Whether memory is never full. Default: as the seed says; true without loaders. */
+  readonly hasRoom?: boolean
   /** Whether nodes go on writing to a database in which a write failed, as if nothing could be lost. */
   readonly trustsDisks?: boolean
   /** Called with a line for each thing that happens. */
@@ -139,7 +151,11 @@ export function scenarioOf(seed: number, options: RunOptions): Scenario {
   const lockers = options.lockers ?? (options.loaders === 0 ? 0 : scenario.lockers)
   const watchers = options.watchers ?? (options.loaders === 0 ? 0 : scenario.watchers)
   const all = { loaders, readers, coherent, messengers, primitives, lockers, watchers }
-  return { ...scenario, ...all }
+  return {
+    ...scenario,
+    ...all,
+    memoryLimitsBytes: options.loaders === 0 || options.hasRoom === true ? [] : scenario.memoryLimitsBytes,
+  }
 }
 
 export function regionsOf({
@@ -147,12 +163,26 @@ export function regionsOf({
   replicationFactor,
   loaders,
   coherent,
+  memoryLimitsBytes,
 }: Scenario): NonNullable<TestClusterOptions['regions']> {
-  const ofKeys = { minInSync: Math.min(minInSync, replicationFactor) }
+  const isFull = memoryLimitsBytes.length > 0
+  // Within their budgets these regions lose nothing, so their histories hold in a full cluster, too.
+  const budget = isFull ? { sizeBytes: 4 * MIB } : {}
+  const ofKeys = { minInSync: Math.min(minInSync, replicationFactor), ...budget }
   return [
     ofKeys,
     { name: 'churn', maxEntries: 12, ttlMs: 0 },
     ...(loaders > 0 ? [{ name: LOADED, ...ofKeys }] : []),
-    ...(coherent > 0 ? [{ name: COHERENT, coherent: true }] : []),
+    ...(coherent > 0 ? [{ name: COHERENT, coherent: true, ...budget }] : []),
+    ...(isFull ? [{ name: PAGES }] : []),
   ]
+}
+
+/** The memory limit of a node, if the scenario has one. */
+export function memoryOf(
+  { memoryLimitsBytes: limits }: Scenario,
+  nodeId: string,
+): { memoryLimitBytes?: number } {
+  const memoryLimitBytes = limits[Number(nodeId.slice('node-'.length)) % limits.length]
+  return memoryLimitBytes === undefined ? {} : { memoryLimitBytes }
 }

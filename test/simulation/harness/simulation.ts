@@ -20,6 +20,7 @@ import { Invariants, LEASE_MAX_MS } from './invariants.ts'
 import { LoadingApplication } from './loading-application.ts'
 import { lockState } from './lock-state.ts'
 import { LOCK_TTL_MS, LockingApplication, LockWitness } from './locking-application.ts'
+import { MemoryPressure, PAGES } from './memory-pressure.ts'
 import { MessageWitness, MessagingApplication } from './messaging-application.ts'
 import { NearReader } from './near-reader.ts'
 import { before, partitionOfKey } from './partition-history.ts'
@@ -30,6 +31,7 @@ import {
   HASTY,
   LOADED,
   LOADED_ID,
+  memoryOf,
   type RunOptions,
   regionsOf,
   type Scenario,
@@ -79,6 +81,7 @@ class Run {
   readonly #locks = new LockWitness((what) => this.#log.violation(what))
   readonly #messages = new MessageWitness(() => this.#cluster.time.monotonicMs())
   readonly #coherentRecorder: HistoryRecorder
+  #pressure: MemoryPressure | undefined
   #coherentValue = 0
   #primitiveValue = 0
   /** When a node was first suspended. */
@@ -103,6 +106,7 @@ class Run {
         onMajorityLoss: 'serve',
         ...(scenario.hasty ? { membership: HASTY } : {}),
       },
+      eachNode: (nodeId) => memoryOf(scenario, nodeId),
       regions: regionsOf(scenario),
       network: { latencyMaxMs, slowShare },
       log: (nodeId) => this.#log.of(nodeId),
@@ -122,6 +126,8 @@ class Run {
     try {
       await this.#cluster.start()
       time.afterEvent = () => {
+        // First, since the invariants reset the marks of the nodes on which something ran.
+        this.#pressure?.check()
         this.#invariants.check()
         this.#watchClocks()
         this.#locks.check(this.#areLocksDoubtful)
@@ -140,6 +146,7 @@ class Run {
   async #operate(): Promise<void> {
     const { clients, faultEveryMs, operations, faultsMin, churn, loaders, readers, messengers } =
       this.#scenario
+    if (this.#scenario.memoryLimitsBytes.length > 0) await this.#fillMemory()
     const applications: Application[] = []
     for (let i = 0; i < clients; i++) applications.push(await this.#application(i))
     const loading = this.#loaders
@@ -192,6 +199,7 @@ class Run {
       ...watching,
     ].map((one) => one.run(enough))
     if (churning !== undefined) work.push(churning.run(enough))
+    if (this.#pressure !== undefined) work.push(this.#pressure.run(enough))
     await this.#cluster.run(Promise.all(work), RUN_MS_MAX + 20_000)
     faults.end()
     this.#log.say('FAULTS ARE OVER')
@@ -402,6 +410,18 @@ class Run {
       ...this.#lockers.map((_, i) => this.#cluster.clientHost(`locker-${i}`)),
     ].some((host) => host.lostTimeWithin(LEASE_MAX_MS + LOCK_TTL_MS))
 
+  async #fillMemory(): Promise<void> {
+    const cluster = this.#cluster
+    this.#pressure = new MemoryPressure({
+      cluster,
+      cache: await cluster.connect({ region: PAGES, timeout: 1000, compression: false }, 'filler'),
+      host: cluster.clientHost('filler'),
+      random: new SeededRandom(this.#random.uint32()),
+      violation: (what) => this.#log.violation(what),
+    })
+    await cluster.run(this.#pressure.fill())
+  }
+
   async #churn(): Promise<Churn> {
     const cache = await this.#cluster.connect({ region: 'churn', timeout: 1000 }, 'churner')
     return new Churn(
@@ -426,6 +446,8 @@ class Run {
     const reader = await this.#application(this.#scenario.clients)
     const answered = await this.#cluster.run(reader.readAll(), 120_000)
     if (!answered && problems.length === 0) this.#log.violation('a key can not be read after all has healed')
+    if (problems.length === 0 && this.#pressure !== undefined)
+      await this.#cluster.run(this.#pressure.finish(), 120_000)
     const others =
       this.#loaders.length + this.#messengers.length + this.#lockers.length + this.#watchers.length
     if (problems.length > 0 || others === 0) return
@@ -484,6 +506,7 @@ class Run {
     const { time, nodes, trace } = this.#cluster
     const coverage = this.#coverage
     coverage.events = time.events
+    coverage.evictions = this.#pressure?.evictions ?? 0
     coverage.virtualMs = Math.round(time.monotonicMs())
     coverage.errors = [...this.#errors.values()].reduce((sum, count) => sum + count, 0)
     for (const { core, disk } of nodes) {

@@ -8,6 +8,7 @@ import { LEASE_SCHEDULES } from './leases.ts'
 import { LOADING_SCHEDULES } from './loading.ts'
 import { LOCK_SCHEDULES } from './locks.ts'
 import { MARK_SCHEDULES } from './marks.ts'
+import { MEMORY_SCHEDULES } from './memory.ts'
 import { MESSAGE_SCHEDULES } from './messages.ts'
 import { NEAR_SCHEDULES } from './near.ts'
 import { OPERATION_SCHEDULES } from './operations.ts'
@@ -33,6 +34,7 @@ export const SCHEDULES: readonly Schedule[] = [
   ...NEAR_SCHEDULES,
   ...LOCK_SCHEDULES,
   ...HUNG_NODE_SCHEDULES,
+  ...MEMORY_SCHEDULES,
   ...FALSE_CLAIM_SCHEDULES,
 ]
 

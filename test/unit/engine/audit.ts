@@ -13,6 +13,7 @@ export function auditEngine(engine: Engine, model: NaiveCache): void {
   const { stats } = engine
   const entries = [...model.entries.values()]
   assert.equal(stats.entries, entries.length, 'entries')
+  assert.equal(engine.entriesBytes, sum(entries, costOf), 'bytes of all entries')
   assert.equal(stats.liveBytes, sum(entries, recordBytesOf), 'live bytes by the entries')
   let liveWords = 0
   for (const { words } of engine.log.liveRecords()) liveWords += words
@@ -31,6 +32,11 @@ function auditPartition(engine: Engine, model: NaiveCache, partition: number): v
   const entries = model.ofPartition(partition)
   assert.equal(engine.entries(partition), entries.length, `entries of partition ${partition}`)
   assert.equal(engine.partitionBytes(partition), sum(entries, costOf), `bytes of partition ${partition}`)
+  const budgeted = entries.filter(({ regionId }) => {
+    const { budgetBytes, budgetEntries } = engine.regionStats(regionId)
+    return budgetBytes > 0 || budgetEntries > 0
+  })
+  assert.equal(engine.budgetedBytes(partition), sum(budgeted, costOf), `budgeted bytes of ${partition}`)
   const digest = new Uint32Array(128)
   for (const { hash, epoch, sequence } of entries) {
     toggleDigest(digest, hash, epoch, sequence >>> 0, Math.floor(sequence / 2 ** 32))

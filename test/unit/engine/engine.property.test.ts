@@ -298,8 +298,13 @@ class Run {
       this.engine.remove(victim.number, 1)
       this.model.remove(victim)
     }
-    const fullest = this.engine.fullestRegion()
-    const most = Math.max(...REGIONS.map((id) => this.model.region(id).bytes))
+    const isBudgeted = (id: number): boolean => {
+      const { budgetBytes, budgetEntries } = this.engine.regionStats(id)
+      return budgetBytes > 0 || budgetEntries > 0
+    }
+    const fullest = this.engine.fullestRegion(isBudgeted(regionId), () => true)
+    const alike = REGIONS.filter((id) => isBudgeted(id) === isBudgeted(regionId))
+    const most = Math.max(...alike.map((id) => this.model.region(id).bytes))
     assert.equal(fullest === undefined ? 0 : this.model.region(fullest).bytes, most)
     if (this.memory.level === 'full' && fullest !== undefined) {
       for (let n = 0; n < 50; n++) {

@@ -37,12 +37,15 @@ describe('segments that were given back', () => {
     expect(pool.idleCount).toBe(4)
   })
 
-  it('are given up when memory is short', () => {
-    const memory = new MemoryAccount(40 * MIB)
+  it('are kept at the watermark, and given up near the limit', () => {
+    const memory = new MemoryAccount(200 * MIB)
     const pool = new SegmentPool(memory, MIB)
     for (const segment of take(pool, 16)) pool.giveTurnover(segment)
     expect(pool.idleCount).toBe(16)
-    memory.add('rest', 20 * MIB)
+    memory.add('rest', 160 * MIB)
+    pool.trim()
+    expect([memory.level, pool.idleCount]).toEqual(['high', 16])
+    memory.add('rest', 24 * MIB)
     pool.trim()
     expect(pool.idleCount).toBe(2)
   })

@@ -2,6 +2,7 @@
 
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { ERROR_KINDS, type ErrorCode } from '../../../src/kernel/errors.ts'
+import { decodeAllowance, encodeAllowance, UNLIMITED_BYTES } from '../../../src/wire/allowance-frame.ts'
 import {
   type ControlMessage,
   decodeControl,
@@ -338,6 +339,7 @@ function replication(): Sample[] {
     digests: DIGESTS,
   }
   const silence = { round: 300, incarnations: ['0123456789abcdef', 'fedcba9876543210'] }
+  const allowance = { partitions: 341, unbudgetedBytes: 250_000_000, budgetedBytes: UNLIMITED_BYTES }
   const compare = [{ ...at, lastSequence: SEQUENCE, digests: DIGESTS }]
   const compared = [CompareStatus.equal, CompareStatus.differs, CompareStatus.elsewhere].map((status) => ({
     ...at,
@@ -399,6 +401,7 @@ function replication(): Sample[] {
     frame('COMPARED', encodeCompared(compared), decodeCompared, compared),
     frame('SILENCE', encodeSilence(FrameType.silence, silence), decodeSilence, silence),
     frame('SILENT', encodeSilence(FrameType.silent, silence), decodeSilence, silence),
+    frame('ALLOWANCE', encodeAllowance(allowance), decodeAllowance, allowance),
     frame('SYNC_HELD', finishFrame(held), listed, [
       sync,
       { hash: 0x8000_0001, versionEpoch: 3, sequence: SEQUENCE },

@@ -5,10 +5,11 @@ import { describe, expect, it } from 'vitest'
 import { RULES } from '../../../src/kernel/rule-switch.ts'
 import { SCHEDULES } from '../../simulation/rules/schedules.ts'
 
-const DOC = new URL('../../../docs/testing.md', import.meta.url)
+const read = (name: string): string => readFileSync(new URL(`../../../docs/${name}`, import.meta.url), 'utf8')
+const TABLES = `${read('testing.md')}\n${/^\| switch \|.*?\n\n/ms.exec(read('replication.md'))?.[0]}`
 
 describe('the table of rules in docs/testing.md', () => {
-  const rows = [...readFileSync(DOC, 'utf8').matchAll(/^\| `([a-z-]+)` \| .+ \| (.+) \|$/gm)]
+  const rows = [...TABLES.matchAll(/^\| `([a-z-]+)` \| .+ \| (.+) \|$/gm)]
 
   it('has a row for each rule', () => {
     expect(rows.map(([, rule]) => rule).sort()).toEqual([...RULES].sort())

@@ -1,0 +1,53 @@
+/** Asks the nodes how much memory they have for entries and how much they use, for `cluster check`. */
+
+import type { CallHandler, NodeCalls } from '../../control/node-calls.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import type { DataPlane } from '../../server/data-plane.ts'
+import { isSupported } from '../../topology/feature-levels/features.ts'
+import { isUp, type NodeIndex, type Topology } from '../../topology/topology.ts'
+
+/** The topic of the call. */
+export const MEMORY = 'memory'
+
+/** Bytes of entries, counted as for budgets. */
+export interface MemoryReport {
+  /** What the node can hold once its backlog is full. */
+  readonly roomBytes: number
+  readonly heldBytes: number
+  /** The part of `heldBytes` of which it is primary. */
+  readonly primaryBytes: number
+}
+
+const TIMEOUT_MS = 1000
+
+export function reportMemory(plane: () => DataPlane | undefined): CallHandler {
+  return async (): Promise<MemoryReport> => {
+    const { engine, replicator } = plane() ?? {}
+    if (engine === undefined || replicator === undefined)
+      throw new CacheError('NOT_READY', 'the node is still starting')
+    const { heldBytes, roomBytes } = replicator.room.measure(replicator.backlog.bytesMax)
+    const primaryBytes = replicator.primaries.reduce(
+      (sum, one) => sum + engine.partitionBytes(one.partition),
+      0,
+    )
+    return { roomBytes, heldBytes, primaryBytes }
+  }
+}
+
+/** The reports of the nodes that answer in time. Other findings name those that do not. */
+export async function gatherMemoryReports(
+  calls: NodeCalls,
+  topology: Topology,
+): Promise<ReadonlyMap<NodeIndex, MemoryReport>> {
+  const reports = new Map<NodeIndex, MemoryReport>()
+  if (!isSupported(topology, 'allowances')) return reports
+  const ask = async (nodeId: string, node: NodeIndex): Promise<void> => {
+    const reply = (await calls.call(nodeId, MEMORY, {}, { timeoutMs: TIMEOUT_MS })) as MemoryReport
+    if ([reply.roomBytes, reply.heldBytes, reply.primaryBytes].every(Number.isSafeInteger))
+      reports.set(node, reply)
+  }
+  await Promise.allSettled(
+    topology.nodes.flatMap(({ nodeId, state }, node) => (isUp(state) ? [ask(nodeId, node)] : [])),
+  )
+  return reports
+}

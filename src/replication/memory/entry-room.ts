@@ -1,0 +1,169 @@
+/**
+ * The memory that this node has for entries, and its division among the primaries that fill it, this node included
+ * (docs/replication.md, "Memory"). Each primary is told its allowance and evicts to stay within it (allowances.ts).
+ *
+ * - The room is the watermark less all else that the node needs. Garbage does not reduce it (R105).
+ * - Regions with a budget get the room first. The others share what is left (R104).
+ * - An allowance is an amount, not a request to remove something. One that is late or repeated evicts nothing twice.
+ *
+ * The room is divided with each heartbeat, and whenever the entries have changed by a step. That visits each replica
+ * once. A node that is less than half full sends nothing.
+ */
+
+import { keeps } from '../../kernel/rule-switch.ts'
+import { isSupported } from '../../topology/feature-levels/features.ts'
+import type { NodeIndex } from '../../topology/topology.ts'
+import { type Allowance, encodeAllowance, UNLIMITED, UNLIMITED_BYTES } from '../../wire/allowance-frame.ts'
+import type { LogReceiver } from '../followers/log-receiver.ts'
+import type { NodeState } from '../state/node-state.ts'
+import type { Allowances } from './allowances.ts'
+import { fairShares } from './fair-shares.ts'
+
+export interface EntryRoomParts extends NodeState {
+  /** By primary. */
+  readonly receivers: ReadonlyMap<NodeIndex, LogReceiver>
+  /** Of this node as primary. */
+  readonly allowances: Allowances
+}
+
+/** What the partitions of one primary hold on this node. */
+interface Holding {
+  partitions: number
+  unbudgetedBytes: number
+  budgetedBytes: number
+}
+
+/** The room is divided again when the entries have changed by this share of the memory limit. */
+const STEP_SHARE = 1 / 256
+/** An allowance is sent again when it has changed by this share of itself. */
+const RESEND_SHARE = 1 / 512
+/** Least room, as a share of the limit. A node whose other memory grows without bound must not empty the cluster. */
+const ROOM_SHARE_MIN = 1 / 8
+
+export class EntryRoom {
+  readonly #parts: EntryRoomParts
+  readonly #stepBytes: number
+  /** Test switches. */
+  readonly #tellsPrimaries: boolean
+  readonly #isFair: boolean
+  readonly #putsBudgetsFirst: boolean
+  readonly #ignoresGarbage: boolean
+  /** A new stream begins without an allowance. */
+  readonly #sent = new WeakMap<LogReceiver, Allowance>()
+  /** `engine.entriesBytes` at the last division. */
+  #dividedAtBytes = 0
+
+  constructor(parts: EntryRoomParts) {
+    this.#parts = parts
+    this.#stepBytes = parts.memory.limitBytes * STEP_SHARE
+    this.#tellsPrimaries = keeps(parts.brokenRules, 'pressure-reaches-primaries')
+    this.#isFair = keeps(parts.brokenRules, 'room-by-partition')
+    this.#putsBudgetsFirst = keeps(parts.brokenRules, 'budgets-first')
+    this.#ignoresGarbage = keeps(parts.brokenRules, 'garbage-evicts-nothing')
+  }
+
+  /**
+   * Bytes of entries that the node holds, counted as for budgets, and how many it has room for.
+   * @param backlogBytes the room is that with a backlog of at least this size
+   */
+  measure(backlogBytes = 0): { readonly heldBytes: number; readonly roomBytes: number } {
+    const { engine, memory, replicas } = this.#parts
+    let heldBytes = 0
+    for (const { partition } of replicas) heldBytes += engine.partitionBytes(partition)
+    // The engine also holds partitions that have moved away, until they are dropped.
+    const garbageBytes = this.#ignoresGarbage ? engine.reusableBytes + engine.entriesBytes - heldBytes : 0
+    const growthBytes = Math.max(0, backlogBytes - memory.held('backlog'))
+    const otherBytes = memory.busyBytes + growthBytes - garbageBytes - heldBytes
+    const roomBytes = Math.max(memory.highBytes - otherBytes, memory.limitBytes * ROOM_SHARE_MIN)
+    return { heldBytes, roomBytes: Math.floor(roomBytes) }
+  }
+
+  /** To be called after entries were stored. */
+  check(): void {
+    if (Math.abs(this.#parts.engine.entriesBytes - this.#dividedAtBytes) >= this.#stepBytes) this.divide()
+  }
+
+  divide(): void {
+    const { engine, topology, receivers, allowances } = this.#parts
+    this.#dividedAtBytes = engine.entriesBytes
+    allowances.outdate()
+    const { heldBytes, roomBytes } = this.measure()
+    const shares = heldBytes > roomBytes / 2 ? this.#shares(roomBytes) : undefined
+    const own = shares?.get(topology.self) ?? UNLIMITED
+    if (
+      this.#tellsPrimaries &&
+      topology.current !== undefined &&
+      isSupported(topology.current, 'allowances')
+    ) {
+      for (const [node, receiver] of receivers) this.#tell(receiver, shares?.get(node) ?? UNLIMITED)
+      allowances.set(topology.self, own)
+    } else {
+      allowances.set(topology.self, this.#unaided(own, heldBytes - roomBytes))
+    }
+  }
+
+  #shares(roomBytes: number): Map<NodeIndex, Allowance> {
+    const byPrimary = this.#holdings()
+    const holdings = [...byPrimary.values()]
+    const budgetedBytes = holdings.reduce((sum, one) => sum + one.budgetedBytes, 0)
+    const allBytes = holdings.reduce((sum, one) => sum + one.unbudgetedBytes, budgetedBytes)
+    const budgetedRoom = this.#putsBudgetsFirst ? roomBytes : (roomBytes * budgetedBytes) / allBytes
+    const divide = (field: 'unbudgetedBytes' | 'budgetedBytes', bytes: number): number[] =>
+      fairShares(
+        holdings.map((one) => ({ partitions: this.#isFair ? one.partitions : 1, bytes: one[field] })),
+        bytes,
+      )
+    const unbudgeted = divide('unbudgetedBytes', roomBytes - Math.min(budgetedBytes, budgetedRoom))
+    const budgeted = budgetedBytes > budgetedRoom / 2 ? divide('budgetedBytes', budgetedRoom) : []
+    return new Map(
+      [...byPrimary].map(([node, { partitions }], i) => [
+        node,
+        { partitions, unbudgetedBytes: unbudgeted[i] ?? 0, budgetedBytes: budgeted[i] ?? UNLIMITED_BYTES },
+      ]),
+    )
+  }
+
+  #holdings(): Map<NodeIndex, Holding> {
+    const { engine, replicas } = this.#parts
+    const byPrimary = new Map<NodeIndex, Holding>()
+    for (const { primary, partition } of replicas) {
+      let holding = byPrimary.get(primary)
+      if (holding === undefined) {
+        holding = { partitions: 0, unbudgetedBytes: 0, budgetedBytes: 0 }
+        byPrimary.set(primary, holding)
+      }
+      const budgetedBytes = engine.budgetedBytes(partition)
+      holding.partitions++
+      holding.budgetedBytes += budgetedBytes
+      holding.unbudgetedBytes += engine.partitionBytes(partition) - budgetedBytes
+    }
+    return byPrimary
+  }
+
+  /**
+   * Until all nodes know allowances, other primaries may go on filling this one. Before it is full, it gives up more
+   * than its share of the regions without a budget.
+   */
+  #unaided(own: Allowance, excessBytes: number): Allowance {
+    const { memory, topology } = this.#parts
+    const overBytes = excessBytes - (memory.limitBytes - memory.highBytes) / 4
+    if (overBytes <= 0) return own
+    const leftBytes = (this.#holdings().get(topology.self)?.unbudgetedBytes ?? 0) - overBytes
+    return { ...own, unbudgetedBytes: Math.max(0, Math.min(own.unbudgetedBytes, leftBytes)) }
+  }
+
+  #tell(receiver: LogReceiver, allowance: Allowance): void {
+    const sent = this.#sent.get(receiver) ?? UNLIMITED
+    const isSame =
+      sent.partitions === allowance.partitions &&
+      isNear(sent.unbudgetedBytes, allowance.unbudgetedBytes) &&
+      isNear(sent.budgetedBytes, allowance.budgetedBytes)
+    if (isSame) return
+    this.#sent.set(receiver, allowance)
+    receiver.send(encodeAllowance(allowance))
+  }
+}
+
+function isNear(sentBytes: number, bytes: number): boolean {
+  return Math.abs(sentBytes - bytes) <= bytes * RESEND_SHARE
+}

@@ -1,0 +1,43 @@
+/**
+ * Divides the room of one node among the primaries that fill it, by max-min fairness per partition (R103).
+ *
+ * - If the claims exceed the room, there is one level of bytes per partition. Primaries above it are cut to it, those
+ *   below it keep what they have, and the sum is the room.
+ * - Otherwise each primary may grow by all that is free, and up to the level of the fullest. So no primary is over its
+ *   share unless the node is over its room. The shares then add up to more than the room, and the node divides it again
+ *   as it fills.
+ */
+
+/** What one primary holds on the node. */
+export interface Claim {
+  /** At least 1. */
+  readonly partitions: number
+  readonly bytes: number
+}
+
+/** @returns the bytes that each claim may hold, in the order of `claims` */
+export function fairShares(claims: readonly Claim[], roomBytes: number): number[] {
+  const freeBytes = roomBytes - sumOf(claims, 'bytes')
+  const level = freeBytes >= 0 ? Math.max(0, ...claims.map(levelOf)) : levelFor(claims, roomBytes)
+  return claims.map(({ partitions }) => Math.ceil(level * partitions + Math.max(0, freeBytes)))
+}
+
+/** The bytes per partition at which the claims fill the room exactly. */
+function levelFor(claims: readonly Claim[], roomBytes: number): number {
+  let leftBytes = Math.max(0, roomBytes)
+  let partitions = sumOf(claims, 'partitions')
+  for (const claim of [...claims].sort((a, b) => levelOf(a) - levelOf(b))) {
+    if (levelOf(claim) >= leftBytes / partitions) return leftBytes / partitions
+    leftBytes -= claim.bytes
+    partitions -= claim.partitions
+  }
+  return 0
+}
+
+function levelOf({ bytes, partitions }: Claim): number {
+  return bytes / partitions
+}
+
+function sumOf(claims: readonly Claim[], field: keyof Claim): number {
+  return claims.reduce((sum, claim) => sum + claim[field], 0)
+}

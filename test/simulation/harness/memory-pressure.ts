@@ -1,0 +1,168 @@
+/**
+ * Keeps the memory of a cluster full with pages, in a region without a budget, and checks what eviction makes of it:
+ *
+ * - No region within its budget loses an entry, and no write or copy is refused for lack of memory.
+ * - Pages are evicted only after a node was nearly full of live data.
+ * - Once the cluster is whole and has been written over, the newest pages are there, no node is over its room, and each
+ *   primary has its share of a node that is full.
+ */
+
+import type { Cache } from '../../../src/client/cache.ts'
+import { CacheError } from '../../../src/kernel/errors.ts'
+import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import type { DataPlane } from '../../../src/server/data-plane.ts'
+import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
+import type { TestCluster } from '../../../src/testing/test-cluster.ts'
+
+export const PAGES: string = 'pages'
+
+export interface MemoryPressurePorts {
+  readonly cluster: TestCluster
+  /** Of the region PAGES. */
+  readonly cache: Cache
+  readonly host: SimulatedHost
+  readonly random: SeededRandom
+  violation(what: string): void
+}
+
+const MIB = 1024 * 1024
+const PAGE_BYTES_MIN = 8000
+const PAGE_BYTES_MAX = 56_000
+const PAUSE_MS_MAX = 80
+const NEWEST = 12
+const UNEVEN = 1.25
+/** Two heartbeats: each node has divided its room, and each primary has evicted. */
+const SETTLE_MS = 600
+/** Below the watermark, for the tables and spare segments of a node, and the error of an allowance in flight. */
+const OTHER_BYTES_MAX = 3 * MIB
+
+export class MemoryPressure {
+  readonly #ports: MemoryPressurePorts
+  readonly #page = new Uint8Array(PAGE_BYTES_MAX)
+  #written = 0
+  #wasNearlyFull = false
+  /** Evictions by process. */
+  readonly #evictions = new Map<DataPlane, number>()
+  readonly #reported = new Set<string>()
+
+  constructor(ports: MemoryPressurePorts) {
+    this.#ports = ports
+  }
+
+  /** Pages that were evicted. */
+  get evictions(): number {
+    return [...this.#evictions.values()].reduce((sum, count) => sum + count, 0)
+  }
+
+  /** Writes until as many pages were evicted as the cluster holds. */
+  async fill(): Promise<void> {
+    const before = this.evictions
+    const held = (): number => this.#planes().reduce((sum, one) => sum + pagesOf(one).entries, 0)
+    while (this.evictions - before <= held()) {
+      const errors = await Promise.all([this.#write(), this.#write(), this.#write(), this.#write()])
+      const error = errors.find((one) => one !== undefined)
+      if (error?.code === 'OVERLOADED') return
+    }
+  }
+
+  async run(enough: () => boolean): Promise<void> {
+    while (!enough()) {
+      await this.#pause(uniform(this.#ports.random) * PAUSE_MS_MAX)
+      await this.#write()
+    }
+  }
+
+  /** To be called after each event. */
+  check(): void {
+    for (const { nodeId, core, host } of this.#ports.cluster.nodes) {
+      const plane = core?.dataPlane
+      if (plane === undefined || !host.active) continue
+      const { memory, engine, counters, topology } = plane
+      if (memory.level === 'full') this.#violation(`the memory of ${nodeId} is full`)
+      this.#wasNearlyFull ||=
+        engine.entriesBytes + memory.held('backlog') + OTHER_BYTES_MAX >= memory.highBytes
+      for (const { regionId, name, maxEntries } of topology.regions) {
+        const { evictions } = counters.counts(regionId)
+        if (name === PAGES) this.#evictions.set(plane, evictions)
+        else if (evictions > 0 && maxEntries === 0)
+          this.#violation(`${nodeId} evicted from the region ${name}`)
+      }
+    }
+    if (!this.#wasNearlyFull && this.evictions > 0)
+      this.#violation('pages were evicted before a node was full')
+  }
+
+  /** To be called when the cluster is whole. */
+  async finish(): Promise<void> {
+    await this.fill()
+    const keys: string[] = []
+    while (keys.length < NEWEST) if ((await this.#write()) === undefined) keys.push(`page-${this.#written}`)
+    await this.#pause(SETTLE_MS)
+    for (const key of keys)
+      if (!(await this.#ports.cache.has(key).catch(() => true)))
+        this.#violation('one of the newest pages is gone')
+    for (const problem of unfairShares(this.#planes())) this.#violation(problem)
+  }
+
+  async #write(): Promise<CacheError | undefined> {
+    const { cache, random } = this.#ports
+    const page = this.#page.subarray(0, integerBetween(random, PAGE_BYTES_MIN, PAGE_BYTES_MAX))
+    try {
+      await cache.set(`page-${++this.#written}`, page)
+      return undefined
+    } catch (error) {
+      if (!(error instanceof CacheError)) throw error
+      if (error.code === 'OVERLOADED' || error.code === 'INTERNAL')
+        this.#violation(`a page was refused: ${error.message}`)
+      return error
+    }
+  }
+
+  #planes(): DataPlane[] {
+    return this.#ports.cluster.nodes.flatMap(({ core }) => core?.dataPlane ?? [])
+  }
+
+  #pause(ms: number): Promise<void> {
+    return new Promise((resolve) => this.#ports.host.after(ms, resolve))
+  }
+
+  #violation(what: string): void {
+    if (!this.#reported.has(what)) this.#ports.violation(what)
+    this.#reported.add(what)
+  }
+}
+
+function pagesOf({ engine, topology }: DataPlane): { readonly entries: number } {
+  return engine.regionStats(topology.regions.find(({ name }) => name === PAGES)?.regionId ?? 0)
+}
+
+/**
+ * Max-min fairness, in a cluster whose primaries all want more: each fills a node that is full, and has there about as
+ * much for each partition as any other primary. Nothing is said while partitions move.
+ */
+function unfairShares(planes: readonly DataPlane[]): string[] {
+  const problems: string[] = []
+  const served = new Set<number>()
+  const { topology } = planes[0] as DataPlane
+  if (topology.partitions.some(({ learners }) => learners.length > 0)) return []
+  for (const { replicator, engine } of planes) {
+    const { heldBytes, roomBytes } = replicator.room.measure()
+    const name = topology.nodes[replicator.self]?.nodeId
+    if (heldBytes > roomBytes + 4 * PAGE_BYTES_MAX)
+      problems.push(`${name} holds ${heldBytes} bytes of ${roomBytes}`)
+    if (heldBytes * UNEVEN < roomBytes) continue
+    const byPrimary = new Map<number, number[]>()
+    for (const { primary, partition } of replicator.replicas()) {
+      const bytes = engine.partitionBytes(partition) - engine.budgetedBytes(partition)
+      byPrimary.set(primary, [...(byPrimary.get(primary) ?? []), bytes])
+    }
+    const mean = (all: readonly number[]): number => all.reduce((sum, bytes) => sum + bytes, 0) / all.length
+    const most = Math.max(...[...byPrimary.values()].map(mean))
+    for (const [primary, all] of byPrimary)
+      if (mean(all) * UNEVEN + PAGE_BYTES_MAX >= most) served.add(primary)
+  }
+  for (const primary of new Set(topology.partitions.map((partition) => partition.primary)))
+    if (!served.has(primary))
+      problems.push(`${topology.nodes[primary]?.nodeId} has its share of no full node`)
+  return problems
+}
