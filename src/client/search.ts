@@ -70,13 +70,18 @@ export async function partitionsWithKeys(
   durability: number,
   options?: CallOptions,
 ): Promise<number[]> {
+  const { router, settings } = calls.starter.core
+  const all = partitionsOf(calls)
+  // A search waits for the first answer of a node by retries, which the application may have switched off.
+  if (
+    settings.retry !== undefined &&
+    all.some((partition) => router.primaryOf(partition)?.protocolVersion === 0)
+  )
+    return all
   const w = new ByteWriter(8 + wanted.length)
   w.blob(wanted)
   const opcode = method === 'clear' ? Opcode.findPrefix : Opcode.findPattern
-  return (
-    (await search(calls, { method, opcode, flags: durability << 2, rest: w.toBytes() }, options)) ??
-    partitionsOf(calls)
-  )
+  return (await search(calls, { method, opcode, flags: durability << 2, rest: w.toBytes() }, options)) ?? all
 }
 
 export function partitionsOf({ starter, region }: RegionCalls): number[] {

@@ -39,12 +39,12 @@ export async function invalidateTags(
   const { near } = starter.core
   try {
     const options = starter.check('invalidateTags', given)
-    const list = [...listOfTags(tags)]
+    const list = [...new Set(listOfTags(tags))]
     if (list.length === 0) return
     for (const tag of list) checkTag(tag)
     const staleMs = staleMsOf(options)
     near?.invalidated(region, list)
-    // With few partitions sharing saves little, and the call keeps its place among those of this client.
+    // With few partitions sharing saves little, and would send the call after the later writes of this turn.
     const isAlone =
       options?.signal !== undefined ||
       list.length > TAGS_MAX ||

@@ -96,7 +96,7 @@ export class SearchRequests {
       throw access.refused(
         new CacheError(
           'PERMISSION_DENIED',
-          'entries that this caller may not delete carry one of these tags: grant it `delete` on their keys, or give them other tags',
+          'entries that this caller may not delete carry one of these tags: grant it `delete` on their keys, or give them other tags. Entries that it may delete may be invalidated already',
         ),
       )
     }
@@ -112,7 +112,7 @@ export class SearchRequests {
     const isPattern = op.opcode === Opcode.findPattern
     const matches = keyMatcher(op, body, access)
     let [visited, hash] = [-1, 0]
-    return (replica) => {
+    return (replica, isLate) => {
       if (replica.partition !== visited) {
         visited = replica.partition
         hash = 0
@@ -130,7 +130,8 @@ export class SearchRequests {
         if (!isPattern || (engine.freshness(entry, nowMs) !== Freshness.gone && engine.admits(entry, roles)))
           return 'found'
       }
-      return hash < HASHES ? 'again' : 'none'
+      // The client reads a partition that takes too long page by page.
+      return hash >= HASHES ? 'none' : isLate ? 'found' : 'again'
     }
   }
 

@@ -164,7 +164,7 @@ export class NearCaches {
     cache.wroteSome()
     const isOfRegion = (entry: NearEntry): boolean => entry.store === cache
     // An entry may have several of the tags. Each of them is reported, after all are dropped.
-    const found = [...new Set(tags)].filter((tag) => this.#tagged.find(tag, isOfRegion).length > 0)
+    const found = tags.filter((tag) => this.#tagged.find(tag, isOfRegion).length > 0)
     for (const tag of found) for (const entry of this.#tagged.find(tag, isOfRegion)) cache.drop(entry)
     const listener = this.#ports.listener()
     for (const tag of found) listener?.({ kind: 'tag', region: region.name, tag, source: 'client' })

@@ -23,9 +23,11 @@ export interface SearchesParts extends CoverageParts {
 
 /**
  * Does a bounded amount of work in a partition. After `again` it is called once more, unless the partition has left this
- * node. @throws CacheError: the search fails
+ * node.
+ * @param isLate the time of the search is over, and it has covered nothing yet
+ * @throws CacheError: the search fails
  */
-export type Visit = (replica: Replica) => 'none' | 'found' | 'again'
+export type Visit = (replica: Replica, isLate: boolean) => 'none' | 'found' | 'again'
 
 interface Search {
   readonly request: SearchRequest
@@ -105,7 +107,7 @@ export class Searches {
     const isFirst = search.partitions === undefined
     search.partitions ??= request.partitions.filter((asked) => this.#admit(search, asked) !== undefined)
     try {
-      this.#visitSome(search, search.partitions, isFirst, nowMs + SLICE_MS)
+      this.#visitSome(search, search.partitions, isFirst, nowMs)
     } catch (error) {
       return () => request.outcome.fail(toCacheError(error))
     }
@@ -121,12 +123,16 @@ export class Searches {
     search: Search,
     partitions: readonly AskedPartition[],
     areAdmitted: boolean,
-    endMs: number,
+    beganMs: number,
   ): void {
+    const endMs = beganMs + SLICE_MS
     for (let steps = 1; steps <= SLICE_STEPS && search.next < partitions.length; steps++) {
       const asked = partitions[search.next] as AskedPartition
       const replica = areAdmitted ? this.#parts.replicas.get(asked.partition) : this.#admit(search, asked)
-      const result = replica === undefined ? 'none' : search.visit(replica)
+      const result =
+        replica === undefined
+          ? 'none'
+          : search.visit(replica, beganMs >= search.stopMs && search.coverage.isEmpty)
       if (result !== 'again') {
         if (replica !== undefined) search.coverage.add(replica, result === 'found')
         search.next++

@@ -206,6 +206,17 @@ describe('invalidate', () => {
     expect(await cluster.run(cache.keys())).toEqual([])
   })
 
+  it('needs no retry on a connection that is new', async () => {
+    const { cluster, cache } = await open(3)
+    await cluster.run(cache.mset({ 'a:1': 1, b: 2 }))
+    const fresh = await cluster.connect(
+      { nodes: [cluster.nodes[0]?.address ?? ''], retry: () => false },
+      'new',
+    )
+    await cluster.run(Promise.all([fresh.invalidate('cascade', 'a'), fresh.clear()]))
+    expect(await cluster.run(cache.keys())).toEqual([])
+  })
+
   it('finds keys on every page of a large partition', async () => {
     const { cluster, cache } = await open()
     await cluster.run(cache.mset(Array.from({ length: 3000 }, (_, i) => [`{one}${i}`, i] as const)))
@@ -240,7 +251,7 @@ it('a role that may delete only product:* invalidates the tags of those entries,
   )
   await cluster.time.advance(50)
   // Both calls share a request.
-  const codes = [shop.invalidateTags('product:1'), shop.invalidateTags('user:1')].map((call) =>
+  const codes = [shop.invalidateTags(['product:1', 'product:1']), shop.invalidateTags('user:1')].map((call) =>
     call.catch((error: { code: string }) => error.code),
   )
   expect(await cluster.run(Promise.all(codes))).toEqual([undefined, 'PERMISSION_DENIED'])
