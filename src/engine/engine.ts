@@ -174,7 +174,8 @@ export class Engine {
   ): void {
     invariant(!this.#regionById.has(regionId), `region ${regionId} exists already`)
     invariant(this.#regions.length < SLOTS_MAX, 'too many regions')
-    const policy = options.policy === 'lru' ? new LruPolicy(this.table) : new FifoPolicy(this.table)
+    const Policy = options.policy === 'lru' ? LruPolicy : FifoPolicy
+    const policy = new Policy(this.table, (e) => this.createdAtMs(e) - this.clock(this.partition(e)).offsetMs)
     const region = new Region(regionId, this.#regions.length, policy, options.isKept)
     this.#regions.push(region)
     this.#regionById.set(regionId, region)
@@ -245,8 +246,8 @@ export class Engine {
   }
 
   /**
-   * Links or unlinks a partition's entries. They are linked in the order of their versions, as the newest of their
-   * regions, since recency is not replicated.
+   * Links or unlinks a partition's entries. They are linked in the order of their versions, since recency is not
+   * replicated (eviction/inherited-entries.ts).
    */
   setPrimary(partition: number, primary: boolean): void {
     const p = this.#partition(partition)
@@ -255,10 +256,14 @@ export class Engine {
     this.index.collect(p.directory, entries)
     if (primary) {
       p.primary = true
+      const byRegion = new Map<Region, EntryIndex[]>()
       for (const e of this.#inWriteOrder(entries)) {
-        this.#link(this.#regionOf(e), e, this.entryBytes(e))
+        const region = this.#regionOf(e)
+        if (byRegion.get(region)?.push(e) === undefined) byRegion.set(region, [e])
+        if (this.table.expiresAtMs(e) !== 0) this.wheel.schedule(e)
         this.#tags.index(p, e)
       }
+      for (const [region, inherited] of byRegion) region.inherit(inherited, region.storedBytes(p.slot))
     } else {
       for (const e of entries) this.#unlink(this.#regionOf(e), e, this.entryBytes(e))
       p.primary = false
@@ -759,13 +764,8 @@ export class Engine {
   }
 
   /** The linked entries of a region: those of partitions of which this node is primary. */
-  *linkedEntries(regionId: number): Generator<EntryIndex> {
-    let e = this.#region(regionId).policy.victim()
-    while (e !== NIL) {
-      const next = this.table.next(e)
-      yield e
-      e = next
-    }
+  linkedEntries(regionId: number): Iterable<EntryIndex> {
+    return this.#region(regionId).policy.entries()
   }
 
   /** The region with the most primary bytes, of the wanted ones with or without a budget; undefined if all are empty. */

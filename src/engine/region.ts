@@ -74,6 +74,13 @@ export class Region {
     this.policy.inserted(e)
   }
 
+  /** Counts the entries of a partition of which this node became primary. */
+  inherit(entries: readonly EntryIndex[], bytes: number): void {
+    this.entries += entries.length
+    this.bytes += bytes
+    this.policy.inherited(entries)
+  }
+
   unlink(e: EntryIndex, bytes: number): void {
     this.entries--
     this.bytes -= bytes

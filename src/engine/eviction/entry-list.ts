@@ -37,4 +37,13 @@ export class EntryList {
     if (next === NIL) this.#last = previous
     else this.#table.setPrevious(next, previous)
   }
+
+  /** The entry that was yielded last may be removed. */
+  *[Symbol.iterator](): Generator<EntryIndex> {
+    for (let e = this.#first; e !== NIL; ) {
+      const next = this.#table.next(e)
+      yield e
+      e = next
+    }
+  }
 }

@@ -1,30 +1,54 @@
-import type { EntryIndex, EntryTable } from '../entry-table.ts'
+import { type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
 import { EntryList } from './entry-list.ts'
+import { InheritedEntries, type WrittenMs } from './inherited-entries.ts'
 import type { EvictionPolicy } from './policy.ts'
 
-/** Least recently used, exact: evicts the entry that was neither written nor read for the longest time. */
+/**
+ * Least recently used, exact: evicts the entry that was neither written nor read for the longest time.
+ *
+ * Inherited entries count as used when the first of them arrived, and go in the order of their writes. Entries that were
+ * written long ago and are still in use thus have time to be read again.
+ */
 export class LruPolicy implements EvictionPolicy {
+  readonly #table: EntryTable
   readonly #list: EntryList
+  readonly #inherited: InheritedEntries
+  /** The last entry of the list that goes before the inherited ones; NIL: none does. */
+  #beforeInherited: EntryIndex = NIL
 
-  constructor(table: EntryTable) {
+  constructor(table: EntryTable, writtenMs: WrittenMs) {
+    this.#table = table
     this.#list = new EntryList(table)
+    this.#inherited = new InheritedEntries(table, writtenMs)
   }
 
   inserted(e: EntryIndex): void {
     this.#list.append(e)
   }
 
+  inherited(entries: readonly EntryIndex[]): void {
+    if (this.#inherited.oldest === NIL) this.#beforeInherited = this.#list.last
+    this.#inherited.add(entries)
+  }
+
   touched(e: EntryIndex): void {
-    if (this.#list.last === e) return
-    this.#list.remove(e)
+    if (this.#list.last === e && this.#beforeInherited !== e) return
+    this.removed(e)
     this.#list.append(e)
   }
 
   removed(e: EntryIndex): void {
-    this.#list.remove(e)
+    if (this.#beforeInherited === e) this.#beforeInherited = this.#table.previous(e)
+    this.#inherited.remove(e, this.#list)
   }
 
   victim(): EntryIndex {
-    return this.#list.first
+    const oldest = this.#beforeInherited === NIL ? this.#inherited.oldest : NIL
+    return oldest === NIL ? this.#list.first : oldest
+  }
+
+  *entries(): Generator<EntryIndex> {
+    yield* this.#inherited
+    yield* this.#list
   }
 }

@@ -4,7 +4,7 @@
  * - No region within its budget loses an entry, and no write or copy is refused for lack of memory.
  * - Pages are evicted only after a node was nearly full of live data.
  * - Once the cluster is whole and has been written over, the newest pages are there, no node is over its room, and each
- *   primary has its share of a node that is full.
+ *   primary that evicts has its share of a node that is full.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -30,6 +30,7 @@ const PAGE_BYTES_MIN = 8000
 const PAGE_BYTES_MAX = 56_000
 const PAUSE_MS_MAX = 80
 const NEWEST = 12
+const FILLS_MAX = 3
 const UNEVEN = 1.25
 /** Two heartbeats: each node has divided its room, and each primary has evicted. */
 const SETTLE_MS = 600
@@ -94,14 +95,23 @@ export class MemoryPressure {
 
   /** To be called when the cluster is whole. */
   async finish(): Promise<void> {
-    await this.fill()
+    const epoch = (): number | undefined => this.#planes()[0]?.topology.epoch
+    let filledIn: number | undefined
+    for (let fills = 0; fills < FILLS_MAX && filledIn !== epoch(); fills++) {
+      filledIn = epoch()
+      await this.fill()
+    }
+    const before = new Map(this.#evictions)
     const keys: string[] = []
     while (keys.length < NEWEST) if ((await this.#write()) === undefined) keys.push(`page-${this.#written}`)
     await this.#pause(SETTLE_MS)
     for (const key of keys)
       if (!(await this.#ports.cache.has(key).catch(() => true)))
         this.#violation('one of the newest pages is gone')
-    for (const problem of unfairShares(this.#planes())) this.#violation(problem)
+    // While partitions move, shares change faster than writes can fill them.
+    if (filledIn !== epoch()) return
+    const evicting = this.#planes().filter((plane) => this.#evictions.get(plane) !== before.get(plane))
+    for (const problem of unfairShares(this.#planes(), evicting)) this.#violation(problem)
   }
 
   async #write(): Promise<CacheError | undefined> {
@@ -137,10 +147,10 @@ function pagesOf({ engine, topology }: DataPlane): { readonly entries: number } 
 }
 
 /**
- * Max-min fairness, in a cluster whose primaries all want more: each fills a node that is full, and has there about as
- * much for each partition as any other primary. Nothing is said while partitions move.
+ * Max-min fairness: each primary that evicts fills a node that is full, and has there about as much for each partition as
+ * any other primary.
  */
-function unfairShares(planes: readonly DataPlane[]): string[] {
+function unfairShares(planes: readonly DataPlane[], evicting: readonly DataPlane[]): string[] {
   const problems: string[] = []
   const served = new Set<number>()
   const { topology } = planes[0] as DataPlane
@@ -161,7 +171,7 @@ function unfairShares(planes: readonly DataPlane[]): string[] {
     for (const [primary, all] of byPrimary)
       if (mean(all) * UNEVEN + PAGE_BYTES_MAX >= most) served.add(primary)
   }
-  for (const primary of new Set(topology.partitions.map((partition) => partition.primary)))
+  for (const primary of evicting.map(({ replicator }) => replicator.self))
     if (!served.has(primary))
       problems.push(`${topology.nodes[primary]?.nodeId} has its share of no full node`)
   return problems

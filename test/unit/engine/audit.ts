@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict'
 import { toggleDigest } from '../../../src/engine/digest.ts'
 import { type Engine, NO_ENTRY } from '../../../src/engine/engine.ts'
-import { NIL } from '../../../src/engine/entry-table.ts'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import { costOf, type NaiveCache, type NaiveEntry, recordBytesOf } from './naive-cache.ts'
 
@@ -56,18 +55,25 @@ function auditPartition(engine: Engine, model: NaiveCache, partition: number): v
 }
 
 function auditRegion(engine: Engine, model: NaiveCache, regionId: number): void {
-  const { order, bytes } = model.region(regionId)
+  const { order, inherited, bytes } = model.region(regionId)
   const stats = engine.regionStats(regionId)
   assert.equal(stats.entries, order.size, `primary entries of region ${regionId}`)
   assert.equal(stats.bytes, bytes, `primary bytes of region ${regionId}`)
   assert.equal(engine.overBudget(regionId), model.overBudget(regionId))
-  let e = engine.victim(regionId)
-  if (e === NO_ENTRY) e = NIL
-  for (const entry of order.values()) {
-    assert.equal(e, entry.number, `eviction order of region ${regionId}`)
-    e = engine.table.next(e)
-  }
-  assert.equal(e, NIL, `the end of the eviction order of region ${regionId}`)
+  assert.equal(
+    engine.victim(regionId),
+    model.victim(regionId)?.number ?? NO_ENTRY,
+    `victim of region ${regionId}`,
+  )
+  const entries = [...order.values()]
+  const linked = [...engine.linkedEntries(regionId)]
+  assert.deepEqual(
+    new Set(linked),
+    new Set(entries.map(({ number }) => number)),
+    `entries of region ${regionId}`,
+  )
+  const used = entries.filter(({ id }) => !inherited.has(id)).map(({ number }) => number)
+  assert.deepEqual(linked.slice(inherited.size), used, `eviction order of region ${regionId}`)
 }
 
 /** Everything that can be asked of one entry. */

@@ -56,6 +56,8 @@ class Run {
         budgetEntries: 0,
         bytes: 0,
         order: new Map(),
+        inherited: new Set(),
+        earlier: new Set(),
       })
     }
     for (const partition of PARTITIONS) this.addPartition(partition)

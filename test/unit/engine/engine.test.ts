@@ -121,6 +121,26 @@ describe('eviction order', () => {
     engine.setPrimary(9, true)
     expect(evictionOrder(engine)).toEqual(['first', 'second', 'third'])
   })
+
+  it.each([
+    ['lru', ['own', 'b1', 'a3', 'b4', 'a2', 'later']],
+    ['fifo', ['b1', 'a2', 'a3', 'b4', 'own', 'later']],
+  ] as const)(
+    '%s evicts the old entries of all partitions that it took over before their new ones',
+    (policy, order) => {
+      const engine = engineWith({ policy })
+      for (const partition of [1, 2]) engine.addPartition(partition)
+      for (const key of ['b1', 'a2', 'a3', 'b4']) {
+        const at = Number(key[1])
+        put(engine, key, '', { partition: key[0] === 'a' ? 1 : 2, versionSequence: at, createdAtMs: at })
+      }
+      put(engine, 'own', '', { createdAtMs: 5 })
+      for (const partition of [1, 2]) engine.setPrimary(partition, true)
+      engine.touch(engine.find(1, REGION, draftOf(engine, 'a2', '').hash, Buffer.from('a2'), 0, 2))
+      put(engine, 'later', '', { createdAtMs: 6 })
+      expect(evictionOrder(engine)).toEqual(order)
+    },
+  )
 })
 
 describe('memory', () => {

@@ -31,8 +31,12 @@ export interface NaiveRegion {
   budgetBytes: number
   budgetEntries: number
   bytes: number
-  /** In eviction order, the next victim first. */
+  /** In the order in which they were linked or used. */
   order: Map<string, NaiveEntry>
+  /** Those that came with their partition and were not used since. */
+  readonly inherited: Set<string>
+  /** Those that were last used before the first of these came. */
+  earlier: Set<string>
 }
 
 export class NaiveCache {
@@ -68,7 +72,7 @@ export class NaiveCache {
   touch(entry: NaiveEntry): void {
     const region = this.region(entry.regionId)
     if (!region.touchMoves || !this.partitions.get(entry.partition)) return
-    region.order.delete(entry.id)
+    forget(region, entry)
     region.order.set(entry.id, entry)
   }
 
@@ -81,7 +85,7 @@ export class NaiveCache {
     if (this.partitions.get(partition) === primary) return
     const entries = this.ofPartition(partition)
     entries.sort((a, b) => a.epoch - b.epoch || a.sequence - b.sequence || a.hash - b.hash)
-    for (const entry of entries) primary ? this.#link(entry) : this.#unlink(entry)
+    for (const entry of entries) primary ? this.#inherit(entry) : this.#unlink(entry)
     this.partitions.set(partition, primary)
   }
 
@@ -90,12 +94,29 @@ export class NaiveCache {
   }
 
   victim(regionId: number): NaiveEntry | undefined {
-    return this.region(regionId).order.values().next().value
+    const { order, inherited, earlier, touchMoves } = this.region(regionId)
+    let used: NaiveEntry | undefined
+    const firstByPartition = new Map<number, NaiveEntry>()
+    for (const entry of order.values()) {
+      if (!inherited.has(entry.id)) used ??= entry
+      else if (!firstByPartition.has(entry.partition)) firstByPartition.set(entry.partition, entry)
+      if (inherited.size === 0) break
+    }
+    if (touchMoves && earlier.size > 0) return used
+    const candidates = [...firstByPartition.values(), ...(touchMoves || used === undefined ? [] : [used])]
+    return candidates.sort((a, b) => a.createdAtMs - b.createdAtMs || a.number - b.number)[0] ?? used
   }
 
   overBudget(regionId: number): boolean {
     const { budgetBytes, budgetEntries, bytes, order } = this.region(regionId)
     return (budgetBytes > 0 && bytes > budgetBytes) || (budgetEntries > 0 && order.size > budgetEntries)
+  }
+
+  #inherit(entry: NaiveEntry): void {
+    const region = this.region(entry.regionId)
+    if (region.inherited.size === 0) region.earlier = new Set(region.order.keys())
+    region.inherited.add(entry.id)
+    this.#link(entry)
   }
 
   #link(entry: NaiveEntry): void {
@@ -107,10 +128,16 @@ export class NaiveCache {
 
   #unlink(entry: NaiveEntry): void {
     const region = this.region(entry.regionId)
-    region.order.delete(entry.id)
+    forget(region, entry)
     region.bytes -= costOf(entry)
     entry.scheduled = false
   }
+}
+
+function forget({ order, inherited, earlier }: NaiveRegion, { id }: NaiveEntry): void {
+  order.delete(id)
+  inherited.delete(id)
+  earlier.delete(id)
 }
 
 /** What an entry counts for in a budget, from the documented layout. */

@@ -1,0 +1,150 @@
+/** A cluster whose memory is full: through a join, a death and an upgrade, and what `cluster check` says of it. */
+
+import { afterEach, describe, expect, it } from 'vitest'
+import type { Cache } from '../../src/client/cache.ts'
+import type { NodeOptions } from '../../src/control/node-options.ts'
+import { checkMemory } from '../../src/node/admin/memory-check.ts'
+import { gatherMemoryReports } from '../../src/node/admin/memory-reports.ts'
+import type { NodeCore } from '../../src/node/node-core.ts'
+import type { DataPlane } from '../../src/server/data-plane.ts'
+import {
+  createTestCluster,
+  type TestCluster,
+  type TestClusterOptions,
+  type TestNode,
+} from '../../src/testing/test-cluster.ts'
+import type { Topology } from '../../src/topology/topology.ts'
+import { FrameType } from '../../src/wire/frames.ts'
+
+const MIB = 1024 * 1024
+const PAGE = new Uint8Array(16_000)
+const SESSIONS = Array.from({ length: 50 }, (_, i) => `session-${i}`)
+/** A node has room for about 500 pages. */
+const SMALL = { partitionCount: 24, memoryLimitBytes: 16 * MIB, backlogBytes: MIB }
+
+let cluster: TestCluster
+let cache: Cache
+let written = 0
+
+afterEach(() => cluster.close())
+
+async function start(options: TestClusterOptions): Promise<void> {
+  cluster = await createTestCluster({
+    node: SMALL,
+    regions: [{}, { name: 'sessions', sizeBytes: MIB }],
+    ...options,
+  })
+  cache = await cluster.connect({ compression: false, timeout: '10s' })
+  written = 0
+  await cluster.run(cache.region('sessions').mset(SESSIONS.map((id) => [id, 1] as const)))
+}
+
+async function write(count: number, prefix = 'page'): Promise<void> {
+  for (const end = written + count; written < end; )
+    await cluster.run(
+      Promise.all(Array.from({ length: 10 }, () => cache.set(`${prefix}-${written++}`, PAGE))),
+    )
+}
+
+function limitOf(nodeId: string, mebibytes: number): (id: string) => Partial<NodeOptions> {
+  return (id) => (id === nodeId ? { memoryLimitBytes: mebibytes * MIB } : {})
+}
+
+function planes(): DataPlane[] {
+  return cluster.nodes.flatMap(({ core }) => core?.dataPlane ?? [])
+}
+
+/** Writes on until each running node has its share of the primaries, and each partition three copies on them. */
+async function writeUntilBalanced(): Promise<void> {
+  const isBalanced = (): boolean =>
+    planes().length === cluster.nodes.filter(({ core }) => core !== undefined).length &&
+    planes().every(
+      ({ replicator: { primaries } }) =>
+        primaries.length >= SMALL.partitionCount / planes().length - 2 &&
+        primaries.every(({ members, learners }) => members.length === 2 && learners.length === 0),
+    )
+  while (!isBalanced()) {
+    await write(10)
+    await cluster.time.advance(1000)
+    await expectKept(100)
+  }
+}
+
+async function expectKept(newest: number): Promise<void> {
+  const pages = Array.from({ length: newest }, (_, i) => cache.has(`page-${written - 1 - i}`))
+  expect(await cluster.run(Promise.all(pages))).not.toContain(false)
+  expect(await cluster.run(cache.region('sessions').mget(SESSIONS))).not.toContain(undefined)
+}
+
+async function findings(): Promise<string[]> {
+  await cluster.time.advance(1000)
+  const { control } = (cluster.nodes[0] as TestNode).core as NodeCore
+  const topology = control.topology as Topology
+  const reports = await cluster.run(gatherMemoryReports(control.calls, topology))
+  return checkMemory(topology, reports).map(({ code }) => code)
+}
+
+describe('a full cluster keeps its sessions and its newest pages', () => {
+  it('while a node with less memory joins', async () => {
+    await start({ eachNode: limitOf('node-4', 12) })
+    await write(700)
+    cluster.startNode(cluster.addNode())
+    await writeUntilBalanced()
+    await write(100)
+    await expectKept(200)
+    expect(await findings()).toEqual(['memory-uneven'])
+  })
+
+  it('while the copies of a dead node are created on the others', async () => {
+    await start({ nodes: 4 })
+    await write(900)
+    cluster.killNode(cluster.nodes[3] as TestNode)
+    await writeUntilBalanced()
+    await expectKept(300)
+    expect(await findings()).toEqual([])
+  })
+
+  it('when a restarted node has taken its partitions back', async () => {
+    await start({})
+    await write(700)
+    const node = cluster.nodes[2] as TestNode
+    cluster.killNode(node)
+    cluster.startNode(node)
+    await writeUntilBalanced()
+    await write(150)
+    await expectKept(300)
+  })
+
+  it('while its nodes do not all know allowances', async () => {
+    await start({ eachNode: (nodeId) => (nodeId === 'node-2' ? { featureLevels: { min: 1, max: 6 } } : {}) })
+    const types = new Set<number | undefined>()
+    cluster.network.onDelivery = (_from, _to, body) => types.add(body[0])
+    await write(1000)
+    await expectKept(300)
+    expect([types.has(FrameType.ack), types.has(FrameType.allowance)]).toEqual([true, false])
+  })
+})
+
+describe('a cluster whose budgets do not fit', () => {
+  it('is reported, and evicts from those regions evenly once the others are empty', async () => {
+    await start({
+      regions: [{ sizeBytes: 12 * MIB }, { name: 'sessions', sizeBytes: MIB }, { name: 'spare' }],
+    })
+    expect(await findings()).toEqual(['budgets-exceed-memory'])
+    const spare = cache.region('spare')
+    await cluster.run(spare.mset(SESSIONS.map((id) => [id, PAGE] as const)))
+    await write(700)
+    await expectKept(300)
+    expect((await cluster.run(spare.stats())).entries).toBe(0)
+    expect(await findings()).toEqual(['budgets-exceed-memory'])
+  })
+})
+
+describe('keys with one hash tag', () => {
+  it('may use all the memory that is free, and are reported', async () => {
+    await start({})
+    await write(440, '{one}')
+    expect((await cluster.run(cache.stats())).entries).toBe(440)
+    expect(await findings()).toEqual(['holdings-uneven'])
+  })
+})
