@@ -33,7 +33,7 @@ const kinds: readonly Kind[] = [
 ]
 
 /** Ends a test that hangs. It says nothing about speed: a slow and busy machine stays far below it. */
-const TEST_MS_MAX = isFull ? 900_000 : 300_000
+const TEST_MS_MAX = isFull ? 1_200_000 : 600_000
 
 const config: ViteUserConfig = defineConfig({
   test: {

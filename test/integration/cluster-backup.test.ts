@@ -10,10 +10,10 @@ import type { BackupListing } from '../../src/backup/cluster-backups.ts'
 import type { RestoreReport } from '../../src/backup/restore-run.ts'
 import type { Verification } from '../../src/backup/verify-run.ts'
 import { connect } from '../../src/client/connect.ts'
-import type { NodeViewMessage } from '../../src/wire/admin.ts'
 import { resultOf, runCommand } from '../support/backup/command.ts'
 import { expectVaried, REGIONS, writeVaried } from '../support/backup/varied-data.ts'
 import { startNodeProcesses } from '../support/node-processes.ts'
+import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT, until } from '../support/patience.ts'
 import { isFull, sized } from '../support/test-size.ts'
 
@@ -32,9 +32,9 @@ it('a backup of three nodes comes back into another number of nodes and partitio
   await using from = await connect({ ...PATIENT, nodes: three.addresses })
   const known = await writeVaried(from, sized(100, 1000))
   // Only primaries write parts, and a node that was slow on a busy machine leads nothing for a while.
-  const leaders = async () =>
-    (await resultOf<NodeViewMessage[]>(three.addresses, 'node', 'list')).filter((node) => node.primaries > 0)
-  await expect.poll(leaders, { interval: 500 }).toHaveLength(3)
+  using observed = new ObservedNode(three.addresses[0] as string)
+  const leaders = async () => (await observed.admin.listNodes({})).nodes.filter((node) => node.primaries > 0)
+  await expect.poll(leaders, { interval: 200 }).toHaveLength(3)
   // Others write meanwhile.
   let isStopped = false
   const load = (async () => {

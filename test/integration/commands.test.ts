@@ -10,7 +10,9 @@ import type { NodeViewMessage } from '../../src/wire/admin.ts'
 import { type Ended, runCommand } from '../support/backup/command.ts'
 import { launch } from '../support/launched-command.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
+import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT } from '../support/patience.ts'
+import { sized } from '../support/test-size.ts'
 
 const PORT = 7920
 const ASKED = [`127.0.0.1:${PORT}`, `127.0.0.1:${PORT + 1}`]
@@ -66,26 +68,27 @@ it('a cluster grows by a node and gives it up again under load, without an error
       } catch (error) {
         failures.push(error)
       }
-      await new Promise((resolve) => setTimeout(resolve, 2))
+      await new Promise((resolve) => setTimeout(resolve, sized(5, 2)))
     }
   })()
 
   const config = { nodes: nodes(4), memory: { limit: '128mb' }, ...more }
   const fourth = startNode4(config)
   try {
+    using observed = new ObservedNode(ASKED[0] as string)
     // Its share comes by itself.
     const holds = async (): Promise<number> => {
-      const list = await json<NodeViewMessage[]>('node', 'list')
+      const { nodes: list } = await observed.admin.listNodes({})
       const node = list.find(({ nodeId }) => nodeId === 'node4')
       return (node?.primaries ?? 0) + (node?.backups ?? 0)
     }
-    await expect.poll(holds, { interval: 500 }).toBeGreaterThan(20)
+    await expect.poll(holds, { interval: 100 }).toBeGreaterThan(20)
     expect((await ringcache('cluster', 'rebalance', '--wait')).code).toBe(0)
     expect((await ringcache('cluster', 'safe', '--wait')).code).toBe(0)
     const left = await ringcache('node', 'decommission', 'node4', '--wait')
     expect(left.stdout).toBe('node4 has left the cluster\n')
     expect(await json<NodeViewMessage[]>('node', 'list')).toHaveLength(3)
-    await expect.poll(() => writes).toBeGreaterThan(500)
+    await expect.poll(() => writes).toBeGreaterThan(sized(200, 500))
   } finally {
     stop = true
     await fourth.stop()

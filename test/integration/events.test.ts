@@ -4,8 +4,10 @@ import { expect, it } from 'vitest'
 import { connect } from '../../src/client/connect.ts'
 import { type Ended, runCommand } from '../support/backup/command.ts'
 import { MAIN } from '../support/launched-command.ts'
-import { startNodeCluster } from '../support/node-cluster.ts'
+import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
+import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT } from '../support/patience.ts'
+import { isFull } from '../support/test-size.ts'
 
 const PORT = 9120
 const ASKED = [`127.0.0.1:${PORT}`, `127.0.0.1:${PORT + 1}`]
@@ -26,10 +28,12 @@ interface Listed {
 
 const ringcache = (...args: string[]): Promise<Ended> => runCommand(ASKED, ...args).ended
 
+const startCluster = (): Promise<NodeCluster> =>
+  startNodeCluster(PORT, 3, { replication: { partitions: 8, backlog: '16mb' } })
 const badBackup = (place: string): Promise<Ended> => ringcache('snapshot', 'create', 'monday', '--to', place)
 
-it('shows what happened on all nodes, and their figures, also when one is away', async () => {
-  await using cluster = await startNodeCluster(PORT, 3, { replication: { partitions: 8, backlog: '16mb' } })
+it('shows what happened on all nodes, and their figures', async () => {
+  await using cluster = await startCluster()
   await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
   for (let i = 0; i < 100; i++) await cache.set(`key-${i}`, i)
   await cache.get('key-1')
@@ -46,15 +50,10 @@ it('shows what happened on all nodes, and their figures, also when one is away',
   const failed = events.filter(({ kind }) => kind === 'backup.failed')
   expect(failed).toMatchObject([{ count: 2, details: { action: 'create', backup: 'monday' } }])
 
-  const tail = await ringcache('cluster', 'events', '--kind', 'backup', '--since', '10m')
-  expect(tail.stdout).toMatch(
-    /^\S+Z {2}error {4}node\d {2}backup\.failed {2}create of backup monday failed: .* \(2 times, last \S+Z\)\n$/,
-  )
-  expect((await ringcache('events', 'tail', '-n', '1')).stdout.split('\n')).toHaveLength(2)
-  const wrong = await ringcache('events', 'tail', '--kind', 'snap')
-  expect(wrong).toMatchObject({ code: 1, stdout: '' })
-  expect(wrong.stderr).toMatch(/there is no event kind snap; there are node\.started, /)
-
+  for (const address of cluster.addresses) {
+    using observed = new ObservedNode(address)
+    await expect.poll(() => observed.figure('ringcache_entries')).toBe(100)
+  }
   const { stdout: text, code } = await ringcache('metrics', 'show')
   expect(code).toBe(0)
   const sum = (name: string): number =>
@@ -68,6 +67,20 @@ it('shows what happened on all nodes, and their figures, also when one is away',
   expect(text.match(/^# TYPE ringcache_entries gauge$/gm)).toHaveLength(1)
   expect(text.match(/^ringcache_entries\{node="node[123]"\} 100$/gm)).toHaveLength(3)
   expect(text).toMatch(/^ringcache_backup_runs_total\{node="node\d",action="create",result="failed"\} 2$/m)
+})
+
+it.runIf(isFull)('chooses among events and nodes, and names a node that is away', async () => {
+  await using cluster = await startCluster()
+  for (let i = 0; i < 2; i++) await badBackup(FILE)
+  const tail = await ringcache('cluster', 'events', '--kind', 'backup', '--since', '10m')
+  expect(tail.stdout).toMatch(
+    /^\S+Z {2}error {4}node\d {2}backup\.failed {2}create of backup monday failed: .* \(2 times, last \S+Z\)\n$/,
+  )
+  expect((await ringcache('events', 'tail', '-n', '1')).stdout.split('\n')).toHaveLength(2)
+  const wrong = await ringcache('events', 'tail', '--kind', 'snap')
+  expect(wrong).toMatchObject({ code: 1, stdout: '' })
+  expect(wrong.stderr).toMatch(/there is no event kind snap; there are node\.started, /)
+
   const second = await ringcache('metrics', 'show', '--node', 'node2')
   expect(second.stdout).toContain('ringcache_node_serving{node="node2"} 1')
   expect(second.stdout).not.toContain('"node1"')
@@ -90,7 +103,7 @@ it('shows what happened on all nodes, and their figures, also when one is away',
 })
 
 it('follows events as they come, and names a node that goes once', async () => {
-  await using cluster = await startNodeCluster(PORT, 3, { replication: { partitions: 8, backlog: '16mb' } })
+  await using cluster = await startCluster()
   const { child: tail, ended } = runCommand(ASKED, 'events', 'tail', '--follow', '-o', 'json')
   try {
     let out = ''

@@ -9,6 +9,7 @@ import { describe, expect, it } from 'vitest'
 import { connect } from '../../src/client/connect.ts'
 import type { EndedRunMessage, ListJobsReply } from '../../src/wire/admin-jobs.ts'
 import { startNodeProcesses } from '../support/node-processes.ts'
+import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT, PATIENT_COMMAND, until } from '../support/patience.ts'
 import { isFull, sized } from '../support/test-size.ts'
 
@@ -121,15 +122,16 @@ describe('a backup on a schedule', () => {
         processes.start(victim.id)
         await sleep(3000)
       }
-      const runs = (): Promise<EndedRunMessage[]> => ask(addresses, 'jobs', 'history', 'backup')
+      using observed = new ObservedNode(addresses[0] as string)
       const done = async (): Promise<number> =>
-        (await runs()).filter(({ outcome }) => outcome === 'done').length
-      await expect.poll(done, { interval: 500 }).toBeGreaterThan(sized(2, 3))
+        (await observed.admin.jobHistory({ name: 'backup' })).runs.filter(({ outcome }) => outcome === 'done')
+          .length
+      await expect.poll(done, { interval: 200 }).toBeGreaterThan(sized(2, 3))
       await ask(addresses, 'snapshot', 'schedule', '--never')
-      const underWay = async (): Promise<number> =>
-        (await ask<ListJobsReply>(addresses, 'jobs', 'list')).runs.length
-      await expect.poll(underWay, { interval: 500 }).toBe(0)
-      expect((await runs()).filter(({ outcome }) => outcome === 'failed')).toEqual([])
+      const underWay = async (): Promise<number> => (await observed.admin.listJobs({})).runs.length
+      await expect.poll(underWay, { interval: 200 }).toBe(0)
+      const runs = await ask<EndedRunMessage[]>(addresses, 'jobs', 'history', 'backup')
+      expect(runs.filter(({ outcome }) => outcome === 'failed')).toEqual([])
       const backups = await ask<{ name: string; state: string }[]>(addresses, 'snapshot', 'list')
       const complete = backups.filter(({ state }) => state === 'complete')
       // The newest two; one more where the last owner died before it removed any.

@@ -6,6 +6,7 @@ import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import { MAIN } from '../support/launched-command.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
+import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
 import { isFull } from '../support/test-size.ts'
 
@@ -180,6 +181,9 @@ it.runIf(isFull)('keys that match a pattern are deleted only with --yes', async 
 
 it('explain tells where a key lives, and what its copies hold', async () => {
   await cache.set('cart:{ada}', [1], { ttl: '1h', durability: 'all' })
+  // A backup that was slow on a busy machine is out of sync for a while.
+  using observed = new ObservedNode(cluster.addresses[0] as string)
+  await expect.poll(() => observed.admin.clusterSafe({})).toMatchObject({ safe: true })
   interface Explained {
     readonly entry: object | null
     readonly copies: readonly { nodeId: string; role: string; version: number[] | null }[]

@@ -43,7 +43,7 @@ it('keys are replaced under load without a failed call', async () => {
         const resting = keys[(n * 8 + worker) % ENTRIES] as string
         await writer.set(`busy:${worker}`, n)
         expect(await reader.mget([`busy:${worker}`, resting])).toEqual([n, resting])
-        await sleep(2)
+        await sleep(10)
       }
     }),
   )

@@ -2,14 +2,19 @@
 
 import { AdminChannel } from '../../src/adapters/grpc/admin-channel.ts'
 import { adminServiceOf, loadProtos } from '../../src/adapters/grpc/proto.ts'
+import { adminClient } from '../../src/admin/admin-client.ts'
+import type { AdminApi } from '../../src/wire/admin.ts'
 import type { EventMessage, GetMetricsReply, ListEventsReply } from '../../src/wire/admin-observability.ts'
 import { PATIENT } from './patience.ts'
 
 export class ObservedNode implements Disposable {
+  /** For polling, which costs half a second of a core each time with a command. */
+  readonly admin: AdminApi
   readonly #channel: AdminChannel
 
   constructor(address: string) {
     this.#channel = new AdminChannel(address, adminServiceOf(loadProtos()))
+    this.admin = adminClient([this.#channel], PATIENT.timeout)
   }
 
   /** @param kinds none: all */

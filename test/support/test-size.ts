@@ -39,5 +39,7 @@ export const FULL_ONLY_FILES: readonly string[] = [
   // They test the tools of this repository.
   'integration/chaos.test.ts',
   'simulation/mutations.test.ts',
+  'unit/house/layers.test.ts',
+  'unit/house/lint.test.ts',
   'unit/house/prepare.test.ts',
 ]

@@ -25,7 +25,6 @@ describe('hostile input', () => {
 
   it.each(TARGETS.map((target) => [target.name, target] as const))(
     'is read or refused: %s',
-    { timeout: 600_000 },
     async (_, target) => {
       const fuzzer = await Fuzzer.of(target)
       for (let i = 0; i < CASES; i++) {
