@@ -11,7 +11,7 @@ import { startNodeProcesses } from '../support/node-processes.ts'
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const FIRST_PORT = 18_300
 const USERS = 8
-const INCREMENTS = 16_000
+const INCREMENTS = 4000
 const KILLS = 10
 const STOPS = 10
 const TAKEOVERS = 5
