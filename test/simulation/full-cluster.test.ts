@@ -1,11 +1,12 @@
 /** A cluster whose memory is full: through a join, a death and an upgrade, and what `cluster check` says of it. */
 
-import { afterEach, describe, expect, it } from 'vitest'
+import { afterEach, describe, expect, it, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import type { NodeOptions } from '../../src/control/node-options.ts'
 import { checkMemory } from '../../src/node/admin/memory-check.ts'
 import { gatherMemoryReports } from '../../src/node/admin/memory-reports.ts'
 import type { NodeCore } from '../../src/node/node-core.ts'
+import { EVICTIONS_PER_WRITE } from '../../src/replication/primary/expiry-and-eviction.ts'
 import type { DataPlane } from '../../src/server/data-plane.ts'
 import {
   createTestCluster,
@@ -137,6 +138,24 @@ describe('a cluster whose budgets do not fit', () => {
     await expectKept(300)
     expect((await cluster.run(spare.stats())).entries).toBe(0)
     expect(await findings()).toEqual(['budgets-exceed-memory'])
+  })
+})
+
+describe('a region that is nearly at its size', () => {
+  it('loses nothing to a write in the very turn of a takeover', async () => {
+    await start({ regions: [{ maxEntries: 1500 }, { name: 'sessions' }] })
+    await cluster.run(cache.mset(Array.from({ length: 1250 }, (_, i) => [`key-${i}`, i] as const)))
+    for (const { replicator } of planes()) {
+      const answered = replicator.peerAnswered.bind(replicator)
+      // A real event loop reads several sockets in one turn, the simulated one a single frame.
+      vi.spyOn(replicator, 'peerAnswered').mockImplementation((node, body) => {
+        answered(node, body)
+        replicator.expiryAndEviction.evict(EVICTIONS_PER_WRITE)
+      })
+    }
+    cluster.killNode(cluster.nodes[2] as TestNode)
+    await cluster.waitFor(() => planes().flatMap(({ replicator }) => replicator.primaries).length === 24)
+    expect(planes().map(({ counters }) => counters.counts(0).evictions)).toEqual([0, 0])
   })
 })
 

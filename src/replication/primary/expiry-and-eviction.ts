@@ -95,22 +95,28 @@ export class ExpiryAndEviction {
 
   /** Evicts at most `limit` entries: of regions over their budget, and while an allowance is exceeded. Returns how many. */
   evict(limit: number): number {
-    const { engine } = this.#parts
     let count = 0
     for (const regionId of this.#parts.regions.ids) {
-      while (count < limit && engine.overBudget(regionId) && this.#evictOne(regionId)) count++
+      while (count < limit && this.#isOverBudget(regionId) && this.#evictOne(regionId)) count++
     }
     return count + this.#keepAllowances(limit - count)
   }
 
   /** To be called after each write that adds to the region. */
   makeRoom(replica: Replica, regionId: number): void {
-    const { engine, allowances } = this.#parts
-    allowances.count(replica)
-    for (let i = 0; i < EVICTIONS_PER_WRITE && engine.overBudget(regionId); i++) {
+    this.#parts.allowances.count(replica)
+    for (let i = 0; i < EVICTIONS_PER_WRITE && this.#isOverBudget(regionId); i++) {
       if (!this.#evictOne(regionId)) break
     }
     this.#keepAllowances(EVICTIONS_PER_WRITE)
+  }
+
+  #isOverBudget(regionId: number): boolean {
+    const { engine, replicas } = this.#parts
+    if (!engine.overBudget(regionId)) return false
+    // A partition that was taken over in this turn has brought its entries, but not yet its share of the budget.
+    replicas.listIfDue()
+    return engine.overBudget(regionId)
   }
 
   #keepAllowances(limit: number): number {

@@ -53,9 +53,12 @@ export class ReplicaTable {
   listSoon(): void {
     if (this.#isDue) return
     this.#isDue = true
-    this.#scheduler.endOfTurn(() => {
-      if (this.#isDue && !this.#closed) this.list()
-    })
+    this.#scheduler.endOfTurn(() => this.listIfDue())
+  }
+
+  /** Rebuilds the lists, and with them the budgets, if a role changed since. */
+  listIfDue(): void {
+    if (this.#isDue && !this.#closed) this.list()
   }
 
   list(): void {

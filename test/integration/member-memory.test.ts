@@ -1,0 +1,27 @@
+/** The memory of a member that is embedded in an application, and what `cluster check` says of it, on real sockets. */
+
+import { expect, it } from 'vitest'
+import { connect } from '../../src/client/connect.ts'
+import { runCommand } from '../support/backup/command.ts'
+import { startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT } from '../support/patience.ts'
+
+const PORT = 17_655
+
+it('a member counts none of the memory of its application, and is reported if the sizes do not fit it', async () => {
+  const more = { replication: { partitions: 8, backlog: '16mb' }, regions: { default: { size: '300mb' } } }
+  await using cluster = await startNodeCluster(PORT, 1, more)
+  const embedded = {
+    join: cluster.addresses,
+    address: `127.0.0.1:${PORT + 1}`,
+    nodeId: 'app',
+    memory: '128mb',
+  } as const
+  await using member = await connect({ ...PATIENT, embedded })
+  const check = async (): Promise<string> =>
+    (await runCommand(cluster.addresses, 'cluster', 'check').ended).stdout
+  // 85 % of the limit, less a backlog of 16 MB. With the heap of this process it would be the least room, 16 MB.
+  await expect.poll(check).toMatch(/app needs 150mb and has 9\dmb/)
+  await member.mset(Array.from({ length: 100 }, (_, i) => [`key-${i}`, i] as const))
+  expect((await member.stats()).entries).toBe(100)
+})
