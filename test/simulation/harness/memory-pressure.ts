@@ -29,6 +29,7 @@ const MIB = 1024 * 1024
 const PAGE_BYTES_MIN = 8000
 const PAGE_BYTES_MAX = 56_000
 const PAUSE_MS_MAX = 80
+const WRITERS = 6
 const NEWEST = 12
 const FILLS_MAX = 3
 const UNEVEN = 1.25
@@ -59,11 +60,10 @@ export class MemoryPressure {
   async fill(): Promise<void> {
     const before = this.evictions
     const held = (): number => this.#planes().reduce((sum, one) => sum + pagesOf(one).entries, 0)
-    while (this.evictions - before <= held()) {
-      const errors = await Promise.all([this.#write(), this.#write(), this.#write(), this.#write()])
-      const error = errors.find((one) => one !== undefined)
-      if (error?.code === 'OVERLOADED') return
+    const write = async (): Promise<void> => {
+      while (this.evictions - before <= held()) if ((await this.#write())?.code === 'OVERLOADED') return
     }
+    await Promise.all(Array.from({ length: WRITERS }, write))
   }
 
   async run(enough: () => boolean): Promise<void> {

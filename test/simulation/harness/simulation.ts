@@ -56,6 +56,8 @@ const RUN_MS_MAX = 60_000
 const HEAL_MS_MAX = 60_000
 /** No route is cut for longer. */
 const CUT_MS_MAX = 6000
+/** Writing a cluster over takes minutes on the slowest network. */
+const FILL_MS_MAX = 900_000
 const CHECK_STEPS_MAX = 400_000
 
 export async function simulate(seed: number, options: RunOptions = {}): Promise<SimulationReport> {
@@ -419,7 +421,7 @@ class Run {
       random: new SeededRandom(this.#random.uint32()),
       violation: (what) => this.#log.violation(what),
     })
-    await cluster.run(this.#pressure.fill())
+    await cluster.run(this.#pressure.fill(), FILL_MS_MAX)
   }
 
   async #churn(): Promise<Churn> {
@@ -447,7 +449,7 @@ class Run {
     const answered = await this.#cluster.run(reader.readAll(), 120_000)
     if (!answered && problems.length === 0) this.#log.violation('a key can not be read after all has healed')
     if (problems.length === 0 && this.#pressure !== undefined)
-      await this.#cluster.run(this.#pressure.finish(), 120_000)
+      await this.#cluster.run(this.#pressure.finish(), FILL_MS_MAX)
     const others =
       this.#loaders.length + this.#messengers.length + this.#lockers.length + this.#watchers.length
     if (problems.length > 0 || others === 0) return
