@@ -73,7 +73,7 @@ export function decompress(r: ByteReader, rawBytesMax: number): Uint8Array {
 }
 
 /** The length that a compressed value says it has. @throws CacheError SERIALIZATION if it says none */
-function readRawBytes(r: ByteReader): number {
+export function readRawBytes(r: ByteReader): number {
   try {
     return r.varint()
   } catch (cause) {

@@ -12,7 +12,7 @@ import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { Codec } from '../../wire/operations.ts'
 import type { RegionHandle } from '../calls/target.ts'
-import { asBuffer, compress, decompress } from './compression.ts'
+import { asBuffer, compress, decompress, readRawBytes } from './compression.ts'
 import { keyIdOf } from './encrypted-value.ts'
 import { type ByteRange, MsgpackCodec } from './msgpack.ts'
 import { isLeafObject, isWellFormed } from './plain-value.ts'
@@ -266,4 +266,9 @@ function encodeCustom(serializer: Serializer, value: unknown): Uint8Array {
   }
   if (types.isUint8Array(bytes)) return bytes
   throw new CacheError('SERIALIZATION', 'the serializer must return a Uint8Array')
+}
+
+/** The length of a value before compression. */
+export function rawBytesOf({ codec, bytes, start, end }: EncodedValue): number {
+  return codec & Codec.lz4 ? readRawBytes(new ByteReader(bytes, start, end)) : end - start
 }

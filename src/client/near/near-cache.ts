@@ -9,7 +9,7 @@ import type { Clock } from '../../kernel/clock.ts'
 import type { ReadKind, Topology } from '../../topology/topology.ts'
 import { ReadCode } from '../../wire/operations.ts'
 import type { RegionHandle } from '../calls/target.ts'
-import type { EncodedValue, ValueCodec } from '../codecs/value-codec.ts'
+import { type EncodedValue, rawBytesOf, type ValueCodec } from '../codecs/value-codec.ts'
 import type { EntryHead } from '../entry.ts'
 import type { NearEntry, NearStore } from './near-entry.ts'
 import type { NearSettings } from './near-options.ts'
@@ -166,7 +166,7 @@ export class NearCache implements NearStore {
     if (this.markOf(entry.key) !== mark) return
     this.#fill(entry, value, encoded)
     entry.head = head
-    this.#put(entry, encoded === undefined ? 0 : encoded.end - encoded.start)
+    this.#put(entry, encoded)
   }
 
   /** Drops what is kept about a key, since the node's newest answer may not be kept. */
@@ -203,9 +203,11 @@ export class NearCache implements NearStore {
   /** Gives an entry the new value that its node sent. */
   replace(entry: NearEntry, { freshMs, tags, codec, value }: Replacement): boolean {
     const { values, region } = this.#parts
+    let encoded: EncodedValue
     try {
       const decoded = values.decode(codec, value, 0, value.length, false, region, entry.key)
-      this.#fill(entry, decoded, values.plainOf(codec, value, 0, value.length))
+      encoded = values.plainOf(codec, value, 0, value.length)
+      this.#fill(entry, decoded, encoded)
     } catch {
       return false
     }
@@ -213,7 +215,7 @@ export class NearCache implements NearStore {
     entry.tags = tags
     // The message may have waited in a socket. The node wrote it after it had answered the newest answered request.
     entry.freshUntilMs = freshMs === 0 ? Number.POSITIVE_INFINITY : entry.fence.stream.trustedMs + freshMs
-    this.#put(entry, value.length)
+    this.#put(entry, encoded)
     return true
   }
 
@@ -221,12 +223,12 @@ export class NearCache implements NearStore {
     this.#entries.clear()
   }
 
-  #put(entry: NearEntry, valueBytes: number): void {
+  #put(entry: NearEntry, encoded: EncodedValue | undefined): void {
     const { key } = entry
     // The cache calls `dispose` for the entry that it replaces, even if that is the same one.
     this.#entries.delete(key)
     entry.fence.stream.add(entry)
-    const size = ENTRY_BYTES + 2 * key.length + 2 * valueBytes
+    const size = ENTRY_BYTES + 2 * key.length + (encoded === undefined ? 0 : memoryOf(entry.value, encoded))
     this.#entries.set(key, entry, { size })
     // It may be too large for the whole cache.
     if (this.#entries.peek(key) !== entry) entry.fence.stream.remove(entry)
@@ -247,6 +249,13 @@ export class NearCache implements NearStore {
     // A view would keep the whole frame.
     entry.bytes = Buffer.from(bytes.subarray(start, end))
   }
+}
+
+/** Estimate of what a value takes once it is decoded. A text of ASCII takes one byte per character. */
+function memoryOf(value: unknown, encoded: EncodedValue): number {
+  const bytes = rawBytesOf(encoded)
+  if (typeof value !== 'string') return 2 * bytes
+  return value.length === bytes ? bytes : 2 * value.length
 }
 
 /** Keys with the same number share a counter, which costs no more than an answer that is not kept. */
