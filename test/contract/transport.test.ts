@@ -16,13 +16,13 @@ import { type TransportHarness, transportContract } from './transport.contract.t
 
 transportContract('gRPC', async () => overGrpc())
 
-transportContract('gRPC with TLS', async () => {
-  const { certificates, trusted } = await localCertificates()
-  return overGrpc({ certificates, mode: 'required', clients: 'optional' }, new TlsConnector(trusted))
-})
-
-// For a cluster that changes over to TLS. tls.test.ts has these modes in quick size.
+// In quick size TLS is left to tls.test.ts.
 if (isFull) {
+  transportContract('gRPC with TLS', async () => {
+    const { certificates, trusted } = await localCertificates()
+    return overGrpc({ certificates, mode: 'required', clients: 'optional' }, new TlsConnector(trusted))
+  })
+
   transportContract('gRPC without TLS, where it is optional', async () => {
     const { certificates } = await localCertificates()
     return overGrpc({ certificates, mode: 'optional', clients: 'optional' })

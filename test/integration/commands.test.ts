@@ -12,7 +12,7 @@ import { launch } from '../support/launched-command.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT } from '../support/patience.ts'
-import { sized } from '../support/test-size.ts'
+import { isFull, sized } from '../support/test-size.ts'
 
 const PORT = 7920
 const ASKED = [`127.0.0.1:${PORT}`, `127.0.0.1:${PORT + 1}`]
@@ -97,7 +97,7 @@ it('a cluster grows by a node and gives it up again under load, without an error
   expect(failures).toEqual([])
 })
 
-it('commands say what is wrong, by words and by exit code', async () => {
+it.runIf(isFull)('commands say what is wrong, by words and by exit code', async () => {
   await using cluster = await startNodeCluster(PORT, 3, { replication: { partitions: 8, backlog: '16mb' } })
   const drained = await ringcache('node', 'drain', 'node2')
   expect(drained).toMatchObject({ code: 1, stdout: '' })

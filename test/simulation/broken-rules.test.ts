@@ -1,6 +1,7 @@
 /** What each rule of the protocol is for: schedules that do no harm with it, and harm without it (test/simulation/rules). */
 
 import { describe, expect, it } from 'vitest'
+import { isFull } from '../support/test-size.ts'
 import { SCHEDULES, unshown } from './rules/schedules.ts'
 
 describe.each(SCHEDULES)('$what', (schedule) => {
@@ -8,7 +9,7 @@ describe.each(SCHEDULES)('$what', (schedule) => {
     expect(await schedule.run(undefined)).toBeUndefined()
   })
 
-  it.each(schedule.rules)('not without %s', async (rule) => {
+  it.runIf(isFull).each(schedule.rules)('not without %s', async (rule) => {
     expect(await schedule.run(new Set([rule]))).toBeTypeOf('string')
   })
 })
