@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
-import { sized } from '../support/test-size.ts'
+import { isFull, sized } from '../support/test-size.ts'
 import { addCoverage, missingCoverage, noCoverage } from './harness/coverage.ts'
 import { simulate } from './harness/simulation.ts'
 
@@ -78,9 +78,9 @@ describe('a cluster on virtual time, under faults', () => {
     }
     expect(sum.operations).toBeGreaterThanOrEqual(SEEDS * 300)
     expect(missingCoverage(sum)).toEqual([])
-  }, 300_000)
+  })
 
-  it('replays a seed event by event, in this process and in another', async () => {
+  it.runIf(isFull)('replays a seed event by event, in this process and in another', async () => {
     const [first, second] = [await simulate(42), await simulate(42)]
     expect(second.history).toEqual(first.history)
     expect(second.coverage).toEqual(first.coverage)
