@@ -44,6 +44,14 @@ function create(name: string, { role = [] }: CreateOptions): void {
   if (role.length > 0) lines.push(`      roles: [${role.map(quoted).join(', ')}]`)
   console.log(token)
   console.error(
-    `\nThe token is shown this once. Give it to the client in RINGCACHE_TOKEN, and the cluster its hash in cluster.yaml:\n\nauth:\n  tokens:\n${lines.join('\n')}`,
+    `
+The token is shown this once.
+1. Give it to the client in RINGCACHE_TOKEN. With TLS the client also needs RINGCACHE_CA, such as certs/ca.crt.
+2. If the section \`tls\` has \`clients: required\`, write \`clients: certificate-or-token\` there, or give the client a certificate, too.
+3. Add its hash to cluster.yaml, after the tokens that are there already, and restart the nodes one by one:
+
+auth:
+  tokens:
+${lines.join('\n')}`,
   )
 }

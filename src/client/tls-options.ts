@@ -1,6 +1,7 @@
 /** The option `tls` of `connect`, and the environment variables that stand for it. */
 
 import { CacheError } from '../kernel/errors.ts'
+import { textOfFile } from '../kernel/secret-places.ts'
 
 /** Paths of files in PEM, or their contents. Files are read again when they change. */
 export interface TlsOptions {
@@ -48,7 +49,7 @@ export function resolveTls(
 
 function textOf(value: unknown, name: string): string {
   if (typeof value === 'string' && value !== '') return value
-  if (value instanceof Uint8Array) return new TextDecoder().decode(value)
+  if (value instanceof Uint8Array) return textOfFile(value)
   throw invalid(`tls.${name} must be the path of a file in PEM, or its contents`)
 }
 

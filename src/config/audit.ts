@@ -67,7 +67,7 @@ export function auditOf(file: ProtectedFile): AuditConfig | undefined {
 
 /** Whether clients or nodes have to prove who they are, or will when the cluster has changed over. */
 function isProtected({ auth, tls }: ProtectedFile): boolean {
-  return needsTokens(auth) || auth.secret !== undefined || tls?.clients === 'required'
+  return needsTokens(auth) || auth.secret !== undefined || (tls !== undefined && tls.clients !== 'optional')
 }
 
 /** The folder of one node. Undefined: it has none, because it keeps nothing on disk. */

@@ -94,7 +94,7 @@ const token = section({
 const jwt = section({
   secret: inherited(secret, {
     description:
-      'Tokens are signed with HS256 and this secret. Give one of `secret`, `secretFile`, `publicKey` and `jwks`.',
+      'Tokens are signed with this secret (HS256, HS384, HS512). Give one of `secret`, `secretFile`, `publicKey` and `jwks`.',
     otherwise: 'none',
   }),
   secretFile: inherited(folder, {
@@ -103,12 +103,12 @@ const jwt = section({
   }),
   publicKey: inherited(folder, {
     description:
-      'Tokens are signed with the key that belongs to this public key or certificate, a file in PEM: RS256, ES256 or EdDSA, by the kind of the key.',
+      'Tokens are signed with the key that belongs to one of the public keys or certificates in this file, in PEM.',
     otherwise: 'none',
   }),
   jwks: inherited(keySet, {
     description:
-      'Tokens are signed with a key of this JSON Web Key Set: a file or a URL. Nodes read it again every 10 minutes, and when a token names another key.',
+      'Tokens are signed with a key of this JSON Web Key Set: a file or a URL. Nodes read a file again after 10 seconds and a URL after 10 minutes, or when a token names another key.',
     otherwise: 'none',
   }),
   issuer: inherited(text, {
@@ -116,7 +116,8 @@ const jwt = section({
     otherwise: 'any',
   }),
   audience: inherited(text, {
-    description: 'The claim `aud` that tokens must have. With `jwks` it is required.',
+    description:
+      'The claim `aud` that tokens must have. With `jwks` it is required. For access tokens of Amazon Cognito: the claim `client_id`.',
     otherwise: 'any',
   }),
   leeway: option(duration('0ms', '5m'), {
@@ -125,7 +126,7 @@ const jwt = section({
   }),
   roles: option(text, {
     description:
-      'The claim with the roles: a list, or a text with spaces between them. `realm_access.roles` is a claim inside another.',
+      'The claim with the roles: a list, or a text with spaces between them. `realm_access.roles` is a claim inside another. Names of claims may have dots, too.',
     default: 'roles',
   }),
   name: option(text, { description: 'The claim with the name of the caller.', default: 'sub' }),

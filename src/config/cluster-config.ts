@@ -8,7 +8,7 @@ import type { AccessRule } from '../topology/security-record.ts'
 import type { Durability, EvictionPolicyName, ReadKind } from '../topology/topology.ts'
 import { rulesOf } from './access.ts'
 import { type AuditConfig, auditOf } from './audit.ts'
-import { type AuthConfig, authOf } from './auth.ts'
+import { type AuthConfig, authOf, needsTokens } from './auth.ts'
 import { type EncryptionConfig, encryptionOf } from './encryption.ts'
 import { jobsOf } from './jobs.ts'
 import type { ClusterFile, LogLevel } from './schema.ts'
@@ -156,7 +156,9 @@ export function complete(file: ClusterFile, warnings: readonly string[]): Cluste
     peers: peersOf(file.auth),
     auth: authOf(file.auth),
     access: rulesOf(file.access),
-    ...(file.tls === undefined ? {} : { tls: tlsOf(file.tls) }),
+    ...(file.tls === undefined
+      ? {}
+      : { tls: tlsOf(file.tls, file.auth.mode === 'required' && needsTokens(file.auth)) }),
     replication: {
       factor: factorOf(file),
       partitions: replication.partitions,

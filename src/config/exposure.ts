@@ -16,7 +16,8 @@ export function exposure(file: ClusterFile): Exposure | undefined {
   if (isEncrypted)
     return {
       what: 'everybody may read and change everything, because clients need no credentials',
-      advice: 'Write `clients: required` into the section `tls`, or tokens into the section `auth`',
+      advice:
+        'Write `clients: certificate-or-token` into the section `tls`, or tokens into the section `auth`',
     }
   return {
     what: hasAuthentication(file)
@@ -31,5 +32,5 @@ export function exposure(file: ClusterFile): Exposure | undefined {
 
 /** Whether clients need credentials. */
 function hasAuthentication({ tls, auth }: ClusterFile): boolean {
-  return tls?.clients === 'required' || (auth.mode === 'required' && needsTokens(auth))
+  return (tls !== undefined && tls.clients !== 'optional') || (auth.mode === 'required' && needsTokens(auth))
 }

@@ -14,12 +14,12 @@ interface Section {
 export const TLS_SECTIONS: Readonly<Record<Mode, Section>> = {
   required: {
     comment:
-      '# Connections are encrypted, and clients need a certificate: `ringcache cert issue NAME` creates one.\n',
-    text: 'tls:\n  folder: certs\n  clients: required\n',
+      '# Connections are encrypted, and clients need a certificate (`ringcache cert issue`) or a token (`ringcache token create`).\n',
+    text: 'tls:\n  folder: certs\n  clients: certificate-or-token\n',
   },
   optional: {
     comment:
-      '# Both encrypted and plain connections are accepted. Once all clients use TLS, replace the last line by `clients: required`.\n',
+      '# Both encrypted and plain connections are accepted. Once all clients use TLS, replace the last line by `clients: certificate-or-token`.\n',
     text: 'tls:\n  folder: certs\n  mode: optional\n',
   },
 }

@@ -11,7 +11,7 @@ export interface TlsSection {
   cert?: string | undefined
   key?: string | undefined
   mode: 'required' | 'optional'
-  clients: 'optional' | 'required'
+  clients: 'optional' | 'required' | 'certificate-or-token'
 }
 
 export interface TlsConfig {
@@ -48,15 +48,15 @@ export const tls: Schema<TlsSection> = section({
       '`required`: only encrypted connections are served. `optional`: plain ones, too, on the same port, while a cluster changes over.',
     default: 'required',
   }),
-  clients: option(choice('optional', 'required'), {
+  clients: option(choice('optional', 'required', 'certificate-or-token'), {
     description:
-      'Whether every client needs a certificate that an authority in `ca` has signed. Its common name is the name of the client, its organizational units are the roles.',
+      '`required`: every client needs a certificate that an authority in `ca` has signed. Its common name is the name of the client, its organizational units are the roles. `certificate-or-token`: a token of the section `auth` is enough, too.',
     default: 'optional',
   }),
 })
 
 export function tlsContradictions(tls: TlsSection | undefined): Problem[] {
-  if (tls?.mode !== 'optional' || tls.clients !== 'required') return []
+  if (tls?.mode !== 'optional' || tls.clients === 'optional') return []
   return [
     {
       path: ['tls', 'clients'],
@@ -67,11 +67,12 @@ export function tlsContradictions(tls: TlsSection | undefined): Problem[] {
   ]
 }
 
-export function tlsOf({ folder, ca, cert, key, mode, clients }: TlsSection): TlsConfig {
+/** @param needsTokens whether callers without a certificate have to show a token */
+export function tlsOf({ folder, ca, cert, key, mode, clients }: TlsSection, needsTokens: boolean): TlsConfig {
   const base = folder.replace(/[/\\]+$/, '')
   return {
     mode,
-    clients,
+    clients: clients !== 'certificate-or-token' ? clients : needsTokens ? 'optional' : 'required',
     ca: ca ?? `${base}/ca.crt`,
     cert: cert ?? `${base}/{node}.crt`,
     key: key ?? `${base}/{node}.key`,

@@ -48,6 +48,13 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
         message: ` is ${ttl} milliseconds. Write ${ttl}s if you mean seconds`,
       })
   }
+  for (const [i, rule] of (file.access ?? []).entries())
+    for (const name of rule.regions ?? [])
+      if (name !== 'default' && !Object.hasOwn(regions, name))
+        warnings.push({
+          path: ['access', i, 'regions'],
+          message: ` names ${JSON.stringify(name)}, which is not in \`regions\`: the rule allows nothing there unless the region is created by a command`,
+        })
   if (memory.limit > memoryBytes)
     warnings.push({
       path: ['memory', 'limit'],

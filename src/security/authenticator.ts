@@ -12,4 +12,6 @@ export interface Authenticator {
    *    token
    */
   identify(remote: Remote, token: string): Identity | Promise<Identity>
+  /** Whether the issuer has withdrawn the key that proved this identity. */
+  isWithdrawn?(identity: Identity): boolean
 }

@@ -6,7 +6,7 @@
  * - A caller for whom another node vouches is who that node says (caller-token.ts).
  * - Everybody else is asked for a token or a certificate if the node has an `Authenticator`, and is ANYONE otherwise.
  *
- * Credentials end when they expire, and when the topology record says that they are revoked.
+ * Credentials end when they expire, when their issuer withdraws its key, and when the topology record says that they are revoked.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -92,6 +92,10 @@ export class Callers {
     if (expiresAtMs !== undefined && expiresAtMs <= nowMs)
       return unauthenticated(
         `the credentials of ${name} expired at ${new Date(expiresAtMs).toISOString()}: connect with new ones`,
+      )
+    if (this.#ports.authenticator?.isWithdrawn?.(identity) === true)
+      return unauthenticated(
+        `the key that signed the token of ${name} was withdrawn: connect with a new token`,
       )
     if (this.#revoked.size === 0 || proof === 'process' || proof === 'open') return undefined
     const isRevoked = [name, credential].some((id) => {

@@ -42,6 +42,10 @@ export class ConfiguredAuthenticator implements Authenticator {
     )
   }
 
+  isWithdrawn(identity: Identity): boolean {
+    return this.#options.verifier?.isWithdrawn?.(identity) === true
+  }
+
   #byToken(token: string): Identity | Promise<Identity> {
     const { verifier } = this.#options
     if (verifier !== undefined && SIGNED.test(token)) return verifier.verify(token)

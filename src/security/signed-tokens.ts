@@ -7,6 +7,8 @@ export interface TokenVerifier {
    * @throws CacheError UNAUTHENTICATED with the reason, which never names the token; UNAVAILABLE while no keys are known
    */
   verify(token: string): Promise<Identity>
+  /** Whether the key that signed the token of this identity is no longer among the keys. */
+  isWithdrawn?(identity: Identity): boolean
 }
 
 export interface SignedTokenOptions {

@@ -12,7 +12,7 @@ import { beginFrame, FrameType, finishFrame, PROTOCOL_VERSION_MAX, PROTOCOL_VERS
 const MAGIC = 0x4352
 
 /** Longest token, in bytes. */
-export const TOKEN_BYTES_MAX = 8192
+export const TOKEN_BYTES_MAX = 32_768
 
 export interface Hello {
   readonly versionMin: number

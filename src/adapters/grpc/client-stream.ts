@@ -135,7 +135,7 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     }
     if (tls === undefined) {
       const { host, port } = parsed
-      this.#begin(() => connectSocket({ host, port, noDelay: true }), options, handler)
+      this.#begin(connectSocket({ host, port, noDelay: true }), options, handler)
     } else this.#secure(tls, parsed, options, handler)
     this.startTimer(timeoutMs, () => {
       const message = `no connection to ${this.#address} within ${timeoutMs} ms: is the node running and reachable?`
@@ -155,7 +155,7 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
           return
         }
         this.#early = undefined
-        this.#begin(() => socket, options, handler)
+        this.#begin(socket, options, handler)
         early.sendAll()
       },
       (error: Error) => {
@@ -169,9 +169,9 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     )
   }
 
-  #begin(createConnection: () => Socket, options: DialOptions, handler: FrameHandler): void {
-    const session = connect(`http://${this.#address}`, {
-      createConnection,
+  #begin(socket: Socket, options: DialOptions, handler: FrameHandler): void {
+    const session = connect(`${'encrypted' in socket ? 'https' : 'http'}://${this.#address}`, {
+      createConnection: () => socket,
       settings: {
         enablePush: false,
         initialWindowSize: WINDOW_BYTES,

@@ -1,46 +1,50 @@
 /**
  * Checks JSON Web Tokens with the package jose, which is loaded only if the configuration asks for it. RFC 8725 lists
- * what can go wrong: here the kind of the key fixes the algorithm, and every token must expire.
+ * what can go wrong: here the key decides which algorithms are possible, and every token must expire.
  */
 
-import type { JWTPayload } from 'jose'
+import type { CryptoKey, JWK, JWTPayload } from 'jose'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
 import type { Identity } from '../../security/identity.ts'
-import type { SignedTokenOptions, TokenVerifier } from '../../security/signed-tokens.ts'
+import type { SignedTokenOptions, TokenKeys, TokenVerifier } from '../../security/signed-tokens.ts'
 import { KeySet } from './key-set.ts'
-import { readKeys, type VerificationKey } from './verification-keys.ts'
 
 type Jose = typeof import('jose')
-type FindKeys = (isFitting: (key: VerificationKey) => boolean) => Promise<readonly VerificationKey[]>
+type Key = CryptoKey | Uint8Array
 
-const ROLES_MAX = 100
 const TEXT_LENGTH_MAX = 256
 /** The last time that a Date can hold. */
 const TIME_MAX_MS = 8.64e15
-const SET_ALGORITHMS: readonly string[] = ['RS256', 'ES256', 'EdDSA', 'Ed25519']
+const SHARED: readonly string[] = ['HS256', 'HS384', 'HS512']
+const PUBLIC: readonly string[] = [
+  ...['RS', 'PS', 'ES'].flatMap((family) => [256, 384, 512].map((bits) => `${family}${bits}`)),
+  'EdDSA',
+  'Ed25519',
+]
+const ALGORITHMS: Readonly<Record<TokenKeys['type'], readonly string[]>> = {
+  secret: SHARED,
+  secretFile: SHARED,
+  publicKey: PUBLIC,
+  jwksUrl: PUBLIC,
+  jwksFile: [...PUBLIC, ...SHARED],
+}
 
 export class JwtVerifier implements TokenVerifier {
   readonly #options: SignedTokenOptions
   readonly #clock: Clock
   readonly #jose: Jose
-  readonly #find: FindKeys
-  /** What a token may be signed with. */
-  readonly #algorithms: readonly string[]
+  readonly #keys: KeySet
+  /** For each public key a set of its own, with which jose decides whether it fits an algorithm. */
+  readonly #selectors = new WeakMap<JWK, (header: { alg: string }) => Promise<CryptoKey>>()
+  readonly #signers = new WeakMap<Identity, JWK>()
 
-  private constructor(
-    options: SignedTokenOptions,
-    clock: Clock,
-    jose: Jose,
-    find: FindKeys,
-    algorithms: readonly string[],
-  ) {
+  private constructor(options: SignedTokenOptions, clock: Clock, jose: Jose, keys: KeySet) {
     this.#options = options
     this.#clock = clock
     this.#jose = jose
-    this.#find = find
-    this.#algorithms = algorithms
+    this.#keys = keys
   }
 
   /** @throws CacheError CONFIGURATION when the package is missing, or a file with keys can't be used */
@@ -55,37 +59,41 @@ export class JwtVerifier implements TokenVerifier {
         { cause },
       )
     })
-    const { keys } = options
-    if (keys.type === 'jwksUrl' || keys.type === 'jwksFile') {
-      const set = new KeySet(keys, ports)
-      await set.open()
-      const algorithms = keys.type === 'jwksFile' ? [...SET_ALGORITHMS, 'HS256'] : SET_ALGORITHMS
-      return new JwtVerifier(options, ports.clock, jose, (isFitting) => set.find(isFitting), algorithms)
-    }
-    const all = await readKeys(keys)
-    const find: FindKeys = async (isFitting) => all.filter(isFitting)
-    return new JwtVerifier(
-      options,
-      ports.clock,
-      jose,
-      find,
-      all.flatMap((key) => key.algorithms),
-    )
+    const keys = new KeySet(options.keys, ports)
+    await keys.open()
+    return new JwtVerifier(options, ports.clock, jose, keys)
   }
 
   async verify(token: string): Promise<Identity> {
     const { alg = '', kid } = this.#header(token)
-    if (!this.#algorithms.includes(alg))
-      throw refused(`it is signed with ${shown(alg)}, not with ${this.#algorithms.join(' or ')}`)
-    const keys = await this.#find(
-      ({ id, algorithms }) =>
-        algorithms.includes(alg) && (kid === undefined || id === undefined || id === kid),
-    )
-    for (const key of keys) {
-      const payload = await this.#payload(token, key)
-      if (payload !== undefined) return this.#identity(payload)
+    const algorithms = ALGORITHMS[this.#options.keys.type]
+    if (!algorithms.includes(alg))
+      throw refused(`it is signed with ${shown(alg)}, not with one of ${algorithms.join(', ')}`)
+    for (const jwk of await this.#keys.find(kid)) {
+      const key = await this.#fitting(jwk, alg)
+      const payload = key && (await this.#payload(token, key, alg))
+      if (payload === undefined) continue
+      const identity = this.#identity(payload)
+      this.#signers.set(identity, jwk)
+      return identity
     }
     throw refused('it is not signed with a key that the cluster knows')
+  }
+
+  isWithdrawn(identity: Identity): boolean {
+    const key = this.#signers.get(identity)
+    return key !== undefined && !this.#keys.has(key)
+  }
+
+  /** The key, if it is one for this algorithm. */
+  async #fitting(jwk: JWK, alg: string): Promise<Key | undefined> {
+    if (jwk.kty === 'oct')
+      return SHARED.includes(alg) && (jwk.alg ?? alg) === alg
+        ? Buffer.from(jwk.k ?? '', 'base64url')
+        : undefined
+    const select = this.#selectors.get(jwk) ?? this.#jose.createLocalJWKSet({ keys: [jwk] })
+    this.#selectors.set(jwk, select)
+    return select({ alg }).catch(() => undefined)
   }
 
   #header(token: string): { alg?: string | undefined; kid?: string | undefined } {
@@ -97,16 +105,18 @@ export class JwtVerifier implements TokenVerifier {
   }
 
   /** @returns undefined if another key has signed it */
-  async #payload(token: string, { key, algorithms }: VerificationKey): Promise<JWTPayload | undefined> {
+  async #payload(token: string, key: Key, alg: string): Promise<JWTPayload | undefined> {
     const { issuer, audience, leewayMs } = this.#options
     try {
       const { payload } = await this.#jose.jwtVerify(token, key, {
-        algorithms: [...algorithms],
+        algorithms: [alg],
         requiredClaims: ['exp'],
         clockTolerance: leewayMs / 1000,
         currentDate: new Date(this.#clock.wallMs()),
         ...(issuer === undefined ? {} : { issuer }),
-        ...(audience === undefined ? {} : { audience }),
+        ...(audience === undefined || isOfCognitoClient(this.#jose.decodeJwt(token), audience)
+          ? {}
+          : { audience }),
       })
       return payload
     } catch (error) {
@@ -142,13 +152,22 @@ export class JwtVerifier implements TokenVerifier {
   }
 }
 
-function claimAt(payload: JWTPayload, path: readonly string[]): unknown {
-  let at: unknown = payload
-  for (const name of path) {
-    if (typeof at !== 'object' || at === null || !Object.hasOwn(at, name)) return undefined
-    at = (at as Readonly<Record<string, unknown>>)[name]
+/** Access tokens of Amazon Cognito have no audience, and name the application instead. */
+function isOfCognitoClient(claims: JWTPayload, audience: string): boolean {
+  return claims.aud === undefined && claims['token_use'] === 'access' && claims['client_id'] === audience
+}
+
+/** @param path the parts between dots, of which several may form one name, as in `kubernetes.io.namespace` */
+function claimAt(claims: unknown, path: readonly string[]): unknown {
+  if (path.length === 0) return claims
+  if (typeof claims !== 'object' || claims === null) return undefined
+  for (let parts = 1; parts <= path.length; parts++) {
+    const name = path.slice(0, parts).join('.')
+    if (!Object.hasOwn(claims, name)) continue
+    const found = claimAt((claims as Readonly<Record<string, unknown>>)[name], path.slice(parts))
+    if (found !== undefined) return found
   }
-  return at
+  return undefined
 }
 
 /** A list, or a text with spaces between the roles, as in the claim `scope` (RFC 8693). */
@@ -157,7 +176,6 @@ function rolesOf(claim: unknown): string[] {
   return roles
     .filter((role) => typeof role === 'string')
     .filter((role) => role !== '' && role.length <= TEXT_LENGTH_MAX)
-    .slice(0, ROLES_MAX)
 }
 
 function timeText(seconds: number | undefined): string {

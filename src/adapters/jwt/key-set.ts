@@ -1,33 +1,34 @@
 /**
- * A JSON Web Key Set that changes while the node runs. It is read again every 10 minutes, and when a token names a key
- * that it does not have, though not more often than every 10 seconds. While it can't be read, the last keys stay in
- * use.
+ * The keys for signed tokens, which change while the node runs. No token is checked with keys that are too old: they are read
+ * again first. They are also read again when no key fits a token, though not more often than every 10 seconds. While they
+ * can't be read, the last ones stay in use.
  */
 
+import type { JWK } from 'jose'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
 import type { TokenKeys } from '../../security/signed-tokens.ts'
-import { keysOfSet, readKeys, type VerificationKey } from './verification-keys.ts'
+import { keysOfSet, readKeys } from './verification-keys.ts'
 
-export type KeySetSource = Extract<TokenKeys, { readonly type: 'jwksFile' | 'jwksUrl' }>
-
-const OLD_MS = 600_000
+const URL_OLD_MS = 600_000
 const RETRY_MS = 10_000
 /** Clients wait for the answer. */
 const FETCH_TIMEOUT_MS = 2_000
 const SET_BYTES_MAX = 1024 * 1024
 
 export class KeySet {
-  readonly #source: KeySetSource
+  readonly #source: TokenKeys
   readonly #clock: Clock
   readonly #log: Log
-  #keys: readonly VerificationKey[] = []
+  /** By their JSON. A key stays the same object for as long as the source has it. */
+  #keys: ReadonlyMap<string, JWK> | undefined
+  #materials: ReadonlySet<string> = new Set()
   #readMs = Number.NEGATIVE_INFINITY
   #triedMs = Number.NEGATIVE_INFINITY
   #reading: Promise<void> | undefined
 
-  constructor(source: KeySetSource, ports: { readonly clock: Clock; readonly log: Log }) {
+  constructor(source: TokenKeys, ports: { readonly clock: Clock; readonly log: Log }) {
     this.#source = source
     this.#clock = ports.clock
     this.#log = ports.log
@@ -35,24 +36,37 @@ export class KeySet {
 
   /** A file must be readable at the start; a server may be down. */
   async open(): Promise<void> {
-    if (this.#source.type === 'jwksFile') this.#keys = await readKeys(this.#source)
+    const source = this.#source
+    if (source.type !== 'jwksUrl' && (await readKeys(source)).length === 0)
+      throw new CacheError('CONFIGURATION', 'auth.jwt.jwks is no JSON Web Key Set with a key for signatures')
     await this.#refresh()
   }
 
   /**
-   * The keys that `isFitting` accepts.
-   * @throws CacheError UNAVAILABLE if the set could never be read
+   * The keys that may have signed a token with this `kid`.
+   * @throws CacheError UNAVAILABLE if they could never be read
    */
-  async find(isFitting: (key: VerificationKey) => boolean): Promise<readonly VerificationKey[]> {
-    const found = this.#keys.filter(isFitting)
-    if (found.length > 0) {
-      if (this.#clock.monotonicMs() - this.#readMs > OLD_MS) void this.#refresh()
-      return found
-    }
-    await this.#refresh()
-    if (this.#keys.length === 0)
+  async find(kid: string | undefined): Promise<readonly JWK[]> {
+    const named = (): JWK[] =>
+      [...(this.#keys?.values() ?? [])].filter(
+        (key) => kid === undefined || key.kid === undefined || key.kid === kid,
+      )
+    if (this.#isOld() || named().length === 0) await this.#refresh()
+    if (this.#keys === undefined)
       throw new CacheError('UNAVAILABLE', 'this node could not read the keys of the issuer yet: try again')
-    return this.#keys.filter(isFitting)
+    return named()
+  }
+
+  /** Whether the source still has the key. Keys that are too old are read again in the background. */
+  has(key: JWK): boolean {
+    if (this.#isOld()) void this.#refresh()
+    return this.#materials.has(materialOf(key))
+  }
+
+  #isOld(): boolean {
+    return (
+      this.#clock.monotonicMs() - this.#readMs >= (this.#source.type === 'jwksUrl' ? URL_OLD_MS : RETRY_MS)
+    )
   }
 
   /** Never fails. */
@@ -63,15 +77,17 @@ export class KeySet {
     this.#triedMs = nowMs
     this.#reading = this.#read()
       .then((keys) => {
-        if (keys.length === 0) throw new Error('it has no key for signatures')
-        this.#keys = keys
+        const texts = keys.map((key) => [JSON.stringify(key), key] as const)
+        this.#keys = new Map(texts.map(([text, key]) => [text, this.#keys?.get(text) ?? key]))
+        this.#materials = new Set(keys.map(materialOf))
         this.#readMs = nowMs
       })
       .catch((error: unknown) => {
         const reason = error instanceof Error ? error.message : String(error)
         this.#log.warn('the keys for signed tokens could not be read; the last ones stay in use', {
-          source: 'url' in this.#source ? this.#source.url : this.#source.path,
-          keys: this.#keys.length,
+          // A query may hold a secret. The reason names a file.
+          ...('url' in this.#source ? { source: this.#source.url.replace(/\?.*/, '') } : {}),
+          keys: this.#keys?.size ?? 0,
           reason,
         })
       })
@@ -81,10 +97,17 @@ export class KeySet {
     return this.#reading
   }
 
-  async #read(): Promise<readonly VerificationKey[]> {
+  async #read(): Promise<readonly JWK[]> {
     const source = this.#source
-    return source.type === 'jwksFile' ? readKeys(source) : keysOfSet(await download(source.url), false)
+    if (source.type !== 'jwksUrl') return readKeys(source)
+    const keys = keysOfSet(await download(source.url), false)
+    if (keys === undefined) throw new Error('the answer is no JSON Web Key Set with a key')
+    return keys
   }
+}
+
+function materialOf({ n, x, k }: JWK): string {
+  return n ?? x ?? k ?? ''
 }
 
 async function download(url: string): Promise<string> {

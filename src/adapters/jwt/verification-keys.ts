@@ -1,42 +1,39 @@
 /**
- * The keys that signed tokens are checked with. The kind of a key fixes its algorithms, so that nobody can present a
- * token that is "signed" with a public key as if it were a shared secret.
+ * The keys that signed tokens are checked with. A public key never serves as a shared secret, so nobody can "sign" a token
+ * with it.
  */
 
-import { createPublicKey, createSecretKey, type JsonWebKey, type KeyObject } from 'node:crypto'
+import { createPublicKey, type JsonWebKey, type KeyObject, X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
+import type { JWK } from 'jose'
 import { CacheError } from '../../kernel/errors.ts'
+import { shownPath, textOfFile, unreadable } from '../../kernel/secret-places.ts'
 import type { TokenKeys } from '../../security/signed-tokens.ts'
-
-export interface VerificationKey {
-  /** Names it in the header of a token. */
-  readonly id: string | undefined
-  readonly algorithms: readonly string[]
-  readonly key: KeyObject
-}
+import { type PemBlock, pemBlocks } from '../tls/pem.ts'
 
 const SECRET_BYTES_MIN = 32
-const KEYS_MAX = 100
+const RSA_BITS_MIN = 2048
+const CURVES: readonly unknown[] = ['prime256v1', 'secp384r1', 'secp521r1']
 
 /** @throws CacheError CONFIGURATION naming the file and what to change */
-export async function readKeys(source: Exclude<TokenKeys, { type: 'jwksUrl' }>): Promise<VerificationKey[]> {
-  if (source.type === 'secret') return [sharedKey(undefined, Buffer.from(source.secret))]
+export async function readKeys(source: Exclude<TokenKeys, { type: 'jwksUrl' }>): Promise<JWK[]> {
+  if (source.type === 'secret') return [sharedKey(source.secret)]
   const { type, path } = source
-  const text = await readFile(path, 'utf8').catch((cause: Error) => {
-    throw unusable(path, `can't be read (${cause.message})`)
+  const text = await readFile(path).then(textOfFile, (cause: unknown) => {
+    throw new CacheError('CONFIGURATION', `auth.jwt: ${unreadable(path, cause)}`)
   })
   switch (type) {
     case 'secretFile': {
-      const secret = Buffer.from(text.trimEnd())
-      if (secret.length < SECRET_BYTES_MIN)
-        throw unusable(path, `has ${secret.length} bytes; a secret needs ${SECRET_BYTES_MIN} at least`)
-      return [sharedKey(undefined, secret)]
+      const bytes = Buffer.byteLength(text.trimEnd())
+      if (bytes < SECRET_BYTES_MIN)
+        throw unusable(path, `has ${bytes} bytes; a secret needs ${SECRET_BYTES_MIN} at least`)
+      return [sharedKey(text.trimEnd())]
     }
     case 'publicKey':
-      return [publicKey(path, text)]
+      return publicKeys(path, text)
     case 'jwksFile': {
       const keys = keysOfSet(text, true)
-      if (keys.length === 0) throw unusable(path, 'is no JSON Web Key Set with a key for signatures')
+      if (keys === undefined) throw unusable(path, 'is no JSON Web Key Set with a key for signatures')
       return keys
     }
   }
@@ -45,68 +42,86 @@ export async function readKeys(source: Exclude<TokenKeys, { type: 'jwksUrl' }>):
 /**
  * The usable keys of a JSON Web Key Set (RFC 7517). Others, such as those for encryption, are left out.
  * @param isPrivate whether nobody else can read it: only then it may have shared secrets
- * @throws SyntaxError if it is no JSON
+ * @returns undefined if it is no such set, or has no keys at all
  */
-export function keysOfSet(text: string, isPrivate: boolean): VerificationKey[] {
-  const { keys } = (JSON.parse(text) ?? {}) as { keys?: unknown }
-  if (!Array.isArray(keys)) return []
-  return keys.slice(0, KEYS_MAX).flatMap((jwk: JsonWebKey | null) => {
-    const found = typeof jwk === 'object' && jwk !== null ? keyOf(jwk, isPrivate) : undefined
-    return found === undefined ? [] : [found]
-  })
-}
-
-function keyOf(jwk: JsonWebKey, isPrivate: boolean): VerificationKey | undefined {
-  const { kid, use, alg } = jwk as { readonly [name: string]: unknown }
-  if (use !== undefined && use !== 'sig') return undefined
-  const id = typeof kid === 'string' ? kid : undefined
+export function keysOfSet(text: string, isPrivate: boolean): JWK[] | undefined {
+  let keys: unknown
   try {
-    if (jwk.kty === 'oct') {
-      const secret = Buffer.from(jwk.k ?? '', 'base64url')
-      return isPrivate && secret.length >= SECRET_BYTES_MIN ? sharedKey(id, secret) : undefined
-    }
-    const key = createPublicKey({ key: jwk, format: 'jwk' })
-    const algorithms = algorithmsOf(key)
-    const isFitting = algorithms.length > 0 && (alg === undefined || algorithms.includes(String(alg)))
-    return isFitting ? { id, algorithms, key } : undefined
+    keys = (JSON.parse(text) as { keys?: unknown }).keys
   } catch {
+    // The error would quote the text.
     return undefined
   }
+  if (!Array.isArray(keys) || keys.length === 0) return undefined
+  return keys.flatMap((jwk: JWK | null) =>
+    typeof jwk === 'object' && jwk !== null ? usable(jwk, isPrivate) : [],
+  )
 }
 
-function sharedKey(id: string | undefined, secret: Buffer): VerificationKey {
-  return { id, algorithms: ['HS256'], key: createSecretKey(secret) }
-}
-
-function publicKey(path: string, text: string): VerificationKey {
-  if (text.includes('PRIVATE KEY'))
-    throw unusable(path, 'is a private key, which only the issuer should have; give its public key')
-  let key: KeyObject
+function usable(jwk: JWK, isPrivate: boolean): JWK[] {
+  const { kid, use, alg, key_ops: operations } = jwk
+  if (use !== undefined && use !== 'sig') return []
+  const about = {
+    ...(typeof kid === 'string' ? { kid } : {}),
+    // RFC 9864 renames EdDSA to Ed25519, and tokens have either name.
+    ...(alg === undefined || jwk.kty === 'OKP' ? {} : { alg }),
+  }
+  if (Array.isArray(operations) && !operations.includes('verify')) return []
   try {
-    key = createPublicKey(text)
+    if (jwk.kty === 'oct') {
+      const { k = '' } = jwk
+      return isPrivate && Buffer.from(k, 'base64url').length >= SECRET_BYTES_MIN
+        ? [{ kty: 'oct', k, ...about }]
+        : []
+    }
+    const key = createPublicKey({ key: jwk as JsonWebKey, format: 'jwk' })
+    return isForSignatures(key) ? [{ ...(key.export({ format: 'jwk' }) as JWK), ...about }] : []
   } catch {
-    throw unusable(path, 'is no public key or certificate in PEM')
+    return []
   }
-  const algorithms = algorithmsOf(key)
-  if (algorithms.length === 0)
-    throw unusable(path, `has a key of the kind ${key.asymmetricKeyType}; allowed: RSA, P-256 and Ed25519`)
-  return { id: undefined, algorithms, key }
 }
 
-function algorithmsOf({ asymmetricKeyType, asymmetricKeyDetails }: KeyObject): readonly string[] {
-  switch (asymmetricKeyType) {
-    case 'rsa':
-      return ['RS256']
-    case 'ed25519':
-      // RFC 9864 renames the first to the second.
-      return ['EdDSA', 'Ed25519']
-    case 'ec':
-      return asymmetricKeyDetails?.namedCurve === 'prime256v1' ? ['ES256'] : []
-    default:
-      return []
-  }
+function sharedKey(secret: string): JWK {
+  return { kty: 'oct', k: Buffer.from(secret).toString('base64url') }
+}
+
+function publicKeys(path: string, text: string): JWK[] {
+  const blocks = pemBlocks(text) ?? []
+  if (blocks.some(({ label }) => label.includes('PRIVATE KEY')))
+    throw unusable(path, 'is a private key, which only the issuer should have; give its public key')
+  const all = blocks.map((block) => {
+    try {
+      return createPublicKey(block.text)
+    } catch {
+      throw unusable(path, 'is no public key or certificate in PEM')
+    }
+  })
+  if (all.length === 0) throw unusable(path, 'is no public key or certificate in PEM')
+  const keys = all.filter((key, i) => isForSignatures(key) && !issuesAnother(blocks, i))
+  if (keys.length > 0) return keys.map((key) => key.export({ format: 'jwk' }) as JWK)
+  throw unusable(
+    path,
+    `has a key of the kind ${all[0]?.asymmetricKeyType}; allowed: RSA from ${RSA_BITS_MIN} bits on, P-256, P-384, P-521 and Ed25519`,
+  )
+}
+
+/** Whether a certificate is there only as the authority of another one. */
+function issuesAnother(blocks: readonly PemBlock[], index: number): boolean {
+  const all = blocks.map(({ label, text }) =>
+    label === 'CERTIFICATE' ? new X509Certificate(text) : undefined,
+  )
+  const issuer = all[index]
+  if (issuer === undefined) return false
+  return all.some(
+    (one) => one !== undefined && !one.publicKey.equals(issuer.publicKey) && one.verify(issuer.publicKey),
+  )
+}
+
+function isForSignatures({ asymmetricKeyType: kind, asymmetricKeyDetails: details }: KeyObject): boolean {
+  if (kind === 'rsa') return (details?.modulusLength ?? 0) >= RSA_BITS_MIN
+  return kind === 'ed25519' || (kind === 'ec' && CURVES.includes(details?.namedCurve))
 }
 
 function unusable(path: string, what: string): CacheError {
-  return new CacheError('CONFIGURATION', `auth.jwt: ${path} ${what}`)
+  return new CacheError('CONFIGURATION', `auth.jwt: ${shownPath(path)} ${what}`)
 }

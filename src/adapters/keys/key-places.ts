@@ -1,8 +1,9 @@
 /** Reads encryption keys from a file or from the environment. */
 
-import { readFile } from 'node:fs/promises'
+import { access, readFile } from 'node:fs/promises'
 import { pathToFileURL } from 'node:url'
 import { CacheError } from '../../kernel/errors.ts'
+import { shownVariable, textOfFile, unreadable } from '../../kernel/secret-places.ts'
 import type { GivenKeys, KeyProvider } from '../../security/encryption-keys.ts'
 import type { KeyPlace } from '../../security/key-places.ts'
 
@@ -13,17 +14,17 @@ export function keysFrom(place: KeyPlace): KeyProvider {
 
 async function keysOfFile(file: string): Promise<string> {
   try {
-    return await readFile(file, 'utf8')
+    return textOfFile(await readFile(file))
   } catch (cause) {
-    throw new CacheError(
-      'CONFIGURATION',
-      `the encryption keys in ${file} can't be read: ${(cause as Error).message}`,
-      { cause },
-    )
+    throw new CacheError('CONFIGURATION', `the encryption keys in ${unreadable(file, cause)}`)
   }
 }
 
 async function keysOfModule(path: string): Promise<GivenKeys> {
+  // The error of `import` would repeat the path.
+  await access(path).catch((cause: unknown) => {
+    throw new CacheError('CONFIGURATION', `the module for encryption keys ${unreadable(path, cause)}`)
+  })
   const loaded = (await import(pathToFileURL(path).href)) as { readonly default?: unknown }
   if (typeof loaded.default === 'function') return (loaded.default as KeyProvider)()
   throw new CacheError(
@@ -37,6 +38,6 @@ function keysOfVariable(name: string): string {
   if (keys !== undefined && keys.trim() !== '') return keys
   throw new CacheError(
     'CONFIGURATION',
-    `the environment variable ${name} has no encryption keys: give id:key, with a key of \`openssl rand -base64 32\``,
+    `the environment variable ${shownVariable(name)} has no encryption keys: give id:key, with a key of \`openssl rand -base64 32\``,
   )
 }

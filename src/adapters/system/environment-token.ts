@@ -2,6 +2,8 @@
 
 import { readFile } from 'node:fs/promises'
 import type { TokenSource } from '../../client/connection/credentials.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import { textOfFile, unreadable } from '../../kernel/secret-places.ts'
 
 /**
  * RINGCACHE_TOKEN holds the token, RINGCACHE_TOKEN_FILE the path of a file with it. The file is read again when the token
@@ -12,5 +14,15 @@ export function environmentToken(
 ): TokenSource | undefined {
   const { RINGCACHE_TOKEN: token = '', RINGCACHE_TOKEN_FILE: path = '' } = variables
   if (token !== '') return token.trim()
-  return path === '' ? undefined : async () => (await readFile(path, 'utf8')).trim()
+  return path === '' ? undefined : () => tokenIn(path)
+}
+
+async function tokenIn(path: string): Promise<string> {
+  const bytes = await readFile(path).catch((cause: unknown) => {
+    throw new CacheError(
+      'CONFIGURATION',
+      `RINGCACHE_TOKEN_FILE: ${unreadable(path, cause)}. A token itself belongs into RINGCACHE_TOKEN`,
+    )
+  })
+  return textOfFile(bytes).trim()
 }

@@ -37,7 +37,7 @@ export async function createAuthority(name: string, { fromMs, untilMs }: Validit
   const publicKey = await publicKeyOf(keys.publicDer)
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
     serialNumber: newSerial(),
-    name: [{ CN: [name] }],
+    name: new x509.Name([{ CN: [{ utf8String: name }] }]),
     notBefore: new Date(fromMs),
     notAfter: new Date(untilMs),
     keys: { publicKey, privateKey: await signingKeyOf(keys.key) },
@@ -61,7 +61,11 @@ export async function issueCertificate(authority: KeyPair, request: CertificateR
   const names = hosts.map((host) => ({ type: isIP(host) === 0 ? 'dns' : 'ip', value: host }) as const)
   const certificate = await x509.X509CertificateGenerator.create({
     serialNumber: newSerial(),
-    subject: [{ CN: [name] }, ...units.map((unit) => ({ OU: [unit] }))],
+    // The library would read plain texts as escaped ones.
+    subject: new x509.Name([
+      { CN: [{ utf8String: name }] },
+      ...units.map((unit) => ({ OU: [{ utf8String: unit }] })),
+    ]),
     issuer: issuer.subjectName,
     notBefore: new Date(fromMs),
     notAfter: new Date(untilMs),

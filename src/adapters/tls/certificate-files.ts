@@ -2,8 +2,8 @@
  * The certificates of this process: its own with its key, and those of the authorities that it trusts. They come from
  * files, or from texts in PEM.
  *
- * Files may change at any time. `refresh` reads them again and takes them over only if they belong together, so that a
- * wrong or half-written file leaves the former certificates in use. Whoever keeps a connection context compares
+ * Files may change at any time. `refresh` reads them again and takes them over only if they belong together and have no
+ * new flaw, so that a wrong or half-written file leaves the former certificates in use. Whoever keeps a connection context compares
  * `current.number`.
  *
  * Messages name files and reasons. They never hold what is in a key file.
@@ -14,6 +14,9 @@ import { open, stat } from 'node:fs/promises'
 import { setTimeout } from 'node:timers/promises'
 import { createSecureContext, type SecureContext } from 'node:tls'
 import { CacheError } from '../../kernel/errors.ts'
+import { shownPath, textOfFile, unreadable } from '../../kernel/secret-places.ts'
+import { ANOTHER, type Flaws, flawsOf } from './certificate-flaws.ts'
+import { isPem, type PemBlock, pemBlocks } from './pem.ts'
 import { remoteCertificate } from './remote-certificate.ts'
 
 /** Paths, or texts in PEM. */
@@ -25,6 +28,11 @@ export interface CertificateSources {
   readonly key?: string
   /** Where others reach this process: its certificate has to name that host, and to be valid for servers. */
   readonly host?: string
+  /**
+   * For a node. `none`: other nodes do not look at its certificate when it connects. `now`, `later`: they do, and the
+   * cluster has others or may get some.
+   */
+  readonly provesToPeers?: 'none' | 'later' | 'now'
 }
 
 export interface Certificates {
@@ -37,11 +45,11 @@ export interface Certificates {
   readonly own: X509Certificate | undefined
   /** Its own chain and the authorities, as far as they are given. */
   readonly all: readonly X509Certificate[]
+  readonly flaws: Flaws
 }
 
 export const TLS_VERSION_MIN = 'TLSv1.2'
 const FILE_BYTES_MAX = 1024 * 1024
-const PEM_BLOCK = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
 /** Connections that follow each other share one look at the files. */
 const LOOK_AGAIN_MS = 500
 /** How long it may take to replace a certificate and its key. */
@@ -59,6 +67,8 @@ export class CertificateFiles {
   #problem: CacheError | undefined
   #looking: Promise<boolean> | undefined
   #lookedMs = 0
+  /** Called after each change. */
+  changed: (() => void) | undefined
 
   private constructor(sources: CertificateSources, current: Certificates, stamp: string) {
     this.#sources = sources
@@ -103,15 +113,26 @@ export class CertificateFiles {
     await this.refresh()
   }
 
+  #refuseWorse({ flaws }: Certificates): void {
+    const { flaws: known, own } = this.#current
+    // Any other is as good as one that has expired.
+    if (own !== undefined && Date.parse(own.validTo) <= Date.now()) return
+    const flaw = Object.entries(flaws).find(([kind]) => !(kind in known))
+    if (flaw !== undefined)
+      throw wrong(`the certificate ${shownSource(this.#sources.cert, 'cert')} ${flaw[1]}`)
+  }
+
   async #refresh(): Promise<boolean> {
     try {
       const stamp = await stampOf(this.#sources)
       if (stamp === this.#stamp && this.#problem === undefined) return false
       const next = await read(this.#sources, this.#current.number + 1)
+      this.#refuseWorse(next)
       this.#stamp = stamp
       this.#problem = undefined
       if (NAMES.every((name) => next.texts[name] === this.#current.texts[name])) return false
       this.#current = next
+      this.changed?.()
       return true
     } catch (error) {
       this.#problem =
@@ -121,10 +142,6 @@ export class CertificateFiles {
       this.#lookedMs = performance.now()
     }
   }
-}
-
-function isPem(source: string): boolean {
-  return source.includes('-----BEGIN ')
 }
 
 /** Whether one of the files was written just now. */
@@ -149,78 +166,98 @@ async function stampOf(sources: CertificateSources): Promise<string> {
 }
 
 async function read(sources: CertificateSources, number: number): Promise<Certificates> {
-  const texts: { ca?: string; cert?: string; key?: string } = {}
-  for (const name of NAMES) {
-    const source = sources[name]
-    if (source !== undefined) texts[name] = isPem(source) ? source : await readText(source)
-  }
-  const [caName, certName, keyName] = NAMES.map((name) => shownSource(sources[name], name))
-  const authorities = texts.ca === undefined ? [] : certificatesIn(texts.ca, String(caName))
-  if ((texts.cert === undefined) !== (texts.key === undefined)) {
+  if ((sources.cert === undefined) !== (sources.key === undefined))
     throw wrong('a certificate needs its key: give `cert` and `key`, or neither')
+  const texts: { ca?: string; cert?: string; key?: string } = {}
+  const [caName = '', certName = '', keyName = ''] = NAMES.map((name) => shownSource(sources[name], name))
+  let authorities: X509Certificate[] = []
+  if (sources.ca !== undefined) {
+    const blocks = pemBlocks(await textOf(sources.ca))
+    authorities = certificatesIn(blocks, caName)
+    texts.ca = blocks?.map(({ text }) => text).join('') ?? ''
   }
   let chain: X509Certificate[] = []
-  if (texts.cert !== undefined && texts.key !== undefined) {
-    chain = certificatesIn(texts.cert, String(certName))
-    const key = privateKeyIn(texts.key, String(keyName))
-    if (chain[0]?.checkPrivateKey(key) !== true)
+  if (sources.cert !== undefined && sources.key !== undefined) {
+    const given = certificatesIn(pemBlocks(await textOf(sources.cert)), certName)
+    texts.key = keyBlockIn(await textOf(sources.key))
+    const key = privateKeyIn(texts.key, keyName)
+    const own = given.find((one) => one.checkPrivateKey(key))
+    if (own === undefined)
       throw wrong(`the key ${keyName} does not belong to the certificate ${certName}: replace both`)
-    if (sources.host !== undefined) checkServer(chain[0], sources.host, String(certName))
+    if (sources.host !== undefined) checkServer(own, sources.host, certName)
+    chain = [own, ...given.filter((one) => one !== own)]
+    texts.cert = chain.join('')
   }
+  const { provesToPeers } = sources
+  const flaws = flawsOf(
+    chain,
+    provesToPeers === undefined ? undefined : authorities,
+    provesToPeers !== 'none',
+  )
+  if (provesToPeers === 'now' && flaws.usage !== undefined)
+    throw wrong(`the certificate ${certName} ${flaws.usage}`)
   try {
     const context = createSecureContext({ ...texts, minVersion: TLS_VERSION_MIN })
-    return { number, texts, own: chain[0], all: [...chain, ...authorities], context }
+    return { number, texts, own: chain[0], all: [...chain, ...authorities], flaws, context }
   } catch (cause) {
     throw wrong(`the certificate ${certName} can't be used: ${reasonOf(cause)}`)
   }
 }
 
-async function readText(path: string): Promise<string> {
+async function textOf(source: string): Promise<string> {
+  if (isPem(source)) return source
   try {
-    const file = await open(path)
+    const file = await open(source)
     try {
       const bytes = Buffer.alloc(FILE_BYTES_MAX)
       const { bytesRead } = await file.read(bytes, 0, FILE_BYTES_MAX, 0)
-      const text = bytes.toString('utf8', 0, bytesRead)
+      const text = textOfFile(bytes.subarray(0, bytesRead))
       bytes.fill(0, 0, bytesRead)
       return text
     } finally {
       await file.close()
     }
   } catch (cause) {
-    const code = (cause as NodeJS.ErrnoException).code
     const advice =
-      code === 'ENOENT'
-        ? 'there is no such file. `ringcache cert init` creates certificates for the nodes of cluster.yaml, `ringcache cert issue NAME` those of others'
-        : code === 'EACCES'
-          ? 'this user may not read it'
-          : reasonOf(cause)
-    throw wrong(`${path} can't be read: ${advice}`)
+      shownPath(source) !== source
+        ? '. Give the path of a file, or PEM with its lines -----BEGIN … and -----END …'
+        : (cause as NodeJS.ErrnoException).code === 'ENOENT'
+          ? '. `ringcache cert init` creates certificates for the nodes of cluster.yaml, `ringcache cert issue NAME` those of others'
+          : ''
+    throw wrong(unreadable(source, cause) + advice)
   }
 }
 
-/** The certificates in a text, at least one. */
-function certificatesIn(text: string, name: string): X509Certificate[] {
-  const blocks = text.match(PEM_BLOCK) ?? []
-  if (blocks.length === 0) throw wrong(`${name} holds no certificate in PEM (-----BEGIN CERTIFICATE-----)`)
-  return blocks.map((block, i) => {
+/** The certificates among the blocks, at least one. */
+function certificatesIn(blocks: readonly PemBlock[] | undefined, name: string): X509Certificate[] {
+  if (blocks === undefined)
+    throw wrong(`${name} is incomplete: a certificate lacks its last line (-----END CERTIFICATE-----)`)
+  const found = blocks.filter(({ label }) => label === 'CERTIFICATE')
+  if (found.length === 0) throw wrong(`${name} holds no certificate in PEM (-----BEGIN CERTIFICATE-----)`)
+  return found.map(({ text }, i) => {
     try {
-      return new X509Certificate(block)
+      return new X509Certificate(text)
     } catch {
       throw wrong(`certificate ${i + 1} of ${name} is damaged or incomplete`)
     }
   })
 }
 
+/** '' if there is none. */
+function keyBlockIn(text: string): string {
+  return pemBlocks(text)?.find(({ label }) => label.endsWith('PRIVATE KEY'))?.text ?? ''
+}
+
 /** Others would refuse the certificate. */
 function checkServer(certificate: X509Certificate, host: string, name: string): void {
   const { covers, isServer } = remoteCertificate(certificate)
-  const advice = 'create another one, with `ringcache cert issue NODE --force` if it came from there'
   if (!isServer)
-    throw wrong(`the certificate ${name} is not valid for servers (extended key usage serverAuth): ${advice}`)
+    throw wrong(
+      `the certificate ${name} is not valid for servers (extended key usage serverAuth): ${ANOTHER}`,
+    )
   if (!covers(host))
     throw wrong(
-      `the certificate ${name} is not for ${host}, where others reach this node, but for ${certificate.subjectAltName ?? 'no host'}: ${advice}`,
+      `the certificate ${name} is not for ${host}, where others reach this node, but for ${certificate.subjectAltName ?? 'no host'}: ${ANOTHER}`,
     )
 }
 
@@ -239,7 +276,7 @@ function privateKeyIn(text: string, name: string): KeyObject {
 }
 
 function shownSource(source: string | undefined, name: Name): string {
-  return source === undefined || isPem(source) ? `\`${name}\`` : source
+  return source === undefined || isPem(source) ? `\`${name}\`` : shownPath(source)
 }
 
 function reasonOf(cause: unknown): string {

@@ -7,6 +7,7 @@ import { every, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import type { Observer } from '../../observability/observer.ts'
 import { CertificateFiles, type CertificateSources } from './certificate-files.ts'
 import { FailedConnections, type FailurePorts } from './failed-connections.ts'
+import { alternativeName } from './remote-certificate.ts'
 import { TlsConnector } from './tls-connector.ts'
 import type { TlsPortOptions } from './tls-port.ts'
 
@@ -63,6 +64,7 @@ export class NodeTls {
   start(ports: NodeTlsPorts): void {
     this.#observer = ports.observer
     this.#failed = new FailedConnections(ports)
+    this.#files.changed = () => this.#replaced(ports)
     this.#checkEnd(ports)
     this.#timer = every(ports.scheduler, LOOK_MS, () => void this.#look(ports))
   }
@@ -73,20 +75,23 @@ export class NodeTls {
 
   async #look(ports: NodeTlsPorts): Promise<void> {
     this.#failed?.report()
-    if (await this.#files.refresh()) {
-      const { own } = this.#files.current
-      const message = `the node uses new certificates; its own is valid until ${own?.validTo}`
-      ports.log.info(message)
-      ports.observer.raise('certificate.replaced', { message })
-      ports.audit.record({
-        action: 'certificate.reloaded',
-        outcome: 'done',
-        details: { validTo: own?.validTo, serialNumber: own?.serialNumber },
-      })
-      this.#checkedDay = 0
-    }
+    await this.#files.refresh()
     this.#checkFiles(ports)
     this.#checkEnd(ports)
+  }
+
+  /** Whoever has noticed it: a connection to another node looks at the files, too. */
+  #replaced({ log, observer, audit }: NodeTlsPorts): void {
+    const { own } = this.#files.current
+    const message = `the node uses new certificates; its own is valid until ${own?.validTo}`
+    log.info(message)
+    observer.raise('certificate.replaced', { message })
+    audit.record({
+      action: 'certificate.reloaded',
+      outcome: 'done',
+      details: { validTo: own?.validTo, serialNumber: own?.serialNumber },
+    })
+    this.#checkedDay = 0
   }
 
   #checkFiles({ log, observer }: NodeTlsPorts): void {
@@ -108,7 +113,8 @@ export class NodeTls {
     const day = Math.floor(nowMs / DAY_MS)
     if (day === this.#checkedDay) return
     this.#checkedDay = day
-    for (const { subject, validTo } of this.#files.current.all) {
+    for (const certificate of this.#files.current.all) {
+      const { subject = alternativeName(certificate), validTo } = certificate
       const leftMs = Date.parse(validTo) - nowMs
       const name = subject.replaceAll('\n', ', ')
       if (leftMs > SOON_MS) observer.settle('certificate.ends', name)

@@ -5,8 +5,19 @@ import { isIP } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 import type { RemoteCertificate, RemoteTls } from '../../wire/transport.ts'
 
-/** The extended key usage of servers (RFC 5280, section 4.2.1.12). */
+/** Extended key usages (RFC 5280, section 4.2.1.12). */
 const SERVER_USAGE = '1.3.6.1.5.5.7.3.1'
+export const CLIENT_USAGE = '1.3.6.1.5.5.7.3.2'
+
+/** A certificate that names no usage is valid for all. */
+export function allows(certificate: X509Certificate, usage: string): boolean {
+  return (certificate.keyUsage as readonly string[] | undefined)?.includes(usage) ?? true
+}
+
+/** The first name in `subjectAltName`, for a certificate without a subject. */
+export function alternativeName({ subjectAltName = '' }: X509Certificate): string {
+  return /^[^:]*:([^,]*)/.exec(subjectAltName)?.[1] ?? ''
+}
 
 /** @param nowMs milliseconds since the Unix epoch */
 export function remoteTls(socket: Pick<TLSSocket, TlsFacts>, nowMs: number): RemoteTls {
@@ -22,13 +33,14 @@ export function remoteTls(socket: Pick<TLSSocket, TlsFacts>, nowMs: number): Rem
 type TlsFacts = 'getPeerX509Certificate' | 'authorized' | 'authorizationError'
 
 export function remoteCertificate(certificate: X509Certificate): RemoteCertificate {
-  const subject: Record<string, string | string[] | undefined> = certificate.toLegacyObject().subject as never
+  const subject: Record<string, string | string[] | undefined> = (certificate.toLegacyObject().subject ??
+    {}) as never
   return {
-    name: listOf(subject['CN'])[0] ?? '',
+    name: listOf(subject['CN'])[0] ?? alternativeName(certificate),
     units: listOf(subject['OU']),
     fingerprint: certificate.fingerprint256.replaceAll(':', '').toLowerCase(),
     expiresAtMs: Date.parse(certificate.validTo),
-    isServer: listOf(certificate.keyUsage as string[] | undefined).includes(SERVER_USAGE),
+    isServer: allows(certificate, SERVER_USAGE),
     covers: (host) =>
       (isIP(host) === 0 ? certificate.checkHost(host, { subject: 'never' }) : certificate.checkIP(host)) !==
       undefined,
@@ -47,8 +59,8 @@ function refusalOf(code: string, certificate: X509Certificate): string {
     case 'CERT_NOT_YET_VALID':
       return `the certificate presented is valid from ${certificate.validFrom} only`
     case 'INVALID_PURPOSE':
-      return 'the certificate presented may not be used by clients'
+      return 'the certificate presented may not be used by clients (extended key usage clientAuth)'
     default:
-      return `the certificate presented is not signed by an authority that this node trusts (${code})`
+      return `the certificate presented is not signed by an authority that this node trusts (${code}), or comes without its intermediate certificates`
   }
 }

@@ -73,7 +73,7 @@ function isOfAuthority(code: string): boolean {
 }
 
 function unknownAuthority(code: string): string {
-  return `its certificate is not signed by an authority that this process trusts (${code}). Give the file with the certificate of that authority, such as certs/ca.crt, as \`ca\` of the option \`tls\` or as RINGCACHE_CA`
+  return `its certificate is not signed by an authority that this process trusts (${code}). Give the file with the certificate of that authority, such as certs/ca.crt, as \`ca\` of the option \`tls\` or as RINGCACHE_CA. It needs the root authority; intermediate ones follow the certificate of the node in its file`
 }
 
 function codeOf(error: unknown): string {

@@ -72,7 +72,7 @@ function initCommand(): Command {
       console.log(`
 Next: start the nodes. \`ringcache status\` and the other commands find their certificate through ${file}.
 - A node on another machine needs ${shown(store.authorityFile)}, its own certificate and its own key.
-- \`ringcache cert issue my-application\` creates a certificate for an application.
+- \`ringcache cert issue my-application\` creates a certificate for an application, \`ringcache token create my-application\` a token. Either is enough.
 - ${shown(store.authorityKeyFile)} stays here: whoever has it can issue certificates.`)
     })
 }

@@ -75,7 +75,7 @@ describe('ringcache cert', () => {
     await run('issue', 'shop').catch(() => {})
     await run('init', '--no-config')
     expect(readFileSync(config, 'utf8')).toBe(CONFIG)
-    expect(output).toContain('clients: required')
+    expect(output).toContain('clients: certificate-or-token')
     const before = certificate('ca').serialNumber
     await expect(run('init')).rejects.toThrow(/ca\.crt exists: give --force/)
     await expect(run('issue', 'node1')).rejects.toThrow(/node1\.crt exists: give --force/)

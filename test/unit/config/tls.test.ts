@@ -30,7 +30,7 @@ describe('the section tls', () => {
     expect(parse(`${FAR}tls: { clients: required }`).warnings).toEqual([])
     const refused: [string, RegExp][] = [
       ['', /neither encrypted nor authenticated\. Run `ringcache cert init`/],
-      ['tls: {}', /clients need no credentials\. Write `clients: required`/],
+      ['tls: {}', /clients need no credentials\. Write `clients: certificate-or-token`/],
       ['tls: { mode: optional }', /neither encrypted nor authenticated\. Write `mode: required`/],
     ]
     for (const [section, message] of refused) {

@@ -121,7 +121,7 @@ describe('a token', () => {
       ['claim iss', sign(rsa.privateKey, 'RS256', { ...right, iss: 'https://you' })],
       ['claim aud', sign(rsa.privateKey, 'RS256', { ...right, aud: 'other' })],
       ['no claim aud', sign(rsa.privateKey, 'RS256', { iss: right.iss })],
-      ['signed with "PS256"', sign(rsa.privateKey, 'PS256', right)],
+      ['not signed with a key', sign(p256.privateKey, 'ES256', right)],
       ['signed with "HS256"', sign(shared(), 'HS256', right)],
       ['no name', sign(rsa.privateKey, 'RS256', { ...right, sub: '' })],
     ]
@@ -286,4 +286,60 @@ it.each<[string, TokenKeys]>([
     code: 'CONFIGURATION',
     message: expect.stringContaining(said),
   })
+})
+
+describe('a withdrawn key', () => {
+  const claims = { exp: NOW_S + 7200 }
+
+  it('of a URL counts for 10 minutes, also for those who are connected', async () => {
+    let keys = keySet(jwk(rsa.publicKey, 'one'))
+    const verifier = await open({ type: 'jwksUrl', url: await serve((_, response) => response.end(keys)) })
+    const token = await sign(rsa.privateKey, 'RS256', claims, 'one')
+    const identity = await verifier.verify(token)
+    keys = keySet(jwk(otherRsa.publicKey, 'two'))
+    clock.ms = 599_000
+    expect(verifier.isWithdrawn(identity)).toBe(false)
+    clock.ms = 600_000
+    expect(await refusal(verifier, token)).toContain('not signed with a key')
+    expect(verifier.isWithdrawn(identity)).toBe(true)
+  })
+
+  it.each([
+    ['publicKey', pem(p256.publicKey) + pem(rsa.publicKey), pem(p256.publicKey), rsa.privateKey, 'PS256'],
+    ['secretFile', `\ufeff${SECRET}\r\n`, `another ${SECRET}`, shared(), 'HS512'],
+    [
+      'jwksFile',
+      keySet(...Array(200).fill(jwk(p256.publicKey)), jwk(rsa.publicKey)),
+      keySet(jwk(p256.publicKey)),
+      rsa.privateKey,
+      'RS512',
+    ],
+  ] as const)(
+    'of a %s, which is read whole, counts for 10 seconds',
+    async (type, before, after, key, alg) => {
+      const verifier = await open({ type, path: file(type, before) })
+      const token = await sign(key, alg, claims)
+      expect((await verifier.verify(token)).name).toBe('shop')
+      file(type, after)
+      clock.ms = 10_000
+      expect(await refusal(verifier, token)).toContain('not signed with a key')
+    },
+  )
+})
+
+it.each<[string, string, JWTPayload]>([
+  ['Auth0', 'https://example.com/roles', { 'https://example.com/roles': ['web'] }],
+  ['Kubernetes', 'kubernetes.io.namespace', { 'kubernetes.io': { namespace: 'web' } }],
+  [
+    'Cognito',
+    'cognito:groups',
+    { aud: undefined as never, client_id: 'cache', token_use: 'access', 'cognito:groups': ['web'] },
+  ],
+  ['Entra', 'groups', { groups: [...Array.from({ length: 199 }, (_, i) => `group ${i}`), 'web'] }],
+])('tokens of %s have their roles, and only for this audience', async (_, roles, claims) => {
+  const keys = { type: 'jwksFile', path: file('provider.json', keySet(jwk(rsa.publicKey, 'a'))) } as const
+  const token = await sign(rsa.privateKey, 'RS256', { aud: 'cache', ...claims }, 'a')
+  const verifier = (audience: string) => open(keys, { audience, roles: roles.split('.') })
+  expect((await (await verifier('cache')).verify(token)).roles).toContain('web')
+  expect(await refusal(await verifier('other'), token)).toContain('claim aud')
 })

@@ -5,6 +5,7 @@
  */
 
 import { readFile } from 'node:fs/promises'
+import { shownPath } from '../../../../kernel/secret-places.ts'
 import { readText } from '../http-request.ts'
 import {
   type Credentials,
@@ -83,7 +84,7 @@ async function tokenOf(env: SourceContext['settings']['env']): Promise<string | 
   const file = env['AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE']
   const token = file
     ? await readFile(file, 'utf8').catch((error: NodeJS.ErrnoException) => {
-        throw new CredentialsError(`the container's token ${file} can't be read (${error.code})`)
+        throw new CredentialsError(`the container's token ${shownPath(file)} can't be read (${error.code})`)
       })
     : env['AWS_CONTAINER_AUTHORIZATION_TOKEN'] || undefined
   if (token !== undefined && /[\r\n]/.test(token.trim()))

@@ -4,6 +4,7 @@
  */
 
 import { readFile } from 'node:fs/promises'
+import { shownPath } from '../../../../kernel/secret-places.ts'
 import { realRegion, serviceAddress } from '../endpoints.ts'
 import { type HttpRequest, queryText } from '../http-request.ts'
 import { sha256, signed } from '../signature.ts'
@@ -39,7 +40,10 @@ export async function takeRoleWithToken(
   tokenFile: string,
 ): Promise<Credentials> {
   const token = await readFile(tokenFile, 'utf8').catch((error: NodeJS.ErrnoException) => {
-    throw new CredentialsError(`the web identity token ${tokenFile} can't be read (${error.code})`, true)
+    throw new CredentialsError(
+      `the web identity token ${shownPath(tokenFile)} can't be read (${error.code})`,
+      true,
+    )
   })
   return ask(context, role, undefined, {
     Action: 'AssumeRoleWithWebIdentity',

@@ -1,0 +1,47 @@
+/** Why others would refuse the certificate of this process. New files are not used if they have a flaw that the present ones lack. */
+
+import type { X509Certificate } from 'node:crypto'
+import { allows, CLIENT_USAGE } from './remote-certificate.ts'
+
+export const ANOTHER = 'create another one, with `ringcache cert issue NAME --force` if it came from there'
+
+/** By kind, each the end of a sentence about the certificate. */
+export type Flaws = Partial<Record<'time' | 'usage' | 'trust', string>>
+
+/**
+ * @param chain the certificate, then intermediate ones
+ * @param authorities that have to trust it. Undefined: not known
+ */
+export function flawsOf(
+  [own, ...intermediate]: readonly X509Certificate[],
+  authorities: readonly X509Certificate[] | undefined,
+  isShownAsClient: boolean,
+): Flaws {
+  const flaws: Flaws = {}
+  if (own === undefined) return flaws
+  if (Date.parse(own.validTo) <= Date.now()) flaws.time = `expired on ${own.validTo}: ${ANOTHER}`
+  if (Date.parse(own.validFrom) > Date.now())
+    flaws.time = `is valid from ${own.validFrom} only, and is used from then on`
+  if (isShownAsClient && !allows(own, CLIENT_USAGE))
+    flaws.usage = `is not valid for clients (extended key usage clientAuth), which it needs to connect to nodes. Ask its issuer for that usage, or ${ANOTHER}. Nodes with auth.secret and \`clients: optional\` need none`
+  if (authorities !== undefined && !isTrusted(own, intermediate, authorities))
+    flaws.trust =
+      'leads to no root authority in `ca`: put intermediate certificates after it in its file, and their root into `ca`. If other nodes need not trust it, restart the node'
+  return flaws
+}
+
+function isTrusted(
+  own: X509Certificate,
+  intermediate: readonly X509Certificate[],
+  authorities: readonly X509Certificate[],
+): boolean {
+  const reached = new Set([own])
+  for (const one of reached) {
+    for (const issuer of [...authorities, ...intermediate]) {
+      if (!one.checkIssued(issuer) || !one.verify(issuer.publicKey)) continue
+      if (authorities.includes(issuer) && issuer.checkIssued(issuer)) return true
+      reached.add(issuer)
+    }
+  }
+  return false
+}
