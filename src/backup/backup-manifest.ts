@@ -22,6 +22,7 @@ import type { SealedWith } from '../security/sealer.ts'
 import { type BackupCallOptions, type BackupStore, readWhole } from '../snapshot/backup-store.ts'
 import { isCount, isListOf, isNumber, isRecordOf, isText, parseDescription } from '../snapshot/described.ts'
 import { isSummary, type PartitionSummary } from '../snapshot/manifest.ts'
+import type { SecurityRecord } from '../topology/security-record.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 
 const FORMAT = 5
@@ -53,6 +54,8 @@ export interface BackupManifest {
   /** Nodes that wrote its parts. */
   readonly nodes: readonly string[]
   readonly regions: readonly RegionRecord[]
+  /** Missing: the cluster had neither rules of access nor revocations, or its release did not save them. */
+  readonly security?: Pick<SecurityRecord, 'rules' | 'revoked'>
   readonly parts: readonly BackupPart[]
   readonly entries: number
   /** Bytes of entries before packing. */
@@ -188,8 +191,22 @@ const isPartRecord = isRecordOf({
   partitions: isListOf(isPartition),
 })
 const isBeginning = isRecordOf({ ...COMMON, epoch: isCount, partitionEpochs: isListOf(isCount) })
+const isTexts = isListOf(isText)
+const isSecurity = isRecordOf({
+  rules: isListOf(
+    isRecordOf({
+      pattern: isText,
+      regions: isTexts,
+      channels: isTexts,
+      permissions: isTexts,
+      roles: isTexts,
+    }),
+  ),
+  revoked: isListOf(isRecordOf({ id: isText, untilMs: isCount })),
+})
 const isManifest = isRecordOf({
   ...COMMON,
+  security: (value) => value === undefined || isSecurity(value),
   finishedMs: isNumber,
   partitions: isCount,
   regions: isListOf(isRecordOf({ regionId: isCount, name: isText })),

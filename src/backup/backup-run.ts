@@ -317,6 +317,8 @@ export class BackupRun {
       }
     }
     const { clusterId, clusterName, startedMs, epoch, partitionEpochs } = beginning
+    // Without the key with which nodes vouch for callers.
+    const { rules = [], revoked = [] } = topology.security ?? {}
     const manifest: BackupManifest = {
       format,
       name,
@@ -328,6 +330,7 @@ export class BackupRun {
       finishedMs: this.#ports.clock.wallMs(),
       nodes: [...nodes].sort(),
       regions: topology.regions,
+      ...(rules.length + revoked.length === 0 ? {} : { security: { rules, revoked } }),
       parts,
       ...sums,
       ...(sealedWith.size === 0 ? {} : { sealedWith: [...sealedWith.values()] }),

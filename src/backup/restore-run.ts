@@ -18,6 +18,7 @@ import type { RegionRecord } from '../topology/topology.ts'
 import { readRoleList, readTagList } from '../wire/results.ts'
 import type { BackupPartition, BackupProblem, BackupReader } from './backup-reader.ts'
 import type { RunOptions } from './cluster-backups.ts'
+import { restoreSecurity, type SecurityTarget } from './restore-security.ts'
 
 export type RestoreMode = 'absent' | 'newer' | 'overwrite'
 
@@ -56,6 +57,7 @@ export type WriteResult = 'written' | 'kept' | 'expired'
 
 /** The cluster into which the backup is restored. */
 export interface RestoreTarget {
+  readonly security: SecurityTarget
   regions(): readonly RegionRecord[]
   createRegion(region: RegionRecord): Promise<void>
   /**
@@ -93,7 +95,9 @@ export interface RestoreReport extends Omit<RestoreProgress, 'etaMs'> {
     readonly kept: number
     readonly created: boolean
   }[]
-  /** Differences between the settings of existing regions and those in the backup. Existing settings stay. */
+  /** The rules of access and the revocations that the cluster got. Missing: none. */
+  readonly applied?: readonly string[]
+  /** Differences from the backup in the settings of regions, in rules of access and in revocations. What the cluster has stays. */
   readonly differences: readonly string[]
   /** Damaged data that was omitted. */
   readonly damaged: readonly string[]
@@ -156,6 +160,10 @@ export class RestoreRun {
   async run(): Promise<RestoreReport> {
     this.#begunMs = this.#clock.monotonicMs()
     await this.#prepareRegions()
+    const { applied, differences } = await restoreSecurity(this.#reader.manifest, this.#target.security, {
+      dryRun: this.#spec.dryRun,
+      nowMs: this.#clock.wallMs(),
+    })
     await this.#reader.each(
       async (partition, read) => {
         const nowMs = this.#clock.wallMs()
@@ -175,7 +183,8 @@ export class RestoreRun {
       regions: [...this.#regions.values()]
         .filter(({ wanted }) => wanted)
         .map(({ name, written, kept, created }) => ({ name, written, kept, created })),
-      differences: this.#differences,
+      ...(applied.length === 0 ? {} : { applied }),
+      differences: [...this.#differences, ...differences],
       damaged: this.#damaged,
       refusals: [...this.#refusals],
     }

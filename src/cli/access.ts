@@ -1,6 +1,7 @@
 /** `ringcache access`: shows and changes what callers may do, and says whether a role may do something. */
 
 import { Command } from 'commander'
+import type { AdminApi } from '../wire/admin.ts'
 import type { AccessRuleMessage } from '../wire/admin-access.ts'
 import { type SharedOptions, withCluster, withSharedOptions } from './connection.ts'
 import { EXIT } from './exit-codes.ts'
@@ -43,6 +44,10 @@ function listCommand(): Command {
       withCluster(options, async (api) => {
         const { rules } = await api.listAccess({})
         print(options, rules, () => ruleTable(rules))
+        await warnOfRegions(
+          api,
+          rules.flatMap(({ regions }) => regions),
+        )
       }),
     )
 }
@@ -59,6 +64,7 @@ function allowCommand(): Command {
           open: false,
         })
         print(options, rules, () => ruleTable(rules))
+        await warnOfRegions(api, options.region ?? [])
       }),
     )
 }
@@ -107,6 +113,17 @@ function withRuleOptions(command: Command): Command {
     .requiredOption('--role <name,...>', 'roles that the rule is for', listed)
     .option('--region <name,...>', 'only in these regions', listed)
     .option('--channel <pattern,...>', 'channels of messages: read subscribes, write publishes', listed)
+}
+
+async function warnOfRegions(api: Pick<AdminApi, 'listRegions'>, names: readonly string[]): Promise<void> {
+  if (names.length === 0) return
+  // The command has done its work, and a new rule may have taken the right to ask.
+  const known = await api.listRegions({}).catch(() => undefined)
+  for (const name of new Set(names))
+    if (known?.regions.every((region) => region.name !== name) === true)
+      console.error(
+        `warning: a rule names the region ${shownText(name)}, which does not exist: \`ringcache region list\` shows those that do`,
+      )
 }
 
 function ruleOf(pattern: string | undefined, options: RuleOptions): AccessRuleMessage {

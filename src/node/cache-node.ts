@@ -64,6 +64,7 @@ import { ObservabilityAdmin } from './admin/observability-admin.ts'
 import { authenticatorOf } from './authenticator-choice.ts'
 import { NodeBackups } from './backup/node-backups.ts'
 import { ClusterTarget } from './backup/restore-target.ts'
+import { ClusterSecurity } from './backup/security-target.ts'
 import { CallerGateways } from './gateway/caller-gateways.ts'
 import { CompositeDialer } from './gateway/composite-dialer.ts'
 import { GatewayClient } from './gateway/gateway-client.ts'
@@ -209,7 +210,12 @@ export class CacheNode implements AsyncDisposable {
       observer: () => core.observer,
     })
     const compression = await compressionOf(config, log)
-    const tls = config.tls && (await NodeTls.open(nodeCertificatesOf(config.tls, node), config.tls))
+    const tls =
+      config.tls &&
+      (await NodeTls.open(
+        { ...nodeCertificatesOf(config.tls, node), provesToPeers: provesToPeers(config, join) },
+        config.tls,
+      ))
     const dialer = new GrpcDialer(tls?.connector)
     const core: NodeCore = new NodeCore(nodeOptions(config, node, join), {
       clock: systemClock,
@@ -517,6 +523,12 @@ function backupParts(
       clock,
       scheduler,
       random,
+      security: new ClusterSecurity({
+        control: core.admin,
+        clock,
+        rules: () => core.dataPlane?.access.rules ?? [],
+        areCallersProven: () => core.callers.areProven,
+      }),
       regions: () => core.control.topology?.regions ?? [],
       createRegion: async (region) => void (await createRegion(region)),
       client: (region) => client.region(region),
@@ -611,4 +623,13 @@ function nodeOptions(
     access: config.access,
     ...(config.snapshots === undefined ? {} : { snapshots: config.snapshots }),
   }
+}
+
+/** Whether other nodes need the certificate of this one when it connects to them. */
+function provesToPeers(
+  { tls, peers, nodes }: ClusterConfig,
+  join: readonly string[] | undefined,
+): 'none' | 'later' | 'now' {
+  if (tls?.clients !== 'required' && (peers.secrets.length > 0 || peers.isOptional)) return 'none'
+  return nodes.length > 1 || join !== undefined ? 'now' : 'later'
 }

@@ -12,6 +12,7 @@ import { EXIT } from '../exit-codes.ts'
 import { listed } from '../listed.ts'
 import { durationText, percent, print, sizeText } from '../output.ts'
 import { size } from '../quantities.ts'
+import { withoutHidden } from '../shown-text.ts'
 import { namedValues, table } from '../table.ts'
 import { type PlaceOptions, withPlace, withRun } from './backup-run.ts'
 
@@ -221,7 +222,8 @@ function reportText(report: RestoreReport): string {
         const created = region.created ? (dryRun ? ', would be created' : ', created') : ''
         return `  ${region.name}: ${region.written} ${would}, ${region.kept} kept${created}`
       }),
-    ...report.differences,
+    ...(report.applied ?? []).map((count) => `${dryRun ? 'would be applied' : 'applied'}: ${count}`),
+    ...report.differences.map(withoutHidden),
     ...report.refusals.map((reason) => `refused: ${reason}`),
     ...report.damaged.map((problem) => `left out: ${problem}`),
   ].join('\n')

@@ -6,6 +6,7 @@
  */
 
 import type { RestoredEntry, RestoreMode, RestoreTarget, WriteResult } from '../../backup/restore-run.ts'
+import type { SecurityTarget } from '../../backup/restore-security.ts'
 import type { CacheClient } from '../../client/cache-client.ts'
 import type { SetResult } from '../../client/calls/write-call.ts'
 import { RawValue } from '../../client/codecs/raw-value.ts'
@@ -22,6 +23,7 @@ export interface RestoreTargetPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
   readonly random: Random
+  readonly security: SecurityTarget
   regions(): readonly RegionRecord[]
   createRegion(region: RegionRecord): Promise<void>
   /** @throws CacheError UNKNOWN_REGION, UNAVAILABLE */
@@ -42,11 +44,13 @@ interface WriteOptions {
 }
 
 export class ClusterTarget implements RestoreTarget {
+  readonly security: SecurityTarget
   readonly #ports: RestoreTargetPorts
   readonly #clients = new Map<string, Promise<CacheClient<RawValue>>>()
 
   constructor(ports: RestoreTargetPorts) {
     this.#ports = ports
+    this.security = ports.security
   }
 
   regions(): readonly RegionRecord[] {

@@ -17,6 +17,7 @@ import { BackupWorld } from '../../support/backup/backup-world.ts'
 
 /** A cluster that notes what it is asked for. */
 class Notes implements RestoreTarget {
+  readonly security = {} as never
   readonly records: RegionRecord[]
   readonly created: string[] = []
   readonly written: { readonly region: string; readonly entry: RestoredEntry }[] = []
