@@ -14,6 +14,7 @@
 import { Session, type SessionData, Store } from 'express-session'
 import { systemClock } from '../adapters/system/clock.ts'
 import type { Cache } from '../client/cache.ts'
+import type { Entry } from '../client/entry.ts'
 import { parseTtlMs, refuseUnknown } from '../client/options.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
@@ -144,12 +145,10 @@ export class RingcacheStore extends Store {
     const cache = await this.#source.cache()
     const key = this.#prefix + sid
     const entry = await cache.getEntry(key, { read: 'primary' })
-    const data = parseSession(entry?.value, key)
+    const data = sessionOf(entry, key)
     if (entry === undefined || data === undefined) return null
     const stored = membersOf(data)
     this.#loaded.set(data, { seen: stored, stored, version: entry.valueVersion, saving: Promise.resolve() })
-    // `touch` renews only the entry, not the cookie in it.
-    if (data.cookie.expires && entry.expiresAt !== undefined) data.cookie.expires = new Date(entry.expiresAt)
     return data
   }
 
@@ -192,7 +191,7 @@ export class RingcacheStore extends Store {
         return
       }
       const { current } = result
-      const data = parseSession(current?.value, key)
+      const data = sessionOf(current, key)
       const isGone = current === undefined ? loaded?.version !== undefined : data === undefined
       if (isGone) return
       stored = data === undefined ? NO_MEMBERS : membersOf(data)
@@ -274,6 +273,13 @@ export class RingcacheStore extends Store {
       cache.on('connected', connect),
     )
   }
+}
+
+/** The session with the expiry of its entry: `touch` renews only that, not the cookie in it. */
+function sessionOf(entry: Entry<unknown> | undefined, key: string): SessionData | undefined {
+  const data = parseSession(entry?.value, key)
+  if (data?.cookie.expires && entry?.expiresAt !== undefined) data.cookie.expires = new Date(entry.expiresAt)
+  return data
 }
 
 /** Returns undefined where nothing is stored, or a destroyed session. @throws CacheError SERIALIZATION. */
