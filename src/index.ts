@@ -9,7 +9,7 @@ export type { SetResult } from './client/calls/write-call.ts'
 export type { Serializer } from './client/codecs/value-codec.ts'
 export { connect } from './client/connect.ts'
 export type { GivenToken, TokenSource } from './client/connection/credentials.ts'
-export type { ConnectionEvent, ConnectionState, LoaderError } from './client/connection-status.ts'
+export type { ConnectionEvent, ConnectionState, LoaderError, NotStored } from './client/connection-status.ts'
 export type { EmbeddedOptions, EmbeddedRegion } from './client/embedded.ts'
 export type { EncryptionOptions } from './client/encryption.ts'
 export type { AccessControl, Entry } from './client/entry.ts'
@@ -27,6 +27,7 @@ export type { ChannelPattern, SubscribeOptions } from './client/messages/messagi
 export type { Message, MessageHandler, Subscription } from './client/messages/subscription.ts'
 export type {
   CallOptions,
+  CloseOptions,
   ConnectOptions,
   CountOptions,
   DeleteOptions,

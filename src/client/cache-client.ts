@@ -18,7 +18,13 @@ import { ReadCall, type ReadOpcode } from './calls/read-call.ts'
 import { RegionHandle } from './calls/target.ts'
 import { type SetResult, WriteCall, type WriteOutcome } from './calls/write-call.ts'
 import { ClientCore, type ClientPorts } from './client-core.ts'
-import type { ConnectionEvent, ConnectionState, EventDetails, LoaderError } from './connection-status.ts'
+import type {
+  ConnectionEvent,
+  ConnectionState,
+  EventDetails,
+  LoaderError,
+  NotStored,
+} from './connection-status.ts'
 import { openKeys } from './encryption.ts'
 import type { Entry } from './entry.ts'
 import { withFallback } from './fallback.ts'
@@ -29,7 +35,8 @@ import {
   registerStrategy,
 } from './invalidation.ts'
 import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
-import { getOrSet, getOrSetMany, wrap } from './loading/loading-calls.ts'
+import { getOrSet, getOrSetMany } from './loading/loading-calls.ts'
+import { wrap } from './loading/wrap.ts'
 import type { Lock } from './locks/lock.ts'
 import { LockInspector } from './locks/lock-inspector.ts'
 import {
@@ -51,6 +58,7 @@ import { NearRead, stalenessOf, usesNear } from './near/near-read.ts'
 import {
   type CallOptions,
   type ClientSettings,
+  type CloseOptions,
   type CountOptions,
   checkCounterStep,
   type DeleteOptions,
@@ -106,7 +114,7 @@ export class CacheClient<V = unknown> implements Cache<V> {
       const near = this.#near
       if (near !== undefined) {
         const value = near.read(key)
-        if (value !== MISS) return Promise.resolve(value)
+        if (value !== MISS) return core.turns.answer(value, near.hitMs)
       } else {
         const found = core.router.getNow(this.#region, key, this.#calls.readKind)
         if (found !== undefined) return found
@@ -358,14 +366,15 @@ export class CacheClient<V = unknown> implements Cache<V> {
 
   on(event: ConnectionEvent, listener: () => void): () => void
   on(event: 'loaderError', listener: (failure: LoaderError) => void): () => void
+  on(event: 'notStored', listener: (what: NotStored) => void): () => void
   on(event: 'tokenError', listener: (error: unknown) => void): () => void
   on(event: 'invalidation', listener: (what: Invalidation) => void): () => void
   on<E extends keyof EventDetails>(event: E, listener: (detail: EventDetails[E]) => void): () => void {
     return this.#core.status.on(event, listener)
   }
 
-  close(): Promise<void> {
-    return this.#core.close()
+  close(options?: CloseOptions): Promise<void> {
+    return options?.drain === true ? this.#core.drain(options.timeout) : this.#core.close()
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -9,7 +9,7 @@ import type { Atomic } from './atomic.ts'
 import type { Batch } from './batch.ts'
 import type { Count } from './calls/answer.ts'
 import type { SetResult } from './calls/write-call.ts'
-import type { ConnectionEvent, ConnectionState, LoaderError } from './connection-status.ts'
+import type { ConnectionEvent, ConnectionState, LoaderError, NotStored } from './connection-status.ts'
 import type { Entry } from './entry.ts'
 import type { InvalidationStrategy } from './invalidation.ts'
 import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
@@ -20,6 +20,7 @@ import type { MessageHandler, Subscription } from './messages/subscription.ts'
 import type { Invalidation } from './near/near-caches.ts'
 import type {
   CallOptions,
+  CloseOptions,
   CountOptions,
   DeleteOptions,
   FallbackOptions,
@@ -218,13 +219,15 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   on(event: ConnectionEvent, listener: () => void): () => void
   /** Calls `listener` when `getOrSet` fails in the background. */
   on(event: 'loaderError', listener: (failure: LoaderError) => void): () => void
+  /** Calls `listener` when `getOrSet` has loaded a value and could not store it. */
+  on(event: 'notStored', listener: (what: NotStored) => void): () => void
   /** Calls `listener` with the error when the function `auth.token` fails. */
   on(event: 'tokenError', listener: (error: unknown) => void): () => void
   /** Calls `listener` when entries of the near cache were dropped or replaced. */
   on(event: 'invalidation', listener: (what: Invalidation) => void): () => void
   /**
    * Closes the client with all its regions. Pending calls reject with CLOSED, or OUTCOME_UNKNOWN for writes already
-   * sent.
+   * sent. With `drain` it waits for them first.
    */
-  close(): Promise<void>
+  close(options?: CloseOptions): Promise<void>
 }

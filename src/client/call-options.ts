@@ -22,6 +22,7 @@ type ReadMethod = 'get' | 'getEntry' | 'has' | 'ttl' | 'mget' | 'scan' | 'keys' 
 type WriteMethod =
   | 'getOrSet'
   | 'getOrSetMany'
+  | 'context.set'
   | 'publish'
   | 'subscribe'
   | 'watch'
@@ -96,6 +97,7 @@ const READS: Readonly<Record<ReadMethod, ReadonlySet<string>>> = {
 const WRITES: Readonly<Record<WriteMethod, ReadonlySet<string>>> = {
   getOrSet: new Set(LOAD),
   getOrSetMany: new Set(LOAD),
+  'context.set': new Set(['ttl', 'grace', 'tags', 'accessControl', 'encryption']),
   publish: new Set([...CALL, 'encryption']),
   subscribe: new Set([...CALL, 'onMissed']),
   watch: new Set([...CALL, 'from']),
@@ -159,6 +161,37 @@ const OF_A_KEY: ReadonlySet<Method> = new Set([
   'getAndTouch',
 ])
 
+/** Names under which callers ask to protect an entry, as `plainName` writes them. */
+const PROTECTIONS: ReadonlySet<string> = new Set([
+  'accesscontrol',
+  'acl',
+  'roles',
+  'encryption',
+  'encrypt',
+  'encrypted',
+])
+
+/** Methods that store or send something, which anybody could read if such an option were ignored. */
+const STORING: ReadonlySet<Method> = new Set([
+  'set',
+  'mset',
+  'an entry of mset',
+  'getOrSet',
+  'getOrSetMany',
+  'context.set',
+  'publish',
+  'increment',
+  'decrement',
+  'count',
+  'rateLimit',
+  'batch.execute',
+  'atomic.execute',
+  'atomic.set',
+  'atomic.increment',
+  'atomic.count',
+  'atomic.rateLimit',
+] as const)
+
 /** Most unknown members that are remembered as reported. */
 const REPORTED_MAX = 256
 
@@ -201,9 +234,10 @@ export class CallOptionsCheck {
     const members = options as Readonly<Record<string, unknown>>
     const value = members[name]
     if (value === undefined) return
+    if (STORING.has(method) && isProtection(name, value)) throw unprotected(method, name)
     const instead = insteadOf(method, name, value)
     if (instead !== undefined && method in WRITES) refuseMembers(method, name, members)
-    if (isForeignName(name)) {
+    if (isForeignName(name) || PROTECTIONS.has(plainName(name))) {
       // `nx: false` asks for nothing, while a later `nx: true` must be refused.
       if (value === false || value === null) return
     } else if (this.#reported.size < REPORTED_MAX) {
@@ -219,6 +253,18 @@ export class CallOptionsCheck {
     this.#reported.add(id)
     process.emitWarning(message, { type: 'CacheWarning', code: 'RINGCACHE_IGNORED_ARGUMENT' })
   }
+}
+
+function isProtection(name: string, value: unknown): boolean {
+  return value !== false && value !== null && PROTECTIONS.has(plainName(name))
+}
+
+function unprotected(method: Method, name: string): CacheError {
+  const own = plainName(name).startsWith('encrypt') ? 'encryption' : 'accessControl'
+  const use = OPTIONS[method].has(own)
+    ? `use ${own === 'encryption' ? 'encryption: true' : 'accessControl: { roles }'}`
+    : `${own} is an option of each set() and getOrSet(); rules of access protect the rest`
+  return invalid(`${method} has no option ${display(name)}, and would not protect anything: ${use}`)
 }
 
 /** Joins options that may be missing; of two values the later one counts. Members that are `undefined` do not. */

@@ -6,17 +6,18 @@ import type { ProcessHold } from '../kernel/process-hold.ts'
 import type { Random } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
 import { every, type Scheduler, type Timer } from '../kernel/scheduler.ts'
+import { type Duration, parseDurationMs } from '../kernel/units.ts'
 import type { KeysFrom } from '../security/key-places.ts'
 import type { KeyRing } from '../security/key-ring.ts'
 import type { LocalNode } from '../wire/local-node.ts'
 import type { Dialer } from '../wire/transport.ts'
 import type { CallBudget, CallServices } from './calls/call.ts'
-import type { PendingBudget } from './calls/pending.ts'
 import { EncryptingCodec } from './codecs/encrypting-codec.ts'
 import { ValueCodec } from './codecs/value-codec.ts'
 import { CopyPool } from './connection/copy-pool.ts'
 import { Credentials } from './connection/credentials.ts'
 import { DirectReads } from './connection/direct-reads.ts'
+import { LoopTurns } from './connection/loop-turns.ts'
 import { PendingCount } from './connection/pending-count.ts'
 import { PendingPlaces } from './connection/pending-places.ts'
 import { Router } from './connection/router.ts'
@@ -30,7 +31,9 @@ import { Locking } from './locks/locking.ts'
 import { Messaging } from './messages/messaging.ts'
 import { NearCaches } from './near/near-caches.ts'
 import { type CallOptions, type ClientSettings, parseTimeoutMs } from './options.ts'
+import { OwnWaits } from './own-waits.ts'
 import { Signals } from './signals.ts'
+import type { WaitGraph } from './wait-graph.ts'
 import type { OpenWatch } from './watching/watch.ts'
 
 /** Time limit for opening one stream, in milliseconds. `connectTimeout` covers several attempts. */
@@ -39,6 +42,9 @@ const DIAL_TIMEOUT_MS = 1_000
 const RAW_BYTES_MAX = 256 * 1024 * 1024
 /** Applies until a node reports its limit. */
 const VALUE_BYTES_MAX_DEFAULT = 16 * 1024 * 1024
+const DRAIN_MS = 10_000
+/** So often in a row nothing is under way before a client counts as drained. */
+const DRAIN_LOOKS = 3
 /** The longest delay of a timer. */
 const KEY_REFRESH_MS_MAX = 2 ** 31 - 1
 
@@ -53,6 +59,8 @@ export interface ClientPorts {
   readonly processHold?: ProcessHold
   /** Reads encryption keys from files and the environment. */
   readonly keysFrom?: KeysFrom
+  /** Finds calls that would wait for themselves. */
+  readonly waitGraph?: WaitGraph
   /** Rules that a test breaks. */
   readonly brokenRules?: BrokenRules | undefined
 }
@@ -69,7 +77,9 @@ export class ClientCore implements CallServices {
   readonly values: ValueCodec
   readonly copies: CopyPool
   readonly clock: TurnClock
-  readonly pending: PendingBudget
+  readonly pending: PendingCount
+  readonly turns: LoopTurns
+  readonly ownWaits: OwnWaits
   readonly signals: Signals = new Signals()
   readonly status: ConnectionStatus
   /** Stands around all loaders. */
@@ -104,6 +114,8 @@ export class ClientCore implements CallServices {
     this.#onClose = onClose
     this.settings = settings
     this.clock = new TurnClock(ports.clock, ports.scheduler)
+    this.turns = new LoopTurns(ports.scheduler)
+    this.ownWaits = new OwnWaits(ports.waitGraph, () => this.router.topology.clusterId)
     this.status = new ConnectionStatus(ports.scheduler)
     this.breaker = new Breaker(ports.clock, settings.breaker)
     const { localNode } = ports
@@ -158,7 +170,7 @@ export class ClientCore implements CallServices {
         new DirectReads({
           node: localNode,
           clock: ports.clock,
-          scheduler,
+          turns: this.turns,
           budget: this.pending,
           values: this.values,
           valuesKeepBytes: typeof settings.serializer === 'object',
@@ -186,11 +198,10 @@ export class ClientCore implements CallServices {
 
   /** Waits between two steps of a call. Like the steps, it keeps the process alive. */
   rest(ms: number): Promise<void> {
-    const { scheduler, processHold } = this.#ports
-    processHold?.hold()
+    this.pending.hold()
     return new Promise((resolve) => {
-      scheduler.after(ms, () => {
-        processHold?.release()
+      this.scheduler.after(ms, () => {
+        this.pending.release()
         resolve()
       })
     })
@@ -198,17 +209,18 @@ export class ClientCore implements CallServices {
 
   /** The loads of all regions. */
   get loads(): GetOrSet {
-    const { clock, scheduler, random, processHold } = this.#ports
+    const { clock, scheduler, random } = this.#ports
     const { ttlMs, durability } = this.settings
     this.#loads ??= new GetOrSet({
       core: this,
       clock,
       scheduler,
-      processHold,
+      processHold: this.pending,
       random,
       defaults: { ttlMs, durability },
       durations: new LoadDurations(),
       report: (key, error) => this.status.loaderFailed({ key, error }),
+      notStored: (what) => this.status.notStored(what),
     })
     return this.#loads
   }
@@ -286,6 +298,27 @@ export class ClientCore implements CallServices {
   /** Connects for as long as it takes. Calls report what is wrong. */
   contactInBackground(): void {
     this.router.start(this.settings.nodes, () => {})
+  }
+
+  /** Closes once no call is under way. Calls that these make on their way still work, and so do new ones. */
+  async drain(timeout: Duration = DRAIN_MS): Promise<void> {
+    const { clock, scheduler, processHold } = this.#ports
+    const untilMs = clock.monotonicMs() + parseDurationMs(timeout, 'timeout')
+    if (this.ownWaits.isWithinCall)
+      throw new CacheError(
+        'INVALID_ARGUMENT',
+        'close({ drain: true }) would wait for itself: call it outside of loaders and withLock',
+      )
+    // They never end by themselves.
+    for (const watch of [...this.watches]) void watch.close()
+    processHold?.hold()
+    // A call of several steps is idle for a turn between two of them.
+    for (let idle = 0; idle < DRAIN_LOOKS && this.#closed === undefined && clock.monotonicMs() < untilMs; ) {
+      await new Promise<void>((resolve) => scheduler.after(1, resolve))
+      idle = this.pending.isIdle ? idle + 1 : 0
+    }
+    processHold?.release()
+    return this.close()
   }
 
   close(): Promise<void> {

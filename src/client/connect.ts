@@ -6,6 +6,7 @@
 
 import { GrpcDialer } from '../adapters/grpc/dialer.ts'
 import { keysFrom } from '../adapters/keys/key-places.ts'
+import { newContextSlot } from '../adapters/system/async-context.ts'
 import { systemClock } from '../adapters/system/clock.ts'
 import { environmentToken } from '../adapters/system/environment-token.ts'
 import { SystemProcessHold } from '../adapters/system/process-hold.ts'
@@ -39,8 +40,11 @@ import {
   resolveSettings,
 } from './options.ts'
 import { resolveTls } from './tls-options.ts'
+import { WaitGraph } from './wait-graph.ts'
 
 const EMBEDDED_ADDRESS = 'embedded:0'
+/** One for all clients: two of them may wait for each other. */
+const waitGraph = new WaitGraph(newContextSlot())
 
 /** Where `connect` finds the data, in addition to the options of every client. */
 export interface PlaceOptions {
@@ -170,5 +174,5 @@ async function keysOf({ encryption }: ClientSettings): Promise<KeyRing | undefin
 }
 
 function machine(): Omit<ClientPorts, 'dialer'> {
-  return { clock: systemClock, scheduler: systemScheduler, random: systemRandom, keysFrom }
+  return { clock: systemClock, scheduler: systemScheduler, random: systemRandom, keysFrom, waitGraph }
 }

@@ -24,12 +24,26 @@ export interface LoaderError {
   readonly error: unknown
 }
 
+/** A value that `getOrSet` loaded and returned, but could not store. */
+export interface NotStored {
+  readonly key: string
+  /**
+   * - `superseded`: the entry or one of its tags changed during the load, or the load passed to another caller or node.
+   * - `late`: the load took longer than 30 s, and the call has no `hardTimeout` that allows it.
+   * - `unavailable`: the cluster did not answer in time. It may have stored the value all the same.
+   * - `refused`: the value or its options can't be stored.
+   */
+  readonly reason: 'superseded' | 'late' | 'unavailable' | 'refused'
+  readonly error?: unknown
+}
+
 /** What listeners of an event receive. */
 export interface EventDetails {
   readonly connected: undefined
   readonly degraded: undefined
   readonly disconnected: undefined
   readonly loaderError: LoaderError
+  readonly notStored: NotStored
   readonly tokenError: unknown
   readonly invalidation: Invalidation
 }
@@ -39,6 +53,7 @@ const EVENTS: readonly string[] = [
   'degraded',
   'disconnected',
   'loaderError',
+  'notStored',
   'tokenError',
   'invalidation',
 ] satisfies (keyof EventDetails)[]
@@ -117,6 +132,10 @@ export class ConnectionStatus {
         'CacheWarning',
       )
     }
+  }
+
+  notStored(detail: NotStored): void {
+    this.#emit('notStored', detail)
   }
 
   /** The function for tokens failed. Without a listener, the first failure becomes a warning of the process. */

@@ -27,6 +27,13 @@ const COMPRESSION_THRESHOLD_BYTES = 1024
 const TIMEOUT_MAX_MS = 30_000
 
 /** Options of every call. */
+export interface CloseOptions {
+  /** Waits for the calls that are under way before it closes. Default false. */
+  readonly drain?: boolean
+  /** How long `drain` waits at most. Default 10 s. */
+  readonly timeout?: Duration
+}
+
 export interface CallOptions {
   /** Time limit of the call, including retries. Default: the client's `timeout` (2 s). At most 30 s. */
   readonly timeout?: Duration

@@ -16,7 +16,7 @@ import { checkKey, checkWrite, type WriteLimits } from '../replication/primary/w
 import type { Replicator } from '../replication/replicator.ts'
 import { Outcome, type OutcomeSink } from '../replication/state/outcome.ts'
 import type { Replica } from '../replication/state/replica.ts'
-import { reservedForOthers } from '../replication/state/reserved-entries.ts'
+import { isReservedForOthers, reservedForOthers } from '../replication/state/reserved-entries.ts'
 import { type Grants, May } from '../security/access.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../wire/frames.ts'
@@ -216,8 +216,7 @@ export class Dispatcher {
   #requireOpen(replica: Replica, op: Operation, body: Uint8Array, hash: number): void {
     const { engine, clock } = this.#ports
     const entry = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
-    if (entry === NO_ENTRY || engine.admits(entry, op.roles)) return
-    if (engine.freshness(entry, replica.clock.nowMs(clock.monotonicMs())) !== Freshness.gone)
+    if (isReservedForOthers(engine, entry, op.roles, replica.clock.nowMs(clock.monotonicMs())))
       throw reservedForOthers('this key holds an entry that is')
   }
 

@@ -169,7 +169,7 @@ export class NearFeed implements Keeper {
   replaced(record: number, entry: EntryIndex): boolean {
     const { clock, engine } = this.#ports
     if (!this.takesValues || engine.valueBytes(entry) > REPLACED_BYTES_MAX) return false
-    if (!engine.admits(entry, this.#ports.access?.roles)) return false
+    if (!this.#mayRead(entry)) return false
     const w = this.#begin(Status.replaced, record)
     if (w === undefined) return false
     w.varint(engine.regionId(entry))
@@ -232,6 +232,17 @@ export class NearFeed implements Keeper {
     if (leftMs > 0 && kept.hasLeases && kept.leasesOutlastStreams) scheduler.after(leftMs, gone)
     // Not at once: a record may be telling its clients of a change.
     else scheduler.nextTurn(gone)
+  }
+
+  /** By the rules of this moment. The entry may be another than the one that was asked for: keys can have the same hash. */
+  #mayRead(entry: EntryIndex): boolean {
+    const { access, engine } = this.#ports
+    if (!engine.admits(entry, access?.roles)) return false
+    const grants = access?.keys(engine.regionId(entry))
+    if (grants === undefined) return true
+    const key = new ByteWriter(engine.keyBytes(entry))
+    engine.copyKey(entry, key)
+    return grants.allow(May.read, key.bytes, 0, key.length)
   }
 
   #writeTags(w: ByteWriter, engine: Engine, entry: EntryIndex): void {

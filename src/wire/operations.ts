@@ -160,6 +160,8 @@ export const Codec = {
   custom: 5,
   /** Encrypted by the client (client/codecs/encrypted-value.ts), with the codec of the value inside. */
   encrypted: 6,
+  /** No value, in a FILL with a token: the load found nothing. Protocol version 7. */
+  none: 7,
   lz4: 0x08,
   mask: 0x07,
 } as const

@@ -65,12 +65,13 @@ it.each([
   expect(await cluster.run(cache.get('k:1', { allowStale: true }))).toBeUndefined()
 })
 
-it('callers share a value that can not be stored', async () => {
+it('callers get copies of a value that can not be stored', async () => {
   cache.on('loaderError', () => {})
   const value = { method: () => 1 }
   const load = vi.fn(() => after(200, value))
   const values = await cluster.run(Promise.all(Array.from({ length: 50 }, () => cache.getOrSet('k', load))))
-  expect(new Set(values)).toEqual(new Set([value]))
+  expect(values).toEqual(Array(50).fill(value))
+  expect(new Set(values).size).toBe(50)
   expect(load).toHaveBeenCalledOnce()
 })
 

@@ -129,3 +129,19 @@ it('there are none in a cluster that does not ask who its callers are', async ()
     cluster.close()
   }
 })
+
+it('a stale one is protected, too, and a loader may reserve what it loads', async () => {
+  guarded = await GuardedCluster.open({ seed: 29, nodes: 1 })
+  const [staff, web] = [await guarded.connect('staff'), await guarded.connect('web')]
+  await run(staff.getOrSet('k', ({ set }) => set({ ...ONLY_STAFF, ttl: 500, grace: '1h' }) ?? 'figures'))
+  expect(await run(web.get('k'))).toBeUndefined()
+  await guarded.cluster.time.advance(1000)
+  const limit = { limit: 5, window: '1m' } as const
+  for (const call of [
+    web.rateLimit('k', limit),
+    web.atomic().rateLimit('k', limit).execute(),
+    web.count('k'),
+  ].map(codeOf))
+    expect(await call).toBe(DENIED)
+  expect(await run(staff.get('k', { allowStale: true }))).toBe('figures')
+})

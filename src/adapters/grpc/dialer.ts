@@ -1,6 +1,7 @@
 /** Opens Exchange streams over gRPC, for clients and between nodes. */
 
 import type { Dialer, DialOptions, FrameHandler, FrameStream } from '../../wire/transport.ts'
+import { inSharedContext } from '../system/async-context.ts'
 import type { TlsConnector } from '../tls/tls-connector.ts'
 import { GrpcClientStream } from './client-stream.ts'
 import { Keepalive } from './keepalive.ts'
@@ -16,6 +17,10 @@ export class GrpcDialer implements Dialer {
   }
 
   open(address: string, options: DialOptions, handler: FrameHandler): FrameStream {
+    return inSharedContext((to) => this.#open(to, options, handler), address)
+  }
+
+  #open(address: string, options: DialOptions, handler: FrameHandler): FrameStream {
     const stream = new GrpcClientStream(address, options, handler, this.#tls, (closed) => {
       this.#keepalive.unwatch(closed)
       this.#streams.delete(closed)

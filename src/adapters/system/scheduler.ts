@@ -5,12 +5,15 @@
  * one requested from a microtask runs when the microtask queue is empty. So the request goes through a microtask. The
  * tasks of one event-loop turn share it, so each costs one array push.
  *
+ * Tasks run in no request's async context.
+ *
  * Timers of `systemScheduler` keep the process alive. Their owners must cancel them when they close. Those of
  * `backgroundScheduler` do not: an embedded cache has nothing to do once the application has ended.
  */
 
 import type { LoopScheduler } from '../../kernel/loop-scheduler.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
+import { inSharedContext } from './async-context.ts'
 import { systemClock } from './clock.ts'
 
 /** The event loop counts as held when it has not turned for this long, in milliseconds. */
@@ -20,7 +23,7 @@ class SystemTimer implements Timer {
   readonly #handle: NodeJS.Timeout
 
   constructor(delayMs: number, task: () => void, isBackground: boolean) {
-    this.#handle = setTimeout(task, delayMs)
+    this.#handle = inSharedContext((ms) => setTimeout(task, ms), delayMs)
     if (isBackground) this.#handle.unref()
   }
 
@@ -34,7 +37,7 @@ export class SystemScheduler implements LoopScheduler {
   readonly #nowMs: () => number
   #tasks: (() => void)[] = []
   #spare: (() => void)[] = []
-  readonly #hop = (): void => process.nextTick(this.#run)
+  readonly #hop = (): void => inSharedContext(process.nextTick, this.#run)
   readonly #run = (): void => {
     const tasks = this.#tasks
     this.#tasks = this.#spare
@@ -69,7 +72,7 @@ export class SystemScheduler implements LoopScheduler {
   }
 
   nextTurn(task: () => void): void {
-    setImmediate(task)
+    inSharedContext(setImmediate, task)
   }
 
   isLoopHeld(): boolean {

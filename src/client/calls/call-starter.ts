@@ -15,6 +15,7 @@ import type { Pace } from './portions.ts'
 export interface Startable<T> extends Call {
   readonly promise: Promise<T>
   readonly slots: number
+  readonly settled: boolean
   onSettled: (() => void) | undefined
   isAwaited: boolean
   /** Calls of several operations submit them on their own. */
@@ -40,6 +41,9 @@ export class CallStarter {
     if (signal !== undefined) checkSignal(signal)
     return options
   }
+
+  /** For `context.set` of loaders. */
+  readonly checkLoaded = <O extends object>(given: O): O | undefined => this.check('context.set', given)
 
   /** How a call of many keys is sent. @throws CacheError INVALID_ARGUMENT. */
   pace(options: CallOptions | undefined): Pace {
@@ -68,7 +72,7 @@ export class CallStarter {
     if (call.submit !== undefined) call.submit()
     else if (!call.isSettled(0)) this.core.router.submit(call, 0)
     call.isAwaited = true
-    return call.promise
+    return call.settled ? this.core.turns.answer(call.promise, this.core.clock.exactMs()) : call.promise
   }
 
   /** The error of a call that ended before it was submitted. */

@@ -4,6 +4,7 @@ import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { roleTag } from '../../kernel/role-tags.ts'
 import {
+  Codec,
   ConditionCode,
   Flag,
   hasInlineValue,
@@ -186,6 +187,22 @@ export function setMutation(
   }
   values.encodeFor(region, key, value, options?.encryption)
   mutation.setValue(values, valueBytesMax, copies)
+  return mutation
+}
+
+/** The end of a load that found nothing. @param token the right to load the entry */
+export function notFoundMutation(
+  token: number,
+  tags: Uint8Array | undefined,
+  options: WriteOptions,
+  defaults: WriteDefaults,
+): Mutation {
+  const mutation = new Mutation(Opcode.fill, options, defaults)
+  mutation.token = token
+  mutation.codec = Codec.none
+  mutation.value = new Uint8Array(0)
+  mutation.tags = tags
+  if (tags !== undefined) mutation.flags |= Flag.tags
   return mutation
 }
 

@@ -13,6 +13,8 @@ export const SECURITY_VERSION: number = 5
 export const REWRITE_VERSION: number = 6
 /** From this version on one operation searches many partitions of a node. */
 export const SEARCH_VERSION: number = 7
+/** From this version on a load that found nothing removes the entry. */
+export const NOT_FOUND_VERSION: number = 7
 
 /** @throws CacheError UNSUPPORTED if the node is too old, UNAVAILABLE if its release is not known yet. */
 export function needVersion(needed: number, link: Link): void {

@@ -6,7 +6,7 @@
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
-import { Flag, Opcode, ReadCode } from '../../wire/operations.ts'
+import { Codec, Flag, Opcode, ReadCode } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { LateValue } from '../codecs/late-value.ts'
 import type { PooledCopy } from '../connection/copy-pool.ts'
@@ -20,6 +20,7 @@ import type { OperationIds } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
 import {
   LOADING_VERSION,
+  NOT_FOUND_VERSION,
   needVersion,
   REWRITE_VERSION,
   SECURITY_VERSION,
@@ -172,7 +173,8 @@ function settleLater(late: LateValue, call: WriteCall): void {
 }
 
 /** The protocol version that a node needs to know the write; 0: any. */
-export function versionOf({ opcode, flags, isReserved }: Mutation): number {
+export function versionOf({ opcode, flags, isReserved, codec }: Mutation): number {
+  if (codec === Codec.none) return NOT_FOUND_VERSION
   if (opcode === Opcode.rewrite) return REWRITE_VERSION
   if (isReserved) return SECURITY_VERSION
   if (opcode >= Opcode.getAndDelete) return TELLING_VERSION

@@ -11,7 +11,6 @@
 import { ByteReader, type ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
-import type { LoopScheduler } from '../../kernel/loop-scheduler.ts'
 import { PROTOCOL_VERSION_MAX } from '../../wire/frames.ts'
 import type { LocalNode } from '../../wire/local-node.ts'
 import { Opcode, Operation } from '../../wire/operations.ts'
@@ -21,6 +20,7 @@ import type { Call, PendingBudget } from '../calls/pending.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 import { LateValue } from '../codecs/late-value.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
+import type { LoopTurns } from './loop-turns.ts'
 
 /** A call whose operations only read one entry each. */
 export interface ReadingCall extends Call {
@@ -32,15 +32,12 @@ export interface ReadingCall extends Call {
 export interface DirectReadsPorts {
   readonly node: LocalNode
   readonly clock: Clock
-  readonly scheduler: LoopScheduler
+  readonly turns: LoopTurns
   readonly budget: PendingBudget
   readonly values: ValueCodec
   /** Whether decoded values may refer to the bytes that they were decoded from. */
   readonly valuesKeepBytes: boolean
 }
-
-/** How often to ask how long the turn has lasted, in milliseconds. */
-const LOOK_MS = 1
 
 export class DirectReads {
   readonly #ports: DirectReadsPorts
@@ -49,7 +46,6 @@ export class DirectReads {
   /** The memory of the last result as a Buffer: text is read faster from one. */
   #buffer: Buffer = Buffer.alloc(0)
   #bytes: Uint8Array | undefined
-  #lookMs = 0
 
   constructor(ports: DirectReadsPorts) {
     this.#ports = ports
@@ -94,10 +90,10 @@ export class DirectReads {
 
   /** Has the node carry out `#op`. @returns its result from the status on; undefined if it has to be sent */
   #ask(target: Target): ByteReader | undefined {
-    const { node, clock, budget } = this.#ports
+    const { node, clock, budget, turns } = this.#ports
     if (budget.places?.isFree(target.partition, budget.count) !== true) return undefined
     const nowMs = clock.monotonicMs()
-    if (this.#isLoopHeld(nowMs)) return undefined
+    if (turns.isHeld(nowMs)) return undefined
     const op = this.#op
     op.regionId = target.regionId
     op.partitionEpoch = target.partitionEpoch
@@ -107,13 +103,6 @@ export class DirectReads {
     const r = this.#readerOf(result)
     r.uint32()
     return r
-  }
-
-  #isLoopHeld(nowMs: number): boolean {
-    if (nowMs < this.#lookMs) return false
-    if (this.#ports.scheduler.isLoopHeld?.() === true) return true
-    this.#lookMs = nowMs + LOOK_MS
-    return false
   }
 
   #readerOf(result: ByteWriter): ByteReader {

@@ -24,6 +24,11 @@ export class TurnClock {
     this.#scheduler = scheduler
   }
 
+  /** Monotonic milliseconds, read now. */
+  exactMs(): number {
+    return this.#clock.monotonicMs()
+  }
+
   /** Monotonic milliseconds, read in this turn. */
   nowMs(): number {
     if (this.#usesLeft-- > 0) return this.#nowMs

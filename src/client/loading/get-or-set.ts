@@ -4,7 +4,7 @@
  *
  * - Nobody joins a load of another caller without asking the primary, because the entry may have been deleted since that
  *   load began. Only the outcome of a load that stored nothing is shared, among the callers of this process that waited
- *   for it.
+ *   for it. Each gets a copy. An abort is never shared.
  * - A call takes at most `timeout` plus `hardTimeout`, also if it waited for others before it may load itself.
  * - While the cluster is away, each process loads once per key for all who ask at the same time, and stores nothing.
  */
@@ -12,16 +12,15 @@
 import { CacheError, type ErrorCode, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
 import { FetchMode } from '../../wire/operations.ts'
-import type { RegionHandle } from '../calls/target.ts'
 import { type Entry, makeEntry } from '../entry.ts'
 import { MISS, type NearCache } from '../near/near-cache.ts'
 import { NearRead } from '../near/near-read.ts'
 import { parseGraceMs } from '../options.ts'
-import type { Breaker } from './breaker.ts'
 import { FetchCall, type Fetched } from './fetch-call.ts'
 import { LeaseCall } from './lease-call.ts'
-import { isRefreshDue, type Loader, type LoadSettings } from './load-options.ts'
-import { type LoadEnd, LoadRun } from './load-run.ts'
+import { copierOf, failed, forOther, type LoadEnd } from './load-end.ts'
+import { isRefreshDue } from './load-options.ts'
+import { type LoadCall, LoadRun } from './load-run.ts'
 import { KeyMap, type LoadServices } from './load-services.ts'
 
 /** Errors of the call itself: loading without the cluster would hide them. */
@@ -40,27 +39,20 @@ const PAUSE_MS = 25
 /** Pause before asking again for the right to refresh an entry. */
 const REFRESH_PAUSE_MS = 100
 
-/** One call of `getOrSet`. */
-export interface LoadCall {
-  readonly region: RegionHandle
-  readonly key: string
-  readonly load: Loader<unknown>
-  readonly settings: LoadSettings
-  /** Undefined: the loader asks it itself. */
-  readonly breaker: Breaker | undefined
-}
-
-interface Unstored {
+/** A load of this process that others may wait for. */
+interface Joinable {
   readonly end: Promise<LoadEnd>
+  /** From then on nobody waits for it. */
+  readonly untilMs: number
   endMs: number
 }
 
 export class GetOrSet {
   readonly #services: LoadServices
   /** Loads of this process with the right to store, and for a while those that stored nothing. */
-  readonly #runs = new KeyMap<Unstored>()
+  readonly #runs = new KeyMap<Joinable>()
   /** Loads without the cluster. */
-  readonly #alone = new KeyMap<Promise<LoadEnd>>()
+  readonly #alone = new KeyMap<Joinable>()
   /** Until when the stale entry is used after a failed load. */
   readonly #backoffMs = new KeyMap<number>()
   /** Until when the right to refresh an entry is not asked for again. */
@@ -80,8 +72,9 @@ export class GetOrSet {
     const isRefreshed = refreshAhead !== undefined || earlyExpiration !== undefined
     const { near } = this.#services.core
     if (near !== undefined && fresh !== true) {
-      const value = this.#near(near.of(call.region), call, isRefreshed)
-      if (value !== MISS) return Promise.resolve(value)
+      const cache = near.of(call.region)
+      const value = this.#near(cache, call, isRefreshed)
+      if (value !== MISS) return this.#services.core.turns.answer(value, cache.hitMs)
     }
     return this.#fetch(call, fresh === true ? FetchMode.reload : FetchMode.load, settings.cacheMs).then(
       (fetched) =>
@@ -115,12 +108,14 @@ export class GetOrSet {
   }
 
   async #goOn(call: LoadCall, startMs: number, first: Fetched | CacheError): Promise<unknown> {
-    const { processHold } = this.#services
-    processHold?.hold()
+    const { processHold, core } = this.#services
+    processHold.hold()
+    const waited = core.ownWaits.wait('load', call.region, call.key)
     try {
       return await this.#find(call, startMs, first)
     } finally {
-      processHold?.release()
+      waited?.()
+      processHold.release()
     }
   }
 
@@ -135,19 +130,23 @@ export class GetOrSet {
       if (answer instanceof CacheError) {
         if (CALLERS_FAULT.has(answer.code)) throw answer
         if (answer.code !== 'SERIALIZATION' || mode === FetchMode.reload)
-          return this.#loadAlone(call, limitMs)
+          return this.#loadAlone(call, limitMs, waitLimitMs, answer)
         // The value is of another serializer: a new one replaces it.
         mode = FetchMode.reload
       } else if (answer.kind === 'granted') {
         return this.#loadWithRight(call, answer, limitMs)
       } else if (answer.entry !== undefined) {
         if (answer.kind === 'fresh') this.#refreshIfDue(call, answer.entry)
+        // Its own load would store the stale value as a new one.
+        else this.#refuseOwn(call)
         return answer.entry.value
       } else {
+        this.#refuseOwn(call)
         const ended = this.#runs.get(region, key)
         if (ended !== undefined && ended.endMs >= startMs) {
-          const end = await this.#endBefore(ended.end, limitMs)
-          if (end?.isShared === true) return this.#answer(call, end, undefined)
+          const end = await this.#endBefore(ended.end, Math.min(waitLimitMs, ended.untilMs))
+          if (end?.isShared === true)
+            return this.#answer(call, forOther(end) ?? (await this.#loadOwn(call, limitMs)), undefined)
         }
         const nowMs = clock.monotonicMs()
         // Another wait would take too long.
@@ -158,6 +157,22 @@ export class GetOrSet {
       askedMs = clock.monotonicMs()
       answer = await this.#ask(call, mode, Math.min(settings.cacheMs, waitLimitMs - askedMs))
     }
+  }
+
+  /** @throws CacheError INVALID_ARGUMENT if the load that the call would wait for waits for the call */
+  #refuseOwn({ region, key }: LoadCall): void {
+    if (!this.#services.core.ownWaits.isOwn('load', region, key)) return
+    throw new CacheError(
+      'INVALID_ARGUMENT',
+      `getOrSet of ${quoteKey(key)} would wait for itself: its loader asks for this key, directly or through other loaders. Give each layer keys of its own`,
+      { key },
+    )
+  }
+
+  /** Loads for this caller only, and stores nothing: the value of another load could not be copied. */
+  async #loadOwn(call: LoadCall, limitMs: number): Promise<LoadEnd> {
+    const { end } = new LoadRun(this.#services, { ...call, previous: undefined, token: 0 })
+    return (await this.#endBefore(end, limitMs)) ?? tooLate(call.key)
   }
 
   #ask(call: LoadCall, mode: number, timeoutMs: number): Promise<Fetched | CacheError> {
@@ -185,15 +200,21 @@ export class GetOrSet {
 
   async #loadWithRight(call: LoadCall, { token, entry }: Fetched, limitMs: number): Promise<unknown> {
     const { settings } = call
+    // The loader gets the entry, too.
+    const stale =
+      settings.acceptsStale && entry !== undefined
+        ? { value: (copierOf(this.#services.core.values, entry.value) ?? (() => entry.value))() }
+        : undefined
     const run = this.#start(call, token, entry)
-    const stale = settings.acceptsStale ? entry : undefined
     const softMs = stale === undefined ? Number.POSITIVE_INFINITY : settings.softMs
     const softLimitMs = this.#services.clock.monotonicMs() + softMs
     const end = await this.#endBefore(run.end, Math.min(limitMs, softLimitMs))
     if (end !== undefined) return this.#answer(call, end, stale)
     // The loader goes on after that, and stores its value.
-    if (run.loaded === undefined) void run.end.then((late) => this.#failedBehind(call, late))
-    return stale === undefined ? this.#answer(call, run.loaded ?? tooLate(call.key), undefined) : stale.value
+    const loaded = run.take()
+    if (loaded !== undefined) return loaded.value
+    void run.end.then((late) => this.#failedBehind(call, late))
+    return stale === undefined ? this.#answer(call, tooLate(call.key), undefined) : stale.value
   }
 
   /** What the load comes to, or undefined at the limit. */
@@ -210,13 +231,19 @@ export class GetOrSet {
   #start(call: LoadCall, token: number, previous: Entry<unknown> | undefined): LoadRun {
     const { region, key } = call
     const run = new LoadRun(this.#services, { ...call, previous, token })
-    const unstored: Unstored = { end: run.end, endMs: Number.POSITIVE_INFINITY }
+    const unstored = this.#joinable(call, run)
     this.#runs.set(region, key, unstored)
     void run.end.then((end) => {
       unstored.endMs = this.#services.clock.monotonicMs()
       if (!end.isShared) this.#runs.delete(region, key, unstored)
     })
     return run
+  }
+
+  #joinable({ settings }: LoadCall, { end }: LoadRun): Joinable {
+    // A load that ends with its `hardTimeout` still has to give up its right.
+    const untilMs = this.#services.clock.monotonicMs() + settings.rightMs + settings.cacheMs / 2
+    return { end, untilMs, endMs: Number.POSITIVE_INFINITY }
   }
 
   /** The value for the caller. After a failure: the stale one, the fallback, or the loader's own error. */
@@ -233,33 +260,57 @@ export class GetOrSet {
 
   /** A load failed whose caller got another value. */
   #failedBehind({ region, key, settings }: LoadCall, end: LoadEnd): void {
-    if (!end.isFailed) return
+    if (!end.isFailed || end.isAborted) return
     const { clock, report } = this.#services
     if (settings.acceptsStale) this.#backoffMs.set(region, key, clock.monotonicMs() + settings.backoffMs)
     report(key, end.error)
   }
 
   /** The cluster can't be reached. Only a near cache may have a stale value. */
-  async #loadAlone(call: LoadCall, limitMs: number): Promise<unknown> {
+  async #loadAlone(
+    call: LoadCall,
+    limitMs: number,
+    waitLimitMs: number,
+    cause: CacheError,
+  ): Promise<unknown> {
     const { region, key, settings } = call
-    const nowMs = this.#services.clock.monotonicMs()
+    const { clock } = this.#services
+    const softLimitMs = clock.monotonicMs() + settings.softMs
     const stale = this.#staleNearby(call)
-    if (stale !== undefined && (this.#backoffMs.get(region, key) ?? 0) > nowMs) return stale.value
-    let end = this.#alone.get(region, key)
-    if (end === undefined) {
-      const own = new LoadRun(this.#services, { ...call, previous: undefined, token: 0 }).end
-      this.#alone.set(region, key, own)
-      void own.then(() => this.#alone.delete(region, key, own))
-      end = own
-    }
-    if (stale !== undefined && !(await this.#endBefore(end, Math.min(limitMs, nowMs + settings.softMs)))) {
-      const still = this.#staleNearby(call)
-      if (still !== undefined) {
-        void end.then((late) => this.#failedBehind(call, late))
-        return still.value
+    if (stale !== undefined && (this.#backoffMs.get(region, key) ?? 0) > clock.monotonicMs())
+      return stale.value
+    for (;;) {
+      const running = this.#alone.get(region, key)
+      const isJoined = running !== undefined && clock.monotonicMs() < running.untilMs
+      if (isJoined) this.#refuseOwn(call)
+      const { end, untilMs } = isJoined ? running : this.#startAlone(call, cause)
+      if (stale !== undefined && !(await this.#endBefore(end, Math.min(limitMs, softLimitMs)))) {
+        const still = this.#staleNearby(call)
+        if (still !== undefined) {
+          void end.then((late) => this.#failedBehind(call, late))
+          return still.value
+        }
       }
+      let outcome = await this.#endBefore(end, isJoined ? Math.min(waitLimitMs, untilMs) : limitMs)
+      if (isJoined && (outcome === undefined || outcome.isAborted)) {
+        if (clock.monotonicMs() < waitLimitMs) continue
+        outcome = undefined
+      }
+      if (isJoined && outcome !== undefined)
+        outcome = forOther(outcome) ?? (await this.#loadOwn(call, limitMs))
+      return this.#answer(call, outcome ?? tooLate(key), this.#staleNearby(call))
     }
-    return this.#answer(call, (await this.#endBefore(end, limitMs)) ?? tooLate(key), this.#staleNearby(call))
+  }
+
+  #startAlone(call: LoadCall, error: CacheError): Joinable {
+    const { region, key } = call
+    const own = this.#joinable(call, new LoadRun(this.#services, { ...call, previous: undefined, token: 0 }))
+    this.#alone.set(region, key, own)
+    void own.end.then(({ value }) => {
+      this.#alone.delete(region, key, own)
+      if (value !== undefined) this.#services.notStored({ key, reason: 'unavailable', error })
+    })
+    return own
   }
 
   #staleNearby({ region, key, settings }: LoadCall): { readonly value: unknown } | undefined {
@@ -275,17 +326,17 @@ export class GetOrSet {
     const { refreshAhead, earlyExpiration } = settings.options
     if (refreshAhead === undefined && earlyExpiration === undefined) return
     if (!isRefreshDue(entry, settings.options, durations.of(region, key), uniform(random))) return
-    const running = this.#runs.get(region, key)
-    if (running !== undefined && running.endMs === Number.POSITIVE_INFINITY) return
-    // Hits of a near cache are many, and their node need not hear of each.
     const nowMs = this.#services.clock.monotonicMs()
+    const running = this.#runs.get(region, key)
+    if (running?.endMs === Number.POSITIVE_INFINITY && nowMs < running.untilMs) return
+    // Hits of a near cache are many, and their node need not hear of each.
     if ((this.#refreshMs.get(region, key) ?? 0) > nowMs) return
     this.#refreshMs.set(region, key, nowMs + REFRESH_PAUSE_MS)
     void this.#fetch(call, FetchMode.refresh, settings.cacheMs)
-      .then(async ({ kind, token }) => {
+      .then(async ({ kind, token, entry: previous }) => {
         if (kind !== 'granted') return
-        const end = await this.#start(call, token, entry).end
-        if (!end.isFailed) return
+        const end = await this.#start(call, token, previous).end
+        if (!end.isFailed || end.isAborted) return
         this.#refreshMs.set(region, key, this.#services.clock.monotonicMs() + settings.backoffMs)
         report(key, end.error)
       })
@@ -297,10 +348,5 @@ export class GetOrSet {
 /** The end of a call that waited for other loads, so that its own would take too long. */
 function tooLate(key: string): LoadEnd {
   const text = `loading ${quoteKey(key)} takes longer than timeout and hardTimeout together, because other loads of it took long or failed`
-  return {
-    value: undefined,
-    error: new CacheError('TIMEOUT', text, { key }),
-    isFailed: true,
-    isShared: false,
-  }
+  return failed(new CacheError('TIMEOUT', text, { key }))
 }

@@ -3,9 +3,10 @@
  * whether it is missing, or after a short time: a key that another caller loads may take long.
  */
 
-import { CacheError } from '../../kernel/errors.ts'
-import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
-import type { Breaker } from './breaker.ts'
+import { CacheError, quoteKey } from '../../kernel/errors.ts'
+import type { Timer } from '../../kernel/scheduler.ts'
+import type { RegionCalls } from '../many-keys.ts'
+import { isCallersAbort } from './load-end.ts'
 import type { Loader, LoaderContext, LoaderOfMany } from './load-options.ts'
 
 const WAIT_MS = 20
@@ -18,18 +19,24 @@ interface Waiting {
 
 export class LoadBatch {
   readonly #load: LoaderOfMany<unknown>
-  readonly #scheduler: Scheduler
-  readonly #breaker: Breaker
+  readonly #calls: RegionCalls
+  /** Of the caller. */
+  readonly #signal: AbortSignal | undefined
   #waiting: Waiting[] = []
   #timer: Timer | undefined
   /** Keys of which nothing is known yet. */
   readonly #unknown: Set<string>
 
-  constructor(load: LoaderOfMany<unknown>, keys: Iterable<string>, scheduler: Scheduler, breaker: Breaker) {
-    this.#breaker = breaker
+  constructor(
+    load: LoaderOfMany<unknown>,
+    keys: Iterable<string>,
+    calls: RegionCalls,
+    signal: AbortSignal | undefined,
+  ) {
     this.#load = load
     this.#unknown = new Set(keys)
-    this.#scheduler = scheduler
+    this.#calls = calls
+    this.#signal = signal
   }
 
   /** The key was found, or failed. */
@@ -41,9 +48,17 @@ export class LoadBatch {
   readonly load: Loader<unknown> = (context) =>
     new Promise((resolve, reject) => {
       this.#waiting.push({ context, resolve, reject })
-      if (this.#waiting.length === 1) this.#timer = this.#scheduler.after(WAIT_MS, () => void this.#run())
+      if (this.#waiting.length === 1) void this.#runLater()
       this.settled(context.key)
     })
+
+  /** Through a promise, so that the loader runs in its caller's async context. */
+  async #runLater(): Promise<void> {
+    await new Promise<void>((resolve) => {
+      this.#timer = this.#calls.starter.scheduler.after(WAIT_MS, resolve)
+    })
+    await this.#run()
+  }
 
   async #run(): Promise<void> {
     const waiting = this.#waiting
@@ -53,8 +68,12 @@ export class LoadBatch {
     if (first === undefined) return
     try {
       const keys = waiting.map(({ context }) => context.key)
-      const loaded = await this.#call(keys, first.context.signal)
-      const valueFor = reader(loaded, keys.length)
+      const given = [...keys]
+      const { starter, region } = this.#calls
+      const loaded = await starter.core.ownWaits.run('load', region, keys, () =>
+        this.#call(given, first.context.signal),
+      )
+      const valueFor = loaded instanceof Map ? mapReader(loaded, keys) : arrayReader(loaded, keys, given)
       for (const [i, { context, resolve }] of waiting.entries()) resolve(valueFor(context.key, i))
     } catch (error) {
       for (const { reject } of waiting) reject(error)
@@ -63,15 +82,16 @@ export class LoadBatch {
 
   /** To the breaker this is one load, however many keys it has. */
   async #call(keys: readonly string[], signal: AbortSignal): Promise<unknown> {
-    this.#breaker.admit()
-    const timedOut = (): void => this.#breaker.failed(signal.reason)
+    const { breaker } = this.#calls.starter.core
+    breaker.admit()
+    const timedOut = (): void => breaker.failed(signal.reason)
     signal.addEventListener('abort', timedOut, { once: true })
     try {
       const loaded = await this.#load(keys, { signal })
-      if (!signal.aborted) this.#breaker.succeeded()
+      if (!signal.aborted) breaker.succeeded()
       return loaded
     } catch (error) {
-      if (!signal.aborted) this.#breaker.failed(error)
+      if (!signal.aborted && !isCallersAbort(error, this.#signal)) breaker.failed(error)
       throw error
     } finally {
       signal.removeEventListener('abort', timedOut)
@@ -79,12 +99,39 @@ export class LoadBatch {
   }
 }
 
-function reader(loaded: unknown, count: number): (key: string, index: number) => unknown {
-  if (loaded instanceof Map) return (key) => loaded.get(key)
-  if (Array.isArray(loaded) && loaded.length === count) return (_, index) => loaded[index]
-  const what = Array.isArray(loaded) ? `${loaded.length} values` : typeof loaded
-  throw new CacheError(
-    'INVALID_ARGUMENT',
-    `the loader of getOrSetMany returned ${what} for ${count} keys: return an array with one value for each key, in their order, or a Map`,
-  )
+type Reader = (key: string, index: number) => unknown
+
+let isMapReported = false
+
+function mapReader(loaded: ReadonlyMap<unknown, unknown>, keys: readonly string[]): Reader {
+  const read: Reader = (key) => loaded.get(key)
+  if (loaded.size === 0 || keys.some((key) => loaded.has(key))) return read
+  const [first] = loaded.keys()
+  const text = `a Map with none of its keys: it got ${quoteKey(keys[0] as string)}, and the Map has`
+  if (typeof first !== 'string')
+    throw wrong(`${text} keys of type ${typeof first}. Use the keys that it gets`)
+  // It may be a whole table, which lacks these rows.
+  if (!isMapReported)
+    process.emitWarning(`the loader of getOrSetMany returned ${text} ${quoteKey(first)}`, 'CacheWarning')
+  isMapReported = true
+  return read
+}
+
+/** @param given the array that the loader got */
+function arrayReader(loaded: unknown, keys: readonly string[], given: readonly string[]): Reader {
+  if (!Array.isArray(loaded) || loaded.length !== keys.length) {
+    const what = Array.isArray(loaded) ? `${loaded.length} values` : typeof loaded
+    throw wrong(
+      `${what} for ${keys.length} keys: return an array with one value for each key, in their order, or a Map`,
+    )
+  }
+  if (given.length === keys.length && given.some((key, i) => key !== keys[i] && keys.includes(key)))
+    throw wrong(
+      'an array after it had changed the order of its keys: leave them as they are, or return a Map',
+    )
+  return (_, index) => loaded[index]
+}
+
+function wrong(what: string): CacheError {
+  return new CacheError('INVALID_ARGUMENT', `the loader of getOrSetMany returned ${what}`)
 }

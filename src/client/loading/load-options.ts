@@ -38,11 +38,13 @@ export interface LoaderContext<V = unknown> {
   readonly signal: AbortSignal
   /** The stale entry, or the present one if it is being refreshed. */
   readonly previous: Entry<V> | undefined
-  /** Stores nothing: `return context.skip()`. */
+  /** Stores nothing, and leaves a stale entry as it is: `return context.skip()`. */
   skip(): undefined
   /** Changes how this value is stored. Only calls that have the option `grace` are served a stale value. */
-  set(options: Pick<SetOptions, 'ttl' | 'grace' | 'tags'>): void
+  set(options: LoadedOptions): void
 }
+
+export type LoadedOptions = Pick<SetOptions, 'ttl' | 'grace' | 'tags' | 'accessControl' | 'encryption'>
 
 export type Loader<V> = (context: LoaderContext<V>) => V | Promise<V>
 

@@ -6,51 +6,60 @@
 import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
-import { encodeTags, setMutation } from '../calls/mutation.ts'
+import { encodeTags, type Mutation, notFoundMutation, setMutation } from '../calls/mutation.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { WriteCall } from '../calls/write-call.ts'
+import type { NotStored } from '../connection-status.ts'
 import type { Entry } from '../entry.ts'
 import { parseTtlMs, type SetOptions } from '../options.ts'
 import type { Breaker } from './breaker.ts'
 import { LeaseCall } from './lease-call.ts'
-import { LOADED_TTL_MS, type Loader, type LoaderContext, type LoadSettings } from './load-options.ts'
+import { copierOf, failed, isCallersAbort, type LoadEnd, loaded } from './load-end.ts'
+import {
+  LOADED_TTL_MS,
+  type LoadedOptions,
+  type Loader,
+  type LoaderContext,
+  type LoadSettings,
+} from './load-options.ts'
 import type { LoadServices } from './load-services.ts'
 
-/** A holder that is silent for 2 s loses its right. */
+/** Others may take the right of a holder that is silent for 2 s. */
 const RENEW_MS = 500
 /** Returned by a loader that wants nothing stored. */
 const SKIPPED = Symbol('skipped')
 
-export interface LoadRequest {
+/** One call of `getOrSet`. */
+export interface LoadCall {
   readonly region: RegionHandle
   readonly key: string
   readonly load: Loader<unknown>
   readonly settings: LoadSettings
+  /** Undefined: the loader asks it itself. */
   readonly breaker: Breaker | undefined
+  /** Checks what the loader gives to `context.set`. @throws CacheError INVALID_ARGUMENT */
+  readonly check: (options: LoadedOptions) => LoadedOptions | undefined
+}
+
+export interface LoadRequest extends LoadCall {
   readonly previous: Entry<unknown> | undefined
   /** The right to store the value; 0: none. */
   readonly token: number
 }
 
-/** What became of a load. */
-export interface LoadEnd {
-  readonly value: unknown
-  readonly error: unknown
-  readonly isFailed: boolean
-  /** Whether others may take the outcome as theirs: it was not stored, and nobody changed the entry meanwhile. */
-  readonly isShared: boolean
-}
-
 export class LoadRun {
   /** Never rejects. */
   readonly end: Promise<LoadEnd>
-  /** The outcome, while it is being stored. */
-  loaded: LoadEnd | undefined
   readonly #services: LoadServices
   readonly #request: LoadRequest
   readonly #abort = new AbortController()
   /** What the loader asked for. */
-  readonly #stored: Pick<SetOptions, 'ttl' | 'grace' | 'tags'> = {}
+  readonly #stored: LoadedOptions = {}
+  #isSkipped = false
+  /** The outcome, while it is being stored. */
+  #loaded: LoadEnd | undefined
+  /** Whether the caller has the value already, and may have changed it. */
+  #isTaken = false
   #hasRight: boolean
   #renewal: Timer | undefined
 
@@ -61,31 +70,45 @@ export class LoadRun {
     this.end = this.#run()
   }
 
+  /** The outcome before the end, for a caller that can't wait until it is stored. Undefined while the loader runs. */
+  take(): LoadEnd | undefined {
+    this.#isTaken = this.#loaded !== undefined
+    return this.#loaded
+  }
+
   async #run(): Promise<LoadEnd> {
-    const { clock, durations } = this.#services
-    const { region, key, settings, breaker } = this.#request
+    const { clock, core, durations, notStored } = this.#services
+    const { region, key, settings, breaker, previous, token } = this.#request
     if (this.#hasRight) this.#renewLater()
     const startMs = clock.monotonicMs()
     let isAsked = false
     try {
       breaker?.admit()
       isAsked = true
-      const value = await this.#load()
+      const value = await core.ownWaits.run('load', region, [key], () => this.#load())
       breaker?.succeeded()
-      durations.add(region, key, clock.monotonicMs() - startMs)
-      const returned = value === SKIPPED ? undefined : value
-      const isStored =
-        this.#hasRight &&
-        value !== SKIPPED &&
-        (value !== undefined || settings.options.negativeTtl !== undefined)
-      const end = { value: returned, error: undefined, isFailed: false, isShared: false }
-      this.loaded = end
-      if (isStored && (await this.#store(value))) return end
+      const loadMs = clock.monotonicMs() - startMs
+      durations.add(region, key, loadMs)
+      const end = loaded(value === SKIPPED ? undefined : value)
+      this.#loaded = end
+      const isStorable =
+        !this.#isSkipped && (value !== undefined || settings.options.negativeTtl !== undefined)
+      if (isStorable && token > 0) {
+        const reason = await this.#store(value, loadMs)
+        if (reason === undefined) return end
+        notStored({ key, ...reason })
+      } else if (value === undefined && !this.#isSkipped) {
+        core.near?.of(region).forget(key)
+        if (previous !== undefined && token > 0 && (await this.#remove()))
+          return { ...end, copy: () => undefined, isShared: true }
+      }
+      const copy = this.#isTaken ? undefined : copierOf(core.values, end.value)
       // Otherwise each caller that waits would load in turn, and store nothing either.
-      return { ...end, isShared: await this.#release(this.#tags()) }
+      return { ...end, copy, isShared: await this.#release(this.#tags()) }
     } catch (error) {
-      if (isAsked) breaker?.failed(error)
-      return { value: undefined, error, isFailed: true, isShared: await this.#release() }
+      const isAborted = !this.#abort.signal.aborted && isCallersAbort(error, settings.options.signal)
+      if (isAsked && !isAborted) breaker?.failed(error)
+      return { ...failed(error), isAborted, isShared: (await this.#release()) && !isAborted }
     } finally {
       this.#hasRight = false
       this.#renewal?.cancel()
@@ -101,10 +124,13 @@ export class LoadRun {
       key,
       signal,
       previous,
-      // To the loader's type it is `undefined`, which alone may stand for a value.
-      skip: () => SKIPPED as unknown as undefined,
+      skip: () => {
+        this.#isSkipped = true
+        // To the loader's type it is `undefined`, which alone may stand for a value.
+        return SKIPPED as unknown as undefined
+      },
       set: (options) => {
-        Object.assign(this.#stored, options)
+        Object.assign(this.#stored, this.#request.check(options))
       },
     }
     return new Promise((resolve, reject) => {
@@ -128,13 +154,14 @@ export class LoadRun {
     })
   }
 
-  /** Stores the value. A failure is reported, and the caller gets the value all the same. @returns whether it is stored */
-  async #store(value: unknown): Promise<boolean> {
-    const { core, defaults, clock, random, report } = this.#services
+  /** Stores the value. The caller gets it in any case. @returns why it is not stored, if so */
+  async #store(value: unknown, loadMs: number): Promise<Omit<NotStored, 'key'> | undefined> {
+    const { core, defaults, random, report } = this.#services
     const { region, key, settings, token } = this.#request
-    const { options, cacheMs } = settings
+    const { options } = settings
     try {
       const { ttl = options.ttl, grace = options.grace, tags = options.tags } = this.#stored
+      const { accessControl = options.accessControl, encryption = options.encryption } = this.#stored
       const givenTtl = value === undefined ? options.negativeTtl : ttl
       const ttlMs = givenTtl === undefined ? this.#defaultTtlMs() : parseTtlMs(givenTtl)
       const shortened = ttlMs * (1 - (options.ttlJitter ?? 0) * uniform(random))
@@ -142,9 +169,9 @@ export class LoadRun {
         ttl: ttlMs === 0 ? 'never' : Math.max(1, Math.round(shortened)),
         ...(grace === undefined ? {} : { grace }),
         ...(tags === undefined ? {} : { tags }),
-        accessControl: options.accessControl,
+        accessControl,
         ...(options.durability === undefined ? {} : { durability: options.durability }),
-        ...(options.encryption === undefined ? {} : { encryption: options.encryption }),
+        ...(encryption === undefined ? {} : { encryption }),
       }
       const mutation = setMutation(
         core.values,
@@ -157,15 +184,37 @@ export class LoadRun {
         core.copies,
         token,
       )
-      const budget = { deadlineMs: clock.monotonicMs() + cacheMs, timeoutMs: cacheMs }
-      const call = new WriteCall(core, region, key, mutation, budget, 'getOrSet')
-      core.router.submit(call, 0)
-      return (await call.promise) !== false
+      if (await this.#write(mutation)) return undefined
+      return { reason: loadMs >= settings.rightMs ? 'late' : 'superseded' }
     } catch (error) {
+      const { retryable, code } = toCacheError(error)
       // While the cluster is away nothing can be stored, which is no fault of the value.
-      if (!toCacheError(error).retryable && toCacheError(error).code !== 'OUTCOME_UNKNOWN') report(key, error)
+      if (retryable || code === 'OUTCOME_UNKNOWN') return { reason: 'unavailable', error }
+      report(key, error)
+      return { reason: 'refused', error }
+    }
+  }
+
+  /** Removes the entry, since the loader found nothing. Nodes of earlier releases can't. @returns whether it is done */
+  async #remove(): Promise<boolean> {
+    const { token, settings } = this.#request
+    try {
+      return await this.#write(
+        notFoundMutation(token, this.#tags(), settings.options, this.#services.defaults),
+      )
+    } catch {
       return false
     }
+  }
+
+  /** Resolves to false if this client no longer has the right. */
+  async #write(mutation: Mutation): Promise<boolean> {
+    const { core, clock } = this.#services
+    const { region, key, settings } = this.#request
+    const budget = { deadlineMs: clock.monotonicMs() + settings.cacheMs, timeoutMs: settings.cacheMs }
+    const call = new WriteCall(core, region, key, mutation, budget, 'getOrSet')
+    core.router.submit(call, 0)
+    return (await call.promise) !== false
   }
 
   #tags(): Uint8Array | undefined {

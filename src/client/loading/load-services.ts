@@ -8,26 +8,32 @@ import type { CallServices } from '../calls/call.ts'
 import type { WriteDefaults } from '../calls/mutation.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { CopyPool } from '../connection/copy-pool.ts'
+import type { LoopTurns } from '../connection/loop-turns.ts'
+import type { NotStored } from '../connection-status.ts'
 import type { NearCaches } from '../near/near-caches.ts'
+import type { OwnWaits } from '../own-waits.ts'
 
 /** What loads need of a client. */
 export interface LoadCore extends CallServices {
   readonly copies: CopyPool
   readonly near: NearCaches | undefined
   readonly valueBytesMax: number
+  readonly turns: LoopTurns
+  readonly ownWaits: OwnWaits
 }
 
 export interface LoadServices {
   readonly core: LoadCore
   readonly clock: Clock
   readonly scheduler: Scheduler
-  /** For a client whose timers do not keep the process alive. */
-  readonly processHold: ProcessHold | undefined
+  /** Counts a call as under way, also while it has no pending operation. */
+  readonly processHold: ProcessHold
   readonly random: Random
   readonly defaults: WriteDefaults
   readonly durations: LoadDurations
   /** Tells of an error that no caller gets. */
   readonly report: (key: string, error: unknown) => void
+  readonly notStored: (what: NotStored) => void
 }
 
 /** Most keys of which something is remembered. */

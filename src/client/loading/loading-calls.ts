@@ -11,7 +11,6 @@ import {
   type LoaderOfMany,
   type LoadSettings,
   loadSettings,
-  type WrapOptions,
 } from './load-options.ts'
 
 export function getOrSet(
@@ -40,7 +39,8 @@ export function getOrSet(
   } catch (error) {
     return rejectWithCallers(errorOfCall(toCacheError(error), { operation: 'getOrSet', key }))
   }
-  const value = core.loads.run({ region, key, load, settings, breaker: isBatched ? undefined : core.breaker })
+  const breaker = isBatched ? undefined : core.breaker
+  const value = core.loads.run({ region, key, load, settings, breaker, check: starter.checkLoaded })
   const { signal } = settings.options
   return signal === undefined ? value : untilAborted(value, signal, core.signals)
 }
@@ -66,7 +66,7 @@ export async function getOrSetMany(
     const all = [...listOf(keys, 'getOrSetMany')]
     for (let from = 0; from < all.length; from += PORTION) {
       const portion = all.slice(from, from + PORTION)
-      const batch = new LoadBatch(load, portion, starter.core.scheduler, starter.core.breaker)
+      const batch = new LoadBatch(load, portion, calls, options?.signal)
       const one = (key: string): Promise<unknown> =>
         getOrSet(calls, key, batch.load, options, true).finally(() => batch.settled(key))
       values.push(...(await Promise.all(portion.map(one))))
@@ -77,25 +77,6 @@ export async function getOrSetMany(
     if (!(error instanceof CacheError)) throw error
     return rejectWithCallers(errorOfCall(error, { operation: 'getOrSetMany', done: values.length }))
   }
-}
-
-export function wrap<A extends readonly unknown[], T>(
-  cache: { getOrSet<V>(key: string, load: Loader<V>, options?: GetOrSetOptions<V>): Promise<V> },
-  load: (...args: A) => T | Promise<T>,
-  options: WrapOptions<A, T>,
-): (...args: A) => Promise<T> {
-  const { key, ...own } = options
-  if (typeof load !== 'function' || (typeof key !== 'string' && typeof key !== 'function'))
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      'wrap needs a function and its key: wrap(load, { key: (id) => String(id) })',
-    )
-  return (...args) =>
-    cache.getOrSet<T>(
-      typeof key === 'string' ? key : key(...args),
-      () => load(...args),
-      own as GetOrSetOptions<T>,
-    )
 }
 
 /** Stops waiting when the signal fires. The load goes on: others may wait for it. */

@@ -28,6 +28,8 @@ export interface WithLockOptions extends LockOptions {
 
 const TTL_MS = 10_000
 const WAIT_MS = 10_000
+/** How long a call from within the holder waits. The holder may not await it, and end meanwhile. */
+const OWN_WAIT_MS = 1_000
 /** The lock is extended after this share of its time. */
 const EXTEND_AFTER = 1 / 3
 /** If that fails, it is tried again after this share. */
@@ -65,7 +67,7 @@ export async function withLock<T>(
     return rejectWithCallers(calls.starter.failure(error, 'withLock', key))
   }
   const held = await acquire(calls, 'withLock', key, given)
-  const { scheduler } = calls.starter
+  const { scheduler, core } = calls.starter
   const maxMs =
     given?.maxHold === undefined ? Number.POSITIVE_INFINITY : parseDurationMs(given.maxHold, 'maxHold')
   let leftMs = maxMs
@@ -83,13 +85,15 @@ export async function withLock<T>(
     })
   }
   extendIn(held.ttlMs * EXTEND_AFTER)
+  core.pending.hold()
   try {
-    const result = await run(held)
+    const result = await core.ownWaits.run('lock', calls.region, [key], async () => run(held))
     if (!held.signal.aborted) return result
     return await rejectWithCallers(calls.starter.failure(held.signal.reason, 'withLock', key))
   } finally {
     leftMs = -1
     timer?.cancel()
+    core.pending.release()
     await held[Symbol.asyncDispose]()
   }
 }
@@ -101,19 +105,29 @@ async function acquire(
   given: WithLockOptions | undefined,
 ): Promise<HeldLock> {
   const { starter, region } = calls
+  const { locking, ownWaits } = starter.core
+  let waited: (() => void) | undefined
   try {
     const options = starter.check(method, given)
     checkKey(region, key)
     if (options?.maxHold !== undefined) parseDurationMs(options.maxHold, 'maxHold')
     const settings = settingsOf(calls, options)
-    const held = await starter.core.locking.acquire(method, { region, key }, settings)
+    const place = { region, key }
+    const isOwn = (): boolean => ownWaits.isOwn('lock', region, key)
+    waited = ownWaits.wait('lock', region, key)
+    const firstMs = isOwn() ? Math.min(OWN_WAIT_MS, settings.waitMs) : settings.waitMs
+    let held = await locking.acquire(method, place, { ...settings, waitMs: firstMs })
+    if (held === undefined && firstMs < settings.waitMs && !isOwn())
+      held = await locking.acquire(method, place, { ...settings, waitMs: settings.waitMs - firstMs })
     if (held !== undefined) return held
-    throw new CacheError(
-      'LOCK_TIMEOUT',
-      `others had the lock ${quoteKey(key)} for ${settings.waitMs} ms (waitTimeout): try again later`,
-    )
+    const text = isOwn()
+      ? `${method} of ${quoteKey(key)} would wait for itself: it is called inside withLock of this key, or of one that its holder waits for. Locks are not reentrant: pass the lock on, and take several in one order`
+      : `${locking.holds(place) ? 'this client itself had' : 'others had'} the lock ${quoteKey(key)} for ${settings.waitMs} ms (waitTimeout): try again later`
+    throw new CacheError('LOCK_TIMEOUT', text)
   } catch (error) {
     return rejectWithCallers(starter.failure(toCacheError(error), method, key))
+  } finally {
+    waited?.()
   }
 }
 

@@ -37,7 +37,7 @@ export class Locking {
   readonly #client: string
   #attempts = 0
   #isClosed = false
-  readonly #held = new Set<HeldLock>()
+  readonly #held = new Map<HeldLock, LockPlace>()
   readonly #readsClock: boolean
   readonly #countsFromSend: boolean
   readonly #returnsUnwanted: boolean
@@ -70,13 +70,18 @@ export class Locking {
     }
   }
 
+  /** Whether this client has the lock. */
+  holds({ region, key }: LockPlace): boolean {
+    return [...this.#held.values()].some((held) => held.key === key && held.region.name === region.name)
+  }
+
   get clock(): Clock {
     return this.#ports.clock
   }
 
   close(): void {
     this.#isClosed = true
-    for (const lock of this.#held) lock.lose('the client was closed')
+    for (const lock of this.#held.keys()) lock.lose('the client was closed')
     this.#held.clear()
   }
 
@@ -178,7 +183,7 @@ export class Locking {
       },
     }
     const lock = new HeldLock(services, place.key, token, ttlMs, since)
-    this.#held.add(lock)
+    this.#held.set(lock, place)
     lock.signal.addEventListener('abort', () => this.#held.delete(lock), { once: true })
     return lock
   }

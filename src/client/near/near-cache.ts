@@ -42,6 +42,8 @@ export class NearCache implements NearStore {
   /** Since the client connected. */
   hits = 0
   misses = 0
+  /** When the last hit was, in monotonic milliseconds. */
+  hitMs = 0
   readonly #parts: NearCacheParts
   readonly #entries: LRUCache<string, NearEntry>
   readonly #stalenessMs: number
@@ -51,11 +53,11 @@ export class NearCache implements NearStore {
   #generation = 0
 
   constructor(parts: NearCacheParts) {
-    const { entriesMax, bytesMax, stalenessMs } = parts.settings
+    const { bytesMax, stalenessMs } = parts.settings
     this.#parts = parts
     this.#stalenessMs = stalenessMs * (1 - DRIFT)
+    // With `max`, it would allocate room for all entries at once.
     this.#entries = new LRUCache({
-      max: entriesMax,
       maxSize: bytesMax,
       dispose: (entry) => entry.fence.stream.remove(entry),
     })
@@ -140,6 +142,7 @@ export class NearCache implements NearStore {
       return undefined
     }
     this.hits++
+    this.hitMs = nowMs
     if (!entry.isUsed) {
       fence.stream.used(entry)
       if (!fence.stream.isUsed) {
@@ -230,6 +233,7 @@ export class NearCache implements NearStore {
     entry.fence.stream.add(entry)
     const size = ENTRY_BYTES + 2 * key.length + (encoded === undefined ? 0 : memoryOf(entry.value, encoded))
     this.#entries.set(key, entry, { size })
+    if (this.#entries.size > this.#parts.settings.entriesMax) this.#entries.pop()
     // It may be too large for the whole cache.
     if (this.#entries.peek(key) !== entry) entry.fence.stream.remove(entry)
   }

@@ -18,7 +18,7 @@ import { Codec, ConditionCode, Opcode, Operation } from '../../wire/operations.t
 import { Status } from '../../wire/results.ts'
 import { EffectKind, type SetFields, writeEffectStart, writeKey, writeSetStart } from '../log/effects.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { replacesEntry, reservedForOthers } from '../state/reserved-entries.ts'
+import { isReservedForOthers, replacesEntry, reservedForOthers } from '../state/reserved-entries.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { decideLimitedCall } from './limited-call.ts'
 import { checkKey, checkSum, checkWrite, type WriteLimits } from './write-limits.ts'
@@ -183,8 +183,15 @@ export class AtomicGroup {
     }
     this.#limitResult = results.length
     this.#limitEffect = this.effects.length
-    const { engine } = this.#parts
-    const { isAllowed, stored } = decideLimitedCall(engine, partition, op, body, nowMs, results, this.effects)
+    const { isAllowed, stored } = decideLimitedCall(
+      this.#parts,
+      partition,
+      op,
+      body,
+      nowMs,
+      results,
+      this.effects,
+    )
     if (stored === undefined) return isAllowed
     this.effectCount++
     this.#changes.set(name, { ...stored.fields, exists: true, counter: 0, value: stored.value })
@@ -429,7 +436,7 @@ export class AtomicGroup {
     const entry = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
     if (entry === NO_ENTRY) return undefined
     const freshness = engine.freshness(entry, nowMs)
-    if (freshness !== Freshness.gone && !engine.admits(entry, op.roles)) {
+    if (isReservedForOthers(engine, entry, op.roles, nowMs)) {
       if (!isCheck(op) && replacesEntry(op.opcode))
         throw reservedForOthers('a key of the group holds an entry that is')
       return undefined

@@ -1,13 +1,15 @@
 /** RATE_LIMIT: finds the state of the limit, decides the call, and writes the answer and the new state. */
 
-import { type Engine, NO_ENTRY } from '../../engine/engine.ts'
+import { NO_ENTRY } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import { isSupported } from '../../topology/feature-levels/features.ts'
 import { Codec, LimitAlgorithm, type Operation, TTL_MS_MAX } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { type SetFields, writeSetStart } from '../log/effects.ts'
-import { reservedForOthers } from '../state/reserved-entries.ts'
-import { LimitState } from './rate-limit.ts'
+import type { NodeState } from '../state/node-state.ts'
+import { isReservedForOthers, reservedForOthers } from '../state/reserved-entries.ts'
+import { KeyLimits } from './key-limits.ts'
 
 export interface LimitDecision {
   readonly isAllowed: boolean
@@ -21,7 +23,7 @@ export interface LimitDecision {
  * @throws CacheError INVALID_ARGUMENT, WRONG_TYPE
  */
 export function decideLimitedCall(
-  engine: Engine,
+  { engine, topology }: Pick<NodeState, 'engine' | 'topology'>,
   partition: number,
   op: Operation,
   body: Uint8Array,
@@ -34,13 +36,13 @@ export function decideLimitedCall(
   const call = { algorithm, limit, windowMs, cost, blockMs }
   const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
   const entry = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
-  if (entry !== NO_ENTRY && engine.isFresh(entry, nowMs) && !engine.admits(entry, op.roles))
+  if (isReservedForOthers(engine, entry, op.roles, nowMs))
     throw reservedForOthers('this key holds an entry that is')
   const bytes = new ByteWriter(64)
-  let state = new LimitState()
+  let state = new KeyLimits()
   if (entry !== NO_ENTRY && engine.isFresh(entry, nowMs)) {
     engine.copyValue(entry, bytes)
-    state = LimitState.read(bytes.toBytes())
+    state = KeyLimits.read(bytes.toBytes(), windowMs)
   }
   const { isAllowed, remaining, resetMs, retryMs, refused } = state.decide(call, nowMs)
   results.uint8(Status.ok)
@@ -54,7 +56,7 @@ export function decideLimitedCall(
     codec: Codec.bytes,
     createdAtMs: nowMs,
     stamp: engine.marks.highest,
-    expiresAtMs: state.endMs(call),
+    expiresAtMs: state.endMs,
     graceMs: 0,
     tagCount: 0,
     tags: undefined,
@@ -63,7 +65,7 @@ export function decideLimitedCall(
   }
   writeSetStart(effects, undefined, Number.NaN, op.regionId, body, op.keyStart, op.keyEnd, fields, false)
   bytes.clear()
-  state.write(bytes)
+  state.write(bytes, topology.current === undefined || isSupported(topology.current, 'severalLimits'))
   const value = bytes.toBytes()
   effects.blob(value)
   return { isAllowed, stored: { fields, value } }

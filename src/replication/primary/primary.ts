@@ -43,7 +43,7 @@ import type { SessionOutcomes } from '../state/operation-table.ts'
 import { Outcome, type OutcomeSink } from '../state/outcome.ts'
 import type { Quarantine } from '../state/quarantine.ts'
 import type { Replica } from '../state/replica.ts'
-import { replacesEntry, reservedForOthers } from '../state/reserved-entries.ts'
+import { isReservedForOthers, replacesEntry, reservedForOthers } from '../state/reserved-entries.ts'
 import type { AtomicGroup } from './atomic-group.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { writeCurrent } from './entry-result.ts'
@@ -237,7 +237,7 @@ export class Primary {
     const freshness = found === NO_ENTRY ? Freshness.gone : engine.freshness(found, nowMs)
     // A group looks at each of its keys.
     const isOwnKey = op.opcode !== Opcode.atomic
-    if (isOwnKey && freshness !== Freshness.gone && !engine.admits(found, op.roles)) {
+    if (isOwnKey && isReservedForOthers(engine, found, op.roles, nowMs)) {
       if (replacesEntry(op.opcode)) throw reservedForOthers('this key holds an entry that is')
       this.#nothing(replica, outcome)
       return
@@ -251,6 +251,8 @@ export class Primary {
           !this.#parts.fillLeases.mayFill(replica.partition, hash, op.token, tagViews(op, body))
         )
           this.#nothing(replica, outcome)
+        else if (op.token > 0 && op.opcode === Opcode.fill && op.codec === Codec.none)
+          this.#notFound(replica, op, body, id, outcome, nowMs)
         else if (!this.#holds(op, entry)) this.#showFailed(replica, op, entry, outcome)
         else this.#set(replica, region, request, id, outcome, nowMs)
         return
@@ -423,6 +425,22 @@ export class Primary {
       const endMs = engine.expiresAtMs(found)
       w.float64(endMs > 0 ? Math.min(endMs, nowMs + graceMs) : nowMs + graceMs)
     }
+    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
+  }
+
+  /** A load found nothing: what is stored is outdated, and must not serve as a stale entry (R132). */
+  #notFound(
+    replica: Replica,
+    op: Operation,
+    body: Uint8Array,
+    id: OperationId | undefined,
+    outcome: Outcome,
+    nowMs: number,
+  ): void {
+    const w = this.#log.effect
+    w.clear()
+    writeEffectStart(w, EffectKind.deleted, id, NO_NUMBER)
+    writeKey(w, op.regionId, body, op.keyStart, op.keyEnd)
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
   }
 

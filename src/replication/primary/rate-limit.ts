@@ -91,7 +91,7 @@ export class LimitState {
   }
 
   /** From when on the state says no more than none. */
-  endMs({ algorithm, windowMs }: LimitedCall): number {
+  endMs({ algorithm, windowMs }: Pick<LimitedCall, 'algorithm' | 'windowMs'>): number {
     const last = this.uses.at(-1)
     const usedMs =
       last === undefined ? 0 : last.atMs + (algorithm === LimitAlgorithm.tokenBucket ? 0 : windowMs)
@@ -202,7 +202,7 @@ function readTime(r: ByteReader): number {
   return timeMs
 }
 
-function notLimit(): CacheError {
+export function notLimit(): CacheError {
   return new CacheError(
     'WRONG_TYPE',
     'the key holds another value: only rateLimit() can use what rateLimit() made',

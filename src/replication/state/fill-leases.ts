@@ -2,8 +2,8 @@
  * The rights to load entries, at the primary: for each key, one client at a time may load the value and store it
  * (docs/replication.md, "Loading").
  *
- * - The right ends when the value is stored, when its holder gives it up, loses its stream or is silent for
- *   `SILENCE_MS`, and at the time limit of the load.
+ * - The right ends when the value is stored, when its holder gives it up or loses its stream, and at the time limit of
+ *   the load. It passes to the next who asks once the holder has been silent for `SILENCE_MS`.
  * - Every write and delete of the key ends it, also if nothing is stored: the loaded value may be older (R49). Expiry
  *   and eviction do not.
  * - A value is refused if one of its tags was invalidated since the right was granted: by a mark above the
@@ -41,7 +41,7 @@ interface FillLease {
   /** The highest mark when it was granted. */
   readonly stamp: number
   readonly endMs: number
-  /** Without a sign of life the right ends then. */
+  /** Without a sign of life others may take the right from then on. */
   silentMs: number
   /** Tags of INVALIDATE since it was granted, each byte as one character. */
   readonly tags: string[]
@@ -99,7 +99,7 @@ export class FillLeases {
     const nowMs = this.#clock.monotonicMs()
     const held = this.#leases.get(partition)?.get(hash)
     if (held !== undefined) {
-      if (!isOver(held, nowMs)) return this.#isExclusive ? undefined : held.token
+      if (!isOver(held, nowMs) && nowMs < held.silentMs) return this.#isExclusive ? undefined : held.token
       this.#end(partition, hash, held)
     }
     if (this.#count >= LEASES_MAX) {
@@ -244,7 +244,7 @@ export class FillLeases {
     for (const [partition, leases] of this.#leases) {
       for (const [hash, lease] of leases) {
         if (isOver(lease, nowMs)) this.#end(partition, hash, lease)
-        else answerLate(lease.waiting, nowMs)
+        else answerLate(lease.waiting, nowMs < lease.silentMs ? nowMs : Number.POSITIVE_INFINITY)
       }
     }
     return this.#count > 0
@@ -269,7 +269,7 @@ function latin1(tag: Uint8Array): string {
 }
 
 function isOver(lease: FillLease, nowMs: number): boolean {
-  return lease.endMs <= nowMs || lease.silentMs <= nowMs
+  return lease.endMs <= nowMs
 }
 
 function answerLate(waiting: Set<Outcome>, nowMs: number): void {

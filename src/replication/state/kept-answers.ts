@@ -35,6 +35,8 @@ export interface Keeper extends Told {
 const RECORDS_MAX = 2 ** 18
 const MASK = RECORDS_MAX - 1
 const KEEPERS_MAX = 0xffff
+/** So many clients that are gone are taken out of the records in one pass. */
+const RETIRED_MAX = 1024
 /** End of a list. */
 const NONE = 0
 
@@ -77,6 +79,8 @@ export class KeptAnswers {
   readonly #keepers: (Keeper | undefined)[] = [undefined]
   readonly #numbers = new Map<Keeper, number>()
   readonly #freeNumbers: number[] = []
+  /** Of clients that are gone. Records may still name them, so no other client gets them. */
+  readonly #retired: number[] = []
   /** By partition: rises when all its records end. */
   readonly #terms: number[] = []
   #takesValues = false
@@ -198,11 +202,11 @@ export class KeptAnswers {
   gone(keeper: Keeper): void {
     const number = this.#numbers.get(keeper)
     if (number === undefined) return
-    // Records that still name it tell the next client with this number of changes that do not concern it.
     this.#numbers.delete(keeper)
     this.#keepers[number] = undefined
-    this.#freeNumbers.push(number)
+    this.#retired.push(number)
     if (this.#numbers.size === 0) this.#clear()
+    else if (this.#retired.length >= RETIRED_MAX) this.#purge()
   }
 
   /** The partition and hash of a record that the client keeps. */
@@ -212,6 +216,18 @@ export class KeptAnswers {
       return undefined
     if (!this.#numbers.has(keeper) || !this.#isCurrent(t, record)) return undefined
     return { partition: t.partitions[record] as number, hash: t.hashes[record] as number }
+  }
+
+  /** Takes the clients that are gone out of all records, which frees their numbers. */
+  #purge(): void {
+    const t = this.#table
+    const isThere = (number: number): boolean => this.#keepers[number] !== undefined
+    for (let record = 1; t !== undefined && record < this.#fresh; record++) {
+      const first = t.keepers[record] as number
+      if (first === NONE || (t.more[record] === NONE && isThere(first))) continue
+      if (!this.#keepOnly(t, record, isThere)) this.#remove(t, record)
+    }
+    this.#freeNumbers.push(...this.#retired.splice(0))
   }
 
   #admit(keeper: Keeper): number {
@@ -295,17 +311,22 @@ export class KeptAnswers {
     this.#untold?.wait(partition, t.hashes[record], keeper, keeper.told, keeper.leaseUntilMs)
   }
 
-  /** Tells all clients of the record the new entry. @returns whether all keep it */
+  /** Tells all clients of the record the new entry. @returns whether any keeps it */
   #replace(t: RecordTable, record: number, entry: EntryIndex): boolean {
-    const keepers = [t.keepers[record] as number]
-    for (let link = t.more[record] as number; link !== NONE; link = t.linkNext[link] as number)
-      keepers.push(t.linkKeepers[link] as number)
-    const left = keepers.filter((number) => {
+    return this.#keepOnly(t, record, (number) => {
       const keeper = this.#keepers[number]
       if (keeper?.replaced(record, entry) === true) return true
       keeper?.changed(record)
       return false
     })
+  }
+
+  /** Takes the other clients out of the record. @returns whether any is left */
+  #keepOnly(t: RecordTable, record: number, stays: (number: number) => boolean): boolean {
+    const keepers = [t.keepers[record] as number]
+    for (let link = t.more[record] as number; link !== NONE; link = t.linkNext[link] as number)
+      keepers.push(t.linkKeepers[link] as number)
+    const left = keepers.filter(stays)
     if (left.length === keepers.length) return true
     this.#freeLinks(t, record)
     t.keepers[record] = left[0] ?? NONE
@@ -370,6 +391,7 @@ export class KeptAnswers {
     this.#takesValues = false
     this.#hasLeases = false
     this.partitions.clear()
+    this.#purge()
   }
 }
 

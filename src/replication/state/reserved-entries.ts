@@ -3,8 +3,22 @@
  * delete nothing. But they can't write the key, because that would replace it.
  */
 
+import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../../engine/engine.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import type { RoleTags } from '../../kernel/role-tags.ts'
 import { Opcode } from '../../wire/operations.ts'
+
+/** Whether the caller must leave the entry alone. That holds for a stale entry, too. */
+export function isReservedForOthers(
+  engine: Engine,
+  entry: EntryIndex,
+  roles: RoleTags,
+  nowMs: number,
+): boolean {
+  return (
+    entry !== NO_ENTRY && !engine.admits(entry, roles) && engine.freshness(entry, nowMs) !== Freshness.gone
+  )
+}
 
 export function reservedForOthers(what: string): CacheError {
   return new CacheError(

@@ -47,6 +47,8 @@ const LEVEL_OF = {
   allowances: 7,
   /** Nodes order invalidations of tags by marks, which they tell each other, and entries have stamps. */
   tagMarks: 7,
+  /** A key holds a state for each of its rate limits (replication/primary/key-limits.ts). */
+  severalLimits: 7,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF

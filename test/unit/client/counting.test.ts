@@ -316,3 +316,27 @@ describe('rateLimit', () => {
       })
   })
 })
+
+describe('several rate limits on one key', () => {
+  it.each([
+    { limit: 100, window: 100 },
+    { limit: 100, window: '1h', algorithm: 'token-bucket' },
+  ] as const)('count apart: 5 an hour beside %j', async (general) => {
+    const { cluster, cache, run } = await open()
+    let passed = 0
+    for (let i = 0; i < 20; i++, await cluster.time.advance(60)) {
+      expect((await run(cache.rateLimit('k', general))).allowed).toBe(true)
+      if ((await run(cache.rateLimit('k', { limit: 5, window: '1h' }))).allowed) passed++
+    }
+    expect(passed).toBe(5)
+  })
+
+  it('are at most 16, and one that has ended makes room', async () => {
+    const { cluster, cache, run } = await open()
+    for (let i = 0; i < 16; i++) await run(cache.rateLimit('k', { limit: 1, window: 5000 * (i + 1) }))
+    const further = () => run(cache.rateLimit('k', { limit: 1, window: '1h' }))
+    await expect(further()).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
+    await cluster.time.advance(5000)
+    expect((await further()).allowed).toBe(true)
+  })
+})

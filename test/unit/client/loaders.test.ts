@@ -1,0 +1,162 @@
+/** What loaders and wrapped functions get and return, and what becomes of their values. */
+
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import type { Cache } from '../../../src/client/cache.ts'
+import type { NotStored } from '../../../src/client/connection-status.ts'
+import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
+
+let cluster: TestCluster
+let cache: Cache
+beforeEach(async () => {
+  cluster = await createTestCluster({ nodes: 1 })
+  cache = await cluster.connect()
+  cache.on('loaderError', () => {})
+})
+afterEach(() => {
+  cluster.close()
+  vi.restoreAllMocks()
+})
+
+const run = <T>(promise: Promise<T>): Promise<T> => cluster.run(promise)
+const later = <T>(ms: number, value: T) =>
+  new Promise<T>((resolve) => cluster.time.later(ms, () => resolve(value)))
+const refusal = (text: string) => ({ code: 'INVALID_ARGUMENT', message: expect.stringContaining(text) })
+
+async function stale(value: unknown): Promise<void> {
+  await run(cache.set('k', value, { ttl: 10, grace: '1h' }))
+  await cluster.time.advance(50)
+}
+
+describe('a stale entry', () => {
+  it('stays after skip(), and goes after a load that finds nothing', async () => {
+    await stale('old')
+    await run(cache.getOrSet('k', ({ skip }) => void skip(), { grace: '1h' }))
+    expect(await run(cache.get('k', { allowStale: true }))).toBe('old')
+    await run(cache.getOrSet('k', () => undefined))
+    expect(await run(cache.getEntry('k', { allowStale: true }))).toBeUndefined()
+  })
+
+  it('that was replaced during such a load is not removed', async () => {
+    await stale('old')
+    const load = cache.getOrSet('k', () => later(100, undefined))
+    await cluster.time.advance(50)
+    await run(cache.set('k', 'new'))
+    await run(load)
+    expect(await run(cache.get('k'))).toBe('new')
+  })
+
+  it('is not the same object for the caller and for the loader', async () => {
+    await stale({ list: [] })
+    const got = await run(
+      cache.getOrSet<{ list: number[] }>('k', ({ previous }) => later(900, previous?.value as never), {
+        grace: '1h',
+      }),
+    )
+    got.list.push(1)
+    await cluster.time.advance(1000)
+    expect(await run(cache.get('k'))).toEqual({ list: [] })
+  })
+})
+
+describe('a load', () => {
+  it('is stored after a silence if nobody else has asked', async () => {
+    const load = cache.getOrSet(
+      'k',
+      () => new Promise((resolve) => cluster.clientHost('app').after(3000, () => resolve('slow'))),
+    )
+    await cluster.time.advance(50)
+    cluster.clientHost('app').pause()
+    await cluster.time.advance(3500)
+    cluster.clientHost('app').resume()
+    await run(load)
+    expect(await run(cache.get('k'))).toBe('slow')
+  })
+
+  it('that hangs holds up the others of its process for 30 s only', async () => {
+    void cache.getOrSet('k', () => new Promise(() => {}))
+    await cluster.time.advance(5000)
+    expect(await run(cache.getOrSet('k', () => 'own'))).toBe('own')
+  })
+
+  it('that is not stored raises an event with the reason', async () => {
+    const events: NotStored[] = []
+    cache.on('notStored', (event) => events.push(event))
+    await run(cache.getOrSet('superseded', () => cache.delete('superseded')))
+    await run(cache.getOrSet('late', () => later(31_000, 1)))
+    await run(cache.getOrSet('refused', () => Symbol()))
+    cluster.network.cut('app', cluster.nodes[0]?.host.name as string)
+    await run(cache.getOrSet('unavailable', () => 1))
+    await cluster.time.advance(10)
+    expect(events.map(({ key, reason }) => `${key} ${reason}`)).toEqual(
+      ['superseded', 'late', 'refused', 'unavailable'].map((reason) => `${reason} ${reason}`),
+    )
+  })
+})
+
+describe('the loader of many keys', () => {
+  const rows = (keys: readonly string[]): string[] => keys.map((key) => `row ${key}`)
+
+  it('may sort its keys only if it returns a Map', async () => {
+    const sorted = (keys: readonly string[]): string[] => (keys as string[]).sort().reverse()
+    await expect(
+      run(cache.getOrSetMany(['a', 'c', 'b'], (keys) => rows(sorted(keys)))),
+    ).rejects.toMatchObject(refusal('order of its keys'))
+    expect(await run(cache.keys())).toEqual([])
+    const byKey = cache.getOrSetMany(
+      ['a', 'c', 'b'],
+      (keys) => new Map(sorted(keys).map((key) => [key, `row ${key}`])),
+    )
+    expect(await run(byKey)).toEqual(rows(['a', 'c', 'b']))
+  })
+
+  it('may not return a Map of other keys', async () => {
+    const byNumber = cache.getOrSetMany(['1'], () => new Map([[1, 'row']]) as never, { negativeTtl: '1m' })
+    await expect(run(byNumber)).rejects.toMatchObject(refusal('keys of type number'))
+    expect(await run(cache.has('1'))).toBe(false)
+  })
+})
+
+describe('a wrapped function', () => {
+  it('and its key get the receiver', async () => {
+    const find = cache.wrap(
+      function (this: { tenant: string }, id: number) {
+        return `${this.tenant} ${id}`
+      },
+      {
+        key(this: { tenant: string }, id: number) {
+          return `${this.tenant}:${id}`
+        },
+      },
+    )
+    expect(await run(Promise.all([find.call({ tenant: 'a' }, 1), find.call({ tenant: 'b' }, 1)]))).toEqual([
+      'a 1',
+      'b 1',
+    ])
+  })
+
+  it('does not answer other arguments under one key', async () => {
+    const fixed = cache.wrap((id: number) => id, { key: 'user' })
+    expect([await run(fixed(1)), await run(fixed(1))]).toEqual([1, 1])
+    await expect(fixed(2)).rejects.toMatchObject(refusal('other arguments'))
+    const byObject = cache.wrap((query: object) => query, { key: (query) => `user:${query}` })
+    await expect(byObject({ id: 1 })).rejects.toMatchObject(refusal('same for all objects'))
+  })
+})
+
+it.each<[string, () => Promise<unknown>]>([
+  ['increment', () => cache.increment('k', 1, { accessControl: { roles: ['a'] } } as never)],
+  [
+    'a batch',
+    () =>
+      cache
+        .batch()
+        .set('k', 1)
+        .execute({ encryption: true } as never)
+        .then(([first]) => first?.ok || Promise.reject(first?.error)),
+  ],
+  ['set', () => cache.set('k', 1, { roles: ['a'] } as never)],
+  ['a loader', () => cache.getOrSet('k', ({ set }) => set({ encrypt: true } as never) ?? 1)],
+])('%s refuses a security option that it would not follow', async (_, call) => {
+  await expect(run(call())).rejects.toMatchObject(refusal('would not protect anything'))
+  expect(await run(cache.has('k'))).toBe(false)
+})

@@ -1,0 +1,146 @@
+/** A client among the other work of its process: waits for oneself, async contexts, blocked loops, and closing. */
+
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import type { Cache } from '../../../src/client/cache.ts'
+import { connect } from '../../../src/client/connect.ts'
+import { PATIENT, until } from '../../support/patience.ts'
+
+let cache: Cache
+beforeEach(async () => {
+  cache = await connect({ ...PATIENT, embedded: { memory: '64mb' }, nearCache: true })
+})
+afterEach(() => cache.close())
+
+const ITSELF = { message: expect.stringContaining('would wait for itself') }
+
+describe.concurrent('waiting for oneself fails and says so', () => {
+  const own = (): Promise<Cache> => connect({ ...PATIENT, embedded: { memory: '16mb' } })
+  const nested: Readonly<Record<string, (one: Cache) => Promise<unknown>>> = {
+    'a loader that asks for its key': (one) => one.getOrSet('k', () => one.getOrSet('k', () => 1)),
+    'a loader of many keys': (one) =>
+      one.getOrSetMany(['a', 'b'], async () => [1, await one.getOrSet('a', () => 2)]),
+    'a loader of a stale entry': async (one) => {
+      await one.set('k', 'old', { grace: '1h' })
+      await one.delete('k', { mode: 'stale' })
+      return new Promise((resolve, reject) => {
+        void one.getOrSet('k', () => one.getOrSet('k', () => 1, { grace: '1h' }).then(resolve, reject), {
+          grace: '1h',
+        })
+      })
+    },
+    'two loaders that need each other': (one) => {
+      const needs = (key: string, other: string): Promise<unknown> =>
+        one.getOrSet(key, () => sleep(20).then(() => one.getOrSet(other, () => needs(other, key))))
+      return Promise.all([needs('a', 'b'), needs('b', 'a')])
+    },
+    'withLock inside itself': (one) =>
+      one.withLock('k', () => one.withLock('k', () => 1, { waitTimeout: '1h' })),
+    'a drain from a loader': (one) => one.getOrSet('k', () => one.close({ drain: true })),
+  }
+  it.each(Object.keys(nested))('%s', async (name) => {
+    await using one = await own()
+    await expect(nested[name]?.(one)).rejects.toMatchObject(ITSELF)
+  })
+
+  it('also without a cluster', async () => {
+    await using away = await connect({ nodes: ['127.0.0.1:1'], lazy: true, timeout: 100 })
+    await expect(away.getOrSet('k', () => away.getOrSet('k', () => 1))).rejects.toMatchObject(ITSELF)
+  })
+
+  it('but not waiting for a slow loader of another request, or for a lock that the caller has left', async () => {
+    await using one = await own()
+    const slow = one.getOrSet('k', () => sleep(700, 1))
+    expect(await one.getOrSet('outer', () => one.getOrSet('k', () => 2))).toBe(await slow)
+    let later: Promise<number> | undefined
+    await one.withLock('k', () => {
+      later = one.withLock('k', () => 3)
+    })
+    expect(await later).toBe(3)
+  })
+})
+
+it('callbacks run in the async context of their own request, or of none', async () => {
+  const request = new AsyncLocalStorage<string>()
+  const seen: Record<string, string | undefined> = {}
+  const note = (name: string) => (): string => {
+    seen[name] = request.getStore()
+    return name
+  }
+  await request.run('first', () => cache.subscribe('news', note('handler')))
+  cache.on('invalidation', note('listener'))
+  await cache.set('k', 1)
+  await cache.get('k')
+  await Promise.all([
+    request.run('second', () => Promise.all([cache.publish('news', 1), cache.delete('k')])),
+    request.run('third', () => cache.getOrSet('one', () => sleep(100).then(note('loader')))),
+    request.run('fourth', () =>
+      cache.getOrSetMany(['one', 'two'], (keys) => keys.map(note('loader of many'))),
+    ),
+  ])
+  await until(() => 'handler' in seen && 'listener' in seen)
+  expect(seen).toStrictEqual({
+    handler: undefined,
+    listener: undefined,
+    loader: 'third',
+    'loader of many': 'fourth',
+  })
+})
+
+it.each<[string, () => Promise<unknown>]>([
+  ['get', () => cache.get('k')],
+  ['get with options', () => cache.get('k', { timeout: '30s' })],
+  ['has', () => cache.has('k')],
+  ['mget', () => cache.mget(['k'])],
+  ['getOrSet', () => cache.getOrSet('k', () => 2)],
+])('hits of a near cache by %s let timers run', async (_, call) => {
+  await cache.set('k', 1)
+  await cache.get('k')
+  let timers = 0
+  const timer = setInterval(() => timers++, 1)
+  for (let made = 0; timers < 5 && made < 3_000_000; made++) await call()
+  clearInterval(timer)
+  expect(timers).toBeGreaterThanOrEqual(5)
+})
+
+it('a near cache takes no memory for entries that it does not hold, and keeps its limit', async () => {
+  const before = process.memoryUsage().arrayBuffers
+  await using large = await connect({
+    nodes: ['127.0.0.1:1'],
+    lazy: true,
+    nearCache: { maxEntries: 10_000_000 },
+  })
+  expect(large.peek('k')).toBeUndefined()
+  expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(20e6)
+  await using small = await connect({
+    ...PATIENT,
+    embedded: { memory: '16mb' },
+    nearCache: { maxEntries: 2, maxStaleness: '1m' },
+  })
+  await small.mset({ a: 1, b: 2, c: 3 })
+  for (const key of ['a', 'b', 'c']) await small.get(key)
+  expect(['a', 'b', 'c'].map((key) => small.peek(key))).toEqual([undefined, 2, 3])
+})
+
+describe('close with drain', () => {
+  it('waits for writes, loads, locks and calls of several steps', async () => {
+    const entries = Array.from({ length: 3000 }, (_, i) => [`k${i}`, i] as const)
+    const calls = Promise.all([
+      cache.set('k', 1),
+      cache.mset(entries).then(() => cache.invalidate('pattern', 'k1*')),
+      cache.getOrSet('slow', () => sleep(100).then(() => cache.get('k'))),
+      cache.withLock('lock', () => sleep(150, 'done')),
+    ])
+    await cache.watch('k')
+    await cache.close({ drain: true, timeout: '1h' })
+    expect((await calls).slice(2)).toEqual([1, 'done'])
+    expect(cache.status).toBe('closed')
+  })
+
+  it('ends at its timeout', async () => {
+    void cache.getOrSet('k', () => new Promise(() => {})).catch(() => {})
+    await cache.close({ drain: true, timeout: 50 })
+    expect(cache.status).toBe('closed')
+  })
+})
