@@ -31,5 +31,6 @@ HEALTHCHECK --interval=5s --timeout=4s --start-period=20s --retries=3 \
   CMD node scripts/healthcheck.mjs "${RINGCACHE_ADDRESS:-$(hostname):7401}"
 # SIGTERM stops the node in order; give it more time than it takes itself (5 s).
 STOPSIGNAL SIGTERM
-ENTRYPOINT ["node", "dist/cli/main.js"]
+# The young generation of Node.js 24 would take up to 128 MB of memory.limit.
+ENTRYPOINT ["node", "--max-semi-space-size=16", "dist/cli/main.js"]
 CMD ["start", "--config", "/etc/ringcache/cluster.yaml", "--node", "node1"]

@@ -22,6 +22,8 @@ export async function startNodes(firstPort: number, limitsBytes: readonly number
         const regions = { sessions: { size: '8mb' } }
         writeFileSync(file, JSON.stringify({ nodes, regions, memory: { limit }, log: { level: 'warn' } }))
         return [
+          // As the launcher and the container image.
+          '--max-semi-space-size=16',
           join(THIS_BUILD, 'dist', 'cli', 'main.js'),
           'start',
           '--config',

@@ -68,6 +68,8 @@ export class ChaosNode {
     const { network, main, configFile, logFile, clock, id } = this.#options
     mkdirSync(this.dataDir, { recursive: true })
     const { command, args, env } = network.launch(id, process.execPath, [
+      // As the launcher and the container image.
+      '--max-semi-space-size=16',
       ...[main, 'start', '--config', configFile, '--node', id],
     ])
     appendFileSync(logFile, `--- started at ${new Date().toISOString()}\n`)
