@@ -3,9 +3,9 @@ import { connect } from '../../src/client/connect.ts'
 import { compareVersions } from '../../src/kernel/ids.ts'
 import { runCommand } from '../support/backup/command.ts'
 import { startNodeProcesses } from '../support/node-processes.ts'
-import { WriteLoad } from '../support/write-load.ts'
-import { isFull, sized } from '../support/test-size.ts'
 import { PATIENT } from '../support/patience.ts'
+import { isFull, sized } from '../support/test-size.ts'
+import { WriteLoad } from '../support/write-load.ts'
 
 const OPTIONS = { replication: { partitions: 64 } }
 

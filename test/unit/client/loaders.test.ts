@@ -19,7 +19,7 @@ afterEach(() => {
 
 const run = <T>(promise: Promise<T>): Promise<T> => cluster.run(promise)
 const later = <T>(ms: number, value: T) =>
-  new Promise<T>((resolve) => cluster.time.later(ms, () => resolve(value)))
+  new Promise<T>((resolve) => cluster.time.after(ms, () => resolve(value)))
 const refusal = (text: string) => ({ code: 'INVALID_ARGUMENT', message: expect.stringContaining(text) })
 
 async function stale(value: unknown): Promise<void> {
