@@ -25,10 +25,23 @@ const patterns: Kind<readonly string[]> = {
   allowed: 'a list of channels, or beginnings of channels followed by *',
   example: 'such as [news:*]',
   text: false,
-  parse: (value) =>
-    Array.isArray(value) && value.length > 0 && value.every((one) => typeof one === 'string' && one !== '')
-      ? (value as string[])
-      : undefined,
+  parse: textsIn,
+}
+
+/** Identity providers and certificates name roles in their own ways. */
+const roles: Kind<readonly string[]> = {
+  allowed: 'a list of roles',
+  example: "such as [web, 'read:cache']",
+  text: false,
+  parse: textsIn,
+}
+
+function textsIn(value: unknown): readonly string[] | undefined {
+  return Array.isArray(value) &&
+    value.length > 0 &&
+    value.every((one) => typeof one === 'string' && one !== '')
+    ? (value as string[])
+    : undefined
 }
 
 const permissions: Kind<readonly Permission[]> = {
@@ -55,7 +68,7 @@ const rule: Schema<AccessSection> = section({
     'What it allows. `monitor` shows status, metrics and events, `admin` changes the cluster; both hold for the whole cluster.',
   ),
   roles: required(
-    names,
+    roles,
     'Who may do it: callers with one of these roles. `admin` may do everything without a rule.',
   ),
 })

@@ -12,3 +12,10 @@ it('rules of access need callers with credentials', () => {
   const config = parseClusterConfig(`${RULES}tls: {}\n`, 'c.yaml', SURROUNDINGS)
   expect(config.access).toHaveLength(1)
 })
+
+it('a rule takes roles as identity providers name them, and warns of an unknown region', () => {
+  const text = RULES.replace('[web]', "['system:serviceaccount:shop:web'], regions: [default, carts]")
+  const { access, warnings } = parseClusterConfig(`${text}tls: {}\n`, 'c.yaml', SURROUNDINGS)
+  expect(access[0]?.roles).toEqual(['system:serviceaccount:shop:web'])
+  expect(warnings).toEqual([expect.stringContaining('"carts", which is not in `regions`')])
+})
