@@ -6,6 +6,7 @@ import { createReadStream } from 'node:fs'
 import { homedir, totalmem } from 'node:os'
 import { basename, dirname, join, resolve } from 'node:path'
 import { CacheError } from '../kernel/errors.ts'
+import { isPemInPlace } from '../kernel/secret-places.ts'
 import { withAuthPaths } from './auth.ts'
 import { type ClusterConfig, complete } from './cluster-config.ts'
 import { contradictions } from './contradictions.ts'
@@ -152,6 +153,7 @@ function lineOf(problem: Problem, source: Source): string {
 function withPaths(config: ClusterConfig, change: (path: string) => string): ClusterConfig {
   const { nodes, backup, auth, tls, audit, encryption } = config
   const storage = backup?.storage
+  const file = (path: string): string => (isPemInPlace(path) ? path : change(path))
   return {
     ...config,
     nodes: nodes.map((node) => ({
@@ -159,7 +161,7 @@ function withPaths(config: ClusterConfig, change: (path: string) => string): Clu
       dataDir: node.dataDir === undefined ? undefined : change(node.dataDir),
     })),
     auth: withAuthPaths(auth, change),
-    ...(tls && { tls: { ...tls, ca: change(tls.ca), cert: change(tls.cert), key: change(tls.key) } }),
+    ...(tls && { tls: { ...tls, ca: file(tls.ca), cert: file(tls.cert), key: file(tls.key) } }),
     ...(audit?.folder === undefined ? {} : { audit: { ...audit, folder: change(audit.folder) } }),
     ...(encryption && { encryption: withKeyPaths(encryption, change) }),
     ...(storage?.type === 'directory'

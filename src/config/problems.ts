@@ -1,5 +1,6 @@
 /** Mistakes in a configuration, and the messages that name them. */
 
+import { shownPath } from '../kernel/secret-places.ts'
 import { misleadingCharacter, visible } from './characters.ts'
 import { closest } from './corrections.ts'
 
@@ -37,21 +38,37 @@ export interface Written {
 }
 
 const FOUND_LENGTH_MAX = 60
+/** So many characters in a row count as a part of a text. Only its beginning is looked at. */
+const PART_LENGTH = 8
+const PARTS_END = 1024
 /** No option begins so, but what follows a comma in a cron expression does. Between braces, a comma ends a value. */
 const REST_OF_VALUE = /^[\d*]/
 /** A user name and password, as in `http://me:secret@host`. */
 const CREDENTIALS = /^((?:[a-z][a-z\d+.-]*:\/\/)?).*:.*@/i
+/** Sections in which a misplaced text may be a secret. */
+const WITH_SECRETS: readonly unknown[] = ['auth', 'encryption', 'tls']
 
 export function problemText(problem: Problem, written: Written): string {
   const { path, found, message, hint = '', needsQuotes, concealed } = problem
-  const name = pathText(path)
+  const isSecret = (text: unknown): text is string =>
+    WITH_SECRETS.includes(path[0]) && typeof text === 'string' && shownPath(text) !== text
+  const name = pathText(path.map((step) => (isSecret(step) ? '…' : step)))
   if (written.variable !== undefined && (found !== undefined || concealed !== undefined))
     return `${name} is ${written.variable}, whose value does not fit${concealed ?? message}`
+  if (isSecret(found))
+    return `${name} is a text that is not shown, as it may be a secret${message}${repeats(hint, found) ? '' : hint}`
   if (needsQuotes === true) {
     const text = written.plain ?? String(found)
     return `${name} is ${text}${message}. Put it in quotes: '${text}'`
   }
   return `${name}${found === undefined ? '' : ` is ${foundText(found)}`}${message}${hint}`
+}
+
+/** Whether the message has a part of the text. */
+export function repeats(message: string, text: string): boolean {
+  for (let at = 0; at + PART_LENGTH <= Math.min(text.length, PARTS_END); at++)
+    if (message.includes(text.slice(at, at + PART_LENGTH))) return true
+  return false
 }
 
 /** Formats a path, such as `nodes[0].address`; the empty path is the file itself. */

@@ -19,7 +19,7 @@ import {
 } from 'yaml'
 import type { DecodedText } from './encoding.ts'
 import { AMBIGUOUS_NUMBER } from './kinds.ts'
-import type { OptionPath, Written } from './problems.ts'
+import { type OptionPath, repeats, type Written } from './problems.ts'
 import { type SyntaxMistake, syntaxMistakes } from './syntax.ts'
 import { substitute, type Variables } from './variables.ts'
 
@@ -33,6 +33,8 @@ export interface Source {
 /** Most uses of an anchor, so that a small file cannot expand to a huge value. */
 const ALIASES_MAX = 10_000
 const LOST = '\ufffd'
+/** The value of an option for a secret, unless it is a variable. */
+const SECRET_VALUE = /\b(?:secret|previousSecret|secretFile|hash)["']?:(?!\s*["']?\$\{\w+[}:])(.*)/
 
 /** A source for an object built by a program; positions are only its name. */
 export function objectSource(value: unknown, name: string): Source {
@@ -78,7 +80,15 @@ export function yamlSource(
     locate: (path, atKey = false) => place(find(document, path, atKey).offset),
     written: (path) => written(find(document, path, false).node, original),
   }
-  return { source, mistakes: mistakes.map(({ offset, message }) => `${place(offset)}: ${message}`) }
+  return { source, mistakes: mistakes.map((one) => `${place(one.offset)}: ${withoutSecret(one, text)}`) }
+}
+
+/** Messages about syntax quote the file. */
+function withoutSecret({ offset, message }: SyntaxMistake, text: string): string {
+  const [line = ''] = text.slice(text.lastIndexOf('\n', offset - 1) + 1).split('\n', 1)
+  const [, value = ''] = SECRET_VALUE.exec(line) ?? []
+  if (!repeats(message, value.replace(/\s#.*/, ''))) return message
+  return "this line can't be read, and is not shown, as it has a secret. Put the secret in single quotes, or into a variable"
 }
 
 /** Letters of a legacy code page do no harm in comments. */

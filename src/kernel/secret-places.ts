@@ -13,6 +13,11 @@ export function shownPath(path: string): string {
   return last.length <= LAST_PART_MAX && !RANDOM.test(path) ? path : HIDDEN
 }
 
+/** Whether PEM stands in place of a path: as it is, in base64, or without its first and last line. */
+export function isPemInPlace(path: string): boolean {
+  return /-----BEGIN |LS0tLS1CRUdJTi|(?:[A-Za-z0-9+/=]\s*){160}/.test(path)
+}
+
 /** The name of an environment variable, unless it may be a key. */
 export function shownVariable(name: string): string {
   return /^(?:[A-Z_][A-Z0-9]{0,19}|[a-z_]{1,20})(?:_[A-Za-z0-9]{1,20})*$/.test(name)

@@ -16,6 +16,7 @@ import {
 } from '../../adapters/tls/authority.ts'
 import { certificatesOf, type TlsConfig } from '../../config/tls.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import { isPemInPlace } from '../../kernel/secret-places.ts'
 import { shownText } from '../shown-text.ts'
 
 export interface Issued {
@@ -34,8 +35,14 @@ export class CertificateStore {
   readonly #tls: TlsConfig
   readonly #replaces: boolean
 
-  /** @param replaces whether existing files may be overwritten */
+  /**
+   * @param replaces whether existing files may be overwritten
+   * @throws CacheError CONFIGURATION when the configuration has PEM in place of a path
+   */
   constructor(tls: TlsConfig, replaces: boolean) {
+    const inPlace = (['ca', 'cert', 'key'] as const).find((name) => isPemInPlace(tls[name]))
+    if (inPlace !== undefined)
+      throw configuration(`tls.${inPlace} holds PEM, and this command writes files: give a path there`)
     this.#tls = tls
     this.#replaces = replaces
   }

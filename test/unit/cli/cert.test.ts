@@ -42,6 +42,16 @@ describe('ringcache cert', () => {
   const certificate = (name: string): X509Certificate =>
     new X509Certificate(readFileSync(join(folder, 'certs', `${name}.crt`)))
 
+  it('takes PEM in the configuration for no path', async () => {
+    const pem = '-----BEGIN PRIVATE KEY-----\nMIGH//AgEA\n-----END PRIVATE KEY-----\n'
+    for (const key of [pem, Buffer.from(pem).toString('base64'), 'MIGH/AgEA'.repeat(20)]) {
+      writeFileSync(config, `${CONFIG}tls: { clients: required, key: ${JSON.stringify(key)} }\n`)
+      expect((await loadClusterConfig(config)).tls?.key).toBe(key)
+      await expect(run('init')).rejects.toThrow(/^tls\.key holds PEM, .* give a path there$/)
+      expect(readdirSync(folder)).toEqual(['cluster.yaml'])
+    }
+  })
+
   it('makes a cluster secure that could not listen beyond its machine before', async () => {
     await expect(loadClusterConfig(config)).rejects.toThrow(/beyond the loopback interface/)
     expect(await run('init')).toContain('has a new section `tls` at its end')

@@ -51,3 +51,21 @@ describe('the secret of the cluster in the configuration', () => {
     }
   })
 })
+
+describe('a secret in the wrong place or form', () => {
+  const KEY = 'Zq8Xr1xT0bWaa9Lku2Pq7mNcD4eFgH5iJkL6wwYYuu1'
+  it.each([
+    `encryption: k1:${KEY}=`,
+    `encryption: { variable: 'k1:${KEY}=' }`,
+    `encryption: { file: keys, module: 'k1:${KEY}=' }`,
+    `encryption: { k1:${KEY}= }`,
+    `auth:\n  secret:${KEY}`,
+    `auth: { tokens: [rct_${KEY}] }`,
+    `auth: { jwt: ${KEY} }`,
+    `auth: { secret: ab,${KEY} }`,
+    ...['@', '*', '!', '|', '>', '%', 'a: ', '${'].map((start) => `auth:\n  secret: ${start}${KEY}`),
+  ])('is in no message: %j', (text) => {
+    expect(mistake(text)).toMatch(/^c\.yaml:\d+:\d+: /)
+    expect(mistake(text)).not.toContain(KEY.slice(4, 12))
+  })
+})
