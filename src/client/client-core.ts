@@ -315,7 +315,7 @@ export class ClientCore implements CallServices {
     // A call of several steps is idle for a turn between two of them.
     for (let idle = 0; idle < DRAIN_LOOKS && this.#closed === undefined && clock.monotonicMs() < untilMs; ) {
       await new Promise<void>((resolve) => scheduler.after(1, resolve))
-      idle = this.pending.isIdle ? idle + 1 : 0
+      idle = this.pending.isIdle && this.ownWaits.isIdle ? idle + 1 : 0
     }
     processHold?.release()
     return this.close()

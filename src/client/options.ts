@@ -26,7 +26,6 @@ const COMPRESSION_THRESHOLD_BYTES = 1024
 /** Longest timeout of a call, in milliseconds. Nodes keep the outcome of a write twice as long. */
 const TIMEOUT_MAX_MS = 30_000
 
-/** Options of every call. */
 export interface CloseOptions {
   /** Waits for the calls that are under way before it closes. Default false. */
   readonly drain?: boolean
@@ -34,6 +33,7 @@ export interface CloseOptions {
   readonly timeout?: Duration
 }
 
+/** Options of every call. */
 export interface CallOptions {
   /** Time limit of the call, including retries. Default: the client's `timeout` (2 s). At most 30 s. */
   readonly timeout?: Duration

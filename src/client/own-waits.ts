@@ -12,6 +12,8 @@ export class OwnWaits {
   readonly #clusterId: () => string
   /** Stands for the cluster until that is known. */
   readonly #number = ++clients
+  #running = 0
+  readonly #ended = (): void => void this.#running--
 
   /** @param graph undefined: nothing is found */
   constructor(graph: WaitGraph | undefined, clusterId: () => string) {
@@ -22,7 +24,15 @@ export class OwnWaits {
   /** Runs a function of the application that others wait for. */
   run<T>(held: Held, region: RegionHandle, keys: readonly string[], task: () => Promise<T>): Promise<T> {
     const names = [String(this.#number), ...keys.map((key) => this.#nameOf(held, region, key))]
-    return this.#graph === undefined ? task() : this.#graph.run(names, task)
+    const end = this.#graph === undefined ? task() : this.#graph.run(names, task)
+    this.#running++
+    end.then(this.#ended, this.#ended)
+    return end
+  }
+
+  /** Whether no such function runs, also none that has outlived its call. */
+  get isIdle(): boolean {
+    return this.#running === 0
   }
 
   /** @returns what ends the wait */

@@ -6,6 +6,7 @@
  * each has waited for `connectTimeout`.
  */
 
+import { inSharedContext } from '../adapters/system/async-context.ts'
 import type { Cache } from '../client/cache.ts'
 import type { PlaceOptions } from '../client/connect.ts'
 import type { ConnectOptions } from '../client/options.ts'
@@ -43,7 +44,8 @@ export class CacheSource {
   async cache(): Promise<Cache> {
     if (isCache(this.#from)) return this.#from
     if (this.#closed) throw new CacheError('CLOSED', 'the cache of this integration was closed')
-    this.#opening ??= this.#open(this.#from)
+    // The client is loaded only now, and must not take the async context of the first request for that of all.
+    this.#opening ??= inSharedContext((options) => this.#open(options), this.#from)
     return this.#opening
   }
 

@@ -19,7 +19,7 @@ import { parseGraceMs } from '../options.ts'
 import { FetchCall, type Fetched } from './fetch-call.ts'
 import { LeaseCall } from './lease-call.ts'
 import { copierOf, failed, forOther, type LoadEnd } from './load-end.ts'
-import { isRefreshDue } from './load-options.ts'
+import { isRefreshDue, type LoadSettings } from './load-options.ts'
 import { type LoadCall, LoadRun } from './load-run.ts'
 import { KeyMap, type LoadServices } from './load-services.ts'
 
@@ -260,7 +260,7 @@ export class GetOrSet {
 
   /** A load failed whose caller got another value. */
   #failedBehind({ region, key, settings }: LoadCall, end: LoadEnd): void {
-    if (!end.isFailed || end.isAborted) return
+    if (!isReported(end, settings)) return
     const { clock, report } = this.#services
     if (settings.acceptsStale) this.#backoffMs.set(region, key, clock.monotonicMs() + settings.backoffMs)
     report(key, end.error)
@@ -336,13 +336,18 @@ export class GetOrSet {
       .then(async ({ kind, token, entry: previous }) => {
         if (kind !== 'granted') return
         const end = await this.#start(call, token, previous).end
-        if (!end.isFailed || end.isAborted) return
+        if (!isReported(end, settings)) return
         this.#refreshMs.set(region, key, this.#services.clock.monotonicMs() + settings.backoffMs)
         report(key, end.error)
       })
       // The entry is fresh: the next call tries again.
       .catch(() => {})
   }
+}
+
+/** Whether a load in the background counts as failed. An `AbortError` alone may come from a time limit of the loader. */
+function isReported({ isFailed, isAborted }: LoadEnd, { options }: LoadSettings): boolean {
+  return isFailed && !(isAborted && options.signal?.aborted === true)
 }
 
 /** The end of a call that waited for other loads, so that its own would take too long. */

@@ -72,6 +72,16 @@ describe('a load', () => {
     expect(await run(cache.get('k'))).toBe('slow')
   })
 
+  it('that ends by a time limit of its own is reported, and not tried again at once', async () => {
+    await stale('old')
+    const failed = vi.fn()
+    cache.on('loaderError', failed)
+    const load = vi.fn(() => Promise.reject(AbortSignal.abort().reason))
+    for (let i = 0; i < 3; i++) expect(await run(cache.getOrSet('k', load, { grace: '1h' }))).toBe('old')
+    await cluster.time.advance(10)
+    expect([load.mock.calls.length, failed.mock.calls.length]).toEqual([1, 1])
+  })
+
   it('that hangs holds up the others of its process for 30 s only', async () => {
     void cache.getOrSet('k', () => new Promise(() => {}))
     await cluster.time.advance(5000)

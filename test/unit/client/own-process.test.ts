@@ -2,7 +2,7 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
 import { PATIENT, until } from '../../support/patience.ts'
@@ -88,6 +88,20 @@ it('callbacks run in the async context of their own request, or of none', async 
   })
 })
 
+it('the request in which an integration loads the client does not lend its context to callbacks', async () => {
+  vi.resetModules()
+  const { CacheSource } = await import('../../../src/integrations/cache-source.ts')
+  const request = new AsyncLocalStorage<string>()
+  await using own = await request.run('first', () =>
+    new CacheSource({ ...PATIENT, embedded: { memory: '16mb' } }, 'a test').cache(),
+  )
+  const seen: (string | undefined)[] = []
+  await own.subscribe('news', () => seen.push(request.getStore()))
+  await own.publish('news', 1)
+  await until(() => seen.length > 0)
+  expect(seen).toEqual([undefined])
+})
+
 it.each<[string, () => Promise<unknown>]>([
   ['get', () => cache.get('k')],
   ['get with options', () => cache.get('k', { timeout: '30s' })],
@@ -136,6 +150,15 @@ describe('close with drain', () => {
     await cache.close({ drain: true, timeout: '1h' })
     expect((await calls).slice(2)).toEqual([1, 'done'])
     expect(cache.status).toBe('closed')
+  })
+
+  it('waits for a loader whose caller got the stale entry', async () => {
+    await cache.set('k', 'old', { grace: '1h' })
+    await cache.delete('k', { mode: 'stale' })
+    const load = vi.fn(() => sleep(300, 'new'))
+    await cache.getOrSet('k', load, { grace: '1h', softTimeout: 1 })
+    await cache.close({ drain: true, timeout: '1h' })
+    expect(load).toHaveResolvedWith('new')
   })
 
   it('ends at its timeout', async () => {
