@@ -231,7 +231,9 @@ async function textOf(source: string): Promise<string> {
 /** The certificates among the blocks, at least one. */
 function certificatesIn(blocks: readonly PemBlock[] | undefined, name: string): X509Certificate[] {
   if (blocks === undefined)
-    throw wrong(`${name} is incomplete: a certificate lacks its last line (-----END CERTIFICATE-----)`)
+    throw wrong(
+      `${name} holds no certificate, or one that is incomplete: -----END CERTIFICATE----- is missing`,
+    )
   const found = blocks.filter(({ label }) => label === 'CERTIFICATE')
   if (found.length === 0) throw wrong(`${name} holds no certificate in PEM (-----BEGIN CERTIFICATE-----)`)
   return found.map(({ text }, i) => {

@@ -21,7 +21,17 @@ export function wrap<A extends readonly unknown[], T>(
   return function (this: unknown, ...args: A): Promise<T> {
     try {
       const made = checked(keyOf.apply(this, [...args] as never))
-      return cache.getOrSet<T>(made, () => Reflect.apply(load, this, args), own as GetOrSetOptions<T>)
+      const loadLater = (): T | Promise<T> => {
+        // The caller may have changed an argument since.
+        if (typeof key === 'function' && hasObjects(args) && key.apply(this, [...args] as never) !== made)
+          throw new CacheError(
+            'INVALID_ARGUMENT',
+            `an argument of a wrapped function was changed after the call, and its key is no longer ${quoteKey(made)}: pass a copy`,
+            { key: made },
+          )
+        return Reflect.apply(load, this, args)
+      }
+      return cache.getOrSet<T>(made, loadLater, own as GetOrSetOptions<T>)
     } catch (error) {
       return Promise.reject(error)
     }
@@ -46,6 +56,10 @@ function fixedKey<A extends readonly unknown[]>(key: string, parameters: number)
     }
     return key
   }
+}
+
+function hasObjects(args: readonly unknown[]): boolean {
+  return !args.every(isImmutable)
 }
 
 function checked(key: string): string {

@@ -1,5 +1,6 @@
 /**
- * The rate limits on one key: a state for each algorithm and window, because a state means nothing under another one.
+ * The rate limits on one key: a state for each algorithm and window, because a state means nothing under another one. A block
+ * holds for the whole key, and refusals are counted for each window.
  *
  *     one     := LIMIT_MARK:u32 algorithm:u8 …                        a LimitState; its window is not known
  *     several := LIMIT_MARK:u32 0xff (windowMs:varint one:blob)*      from feature level 7 on
@@ -60,6 +61,11 @@ export class KeyLimits {
         `the key has ${LIMITS_MAX} rate limits with other windows or algorithms: give each limit a key of its own`,
       )
     const limit = own ?? { windowMs, state: new LimitState() }
+    for (const other of others)
+      limit.state.blockedUntilMs = Math.max(limit.state.blockedUntilMs, other.state.blockedUntilMs)
+    const last = this.#limits.findLast((one) => one.windowMs === windowMs)?.state ?? limit.state
+    limit.state.refused = last.refused
+    limit.state.refusedSinceMs = last.refusedSinceMs
     this.#limits = [...others, limit]
     return limit.state.decide(call, nowMs)
   }

@@ -96,7 +96,7 @@ describe('a function', () => {
       'two words',
       7,
       undefined,
-      'x'.repeat(9000),
+      'x'.repeat(33_000),
       { token: 't', expiresAt: Number.NaN },
     ]) {
       const { time, credentials, failures } = bench(() => given as string)

@@ -144,6 +144,15 @@ describe('a wrapped function', () => {
     ])
   })
 
+  it('is not called with an argument that no longer fits the key', async () => {
+    const find = cache.wrap(({ id }: { id: number }) => id, { key: ({ id }) => `user:${id}` })
+    const query = { id: 1 }
+    const found = find(query)
+    query.id = 2
+    await expect(run(found)).rejects.toMatchObject(refusal('was changed after the call'))
+    expect(await run(cache.keys())).toEqual([])
+  })
+
   it('does not answer other arguments under one key', async () => {
     const fixed = cache.wrap((id: number) => id, { key: 'user' })
     expect([await run(fixed(1)), await run(fixed(1))]).toEqual([1, 1])

@@ -99,7 +99,7 @@ describe('a HELLO', () => {
   it('with a name or token that is too long is refused', () => {
     for (const long of [
       { clientName: 'x'.repeat(129) },
-      { token: 'x'.repeat(8193) },
+      { token: 'x'.repeat(32_769) },
       { clusterId: 'x'.repeat(65) },
     ]) {
       const message = encodeHello({ ...HELLO, ...long })
