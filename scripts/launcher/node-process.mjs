@@ -31,7 +31,15 @@ export async function startNode(cluster, node, { tied = false } = {}) {
   fs.mkdirSync(path.dirname(node.logFile), { recursive: true })
   const log = fs.openSync(node.logFile, 'a')
   // The young generation of Node.js 24 would take up to 128 MB of memory.limit.
-  const command = ['--max-semi-space-size=16', MAIN, 'start', '--config', cluster.configFile, '--node', node.id]
+  const command = [
+    '--max-semi-space-size=16',
+    MAIN,
+    'start',
+    '--config',
+    cluster.configFile,
+    '--node',
+    node.id,
+  ]
   const child = spawn(process.execPath, command, {
     cwd: path.dirname(cluster.configFile),
     // The IPC channel of a tied child closes when its parent ends, for whatever reason. A separate process group keeps
