@@ -38,7 +38,9 @@ export async function openCache(nodes: readonly string[]): Promise<ShopCache> {
     invalidate: (tag) => pages.invalidateTags(tag),
     admit: (client) =>
       limits.rateLimit(client, { limit: REQUESTS_PER_MINUTE, window: '1m', whenUnavailable: 'allow' }),
-    withLock: (name, work) => pages.withLock(name, ({ fencingToken }) => work(fencingToken)),
+    // On a busy machine the queue for a popular product can take longer than the default of 10 s.
+    withLock: (name, work) =>
+      pages.withLock(name, ({ fencingToken }) => work(fencingToken), { waitTimeout: '25s' }),
     close: () => pages.close(),
   }
 }
