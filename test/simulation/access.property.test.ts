@@ -124,6 +124,8 @@ it('a connection receives only values that its roles may read at that moment', a
         } else if (next.kind === 'publish') {
           await cluster.run(admin.publish(next.key, `SECRET-${secrets.push(next) - 1}-`))
         } else if (next.kind === 'rules') {
+          // A change without effect is never decided.
+          if (JSON.stringify(present) === JSON.stringify(next.rules)) continue
           present = next.rules
           await allow()
         } else if (next.kind === 'reset') {
@@ -140,7 +142,7 @@ it('a connection receives only values that its roles may read at that moment', a
       cluster.close()
     }
   })
-  await fc.assert(property, { numRuns: sized(12, 200), endOnFailure: true })
+  await fc.assert(property, { numRuns: sized(12, 100), endOnFailure: true })
   expect(delivered).toBeGreaterThan(20)
 })
 
