@@ -39,7 +39,7 @@ const REFUSALS = new Set(['PROTOCOL_ERROR', 'WRONG_CLUSTER', 'CONFIGURATION', 'V
 const encoder = new TextEncoder()
 
 describe('a node whose peers send hostile frames', () => {
-  it(`holds out against ${FRAMES} of them`, { timeout: 240_000 }, async () => {
+  it(`holds out against ${FRAMES} of them`, async () => {
     const random = new SeededRandom(SEED)
     const witness = new LogWitness()
     const node = await LoneNode.serving({ memoryLimitBytes: 256 * 1024 * 1024 }, witness.log)

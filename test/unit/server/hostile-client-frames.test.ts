@@ -28,7 +28,7 @@ interface Hostile {
 }
 
 describe('a node that is sent hostile frames', () => {
-  it(`goes on as if nothing were, after ${FRAMES} of them`, { timeout: 240_000 }, async () => {
+  it(`goes on as if nothing were, after ${FRAMES} of them`, async () => {
     const random = new SeededRandom(SEED)
     const witness = new LogWitness()
     const cluster = new TestCluster({
