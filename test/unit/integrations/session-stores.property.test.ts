@@ -82,5 +82,8 @@ it('behaves as the MemoryStore for requests that follow each other', async () =>
       expect(await cluster.run(ours(actions))).toEqual(await theirs(actions))
     }
   })
-  await fc.assert(property, { numRuns: sized(30, 300) }).finally(() => cluster.close())
+  // Only `touch` keeps it alive beyond its first expiry, and then a request saves it.
+  const touched = [['count'], [], [], ['save']].map((actions) => ({ afterSeconds: 20, actions }))
+  const examples = [[{ rolling: true, resave: false, saveUninitialized: false }, touched]] as never
+  await fc.assert(property, { numRuns: sized(30, 300), examples }).finally(() => cluster.close())
 })
