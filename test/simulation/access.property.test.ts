@@ -142,7 +142,7 @@ it('a connection receives only values that its roles may read at that moment', a
       cluster.close()
     }
   })
-  await fc.assert(property, { numRuns: sized(12, 100), endOnFailure: true })
+  await fc.assert(property, { numRuns: sized(12, 200), endOnFailure: true })
   expect(delivered).toBeGreaterThan(20)
 })
 
