@@ -1,5 +1,5 @@
 /**
- * Which layer may import which (docs/architecture.md). `LAYERS` is the whole law: a layer that is not listed beside
+ * Which layer may import which (docs/internals/architecture.md). `LAYERS` is the whole law: a layer that is not listed beside
  * another may not import it. scripts/check/layers.ts runs it and makes sure that it has seen every file.
  */
 

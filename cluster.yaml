@@ -1,5 +1,5 @@
 # A cluster of three nodes on this machine: `npm start` runs it.
-# Every option, its range and its default: docs/configuration.md
+# Every option, its range and its default: docs/reference/configuration.md
 
 name: ringcache
 

@@ -5,7 +5,7 @@
 
 import { parseArgs } from 'node:util'
 import type { Cache } from '../src/client/cache.ts'
-import type { ConnectOptions } from '../src/client/options.ts'
+import type { ConnectOptions } from '../src/client/options/client-options.ts'
 import { fromDist } from '../test/chaos/client/topology-watch.ts'
 import { THIS_BUILD } from './peers/build.ts'
 import { missingRingcache, startRingcache } from './peers/servers/ringcache.ts'

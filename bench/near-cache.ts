@@ -7,7 +7,7 @@
 
 import { parseArgs } from 'node:util'
 import type { Cache } from '../src/client/cache.ts'
-import type { ConnectOptions } from '../src/client/options.ts'
+import type { ConnectOptions } from '../src/client/options/client-options.ts'
 import { fromDist } from '../test/chaos/client/topology-watch.ts'
 import { runCommand, UsageError, wholeNumberOf } from './command.ts'
 import { type Reader, SUBJECTS } from './near-cache/subjects.ts'

@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- peers`: compares ringcache with Redis and memcached, using the clients of Node.js applications, the
- * same work and the same values, one peer at a time (docs/benchmarks.md describes the method and the rows).
+ * same work and the same values, one peer at a time (docs/reference/benchmarks.md describes the method and the rows).
  *
  * The servers of all peers start once, and are idle while others are measured. Each cell (workload, concurrency) is
  * measured for every peer before the next cell, first in one order, then in reverse, so that drift of the machine

@@ -1,5 +1,5 @@
 # The cluster that compose.yaml runs. Addresses are the names of the containers in their network.
-# Every option, its range and its default: docs/configuration.md
+# Every option, its range and its default: docs/reference/configuration.md
 
 name: ringcache
 

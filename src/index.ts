@@ -1,7 +1,7 @@
 /** ringcache: what applications import. */
 
-export type { Atomic, AtomicExpectation, AtomicResult, RefusedBy } from './client/atomic.ts'
-export type { Batch, BatchResult } from './client/batch.ts'
+export type { Atomic, AtomicExpectation, AtomicResult, RefusedBy } from './client/operations/atomic.ts'
+export type { Batch, BatchResult } from './client/operations/batch.ts'
 export type { Cache } from './client/cache.ts'
 export type { Count } from './client/calls/answer.ts'
 export type { RetryPolicy } from './client/calls/retry.ts'
@@ -9,11 +9,11 @@ export type { SetResult } from './client/calls/write-call.ts'
 export type { Serializer } from './client/codecs/value-codec.ts'
 export { connect } from './client/connect.ts'
 export type { GivenToken, TokenSource } from './client/connection/credentials.ts'
-export type { ConnectionEvent, ConnectionState, LoaderError, NotStored } from './client/connection-status.ts'
-export type { EmbeddedOptions, EmbeddedRegion } from './client/embedded.ts'
-export type { EncryptionOptions } from './client/encryption.ts'
-export type { AccessControl, Entry } from './client/entry.ts'
-export type { InvalidationStrategy } from './client/invalidation.ts'
+export type { ConnectionEvent, ConnectionState, LoaderError, NotStored } from './client/connection/connection-status.ts'
+export type { EmbeddedOptions, EmbeddedRegion } from './client/options/embedded.ts'
+export type { EncryptionOptions } from './client/options/encryption.ts'
+export type { AccessControl, Entry } from './client/operations/entry.ts'
+export type { InvalidationStrategy } from './client/searches/invalidation.ts'
 export type {
   GetOrSetOptions,
   Loader,
@@ -41,13 +41,13 @@ export type {
   SetOptions,
   VersionCondition,
   WriteOptions,
-} from './client/options.ts'
-export type { RateLimitOptions, RateLimitResult } from './client/rate-limit.ts'
+} from './client/options/client-options.ts'
+export type { RateLimitOptions, RateLimitResult } from './client/operations/rate-limit.ts'
 export type { ReencryptOptions, ReencryptProgress } from './client/reencryption/reencryption.ts'
-export type { Scan } from './client/scan.ts'
-export type { NodeStats, Stats } from './client/stats.ts'
-export type { InvalidateTagsOptions } from './client/tag-invalidation.ts'
-export type { TlsOptions } from './client/tls-options.ts'
+export type { Scan } from './client/searches/scan.ts'
+export type { NodeStats, Stats } from './client/operations/stats.ts'
+export type { InvalidateTagsOptions } from './client/searches/tag-invalidation.ts'
+export type { TlsOptions } from './client/options/tls-options.ts'
 export type { Change, KeyPattern, Watch, WatchOptions } from './client/watching/watch.ts'
 export { CacheError, type ErrorCode } from './kernel/errors.ts'
 export { compareVersions, type Version } from './kernel/ids.ts'

@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ConnectOptions } from '../../src/client/options.ts'
+import type { ConnectOptions } from '../../src/client/options/client-options.ts'
 import { codeOf } from '../../test/chaos/client/ledger.ts'
 import type { Samples } from '../../test/chaos/client/messages.ts'
 import { type CallOutcome, OpenLoop, type OpenLoopCall } from '../../test/chaos/client/open-loop.ts'

@@ -6,7 +6,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cache } from '../../src/client/cache.ts'
-import type { ConnectOptions } from '../../src/client/options.ts'
+import type { ConnectOptions } from '../../src/client/options/client-options.ts'
 import { SeededRandom, uniform } from '../../src/kernel/random.ts'
 import { codeOf } from '../../test/chaos/client/ledger.ts'
 import { fromDist } from '../../test/chaos/client/topology-watch.ts'

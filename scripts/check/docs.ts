@@ -9,7 +9,7 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { ERROR_KINDS } from '../../src/kernel/errors.ts'
 import { generatedDocs } from '../docs/generated.ts'
 
-const ERRORS_DOC = 'docs/errors.md'
+const ERRORS_DOC = 'docs/reference/errors.md'
 /** Absolute paths below a home or working folder. Loopback URLs and absolute paths in containers are allowed. */
 const MACHINE_PATH = /(?<![\w.])\/(?:home|Users|work|root|mnt)\/[\w.-]+/
 const TEXT_FILE = /\.(?:ts|mjs|cjs|js|json|jsonc|md|ya?ml|proto|sh|grit)$|(?:^|\/)(?:Dockerfile|run|LICENSE)$/

@@ -1,4 +1,4 @@
-/** Generates docs/configuration.md from the schema, so that each option is described only once. */
+/** Generates docs/reference/configuration.md from the schema, so that each option is described only once. */
 
 import type { Schema } from '../../src/config/option.ts'
 import { clusterSchema } from '../../src/config/schema.ts'

@@ -12,8 +12,8 @@ export interface GeneratedDoc {
 
 export function generatedDocs(): GeneratedDoc[] {
   return [
-    { path: 'docs/configuration.md', text: configurationDoc() },
-    { path: 'docs/observability.md', text: observabilityDoc() },
+    { path: 'docs/reference/configuration.md', text: configurationDoc() },
+    { path: 'docs/reference/observability.md', text: observabilityDoc() },
     { path: 'docs/security.md', text: securityDoc() },
   ]
 }

@@ -1,5 +1,5 @@
 /**
- * Generates the tables of docs/observability.md from the catalogues of events and metrics. The other text of the
+ * Generates the tables of docs/reference/observability.md from the catalogues of events and metrics. The other text of the
  * document is handwritten: only what is between a pair of markers is replaced.
  */
 
@@ -8,7 +8,7 @@ import { join, resolve } from 'node:path'
 import { EVENT_KINDS } from '../../src/observability/event-kinds.ts'
 import { METRICS } from '../../src/observability/metrics.ts'
 
-const DOCUMENT: string = join(resolve(import.meta.dirname, '../..'), 'docs/observability.md')
+const DOCUMENT: string = join(resolve(import.meta.dirname, '../..'), 'docs/reference/observability.md')
 
 /** Returns the whole document. */
 export function observabilityDoc(): string {

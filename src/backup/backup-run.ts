@@ -6,7 +6,7 @@
  * ```
  *
  * - The whole state of a run is in the backup's location. Another run of the same name continues with what it finds
- *   there (docs/decisions/0015).
+ *   there (docs/internals/decisions/0015).
  * - If a partition changes its primary or its part fails, the partition is requested again from its present primary.
  * - A part counts if this node sees its object there with the full length. Each partition counts if it was sealed in
  *   the epoch that it had at the beginning of the run, or a later one, so that it contains every write acknowledged by

@@ -4,8 +4,8 @@ import { readFileSync } from 'node:fs'
 import { Command } from 'commander'
 import { CacheError } from '../kernel/errors.ts'
 import { exitCodeOf } from './exit-codes.ts'
-import { report } from './output.ts'
-import { shownLines } from './shown-text.ts'
+import { report } from './terminal/output.ts'
+import { shownLines } from './terminal/shown-text.ts'
 
 const { version } = JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8')) as {
   version: string
@@ -13,24 +13,24 @@ const { version } = JSON.parse(readFileSync(new URL('../../package.json', import
 
 /** In the order of the help. A command loads its own modules only. */
 const COMMANDS: Readonly<Record<string, () => Promise<Command>>> = {
-  start: async () => (await import('./start.ts')).startCommand(),
-  status: async () => (await import('./status.ts')).statusCommand(),
-  cluster: async () => (await import('./cluster.ts')).clusterCommand(),
-  cert: async () => (await import('./cert/cert.ts')).certCommand(),
-  token: async () => (await import('./token.ts')).tokenCommand(),
-  auth: async () => (await import('./auth.ts')).authCommand(),
-  node: async () => (await import('./node.ts')).nodeCommand(),
-  region: async () => (await import('./region.ts')).regionCommand(),
-  key: async () => (await import('./key/key.ts')).keyCommand(),
-  tag: async () => (await import('./tag.ts')).tagCommand(),
-  lock: async () => (await import('./lock.ts')).lockCommand(),
-  message: async () => (await import('./message.ts')).messageCommand(),
-  snapshot: async () => (await import('./snapshot/snapshot.ts')).snapshotCommand(),
-  jobs: async () => (await import('./jobs.ts')).jobsCommand(),
-  events: async () => (await import('./events.ts')).eventsCommand(),
-  access: async () => (await import('./access.ts')).accessCommand(),
-  audit: async () => (await import('./audit.ts')).auditCommand(),
-  metrics: async () => (await import('./metrics.ts')).metricsCommand(),
+  start: async () => (await import('./commands/start.ts')).startCommand(),
+  status: async () => (await import('./commands/status.ts')).statusCommand(),
+  cluster: async () => (await import('./commands/cluster.ts')).clusterCommand(),
+  cert: async () => (await import('./commands/cert/cert.ts')).certCommand(),
+  token: async () => (await import('./commands/token.ts')).tokenCommand(),
+  auth: async () => (await import('./commands/auth.ts')).authCommand(),
+  node: async () => (await import('./commands/node.ts')).nodeCommand(),
+  region: async () => (await import('./commands/region.ts')).regionCommand(),
+  key: async () => (await import('./commands/key/key.ts')).keyCommand(),
+  tag: async () => (await import('./commands/tag.ts')).tagCommand(),
+  lock: async () => (await import('./commands/lock.ts')).lockCommand(),
+  message: async () => (await import('./commands/message.ts')).messageCommand(),
+  snapshot: async () => (await import('./commands/snapshot/snapshot.ts')).snapshotCommand(),
+  jobs: async () => (await import('./commands/jobs.ts')).jobsCommand(),
+  events: async () => (await import('./commands/events.ts')).eventsCommand(),
+  access: async () => (await import('./commands/access.ts')).accessCommand(),
+  audit: async () => (await import('./commands/audit.ts')).auditCommand(),
+  metrics: async () => (await import('./commands/metrics.ts')).metricsCommand(),
 }
 
 /** Runs the command named by the arguments of the process. */

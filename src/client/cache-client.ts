@@ -4,10 +4,10 @@ import { CacheError } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import type { Duration } from '../kernel/units.ts'
 import { Flag, Opcode } from '../wire/operations.ts'
-import { Atomic, AtomicCall } from './atomic.ts'
-import { Batch } from './batch.ts'
+import { Atomic, AtomicCall } from './operations/atomic.ts'
+import { Batch } from './operations/batch.ts'
 import type { Cache } from './cache.ts'
-import { type Method, refuseArguments } from './call-options.ts'
+import { type Method, refuseArguments } from './options/call-options.ts'
 import type { Answer, Count } from './calls/answer.ts'
 import { withStackAbove } from './calls/call-error.ts'
 import { CallStarter } from './calls/call-starter.ts'
@@ -24,16 +24,16 @@ import type {
   EventDetails,
   LoaderError,
   NotStored,
-} from './connection-status.ts'
-import { openKeys } from './encryption.ts'
-import type { Entry } from './entry.ts'
-import { withFallback } from './fallback.ts'
+} from './connection/connection-status.ts'
+import { openKeys } from './options/encryption.ts'
+import type { Entry } from './operations/entry.ts'
+import { withFallback } from './options/fallback.ts'
 import {
   type InvalidatedRegion,
   type InvalidationStrategy,
   invalidate,
   registerStrategy,
-} from './invalidation.ts'
+} from './searches/invalidation.ts'
 import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
 import { getOrSet, getOrSetMany } from './loading/loading-calls.ts'
 import { wrap } from './loading/wrap.ts'
@@ -47,8 +47,8 @@ import {
   type WithLockOptions,
   withLock,
 } from './locks/locking-calls.ts'
-import { setMany } from './many-entries.ts'
-import { deleteMany, getMany, type RegionCalls } from './many-keys.ts'
+import { setMany } from './operations/many-entries.ts'
+import { deleteMany, getMany, type RegionCalls } from './operations/many-keys.ts'
 import { type ChannelPattern, publish, type SubscribeOptions, subscribe } from './messages/messaging-calls.ts'
 import type { MessageHandler, Subscription } from './messages/subscription.ts'
 import { MISS, type NearCache } from './near/near-cache.ts'
@@ -73,15 +73,15 @@ import {
   type ScanOptions,
   type SetOptions,
   type WriteOptions,
-} from './options.ts'
-import { type RateLimitOptions, type RateLimitResult, rateLimit } from './rate-limit.ts'
+} from './options/client-options.ts'
+import { type RateLimitOptions, type RateLimitResult, rateLimit } from './operations/rate-limit.ts'
 import { type ReencryptOptions, type ReencryptProgress, reencrypt } from './reencryption/reencryption.ts'
-import { clearRegion, regionStats } from './region-calls.ts'
-import { changeAndReturn } from './returned-values.ts'
-import { Scan } from './scan.ts'
-import type { Stats } from './stats.ts'
-import { type InvalidateTagsOptions, invalidateTags } from './tag-invalidation.ts'
-import { keysToDelete } from './thorough-scan.ts'
+import { clearRegion, regionStats } from './operations/region-calls.ts'
+import { changeAndReturn } from './operations/returned-values.ts'
+import { Scan } from './searches/scan.ts'
+import type { Stats } from './operations/stats.ts'
+import { type InvalidateTagsOptions, invalidateTags } from './searches/tag-invalidation.ts'
+import { keysToDelete } from './searches/thorough-scan.ts'
 import type { KeyPattern, Watch, WatchOptions } from './watching/watch.ts'
 import { watch } from './watching/watching-calls.ts'
 

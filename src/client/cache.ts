@@ -5,13 +5,13 @@
 import type { CacheError } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import type { Duration } from '../kernel/units.ts'
-import type { Atomic } from './atomic.ts'
-import type { Batch } from './batch.ts'
+import type { Atomic } from './operations/atomic.ts'
+import type { Batch } from './operations/batch.ts'
 import type { Count } from './calls/answer.ts'
 import type { SetResult } from './calls/write-call.ts'
-import type { ConnectionEvent, ConnectionState, LoaderError, NotStored } from './connection-status.ts'
-import type { Entry } from './entry.ts'
-import type { InvalidationStrategy } from './invalidation.ts'
+import type { ConnectionEvent, ConnectionState, LoaderError, NotStored } from './connection/connection-status.ts'
+import type { Entry } from './operations/entry.ts'
+import type { InvalidationStrategy } from './searches/invalidation.ts'
 import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
 import type { Lock } from './locks/lock.ts'
 import type { LockOptions, TryLockOptions, WithLockOptions } from './locks/locking-calls.ts'
@@ -32,12 +32,12 @@ import type {
   ScanOptions,
   SetOptions,
   WriteOptions,
-} from './options.ts'
-import type { RateLimitOptions, RateLimitResult } from './rate-limit.ts'
+} from './options/client-options.ts'
+import type { RateLimitOptions, RateLimitResult } from './operations/rate-limit.ts'
 import type { ReencryptOptions, ReencryptProgress } from './reencryption/reencryption.ts'
-import type { Scan } from './scan.ts'
-import type { Stats } from './stats.ts'
-import type { InvalidateTagsOptions } from './tag-invalidation.ts'
+import type { Scan } from './searches/scan.ts'
+import type { Stats } from './operations/stats.ts'
+import type { InvalidateTagsOptions } from './searches/tag-invalidation.ts'
 import type { KeyPattern, Watch, WatchOptions } from './watching/watch.ts'
 
 /**

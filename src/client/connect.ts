@@ -29,8 +29,8 @@ import {
   resolveMember,
   resolveMemoryBytes,
   resolveRegions,
-} from './embedded.ts'
-import { openKeys } from './encryption.ts'
+} from './options/embedded.ts'
+import { openKeys } from './options/encryption.ts'
 import { openLazyClient } from './lazy-client.ts'
 import {
   type ClientSettings,
@@ -38,9 +38,9 @@ import {
   type ConnectOptions,
   refuseUnknown,
   resolveSettings,
-} from './options.ts'
-import { resolveTls } from './tls-options.ts'
-import { WaitGraph } from './wait-graph.ts'
+} from './options/client-options.ts'
+import { resolveTls } from './options/tls-options.ts'
+import { WaitGraph } from './deadlocks/wait-graph.ts'
 
 const EMBEDDED_ADDRESS = 'embedded:0'
 /** One for all clients: two of them may wait for each other. */

@@ -4,7 +4,7 @@ import { CacheClient } from './cache-client.ts'
 import { RegionHandle } from './calls/target.ts'
 import { ClientCore, type ClientPorts } from './client-core.ts'
 import { type RawValue, RawValueCodec } from './codecs/raw-value.ts'
-import type { ClientSettings } from './options.ts'
+import type { ClientSettings } from './options/client-options.ts'
 
 /** Use `openRawClient`, unless you need regions with different prefixes. */
 export class RawClientCore extends ClientCore {

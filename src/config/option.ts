@@ -1,6 +1,6 @@
 /**
  * Schemas of the configuration. Each option describes itself: what it does, what is allowed, and the default. Validation
- * messages and docs/configuration.md are generated from these descriptions, so they always match what is accepted.
+ * messages and docs/reference/configuration.md are generated from these descriptions, so they always match what is accepted.
  */
 
 import { correctionOf, structureCorrection } from './corrections.ts'

@@ -1,6 +1,6 @@
 /**
  * The schema of cluster.yaml. It is the single source of what is accepted, the error messages, the defaults and
- * docs/configuration.md.
+ * docs/reference/configuration.md.
  */
 
 import type { NetworkKind } from '../kernel/failure-times.ts'

@@ -1,7 +1,7 @@
 /**
  * Tracks when this node last had contact with a majority of the voters, none of which had accepted a later epoch than
  * this node knows. A node without such contact for long is partitioned: the others may decide without it
- * (docs/replication.md, "Consensus").
+ * (docs/internals/replication.md, "Consensus").
  *
  * Contact counts from when the round was sent, since a voter may learn of a later epoch at any time after that.
  */

@@ -3,7 +3,7 @@
  *
  * - It keeps the number of voters at its target.
  * - It moves partitions to where the ring places them (rebalance-driver.ts).
- * - It restarts partitions that have lost too many replicas, if the policy allows it (docs/replication.md, "Loss of a majority").
+ * - It restarts partitions that have lost too many replicas, if the policy allows it (docs/internals/replication.md, "Loss of a majority").
  * - It raises the feature level once all nodes support a higher one.
  */
 

@@ -1,13 +1,13 @@
 /**
  * Log positions of the partitions that nodes have loaded from their snapshots. Each node sends its own once loading has
  * ended. The coordinator uses them to choose the new primary of a partition without a surviving in-sync member
- * (docs/replication.md, "Loss of a majority"): the node whose log ends last, as in a takeover. They do not show which
+ * (docs/internals/replication.md, "Loss of a majority"): the node whose log ends last, as in a takeover. They do not show which
  * replicas are in sync, and have no other use.
  *
  * Bounded: one list for each node of the topology, from one process each.
  */
 
-import type { LogEnd } from '../replication/state/log-end.ts'
+import type { LogEnd } from '../replication/state/replicas/log-end.ts'
 import { isUp, type NodeIndex, type Topology } from '../topology/topology.ts'
 import type { LoadedPosition } from '../wire/control-frames.ts'
 

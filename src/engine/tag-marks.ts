@@ -1,6 +1,6 @@
 /**
  * When tags were invalidated last, for what the log of a partition can't decide: loads that are under way, and reads that
- * name tags which an entry does not carry (docs/replication.md, "Marks").
+ * name tags which an entry does not carry (docs/internals/replication.md, "Marks").
  *
  * A node *marks* a tag with a number above all that it knows. An entry has a *stamp*: the highest mark that its primary
  * knew when it was written. It counts as invalidated if the tag's mark is above its stamp. These are Lamport clocks, so

@@ -9,7 +9,7 @@
 import { inSharedContext } from '../adapters/system/async-context.ts'
 import type { Cache } from '../client/cache.ts'
 import type { PlaceOptions } from '../client/connect.ts'
-import type { ConnectOptions } from '../client/options.ts'
+import type { ConnectOptions } from '../client/options/client-options.ts'
 import { CacheError } from '../kernel/errors.ts'
 
 /** An open cache, or the options of `connect`. */

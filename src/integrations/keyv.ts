@@ -15,7 +15,7 @@
  */
 
 import { EventEmitter } from 'node:events'
-import type { SetOptions } from '../client/options.ts'
+import type { SetOptions } from '../client/options/client-options.ts'
 import { CacheError } from '../kernel/errors.ts'
 import { type CacheOrOptions, CacheSource } from './cache-source.ts'
 import { clearUnder, keysUnder } from './key-range.ts'

@@ -1,6 +1,6 @@
 /**
  * The error class for everything that ringcache reports. `code` says what happened, `retryable` whether the same call
- * can safely be repeated, the message what to do next. docs/errors.md lists every code.
+ * can safely be repeated, the message what to do next. docs/reference/errors.md lists every code.
  *
  * `outcome` is the guarantee: with `none` the call changed nothing, with `unknown` it may have.
  */
@@ -47,7 +47,7 @@ export type ErrorCode =
   | 'LOCK_TIMEOUT'
   | 'LOCK_LOST'
 
-/** What each code means; docs/errors.md says what to do about it. */
+/** What each code means; docs/reference/errors.md says what to do about it. */
 export const ERROR_KINDS: Readonly<Record<ErrorCode, ErrorKind>> = {
   /** The request is invalid and will fail again. */
   INVALID_ARGUMENT: { wire: 1, grpcStatus: 3, retryable: false },

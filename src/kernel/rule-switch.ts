@@ -10,7 +10,7 @@
  * so that the switch costs nothing at run time.
  */
 
-/** The number after each description is the rule's number in docs/replication.md. */
+/** The number after each description is the rule's number in docs/internals/replication.md. */
 export const RULES = [
   /** A learner's acknowledgement counts for no quorum (R13). */
   'learner-not-counted',

@@ -1,5 +1,5 @@
 /**
- * Who may take part in the cluster: nodes that prove that they know its secret (docs/replication.md, "Who may take part").
+ * Who may take part in the cluster: nodes that prove that they know its secret (docs/internals/replication.md, "Who may take part").
  *
  * ```
  * opening node                              accepting node

@@ -3,7 +3,7 @@
 import { MEMORY_PURPOSES, type MemoryAccount } from '../kernel/memory-account.ts'
 import { type Counters, FamilyBuilder, type MetricFamily } from '../observability/metric-families.ts'
 import type { CounterName } from '../observability/metrics.ts'
-import type { RoleName } from '../replication/state/role.ts'
+import type { RoleName } from '../replication/state/replicas/role.ts'
 import type { DataPlane } from '../server/data-plane.ts'
 import type { SnapshotStatus } from './snapshots/snapshot-keeper.ts'
 

@@ -1,5 +1,5 @@
 /**
- * Every kind of event, with its meaning and what to do about it. docs/observability.md contains this table; `npm run
+ * Every kind of event, with its meaning and what to do about it. docs/reference/observability.md contains this table; `npm run
  * docs` updates it.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Every metric. docs/observability.md contains this table; `npm run docs` updates it. Names follow Prometheus
+ * Every metric. docs/reference/observability.md contains this table; `npm run docs` updates it. Names follow Prometheus
  * (https://prometheus.io/docs/practices/naming/): a counter ends with `_total`, and a base unit comes last.
  */
 

@@ -21,7 +21,7 @@ import type { LogShipping } from './followers/log-shipping.ts'
 import { type MarksParts, mergeMarks } from './followers/mark-frames.ts'
 import type { Allowances } from './memory/allowances.ts'
 import type { LinearizableReads } from './primary/linearizable-reads.ts'
-import type { Replica } from './state/replica.ts'
+import type { Replica } from './state/replicas/replica.ts'
 
 export interface FollowerAnswersParts extends MarksParts {
   readonly shipping: LogShipping

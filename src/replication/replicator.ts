@@ -2,7 +2,7 @@
  * Builds and connects the parts of one node's replication, and runs their timers.
  *
  * - Writes: `primary.write` appends to the log (log/replication-log.ts) and ships it (followers/log-shipping.ts).
- *   Acknowledgements arrive through follower-answers.ts and complete the outcome (state/replica.ts).
+ *   Acknowledgements arrive through follower-answers.ts and complete the outcome (state/replicas/replica.ts).
  * - Other nodes' logs: followers/log-receiver.ts. All other requests of a primary: follower-services.ts.
  * - Roles (failover/) follow the topology, epoch by epoch as records are learned; some may be skipped. The primary of a
  *   later epoch may ask before this node has learned of the record.
@@ -54,25 +54,25 @@ import { Searches } from './primary/searches.ts'
 import { TagInvalidator } from './primary/tag-invalidator.ts'
 import { TagSweeps } from './primary/tag-sweeps.ts'
 import { WriteStages } from './primary/write-stages.ts'
-import { AdoptedTopology } from './state/adopted-topology.ts'
-import type { Backlog } from './state/backlog.ts'
-import { ChangeBatcher } from './state/change-batcher.ts'
-import { type ClusterPort, staticCluster } from './state/cluster-port.ts'
-import { FillLeases } from './state/fill-leases.ts'
-import { Hearing } from './state/hearing.ts'
-import { KeptAnswers } from './state/kept-answers.ts'
-import { LEASE_MS, LeaseGrants } from './state/lease-grants.ts'
-import { LedTime } from './state/led-time.ts'
+import { AdoptedTopology } from './state/cluster/adopted-topology.ts'
+import type { Backlog } from './state/replicas/backlog.ts'
+import { ChangeBatcher } from './state/cluster/change-batcher.ts'
+import { type ClusterPort, staticCluster } from './state/cluster/cluster-port.ts'
+import { FillLeases } from './state/clients/fill-leases.ts'
+import { Hearing } from './state/cluster/hearing.ts'
+import { KeptAnswers } from './state/clients/near-cache-tracker.ts'
+import { LEASE_MS, LeaseGrants } from './state/cluster/lease-grants.ts'
+import { LedTime } from './state/cluster/led-time.ts'
 import type { NodeState } from './state/node-state.ts'
-import { OperationTable, type SessionOutcomes } from './state/operation-table.ts'
+import { OperationTable, type SessionOutcomes } from './state/clients/operation-table.ts'
 import type { ReplicationOptions } from './state/options.ts'
-import { Quarantine } from './state/quarantine.ts'
-import { RegionTable } from './state/region-table.ts'
-import type { Replica } from './state/replica.ts'
-import { ReplicaFaults, type ReplicationCounters } from './state/replica-faults.ts'
-import { ReplicaTable } from './state/replica-table.ts'
-import type { ReservedRemovals } from './state/reserved-entries.ts'
-import { UntoldChanges } from './state/untold-changes.ts'
+import { Quarantine } from './state/cluster/quarantine.ts'
+import { RegionTable } from './state/regions/region-table.ts'
+import type { Replica } from './state/replicas/replica.ts'
+import { ReplicaFaults, type ReplicationCounters } from './state/replicas/replica-faults.ts'
+import { ReplicaTable } from './state/replicas/replica-table.ts'
+import type { ReservedRemovals } from './state/regions/reserved-entries.ts'
+import { UntoldChanges } from './state/clients/unacknowledged-changes.ts'
 
 export interface ReplicatorPorts {
   readonly engine: Engine

@@ -5,7 +5,7 @@
 
 import { CacheError } from '../kernel/errors.ts'
 import type { Replicator } from '../replication/replicator.ts'
-import type { Replica } from '../replication/state/replica.ts'
+import type { Replica } from '../replication/state/replicas/replica.ts'
 import type { ReadKind } from '../topology/topology.ts'
 import { Flag, type Operation } from '../wire/operations.ts'
 

@@ -8,7 +8,7 @@
 
 import { ByteWriter } from '../kernel/bytes.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import type { Outcome } from '../replication/state/outcome.ts'
+import type { Outcome } from '../replication/state/clients/outcome.ts'
 import {
   beginFrame,
   FRAME_HEADROOM,

@@ -9,7 +9,7 @@
 import { type Engine, EntryDraft, INLINE_VALUE_BYTES_MAX } from '../engine/engine.ts'
 import { CacheError, throwIfAborted } from '../kernel/errors.ts'
 import { fillDraft } from '../replication/log/effect-draft.ts'
-import { isHiddenRegion } from '../replication/state/lock-regions.ts'
+import { isHiddenRegion } from '../replication/state/regions/lock-regions.ts'
 import type { StoredEntry } from './entry-record.ts'
 import type { EntrySink } from './partition-reader.ts'
 

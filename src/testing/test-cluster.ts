@@ -6,7 +6,7 @@
 import type { Cache } from '../client/cache.ts'
 import { openClient } from '../client/cache-client.ts'
 import { decompress } from '../client/codecs/compression.ts'
-import { type ConnectOptions, resolveSettings } from '../client/options.ts'
+import { type ConnectOptions, resolveSettings } from '../client/options/client-options.ts'
 import {
   type BootstrapRegion,
   DEFAULT_REGION,

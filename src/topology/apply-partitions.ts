@@ -1,5 +1,5 @@
 /**
- * Changes of single partitions: their replicas, in-sync sets and primaries (docs/replication.md, "Changes").
+ * Changes of single partitions: their replicas, in-sync sets and primaries (docs/internals/replication.md, "Changes").
  */
 
 import type { Epoch, PartitionEpoch } from '../kernel/ids.ts'

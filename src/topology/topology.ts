@@ -112,7 +112,7 @@ export interface RegionRecord {
   readonly coherent?: boolean
 }
 
-/** An earlier in-sync set that may have acknowledged writes; see docs/replication.md, R28. */
+/** An earlier in-sync set that may have acknowledged writes; see docs/internals/replication.md, R28. */
 export interface UnsettledSet {
   readonly primary: NodeIndex
   readonly members: readonly NodeIndex[]

@@ -1,5 +1,5 @@
 /**
- * Determines which in-sync sets may take over (docs/replication.md, R28).
+ * Determines which in-sync sets may take over (docs/internals/replication.md, R28).
  *
  * A write is acknowledged once a majority of the set holds it, including the primary. So a new set holds all
  * acknowledged writes of an old one if it contains the old primary, or so many old members that every majority includes
@@ -57,7 +57,7 @@ export function isBlocked(topology: Topology, partition: PartitionRecord): boole
 /**
  * The set that takes over without the nodes that are not up: the remaining in-sync members if they are a valid set.
  * Otherwise members of unsettled earlier sets are added, since such a process keeps the data it had
- * (docs/replication.md, "Failover").
+ * (docs/internals/replication.md, "Failover").
  * @returns undefined if even all of them together may lack acknowledged writes
  */
 export function takeoverSet(

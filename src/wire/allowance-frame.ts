@@ -1,6 +1,6 @@
 /**
  * The frame with which a node tells a primary how much of its memory the primary's partitions may fill
- * (docs/replication.md, "Memory"). It is sent back on the `operations` stream of that primary. From feature level 7 on.
+ * (docs/internals/replication.md, "Memory"). It is sent back on the `operations` stream of that primary. From feature level 7 on.
  *
  * ```
  * ALLOWANCE := type(0xaf) partitions:varint unbudgetedBytes:varint budgetedBytes:varint

@@ -1,5 +1,5 @@
 /**
- * Encodes the content of an ATOMIC operation (docs/wire-format.md, "Atomic groups"): checks, then mutations, all on
+ * Encodes the content of an ATOMIC operation (docs/internals/wire-format.md, "Atomic groups"): checks, then mutations, all on
  * keys of one partition. Either every check holds and every mutation is applied, or nothing happens.
  *
  * ```

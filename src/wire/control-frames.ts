@@ -1,5 +1,5 @@
 /**
- * Frames of the lane `control` of `cluster` streams (docs/replication.md, "Consensus"): the register that decides each
+ * Frames of the lane `control` of `cluster` streams (docs/internals/replication.md, "Consensus"): the register that decides each
  * next topology, its decisions, and the founding of a cluster. The node that opened the stream sends requests; the
  * accepting node answers.
  *

@@ -14,7 +14,7 @@
  *
  * To add a message to the lane `control`, give it a number in `FrameType` and a table in `DESCRIBED`
  * (control-frames.ts), handle its kind in `ControlDispatcher`, name its feature level in
- * control/links/message-level.ts, and add it to docs/replication.md and to the golden files. Their tests name what is
+ * control/links/message-level.ts, and add it to docs/internals/replication.md and to the golden files. Their tests name what is
  * missing.
  */
 

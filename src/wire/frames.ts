@@ -1,5 +1,5 @@
 /**
- * The envelope of all messages on an `Exchange` stream (docs/wire-format.md, "Frames").
+ * The envelope of all messages on an `Exchange` stream (docs/internals/wire-format.md, "Frames").
  *
  * Each gRPC message is the protobuf message `Frame { bytes body = 1 }`, so that any gRPC stack can transport it. The
  * first byte of the body is the frame's type. A writer reserves room for protobuf's tag and length before the body, so

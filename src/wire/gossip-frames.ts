@@ -1,5 +1,5 @@
 /**
- * Frames of the gossip lane (docs/replication.md, "Membership"), in which nodes exchange liveness.
+ * Frames of the gossip lane (docs/internals/replication.md, "Membership"), in which nodes exchange liveness.
  *
  * Each node opens one such stream to each other node and sends its requests on it; the accepting node answers on the
  * same stream. Every message begins with the epoch and hash of the sender's topology, so that a node with an older one

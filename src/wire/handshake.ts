@@ -1,5 +1,5 @@
 /**
- * The first frame in each direction of a `cache` stream (docs/wire-format.md, "Handshake"). The client sends the
+ * The first frame in each direction of a `cache` stream (docs/internals/wire-format.md, "Handshake"). The client sends the
  * versions it supports. The node answers with one of them, its identity, its limits and the topology, or with an error
  * frame.
  */

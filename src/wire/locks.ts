@@ -1,5 +1,5 @@
 /**
- * Locks on the wire (docs/wire-format.md, "Locks"). An *attempt* is one wish of one client for a lock: 8 random bytes of the
+ * Locks on the wire (docs/internals/wire-format.md, "Locks"). An *attempt* is one wish of one client for a lock: 8 random bytes of the
  * client, and a number. It names the wish in each repetition, and the holder of the lock afterwards.
  */
 

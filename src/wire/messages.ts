@@ -1,5 +1,5 @@
 /**
- * Messages that a node passes on to a subscriber (docs/wire-format.md, "Messages").
+ * Messages that a node passes on to a subscriber (docs/internals/wire-format.md, "Messages").
  *
  * ```
  * MESSAGE := type(0x87) item*

@@ -1,5 +1,5 @@
 /**
- * Encodes the operations inside a REQUEST frame (docs/wire-format.md, "Operations").
+ * Encodes the operations inside a REQUEST frame (docs/internals/wire-format.md, "Operations").
  *
  * ```
  * REQUEST := type(0x02) frameNumber:u32 firstRequestId:u32 firstIncomplete:varint operation*

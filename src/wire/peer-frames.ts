@@ -1,5 +1,5 @@
 /**
- * Frames between nodes, on `cluster` streams (docs/replication.md, "Streams", "Log"). The node that opens a stream
+ * Frames between nodes, on `cluster` streams (docs/internals/replication.md, "Streams", "Log"). The node that opens a stream
  * sends the log of its primaries; the accepting node answers with acknowledgements.
  *
  * ```

@@ -1,5 +1,5 @@
 /**
- * The frames with which two nodes prove that they know the secret of the cluster (docs/replication.md, "Who may take
+ * The frames with which two nodes prove that they know the secret of the cluster (docs/internals/replication.md, "Who may take
  * part").
  *
  * ```

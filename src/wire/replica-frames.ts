@@ -1,5 +1,5 @@
 /**
- * Frames for takeovers and for synchronizing learners, on the `operations` streams between nodes (docs/replication.md,
+ * Frames for takeovers and for synchronizing learners, on the `operations` streams between nodes (docs/internals/replication.md,
  * "Failover", "Learners"). As with the log, the node that opened the stream sends requests and data; the other node
  * answers.
  *

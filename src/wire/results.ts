@@ -1,5 +1,5 @@
 /**
- * Encodes the results inside a RESPONSE frame (docs/wire-format.md, "Results").
+ * Encodes the results inside a RESPONSE frame (docs/internals/wire-format.md, "Results").
  *
  * ```
  * RESPONSE := type(0x82) answers:u32 result*

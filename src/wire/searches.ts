@@ -1,5 +1,5 @@
 /**
- * Encodes the lists of partitions in searches: INVALIDATE_TAGS, FIND_PATTERN and FIND_PREFIX (docs/wire-format.md,
+ * Encodes the lists of partitions in searches: INVALIDATE_TAGS, FIND_PATTERN and FIND_PREFIX (docs/internals/wire-format.md,
  * "Searches").
  *
  * ```

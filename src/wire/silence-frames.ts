@@ -1,5 +1,5 @@
 /**
- * Frames with which members of an in-sync set ask each other whether they still hear a process (docs/replication.md,
+ * Frames with which members of an in-sync set ask each other whether they still hear a process (docs/internals/replication.md,
  * "Silent processes"), on the `operations` streams between nodes. From feature level 4 on.
  *
  * ```

@@ -1,5 +1,5 @@
 /**
- * Positions in the logs of partitions, and the changes after them (docs/wire-format.md, "Watching").
+ * Positions in the logs of partitions, and the changes after them (docs/internals/wire-format.md, "Watching").
  *
  * ```
  * position := partition:varint epoch:varint next:varint record:varint

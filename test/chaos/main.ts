@@ -1,4 +1,4 @@
-/** `npm run chaos`: real nodes and clients under faults; see docs/chaos.md. */
+/** `npm run chaos`: real nodes and clients under faults; see docs/internals/chaos.md. */
 
 import { join, resolve } from 'node:path'
 import { KILLS_USAGE, parseKillOptions } from './kills/kill-options.ts'

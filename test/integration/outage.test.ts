@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
-import type { ConnectionEvent } from '../../src/client/connection-status.ts'
+import type { ConnectionEvent } from '../../src/client/connection/connection-status.ts'
 import type { CacheError } from '../../src/kernel/errors.ts'
 import { type NodeProcesses, startNodeProcesses } from '../support/node-processes.ts'
 

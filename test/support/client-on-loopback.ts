@@ -1,7 +1,7 @@
 /** A client and a fake cluster on virtual time, without a network. */
 
 import { type CacheClient, openClient } from '../../src/client/cache-client.ts'
-import { type ConnectOptions, resolveSettings } from '../../src/client/options.ts'
+import { type ConnectOptions, resolveSettings } from '../../src/client/options/client-options.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
 import { VirtualTime } from '../../src/testing/virtual-time.ts'
 import { LoopbackNetwork } from '../../src/wire/loopback.ts'

@@ -2,7 +2,7 @@
 
 import { ByteReader } from '../../src/kernel/bytes.ts'
 import { encodeKey, partitionOf } from '../../src/kernel/key.ts'
-import type { Replica } from '../../src/replication/state/replica.ts'
+import type { Replica } from '../../src/replication/state/replicas/replica.ts'
 import { TestCluster, type TestClusterOptions, type TestNode } from '../../src/testing/test-cluster.ts'
 import { Opcode, writeOperationStart, writeTarget } from '../../src/wire/operations.ts'
 import { RawClient, type RawResult } from './raw-client.ts'

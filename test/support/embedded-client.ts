@@ -2,7 +2,7 @@
 
 import { type CacheClient, openClient } from '../../src/client/cache-client.ts'
 import { decompress } from '../../src/client/codecs/compression.ts'
-import { type ConnectOptions, resolveSettings } from '../../src/client/options.ts'
+import { type ConnectOptions, resolveSettings } from '../../src/client/options/client-options.ts'
 import { DEFAULT_REGION, SINGLE_NODE } from '../../src/control/node-options.ts'
 import { ByteReader } from '../../src/kernel/bytes.ts'
 import { silentLog } from '../../src/kernel/log.ts'

@@ -1,7 +1,7 @@
 /** A cluster on virtual time that asks its clients who they are, and has rules of access. */
 
 import type { Cache } from '../../src/client/cache.ts'
-import type { ConnectOptions } from '../../src/client/options.ts'
+import type { ConnectOptions } from '../../src/client/options/client-options.ts'
 import type { Identity } from '../../src/security/identity.ts'
 import {
   createTestCluster,

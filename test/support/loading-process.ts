@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import type { GetOrSetOptions } from '../../src/client/loading/load-options.ts'
-import type { ConnectOptions } from '../../src/client/options.ts'
+import type { ConnectOptions } from '../../src/client/options/client-options.ts'
 import { type CallOutcome, OpenLoop } from '../chaos/client/open-loop.ts'
 import { serveMethods } from '../chaos/remote.ts'
 

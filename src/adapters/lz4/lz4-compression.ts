@@ -3,7 +3,7 @@
  *
  * Nodes compress while they serve. lz4-napi allocates its output as external memory of the calling thread's V8
  * instance: 16 MB/s of records caused two garbage collections a second and tripled the 99th percentile of read latency
- * (docs/decisions/0018). Therefore records are passed in both directions in reusable shared memory.
+ * (docs/internals/decisions/0018). Therefore records are passed in both directions in reusable shared memory.
  */
 
 import { existsSync } from 'node:fs'

@@ -12,7 +12,7 @@
  */
 
 import type { RawValue } from '../../client/codecs/raw-value.ts'
-import type { AccessControl, Entry } from '../../client/entry.ts'
+import type { AccessControl, Entry } from '../../client/operations/entry.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { RegionMessage } from '../../wire/admin.ts'
 import { type LargeIntegers, type ParsedJson, parseExactJson } from './exact-json.ts'

@@ -10,7 +10,7 @@
 
 import type { Cache } from '../../client/cache.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
-import type { Entry } from '../../client/entry.ts'
+import type { Entry } from '../../client/operations/entry.ts'
 import type { RegionMessage } from '../../wire/admin.ts'
 import { EntryLines, endLine, headLine } from './entry-line.ts'
 import { checkAborted, RateLimiter, type TimePorts } from './rate-limiter.ts'

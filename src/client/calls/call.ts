@@ -5,7 +5,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
 import type { Router } from '../connection/router.ts'
 import type { TurnClock } from '../connection/turn-clock.ts'
-import type { Signals } from '../signals.ts'
+import type { Signals } from './signals.ts'
 import { errorOfCall, rejectWithCallers, withStackAbove } from './call-error.ts'
 import type { Call, Link } from './pending.ts'
 

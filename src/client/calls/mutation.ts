@@ -19,7 +19,7 @@ import {
 } from '../../wire/operations.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
 import type { CopyPool, PooledCopy } from '../connection/copy-pool.ts'
-import type { AccessControl } from '../entry.ts'
+import type { AccessControl } from '../operations/entry.ts'
 import {
   type CountOptions,
   checkCounterStep,
@@ -29,7 +29,7 @@ import {
   parseTtlMs,
   type SetOptions,
   type WriteOptions,
-} from '../options.ts'
+} from '../options/client-options.ts'
 import type { Link } from './pending.ts'
 import type { RegionHandle, Target } from './target.ts'
 

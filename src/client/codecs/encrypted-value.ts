@@ -1,5 +1,5 @@
 /**
- * The stored form of an encrypted value (docs/wire-format.md, "Encrypted values"):
+ * The stored form of an encrypted value (docs/internals/wire-format.md, "Encrypted values"):
  *
  * ```
  * encrypted := header sealed tag:16

@@ -10,7 +10,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
-import type { ConnectionStatus } from '../connection-status.ts'
+import type { ConnectionStatus } from './connection-status.ts'
 import type { NodeLink } from './node-link.ts'
 import { SilenceMeter } from './silence.ts'
 import type { TurnClock } from './turn-clock.ts'

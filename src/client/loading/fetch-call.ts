@@ -22,7 +22,7 @@ import { LOADING_VERSION, needVersion } from '../calls/protocol-version.ts'
 import { expectStatus, LargeRead, readValue, type ValueReceiver } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 import { readShownEntry, SHOWN_IS_LARGE } from '../calls/write-call.ts'
-import type { Entry } from '../entry.ts'
+import type { Entry } from '../operations/entry.ts'
 import type { NearRead } from '../near/near-read.ts'
 
 export interface Fetched {

@@ -1,6 +1,6 @@
 /**
  * `getOrSet` of one key. The key's primary gives one client of the whole cluster the right to load a missing entry; the
- * others wait for its value, or get the stale one (docs/replication.md, "Loading").
+ * others wait for its value, or get the stale one (docs/internals/replication.md, "Loading").
  *
  * - Nobody joins a load of another caller without asking the primary, because the entry may have been deleted since that
  *   load began. Only the outcome of a load that stored nothing is shared, among the callers of this process that waited
@@ -12,10 +12,10 @@
 import { CacheError, type ErrorCode, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
 import { FetchMode } from '../../wire/operations.ts'
-import { type Entry, makeEntry } from '../entry.ts'
+import { type Entry, makeEntry } from '../operations/entry.ts'
 import { MISS, type NearCache } from '../near/near-cache.ts'
 import { NearRead } from '../near/near-read.ts'
-import { parseGraceMs } from '../options.ts'
+import { parseGraceMs } from '../options/client-options.ts'
 import { FetchCall, type Fetched } from './fetch-call.ts'
 import { LeaseCall } from './lease-call.ts'
 import { copierOf, failed, forOther, type LoadEnd } from './load-end.ts'

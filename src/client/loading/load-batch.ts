@@ -5,7 +5,7 @@
 
 import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
-import type { RegionCalls } from '../many-keys.ts'
+import type { RegionCalls } from '../operations/many-keys.ts'
 import { isCallersAbort } from './load-end.ts'
 import type { Loader, LoaderContext, LoaderOfMany } from './load-options.ts'
 

@@ -2,8 +2,8 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 import { type Duration, parseDurationMs } from '../../kernel/units.ts'
-import type { Entry } from '../entry.ts'
-import { parseGraceMs, parseTtlMs, type SetOptions } from '../options.ts'
+import type { Entry } from '../operations/entry.ts'
+import { parseGraceMs, parseTtlMs, type SetOptions } from '../options/client-options.ts'
 
 export interface GetOrSetOptions<V = unknown> extends Omit<SetOptions, 'when'> {
   /** Share of the time to live, 0 to 1, by which it is shortened at random, so that entries do not expire together. */

@@ -9,9 +9,9 @@ import type { WriteDefaults } from '../calls/mutation.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { CopyPool } from '../connection/copy-pool.ts'
 import type { LoopTurns } from '../connection/loop-turns.ts'
-import type { NotStored } from '../connection-status.ts'
+import type { NotStored } from '../connection/connection-status.ts'
 import type { NearCaches } from '../near/near-caches.ts'
-import type { OwnWaits } from '../own-waits.ts'
+import type { OwnWaits } from '../deadlocks/own-waits.ts'
 
 /** What loads need of a client. */
 export interface LoadCore extends CallServices {

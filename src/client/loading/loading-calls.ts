@@ -2,8 +2,8 @@
 
 import { CacheError, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
 import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
-import { listOf, type RegionCalls } from '../many-keys.ts'
-import { parseTimeoutMs } from '../options.ts'
+import { listOf, type RegionCalls } from '../operations/many-keys.ts'
+import { parseTimeoutMs } from '../options/client-options.ts'
 import { LoadBatch } from './load-batch.ts'
 import {
   type GetOrSetOptions,

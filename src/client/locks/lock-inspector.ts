@@ -2,7 +2,7 @@
 
 import type { ListedLock } from '../../wire/locks.ts'
 import { Target } from '../calls/target.ts'
-import type { RegionCalls } from '../many-keys.ts'
+import type { RegionCalls } from '../operations/many-keys.ts'
 import { ListLocksCall, UnlockCall } from './lock-calls.ts'
 
 /** Partitions that are asked at the same time. */

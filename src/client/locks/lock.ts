@@ -10,7 +10,7 @@ import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { fencingToken, type LockToken } from '../../wire/locks.ts'
-import type { CallOptions } from '../options.ts'
+import type { CallOptions } from '../options/client-options.ts'
 
 /** An exclusive right of one client, until it releases it or is silent for the lock's `ttl`. */
 export interface Lock extends AsyncDisposable {

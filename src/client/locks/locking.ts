@@ -7,7 +7,7 @@ import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { type Attempt, type LockToken, NO_TOKEN } from '../../wire/locks.ts'
 import { type CallServices, watchSignal } from '../calls/call.ts'
-import { type CallOptions, parseTimeoutMs } from '../options.ts'
+import { type CallOptions, parseTimeoutMs } from '../options/client-options.ts'
 import { HeldLock, type HeldLockServices, type Moment } from './lock.ts'
 import { ExtendCall, type Grant, LockCall, type LockPlace, UnlockCall } from './lock-calls.ts'
 

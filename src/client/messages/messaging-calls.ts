@@ -4,9 +4,9 @@ import { CacheError, throwIfAborted, toCacheError } from '../../kernel/errors.ts
 import type { Duration } from '../../kernel/units.ts'
 import { watchSignal } from '../calls/call.ts'
 import { rejectWithCallers } from '../calls/call-error.ts'
-import type { RegionCalls } from '../many-keys.ts'
-import type { CallOptions, PublishOptions } from '../options.ts'
-import { encodePattern } from '../scan.ts'
+import type { RegionCalls } from '../operations/many-keys.ts'
+import type { CallOptions, PublishOptions } from '../options/client-options.ts'
+import { encodePattern } from '../searches/scan.ts'
 import type { MessageHandler, Subscription } from './subscription.ts'
 
 /** The channels whose names match a glob pattern (`* ? [abc] \`). */

@@ -12,7 +12,7 @@ import type { CallBudget, CallServices } from '../calls/call.ts'
 import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import { type PendingBudget, reserve } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
-import type { PublishOptions } from '../options.ts'
+import type { PublishOptions } from '../options/client-options.ts'
 import { type EncodedMessage, PublishCall, unconfirmed } from './message-calls.ts'
 
 /** A request ends with the message that reaches this size, in bytes. */

@@ -1,6 +1,6 @@
 /** An answer that a near cache keeps. */
 
-import type { EntryHead } from '../entry.ts'
+import type { EntryHead } from '../operations/entry.ts'
 import type { ValueTemplate } from './value-template.ts'
 
 /** The stream on which answers came, as they see it. */

@@ -13,9 +13,9 @@ import { ReadCall } from '../calls/read-call.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import type { EncryptingCodec } from '../codecs/encrypting-codec.ts'
 import { type RawValue, RawValueCodec } from '../codecs/raw-value.ts'
-import type { Entry } from '../entry.ts'
-import type { RegionCalls } from '../many-keys.ts'
-import type { CallOptions } from '../options.ts'
+import type { Entry } from '../operations/entry.ts'
+import type { RegionCalls } from '../operations/many-keys.ts'
+import type { CallOptions } from '../options/client-options.ts'
 
 /** `current`: it has the first key already, or is gone. `plain`: it stays in clear. */
 export type EntryOutcome = 'reencrypted' | 'current' | 'plain'

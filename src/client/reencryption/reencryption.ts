@@ -4,10 +4,10 @@ import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts
 import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import { REWRITE_VERSION } from '../calls/protocol-version.ts'
 import { EncryptingCodec } from '../codecs/encrypting-codec.ts'
-import type { RegionCalls } from '../many-keys.ts'
-import type { CallOptions } from '../options.ts'
-import type { Scan } from '../scan.ts'
-import { thoroughScan } from '../thorough-scan.ts'
+import type { RegionCalls } from '../operations/many-keys.ts'
+import type { CallOptions } from '../options/client-options.ts'
+import type { Scan } from '../searches/scan.ts'
+import { thoroughScan } from '../searches/thorough-scan.ts'
 import { EntryReencryption } from './reencrypted-entry.ts'
 
 /** `timeout` limits each read and write, not the whole. */

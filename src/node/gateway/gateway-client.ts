@@ -5,7 +5,7 @@ import { RegionHandle } from '../../client/calls/target.ts'
 import type { ClientCore, ClientPorts } from '../../client/client-core.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { TokenSource } from '../../client/connection/credentials.ts'
-import { resolveSettings } from '../../client/options.ts'
+import { resolveSettings } from '../../client/options/client-options.ts'
 import { RawClientCore } from '../../client/raw-client.ts'
 
 const CONNECT_TIMEOUT_MS = 1_000

@@ -7,8 +7,8 @@
 
 import type { CacheClient } from '../../client/cache-client.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
-import type { Entry } from '../../client/entry.ts'
-import type { SetOptions, WriteOptions } from '../../client/options.ts'
+import type { Entry } from '../../client/operations/entry.ts'
+import type { SetOptions, WriteOptions } from '../../client/options/client-options.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Durability, ReadKind } from '../../topology/topology.ts'
 import type * as api from './cache-service.ts'

@@ -1,5 +1,5 @@
 /**
- * Decides whether the other end of an accepted stream is a node that may take part in the cluster (docs/replication.md,
+ * Decides whether the other end of an accepted stream is a node that may take part in the cluster (docs/internals/replication.md,
  * "Who may take part"). Nothing but its PEER_HELLO is looked at before, and what it is told is only that it is refused: the
  * messages here name neither the cluster nor its nodes.
  */

@@ -2,7 +2,7 @@
  * Loads the node's partitions from its snapshots before it asks for a role (docs/operation.md, "Warm restart").
  *
  * - Loaded data is unconfirmed. As a learner, the node keeps what equals the primary's data and copies the rest. It
- *   never serves the data before that, unless the partition starts over with it (docs/replication.md, "Loss of a majority").
+ *   never serves the data before that, unless the partition starts over with it (docs/internals/replication.md, "Loss of a majority").
  * - Each partition comes from the newest intact snapshot that has it. Damage costs a partition its newest state, or all
  *   of it.
  * - Loading ends after `LOAD_MS`, even if the disk hangs, and when memory runs short. What is loaded by then is used.

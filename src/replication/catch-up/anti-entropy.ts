@@ -1,5 +1,5 @@
 /**
- * Compares replicas at the same sequence, a few partitions at a time, each about every 30 seconds (docs/replication.md,
+ * Compares replicas at the same sequence, a few partitions at a time, each about every 30 seconds (docs/internals/replication.md,
  * "Anti-entropy"). A difference is a bug: it is counted and logged, and the replica leaves the in-sync set until its
  * differing buckets are copied again.
  */
@@ -15,9 +15,9 @@ import {
 } from '../../wire/replica-frames.ts'
 import type { LogSender } from '../followers/log-sender.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
-import { differing } from '../state/digests.ts'
+import { differing } from '../state/replicas/digests.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 
 export interface AntiEntropyParts extends NodeState {
   readonly shipping: LogShipping

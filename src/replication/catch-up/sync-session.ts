@@ -13,8 +13,8 @@
 
 import type { NodeIndex } from '../../topology/topology.ts'
 import type { SyncName } from '../../wire/replica-frames.ts'
-import type { SessionOutcomes } from '../state/operation-table.ts'
-import type { FollowerProgress, Replica } from '../state/replica.ts'
+import type { SessionOutcomes } from '../state/clients/operation-table.ts'
+import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import { HeldVersions } from './held-versions.ts'
 import type { RangeStages } from './range-stages.ts'
 

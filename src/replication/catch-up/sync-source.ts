@@ -1,5 +1,5 @@
 /**
- * Synchronizes learners: the primary's side of sync sessions (docs/replication.md, "Learners").
+ * Synchronizes learners: the primary's side of sync sessions (docs/internals/replication.md, "Learners").
  *
  * A session sends on the stream of the log, in order with it: the digests of all buckets, the outcomes of operation
  * ids, then the entries of the buckets that differ. These are sent as ranges of hashes, each cut at one moment. Since
@@ -34,10 +34,10 @@ import type { LogSender } from '../followers/log-sender.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { BulkPace } from '../large-values/bulk-pace.ts'
 import type { LargeValueSender } from '../large-values/large-value-sender.ts'
-import { type ChangeBatcher, PROPOSE_AGAIN_MS } from '../state/change-batcher.ts'
+import { type ChangeBatcher, PROPOSE_AGAIN_MS } from '../state/cluster/change-batcher.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { KeptOutcome, SessionOutcomes } from '../state/operation-table.ts'
-import type { FollowerProgress, Replica } from '../state/replica.ts'
+import type { KeptOutcome, SessionOutcomes } from '../state/clients/operation-table.ts'
+import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import { ByteRate } from './byte-rate.ts'
 import { CopyPace } from './copy-pace.ts'
 import { RangeCutter } from './range-cutter.ts'

@@ -1,5 +1,5 @@
 /**
- * Receives sync sessions: the learner's side (docs/replication.md, "Learners").
+ * Receives sync sessions: the learner's side (docs/internals/replication.md, "Learners").
  *
  * Earlier data is unverified. Buckets whose digest equals the primary's are verified at once. Of the others the learner
  * lists its entries by hash and version, and each range replaces what it holds there (R42). A listed entry stays only
@@ -35,9 +35,9 @@ import { reportIfWhole } from '../followers/whole-learner.ts'
 import type { LargeValueReceiver } from '../large-values/large-value-receiver.ts'
 import type { Applier } from '../log/applier.ts'
 import { SESSION_GRACE_MS } from '../log/log-follower.ts'
-import { differing } from '../state/digests.ts'
+import { differing } from '../state/replicas/digests.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 import { HELD_VERSIONS_MAX } from './held-versions.ts'
 
 export interface SyncTargetParts extends NodeState {

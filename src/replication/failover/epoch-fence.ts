@@ -19,11 +19,11 @@ import {
 import type { LogReceiver } from '../followers/log-receiver.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import { markFrames } from '../followers/mark-frames.ts'
-import type { ClusterPort } from '../state/cluster-port.ts'
-import { foldDigest } from '../state/digests.ts'
+import type { ClusterPort } from '../state/cluster/cluster-port.ts'
+import { foldDigest } from '../state/replicas/digests.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { Replica } from '../state/replica.ts'
-import { BACKUP } from '../state/role.ts'
+import type { Replica } from '../state/replicas/replica.ts'
+import { BACKUP } from '../state/replicas/role.ts'
 import type { Roles } from './roles.ts'
 
 export interface EpochFenceParts extends NodeState {

@@ -1,6 +1,6 @@
 /**
  * Takes partitions over, settles earlier in-sync sets, and proposes to remove members that do not follow
- * (docs/replication.md, "Failover").
+ * (docs/internals/replication.md, "Failover").
  *
  * Invariants:
  * - A replica becomes `primary` only here, when its takeover allows it. The only exception is a partition's first
@@ -25,15 +25,15 @@ import { decodeTailHead, encodeFetchTail, type Position, TailStatus } from '../.
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { LogFollower } from '../log/log-follower.ts'
 import type { Locks } from '../primary/locks.ts'
-import { type ChangeBatcher, PROPOSE_AGAIN_MS } from '../state/change-batcher.ts'
-import type { ClusterPort } from '../state/cluster-port.ts'
-import { foldDigest } from '../state/digests.ts'
-import { LEASE_MS } from '../state/lease-grants.ts'
+import { type ChangeBatcher, PROPOSE_AGAIN_MS } from '../state/cluster/change-batcher.ts'
+import type { ClusterPort } from '../state/cluster/cluster-port.ts'
+import { foldDigest } from '../state/replicas/digests.ts'
+import { LEASE_MS } from '../state/cluster/lease-grants.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { FollowerProgress, Replica } from '../state/replica.ts'
-import { NO_NODE, PRIMARY } from '../state/role.ts'
-import { Takeover } from '../state/takeover.ts'
-import { NEAR_LEASE_MS, type Told } from '../state/untold-changes.ts'
+import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
+import { NO_NODE, PRIMARY } from '../state/replicas/role.ts'
+import { Takeover } from '../state/replicas/takeover.ts'
+import { NEAR_LEASE_MS, type Told } from '../state/clients/unacknowledged-changes.ts'
 
 export interface FailoverParts extends NodeState {
   readonly cluster: ClusterPort

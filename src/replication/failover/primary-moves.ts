@@ -1,5 +1,5 @@
 /**
- * Hands a partition over to another member of its in-sync set, within milliseconds (docs/replication.md, "Failover").
+ * Hands a partition over to another member of its in-sync set, within milliseconds (docs/internals/replication.md, "Failover").
  *
  * ```
  * freezing ─► proposed ─► (the record names the new primary)
@@ -14,10 +14,10 @@ import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import type { NodeAt } from '../../topology/changes.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
-import type { ChangeBatcher } from '../state/change-batcher.ts'
-import type { KeptAnswers } from '../state/kept-answers.ts'
-import type { FollowerProgress, Replica } from '../state/replica.ts'
-import type { UntoldChanges } from '../state/untold-changes.ts'
+import type { ChangeBatcher } from '../state/cluster/change-batcher.ts'
+import type { KeptAnswers } from '../state/clients/near-cache-tracker.ts'
+import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
+import type { UntoldChanges } from '../state/clients/unacknowledged-changes.ts'
 
 interface Move {
   readonly replica: Replica

@@ -8,7 +8,7 @@
 
 import type { NodeIndex, PartitionRecord } from '../../topology/topology.ts'
 import { isKept } from '../../topology/validity.ts'
-import type { Role } from '../state/role.ts'
+import type { Role } from '../state/replicas/role.ts'
 
 /** The part of a replica that the decision needs. */
 export interface HeldReplica {

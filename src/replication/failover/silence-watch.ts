@@ -1,5 +1,5 @@
 /**
- * Has silent processes replaced in single partitions, without declaring them dead (docs/replication.md, "Silent
+ * Has silent processes replaced in single partitions, without declaring them dead (docs/internals/replication.md, "Silent
  * processes").
  *
  * A member that does not hear its primary asks the other members. So does a new primary that waits for a member's answer
@@ -18,9 +18,9 @@ import { isUp, majorityOf, type NodeIndex, type PartitionRecord } from '../../to
 import { FrameType } from '../../wire/frames.ts'
 import { encodeSilence, type Silence } from '../../wire/silence-frames.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
-import type { ChangeBatcher } from '../state/change-batcher.ts'
+import type { ChangeBatcher } from '../state/cluster/change-batcher.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 
 export interface SilenceWatchParts extends NodeState {
   readonly shipping: LogShipping

@@ -14,9 +14,9 @@ import type { NodeIndex } from '../../topology/topology.ts'
 import { encodeAck, type RejectedPartition, Rejection, type ReplicaPosition } from '../../wire/peer-frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
 import { type LogFollower, SESSION_GRACE_MS } from '../log/log-follower.ts'
-import type { LeaseGrants } from '../state/lease-grants.ts'
+import type { LeaseGrants } from '../state/cluster/lease-grants.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 import { reportIfWhole } from './whole-learner.ts'
 
 const TIME_MS_END = 2 ** 48

@@ -26,11 +26,11 @@ import {
 } from '../../wire/replica-frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
 import type { ReplicationLog } from '../log/replication-log.ts'
-import { NO_RECORD } from '../state/backlog.ts'
-import type { LogEnd } from '../state/log-end.ts'
+import { NO_RECORD } from '../state/replicas/backlog.ts'
+import type { LogEnd } from '../state/replicas/log-end.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { SessionOutcomes } from '../state/operation-table.ts'
-import type { FollowerProgress, Replica } from '../state/replica.ts'
+import type { SessionOutcomes } from '../state/clients/operation-table.ts'
+import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import { markFrames } from './mark-frames.ts'
 
 export interface LogSenderParts extends NodeState {

@@ -15,9 +15,9 @@ import type { Durability, NodeIndex, Topology } from '../../topology/topology.ts
 import type { StagedValue } from '../large-values/large-value-sender.ts'
 import { EffectKind, writeEffectStart } from '../log/effects.ts'
 import { NO_NUMBER } from '../log/replication-log.ts'
-import type { SessionOutcomes } from '../state/operation-table.ts'
-import type { Outcome } from '../state/outcome.ts'
-import type { Replica } from '../state/replica.ts'
+import type { SessionOutcomes } from '../state/clients/operation-table.ts'
+import type { Outcome } from '../state/clients/outcome.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 import { LogSender, type LogSenderParts } from './log-sender.ts'
 
 /** Longest delay of records for which no write waits. */

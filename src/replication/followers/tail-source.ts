@@ -1,5 +1,5 @@
 /**
- * Sends a new primary the end of the log that it lacks, from this node's backlog (docs/replication.md, R31). The
+ * Sends a new primary the end of the log that it lacks, from this node's backlog (docs/internals/replication.md, R31). The
  * primary requests one frame after the other, so nothing is queued here.
  */
 
@@ -8,9 +8,9 @@ import type { NodeIndex } from '../../topology/topology.ts'
 import { finishFrame, REQUEST_FRAME_BYTES_TARGET } from '../../wire/frames.ts'
 import { beginTail, type FetchTail, TailStatus } from '../../wire/replica-frames.ts'
 import type { ReplicationLog } from '../log/replication-log.ts'
-import { NO_RECORD } from '../state/backlog.ts'
-import type { Replica } from '../state/replica.ts'
-import type { ReplicaTable } from '../state/replica-table.ts'
+import { NO_RECORD } from '../state/replicas/backlog.ts'
+import type { Replica } from '../state/replicas/replica.ts'
+import type { ReplicaTable } from '../state/replicas/replica-table.ts'
 
 export class TailSource {
   readonly #log: ReplicationLog

@@ -3,7 +3,7 @@
  */
 
 import { encodeSyncState, SyncStatus } from '../../wire/replica-frames.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 
 /** To be called after a learner applied log records. @returns the frame for its primary, if the learner became whole */
 export function reportIfWhole({

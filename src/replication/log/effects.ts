@@ -1,5 +1,5 @@
 /**
- * Encodes and decodes the effects in the log (docs/replication.md, "Log", "Effects"). An effect is the result of an
+ * Encodes and decodes the effects in the log (docs/internals/replication.md, "Log", "Effects"). An effect is the result of an
  * operation, not the request: a conditional set becomes a set, an increment the sum, a touch an absolute expiry. So
  * replicas apply and never decide (R11).
  *

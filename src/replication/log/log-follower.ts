@@ -10,7 +10,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import type { LargeValueReceiver } from '../large-values/large-value-receiver.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 import type { Applier } from './applier.ts'
 import type { ReplicationLog } from './replication-log.ts'
 

@@ -7,8 +7,8 @@
  * Invariant: `after` returns every committed record after the position, in order, or says that some are missing.
  */
 
-import { NO_RECORD } from '../state/backlog.ts'
-import type { Replica } from '../state/replica.ts'
+import { NO_RECORD } from '../state/replicas/backlog.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 import type { ReplicationLog } from './replication-log.ts'
 
 /** A place in a log. Everything up to `sequence` is known. */

@@ -11,10 +11,10 @@ import { ByteWriter } from '../../kernel/bytes.ts'
 import type { SleepingTimer } from '../../kernel/scheduler.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import type { LargeValueSender, StagedValue } from '../large-values/large-value-sender.ts'
-import { Backlog, NO_RECORD, type Pinned } from '../state/backlog.ts'
+import { Backlog, NO_RECORD, type Pinned } from '../state/replicas/backlog.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { Outcome } from '../state/outcome.ts'
-import type { FollowerProgress, Replica } from '../state/replica.ts'
+import type { Outcome } from '../state/clients/outcome.ts'
+import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import type { Applier } from './applier.ts'
 
 export interface ReplicationLogParts extends NodeState {

@@ -10,7 +10,7 @@ import { keeps } from '../../kernel/rule-switch.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { type Allowance, UNLIMITED_BYTES } from '../../wire/allowance-frame.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 
 export interface AllowancesParts extends NodeState {
   /** An allowance is exceeded, and no write may come that evicts. */

@@ -1,6 +1,6 @@
 /**
  * The memory that this node has for entries, and its division among the primaries that fill it, this node included
- * (docs/replication.md, "Memory"). Each primary is told its allowance and evicts to stay within it (allowances.ts).
+ * (docs/internals/replication.md, "Memory"). Each primary is told its allowance and evicts to stay within it (allowances.ts).
  *
  * - The room is the watermark less all else that the node needs. Garbage does not reduce it (R105).
  * - Regions with a budget get the room first. The others share what is left (R104).

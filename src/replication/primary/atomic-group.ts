@@ -18,7 +18,7 @@ import { Codec, ConditionCode, Opcode, Operation } from '../../wire/operations.t
 import { Status } from '../../wire/results.ts'
 import { EffectKind, type SetFields, writeEffectStart, writeKey, writeSetStart } from '../log/effects.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { isReservedForOthers, replacesEntry, reservedForOthers } from '../state/reserved-entries.ts'
+import { isReservedForOthers, replacesEntry, reservedForOthers } from '../state/regions/reserved-entries.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { decideLimitedCall } from './limited-call.ts'
 import { checkKey, checkSum, checkWrite, type WriteLimits } from './write-limits.ts'

@@ -15,8 +15,8 @@ import type { Durability, RegionRecord } from '../../topology/topology.ts'
 import { type AskedPartition, type CoveredPartition, encodeCovered } from '../../wire/searches.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { Outcome } from '../state/outcome.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Outcome } from '../state/clients/outcome.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 import type { LinearizableReads, Round } from './linearizable-reads.ts'
 
 export interface CoverageParts extends NodeState {

@@ -1,6 +1,6 @@
 /**
  * Makes sure that this node may say what changes: each response to a client that keeps answers says that it was told of
- * every change (docs/replication.md, "Near caches"). That holds only for partitions that no other node can lead. The
+ * every change (docs/internals/replication.md, "Near caches"). That holds only for partitions that no other node can lead. The
  * others are given up before the response is sent (R72).
  *
  * The leases of all partitions concerned are looked at when the first of them may have ended, about once a second.
@@ -8,8 +8,8 @@
 
 import type { Clock } from '../../kernel/clock.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
-import type { KeptAnswers } from '../state/kept-answers.ts'
-import type { ReplicaTable } from '../state/replica-table.ts'
+import type { KeptAnswers } from '../state/clients/near-cache-tracker.ts'
+import type { ReplicaTable } from '../state/replicas/replica-table.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
 
 export interface KeptWatchParts {

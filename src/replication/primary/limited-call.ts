@@ -8,7 +8,7 @@ import { Codec, LimitAlgorithm, type Operation, TTL_MS_MAX } from '../../wire/op
 import { Status } from '../../wire/results.ts'
 import { type SetFields, writeSetStart } from '../log/effects.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { isReservedForOthers, reservedForOthers } from '../state/reserved-entries.ts'
+import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
 import { KeyLimits } from './key-limits.ts'
 
 export interface LimitDecision {

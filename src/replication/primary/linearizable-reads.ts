@@ -1,6 +1,6 @@
 /**
  * Delays answers that must be current: linearizable and majority reads, and answers that show the state of an entry to
- * a client that wanted to change it (docs/replication.md, "Leases and reads").
+ * a client that wanted to change it (docs/internals/replication.md, "Leases and reads").
  *
  * The value has already been read. Before it is sent, two conditions must hold:
  * - No other node was primary when it was read: a quorum acknowledges a frame that was sent after the request arrived
@@ -17,11 +17,11 @@ import { CacheError } from '../../kernel/errors.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import type { FrameStamps } from '../followers/log-sender.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
-import type { ClusterPort } from '../state/cluster-port.ts'
-import { LEASE_MS, LEASE_SHARE, SuspendDetector } from '../state/lease-grants.ts'
+import type { ClusterPort } from '../state/cluster/cluster-port.ts'
+import { LEASE_MS, LEASE_SHARE, SuspendDetector } from '../state/cluster/lease-grants.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { Outcome } from '../state/outcome.ts'
-import type { FollowerProgress, Replica } from '../state/replica.ts'
+import type { Outcome } from '../state/clients/outcome.ts'
+import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import type { PendingOutcomes } from './pending-outcomes.ts'
 
 export interface LinearizableReadsParts extends NodeState {

@@ -1,8 +1,8 @@
 /** One lock at its primary: who has it, and who waits for it, in order. */
 
 import { type Attempt, isSameToken, type LockToken, NO_TOKEN } from '../../wire/locks.ts'
-import type { Outcome } from '../state/outcome.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Outcome } from '../state/clients/outcome.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 
 /** A client that has lost its stream, or waited for as long as it asked, may come back to its place within this time. */
 const PLACE_KEPT_MS = 5000

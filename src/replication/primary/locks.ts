@@ -1,5 +1,5 @@
 /**
- * Grants locks at the primary (docs/replication.md, "Locks").
+ * Grants locks at the primary (docs/internals/replication.md, "Locks").
  *
  * - A grant is a logged entry of a hidden region. Its version is the fencing token (R85). It is answered once a quorum
  *   holds it (R86).
@@ -29,11 +29,11 @@ import { Status } from '../../wire/results.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import { EffectKind, type SetFields, writeEffectStart, writeKey, writeSetStart } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
-import { isHiddenRegion, lockRegionOf, MARKS_REGION, regionOfLocks } from '../state/lock-regions.ts'
+import { isHiddenRegion, lockRegionOf, MARKS_REGION, regionOfLocks } from '../state/regions/lock-regions.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { Outcome } from '../state/outcome.ts'
-import type { Quarantine } from '../state/quarantine.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Outcome } from '../state/clients/outcome.ts'
+import type { Quarantine } from '../state/cluster/quarantine.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
 import { type LockName, LockQueue, type Waiter } from './lock-queue.ts'
 import type { PendingOutcomes } from './pending-outcomes.ts'

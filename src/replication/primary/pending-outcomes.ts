@@ -4,8 +4,8 @@
 
 import type { SleepingTimer } from '../../kernel/scheduler.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
-import type { Outcome } from '../state/outcome.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Outcome } from '../state/clients/outcome.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 
 export class PendingOutcomes {
   readonly #shipping: LogShipping

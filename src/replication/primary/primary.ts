@@ -1,6 +1,6 @@
 /**
  * Executes writes at the primary: checks, decides, logs and applies in one event-loop turn, then waits until enough
- * replicas hold the write (docs/replication.md, "Writes").
+ * replicas hold the write (docs/internals/replication.md, "Writes").
  *
  * - Nothing is logged before every check has passed, so a rejection means that nothing happened (R10).
  * - A logged write is never rejected: it completes, or its outcome is unknown (R14).
@@ -39,11 +39,11 @@ import {
 } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { SessionOutcomes } from '../state/operation-table.ts'
-import { Outcome, type OutcomeSink } from '../state/outcome.ts'
-import type { Quarantine } from '../state/quarantine.ts'
-import type { Replica } from '../state/replica.ts'
-import { isReservedForOthers, replacesEntry, reservedForOthers } from '../state/reserved-entries.ts'
+import type { SessionOutcomes } from '../state/clients/operation-table.ts'
+import { Outcome, type OutcomeSink } from '../state/clients/outcome.ts'
+import type { Quarantine } from '../state/cluster/quarantine.ts'
+import type { Replica } from '../state/replicas/replica.ts'
+import { isReservedForOthers, replacesEntry, reservedForOthers } from '../state/regions/reserved-entries.ts'
 import type { AtomicGroup } from './atomic-group.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { writeCurrent } from './entry-result.ts'

@@ -1,6 +1,6 @@
 /**
  * Runs requests that look through many partitions of this node: for the entries of tags, or for keys
- * (docs/replication.md, "Searches").
+ * (docs/internals/replication.md, "Searches").
  *
  * - A search visits only partitions that this node serves, under the epoch that the client has named (R121). It leaves the
  *   others out, and the client asks for them again. It fails only if it covers none.
@@ -12,8 +12,8 @@
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import type { AskedPartition } from '../../wire/searches.ts'
-import type { Quarantine } from '../state/quarantine.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Quarantine } from '../state/cluster/quarantine.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 import { Coverage, type CoverageParts, type SearchRequest } from './coverage.ts'
 import { requireWritable } from './write-admission.ts'
 

@@ -1,5 +1,5 @@
 /**
- * Invalidates tags in many partitions of this node (docs/replication.md, "Tags").
+ * Invalidates tags in many partitions of this node (docs/internals/replication.md, "Tags").
  *
  * It first marks the tags, which ends loads and affects reads that name them (R122). Then it asks the index of each
  * partition, and logs the invalidation only where a stored entry carries the tag (R123). So a tag of two entries costs two
@@ -10,7 +10,7 @@ import { type EntryIndex, Freshness, type MarkScope } from '../../engine/engine.
 import { keeps } from '../../kernel/rule-switch.ts'
 import { EffectKind, writeInvalidation } from '../log/effects.ts'
 import type { ReplicationLog } from '../log/replication-log.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 import type { SearchRequest } from './coverage.ts'
 import { Searches, type SearchesParts, type Visit } from './searches.ts'
 import type { TagSweeps } from './tag-sweeps.ts'

@@ -14,7 +14,7 @@ import type { BulkPace } from '../large-values/bulk-pace.ts'
 import { EffectKind, writeEffectStart } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 
 export interface TagSweepsParts extends NodeState {
   readonly log: ReplicationLog

@@ -1,8 +1,8 @@
 /** Delays an outcome of a coherent region until every client knows of the changes that it shows (R77). */
 
 import type { CacheError } from '../../kernel/errors.ts'
-import type { Outcome, OutcomeSink } from '../state/outcome.ts'
-import type { UntoldChanges } from '../state/untold-changes.ts'
+import type { Outcome, OutcomeSink } from '../state/clients/outcome.ts'
+import type { UntoldChanges } from '../state/clients/unacknowledged-changes.ts'
 
 export class ToldSink implements OutcomeSink {
   readonly #sink: OutcomeSink

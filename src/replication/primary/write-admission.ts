@@ -4,8 +4,8 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { Durability, RegionRecord } from '../../topology/topology.ts'
 import { DurabilityCode } from '../../wire/operations.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
-import type { Quarantine } from '../state/quarantine.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Quarantine } from '../state/cluster/quarantine.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 
 /** @throws CacheError UNAVAILABLE, NOT_ENOUGH_REPLICAS */
 export function requireWritable(

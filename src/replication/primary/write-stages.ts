@@ -10,7 +10,7 @@ import type { LargeValue } from '../../engine/engine.ts'
 import type { CacheError } from '../../kernel/errors.ts'
 import type { LargeValueSender, StagedValue } from '../large-values/large-value-sender.ts'
 import type { ReplicationLog } from '../log/replication-log.ts'
-import type { Replica } from '../state/replica.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 
 export class WriteStages {
   readonly #largeValues: LargeValueSender

@@ -1,5 +1,5 @@
 /**
- * Channels of one node: who has subscribed, and what is passed on to them (docs/replication.md, "Messages").
+ * Channels of one node: who has subscribed, and what is passed on to them (docs/internals/replication.md, "Messages").
  *
  * A channel belongs to a partition like a key, and only the primary of the partition passes its messages on. So there is
  * one order of messages in a channel, and nodes need not tell each other. Nothing is stored: a message exists until it is
@@ -14,8 +14,8 @@ import { CacheError } from '../../kernel/errors.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import { Shares } from '../../kernel/shares.ts'
 import type { Replicator } from '../../replication/replicator.ts'
-import { Outcome, type OutcomeSink } from '../../replication/state/outcome.ts'
-import type { Replica } from '../../replication/state/replica.ts'
+import { Outcome, type OutcomeSink } from '../../replication/state/clients/outcome.ts'
+import type { Replica } from '../../replication/state/replicas/replica.ts'
 import { groupOf } from '../../topology/topology.ts'
 import { encodeMessage, MESSAGE_BYTES_MAX } from '../../wire/messages.ts'
 import { NameKind, type Operation } from '../../wire/operations.ts'

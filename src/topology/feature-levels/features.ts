@@ -39,7 +39,7 @@ const LEVEL_OF = {
   coherentRegions: 5,
   /** Copies of entries include the version of the value if only the expiry changed since. */
   valueVersions: 5,
-  /** Locks are entries of hidden regions (replication/state/lock-regions.ts). */
+  /** Locks are entries of hidden regions (replication/state/regions/lock-regions.ts). */
   locks: 5,
   /** The record has rules of access and revoked credentials (security-record.ts). */
   security: 6,

@@ -5,7 +5,7 @@
 
 import { createWriteStream, type WriteStream } from 'node:fs'
 import type { Cache } from '../../../src/client/cache.ts'
-import type { ConnectOptions } from '../../../src/client/options.ts'
+import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
 import { HistoryRecorder, historyLine } from '../../../src/testing/history.ts'
 import { COHERENT_REGION, hasCoherent } from '../coherent-region.ts'
 import { nowNs } from '../monotonic.ts'

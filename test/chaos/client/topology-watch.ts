@@ -5,7 +5,7 @@
 
 import { pathToFileURL } from 'node:url'
 import type { ClientCore, ClientPorts } from '../../../src/client/client-core.ts'
-import type { ClientSettings, ConnectOptions } from '../../../src/client/options.ts'
+import type { ClientSettings, ConnectOptions } from '../../../src/client/options/client-options.ts'
 import { partitionOf } from '../../../src/kernel/key.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 

@@ -1,6 +1,6 @@
 /**
  * REQUEST frames, as a node reads them. They are written again from a table of the fields of each operation, which is that of
- * docs/wire-format.md.
+ * docs/internals/wire-format.md.
  */
 
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'

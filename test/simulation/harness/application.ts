@@ -3,7 +3,7 @@
  * write too, and notes what it was told.
  */
 
-import type { BatchResult } from '../../../src/client/batch.ts'
+import type { BatchResult } from '../../../src/client/operations/batch.ts'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { SetResult } from '../../../src/client/calls/write-call.ts'
 import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'

@@ -3,7 +3,7 @@
  * its history is that of one key, and an atomic group that happened by half shows as an answer that can't be explained.
  */
 
-import type { AtomicResult } from '../../../src/client/atomic.ts'
+import type { AtomicResult } from '../../../src/client/operations/atomic.ts'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { Version } from '../../../src/kernel/ids.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'

@@ -4,7 +4,7 @@
  */
 
 import type { NodeCore } from '../../../src/node/node-core.ts'
-import type { Replica } from '../../../src/replication/state/replica.ts'
+import type { Replica } from '../../../src/replication/state/replicas/replica.ts'
 import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
 import { VersionWitness } from '../../support/version-witness.ts'
 import type { Coverage } from './coverage.ts'

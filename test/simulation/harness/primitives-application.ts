@@ -5,7 +5,7 @@
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
-import type { RateLimitResult } from '../../../src/client/rate-limit.ts'
+import type { RateLimitResult } from '../../../src/client/operations/rate-limit.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import type { HistoryInput, HistoryOp, HistoryOutput, HistoryRecorder } from '../../../src/testing/history.ts'

@@ -6,7 +6,7 @@
 
 import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
 import type { BrokenRules, Rule } from '../../../src/kernel/rule-switch.ts'
-import { foldDigest } from '../../../src/replication/state/digests.ts'
+import { foldDigest } from '../../../src/replication/state/replicas/digests.ts'
 import { ReadCode } from '../../../src/wire/operations.ts'
 import { shown, text, written } from '../../support/cluster-bench.ts'
 import type { RawClient, RawResult, WriteFields } from '../../support/raw-client.ts'

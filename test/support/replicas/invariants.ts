@@ -1,7 +1,7 @@
-/** What must hold of a cluster of replicas after every event (docs/replication.md), seen from outside. */
+/** What must hold of a cluster of replicas after every event (docs/internals/replication.md), seen from outside. */
 
-import { foldDigest } from '../../../src/replication/state/digests.ts'
-import type { Replica } from '../../../src/replication/state/replica.ts'
+import { foldDigest } from '../../../src/replication/state/replicas/digests.ts'
+import type { Replica } from '../../../src/replication/state/replicas/replica.ts'
 import { VersionWitness } from '../version-witness.ts'
 import type { ReplicaCluster } from './replica-cluster.ts'
 import type { ReplicaNode } from './replica-node.ts'

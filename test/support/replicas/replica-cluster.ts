@@ -8,7 +8,7 @@ import type { ClusterId, Epoch, Incarnation, NodeId, RegionId } from '../../../s
 import type { Log } from '../../../src/kernel/log.ts'
 import { randomHex, SeededRandom } from '../../../src/kernel/random.ts'
 import type { BrokenRules } from '../../../src/kernel/rule-switch.ts'
-import type { Replica } from '../../../src/replication/state/replica.ts'
+import type { Replica } from '../../../src/replication/state/replicas/replica.ts'
 import { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { type NetworkOptions, SimulatedNetwork } from '../../../src/testing/simulated-network.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'

@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync
 import { hostname, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { certCommand } from '../../../src/cli/cert/cert.ts'
+import { certCommand } from '../../../src/cli/commands/cert/cert.ts'
 import { loadClusterConfig } from '../../../src/config/load.ts'
 import { withTlsSection } from '../../../src/config/tls-section.ts'
 

@@ -1,6 +1,6 @@
 import { Command } from 'commander'
 import { expect, it } from 'vitest'
-import { listed } from '../../../src/cli/listed.ts'
+import { listed } from '../../../src/cli/arguments/listed.ts'
 
 function parse(...words: string[]): { address: readonly string[] | undefined; args: readonly string[] } {
   const command = new Command().option('-a, --address <host:port,...>', '', listed).argument('[name]')

@@ -10,7 +10,7 @@ import {
   timeToLive,
   typedDuration,
   typedSize,
-} from '../../../src/cli/quantities.ts'
+} from '../../../src/cli/arguments/quantities.ts'
 
 describe('a duration', () => {
   it.each([

@@ -9,7 +9,7 @@ import {
   shownText,
   widthOf,
   withoutHidden,
-} from '../../../src/cli/shown-text.ts'
+} from '../../../src/cli/terminal/shown-text.ts'
 
 const ACTIVE = /(?!\n)[\p{Cc}\u2028\u2029\u202a-\u202e\u2066-\u2069]/u
 

@@ -1,7 +1,7 @@
 /** No line of a table is wider than the terminal, and no cell is cut off. */
 
 import { describe, expect, it } from 'vitest'
-import { namedValues, table } from '../../../src/cli/table.ts'
+import { namedValues, table } from '../../../src/cli/terminal/table.ts'
 
 const lines = (text: string): string[] => text.split('\n')
 const widest = (text: string): number => Math.max(...lines(text).map((line) => line.length))

@@ -2,7 +2,7 @@
 
 import { describe, expect, expectTypeOf, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
-import type { Entry } from '../../../src/client/entry.ts'
+import type { Entry } from '../../../src/client/operations/entry.ts'
 import { openBench } from '../../support/client-on-loopback.ts'
 
 interface User {

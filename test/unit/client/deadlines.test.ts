@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import type { BatchResult } from '../../../src/client/batch.ts'
-import type { CallOptions } from '../../../src/client/options.ts'
+import type { BatchResult } from '../../../src/client/operations/batch.ts'
+import type { CallOptions } from '../../../src/client/options/client-options.ts'
 import { Opcode } from '../../../src/wire/operations.ts'
 import { type Bench, openBench } from '../../support/client-on-loopback.ts'
 import type { FakeNode } from '../../support/fake-node.ts'

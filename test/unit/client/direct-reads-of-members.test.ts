@@ -2,7 +2,7 @@
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { type CacheClient, openClient } from '../../../src/client/cache-client.ts'
-import { type ConnectOptions, resolveSettings } from '../../../src/client/options.ts'
+import { type ConnectOptions, resolveSettings } from '../../../src/client/options/client-options.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { Opcode, Operation } from '../../../src/wire/operations.ts'
 import { ClusterBench, partitionOfKey } from '../../support/cluster-bench.ts'

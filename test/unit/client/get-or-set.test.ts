@@ -3,7 +3,7 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { GetOrSetOptions, LoaderContext } from '../../../src/client/loading/load-options.ts'
-import type { ConnectOptions } from '../../../src/client/options.ts'
+import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import type { VirtualTime } from '../../../src/testing/virtual-time.ts'
 

@@ -2,7 +2,7 @@
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
-import type { NotStored } from '../../../src/client/connection-status.ts'
+import type { NotStored } from '../../../src/client/connection/connection-status.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 
 let cluster: TestCluster

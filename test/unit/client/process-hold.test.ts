@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { openClient } from '../../../src/client/cache-client.ts'
-import { resolveSettings } from '../../../src/client/options.ts'
+import { resolveSettings } from '../../../src/client/options/client-options.ts'
 import type { ProcessHold } from '../../../src/kernel/process-hold.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { makeBench } from '../../support/client-on-loopback.ts'

@@ -1,7 +1,7 @@
 /** Calls that a node has not answered when another one becomes primary in its place. */
 
 import { describe, expect, it } from 'vitest'
-import type { ConnectOptions } from '../../../src/client/options.ts'
+import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
 import type { Epoch, PartitionEpoch } from '../../../src/kernel/ids.ts'
 import { Opcode } from '../../../src/wire/operations.ts'
 import { type Bench, openBench } from '../../support/client-on-loopback.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { resolveTls, type TlsOptions } from '../../../src/client/tls-options.ts'
+import { resolveTls, type TlsOptions } from '../../../src/client/options/tls-options.ts'
 
 const VARIABLES = { RINGCACHE_CA: 'ca.crt', RINGCACHE_CERT: 'own.crt', RINGCACHE_KEY: 'own.key' }
 const FILES = { ca: 'ca.crt', cert: 'own.crt', key: 'own.key' }

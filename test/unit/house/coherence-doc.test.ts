@@ -5,7 +5,7 @@ import { ModuleKind, transpileModule } from 'typescript'
 import { beforeAll, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
-import { CONNECT_OPTIONS } from '../../../src/client/options.ts'
+import { CONNECT_OPTIONS } from '../../../src/client/options/client-options.ts'
 import { parseClusterConfig } from '../../../src/config/load.ts'
 
 const DOCUMENT = readFileSync(new URL('../../../docs/coherence.md', import.meta.url), 'utf8')

@@ -43,13 +43,13 @@ it('links that lead nowhere, to a missing heading or out of the project are name
 
 it('an error code without its section, with wrong facts, or that is none is named', () => {
   write(
-    'docs/errors.md',
+    'docs/reference/errors.md',
     '# Errors\n\n## CLOSED\n\nRetryable: yes · gRPC status 14 · wire 20\n\n## GONE\n\nx\n',
   )
   const problems = errorCodeProblems(folder)
-  expect(problems).toContain('docs/errors.md has no section "## TIMEOUT"')
-  expect(problems).toContain('docs/errors.md: CLOSED should say "Retryable: no · gRPC status 14 · wire 20"')
-  expect(problems).toContain('docs/errors.md explains GONE, which is no error code')
+  expect(problems).toContain('docs/reference/errors.md has no section "## TIMEOUT"')
+  expect(problems).toContain('docs/reference/errors.md: CLOSED should say "Retryable: no · gRPC status 14 · wire 20"')
+  expect(problems).toContain('docs/reference/errors.md explains GONE, which is no error code')
 })
 
 it('paths of one machine are named by line, others are not', () => {

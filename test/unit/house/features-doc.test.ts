@@ -1,4 +1,4 @@
-/** docs/features.md names a test for each feature, the tests exist, and `npm test` runs one of them. */
+/** docs/internals/features.md names a test for each feature, the tests exist, and `npm test` runs one of them. */
 
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -19,7 +19,7 @@ it('the files that only the full size runs exist', () => {
 })
 
 it('each available feature names tests that exist, and one of them has a quick size', () => {
-  const document = readFileSync(join(ROOT, 'docs/features.md'), 'utf8')
+  const document = readFileSync(join(ROOT, 'docs/internals/features.md'), 'utf8')
   const [available = '', missing] = document.split(/^## Not available yet$/m)
   expect(missing).toBeDefined()
   const rows = available.split('\n').filter((line) => line.startsWith('| ') && !line.startsWith('| feature '))

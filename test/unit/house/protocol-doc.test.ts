@@ -1,5 +1,5 @@
 /**
- * docs/wire-format.md and docs/replication.md say what the code does: the examples are sent to a node, and the tables are
+ * docs/internals/wire-format.md and docs/internals/replication.md say what the code does: the examples are sent to a node, and the tables are
  * compared with the constants. What the code cites of them exists.
  */
 
@@ -28,15 +28,15 @@ import { Status } from '../../../src/wire/results.ts'
 
 const ROOT = join(import.meta.dirname, '../../..')
 const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8')
-const WIRE_FORMAT = read('docs/wire-format.md')
-const REPLICATION = read('docs/replication.md')
-/** Such as `docs/replication.md, "Log", R17`. */
+const WIRE_FORMAT = read('docs/internals/wire-format.md')
+const REPLICATION = read('docs/internals/replication.md')
+/** Such as `docs/internals/replication.md, "Log", R17`. */
 const CITATION = /docs\/(wire-format|replication)\.md((?:, (?:"[^"]+"|R\d+))+)/g
 
 /** The bytes of a block that begins with "```hex NAME"; "#" begins a comment. */
 function example(name: string): Uint8Array {
   const block = new RegExp(`^\`\`\`hex ${name}\n([\\s\\S]*?)^\`\`\``, 'm').exec(WIRE_FORMAT)?.[1]
-  if (block === undefined) throw new Error(`docs/wire-format.md has no example "${name}"`)
+  if (block === undefined) throw new Error(`docs/internals/wire-format.md has no example "${name}"`)
   const digits = block.replace(/#.*$/gm, '').replace(/\s+/g, '')
   expect(digits).toMatch(/^([0-9a-f]{2})+$/)
   return Uint8Array.from(Buffer.from(digits, 'hex'))

@@ -1,4 +1,4 @@
-/** docs/testing.md names each rule of the protocol with a schedule that shows what it is for. */
+/** docs/internals/testing.md names each rule of the protocol with a schedule that shows what it is for. */
 
 import { readFileSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
@@ -8,7 +8,7 @@ import { SCHEDULES } from '../../simulation/rules/schedules.ts'
 const read = (name: string): string => readFileSync(new URL(`../../../docs/${name}`, import.meta.url), 'utf8')
 const TABLES = `${read('testing.md')}\n${/^\| switch \|.*?\n\n/ms.exec(read('replication.md'))?.[0]}`
 
-describe('the table of rules in docs/testing.md', () => {
+describe('the table of rules in docs/internals/testing.md', () => {
   const rows = [...TABLES.matchAll(/^\| `([a-z-]+)` \| .+ \| (.+) \|$/gm)]
 
   it('has a row for each rule', () => {

@@ -2,7 +2,7 @@ import { Cookie, type SessionData } from 'express-session'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
-import type { ConnectionEvent } from '../../../src/client/connection-status.ts'
+import type { ConnectionEvent } from '../../../src/client/connection/connection-status.ts'
 import { RingcacheStore, type RingcacheStoreOptions } from '../../../src/integrations/express-session.ts'
 import { call, load, type OpenSession, save, stored } from './sessions.ts'
 

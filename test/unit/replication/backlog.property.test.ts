@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { Backlog, NO_RECORD } from '../../../src/replication/state/backlog.ts'
+import { Backlog, NO_RECORD } from '../../../src/replication/state/replicas/backlog.ts'
 
 interface Model {
   readonly partition: number

@@ -2,7 +2,7 @@
 
 import { describe, expect, it } from 'vitest'
 import type { Incarnation } from '../../../src/kernel/ids.ts'
-import { Hearing } from '../../../src/replication/state/hearing.ts'
+import { Hearing } from '../../../src/replication/state/cluster/hearing.ts'
 import { makeTopology } from '../../support/topologies.ts'
 
 const TOPOLOGY = makeTopology({ nodes: 2 })

@@ -2,7 +2,7 @@
 
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
-import { foldDigest } from '../../../src/replication/state/digests.ts'
+import { foldDigest } from '../../../src/replication/state/replicas/digests.ts'
 import { shown, text, written } from '../../support/cluster-bench.ts'
 import type { RawClient } from '../../support/raw-client.ts'
 import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'

@@ -3,7 +3,7 @@
 import { beforeEach, expect, it } from 'vitest'
 import type { LogSender, LogSenderParts } from '../../../src/replication/followers/log-sender.ts'
 import { LogShipping } from '../../../src/replication/followers/log-shipping.ts'
-import { Replica } from '../../../src/replication/state/replica.ts'
+import { Replica } from '../../../src/replication/state/replicas/replica.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 

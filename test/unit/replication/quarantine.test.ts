@@ -1,7 +1,7 @@
 /** Whether a node is out of touch with the voters. */
 
 import { expect, it } from 'vitest'
-import { Quarantine } from '../../../src/replication/state/quarantine.ts'
+import { Quarantine } from '../../../src/replication/state/cluster/quarantine.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
 function begin(time: VirtualTime, contact: { ms: number }): Quarantine {

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { Outcome, type OutcomeSink } from '../../../src/replication/state/outcome.ts'
-import { Replica } from '../../../src/replication/state/replica.ts'
+import { Outcome, type OutcomeSink } from '../../../src/replication/state/clients/outcome.ts'
+import { Replica } from '../../../src/replication/state/replicas/replica.ts'
 import { sized } from '../../support/test-size.ts'
 
 class Sink implements OutcomeSink {

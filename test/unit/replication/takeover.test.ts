@@ -3,9 +3,9 @@
 import { describe, expect, it } from 'vitest'
 import type { Epoch, PartitionEpoch } from '../../../src/kernel/ids.ts'
 import { type HeldReplica, roleTransition } from '../../../src/replication/failover/role-transition.ts'
-import { LearnerState } from '../../../src/replication/state/learner-state.ts'
-import { BACKUP, changeRole, PRIMARY, type Role } from '../../../src/replication/state/role.ts'
-import { Takeover, type TakeoverOptions } from '../../../src/replication/state/takeover.ts'
+import { LearnerState } from '../../../src/replication/state/replicas/learner-state.ts'
+import { BACKUP, changeRole, PRIMARY, type Role } from '../../../src/replication/state/replicas/role.ts'
+import { Takeover, type TakeoverOptions } from '../../../src/replication/state/replicas/takeover.ts'
 import type { PartitionRecord } from '../../../src/topology/topology.ts'
 
 const NOBODY = (): boolean => false

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
 import type { Engine } from '../../../src/engine/engine.ts'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
-import { KeptAnswers } from '../../../src/replication/state/kept-answers.ts'
-import type { Replica } from '../../../src/replication/state/replica.ts'
-import { NEAR_LEASE_MS, UntoldChanges } from '../../../src/replication/state/untold-changes.ts'
+import { KeptAnswers } from '../../../src/replication/state/clients/near-cache-tracker.ts'
+import type { Replica } from '../../../src/replication/state/replicas/replica.ts'
+import { NEAR_LEASE_MS, UntoldChanges } from '../../../src/replication/state/clients/unacknowledged-changes.ts'
 import { NearFeed, type NearFeedPorts } from '../../../src/server/near-feed.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 

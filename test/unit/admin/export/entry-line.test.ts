@@ -5,7 +5,7 @@ import { type EntryLine, EntryLines, endLine, headLine } from '../../../../src/a
 import { compress } from '../../../../src/client/codecs/compression.ts'
 import { RawValue } from '../../../../src/client/codecs/raw-value.ts'
 import { ValueCodec } from '../../../../src/client/codecs/value-codec.ts'
-import type { Entry } from '../../../../src/client/entry.ts'
+import type { Entry } from '../../../../src/client/operations/entry.ts'
 import { Codec } from '../../../../src/wire/operations.ts'
 import { isFull, sized } from '../../../support/test-size.ts'
 

@@ -6,7 +6,7 @@ import { Exporter, type ExportOptions } from '../../../../src/admin/export/expor
 import { Importer, type ImportOptions, type RequireRegion } from '../../../../src/admin/export/importer.ts'
 import type { Cache } from '../../../../src/client/cache.ts'
 import type { RawValue } from '../../../../src/client/codecs/raw-value.ts'
-import { resolveSettings } from '../../../../src/client/options.ts'
+import { resolveSettings } from '../../../../src/client/options/client-options.ts'
 import { openRawClient } from '../../../../src/client/raw-client.ts'
 import { CacheError } from '../../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../../src/kernel/random.ts'

@@ -1,0 +1,189 @@
+/** `ringcache cert`: a development authority, and the certificates of nodes and clients. */
+
+import { relative } from 'node:path'
+import { Command, InvalidArgumentError, Option } from 'commander'
+import { name as nameKind } from '../../../config/kinds.ts'
+import { CacheError } from '../../../kernel/errors.ts'
+import { ADMIN_ROLE } from '../../../security/identity.ts'
+import { listed } from '../../arguments/listed.ts'
+import { shownText } from '../../terminal/shown-text.ts'
+import { ADMIN } from '../../connection/tls.ts'
+import { wholeNumber } from '../../arguments/whole-number.ts'
+import { CertificateStore, type Issued } from './certificate-store.ts'
+import { hostsOf } from './node-hosts.ts'
+import { type SecureConfig, secureConfig } from './secure-config.ts'
+
+interface CertOptions {
+  readonly config: string
+  readonly days: number
+  readonly force?: boolean
+}
+
+interface InitOptions extends CertOptions {
+  readonly optional?: true
+  readonly addsSection?: false
+}
+
+interface IssueOptions extends CertOptions {
+  readonly role?: readonly string[]
+  readonly host?: readonly string[]
+  readonly all?: boolean
+}
+
+const DAYS = 365
+const ROLE_LENGTH_MAX = 64
+
+export function certCommand(): Command {
+  return new Command('cert')
+    .description('Create certificates for the nodes of a cluster and for its clients.')
+    .addCommand(initCommand())
+    .addCommand(issueCommand())
+    .addCommand(rotateCommand())
+}
+
+function initCommand(): Command {
+  const leave = new Option('--no-config', 'do not add the section `tls` to the configuration')
+  // Commander would take it for the opposite of --config.
+  leave.attributeName = () => 'addsSection'
+  return withOptions(new Command('init'))
+    .description(
+      'Create an authority, a certificate for each node of the configuration and one for administrators, and switch TLS on.',
+    )
+    .option('-f, --force', 'replace an existing authority; what it signed is not trusted any more')
+    .option('--optional', 'accept plain connections, too, while an open cluster changes over')
+    .addOption(leave)
+    .action(async (options: InitOptions) => {
+      const { config, section, addSection } = await secureConfig(
+        options.config,
+        options.optional === true ? 'optional' : 'required',
+      )
+      const store = new CertificateStore(config.tls, options.force === true)
+      store.refuseExisting(namesOf(config), true)
+      await store.createAuthority(config.name)
+      const issued = await issueAll(store, config, options.days)
+      created([store.authorityFile, store.authorityKeyFile], issued)
+      const file = shownText(options.config)
+      if (addSection === undefined) console.log(`${file} has a section \`tls\` already; it stays as it is.`)
+      else if (options.addsSection !== false && (await addSection()))
+        console.log(`${file} has a new section \`tls\` at its end.`)
+      else console.log(`Add this to ${file}:\n\n${section}`)
+      if (config.insecure && config.tls.mode === 'required')
+        console.log(`Delete \`insecure: true\` in ${file}: it is no longer needed.`)
+      console.log(`
+Next: start the nodes. \`ringcache status\` and the other commands find their certificate through ${file}.
+- A node on another machine needs ${shown(store.authorityFile)}, its own certificate and its own key.
+- \`ringcache cert issue my-application\` creates a certificate for an application, \`ringcache token create my-application\` a token. Either is enough.
+- ${shown(store.authorityKeyFile)} stays here: whoever has it can issue certificates.`)
+    })
+}
+
+function issueCommand(): Command {
+  return withOptions(new Command('issue'))
+    .description(
+      'Create a certificate: for a node of the configuration, for a client, or with --host for a server that is not in the configuration.',
+    )
+    .argument('[name]', 'the id of a node, or the name of a client', certificateName)
+    .option('-r, --role <role,...>', 'roles of the client', roles)
+    .option('--host <host,...>', 'names and IP addresses at which the server is reached', listed)
+    .option('--all', 'renew the certificates of all nodes and of the administrators; implies --force')
+    .option('-f, --force', 'replace an existing certificate')
+    .action(async (name: string | undefined, options: IssueOptions) => {
+      const { config } = await secureConfig(options.config)
+      const store = new CertificateStore(config.tls, options.force === true)
+      if ((name === undefined) !== (options.all === true))
+        throw new CacheError('CONFIGURATION', 'name one certificate, or give --all')
+      if (name === undefined) {
+        created([], await issueAll(store, config, options.days))
+        console.log('Nodes on this machine use them within seconds. Copy the others to their machines.')
+        return
+      }
+      store.refuseExisting([name], false)
+      const node = config.nodes.find(({ id }) => id === name)
+      const hosts = options.host ?? (node === undefined ? [] : hostsOf(node.host))
+      if (hosts.length > 0 && options.role !== undefined)
+        throw new CacheError(
+          'CONFIGURATION',
+          `${name} is a server, and servers have no roles: leave --role out`,
+        )
+      const issued = await store.issue({ name, hosts, units: options.role ?? [] }, options.days)
+      created([], [issued])
+      if (hosts.length > 0) console.log(`It is valid for ${hosts.join(', ')}.`)
+      else {
+        const [ca, cert, key] = [store.authorityFile, issued.cert, issued.key].map(shown)
+        console.log(`Give the client these files, and connect with
+
+  connect({ nodes, tls: { ca: '${ca}', cert: '${cert}', key: '${key}' } })
+
+or set RINGCACHE_CA, RINGCACHE_CERT and RINGCACHE_KEY to them.`)
+      }
+    })
+}
+
+function rotateCommand(): Command {
+  return withOptions(new Command('rotate'))
+    .description('Create another authority. The former one stays trusted until --finish.')
+    .option('--finish', 'trust the new authority only')
+    .action(async (options: CertOptions & { readonly finish?: true }) => {
+      const { config } = await secureConfig(options.config)
+      const store = new CertificateStore(config.tls, true)
+      const file = shown(store.authorityFile)
+      if (options.finish === true) {
+        const dropped = await store.dropFormerAuthorities()
+        const count = dropped === 1 ? '1 authority is' : `${dropped} authorities are`
+        console.log(`${count} no longer in ${file}. Copy it to all machines with nodes or clients.`)
+        return
+      }
+      await store.renewAuthority(config.name)
+      console.log(`${file} holds the new authority and the former one.
+
+Next:
+1. Copy ${file} to all machines with nodes or clients, and wait some seconds.
+2. \`ringcache cert issue --all\`, and \`ringcache cert issue NAME --force\` for each application. Copy their files.
+3. \`ringcache cert rotate --finish\`, and copy ${file} again.`)
+    })
+}
+
+function withOptions(command: Command): Command {
+  return command
+    .option('-c, --config <file>', 'configuration of the cluster', 'cluster.yaml')
+    .option('--days <count>', 'how long the certificates are valid', wholeNumber, DAYS)
+}
+
+async function issueAll(
+  store: CertificateStore,
+  config: SecureConfig['config'],
+  days: number,
+): Promise<readonly Issued[]> {
+  const issued: Issued[] = []
+  for (const { id, host } of config.nodes)
+    issued.push(await store.issue({ name: id, hosts: hostsOf(host) }, days))
+  issued.push(await store.issue({ name: ADMIN, units: [ADMIN_ROLE] }, days))
+  return issued
+}
+
+function namesOf({ nodes }: SecureConfig['config']): readonly string[] {
+  return [...nodes.map(({ id }) => id), ADMIN]
+}
+
+function created(others: readonly string[], issued: readonly Issued[]): void {
+  const files = [...others, ...issued.flatMap(({ cert, key }) => [cert, key])]
+  console.log(`Created ${files.map(shown).join(', ')}.`)
+}
+
+function shown(file: string): string {
+  const near = relative(process.cwd(), file)
+  return shownText(near.startsWith('..') ? file : near)
+}
+
+function certificateName(text: string): string {
+  if (nameKind.parse(text) === undefined) throw new InvalidArgumentError(`Allowed: ${nameKind.allowed}.`)
+  if (text === 'ca') throw new InvalidArgumentError('This is the name of the authority.')
+  return text
+}
+
+function roles(text: string, before: readonly string[] | undefined): readonly string[] {
+  const all = listed(text, before)
+  if (all.some((role) => role.length > ROLE_LENGTH_MAX))
+    throw new InvalidArgumentError(`A role has at most ${ROLE_LENGTH_MAX} characters.`)
+  return all
+}

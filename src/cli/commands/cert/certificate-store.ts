@@ -1,0 +1,152 @@
+/**
+ * The files of a development authority: `ca.crt`, `ca.key`, and a certificate with its key for each node and client.
+ * Keys are readable for their owner only. A file appears complete or not at all, because nodes watch them.
+ */
+
+import { createPrivateKey, X509Certificate } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { systemClock } from '../../../adapters/system/clock.ts'
+import {
+  type CertificateRequest,
+  createAuthority,
+  issueCertificate,
+  type KeyPair,
+} from '../../../adapters/tls/authority.ts'
+import { certificatesOf, type TlsConfig } from '../../../config/tls.ts'
+import { CacheError } from '../../../kernel/errors.ts'
+import { isPemInPlace } from '../../../kernel/secret-places.ts'
+import { shownText } from '../../terminal/shown-text.ts'
+
+export interface Issued {
+  readonly name: string
+  readonly cert: string
+  readonly key: string
+}
+
+const HOUR_MS = 3600 * 1000
+const DAY_MS = 24 * HOUR_MS
+/** An authority outlives the certificates that it signs. */
+const AUTHORITY_DAYS = 3650
+const PEM_BLOCK = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----\r?\n?/g
+
+export class CertificateStore {
+  readonly #tls: TlsConfig
+  readonly #replaces: boolean
+
+  /**
+   * @param replaces whether existing files may be overwritten
+   * @throws CacheError CONFIGURATION when the configuration has PEM in place of a path
+   */
+  constructor(tls: TlsConfig, replaces: boolean) {
+    const inPlace = (['ca', 'cert', 'key'] as const).find((name) => isPemInPlace(tls[name]))
+    if (inPlace !== undefined)
+      throw configuration(`tls.${inPlace} holds PEM, and this command writes files: give a path there`)
+    this.#tls = tls
+    this.#replaces = replaces
+  }
+
+  get authorityFile(): string {
+    return this.#tls.ca
+  }
+
+  get authorityKeyFile(): string {
+    return join(dirname(this.#tls.ca), 'ca.key')
+  }
+
+  /** @throws CacheError CONFIGURATION when a file of these certificates exists and may not be overwritten */
+  refuseExisting(names: readonly string[], withAuthority: boolean): void {
+    if (this.#replaces) return
+    const own = names.flatMap((name) => [
+      certificatesOf(this.#tls, name).cert,
+      certificatesOf(this.#tls, name).key,
+    ])
+    const files = withAuthority ? [this.authorityFile, this.authorityKeyFile, ...own] : own
+    const found = files.find((file) => existsSync(file))
+    if (found !== undefined)
+      throw configuration(`${shownText(found)} exists: give --force to replace it, or leave it as it is`)
+  }
+
+  async createAuthority(clusterName: string): Promise<void> {
+    const pair = await newAuthority(clusterName)
+    await store(this.authorityKeyFile, pair.key, 0o600)
+    await store(this.authorityFile, pair.cert, 0o644)
+    const ignored = join(dirname(this.authorityFile), '.gitignore')
+    if (!existsSync(ignored)) await store(ignored, '# Keys are secret.\n*.key\n', 0o644)
+  }
+
+  /** Puts a new authority before the former ones, which stay trusted. */
+  async renewAuthority(clusterName: string): Promise<void> {
+    const former = await readText(this.authorityFile)
+    const pair = await newAuthority(clusterName)
+    await store(this.authorityFile, pair.cert + former, 0o644)
+    await store(this.authorityKeyFile, pair.key, 0o600)
+  }
+
+  /** Trusts only the authority that signs. @returns how many others were trusted */
+  async dropFormerAuthorities(): Promise<number> {
+    const { cert } = await this.#authority()
+    const others = (await readText(this.authorityFile)).match(PEM_BLOCK) ?? []
+    await store(this.authorityFile, cert, 0o644)
+    return others.length - 1
+  }
+
+  async issue(request: Omit<CertificateRequest, 'fromMs' | 'untilMs'>, days: number): Promise<Issued> {
+    const authority = await this.#authority()
+    const nowMs = systemClock.wallMs()
+    const untilMs = Math.min(nowMs + days * DAY_MS, Date.parse(new X509Certificate(authority.cert).validTo))
+    const pair = await issueCertificate(authority, { ...request, fromMs: nowMs - HOUR_MS, untilMs })
+    const { cert, key } = certificatesOf(this.#tls, request.name)
+    await store(key, pair.key, 0o600)
+    await store(cert, pair.cert, 0o644)
+    return { name: request.name, cert, key }
+  }
+
+  async #authority(): Promise<KeyPair> {
+    const file = this.authorityKeyFile
+    if (!existsSync(file))
+      throw configuration(
+        `${shownText(file)} is missing: only the machine with the key of the authority can issue certificates. \`ringcache cert init\` creates an authority`,
+      )
+    const key = await readText(file)
+    const privateKey = createPrivateKey(key)
+    const blocks = (await readText(this.authorityFile)).match(PEM_BLOCK) ?? []
+    const cert = blocks.find((block) => new X509Certificate(block).checkPrivateKey(privateKey))
+    if (cert === undefined)
+      throw configuration(`${shownText(file)} belongs to no certificate in ${shownText(this.authorityFile)}`)
+    return { cert, key }
+  }
+}
+
+/** Authorities differ by their names, so that nobody confuses them when one follows another. */
+function newAuthority(clusterName: string): Promise<KeyPair> {
+  const nowMs = systemClock.wallMs()
+  const time = new Date(nowMs).toISOString().slice(0, 19)
+  const validity = { fromMs: nowMs - HOUR_MS, untilMs: nowMs + AUTHORITY_DAYS * DAY_MS }
+  return createAuthority(`${clusterName.slice(0, 30)} authority ${time}`, validity)
+}
+
+async function store(file: string, text: string, mode: number): Promise<void> {
+  const draft = `${file}.${process.pid}`
+  try {
+    await mkdir(dirname(file), { recursive: true })
+    await writeFile(draft, text, { mode, flag: 'wx' })
+    await rename(draft, file)
+  } catch (cause) {
+    await rm(draft, { force: true }).catch(() => {})
+    throw configuration(`${shownText(file)} can't be written: ${(cause as Error).message}`)
+  }
+}
+
+async function readText(file: string): Promise<string> {
+  try {
+    return await readFile(file, 'utf8')
+  } catch (cause) {
+    throw configuration(`${shownText(file)} can't be read: ${(cause as Error).message}`)
+  }
+}
+
+function configuration(message: string): CacheError {
+  return new CacheError('CONFIGURATION', message)
+}

@@ -1,0 +1,206 @@
+/** `ringcache key explain`: where a key lives and why, what its copies hold, and what may have removed it. */
+
+import { Command } from 'commander'
+import { type KeyCopy, type KeyPlacement, placementOf } from '../../../admin/key-placement.ts'
+import type { CacheClient } from '../../../client/cache-client.ts'
+import type { RawValue } from '../../../client/codecs/raw-value.ts'
+import type { Entry } from '../../../client/operations/entry.ts'
+import type { Stats } from '../../../client/operations/stats.ts'
+import { toCacheError } from '../../../kernel/errors.ts'
+import { Codec } from '../../../wire/operations.ts'
+import { type CacheAccess, countedStats, withCache } from '../../connection/cache-access.ts'
+import { entriesText, print } from '../../terminal/output.ts'
+import { typedDuration, typedSize } from '../../arguments/quantities.ts'
+import { shownText } from '../../terminal/shown-text.ts'
+import { namedValues, table } from '../../terminal/table.ts'
+import { expiryText, type KeyOptions, timeoutOf, withKeyOptions } from './key-options.ts'
+
+interface ReadCopy extends KeyCopy {
+  /** Of the entry on this node; undefined: it has none, or did not answer. */
+  readonly version: string | undefined
+  /** Why it was not read. */
+  readonly problem: string | undefined
+}
+
+interface Explanation {
+  readonly key: string
+  readonly placement: KeyPlacement
+  readonly entry: Entry<RawValue> | undefined
+  /** Why the primary did not return the entry, if so. */
+  readonly problem: string | undefined
+  readonly copies: readonly ReadCopy[]
+  readonly stats: Stats | undefined
+}
+
+/** The numbers of the region are not worth a longer wait. */
+const STATS_MS = 2000
+
+const CODEC_NAMES: Readonly<Record<number, string>> = {
+  [Codec.bytes]: 'bytes',
+  [Codec.msgpack]: 'msgpack',
+  [Codec.json]: 'json',
+  [Codec.text]: 'text',
+  [Codec.counter]: 'counter',
+  [Codec.custom]: 'custom serializer',
+}
+
+export function explainCommand(): Command {
+  return withKeyOptions(new Command('explain'))
+    .description('Show where a key lives and why, and when it expires.')
+    .argument('<key>')
+    .action((key: string, options: KeyOptions) =>
+      withCache(options, options.region, timeoutOf(options), async (access) => {
+        const placement = placementOf(access.topology(), options.region, key)
+        const explanation = await explain(access, placement, key)
+        print(options, jsonOf(explanation), () => textOf(explanation))
+      }),
+    )
+}
+
+async function explain(access: CacheAccess, placement: KeyPlacement, key: string): Promise<Explanation> {
+  const { client } = access
+  const [primary, copies, counted] = await Promise.all([
+    // Nobody would answer before the time limit.
+    placement.isBlocked
+      ? { entry: undefined, problem: 'no node may serve it' }
+      : read(() => client.getEntry(key)),
+    Promise.all(placement.copies.map((copy) => readCopy(client, copy, key))),
+    countedStats(access, STATS_MS).catch(() => undefined),
+  ])
+  // Sums that lack nodes would mislead.
+  const stats = counted?.uncounted.length === 0 ? counted.stats : undefined
+  return { key, placement, ...primary, copies, stats }
+}
+
+async function readCopy(client: CacheClient<RawValue>, copy: KeyCopy, key: string): Promise<ReadCopy> {
+  if (!copy.isUp) return { ...copy, version: undefined, problem: 'the node has failed' }
+  if (copy.role === 'learner') return { ...copy, version: undefined, problem: 'being filled' }
+  // Shows also what a node holds that has lost contact with the others.
+  const { entry, problem } = await read(async () =>
+    client.inspect(copy.nodeId).getEntry(key, { allowStale: true }),
+  )
+  return { ...copy, version: entry === undefined ? undefined : versionText(entry), problem }
+}
+
+async function read(
+  get: () => Promise<Entry<RawValue> | undefined>,
+): Promise<Pick<Explanation, 'entry' | 'problem'>> {
+  try {
+    return { entry: await get(), problem: undefined }
+  } catch (error) {
+    return { entry: undefined, problem: toCacheError(error).message }
+  }
+}
+
+function jsonOf({ key, placement, entry, problem, copies, stats }: Explanation): object {
+  const { region, group, partition, partitionCount, hashed, isBlocked } = placement
+  return {
+    region: region.name,
+    key,
+    entry:
+      entry === undefined
+        ? null
+        : {
+            valueBytes: entry.value.bytes.length,
+            encoding: encodingOf(entry.value),
+            version: [entry.version.partitionEpoch, entry.version.sequence],
+            createdAt: new Date(entry.createdAt).toISOString(),
+            expiresAt: entry.expiresAt === undefined ? null : new Date(entry.expiresAt).toISOString(),
+            ttlMs: entry.ttlRemaining ?? null,
+            tags: entry.tags,
+            ...(entry.accessControl === undefined ? {} : { roles: entry.accessControl.roles }),
+          },
+    problem: problem ?? null,
+    group,
+    partition,
+    partitions: partitionCount,
+    hashed,
+    isBlocked,
+    copies: copies.map(({ nodeId, address, role, version, problem: failure }) => ({
+      nodeId,
+      address,
+      role,
+      version: version?.split('.').map(Number) ?? null,
+      problem: failure ?? null,
+    })),
+    regionEntries: stats?.entries ?? null,
+    regionBytes: stats?.bytes ?? null,
+    regionEvictions: stats?.evictions ?? null,
+  }
+}
+
+function textOf({ key, placement, entry, problem, copies, stats }: Explanation): string {
+  const { group, partition, partitionCount, hashed } = placement
+  const part = hashed === key ? 'the key' : `${shownText(hashed)}, the part of the key in braces`
+  const primary = copies.find(({ role }) => role === 'primary')
+  const where = placement.isBlocked
+    ? `no node serves this partition: see \`ringcache cluster check\``
+    : `${primary?.nodeId} (${primary?.address}), the primary of this partition`
+  return [
+    namedValues([
+      ['key', shownText(key)],
+      ...(entry === undefined ? absent(problem, stats) : present(entry)),
+      ['region', regionText(placement, stats)],
+      [
+        'partition',
+        `${partition} of ${partitionCount} in the group ${group}, by the hash of the region and ${part}`,
+      ],
+      ['served by', where],
+    ]),
+    '',
+    table(
+      ['COPY', 'ROLE', 'ADDRESS', 'VERSION'],
+      copies.map((copy) => [
+        copy.nodeId,
+        copy.role,
+        copy.address,
+        copy.version ?? copy.problem ?? 'no entry',
+      ]),
+    ),
+  ].join('\n')
+}
+
+function present(entry: Entry<RawValue>): [string, string][] {
+  const { value, ttlRemaining, expiresAt, createdAt, tags, accessControl } = entry
+  const at = expiresAt === undefined ? '' : `, at ${new Date(expiresAt).toISOString()}`
+  return [
+    ['value', `${typedSize(value.bytes.length)} as ${encodingOf(value)}`],
+    ['expiry', `${expiryText(ttlRemaining)}${at}`],
+    ['version', `${versionText(entry)}, created at ${new Date(createdAt).toISOString()}`],
+    ...(tags.length === 0 ? [] : [['tags', tags.map(shownText).join(', ')] satisfies [string, string]]),
+    ...(accessControl === undefined
+      ? []
+      : [['reserved for', accessControl.roles.map(shownText).join(', ')] satisfies [string, string]]),
+  ]
+}
+
+function absent(problem: string | undefined, stats: Stats | undefined): [string, string][] {
+  if (problem !== undefined) return [['entry', `not read: ${problem}`]]
+  const evictions = stats?.evictions ?? 0
+  const hint =
+    evictions === 0 ? '' : `. The region has evicted ${entriesText(evictions)} to stay within its limits`
+  return [['entry', `none${hint}`]]
+}
+
+function regionText({ region }: KeyPlacement, stats: Stats | undefined): string {
+  const { name, sizeBytes, maxEntries, ttlMs, policy } = region
+  const limits = [
+    ...(sizeBytes === 0 ? [] : [typedSize(sizeBytes)]),
+    ...(maxEntries === 0 ? [] : [entriesText(maxEntries)]),
+  ]
+  return [
+    name,
+    ...(stats === undefined ? [] : [`has ${entriesText(stats.entries)}`]),
+    limits.length === 0 ? 'no limit of its own' : `at most ${limits.join(' and ')} (${policy})`,
+    ttlMs === 0 ? 'no default time to live' : `default time to live ${typedDuration(ttlMs)}`,
+  ].join('; ')
+}
+
+function versionText({ version }: Entry<RawValue>): string {
+  return `${version.partitionEpoch}.${version.sequence}`
+}
+
+function encodingOf({ codec }: RawValue): string {
+  const name = CODEC_NAMES[codec & Codec.mask] ?? `codec ${codec & Codec.mask}`
+  return (codec & Codec.lz4) === 0 ? name : `${name}, compressed`
+}

@@ -1,0 +1,26 @@
+/** `ringcache start`: runs one node of a cluster in this process until it is stopped. */
+
+import { inspect } from 'node:util'
+import { Command } from 'commander'
+import { systemScheduler } from '../../adapters/system/scheduler.ts'
+import { NodeRun } from '../node-run.ts'
+import { report } from '../terminal/output.ts'
+
+export function startCommand(): Command {
+  return new Command('start')
+    .description('Run one node of a cluster until SIGTERM or SIGINT.')
+    .requiredOption('-n, --node <id>', 'which node of the configuration this is')
+    .option('-c, --config <file>', 'configuration of the cluster', 'cluster.yaml')
+    .action(async ({ node: nodeId, config }: { node: string; config: string }) => {
+      // Takes longer to load than everything that the other commands need.
+      const { CacheNode } = await import('../../node/cache-node.ts')
+      const run = new NodeRun({
+        start: () => CacheNode.start({ config, nodeId }),
+        scheduler: systemScheduler,
+        exit: (code) => process.exit(code),
+        report: (error) => report(typeof error === 'string' ? error : inspect(error)),
+      })
+      process.on('SIGTERM', run.stop).on('SIGINT', run.stop)
+      await run.run()
+    })
+}

@@ -1,0 +1,94 @@
+/** A client for commands that read and write entries. It works on stored values, whichever client wrote them. */
+
+import { GrpcDialer } from '../../adapters/grpc/dialer.ts'
+import { keysFrom } from '../../adapters/keys/key-places.ts'
+import { systemClock } from '../../adapters/system/clock.ts'
+import { environmentToken } from '../../adapters/system/environment-token.ts'
+import { systemRandom } from '../../adapters/system/random.ts'
+import { systemScheduler } from '../../adapters/system/scheduler.ts'
+import { CacheClient, openClient } from '../../client/cache-client.ts'
+import { RegionHandle } from '../../client/calls/target.ts'
+import type { ClientPorts } from '../../client/client-core.ts'
+import type { RawValue } from '../../client/codecs/raw-value.ts'
+import type { EncryptionOptions } from '../../client/options/encryption.ts'
+import { type ConnectOptions, resolveSettings } from '../../client/options/client-options.ts'
+import { RawClientCore } from '../../client/raw-client.ts'
+import type { Stats } from '../../client/operations/stats.ts'
+import type { Topology } from '../../topology/topology.ts'
+import { addressesOf, type SharedOptions } from './connection.ts'
+import { connectorOf } from './tls.ts'
+
+export interface CacheAccess {
+  /** Of the given region. */
+  readonly client: CacheClient<RawValue>
+  /** As the nodes last sent it. */
+  topology(): Topology
+}
+
+/**
+ * Statistics of the region, and the nodes whose entries they lack. A node that has failed is primary of nothing, so it
+ * has none.
+ */
+export async function countedStats(
+  { client, topology }: CacheAccess,
+  timeoutMs: number,
+): Promise<{ stats: Stats; uncounted: readonly string[] }> {
+  const stats = await client.stats({ timeout: timeoutMs })
+  const { nodes, partitions } = topology()
+  const primaries = new Set(partitions.map(({ primary }) => nodes[primary]?.nodeId as string))
+  return { stats, uncounted: stats.missing.filter((node) => primaries.has(node)) }
+}
+
+/** @param timeoutMs time limit of each call, including retries; at most 30 s */
+export async function withCache(
+  options: SharedOptions,
+  region: string,
+  timeoutMs: number,
+  run: (access: CacheAccess) => Promise<void>,
+): Promise<void> {
+  const settings = resolveSettings(await connectOptions(options, timeoutMs))
+  const core = new RawClientCore(await portsOf(options), settings)
+  const client = new CacheClient<RawValue>(core, new RegionHandle(region, settings.keyPrefix))
+  try {
+    await core.contact()
+    await run({ client, topology: () => core.router.topology })
+  } finally {
+    await client.close()
+  }
+}
+
+/** A client that has encryption keys, as applications do. The caller closes it. */
+export async function openEncryptingClient(
+  options: SharedOptions,
+  region: string,
+  timeoutMs: number,
+  keys: NonNullable<EncryptionOptions['keys']>,
+): Promise<CacheClient> {
+  const settings = resolveSettings({
+    ...(await connectOptions(options, timeoutMs)),
+    region,
+    encryption: { keys },
+  })
+  return openClient({ ...(await portsOf(options)), keysFrom }, settings)
+}
+
+async function connectOptions(options: SharedOptions, timeoutMs: number): Promise<ConnectOptions> {
+  const token = environmentToken(process.env)
+  return {
+    nodes: await addressesOf(options),
+    // Other replicas may lag behind.
+    read: 'primary',
+    timeout: timeoutMs,
+    name: 'ringcache command',
+    ...(token === undefined ? {} : { auth: { token } }),
+  }
+}
+
+async function portsOf(options: SharedOptions): Promise<ClientPorts> {
+  return {
+    clock: systemClock,
+    scheduler: systemScheduler,
+    random: systemRandom,
+    dialer: new GrpcDialer(await connectorOf(options.config)),
+  }
+}

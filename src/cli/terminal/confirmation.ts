@@ -1,0 +1,35 @@
+/** Asks before a command deletes more than the entries that it names. */
+
+import { createInterface } from 'node:readline/promises'
+import { CacheError } from '../../kernel/errors.ts'
+
+/**
+ * Resolves when the operator agrees, or has agreed with `--yes`.
+ * @param what happens, such as `delete all 12 entries of the region sessions`
+ * @throws CacheError INVALID_ARGUMENT when there is no terminal to ask on, ABORTED when the answer is no
+ */
+export async function confirm(what: string, isAgreed: boolean): Promise<void> {
+  if (isAgreed) return
+  if (!process.stdin.isTTY || !process.stderr.isTTY)
+    throw new CacheError(
+      'INVALID_ARGUMENT',
+      `this would ${what}. There is no terminal on which to ask: add --yes to do it`,
+    )
+  if (!(await asked(`This will ${what}. Continue? [y/N] `)))
+    throw new CacheError('ABORTED', 'nothing was changed')
+}
+
+async function asked(question: string): Promise<boolean> {
+  // The answer of the command goes to stdout.
+  const lines = createInterface({ input: process.stdin, output: process.stderr })
+  const stop = new AbortController()
+  // Ctrl-C and Ctrl-D are a no.
+  lines.once('SIGINT', () => lines.close()).once('close', () => stop.abort())
+  try {
+    return /^\s*y(es)?\s*$/i.test(await lines.question(question, { signal: stop.signal }))
+  } catch {
+    return false
+  } finally {
+    lines.close()
+  }
+}

@@ -1,0 +1,54 @@
+/** Prints answers: text, or JSON with `--output json`. Users' texts in them cannot act on the terminal. */
+
+import type { SilentNode } from '../../admin/every-node.ts'
+import type { ProgressMessage } from '../../wire/admin.ts'
+import type { SharedOptions } from '../connection/connection.ts'
+import { shownJson, shownLines } from './shown-text.ts'
+
+/** @param text called only when the output is not JSON */
+export function print(options: Pick<SharedOptions, 'output'>, answer: object, text: () => string): void {
+  console.log(options.output === 'json' ? shownJson(answer, 2) : shownLines(text()))
+}
+
+/** Tells the operator something beside the answer: progress, a warning or an error. */
+export function report(text: string): void {
+  console.error(shownLines(text))
+}
+
+export function progressText(progress: ProgressMessage): string {
+  const { state, copiesLeft, copiesRunning, handoversLeft, removalsLeft, etaMs } = progress
+  const { stepsTotal = 0, stepsLeft = 0 } = progress
+  if (copiesLeft + handoversLeft + removalsLeft === 0)
+    return state === 'paused' ? 'paused; nothing to move' : 'nothing to move'
+  const done = stepsTotal === 0 ? '' : `, ${percent(stepsTotal - stepsLeft, stepsTotal)} done`
+  const eta = etaMs === undefined ? '' : `, about ${durationText(etaMs)} left`
+  return `${state}${done}: ${copiesLeft} copies to go (${copiesRunning} under way), ${handoversLeft} primaries to hand over, ${removalsLeft} copies to remove${eta}`
+}
+
+export function silenceText({ nodeId, address, reason }: SilentNode): string {
+  return `missing: ${nodeId === '' ? address : `${nodeId} (${address})`}: ${reason}`
+}
+
+export function percent(part: number, whole: number): string {
+  return `${Math.max(0, Math.min(100, Math.floor((100 * part) / whole)))} %`
+}
+
+export function durationText(ms: number): string {
+  const seconds = Math.ceil(ms / 1000)
+  if (seconds < 120) return `${seconds} s`
+  const minutes = Math.ceil(seconds / 60)
+  if (minutes < 120) return `${minutes} min`
+  const hours = Math.ceil(minutes / 60)
+  return hours < 48 ? `${hours} h` : `${Math.ceil(hours / 24)} days`
+}
+
+export function sizeText(bytes: number): string {
+  if (bytes < 1024) return `${bytes} bytes`
+  const units = ['KiB', 'MiB', 'GiB', 'TiB']
+  const unit = Math.min(units.length, Math.floor(Math.log2(bytes) / 10))
+  return `${(bytes / 1024 ** unit).toFixed(1)} ${units[unit - 1]}`
+}
+
+export function entriesText(count: number): string {
+  return count === 1 ? '1 entry' : `${count} entries`
+}

@@ -1,0 +1,54 @@
+/**
+ * Tracks the AbortSignals of pending calls. Any number of calls may share a signal; it gets one listener, removed when
+ * the last of them has finished.
+ */
+
+import { CacheError } from '../../kernel/errors.ts'
+
+/** Aborts a call. `reason` is the signal's. */
+export type Abort = (reason: unknown) => void
+
+interface Watched {
+  readonly aborts: Set<Abort>
+  readonly listener: () => void
+}
+
+export class Signals {
+  readonly #watched = new Map<AbortSignal, Watched>()
+
+  /**
+   * Calls `abort` when the signal fires. The signal must not have fired yet. @returns a function that stops watching.
+   */
+  watch(signal: AbortSignal, abort: Abort): () => void {
+    const watched = this.#watched.get(signal) ?? this.#listen(signal)
+    watched.aborts.add(abort)
+    return () => {
+      watched.aborts.delete(abort)
+      if (watched.aborts.size === 0) this.#forget(signal, watched)
+    }
+  }
+
+  #listen(signal: AbortSignal): Watched {
+    const aborts = new Set<Abort>()
+    const listener = (): void => {
+      this.#forget(signal, watched)
+      for (const abort of [...aborts]) abort(signal.reason)
+    }
+    const watched = { aborts, listener }
+    this.#watched.set(signal, watched)
+    signal.addEventListener('abort', listener, { once: true })
+    return watched
+  }
+
+  #forget(signal: AbortSignal, watched: Watched): void {
+    if (this.#watched.get(signal) !== watched) return
+    this.#watched.delete(signal)
+    signal.removeEventListener('abort', watched.listener)
+  }
+}
+
+/** @throws CacheError INVALID_ARGUMENT. */
+export function checkSignal(signal: unknown): void {
+  if (signal === undefined || signal instanceof AbortSignal) return
+  throw new CacheError('INVALID_ARGUMENT', 'signal must be an AbortSignal')
+}

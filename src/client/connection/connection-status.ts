@@ -1,0 +1,169 @@
+/**
+ * What a client knows about its connection to the cluster, and the events that report a change of it or a failed load.
+ *
+ * Listeners run at the end of the turn of the change, in the order of the changes, so they may call the client. An
+ * exception of a listener is uncaught, as with EventTarget: the other listeners and the client are not affected.
+ */
+
+import { CacheError, quoteKey } from '../../kernel/errors.ts'
+import type { Scheduler } from '../../kernel/scheduler.ts'
+import type { Invalidation } from '../near/near-caches.ts'
+
+/**
+ * `connecting`: no node has answered yet. `degraded`: some nodes do not answer, others do. `disconnected`: no node
+ * answers.
+ */
+export type ConnectionState = 'connecting' | 'connected' | 'degraded' | 'disconnected' | 'closed'
+
+/** Events of `cache.on` that tell of the connection. */
+export type ConnectionEvent = 'connected' | 'degraded' | 'disconnected'
+
+/** A failure of `getOrSet` that no caller gets: a load in the background, or a value that could not be stored. */
+export interface LoaderError {
+  readonly key: string
+  readonly error: unknown
+}
+
+/** A value that `getOrSet` loaded and returned, but could not store. */
+export interface NotStored {
+  readonly key: string
+  /**
+   * - `superseded`: the entry or one of its tags changed during the load, or the load passed to another caller or node.
+   * - `late`: the load took longer than 30 s, and the call has no `hardTimeout` that allows it.
+   * - `unavailable`: the cluster did not answer in time. It may have stored the value all the same.
+   * - `refused`: the value or its options can't be stored.
+   */
+  readonly reason: 'superseded' | 'late' | 'unavailable' | 'refused'
+  readonly error?: unknown
+}
+
+/** What listeners of an event receive. */
+export interface EventDetails {
+  readonly connected: undefined
+  readonly degraded: undefined
+  readonly disconnected: undefined
+  readonly loaderError: LoaderError
+  readonly notStored: NotStored
+  readonly tokenError: unknown
+  readonly invalidation: Invalidation
+}
+
+const EVENTS: readonly string[] = [
+  'connected',
+  'degraded',
+  'disconnected',
+  'loaderError',
+  'notStored',
+  'tokenError',
+  'invalidation',
+] satisfies (keyof EventDetails)[]
+/** More listeners of one event than this are probably a leak. The same number as EventEmitter's. */
+const LISTENERS_EXPECTED = 10
+
+interface Registration {
+  readonly listener: (detail: unknown) => void
+  removed: boolean
+}
+
+export class ConnectionStatus {
+  readonly #listeners = new Map<string, Set<Registration>>()
+  readonly #scheduler: Scheduler
+  readonly #warn: (message: string, type: string) => void
+  #warned = false
+  #loaderWarned = false
+  #tokenWarned = false
+  #state: ConnectionState = 'connecting'
+
+  /** @param warn reports a probable mistake of the application */
+  constructor(
+    scheduler: Scheduler,
+    warn = (message: string, type: string): void => process.emitWarning(message, type),
+  ) {
+    this.#scheduler = scheduler
+    this.#warn = warn
+  }
+
+  get state(): ConnectionState {
+    return this.#state
+  }
+
+  /** Returns a function that removes the listener. @throws CacheError INVALID_ARGUMENT. */
+  on<E extends keyof EventDetails>(event: E, listener: (detail: EventDetails[E]) => void): () => void {
+    if (!EVENTS.includes(event))
+      throw new CacheError(
+        'INVALID_ARGUMENT',
+        `there is no event ${JSON.stringify(event)}; there are: ${EVENTS.join(', ')}`,
+      )
+    if (typeof listener !== 'function')
+      throw new CacheError('INVALID_ARGUMENT', `cache.on('${event}', listener) needs a function as listener`)
+    const listeners = this.#listeners.get(event) ?? new Set()
+    this.#listeners.set(event, listeners)
+    const registration = { listener: listener as Registration['listener'], removed: false }
+    listeners.add(registration)
+    if (listeners.size > LISTENERS_EXPECTED && !this.#warned) {
+      this.#warned = true
+      this.#warn(
+        `${listeners.size} listeners wait for '${event}' of one ringcache client, probably a leak: call the function that cache.on returns when you no longer need a listener`,
+        'MaxListenersExceededWarning',
+      )
+    }
+    return () => {
+      registration.removed = true
+      listeners.delete(registration)
+    }
+  }
+
+  change(state: ConnectionState): void {
+    if (state === this.#state || this.#state === 'closed') return
+    this.#state = state
+    this.#emit(state)
+    if (state === 'closed') this.#listeners.clear()
+  }
+
+  /** Without a listener, the first failure becomes a warning of the process. */
+  loaderFailed(detail: LoaderError): void {
+    if ((this.#listeners.get('loaderError')?.size ?? 0) > 0) {
+      this.#emit('loaderError', detail)
+    } else if (!this.#loaderWarned) {
+      this.#loaderWarned = true
+      const reason = detail.error instanceof Error ? detail.error.message : String(detail.error)
+      this.#warn(
+        `getOrSet of ${quoteKey(detail.key)} failed in the background (${reason}): listen to cache.on('loaderError') to learn of such failures`,
+        'CacheWarning',
+      )
+    }
+  }
+
+  notStored(detail: NotStored): void {
+    this.#emit('notStored', detail)
+  }
+
+  /** The function for tokens failed. Without a listener, the first failure becomes a warning of the process. */
+  tokenFailed(error: unknown): void {
+    if ((this.#listeners.get('tokenError')?.size ?? 0) > 0) {
+      this.#emit('tokenError', error)
+    } else if (!this.#tokenWarned) {
+      this.#tokenWarned = true
+      const reason = error instanceof Error ? error.message : String(error)
+      this.#warn(
+        `the function auth.token failed (${reason}) and is called again: listen to cache.on('tokenError') to learn of such failures`,
+        'CacheWarning',
+      )
+    }
+  }
+
+  /** Undefined while nobody listens to changes of the near cache. */
+  get invalidationListener(): ((event: Invalidation) => void) | undefined {
+    return (this.#listeners.get('invalidation')?.size ?? 0) > 0 ? this.#invalidated : undefined
+  }
+
+  readonly #invalidated = (event: Invalidation): void => this.#emit('invalidation', event)
+
+  #emit(event: string, detail?: unknown): void {
+    for (const registration of this.#listeners.get(event) ?? []) {
+      this.#scheduler.endOfTurn(() => {
+        if (!registration.removed) registration.listener(detail)
+      })
+    }
+  }
+}

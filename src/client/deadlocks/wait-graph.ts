@@ -1,0 +1,77 @@
+/**
+ * Finds calls that would wait for themselves: a loader that asks for its own key, `withLock` inside itself, and two of them
+ * that need each other. It knows the loaders and locks of one process.
+ */
+
+import type { ContextSlot } from '../../kernel/context-slot.ts'
+
+/** A function of the application that runs while others wait for its end. */
+export interface Work {
+  /** What it holds. */
+  readonly names: readonly string[]
+  /** The work that called it. */
+  outer: Work | undefined
+  /** What calls from within it wait for, once for each call. */
+  readonly awaited: string[]
+  isOver: boolean
+}
+
+export class WaitGraph {
+  readonly #slot: ContextSlot<Work>
+  /** By the name of what it holds. */
+  readonly #holders = new Map<string, Work>()
+  #running = 0
+
+  constructor(slot: ContextSlot<Work>) {
+    this.#slot = slot
+  }
+
+  /** Runs `task` as the holder of these names. */
+  async run<T>(names: readonly string[], task: () => T | Promise<T>): Promise<T> {
+    const work: Work = { names, outer: this.#slot.getStore(), awaited: [], isOver: false }
+    for (const name of names) this.#holders.set(name, work)
+    this.#running++
+    try {
+      return await this.#slot.run(work, task)
+    } finally {
+      work.isOver = true
+      work.outer = undefined
+      for (const name of names) if (this.#holders.get(name) === work) this.#holders.delete(name)
+      if (--this.#running === 0) this.#slot.disable()
+    }
+  }
+
+  /** Notes that the caller waits for the name. @returns what ends the wait */
+  wait(name: string): () => void {
+    const works = this.#callers()
+    for (const { awaited } of works) awaited.push(name)
+    return () => {
+      for (const { awaited } of works) awaited.splice(awaited.indexOf(name), 1)
+    }
+  }
+
+  /** Whether the holder of the name is the caller, or waits for it. */
+  isOwn(name: string): boolean {
+    const callers = this.#callers()
+    if (callers.length === 0) return false
+    const names = new Set([name])
+    for (const next of names) {
+      const holder = this.#holders.get(next)
+      if (holder === undefined) continue
+      if (callers.includes(holder)) return true
+      for (const awaited of holder.awaited) names.add(awaited)
+    }
+    return false
+  }
+
+  /** Whether the caller runs within a holder of the name. */
+  isWithin(name: string): boolean {
+    return this.#callers().some(({ names }) => names.includes(name))
+  }
+
+  #callers(): Work[] {
+    const works: Work[] = []
+    for (let work = this.#slot.getStore(); work?.isOver === false; work = work.outer) works.push(work)
+    return works
+  }
+}

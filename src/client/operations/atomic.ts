@@ -1,0 +1,377 @@
+/**
+ * Atomic groups: checks and writes on keys of one partition that all apply or none. Keys that share a hash tag, the
+ * part between `{` and `}`, share a partition: `{cart:7}:items`, `{cart:7}:total`.
+ */
+
+import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
+import type { Version } from '../../kernel/ids.ts'
+import { ATOMIC_MEMBERS_MAX, type AtomicCheck, writeAtomicCheck } from '../../wire/atomic.ts'
+import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
+import { Flag, Opcode, writeOperationId, writeOperationStart, writeTarget } from '../../wire/operations.ts'
+import { Status } from '../../wire/results.ts'
+import type { Method } from '../options/call-options.ts'
+import { Answer, type Count, readVerdict } from '../calls/answer.ts'
+import { type CallBudget, type CallServices, OneCall } from '../calls/call.ts'
+import { withStackAbove } from '../calls/call-error.ts'
+import type { CallStarter } from '../calls/call-starter.ts'
+import {
+  checkSize,
+  epochFor,
+  fillCount,
+  Mutation,
+  setMutation,
+  type WriteDefaults,
+  writeMutation,
+} from '../calls/mutation.ts'
+import type { OperationIds } from '../calls/operation-ids.ts'
+import type { Call, Link } from '../calls/pending.ts'
+import { needVersion, SECURITY_VERSION } from '../calls/protocol-version.ts'
+import { expectStatus } from '../calls/read-call.ts'
+import { type RegionHandle, Target } from '../calls/target.ts'
+import { readOutcome, versionOf } from '../calls/write-call.ts'
+import { LateValue } from '../codecs/late-value.ts'
+import type { NearCaches } from '../near/near-caches.ts'
+import type { NearStream } from '../near/near-stream.ts'
+import {
+  type CountOptions,
+  checkCounterStep,
+  durabilityCode,
+  type GetAndTouchOptions,
+  type IncrementOptions,
+  parseTtlMs,
+  type SetOptions,
+  type VersionCondition,
+  type WriteOptions,
+} from '../options/client-options.ts'
+import { limitMutation, type RateLimitOptions, type RateLimitResult } from './rate-limit.ts'
+
+/** Largest encoded group, in bytes. A group is sent in one frame. */
+const GROUP_BYTES_MAX = 512 * 1024
+
+/**
+ * What a check requires of a key. `value` compares stored bytes, so it matches only values written with the same
+ * serializer and compression, and never encrypted ones.
+ */
+export type AtomicExpectation<V> = 'absent' | 'present' | VersionCondition | { readonly value: V }
+
+export type AtomicResult<R = Version | boolean | number> =
+  /**
+   * All writes were applied. One result per write, in order: the version for a set, whether the key existed for a
+   * delete, the new value for an increment, the `Count` for `count`, the value for `getAndDelete` and `getAndTouch`, the
+   * `RateLimitResult` for `rateLimit`.
+   */
+  | { readonly ok: true; readonly results: readonly R[] }
+  /**
+   * Nothing was changed. `failedCheck` is the index of the first check that failed, or −1 if a rate limit refused the group:
+   * then `refusedBy` says which, and it has counted the refusal.
+   */
+  | { readonly ok: false; readonly failedCheck: number; readonly refusedBy?: RefusedBy }
+
+/** The answer of the rate limit that refused an atomic group. */
+export interface RefusedBy extends RateLimitResult {
+  readonly key: string
+}
+
+interface Check {
+  readonly key: string
+  readonly check: AtomicCheck
+}
+
+interface Write {
+  readonly key: string
+  readonly mutation: Mutation
+}
+
+export type ExecuteAtomic = (
+  checks: readonly Check[],
+  writes: readonly Write[],
+  options: WriteOptions | undefined,
+) => Promise<AtomicResult<unknown>>
+
+/** `R` is the type of the results. */
+export class Atomic<V = unknown, R = Version | boolean | number> {
+  readonly #starter: CallStarter
+  readonly #region: RegionHandle
+  readonly #defaults: WriteDefaults
+  readonly #execute: ExecuteAtomic
+  readonly #checks: Check[] = []
+  readonly #writes: Write[] = []
+
+  constructor(starter: CallStarter, region: RegionHandle, defaults: WriteDefaults, execute: ExecuteAtomic) {
+    this.#starter = starter
+    this.#region = region
+    this.#defaults = { ...defaults, durability: 0 }
+    this.#execute = execute
+  }
+
+  /** Applies the group only if the key is as expected. @throws CacheError INVALID_ARGUMENT, SERIALIZATION. */
+  check(key: string, expected: AtomicExpectation<V>): this {
+    return this.#add('atomic.check', key, () => this.#checks.push({ key, check: this.#checkOf(expected) }))
+  }
+
+  /** @throws CacheError INVALID_ARGUMENT, SERIALIZATION, VALUE_TOO_LARGE. */
+  set(
+    key: string,
+    value: V,
+    options?: Pick<SetOptions, 'ttl' | 'tags' | 'accessControl' | 'encryption'>,
+  ): this {
+    return this.#add('atomic.set', key, () => {
+      const region = this.#region
+      const { values } = this.#starter.core
+      // The check has warned of `grace`. Nodes would refuse the whole frame for it.
+      const { grace: _grace, ...own }: SetOptions = this.#starter.check('atomic.set', options) ?? {}
+      const mutation = setMutation(values, region, key, value, own, this.#defaults, INLINE_VALUE_BYTES_MAX)
+      this.#writes.push({ key, mutation })
+    })
+  }
+
+  delete(key: string): this {
+    this.#writes.push({ key, mutation: new Mutation(Opcode.delete, undefined, this.#defaults) })
+    return this
+  }
+
+  /** Deletes the entry and returns its value. The group fails with VALUE_TOO_LARGE if that takes more than 64 KiB. */
+  getAndDelete(key: string): Atomic<V, R | V | undefined> {
+    this.#writes.push({ key, mutation: new Mutation(Opcode.getAndDelete, undefined, this.#defaults) })
+    return this as Atomic<V, R | V | undefined>
+  }
+
+  /** Changes the time to live as `Cache.getAndTouch`. @throws CacheError INVALID_ARGUMENT. */
+  getAndTouch(key: string, options?: Pick<GetAndTouchOptions, 'ttl'>): Atomic<V, R | V | undefined> {
+    return this.#add('atomic.getAndTouch', key, () => {
+      const own = this.#starter.check('atomic.getAndTouch', options)
+      const mutation = new Mutation(Opcode.getAndTouch, undefined, this.#defaults)
+      if (own?.ttl !== undefined) mutation.setTtl(parseTtlMs(own.ttl))
+      this.#writes.push({ key, mutation })
+    }) as Atomic<V, R | V | undefined>
+  }
+
+  /** As `Cache.count`. @throws CacheError INVALID_ARGUMENT. */
+  count(
+    key: string,
+    by = 1,
+    options?: Omit<CountOptions, keyof WriteOptions>,
+  ): Atomic<V, R | Count | undefined> {
+    return this.#add('atomic.count', key, () => {
+      const own = this.#starter.check('atomic.count', options)
+      const mutation = new Mutation(Opcode.count, undefined, this.#defaults)
+      fillCount(mutation, by, own, this.#defaults.ttlMs)
+      this.#writes.push({ key, mutation })
+    }) as Atomic<V, R | Count | undefined>
+  }
+
+  /**
+   * As `Cache.rateLimit`. If the limit refuses the call, nothing of the group happens: other limits stay as they are, too.
+   * @throws CacheError INVALID_ARGUMENT.
+   */
+  rateLimit(
+    key: string,
+    options: Omit<RateLimitOptions, keyof WriteOptions | 'whenUnavailable'>,
+  ): Atomic<V, R | RateLimitResult> {
+    return this.#add('atomic.rateLimit', key, () => {
+      const own = this.#starter.check('atomic.rateLimit', options)
+      this.#writes.push({ key, mutation: limitMutation(own, this.#defaults) })
+    }) as Atomic<V, R | RateLimitResult>
+  }
+
+  /** @throws CacheError INVALID_ARGUMENT. */
+  increment(key: string, by = 1, options?: Pick<IncrementOptions, 'initial' | 'ttl'>): this {
+    return this.#add('atomic.increment', key, () => {
+      const own = this.#starter.check('atomic.increment', options)
+      const mutation = new Mutation(Opcode.increment, undefined, this.#defaults)
+      mutation.by = checkCounterStep(by)
+      mutation.initial = checkCounterStep(own?.initial ?? 0)
+      mutation.setTtl(own?.ttl === undefined ? this.#defaults.ttlMs : parseTtlMs(own.ttl))
+      this.#writes.push({ key, mutation })
+    })
+  }
+
+  /** Sends the group. Rejects with INVALID_ARGUMENT when the keys are in different partitions. */
+  execute(options?: WriteOptions): Promise<AtomicResult<R>> {
+    return this.#execute(this.#checks, this.#writes, options) as Promise<AtomicResult<R>>
+  }
+
+  #add(method: Method | 'atomic.check', key: string, add: () => void): this {
+    try {
+      add()
+    } catch (error) {
+      throw withStackAbove(this.#starter.failure(error, method, key), this.#add)
+    }
+    return this
+  }
+
+  #checkOf(expected: AtomicExpectation<V>): AtomicCheck {
+    if (expected === 'absent' || expected === 'present') return { kind: expected }
+    if (typeof expected === 'object' && expected !== null) {
+      if (
+        ('version' in expected && expected.version !== undefined) ||
+        ('valueVersion' in expected && expected.valueVersion !== undefined)
+      ) {
+        const probe = new Mutation(Opcode.delete, undefined, this.#defaults)
+        probe.setCondition(expected)
+        return { kind: 'version', partitionEpoch: probe.conditionEpoch, sequence: probe.conditionSequence }
+      }
+      if ('value' in expected) {
+        const { values } = this.#starter.core
+        values.encodeToCompare(expected.value)
+        checkSize(values, INLINE_VALUE_BYTES_MAX)
+        const value = Uint8Array.from(values.bytes.subarray(values.start, values.end))
+        return { kind: 'value', codec: values.codec, value }
+      }
+    }
+    throw new CacheError(
+      'INVALID_ARGUMENT',
+      "a check expects 'absent', 'present', { version }, { valueVersion } or { value }",
+    )
+  }
+}
+
+export class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
+  readonly isWrite = true
+  readonly operation = 'atomic.execute'
+  readonly lane = 'operations'
+  readonly readKind = 1
+  readonly slots = 1
+  readonly #services: CallServices
+  readonly #region: RegionHandle
+  readonly #checks: readonly Check[]
+  readonly #writes: readonly Write[]
+  readonly #durability: number
+  readonly #timeoutMs: number
+  readonly #member: Target
+  #counter = 0
+  #ids: OperationIds | undefined
+
+  constructor(
+    services: CallServices,
+    region: RegionHandle,
+    checks: readonly Check[],
+    writes: readonly Write[],
+    options: WriteOptions | undefined,
+    defaults: WriteDefaults,
+    budget: CallBudget,
+  ) {
+    super(budget.deadlineMs, undefined)
+    this.#services = services
+    this.#region = region
+    this.#checks = checks
+    this.#writes = writes
+    this.#durability =
+      options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
+    this.#timeoutMs = budget.timeoutMs
+    this.#member = new Target(services.router.topology)
+  }
+
+  locate(_slot: number, target: Target): void {
+    const members = [...this.#checks, ...this.#writes]
+    const first = members[0]
+    if (first === undefined)
+      throw new CacheError('INVALID_ARGUMENT', 'an atomic group needs at least one check or write')
+    if (members.length > ATOMIC_MEMBERS_MAX) {
+      throw new CacheError(
+        'INVALID_ARGUMENT',
+        `an atomic group holds at most ${ATOMIC_MEMBERS_MAX} checks and writes`,
+      )
+    }
+    this.#member.topology = target.topology
+    target.setKey(this.#region, first.key)
+    for (const { key } of members) {
+      this.#member.setKey(this.#region, key)
+      if (this.#member.partition === target.partition) continue
+      throw new CacheError(
+        'INVALID_ARGUMENT',
+        `the keys ${quoteKey(first.key)} and ${quoteKey(key)} lie in different partitions: give the keys of an atomic group a common part in braces, such as '{group}:a' and '{group}:b'`,
+        { key },
+      )
+    }
+  }
+
+  encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
+    const start = w.length
+    if (this.#ids === undefined) {
+      this.#counter = link.ids.next()
+      this.#ids = link.ids
+    }
+    const session = this.#ids === link.ids ? undefined : this.#ids.session
+    const flags = (this.#durability << 2) | (session === undefined ? 0 : Flag.session)
+    writeOperationStart(w, Opcode.atomic, flags, this.#timeoutMs)
+    writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
+    writeOperationId(w, this.#counter, session)
+    w.varint(this.#checks.length + this.#writes.length)
+    const member = this.#member
+    for (const { key, check } of this.#checks) {
+      member.setKey(this.#region, key)
+      const known =
+        check.kind === 'version' ? { ...check, partitionEpoch: epochFor(check.partitionEpoch, link) } : check
+      writeAtomicCheck(w, member.regionId, member.partitionEpoch, member.key, 0, member.keyEnd, known)
+    }
+    for (const { key, mutation } of this.#writes) {
+      member.setKey(this.#region, key)
+      needVersion(mutation.limited === undefined ? versionOf(mutation) : SECURITY_VERSION, link)
+      writeMutation(w, mutation, 0, member, 0, undefined, -1, link)
+    }
+    if (w.length - start > GROUP_BYTES_MAX) {
+      throw new CacheError(
+        'VALUE_TOO_LARGE',
+        `an atomic group may take at most ${GROUP_BYTES_MAX} bytes: split it`,
+      )
+    }
+  }
+
+  forget(near: NearCaches, _slot: number, by: NearStream | undefined): void {
+    for (const { key } of this.#writes) near.wrote(this.#region, key, by)
+  }
+
+  result(_slot: number, status: number, r: ByteReader): void {
+    if (status === Status.conditionFailed) {
+      this.#end({ ok: false, failedCheck: r.varint() })
+      return
+    }
+    expectStatus(status, Status.ok)
+    const count = r.varint()
+    if (count === 0 && this.#writes.length > 0) {
+      this.#end({ ok: false, failedCheck: -1, refusedBy: this.#readRefusal(r) })
+      return
+    }
+    if (count !== this.#writes.length)
+      throw new CacheError('PROTOCOL_ERROR', 'an atomic result has a wrong count')
+    const results: unknown[] = []
+    let failure: CacheError | undefined
+    const late: Promise<void>[] = []
+    for (const [i, { key, mutation }] of this.#writes.entries()) {
+      const outcome = readOutcome(mutation, r.uint8(), r, this.#services, this.#region, key)
+      if (outcome instanceof LateValue)
+        late.push(
+          (outcome as LateValue<Answer>).later().then(({ value }) => {
+            results[i] = value
+          }),
+        )
+      else if (outcome instanceof CacheError) failure = outcome
+      results.push(outcome instanceof Answer ? outcome.value : outcome)
+    }
+    const end = (): void => this.#end({ ok: true, results })
+    if (failure === undefined && late.length > 0)
+      Promise.all(late).then(end, (error: unknown) => this.reject(0, toCacheError(error)))
+    else if (failure === undefined) end()
+    else if (!this.isLate) this.reject(0, failure)
+  }
+
+  #readRefusal(r: ByteReader): RefusedBy {
+    const write = this.#writes[r.varint()]
+    if (write?.mutation.limited === undefined)
+      throw new CacheError('PROTOCOL_ERROR', 'an atomic group was refused by a write that is no rate limit')
+    const { value } = readVerdict(write.mutation, Status.ok, r, this.#services.wallMs())
+    return { key: write.key, ...(value as RateLimitResult) }
+  }
+
+  override reject(slot: number, error: CacheError): void {
+    this.#ids?.finish(this.#counter)
+    super.reject(slot, error)
+  }
+
+  #end(result: AtomicResult<unknown>): void {
+    if (!this.isLate) this.#ids?.finish(this.#counter)
+    this.resolve(result)
+  }
+}

@@ -1,0 +1,74 @@
+/** Entries as GET_ENTRY returns them, and versions. */
+
+import type { ByteReader } from '../../kernel/bytes.ts'
+import type { Version } from '../../kernel/ids.ts'
+import { type EntryMeta, OLDER_VALUE, readEntryMeta, readRoleList, readTagList } from '../../wire/results.ts'
+
+/** Who may use an entry. */
+export interface AccessControl {
+  /** 1 to 16 roles. Callers without any of them do not find the entry, and can't replace or delete it. */
+  readonly roles: readonly string[]
+}
+
+/** A value with its metadata. Times are milliseconds since the Unix epoch, by the node's clock. */
+export interface Entry<V> {
+  readonly value: V
+  readonly version: Version
+  /**
+   * The version that the entry had when its value was written. Unlike `version`, it stays the same when only the time to live
+   * changes, so that `when: { valueVersion }` survives a `touch`.
+   */
+  readonly valueVersion: Version
+  readonly createdAt: number
+  /** undefined: the entry does not expire. */
+  readonly expiresAt: number | undefined
+  /** Milliseconds, at least 0, by this process's clock. undefined: the entry does not expire. */
+  readonly ttlRemaining: number | undefined
+  readonly tags: readonly string[]
+  /** The roles that the entry is reserved for. Missing: none. */
+  readonly accessControl?: AccessControl
+  /** Whether the entry is past its freshness. Stale entries are returned only with `allowStale`. */
+  readonly stale: boolean
+}
+
+/** The fields before the value. */
+export interface EntryHead {
+  readonly meta: EntryMeta
+  readonly tags: readonly string[]
+  readonly roles: readonly string[]
+  /** undefined: that of the entry. */
+  readonly valueVersion: Version | undefined
+}
+
+export function readEntryHead(r: ByteReader): EntryHead {
+  const meta = readEntryMeta(r)
+  const count = r.varint()
+  const isOlder = count >= OLDER_VALUE
+  const tagCount = isOlder ? count - OLDER_VALUE : count
+  const roles = readRoleList(r, tagCount)
+  const tags = readTagList(r, tagCount - roles.length)
+  return { meta, tags, roles, valueVersion: isOlder ? readVersion(r) : undefined }
+}
+
+export function readVersion(r: ByteReader): Version {
+  return { partitionEpoch: r.varint(), sequence: r.varint() }
+}
+
+export function makeEntry<V>(head: EntryHead, value: V, wallMs: number): Entry<V> {
+  const { meta, tags, roles, valueVersion } = head
+  const version = { partitionEpoch: meta.partitionEpoch, sequence: meta.sequence }
+  // A node keeps a stale entry for its grace period. To callers it expires when it becomes stale.
+  const endMs = meta.staleAtMs === 0 ? meta.expiresAtMs : meta.staleAtMs
+  const expires = endMs !== 0
+  return {
+    value,
+    version,
+    valueVersion: valueVersion ?? version,
+    createdAt: meta.createdAtMs,
+    expiresAt: expires ? endMs : undefined,
+    ttlRemaining: expires ? Math.max(0, endMs - wallMs) : undefined,
+    tags,
+    ...(roles.length === 0 ? {} : { accessControl: { roles } }),
+    stale: meta.staleAtMs !== 0 && meta.staleAtMs <= wallMs,
+  }
+}

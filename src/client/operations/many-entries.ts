@@ -1,0 +1,203 @@
+/** mset: writes entries in portions. Each entry has an outcome of its own. */
+
+import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
+import type { Version } from '../../kernel/ids.ts'
+import { mergeOptions } from '../options/call-options.ts'
+import { addCallers, errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
+import { ManyWritesItem } from '../calls/many-writes.ts'
+import { Members } from '../calls/members.ts'
+import { type Mutation, setMutation } from '../calls/mutation.ts'
+import { nextTurn, PORTION_MAX, type Portion, sendInPortions } from '../calls/portions.ts'
+import { WriteCall, type WriteOutcome } from '../calls/write-call.ts'
+import { type RegionCalls, writeItems } from './many-keys.ts'
+import type { SetOptions } from '../options/client-options.ts'
+
+/** `[key, value, options]` */
+export type Pair = readonly [string, unknown, SetOptions?]
+
+/** Encoded values in a portion, in bytes. */
+const PORTION_BYTES = 256 * 1024
+/** Failures that get their stack in one event-loop turn. */
+const FAILURES_MAX = 8192
+/** Placeholder until the outcome is known. */
+const NO_OUTCOME: Version = { partitionEpoch: 0, sequence: 0 }
+
+/** Failures that concern a single entry. After any other, nothing more is sent. */
+const OF_ONE_ENTRY: ReadonlySet<ErrorCode> = new Set([
+  'INVALID_ARGUMENT',
+  'KEY_TOO_LARGE',
+  'VALUE_TOO_LARGE',
+  'SERIALIZATION',
+  'CONDITION_FAILED',
+])
+
+export async function setMany(
+  calls: RegionCalls,
+  entries: Readonly<Record<string, unknown>> | Iterable<Pair>,
+  given: SetOptions | undefined,
+): Promise<Map<string, Version | CacheError>> {
+  try {
+    const pairs = new Members(listOf(entries), checkPair)
+    const call = new EntriesCall(calls, pairs, calls.starter.check('mset', given))
+    await call.run()
+    for (let from = 0; from < call.failures.length; from += FAILURES_MAX) {
+      if (from > 0) await nextTurn(calls.starter.scheduler)
+      await addCallers(call.failures.slice(from, from + FAILURES_MAX))
+    }
+    return call.outcomes
+  } catch (error) {
+    return rejectWithCallers(errorOfCall(toCacheError(error), { operation: 'mset' }))
+  }
+}
+
+class EntriesCall {
+  readonly outcomes = new Map<string, Version | CacheError>()
+  readonly failures: CacheError[] = []
+  readonly #calls: RegionCalls
+  readonly #pairs: Members<Pair>
+  readonly #options: SetOptions | undefined
+  /** Why nothing more is sent. */
+  #stop: CacheError | undefined
+  /** The end of the portion before. Outcomes are noted in order, because the last one of a key counts. */
+  #before: Promise<unknown> = Promise.resolve()
+
+  constructor(calls: RegionCalls, pairs: Members<Pair>, options: SetOptions | undefined) {
+    this.#calls = calls
+    this.#pairs = pairs
+    this.#options = options
+  }
+
+  async run(): Promise<void> {
+    const { starter } = this.#calls
+    try {
+      const checking = this.#pairs.checkAll(starter.scheduler)
+      if (checking !== undefined) await checking
+      await sendInPortions(starter.pace(this.#options), (countMax) => this.#next(countMax))
+    } catch (error) {
+      const reason = this.#stop === undefined ? toCacheError(error) : notSent(this.#stop)
+      if (this.#stop === undefined && reason.code !== 'OVERLOADED') {
+        await this.#pairs.close()
+        throw error
+      }
+      await this.#refuseRest(reason)
+    }
+  }
+
+  async #next(countMax: number): Promise<Portion | undefined> {
+    const items: ManyWritesItem[] = []
+    const large: Promise<readonly [string, Version | CacheError]>[] = []
+    let count = 0
+    let bytes = 0
+    const taking = this.#pairs.take(([key, value, own]) => {
+      // Reserves the key's place: the result keeps the order of the entries.
+      this.outcomes.set(key, NO_OUTCOME)
+      count++
+      try {
+        const mutation = this.#mutationOf(key, value, own)
+        bytes += mutation.value?.length ?? 0
+        if (mutation.copy === undefined) items.push(new ManyWritesItem(key, mutation))
+        else large.push(this.#writeLarge(key, mutation))
+      } catch (error) {
+        this.#note(key, toCacheError(error))
+      }
+      return count < countMax && bytes < PORTION_BYTES
+    })
+    if (taking !== undefined) await taking
+    if (count === 0) return undefined
+    const end = this.#finish(items, large, this.#before)
+    this.#before = end.catch(() => {})
+    return { count, isLast: count < countMax && bytes < PORTION_BYTES, end }
+  }
+
+  #mutationOf(key: string, value: unknown, given: SetOptions | undefined): Mutation {
+    const { starter, region, defaults } = this.#calls
+    const { values, valueBytesMax, copies } = starter.core
+    const own = starter.check('an entry of mset', given)
+    const options = own === undefined ? this.#options : mergeOptions('mset', this.#options, own)
+    return setMutation(values, region, key, value, options, defaults, valueBytesMax, copies)
+  }
+
+  async #writeLarge(key: string, mutation: Mutation): Promise<readonly [string, Version | CacheError]> {
+    const { starter, region } = this.#calls
+    const { core } = starter
+    const make = (): WriteCall =>
+      new WriteCall(core, region, key, mutation, core.budget(this.#options), 'mset', false)
+    try {
+      return [key, versionOf(await starter.start('mset', key, this.#options, make))]
+    } catch (error) {
+      return [key, toCacheError(error)]
+    }
+  }
+
+  async #finish(
+    items: readonly ManyWritesItem[],
+    large: readonly Promise<readonly [string, Version | CacheError]>[],
+    before: Promise<unknown>,
+  ): Promise<number> {
+    await writeItems(this.#calls, 'mset', items, this.#options)
+    const others = await Promise.all(large)
+    await before
+    for (const { key, outcome } of items) this.#note(key, versionOf(outcome as WriteOutcome | CacheError))
+    for (const [key, outcome] of others) this.#note(key, outcome)
+    if (this.#stop !== undefined) throw this.#stop
+    return 0
+  }
+
+  #note(key: string, outcome: Version | CacheError): void {
+    if (!(outcome instanceof CacheError)) {
+      this.outcomes.set(key, outcome)
+      return
+    }
+    const error = errorOfCall(outcome, { operation: 'mset', key })
+    this.outcomes.set(key, error)
+    this.failures.push(error)
+    if (!OF_ONE_ENTRY.has(error.code)) this.#stop ??= error
+  }
+
+  /** Gives this outcome to the entries that were not taken yet. */
+  async #refuseRest(reason: CacheError): Promise<void> {
+    for (let count = PORTION_MAX; count === PORTION_MAX; ) {
+      count = 0
+      await this.#pairs.take(([key]) => {
+        this.#note(key, reason)
+        return ++count < PORTION_MAX
+      })
+      if (count === PORTION_MAX) await nextTurn(this.#calls.starter.scheduler)
+    }
+  }
+}
+
+/** The outcome of entries that follow a failure. */
+function notSent({ code, message, node, outcome }: CacheError): CacheError {
+  return new CacheError(
+    outcome === 'none' ? code : 'UNAVAILABLE',
+    `not sent, because another entry failed: ${message}`,
+    { node },
+  )
+}
+
+function* pairsOf(entries: Readonly<Record<string, unknown>>): Iterable<Pair> {
+  for (const key of Object.keys(entries)) yield [key, entries[key]]
+}
+
+function listOf(entries: Readonly<Record<string, unknown>> | Iterable<Pair>): Iterable<Pair> {
+  if (typeof entries !== 'object' || entries === null)
+    throw new CacheError('INVALID_ARGUMENT', 'mset takes { key: value } or [[key, value, options], …]')
+  return Symbol.iterator in entries ? (entries as Iterable<Pair>) : pairsOf(entries)
+}
+
+function checkPair(pair: Pair): void {
+  if (Array.isArray(pair)) return
+  throw new CacheError('INVALID_ARGUMENT', 'each entry of mset must be [key, value] or [key, value, options]')
+}
+
+/** The version from a set's outcome, or CONDITION_FAILED when the entry's own condition did not hold. */
+function versionOf(outcome: WriteOutcome | CacheError): Version | CacheError {
+  if (outcome instanceof CacheError || typeof outcome !== 'object' || !('ok' in outcome))
+    return outcome as Version | CacheError
+  if (outcome.ok) return outcome.version
+  return new CacheError(
+    'CONDITION_FAILED',
+    'the condition of this entry (when) did not hold; it was not stored',
+  )
+}

@@ -1,0 +1,128 @@
+/** Calls on a whole region: clear and stats. */
+
+import { toCacheError } from '../../kernel/errors.ts'
+import type { Topology } from '../../topology/topology.ts'
+import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
+import { ClearCall, StatsCall } from '../calls/partition-calls.ts'
+import type { RegionCalls } from './many-keys.ts'
+import { type CallOptions, durabilityCode, type WriteOptions } from '../options/client-options.ts'
+import { allAnswers, partitionsOf, partitionsWithKeys } from '../searches/search.ts'
+import { type NodeStats, parseNodeStats, type Stats, sumStats } from './stats.ts'
+
+/** How a call goes through the partitions of a region. After each step it rests as long, so that others find the nodes idle. */
+export interface Steps {
+  /** Partitions that are asked at the same time. */
+  readonly partitions: number
+  /** Whether partitions of the same nodes go together, and share their messages. */
+  readonly isGrouped: boolean
+  readonly restMsMax: number
+  /** Steps grow if the call would take longer: with many partitions, or with nodes that are far away. */
+  readonly aimMs: number
+}
+
+/** Each partition deletes all of its entries. */
+const CLEAR_STEPS: Steps = { partitions: 16, isGrouped: false, restMsMax: 5, aimMs: Number.POSITIVE_INFINITY }
+const STEP_PARTITIONS_MAX = 128
+
+/** Rejects with an error that says how many entries were deleted. */
+export async function clearRegion(calls: RegionCalls, given: WriteOptions | undefined): Promise<number> {
+  const { starter, region, defaults } = calls
+  const { core } = starter
+  let removed = 0
+  core.near?.wroteMany(region)
+  try {
+    const options = starter.check('clear', given)
+    const durability =
+      options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
+    const all = partitionsOf(calls)
+    // One step costs less than a search, and keeps its place among the calls of this client.
+    const partitions =
+      all.length <= CLEAR_STEPS.partitions
+        ? all
+        : await partitionsWithKeys(calls, 'clear', region.prefixBytes, durability, options)
+    await onPartitions(calls, partitions, CLEAR_STEPS, (partition) =>
+      starter
+        .start(
+          'clear',
+          undefined,
+          options,
+          () => new ClearCall(region, partition, durability, core.budget(options)),
+        )
+        .then((count) => {
+          removed += count
+        }),
+    )
+    core.near?.wroteMany(region)
+    return removed
+  } catch (error) {
+    return rejectWithCallers(errorOfCall(toCacheError(error), { operation: 'clear', done: removed }))
+  }
+}
+
+/** @throws the error of one partition; then others may have been changed */
+export async function onPartitions(
+  { starter }: RegionCalls,
+  wanted: readonly number[],
+  steps: Steps,
+  change: (partition: number) => Promise<void>,
+): Promise<void> {
+  const { core } = starter
+  const { topology } = core.router
+  const all = [...wanted]
+  const end = all.length
+  if (steps.isGrouped)
+    all.sort(
+      (a, b) =>
+        replicaOf(topology, a, 0) - replicaOf(topology, b, 0) ||
+        replicaOf(topology, a, 1) - replicaOf(topology, b, 1),
+    )
+  const dueMs = core.clock.nowMs() + steps.aimMs
+  let count = steps.partitions
+  let formerMs = 0
+  for (let from = 0; from < end; ) {
+    const partitions = all.slice(from, from + count)
+    const startMs = core.clock.nowMs()
+    await allAnswers(partitions.map(change))
+    from += count
+    const restMs = Math.min(steps.restMsMax, core.clock.nowMs() - startMs)
+    if (restMs > 0 && from < end) await core.rest(restMs)
+    const nowMs = core.clock.nowMs()
+    // One slow step says little.
+    const needed =
+      ((end - from) * Math.min(formerMs, nowMs - startMs)) / Math.max(steps.aimMs / 8, dueMs - nowMs)
+    count = Math.max(steps.partitions, Math.min(Math.round(needed), 2 * count, STEP_PARTITIONS_MAX))
+    formerMs = nowMs - startMs
+  }
+}
+
+/** @param rank 0: the primary; 1: the backup that completes its quorum */
+function replicaOf({ partitions, nodes }: Topology, partition: number, rank: number): number {
+  return partitions[partition]?.inSync[rank] ?? nodes.length
+}
+
+/** Sums the statistics of the nodes that answer. Rejects if none does. */
+export async function regionStats(calls: RegionCalls, given: CallOptions | undefined): Promise<Stats> {
+  const { starter, region } = calls
+  const { core } = starter
+  try {
+    const options = starter.check('stats', given)
+    const links = core.router.nodes
+    const answers = await Promise.allSettled(
+      links.map(async (link): Promise<NodeStats> => {
+        const make = (): StatsCall => new StatsCall(region, link, core.budget(options))
+        return parseNodeStats(link.name, await starter.start('stats', undefined, options, make))
+      }),
+    )
+    const nodes: NodeStats[] = []
+    const missing: string[] = []
+    answers.forEach((answer, index) => {
+      if (answer.status === 'fulfilled') nodes.push(answer.value)
+      else missing.push(links[index]?.name ?? '')
+    })
+    const failure = answers.find((answer) => answer.status === 'rejected')
+    if (nodes.length === 0 && failure !== undefined) throw failure.reason
+    return sumStats(nodes, missing)
+  } catch (error) {
+    return rejectWithCallers(errorOfCall(toCacheError(error), { operation: 'stats' }))
+  }
+}

@@ -1,0 +1,362 @@
+/**
+ * Checks the options of every call.
+ *
+ * Writes refuse what is no object, options of other clients and misspelt ones: ignoring them would store an entry for
+ * ever, or overwrite one. Other unknown members are ignored, because callers may pass a larger object, and so is
+ * whatever a read can't use. Both are reported once, as a warning of the process.
+ *
+ * A call without options pays nothing; one with options pays a look-up for each member.
+ */
+
+import { CacheError } from '../../kernel/errors.ts'
+import {
+  display,
+  foreignOption,
+  type Instead,
+  isForeignName,
+  plainName,
+  positionalOptions,
+} from './foreign-options.ts'
+
+type ReadMethod = 'get' | 'getEntry' | 'has' | 'ttl' | 'mget' | 'scan' | 'keys' | 'stats'
+type WriteMethod =
+  | 'getOrSet'
+  | 'getOrSetMany'
+  | 'context.set'
+  | 'publish'
+  | 'subscribe'
+  | 'watch'
+  | 'lock'
+  | 'tryLock'
+  | 'withLock'
+  | 'invalidateTags'
+  | 'set'
+  | 'mset'
+  | 'an entry of mset'
+  | 'delete'
+  | 'mdelete'
+  | 'clear'
+  | 'reencrypt'
+  | 'expire'
+  | 'touch'
+  | 'getAndDelete'
+  | 'getAndTouch'
+  | 'increment'
+  | 'decrement'
+  | 'count'
+  | 'rateLimit'
+  | 'batch.execute'
+  | 'atomic.execute'
+  | 'atomic.set'
+  | 'atomic.increment'
+  | 'atomic.getAndTouch'
+  | 'atomic.count'
+  | 'atomic.rateLimit'
+
+/** A method that takes options, as errors and warnings name it. */
+export type Method = ReadMethod | WriteMethod
+
+const CALL = ['timeout', 'signal']
+const READ = [...CALL, 'read', 'allowStale', 'tags', 'maxStaleness']
+const WRITE = [...CALL, 'durability']
+const SCAN = [...CALL, 'batchSize', 'cursor']
+const SET = [...WRITE, 'ttl', 'grace', 'tags', 'accessControl', 'when', 'encryption']
+const LOAD = [
+  ...WRITE,
+  'ttl',
+  'grace',
+  'tags',
+  'accessControl',
+  'ttlJitter',
+  'refreshAhead',
+  'earlyExpiration',
+  'softTimeout',
+  'hardTimeout',
+  'cacheTimeout',
+  'graceBackoff',
+  'negativeTtl',
+  'fresh',
+  'fallback',
+  'encryption',
+]
+const INCREMENT = [...WRITE, 'initial', 'ttl']
+const COUNT = ['initial', 'ttl', 'when', 'min', 'restartTtl']
+const LIMIT = ['limit', 'window', 'cost', 'algorithm', 'blockFor']
+
+const READS: Readonly<Record<ReadMethod, ReadonlySet<string>>> = {
+  get: new Set([...READ, 'fallback']),
+  getEntry: new Set(READ),
+  has: new Set(READ),
+  ttl: new Set(READ),
+  mget: new Set(READ),
+  scan: new Set(SCAN),
+  keys: new Set(SCAN),
+  stats: new Set(CALL),
+}
+
+const WRITES: Readonly<Record<WriteMethod, ReadonlySet<string>>> = {
+  getOrSet: new Set(LOAD),
+  getOrSetMany: new Set(LOAD),
+  'context.set': new Set(['ttl', 'grace', 'tags', 'accessControl', 'encryption']),
+  publish: new Set([...CALL, 'encryption']),
+  subscribe: new Set([...CALL, 'onMissed']),
+  watch: new Set([...CALL, 'from']),
+  lock: new Set([...CALL, 'ttl', 'waitTimeout']),
+  tryLock: new Set([...CALL, 'ttl']),
+  withLock: new Set([...CALL, 'ttl', 'waitTimeout', 'maxHold']),
+  invalidateTags: new Set([...CALL, 'mode', 'expireAfter']),
+  set: new Set(SET),
+  mset: new Set(SET),
+  'an entry of mset': new Set(['durability', 'ttl', 'grace', 'tags', 'accessControl', 'when', 'encryption']),
+  delete: new Set([...WRITE, 'when', 'mode']),
+  mdelete: new Set(WRITE),
+  clear: new Set(WRITE),
+  reencrypt: new Set([...CALL, 'pattern', 'encryptPlain', 'rate', 'cursor', 'onProgress']),
+  expire: new Set(WRITE),
+  touch: new Set(WRITE),
+  getAndDelete: new Set(WRITE),
+  getAndTouch: new Set([...WRITE, 'ttl']),
+  increment: new Set(INCREMENT),
+  decrement: new Set(INCREMENT),
+  count: new Set([...WRITE, ...COUNT]),
+  rateLimit: new Set([...WRITE, ...LIMIT, 'whenUnavailable']),
+  'batch.execute': new Set([...READ, 'durability', 'ttl']),
+  'atomic.execute': new Set(WRITE),
+  'atomic.set': new Set(['ttl', 'tags', 'accessControl', 'encryption']),
+  'atomic.increment': new Set(['initial', 'ttl']),
+  'atomic.getAndTouch': new Set(['ttl']),
+  'atomic.count': new Set(COUNT),
+  'atomic.rateLimit': new Set(LIMIT),
+}
+
+const OPTIONS: Readonly<Record<Method, ReadonlySet<string>>> = { ...READS, ...WRITES }
+
+const SOME_ENTRIES = 'mdelete(keys) or mdelete(cache.scan(pattern)) for some of the entries'
+const PATTERN = 'the first argument for the pattern'
+
+/** Members that other clients have for one kind of call, and what to write. For any other call they mean nothing. */
+const OF_ONE_METHOD: Readonly<Partial<Record<Method, Readonly<Record<string, string>>>>> = {
+  clear: {
+    pattern: SOME_ENTRIES,
+    match: SOME_ENTRIES,
+    prefix: SOME_ENTRIES,
+    key: SOME_ENTRIES,
+    keys: SOME_ENTRIES,
+    tag: SOME_ENTRIES,
+    tags: SOME_ENTRIES,
+  },
+  scan: { pattern: PATTERN, match: PATTERN, count: 'batchSize' },
+  keys: { pattern: PATTERN, match: PATTERN, count: 'batchSize' },
+}
+
+/** Methods whose first argument is a key, so that they may be passed to `keys.map`. */
+const OF_A_KEY: ReadonlySet<Method> = new Set([
+  'get',
+  'getEntry',
+  'has',
+  'ttl',
+  'delete',
+  'touch',
+  'getAndDelete',
+  'getAndTouch',
+])
+
+/** Names under which callers ask to protect an entry, as `plainName` writes them. */
+const PROTECTIONS: ReadonlySet<string> = new Set([
+  'accesscontrol',
+  'acl',
+  'roles',
+  'encryption',
+  'encrypt',
+  'encrypted',
+])
+
+/** Methods that store or send something, which anybody could read if such an option were ignored. */
+const STORING: ReadonlySet<Method> = new Set([
+  'set',
+  'mset',
+  'an entry of mset',
+  'getOrSet',
+  'getOrSetMany',
+  'context.set',
+  'publish',
+  'increment',
+  'decrement',
+  'count',
+  'rateLimit',
+  'batch.execute',
+  'atomic.execute',
+  'atomic.set',
+  'atomic.increment',
+  'atomic.count',
+  'atomic.rateLimit',
+] as const)
+
+/** Most unknown members that are remembered as reported. */
+const REPORTED_MAX = 256
+
+export class CallOptionsCheck {
+  /** What was reported, as `method member`. */
+  readonly #reported = new Set<string>()
+  /** By method: members that mean nothing, whatever their value. */
+  readonly #ignored: Partial<Record<Method, Set<string>>> = {}
+
+  /**
+   * Returns the options to use; `undefined` if there are none.
+   * @throws CacheError INVALID_ARGUMENT that says what to write instead.
+   */
+  check<T extends object>(method: Method, options: T | null | undefined): T | undefined {
+    if (options === undefined || options === null) return undefined
+    if (typeof options !== 'object') return this.#ignore(method, options)
+    const known = OPTIONS[method]
+    let isEmpty = true
+    for (const name in options) {
+      isEmpty = false
+      if (known.has(name) || this.#ignored[method]?.has(name) === true) continue
+      if (!isPlain(options)) return this.#ignore(method, options)
+      this.#unknown(method, name, options)
+    }
+    return isEmpty && !isPlain(options) ? this.#ignore(method, options) : options
+  }
+
+  /** Handles what is no options object. */
+  #ignore(method: Method, given: unknown): undefined {
+    if (method in WRITES) refuseArguments(method, [given])
+    const use = typeof given === 'number' && OF_A_KEY.has(method) ? `; use ${forMap(method)}` : ''
+    this.#report(
+      `${method} `,
+      `${method} ignored ${display(given)}: its options are an object such as { timeout: '1s' }${use}`,
+    )
+    return undefined
+  }
+
+  #unknown(method: Method, name: string, options: object): void {
+    const members = options as Readonly<Record<string, unknown>>
+    const value = members[name]
+    if (value === undefined) return
+    if (STORING.has(method) && isProtection(name, value)) throw unprotected(method, name)
+    const instead = insteadOf(method, name, value)
+    if (instead !== undefined && method in WRITES) refuseMembers(method, name, members)
+    if (isForeignName(name) || PROTECTIONS.has(plainName(name))) {
+      // `nx: false` asks for nothing, while a later `nx: true` must be refused.
+      if (value === false || value === null) return
+    } else if (this.#reported.size < REPORTED_MAX) {
+      this.#ignored[method] ??= new Set()
+      this.#ignored[method].add(name)
+    }
+    const use = instead === undefined ? `it has ${[...OPTIONS[method]].join(', ')}` : `use ${instead}`
+    this.#report(`${method} ${name}`, `${method} ignored the unknown option ${display(name)}: ${use}`)
+  }
+
+  #report(id: string, message: string): void {
+    if (this.#reported.has(id) || this.#reported.size >= REPORTED_MAX) return
+    this.#reported.add(id)
+    process.emitWarning(message, { type: 'CacheWarning', code: 'RINGCACHE_IGNORED_ARGUMENT' })
+  }
+}
+
+function isProtection(name: string, value: unknown): boolean {
+  return value !== false && value !== null && PROTECTIONS.has(plainName(name))
+}
+
+function unprotected(method: Method, name: string): CacheError {
+  const own = plainName(name).startsWith('encrypt') ? 'encryption' : 'accessControl'
+  const use = OPTIONS[method].has(own)
+    ? `use ${own === 'encryption' ? 'encryption: true' : 'accessControl: { roles }'}`
+    : `${own} is an option of each set() and getOrSet(); rules of access protect the rest`
+  return invalid(`${method} has no option ${display(name)}, and would not protect anything: ${use}`)
+}
+
+/** Joins options that may be missing; of two values the later one counts. Members that are `undefined` do not. */
+export function mergeOptions<T extends object>(
+  method: Method,
+  shared: object | undefined,
+  own: T | undefined,
+): T | undefined {
+  if (shared === undefined || (own !== undefined && typeof own !== 'object')) return own
+  const merged: Record<string, unknown> = {}
+  for (const [name, value] of Object.entries(shared)) if (OPTIONS[method].has(name)) merged[name] = value
+  for (const [name, value] of Object.entries(own ?? {})) if (value !== undefined) merged[name] = value
+  return merged as T
+}
+
+/** Refuses options for one of their members, and says what to write in place of each that is wrong. */
+function refuseMembers(method: Method, wrong: string, members: Readonly<Record<string, unknown>>): never {
+  const use = new Set<string>()
+  for (const [name, value] of Object.entries(members)) {
+    if (value === undefined || OPTIONS[method].has(name)) continue
+    const instead = insteadOf(method, name, value)
+    if (instead !== undefined) use.add(instead)
+  }
+  throw invalid(`${method} has no option ${display(wrong)}: use ${[...use].join(', ')}`)
+}
+
+/** What to write in place of an unknown member; undefined if the member was not meant for a cache. */
+function insteadOf(method: Method, name: string, value: unknown): string | undefined {
+  if (name === 'when' || (name === 'ttl' && method === 'touch')) return withoutOption(method, name)
+  const typed = plainName(name)
+  const own = OF_ONE_METHOD[method]
+  if (own !== undefined && Object.hasOwn(own, typed)) return own[typed]
+  const foreign = foreignOption(name, value)
+  if (foreign !== undefined) return writeFor(method, foreign)
+  return [...OPTIONS[method]].find((known) => isSlipOf(typed, known.toLowerCase()))
+}
+
+function writeFor(method: Method, { option, write }: Instead): string {
+  return option === undefined || OPTIONS[method].has(option) ? write : withoutOption(method, option)
+}
+
+/** What to write where a method lacks an option that would change its effect. */
+function withoutOption(method: Method, option: string): string {
+  if (option === 'when')
+    return method.startsWith('atomic') ? 'check() of the group' : 'atomic().check() for a condition'
+  return option === 'ttl' ? 'expire(key, ttl) for a time to live' : `no ${option} here`
+}
+
+/** Refuses arguments in place of an options object. @throws CacheError INVALID_ARGUMENT that says what to write. */
+export function refuseArguments(method: Method, all: readonly unknown[]): never {
+  const given = all.slice(0, all.findLastIndex((one) => one !== undefined) + 1)
+  const use = insteadOfArguments(method, given)
+  throw invalid(
+    `${method} takes its options as one object, not ${given.map(display).join(', ')}${use === '' ? '' : `: use ${use}`}`,
+  )
+}
+
+function insteadOfArguments(method: Method, given: readonly unknown[]): string {
+  const [first] = given
+  if (method === 'delete' && typeof first === 'string') return 'mdelete([key, …]) for several keys'
+  if (method === 'delete' && typeof first === 'number') return forMap(method)
+  if (method === 'clear' && typeof first === 'string')
+    return `mdelete(cache.scan(${display(first)})) to delete by pattern`
+  const meant = positionalOptions(given).map((one) => writeFor(method, one))
+  if (method === 'touch' && typeof first === 'number') meant.push(forMap(method))
+  return meant.join(', ')
+}
+
+function forMap(method: Method): string {
+  return `keys.map((key) => cache.${method}(key)) for several keys`
+}
+
+/** Whether one letter is missing, added, replaced or swapped with its neighbour. */
+function isSlipOf(typed: string, name: string): boolean {
+  const shorter = Math.min(typed.length, name.length)
+  let start = 0
+  while (start < shorter && typed[start] === name[start]) start++
+  let end = 0
+  while (end < shorter - start && typed.at(-1 - end) === name.at(-1 - end)) end++
+  const wrong = typed.slice(start, typed.length - end)
+  const right = name.slice(start, name.length - end)
+  if (wrong.length + right.length <= 1) return true
+  // In a short name another letter usually makes another word: `then` is not `when`.
+  if (wrong.length === 1 && right.length === 1) return name.length > 4 || name.includes(wrong)
+  return wrong.length === 2 && wrong[0] === right[1] && wrong[1] === right[0] && right.length === 2
+}
+
+/** Whether the object can be meant as options: a Date, an array or an AbortSignal can't. */
+function isPlain(options: object): boolean {
+  return Object.prototype.toString.call(options) === '[object Object]'
+}
+
+function invalid(message: string): CacheError {
+  return new CacheError('INVALID_ARGUMENT', message)
+}

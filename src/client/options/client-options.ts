@@ -1,0 +1,465 @@
+/**
+ * The options of `connect` and of calls, and their validation.
+ *
+ * Durations: a number is milliseconds, a string has a unit (`'250ms' '30s' '1h' '7d'`). A time to live is at least 1
+ * ms; `'never'` or `Infinity` stores an entry that does not expire, regardless of the region's default.
+ */
+
+import { CacheError } from '../../kernel/errors.ts'
+import type { Version } from '../../kernel/ids.ts'
+import { type Bytes, type Duration, parseBytes, parseDurationMs } from '../../kernel/units.ts'
+import type { Durability, ReadKind } from '../../topology/topology.ts'
+import { DurabilityCode, ReadCode, TTL_MS_MAX } from '../../wire/operations.ts'
+import type { RetryPolicy } from '../calls/retry.ts'
+import type { Serializer } from '../codecs/value-codec.ts'
+import { checkToken, type TokenSource } from '../connection/credentials.ts'
+import { type ClientEncryption, type EncryptionOptions, resolveEncryption } from './encryption.ts'
+import type { AccessControl } from '../operations/entry.ts'
+import { type NearCacheOptions, type NearSettings, resolveNearCache } from '../near/near-options.ts'
+import type { TlsOptions } from './tls-options.ts'
+
+const TIMEOUT_DEFAULT_MS = 2_000
+const CONNECT_TIMEOUT_DEFAULT_MS = 5_000
+const PENDING_DEFAULT = 65_536
+const PENDING_LIMIT = 1 << 20
+const COMPRESSION_THRESHOLD_BYTES = 1024
+/** Longest timeout of a call, in milliseconds. Nodes keep the outcome of a write twice as long. */
+const TIMEOUT_MAX_MS = 30_000
+
+export interface CloseOptions {
+  /** Waits for the calls that are under way before it closes. Default false. */
+  readonly drain?: boolean
+  /** How long `drain` waits at most. Default 10 s. */
+  readonly timeout?: Duration
+}
+
+/** Options of every call. */
+export interface CallOptions {
+  /** Time limit of the call, including retries. Default: the client's `timeout` (2 s). At most 30 s. */
+  readonly timeout?: Duration
+  /** Aborts the call, which rejects with ABORTED, or OUTCOME_UNKNOWN for a write that was already sent. */
+  readonly signal?: AbortSignal
+}
+
+export interface ReadOptions extends CallOptions {
+  /** Which replicas may answer. Default: the client's `read`, else the region's, else `'primary'`. */
+  readonly read?: ReadKind
+  /**
+   * Accepts an entry past its freshness, and answers of a node that has lost contact with the cluster. Default false.
+   */
+  readonly allowStale?: boolean
+  /**
+   * Further tags to check: an entry written before an invalidation of one of them counts as absent, though it does not
+   * carry the tag.
+   */
+  readonly tags?: string | readonly string[]
+  /**
+   * With a near cache: how old its answer may be, up to the client's `maxStaleness`. 0 asks the node.
+   */
+  readonly maxStaleness?: Duration
+}
+
+export interface GetOptions<V> extends ReadOptions {
+  /**
+   * A value, or a function that returns one, for when there is no entry or the read fails. It is never stored. Invalid
+   * and aborted calls still reject.
+   */
+  readonly fallback?: V | (() => V | Promise<V>)
+}
+
+/** With these options a read always has a result. */
+export interface FallbackOptions<V> extends GetOptions<V> {
+  readonly fallback: V | (() => V | Promise<V>)
+}
+
+export interface WriteOptions extends CallOptions {
+  /**
+   * How many replicas must hold the write before the call resolves. Default: the client's `durability`, else the
+   * region's.
+   */
+  readonly durability?: Durability
+}
+
+/** Options of calls that store or send a value. */
+export interface EncryptionChoice {
+  /**
+   * Whether the client encrypts the value; true needs a client with keys. Default: yes if it was connected with
+   * `encryption`, unless that says `enabled: false`.
+   */
+  readonly encryption?: boolean
+}
+
+export interface PublishOptions extends CallOptions, EncryptionChoice {}
+
+/** A version that a call returned: of the whole entry, or of its value (`Entry.valueVersion`). */
+export type VersionCondition = { readonly version: Version } | { readonly valueVersion: Version }
+
+export interface SetOptions extends WriteOptions, EncryptionChoice {
+  /**
+   * Time to live: milliseconds, a string with a unit, or `'never'`; `Infinity` is the same. Default: the client's `ttl`,
+   * else the region's. `undefined` is the default, too, so that the result of `ttl()` fits.
+   */
+  readonly ttl?: Duration | undefined
+  /**
+   * How long the entry stays available after its time to live, for callers that accept a stale one: `getOrSet`, and reads
+   * with `allowStale`. Default: not at all.
+   */
+  readonly grace?: Duration
+  /** One tag, or at most 64 of them, of at most 256 bytes each. */
+  readonly tags?: string | readonly string[]
+  /**
+   * Reserves the entry for callers with one of these roles; those with the role `admin` may always use it. Each `set` states it
+   * anew. The cluster has to ask its clients who they are.
+   */
+  readonly accessControl?: AccessControl | undefined
+  /**
+   * Stores the value only if the key has no entry, has one, or has exactly this version. `valueVersion` is that of the value
+   * alone, which a change of the time to live leaves as it is.
+   */
+  readonly when?: 'absent' | 'present' | VersionCondition
+}
+
+export interface DeleteOptions extends WriteOptions {
+  /** `'stale'` keeps the entry for its grace period, for callers that accept a stale one. Default `'delete'`. */
+  readonly mode?: 'delete' | 'stale'
+  readonly when?: VersionCondition
+}
+
+export interface GetAndTouchOptions extends WriteOptions {
+  /**
+   * The new time to live, counted from now; `'never'` removes the expiry. Default: as for `touch`, the region's, or else the
+   * one that the entry was written with.
+   */
+  readonly ttl?: Duration | undefined
+}
+
+export interface IncrementOptions extends WriteOptions {
+  /** Starting value of a counter that does not exist. Default 0. */
+  readonly initial?: number
+  /**
+   * Time to live of a new counter; an existing one keeps its expiry. Default: the client's `ttl`, else the region's.
+   */
+  readonly ttl?: Duration
+}
+
+export interface CountOptions extends IncrementOptions {
+  /** Changes the counter only if there is one; otherwise `count` returns `undefined`. */
+  readonly when?: 'present'
+  /** A negative step ends here at the latest. It never raises a counter that is lower. */
+  readonly min?: number
+  /** Whether the time to live of an existing counter begins again, with `ttl` if that is given. Default false. */
+  readonly restartTtl?: boolean
+}
+
+export interface ScanOptions extends CallOptions {
+  /** Approximate number of keys per request, 1 to 10,000. Default 500. */
+  readonly batchSize?: number
+  /** The `cursor` of an earlier scan of this region, to continue from there. */
+  readonly cursor?: string
+}
+
+export interface ConnectOptions {
+  /** Addresses of nodes, `host:port`. One reachable node is enough; the client discovers the others. */
+  readonly nodes?: readonly string[]
+  /** The region that the client uses. Default `default`. */
+  readonly region?: string
+  /** Prepended to every key. Default: none. */
+  readonly keyPrefix?: string
+  /**
+   * Keys of more than 1,024 bytes, prefix included: `'refuse'` (default) ends the call with KEY_TOO_LARGE, `'hash'` stores them
+   * as their first 200 bytes, `~` and their SHA-256.
+   */
+  readonly longKeys?: 'refuse' | 'hash'
+  readonly ttl?: Duration
+  readonly durability?: Durability
+  readonly read?: ReadKind
+  /** Time limit of each call, including retries. Default 2 s, at most 30 s. */
+  readonly timeout?: Duration
+  /** Time limit of `connect`. Default 5 s. */
+  readonly connectTimeout?: Duration
+  /** Replaces the default retry policy. It is called only for operations that are safe to repeat. */
+  readonly retry?: RetryPolicy
+  /** Most pending operations; further ones reject with OVERLOADED. Default 65,536, at most 1,048,576. */
+  readonly maxPending?: number
+  /** The format of stored values. Default `'msgpack'`. */
+  readonly serializer?: 'msgpack' | 'json' | Serializer
+  /**
+   * Compresses values of at least `threshold` bytes (default 1 KiB) if that makes them smaller. Default LZ4; false
+   * disables it.
+   */
+  readonly compression?: false | { readonly algorithm: 'lz4'; readonly threshold?: Bytes }
+  /**
+   * Spares a database that is down: after so many failed loads of `getOrSet` in a row, loaders are not called for
+   * `retryAfter` (default 1 s). Default: no limit.
+   */
+  readonly circuitBreaker?: { readonly failures: number; readonly retryAfter?: Duration }
+  /**
+   * Keeps answers in the memory of this process, which is told when they change. Hits take no time on the network, and are
+   * at most `maxStaleness` old. Default: off.
+   */
+  readonly nearCache?: boolean | NearCacheOptions
+  /**
+   * Encrypts values in this process (docs/encryption.md): nodes, disks and backups hold no value in clear. `true` takes the
+   * keys from the environment variable RINGCACHE_ENCRYPTION_KEYS. Default: off.
+   */
+  readonly encryption?: boolean | EncryptionOptions
+  /**
+   * What proves to the cluster who this client is: a token, or a function that returns one. The function is called again
+   * before its last token expires. Default: the environment variable RINGCACHE_TOKEN, or the file that RINGCACHE_TOKEN_FILE
+   * names.
+   */
+  readonly auth?: { readonly token: TokenSource }
+  /**
+   * Encrypts all connections, and checks the certificates of the nodes. `true`: with the files in the environment variables
+   * RINGCACHE_CA, RINGCACHE_CERT and RINGCACHE_KEY, or the authorities that Node.js trusts. Default: true if one of these
+   * variables is set.
+   */
+  readonly tls?: boolean | TlsOptions
+  /** The client's name, shown to operators. Longer names are cut to 32 characters. */
+  readonly name?: string
+}
+
+/** Validated ConnectOptions with all defaults. */
+export interface ClientSettings {
+  readonly nodes: readonly string[]
+  readonly region: string
+  readonly keyPrefix: string
+  readonly hashesLongKeys: boolean
+  /** −1: none given, 0: no expiry. */
+  readonly ttlMs: number
+  readonly durability: number
+  readonly readKind: number
+  readonly timeoutMs: number
+  readonly connectTimeoutMs: number
+  readonly retry: RetryPolicy | undefined
+  readonly maxPending: number
+  readonly serializer: 'msgpack' | 'json' | Serializer
+  readonly compressFromBytes: number
+  readonly breaker: { readonly failures: number; readonly retryAfterMs: number } | undefined
+  readonly near: NearSettings | undefined
+  readonly encryption: ClientEncryption | undefined
+  /** '': none. */
+  readonly token: TokenSource
+  readonly name: string
+}
+
+export const CONNECT_OPTIONS: readonly (keyof ConnectOptions)[] = [
+  'nodes',
+  'region',
+  'keyPrefix',
+  'longKeys',
+  'ttl',
+  'durability',
+  'read',
+  'timeout',
+  'connectTimeout',
+  'retry',
+  'maxPending',
+  'serializer',
+  'compression',
+  'circuitBreaker',
+  'nearCache',
+  'encryption',
+  'auth',
+  'tls',
+  'name',
+]
+
+/** @throws CacheError INVALID_ARGUMENT naming the option. */
+export function resolveSettings(options: ConnectOptions): ClientSettings {
+  refuseUnknown(options, CONNECT_OPTIONS, 'connect')
+  const nodes = options.nodes ?? []
+  if (!Array.isArray(nodes)) throw invalid("nodes must be an array of addresses, such as ['127.0.0.1:7401']")
+  for (const option of ['region', 'keyPrefix', 'name'] as const) {
+    const value: unknown = options[option]
+    if (value !== undefined && typeof value !== 'string') throw invalid(`${option} must be a text`)
+  }
+  if (options.retry !== undefined && typeof options.retry !== 'function')
+    throw invalid('retry must be a function (attempt, error) => delay in milliseconds, or false')
+  checkSerializer(options.serializer)
+  for (const address of nodes) {
+    if (typeof address !== 'string' || !/^.+:\d{1,5}$/.test(address)) {
+      throw invalid(`nodes holds ${JSON.stringify(address)}; give addresses as 'host:port'`)
+    }
+  }
+  const longKeys: unknown = options.longKeys ?? 'refuse'
+  if (longKeys !== 'refuse' && longKeys !== 'hash')
+    throw invalid(`longKeys is ${JSON.stringify(longKeys)}; give 'refuse' or 'hash'`)
+  const maxPending = options.maxPending ?? PENDING_DEFAULT
+  if (!Number.isInteger(maxPending) || maxPending < 1 || maxPending > PENDING_LIMIT) {
+    throw invalid(`maxPending is ${maxPending}; give an integer from 1 to ${PENDING_LIMIT}`)
+  }
+  return {
+    nodes,
+    region: options.region ?? 'default',
+    keyPrefix: options.keyPrefix ?? '',
+    hashesLongKeys: longKeys === 'hash',
+    ttlMs: options.ttl === undefined ? -1 : parseTtlMs(options.ttl),
+    durability: durabilityCode(options.durability),
+    readKind: readCode(options.read),
+    timeoutMs: options.timeout === undefined ? TIMEOUT_DEFAULT_MS : parseTimeoutMs(options.timeout),
+    connectTimeoutMs: positive(options.connectTimeout ?? CONNECT_TIMEOUT_DEFAULT_MS, 'connectTimeout'),
+    retry: options.retry,
+    maxPending,
+    serializer: options.serializer ?? 'msgpack',
+    compressFromBytes: compressionThreshold(options.compression),
+    breaker: breakerSettings(options.circuitBreaker),
+    near: nearSettings(options),
+    encryption: resolveEncryption(options.encryption),
+    token: tokenSource(options.auth),
+    name: (options.name ?? '').slice(0, 32),
+  }
+}
+
+/**
+ * Rejects unknown options, so that a misspelled option, or one of another release, is not ignored.
+ * @throws CacheError INVALID_ARGUMENT naming it.
+ */
+export function refuseUnknown(options: object, known: readonly string[], what: string): void {
+  for (const [name, value] of Object.entries(options)) {
+    if (value !== undefined && !known.includes(name))
+      throw invalid(`${what} has no option ${JSON.stringify(name)}; there are: ${known.join(', ')}`)
+  }
+}
+
+/** Returns a time to live in milliseconds; 0 means no expiry. @throws CacheError INVALID_ARGUMENT. */
+export function parseTtlMs(ttl: Duration): number {
+  // `ttl()` returns Infinity for an entry without expiry.
+  if (ttl === 'never' || ttl === Number.POSITIVE_INFINITY) return 0
+  const ms = parseDurationMs(checkDuration(ttl, 'ttl'), 'ttl')
+  if (ms < 1) throw invalid(`ttl is ${JSON.stringify(ttl)}; give at least 1 millisecond, or 'never'`)
+  if (ms > TTL_MS_MAX) throw invalid(`ttl is ${JSON.stringify(ttl)}; give at most 100 years, or 'never'`)
+  return Math.round(ms)
+}
+
+/** @throws CacheError INVALID_ARGUMENT. */
+export function parseGraceMs(grace: Duration): number {
+  const ms = parseDurationMs(checkDuration(grace, 'grace'), 'grace')
+  if (ms < 0 || ms > TTL_MS_MAX) throw invalid(`grace is ${JSON.stringify(grace)}; give 0 to 100 years`)
+  return Math.round(ms)
+}
+
+/** Returns a period of at least 1 and at most 100 years, in whole milliseconds. @throws CacheError INVALID_ARGUMENT. */
+export function parseSpanMs(span: Duration, what: string): number {
+  const ms = Math.ceil(positive(span, what))
+  if (ms > TTL_MS_MAX) throw invalid(`${what} is ${JSON.stringify(span)}; give at most 100 years`)
+  return ms
+}
+
+/** @throws CacheError INVALID_ARGUMENT. */
+export function parseTimeoutMs(timeout: Duration): number {
+  const ms = positive(timeout, 'timeout')
+  if (ms > TIMEOUT_MAX_MS) throw invalid(`timeout is ${JSON.stringify(timeout)}; give at most 30 seconds`)
+  return ms
+}
+
+export function durabilityCode(durability: Durability | undefined): number {
+  if (durability === undefined) return DurabilityCode.region
+  const code = Object.hasOwn(DurabilityCode, durability) ? DurabilityCode[durability] : undefined
+  if (code === undefined)
+    throw invalid(`durability is ${JSON.stringify(durability)}; give 'one', 'quorum' or 'all'`)
+  return code
+}
+
+export function readCode(read: ReadKind | undefined): number {
+  if (read === undefined) return ReadCode.region
+  const code = Object.hasOwn(ReadCode, read) ? ReadCode[read] : undefined
+  if (code === undefined) {
+    throw invalid(
+      `read is ${JSON.stringify(read)}; give 'primary', 'replica', 'nearest', 'majority' or 'linearizable'`,
+    )
+  }
+  return code
+}
+
+function checkSerializer(serializer: ConnectOptions['serializer']): void {
+  if (serializer === undefined || serializer === 'msgpack' || serializer === 'json') return
+  if (
+    typeof serializer === 'object' &&
+    serializer !== null &&
+    typeof serializer.encode === 'function' &&
+    typeof serializer.decode === 'function'
+  )
+    return
+  throw invalid("serializer must be 'msgpack', 'json', or an object with encode(value) and decode(bytes)")
+}
+
+function tokenSource(auth: ConnectOptions['auth']): TokenSource {
+  if (auth === undefined) return ''
+  const source: unknown = auth?.token
+  if (typeof source === 'function') return source as TokenSource
+  try {
+    checkToken(source, 'auth.token')
+  } catch (error) {
+    throw invalid(`${(error as Error).message}: give a token, or a function that returns one`)
+  }
+  return source
+}
+
+function nearSettings({ nearCache, read }: ConnectOptions): NearSettings | undefined {
+  const near = resolveNearCache(nearCache)
+  if (near !== undefined && (read === 'linearizable' || read === 'majority'))
+    throw invalid(
+      `a near cache may answer with older values, which read: '${read}' forbids: leave one of them out, or give \`read\` for the calls that need it`,
+    )
+  return near
+}
+
+function breakerSettings(breaker: ConnectOptions['circuitBreaker']): ClientSettings['breaker'] {
+  if (breaker === undefined) return undefined
+  const failures: unknown = breaker?.failures
+  if (!Number.isSafeInteger(failures) || (failures as number) < 1)
+    throw invalid(
+      "circuitBreaker must be { failures, retryAfter }, such as { failures: 20, retryAfter: '1s' }",
+    )
+  return {
+    failures: failures as number,
+    retryAfterMs: positive(breaker.retryAfter ?? 1000, 'circuitBreaker.retryAfter'),
+  }
+}
+
+function compressionThreshold(compression: ConnectOptions['compression']): number {
+  if (compression === false) return Number.POSITIVE_INFINITY
+  if (compression === undefined) return COMPRESSION_THRESHOLD_BYTES
+  if (typeof compression !== 'object' || compression === null)
+    throw invalid("compression must be false or { algorithm: 'lz4', threshold }")
+  if (compression.algorithm !== 'lz4') {
+    throw invalid(
+      `compression.algorithm is ${JSON.stringify(compression.algorithm)}; 'lz4' is the one there is`,
+    )
+  }
+  return parseBytes(compression.threshold ?? COMPRESSION_THRESHOLD_BYTES, 'compression.threshold')
+}
+
+/**
+ * Returns what a counter starts from or changes by.
+ * @throws CacheError INVALID_ARGUMENT when it is no finite number, or an integer that a double can't hold exactly.
+ */
+export function checkCounterStep(step: number): number {
+  if (typeof step !== 'number' || !Number.isFinite(step))
+    throw invalid(
+      typeof step === 'object' && step !== null
+        ? 'a counter changes by a number; options follow it: increment(key, 1, { … })'
+        : 'a counter starts from and changes by finite numbers only',
+    )
+  if (Number.isInteger(step) && !Number.isSafeInteger(step))
+    throw invalid(`a counter is exact up to ${Number.MAX_SAFE_INTEGER}; ${step} is beyond`)
+  return step
+}
+
+/** Refuses what no message can show, such as a BigInt. */
+function checkDuration(value: Duration, what: string): Duration {
+  if (value === null || typeof value === 'number' || typeof value === 'string') return value
+  throw invalid(`${what} is of type ${typeof value}; give milliseconds as a number, or a text such as '30s'`)
+}
+
+function positive(value: Duration, what: string): number {
+  if (value === Number.POSITIVE_INFINITY) throw invalid(`${what} is Infinity; give a limit, such as '10s'`)
+  const ms = parseDurationMs(checkDuration(value, what), what)
+  if (ms < 1) throw invalid(`${what} is ${JSON.stringify(value)}; give at least 1 millisecond`)
+  return ms
+}
+
+function invalid(message: string): CacheError {
+  return new CacheError('INVALID_ARGUMENT', message)
+}

@@ -1,0 +1,181 @@
+/** The options of an embedded node and their validation. Names and units are those of cluster.yaml. */
+
+import { parseAddress } from '../../kernel/address.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import { type Bytes, type Duration, parseBytes } from '../../kernel/units.ts'
+import type { EvictionPolicyName } from '../../topology/topology.ts'
+import { parseTtlMs, refuseUnknown } from './client-options.ts'
+import type { TlsSources } from './tls-options.ts'
+
+/** A region of an embedded node. Sizes and times are written as in cluster.yaml. */
+export interface EmbeddedRegion {
+  readonly name: string
+  readonly size?: Bytes
+  readonly maxEntries?: number
+  readonly ttl?: Duration
+  readonly policy?: EvictionPolicyName
+}
+
+export interface EmbeddedOptions {
+  /** Regions in addition to `default`. A region named `default` replaces the built-in one. */
+  readonly regions?: readonly EmbeddedRegion[]
+  /** Memory for the entries and the backlog of the node; the application's own does not count. Default 1 GiB, at least 16 MiB; at least 128 MiB with `join`. */
+  readonly memory?: Bytes
+  /**
+   * Addresses of existing nodes. This process becomes a member of their cluster: it holds a share of the data and
+   * serves other clients. The cluster defines the regions, so `regions` is not allowed.
+   */
+  readonly join?: readonly string[]
+  /** Required with `join`: the address where this node listens and the other nodes reach it, `host:port`. */
+  readonly address?: string
+  /**
+   * With `join`: the node's name, unique in the cluster and stable across restarts. Default: derived from `address`.
+   */
+  readonly nodeId?: string
+  /** With `join`: the cluster's name. Default `ringcache`. */
+  readonly cluster?: string
+  /** With `join`: the failure zone of the node. Replicas are spread over distinct zones first. Default `default`. */
+  readonly zone?: string
+  /**
+   * With `join`: the folder for persistent state. Default: none, so that the node joins as a new one after each
+   * restart.
+   */
+  readonly dataDir?: string
+  /**
+   * With `join`: how the node proves to the others that it belongs to the cluster, and how clients prove to it who they are. The
+   * same as the section `auth` of the cluster's cluster.yaml. Default: it has no secret, and asks the other nodes who its clients
+   * are, so that they need the credentials of the cluster. `{ mode: 'optional' }` lets in everybody.
+   */
+  readonly auth?: object
+  /**
+   * With `join` and `tls`: whether clients of this node need a certificate, as `tls.clients` in cluster.yaml. Default
+   * `'optional'` with `auth`, else `'required'`.
+   */
+  readonly clients?: 'optional' | 'required'
+  /**
+   * With `join`: allows addresses beyond this machine without `tls` or `clients: 'required'`, although anyone who reaches
+   * them can read and change everything.
+   */
+  readonly insecure?: boolean
+}
+
+/** The settings of a node that joins a cluster; `config` has the shape of cluster.yaml. */
+export interface MemberSettings {
+  readonly nodeId: string
+  readonly address: string
+  readonly join: readonly string[]
+  readonly config: object
+}
+
+/** A validated EmbeddedRegion with all defaults. */
+export interface EmbeddedRegionSettings {
+  readonly name: string
+  /** 0: no limit of its own; the same for `maxEntries`. `ttlMs` 0: no expiry. */
+  readonly sizeBytes: number
+  readonly maxEntries: number
+  readonly ttlMs: number
+  readonly policy: EvictionPolicyName
+}
+
+const MEMBER_OPTIONS = [
+  'address',
+  'nodeId',
+  'cluster',
+  'zone',
+  'dataDir',
+  'auth',
+  'clients',
+  'insecure',
+] as const
+const EMBEDDED_OPTIONS = ['regions', 'memory', 'join', ...MEMBER_OPTIONS]
+const POLICIES: readonly string[] = ['lru', 'fifo'] satisfies EvictionPolicyName[]
+const MEMORY_BYTES_MIN = 16 * 1024 * 1024
+
+/** Returns all regions, including `default`. @throws CacheError INVALID_ARGUMENT naming the wrong option. */
+export function resolveRegions(embedded: EmbeddedOptions): EmbeddedRegionSettings[] {
+  refuseUnknown(embedded, EMBEDDED_OPTIONS, 'embedded')
+  const foreign = MEMBER_OPTIONS.find((name) => embedded[name] !== undefined)
+  if (foreign !== undefined)
+    throw invalid(`embedded.${foreign} is for a node that joins a cluster: give embedded.join, too`)
+  const given: unknown = embedded.regions ?? []
+  if (!Array.isArray(given) || given.some((region) => typeof region !== 'object' || region === null))
+    throw invalid("embedded.regions must be an array, such as [{ name: 'sessions', size: '64mb' }]")
+  const regions = (given as readonly EmbeddedRegion[]).map(resolveRegion)
+  const names = regions.map((region) => region.name)
+  const twice = names.find((name, i) => names.indexOf(name) !== i)
+  if (twice !== undefined) throw invalid(`two embedded regions are named ${JSON.stringify(twice)}`)
+  return names.includes('default') ? regions : [resolveRegion({ name: 'default' }), ...regions]
+}
+
+/**
+ * Returns undefined when the node is a cluster of its own. @throws CacheError INVALID_ARGUMENT naming the wrong option.
+ */
+export function resolveMember(embedded: EmbeddedOptions, tls?: TlsSources): MemberSettings | undefined {
+  const { join, address, cluster, zone, dataDir, auth, insecure } = embedded
+  const { clients = auth === undefined ? 'required' : 'optional' } = embedded
+  if (join === undefined) return undefined
+  refuseUnknown(embedded, EMBEDDED_OPTIONS, 'embedded')
+  if (
+    !Array.isArray(join) ||
+    join.length === 0 ||
+    join.some((one) => parseAddress(String(one)) === undefined)
+  )
+    throw invalid("embedded.join needs addresses of nodes of the cluster, such as ['127.0.0.1:7401']")
+  if (typeof address !== 'string' || parseAddress(address) === undefined)
+    throw invalid(
+      "a node that joins needs embedded.address, where the others reach it, such as '127.0.0.1:7405'",
+    )
+  if (embedded.regions !== undefined)
+    throw invalid('a node that joins has the regions of its cluster: leave embedded.regions out')
+  if (tls !== undefined && (tls.ca === undefined || tls.cert === undefined))
+    throw invalid('a node that joins a cluster with TLS needs tls.ca, tls.cert and tls.key')
+  if (tls === undefined && embedded.clients !== undefined)
+    throw invalid('embedded.clients is about their certificates: give the option tls, too')
+  const nodeId = embedded.nodeId ?? address.replaceAll(/[^A-Za-z0-9]+/g, '-').replaceAll(/^-+|-+$/g, '')
+  return {
+    nodeId,
+    address,
+    join,
+    config: {
+      ...(cluster === undefined ? {} : { name: cluster }),
+      nodes: [{ id: nodeId, address, dataDir: dataDir ?? 'none', ...(zone === undefined ? {} : { zone }) }],
+      ...(insecure === undefined ? {} : { insecure }),
+      ...(tls === undefined ? {} : { tls: { ...tls, clients } }),
+      ...(auth === undefined ? {} : { auth }),
+      ...(embedded.memory === undefined ? {} : { memory: { limit: embedded.memory } }),
+      log: { level: 'silent' },
+    },
+  }
+}
+
+/** Returns undefined when no limit is given. @throws CacheError INVALID_ARGUMENT. */
+export function resolveMemoryBytes(embedded: EmbeddedOptions): number | undefined {
+  if (embedded.memory === undefined) return undefined
+  const bytes = parseBytes(embedded.memory, 'memory')
+  if (bytes < MEMORY_BYTES_MIN)
+    throw invalid(`memory is ${JSON.stringify(embedded.memory)}; give at least '16mb'`)
+  return bytes
+}
+
+function resolveRegion(region: EmbeddedRegion): EmbeddedRegionSettings {
+  const { name, size, maxEntries = 0, ttl, policy = 'lru' } = region
+  if (typeof name !== 'string' || name === '' || name.length > 64)
+    throw invalid(`an embedded region needs a name of 1 to 64 characters, not ${JSON.stringify(name)}`)
+  const what = `region ${name}`
+  refuseUnknown(region, ['name', 'size', 'maxEntries', 'ttl', 'policy'], what)
+  if (!Number.isSafeInteger(maxEntries) || maxEntries < 0)
+    throw invalid(`maxEntries of ${what} is ${maxEntries}; give a count, or 0 for no limit`)
+  if (!POLICIES.includes(policy))
+    throw invalid(`policy of ${what} is ${JSON.stringify(policy)}; give 'lru' or 'fifo'`)
+  return {
+    name,
+    sizeBytes: size === undefined ? 0 : parseBytes(size, `size of ${what}`),
+    maxEntries,
+    ttlMs: ttl === undefined ? 0 : parseTtlMs(ttl),
+    policy,
+  }
+}
+
+function invalid(message: string): CacheError {
+  return new CacheError('INVALID_ARGUMENT', message)
+}

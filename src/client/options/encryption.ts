@@ -1,0 +1,140 @@
+/** The option `encryption` of `connect`. */
+
+import type { Clock } from '../../kernel/clock.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import type { Scheduler } from '../../kernel/scheduler.ts'
+import { type Duration, parseDurationMs } from '../../kernel/units.ts'
+import type { GivenKeys, KeyProvider } from '../../security/encryption-keys.ts'
+import { KEYS_VARIABLE, type KeyPlace, type KeysFrom } from '../../security/key-places.ts'
+import { KeyRing } from '../../security/key-ring.ts'
+import type { EncryptionSettings } from '../codecs/encrypting-codec.ts'
+
+export interface EncryptionOptions {
+  /**
+   * The master keys, as `id:key` pairs of 32 bytes in base64. The first one encrypts, all of them decrypt. Give them as text
+   * or as an array, the `file` or environment variable (`env`) that has them, or a function that returns them, such as one that
+   * asks a key management service. Default: the environment variable RINGCACHE_ENCRYPTION_KEYS.
+   */
+  readonly keys?: GivenKeys | KeyProvider | { readonly file: string } | { readonly env: string }
+  /** Whether calls that do not say otherwise encrypt their values. Default true. */
+  readonly enabled?: boolean
+  /** Refuses values in clear, except counters. Default false, so that an application can change over. */
+  readonly required?: boolean
+  /** `'AES-256-GCM'` is the one there is. */
+  readonly algorithm?: 'AES-256-GCM'
+  /** A new data key, under the first master key, at least this often. Default 24 h. */
+  readonly keyRotationInterval?: Duration
+  /**
+   * How often the master keys are read anew, in addition to whenever a value names an unknown one. Default 1 min. A function has
+   * 10 s to answer.
+   */
+  readonly refreshInterval?: Duration
+}
+
+/** Validated EncryptionOptions with all defaults. */
+export interface ClientEncryption extends EncryptionSettings {
+  readonly keys: GivenKeys | KeyProvider | KeyPlace
+  readonly refreshMs: number
+}
+
+export interface KeyPorts {
+  readonly clock: Clock
+  readonly scheduler: Scheduler
+  /** Reads keys outside the process. */
+  readonly keysFrom?: KeysFrom
+}
+
+const OPTIONS: readonly (keyof EncryptionOptions)[] = [
+  'keys',
+  'enabled',
+  'required',
+  'algorithm',
+  'keyRotationInterval',
+  'refreshInterval',
+]
+const ROTATION_DEFAULT_MS = 86_400_000
+const REFRESH_DEFAULT_MS = 60_000
+const KEYS_TIMEOUT_MS = 10_000
+
+/** @throws CacheError INVALID_ARGUMENT naming the option. */
+export function resolveEncryption(
+  given: boolean | EncryptionOptions | undefined,
+): ClientEncryption | undefined {
+  if (given === undefined || given === false) return undefined
+  const options: unknown = given === true ? {} : given
+  if (typeof options !== 'object' || options === null || Array.isArray(options))
+    throw invalid("encryption must be true, false or options, such as { keys: { file: 'keys.txt' } }")
+  for (const [name, value] of Object.entries(options)) {
+    if (value !== undefined && !(OPTIONS as readonly string[]).includes(name))
+      throw invalid(`encryption has no option ${JSON.stringify(name)}; there are: ${OPTIONS.join(', ')}`)
+  }
+  const {
+    keys = { env: KEYS_VARIABLE },
+    algorithm,
+    enabled = true,
+    required = false,
+  } = options as EncryptionOptions
+  if (algorithm !== undefined && String(algorithm).toUpperCase() !== 'AES-256-GCM')
+    throw invalid(`encryption.algorithm is ${JSON.stringify(algorithm)}; 'AES-256-GCM' is the one there is`)
+  for (const [name, value] of Object.entries({ enabled, required }))
+    if (typeof value !== 'boolean') throw invalid(`encryption.${name} must be true or false`)
+  if (required && !enabled)
+    throw invalid('encryption.required refuses values in clear: leave out `enabled: false`')
+  const { keyRotationInterval, refreshInterval } = options as EncryptionOptions
+  return {
+    keys: checkKeys(keys),
+    isDefault: enabled,
+    isRequired: required,
+    rotationMs: interval(keyRotationInterval, 'keyRotationInterval', ROTATION_DEFAULT_MS),
+    refreshMs: interval(refreshInterval, 'refreshInterval', REFRESH_DEFAULT_MS),
+  }
+}
+
+/** Reads the keys for the first time. @throws CacheError CONFIGURATION, TIMEOUT */
+export function openKeys(
+  { keys, refreshMs }: Pick<ClientEncryption, 'keys' | 'refreshMs'>,
+  { clock, scheduler, keysFrom }: KeyPorts,
+): Promise<KeyRing> {
+  return KeyRing.open(
+    { provider: providerOf(keys, keysFrom), refreshMs, timeoutMs: KEYS_TIMEOUT_MS },
+    { clock, scheduler, failed: warn },
+  )
+}
+
+function providerOf(keys: ClientEncryption['keys'], keysFrom: KeysFrom | undefined): KeyProvider {
+  if (typeof keys === 'function') return keys
+  if (typeof keys === 'string' || Array.isArray(keys)) return () => keys
+  if (keysFrom === undefined) throw invalid('here, encryption.keys are a text, an array or a function')
+  return keysFrom(keys as KeyPlace)
+}
+
+/** The application goes on with the keys that it has, so it can't catch this. */
+function warn({ message }: CacheError): void {
+  process.emitWarning(`the encryption keys were not read anew, and stay as they are: ${message}`, {
+    type: 'CacheWarning',
+    code: 'RINGCACHE_KEYS_NOT_READ',
+  })
+}
+
+function checkKeys(keys: unknown): ClientEncryption['keys'] {
+  if (typeof keys === 'string' || typeof keys === 'function' || Array.isArray(keys))
+    return keys as ClientEncryption['keys']
+  const entries = Object.entries(keys ?? {})
+  const [[name, value] = []] = entries
+  if (entries.length === 1 && (name === 'file' || name === 'env') && typeof value === 'string')
+    return keys as KeyPlace
+  throw invalid(
+    "encryption.keys must be 'id:key', an array of { id, key }, { file }, { env } or a function that returns keys",
+  )
+}
+
+function interval(given: Duration | undefined, name: string, otherwise: number): number {
+  if (given === undefined) return otherwise
+  const ms = parseDurationMs(given, `encryption.${name}`)
+  if (ms >= 1000 && Number.isFinite(ms)) return ms
+  throw invalid(`encryption.${name} is ${JSON.stringify(given)}; give at least '1s'`)
+}
+
+function invalid(message: string): CacheError {
+  return new CacheError('INVALID_ARGUMENT', message)
+}

@@ -1,0 +1,24 @@
+/** The option `fallback` of reads. */
+
+import { CacheError } from '../../kernel/errors.ts'
+
+const CALLERS_FAULT: ReadonlySet<string> = new Set([
+  'INVALID_ARGUMENT',
+  'KEY_TOO_LARGE',
+  'UNKNOWN_REGION',
+  'ABORTED',
+])
+
+/** Replaces a missing value or a failed read. Invalid and aborted calls still reject. */
+export async function withFallback<V>(
+  value: Promise<V | undefined>,
+  fallback: V | (() => V | Promise<V>) | undefined,
+): Promise<V | undefined> {
+  try {
+    const found = await value
+    if (found !== undefined) return found
+  } catch (error) {
+    if (error instanceof CacheError && CALLERS_FAULT.has(error.code)) throw error
+  }
+  return typeof fallback === 'function' ? (fallback as () => V | Promise<V>)() : fallback
+}

@@ -1,0 +1,58 @@
+/** The option `tls` of `connect`, and the environment variables that stand for it. */
+
+import { CacheError } from '../../kernel/errors.ts'
+import { textOfFile } from '../../kernel/secret-places.ts'
+
+/** Paths of files in PEM, or their contents. Files are read again when they change. */
+export interface TlsOptions {
+  /** Certificates of the authorities that sign those of the nodes. Default: the authorities that Node.js trusts. */
+  readonly ca?: string | Uint8Array
+  /** The client's certificate, where nodes ask for one. */
+  readonly cert?: string | Uint8Array
+  /** The key of `cert`, without a password. */
+  readonly key?: string | Uint8Array
+}
+
+/** Paths, or texts in PEM. */
+export interface TlsSources {
+  readonly ca?: string
+  readonly cert?: string
+  readonly key?: string
+}
+
+const VARIABLES = { ca: 'RINGCACHE_CA', cert: 'RINGCACHE_CERT', key: 'RINGCACHE_KEY' } as const
+const NAMES = ['ca', 'cert', 'key'] as const
+
+/**
+ * The variables count where no files are given: with `tls: true`, and without the option if one of them is set.
+ * @returns undefined when nothing is to be encrypted
+ * @throws CacheError INVALID_ARGUMENT, which never quotes a value: it may be a key
+ */
+export function resolveTls(
+  option: boolean | TlsOptions | undefined,
+  variables: Readonly<Record<string, string | undefined>>,
+): TlsSources | undefined {
+  if (option === false) return undefined
+  if (option === undefined || option === true) {
+    const found = NAMES.map((name) => [name, variables[VARIABLES[name]] ?? ''] as const)
+    const sources = Object.fromEntries(found.filter(([, value]) => value !== ''))
+    return option === true || Object.keys(sources).length > 0 ? sources : undefined
+  }
+  if (typeof option !== 'object' || option === null)
+    throw invalid("tls must be true or an object of files, such as { ca: 'certs/ca.crt' }")
+  const unknown = Object.keys(option).find((name) => !NAMES.some((known) => known === name))
+  if (unknown !== undefined)
+    throw invalid(`tls has no option ${JSON.stringify(unknown)}; there are: ${NAMES.join(', ')}`)
+  const given = NAMES.filter((name) => option[name] !== undefined)
+  return Object.fromEntries(given.map((name) => [name, textOf(option[name], name)]))
+}
+
+function textOf(value: unknown, name: string): string {
+  if (typeof value === 'string' && value !== '') return value
+  if (value instanceof Uint8Array) return textOfFile(value)
+  throw invalid(`tls.${name} must be the path of a file in PEM, or its contents`)
+}
+
+function invalid(message: string): CacheError {
+  return new CacheError('INVALID_ARGUMENT', message)
+}

@@ -1,0 +1,151 @@
+/**
+ * `invalidateTags`. Calls of one event-loop turn share their requests, and long lists of tags are sent in portions.
+ */
+
+import { ByteWriter } from '../../kernel/bytes.ts'
+import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import type { Duration } from '../../kernel/units.ts'
+import { Flag, INVALIDATED_TAGS_MAX, Opcode, TAGS_MAX, TTL_MS_MAX } from '../../wire/operations.ts'
+import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
+import { checkTag, listOfTags } from '../calls/mutation.ts'
+import { InvalidateCall } from '../calls/partition-calls.ts'
+import type { RegionCalls } from '../operations/many-keys.ts'
+import { type CallOptions, parseTtlMs } from '../options/client-options.ts'
+import { onPartitions, type Steps } from '../operations/region-calls.ts'
+import { partitionsOf, search } from './search.ts'
+
+export interface InvalidateTagsOptions extends CallOptions {
+  /**
+   * `'delete'` (default): the entries are gone. `'stale'`: they stay available for their grace period, to callers that
+   * accept stale entries.
+   */
+  readonly mode?: 'delete' | 'stale'
+  /** With `mode: 'stale'`: the longest time that they stay. Default: their whole grace period. */
+  readonly expireAfter?: Duration
+}
+
+/** A request with more bytes of tags would not fit into one frame. */
+const PORTION_BYTES = 32 * 1024
+/** For INVALIDATE. Each partition logs a small record. More of them at once keep a node busy for so long that others wait. */
+const INVALIDATION_STEPS: Steps = { partitions: 8, isGrouped: true, restMsMax: 2, aimMs: 700 }
+
+/** Once it has resolved, no read sees an older entry that carries one of the tags. */
+export async function invalidateTags(
+  calls: RegionCalls,
+  tags: string | readonly string[],
+  given: InvalidateTagsOptions | undefined,
+): Promise<void> {
+  const { starter, region } = calls
+  const { near } = starter.core
+  try {
+    const options = starter.check('invalidateTags', given)
+    const list = [...new Set(listOfTags(tags))]
+    if (list.length === 0) return
+    for (const tag of list) checkTag(tag)
+    const staleMs = staleMsOf(options)
+    near?.invalidated(region, list)
+    // With few partitions sharing saves little, and would send the call after the later writes of this turn.
+    const isAlone =
+      options?.signal !== undefined ||
+      list.length > TAGS_MAX ||
+      region.group(starter.core.router.topology).partitionCount <= INVALIDATION_STEPS.partitions
+    await (isAlone ? send : share)(calls, list, staleMs, options)
+    near?.invalidated(region, list)
+  } catch (error) {
+    return rejectWithCallers(errorOfCall(toCacheError(error), { operation: 'invalidateTags' }))
+  }
+}
+
+/** As `send`, together with the like calls of this turn. */
+async function share(
+  calls: RegionCalls,
+  tags: readonly string[],
+  staleMs: number,
+  options: CallOptions | undefined,
+): Promise<void> {
+  const { core } = calls.starter
+  const name = `${staleMs} ${core.budget(options).timeoutMs} ${calls.region.name}`
+  let shared = core.invalidations.get(name)
+  if (shared === undefined) {
+    const all = new Set<string>()
+    const done = new Promise<void>((resolve) => core.scheduler.endOfTurn(resolve)).then(() => {
+      core.invalidations.delete(name)
+      return send(calls, [...all], staleMs, options)
+    })
+    shared = { tags: all, done }
+    core.invalidations.set(name, shared)
+  }
+  for (const tag of tags) shared.tags.add(tag)
+  try {
+    await shared.done
+  } catch (error) {
+    // The tag that was refused may be that of another call.
+    if (toCacheError(error).code !== 'PERMISSION_DENIED' || shared.tags.size === tags.length) throw error
+    await send(calls, tags, staleMs, options)
+  }
+}
+
+async function send(
+  calls: RegionCalls,
+  tags: readonly string[],
+  staleMs: number,
+  options: CallOptions | undefined,
+): Promise<void> {
+  const operation = { method: 'invalidateTags', opcode: Opcode.invalidateTags, flags: Flag.tags } as const
+  for (const portion of portionsOf(tags, INVALIDATED_TAGS_MAX)) {
+    const w = new ByteWriter(64)
+    w.varint(staleMs)
+    writeTags(w, portion)
+    const found = await search(calls, { ...operation, rest: w.toBytes() }, options)
+    if (found === undefined) await sendToEachPartition(calls, portion, staleMs, options)
+  }
+}
+
+/** For clusters before feature level 7. */
+async function sendToEachPartition(
+  calls: RegionCalls,
+  tags: readonly string[],
+  staleMs: number,
+  options: CallOptions | undefined,
+): Promise<void> {
+  const { starter, region } = calls
+  for (const portion of portionsOf(tags, TAGS_MAX)) {
+    const w = new ByteWriter(64)
+    writeTags(w, portion)
+    const encoded = w.toBytes()
+    await onPartitions(calls, partitionsOf(calls), INVALIDATION_STEPS, (partition) =>
+      starter.start(
+        'invalidateTags',
+        undefined,
+        options,
+        () => new InvalidateCall(region, partition, encoded, staleMs, starter.core.budget(options)),
+      ),
+    )
+  }
+}
+
+function* portionsOf(tags: readonly string[], countMax: number): Generator<readonly string[]> {
+  for (let from = 0, to = 0; from < tags.length; from = to) {
+    for (let bytes = 0; to < tags.length && to - from < countMax && bytes < PORTION_BYTES; to++)
+      bytes += 2 + Buffer.byteLength(tags[to] as string)
+    yield tags.slice(from, to)
+  }
+}
+
+function writeTags(w: ByteWriter, tags: readonly string[]): void {
+  w.varint(tags.length)
+  for (const tag of tags) w.text(tag)
+}
+
+/** How long invalidated entries stay at most. 0: not at all. */
+function staleMsOf(options: InvalidateTagsOptions | undefined): number {
+  const mode: unknown = options?.mode ?? 'delete'
+  const expireAfter = options?.expireAfter
+  if (mode !== 'delete' && mode !== 'stale')
+    throw new CacheError('INVALID_ARGUMENT', `mode is ${String(mode)}; give 'delete' or 'stale'`)
+  if (mode === 'delete') {
+    if (expireAfter === undefined) return 0
+    throw new CacheError('INVALID_ARGUMENT', "expireAfter needs mode: 'stale'")
+  }
+  return expireAfter === undefined ? TTL_MS_MAX : parseTtlMs(expireAfter) || TTL_MS_MAX
+}

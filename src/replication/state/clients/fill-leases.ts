@@ -1,0 +1,281 @@
+/**
+ * The rights to load entries, at the primary: for each key, one client at a time may load the value and store it
+ * (docs/internals/replication.md, "Loading").
+ *
+ * - The right ends when the value is stored, when its holder gives it up or loses its stream, and at the time limit of
+ *   the load. It passes to the next who asks once the holder has been silent for `SILENCE_MS`.
+ * - Every write and delete of the key ends it, also if nothing is stored: the loaded value may be older (R49). Expiry
+ *   and eviction do not.
+ * - A value is refused if one of its tags was invalidated since the right was granted: by a mark above the
+ *   stamp of the right (R127), or by INVALIDATE (R50).
+ * - Only the token of the present right stores a value (R51).
+ * - One client at a time has the right (R54).
+ * - Rights exist in memory only. They end with the role of the primary, not with the partition's epoch (R55).
+ *
+ * Keys are told apart by their hash. Two keys with one hash share a right: their loads follow each other.
+ *
+ * Bounds: `LEASES_MAX` rights, and `TAGS_MAX` invalidated tags for each. More invalidations end it.
+ */
+
+import { type Engine, Freshness } from '../../../engine/engine.ts'
+import type { Clock } from '../../../kernel/clock.ts'
+import { CacheError } from '../../../kernel/errors.ts'
+import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
+import { Status } from '../../../wire/results.ts'
+import type { Outcome } from './outcome.ts'
+
+/** The holder renews the right more often than that. */
+const SILENCE_MS = 2_000
+const LEASES_MAX = 65_536
+const TAGS_MAX = 1_024
+/** A token is the epoch in which it was given, and a number below this. So no two primaries give the same one. */
+const NUMBERS = 2 ** 28
+const EPOCHS = 2 ** 24
+
+interface FillLease {
+  readonly token: number
+  readonly regionId: number
+  readonly key: Uint8Array
+  readonly holder: object
+  readonly grantedMs: number
+  /** The highest mark when it was granted. */
+  readonly stamp: number
+  readonly endMs: number
+  /** Without a sign of life others may take the right from then on. */
+  silentMs: number
+  /** Tags of INVALIDATE since it was granted, each byte as one character. */
+  readonly tags: string[]
+  /** Answered once it ends. */
+  readonly waiting: Set<Outcome>
+}
+
+export class FillLeases {
+  readonly #engine: Engine
+  readonly #clock: Clock
+  /** By partition, then by the hash of the key. */
+  readonly #leases = new Map<number, Map<number, FillLease>>()
+  #count = 0
+  #number = 0
+  readonly #endsOnWrite: boolean
+  readonly #checksTags: boolean
+  readonly #checksToken: boolean
+  readonly #isExclusive: boolean
+  readonly #datesLoads: boolean
+  readonly #stampsAtGrant: boolean
+
+  readonly #expireSoon: () => void
+
+  /** @param expireSoon has `expire` called every now and then, until it returns false */
+  constructor(engine: Engine, clock: Clock, brokenRules: BrokenRules | undefined, expireSoon: () => void) {
+    this.#engine = engine
+    this.#clock = clock
+    this.#expireSoon = expireSoon
+    this.#endsOnWrite = keeps(brokenRules, 'write-ends-load')
+    this.#checksTags = keeps(brokenRules, 'tag-refuses-load')
+    this.#checksToken = keeps(brokenRules, 'load-needs-token')
+    this.#isExclusive = keeps(brokenRules, 'one-load-at-a-time')
+    this.#datesLoads = keeps(brokenRules, 'load-dated-by-grant')
+    this.#stampsAtGrant = keeps(brokenRules, 'load-stamped-at-grant')
+  }
+
+  get size(): number {
+    return this.#count
+  }
+
+  /**
+   * Grants the right to load the entry.
+   * @returns its token; undefined if another client has the right
+   * @throws CacheError OVERLOADED
+   */
+  grant(
+    partition: number,
+    partitionEpoch: number,
+    hash: number,
+    regionId: number,
+    holder: object,
+    longestMs: number,
+    key: Uint8Array,
+  ): number | undefined {
+    const nowMs = this.#clock.monotonicMs()
+    const held = this.#leases.get(partition)?.get(hash)
+    if (held !== undefined) {
+      if (!isOver(held, nowMs) && nowMs < held.silentMs) return this.#isExclusive ? undefined : held.token
+      this.#end(partition, hash, held)
+    }
+    if (this.#count >= LEASES_MAX) {
+      throw new CacheError(
+        'OVERLOADED',
+        `clients load ${LEASES_MAX} entries of this node at the same time: try again, or add nodes`,
+      )
+    }
+    this.#number = (this.#number % (NUMBERS - 1)) + 1
+    const lease: FillLease = {
+      token: (partitionEpoch % EPOCHS) * NUMBERS + this.#number,
+      regionId,
+      // Not a view of the whole frame.
+      key: new Uint8Array(key),
+      holder,
+      grantedMs: nowMs,
+      stamp: this.#engine.marks.highest,
+      endMs: nowMs + longestMs,
+      silentMs: nowMs + SILENCE_MS,
+      tags: [],
+      waiting: new Set(),
+    }
+    const ofPartition = this.#leases.get(partition)
+    if (ofPartition === undefined) this.#leases.set(partition, new Map([[hash, lease]]))
+    else ofPartition.set(hash, lease)
+    this.#count++
+    this.#expireSoon()
+    return lease.token
+  }
+
+  /** Answers `outcome` with `again` once the right to load this entry ends, or at the outcome's deadline. */
+  await(partition: number, hash: number, outcome: Outcome): void {
+    outcome.applied = false
+    outcome.status = Status.again
+    const lease = this.#leases.get(partition)?.get(hash)
+    if (lease === undefined) {
+      outcome.complete()
+      return
+    }
+    outcome.wait()
+    lease.waiting.add(outcome)
+  }
+
+  /** Whether the holder of this token may store a value now. @param tags those of the value */
+  mayFill(partition: number, hash: number, token: number, tags: Iterable<Uint8Array>): boolean {
+    if (!this.#checksToken) return true
+    const lease = this.#leases.get(partition)?.get(hash)
+    if (lease?.token !== token || isOver(lease, this.#clock.monotonicMs())) return false
+    return this.#isCurrent(lease, tags)
+  }
+
+  #isCurrent(lease: FillLease, tags: Iterable<Uint8Array>): boolean {
+    const engine = this.#engine
+    const { regionId, key, stamp } = lease
+    if ((lease.tags.length === 0 && stamp === engine.marks.highest) || !this.#checksTags) return true
+    const nowMs = this.#clock.monotonicMs()
+    for (const tag of tags) {
+      if (lease.tags.length > 0 && lease.tags.includes(latin1(tag))) return false
+      const hash = engine.hashTag(regionId, tag, 0, tag.length)
+      if (engine.marks.freshness(hash, stamp, key, 0, key.length, nowMs) !== Freshness.fresh) return false
+    }
+    return true
+  }
+
+  /**
+   * When the load began. Its value may be older than invalidations since then (R57, R126).
+   * @returns `ageMs`: whole milliseconds since then if INVALIDATE named a tag of the region meanwhile, else 0
+   */
+  begun(partition: number, hash: number, token: number): { ageMs: number; stamp: number } | undefined {
+    const lease = this.#leases.get(partition)?.get(hash)
+    if (lease?.token !== token) return undefined
+    const isDated = lease.tags.length > 0 && this.#datesLoads
+    return {
+      ageMs: isDated ? Math.ceil(this.#clock.monotonicMs() - lease.grantedMs) : 0,
+      stamp: this.#stampsAtGrant ? lease.stamp : this.#engine.marks.highest,
+    }
+  }
+
+  /** The holder still loads. @returns whether it has the right */
+  renew(partition: number, hash: number, token: number): boolean {
+    const lease = this.#leases.get(partition)?.get(hash)
+    const nowMs = this.#clock.monotonicMs()
+    if (lease?.token !== token || isOver(lease, nowMs)) return false
+    lease.silentMs = nowMs + SILENCE_MS
+    return true
+  }
+
+  /** The keys of a region that are being loaded, with their hashes. */
+  loading(partition: number, regionId: number): { readonly hash: number; readonly key: Uint8Array }[] {
+    return [...(this.#leases.get(partition) ?? [])].flatMap(([hash, lease]) =>
+      lease.regionId === regionId ? [{ hash, key: lease.key }] : [],
+    )
+  }
+
+  /** Ends the right. @returns whether nothing has outdated a value with these tags that its holder loaded */
+  release(partition: number, hash: number, token: number, tags: Iterable<Uint8Array> = []): boolean {
+    const lease = this.#leases.get(partition)?.get(hash)
+    if (lease?.token !== token) return false
+    this.#end(partition, hash, lease)
+    return this.#isCurrent(lease, tags)
+  }
+
+  /** The key was written or deleted. */
+  written(partition: number, hash: number): void {
+    if (this.#count === 0 || !this.#endsOnWrite) return
+    const lease = this.#leases.get(partition)?.get(hash)
+    if (lease !== undefined) this.#end(partition, hash, lease)
+  }
+
+  /** Entries of a region were cleared. */
+  cleared(partition: number, regionId: number): void {
+    const leases = this.#leases.get(partition)
+    if (leases === undefined || !this.#endsOnWrite) return
+    for (const [hash, lease] of leases) if (lease.regionId === regionId) this.#end(partition, hash, lease)
+  }
+
+  invalidated(partition: number, regionId: number, tag: Uint8Array): void {
+    const leases = this.#leases.get(partition)
+    if (leases === undefined) return
+    for (const [hash, lease] of leases) {
+      if (lease.regionId !== regionId) continue
+      if (lease.tags.length >= TAGS_MAX) this.#end(partition, hash, lease)
+      else lease.tags.push(latin1(tag))
+    }
+  }
+
+  /** This node is no longer primary of the partition. */
+  left(partition: number): void {
+    for (const [hash, lease] of this.#leases.get(partition) ?? []) this.#end(partition, hash, lease)
+  }
+
+  /** The stream of a client has ended. */
+  gone(holder: object): void {
+    if (this.#count === 0) return
+    for (const [partition, leases] of this.#leases)
+      for (const [hash, lease] of leases) if (lease.holder === holder) this.#end(partition, hash, lease)
+  }
+
+  /** Ends what is over, and answers those who have waited long enough. @returns whether any right is left */
+  expire(): boolean {
+    const nowMs = this.#clock.monotonicMs()
+    for (const [partition, leases] of this.#leases) {
+      for (const [hash, lease] of leases) {
+        if (isOver(lease, nowMs)) this.#end(partition, hash, lease)
+        else answerLate(lease.waiting, nowMs < lease.silentMs ? nowMs : Number.POSITIVE_INFINITY)
+      }
+    }
+    return this.#count > 0
+  }
+
+  close(): void {
+    for (const partition of [...this.#leases.keys()]) this.left(partition)
+  }
+
+  #end(partition: number, hash: number, lease: FillLease): void {
+    const leases = this.#leases.get(partition)
+    if (leases?.get(hash) !== lease) return
+    leases.delete(hash)
+    if (leases.size === 0) this.#leases.delete(partition)
+    this.#count--
+    for (const outcome of lease.waiting) outcome.complete()
+  }
+}
+
+function latin1(tag: Uint8Array): string {
+  return Buffer.from(tag).toString('latin1')
+}
+
+function isOver(lease: FillLease, nowMs: number): boolean {
+  return lease.endMs <= nowMs
+}
+
+function answerLate(waiting: Set<Outcome>, nowMs: number): void {
+  for (const outcome of waiting) {
+    if (outcome.deadlineMs > nowMs) continue
+    waiting.delete(outcome)
+    outcome.complete()
+  }
+}

@@ -1,0 +1,71 @@
+/**
+ * The outcome of an operation, kept until the requested durability is reached or its deadline has passed. It completes
+ * or fails exactly once; later calls have no effect.
+ */
+
+import type { LargeValue } from '../../../engine/engine.ts'
+import type { CacheError } from '../../../kernel/errors.ts'
+
+/** Receives outcomes: a client's session, or a test. Each outcome completes or fails at most once. */
+export interface OutcomeSink {
+  /** The outcome does not complete at once. Until it does, it holds its payload. */
+  waits(outcome: Outcome): void
+  completed(outcome: Outcome): void
+  failed(outcome: Outcome, error: CacheError): void
+}
+
+export class Outcome {
+  readonly sink: OutcomeSink
+  readonly requestId: number
+  /** Determines the format of the result (wire/operations.ts). */
+  readonly opcode: number
+  /** Monotonic time, in milliseconds, at which waiting ends. */
+  deadlineMs: number
+  /** wire/results.ts */
+  status = 0
+  partitionEpoch = 0
+  sequence = 0
+  /** A sum or a count, if the operation returns one. */
+  number = 0
+  /** An encoded result, if it is more than a number. */
+  payload: Uint8Array | undefined
+  /** A large value that follows the result in chunks. Held until the outcome is delivered. */
+  large: LargeValue | undefined
+  /** Whether the operation was applied. If so, a failure cannot report that nothing happened (R14). */
+  applied = true
+  /** The sequence that enough replicas must hold. */
+  waitSequence = 0
+  settled = false
+  /** Whether it had to wait. */
+  waits = false
+  /** Bytes of the payload that it held when it began to wait. */
+  heldBytes = 0
+
+  constructor(sink: OutcomeSink, requestId: number, opcode: number, deadlineMs: number) {
+    this.sink = sink
+    this.requestId = requestId
+    this.opcode = opcode
+    this.deadlineMs = deadlineMs
+  }
+
+  wait(): void {
+    if (this.settled || this.waits) return
+    this.waits = true
+    this.heldBytes = this.payload?.length ?? 0
+    this.sink.waits(this)
+  }
+
+  complete(): void {
+    if (this.settled) return
+    this.settled = true
+    this.sink.completed(this)
+    this.large?.release()
+  }
+
+  fail(error: CacheError): void {
+    if (this.settled) return
+    this.settled = true
+    this.large?.release()
+    this.sink.failed(this, error)
+  }
+}

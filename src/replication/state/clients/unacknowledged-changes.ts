@@ -1,0 +1,194 @@
+/**
+ * Changes in coherent regions of which some clients may not know yet (docs/internals/replication.md, "Coherent regions").
+ *
+ * A change is *told* once each client that kept the former answer has dropped it, or can't use it any more because its
+ * lease is over. Until then nobody else sees the change either: the write is not acknowledged, and reads of the key wait.
+ * What waits for a key waits for all earlier changes of it, too (R78).
+ */
+
+import type { Clock } from '../../../kernel/clock.ts'
+import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
+import type { Scheduler, SleepingTimer } from '../../../kernel/scheduler.ts'
+import { onDemand } from '../../../kernel/scheduler.ts'
+
+/** For so long a client may use an answer of a coherent region after a response that renewed it. */
+export const NEAR_LEASE_MS = 1000
+
+/** A client whose acknowledgement is awaited. */
+export interface Told {
+  /** It did not acknowledge a change before its lease was over. */
+  late(): void
+}
+
+interface Notice {
+  /** Number of the change on the client's stream. */
+  readonly item: number
+  readonly untilMs: number
+  readonly partition: number
+  /** Undefined: all keys of the partition. */
+  readonly hash: number | undefined
+  readonly ticket: number
+}
+
+interface Parked {
+  readonly ticket: number
+  readonly hash: number | undefined
+  readonly run: () => void
+}
+
+/** Notices are looked at for their time this often, in milliseconds. */
+const SWEEP_MS = 20
+
+export class UntoldChanges {
+  readonly #clock: Clock
+  readonly #byClient = new Map<Told, Notice[]>()
+  /** By partition and hash, the oldest first. Those of a whole partition have no hash. */
+  readonly #open = new Map<number, Map<number | undefined, Set<Notice>>>()
+  readonly #parked = new Map<number, Parked[]>()
+  readonly #sweep: SleepingTimer
+  #ticket = 0
+
+  readonly #awaitsClients: boolean
+  readonly #keepsOrder: boolean
+  /** Test switch: reads show what clients may not know yet. */
+  readonly isShownWhenTold: boolean
+
+  constructor(clock: Clock, scheduler: Scheduler, brokenRules?: BrokenRules) {
+    this.#awaitsClients = keeps(brokenRules, 'coherent-told')
+    this.#keepsOrder = keeps(brokenRules, 'coherent-in-order')
+    this.isShownWhenTold = keeps(brokenRules, 'coherent-shown-when-told')
+    this.#clock = clock
+    this.#sweep = onDemand(scheduler, SWEEP_MS, () => this.#expire())
+  }
+
+  /**
+   * A client was told of a change, as its `item`-th, and may use the former answer until `untilMs`.
+   * @param hash undefined: of all keys of the partition
+   */
+  wait(partition: number, hash: number | undefined, client: Told, item: number, untilMs: number): void {
+    if (untilMs <= this.#clock.monotonicMs() || !this.#awaitsClients) return
+    const notice = { item, untilMs, partition, hash: signed(hash), ticket: ++this.#ticket }
+    const ofClient = this.#byClient.get(client)
+    if (ofClient === undefined) this.#byClient.set(client, [notice])
+    else ofClient.push(notice)
+    const ofPartition = this.#open.get(partition) ?? new Map<number | undefined, Set<Notice>>()
+    const ofHash = ofPartition.get(notice.hash)
+    if (ofHash === undefined) ofPartition.set(notice.hash, new Set([notice]))
+    else ofHash.add(notice)
+    this.#open.set(partition, ofPartition)
+    this.#sweep.wake()
+  }
+
+  /** The client knows of its first `item` changes. */
+  told(client: Told, item: number): void {
+    const notices = this.#byClient.get(client)
+    if (notices === undefined) return
+    let count = 0
+    while (count < notices.length && (notices[count] as Notice).item <= item) count++
+    this.#end(client, notices, count)
+  }
+
+  isTold(partition: number, hash: number | undefined, since = 0): boolean {
+    for (const notices of this.#concerned(partition, signed(hash)))
+      for (const notice of notices) if (notice.ticket > since) return false
+    return true
+  }
+
+  /** The open notices about a key, or about any key of the partition. */
+  #concerned(partition: number, hash: number | undefined): Iterable<Set<Notice>> {
+    const open = this.#open.get(partition)
+    if (open === undefined) return NOTHING
+    if (hash === undefined) return open.values()
+    const own = open.get(hash)
+    const all = open.get(undefined)
+    if (own === undefined) return all === undefined ? NOTHING : [all]
+    return all === undefined ? [own] : [own, all]
+  }
+
+  /** From which notice on a change that begins now has to wait: the first, since those before may be of the same key. */
+  get first(): number {
+    return this.#keepsOrder ? 0 : this.#ticket
+  }
+
+  /** Runs the task once all changes of the key up to now are told, perhaps at once. */
+  whenTold(partition: number, hash: number | undefined, run: () => void): void {
+    if (this.isTold(partition, hash)) {
+      run()
+      return
+    }
+    const parked = { ticket: this.#ticket, hash: signed(hash), run }
+    const ofPartition = this.#parked.get(partition)
+    if (ofPartition === undefined) this.#parked.set(partition, [parked])
+    else ofPartition.push(parked)
+  }
+
+  /** How long clients may still use former answers about the partition at most. */
+  leftMs(partition: number): number {
+    const nowMs = this.#clock.monotonicMs()
+    let leftMs = 0
+    for (const notices of this.#concerned(partition, undefined))
+      for (const { untilMs } of notices) leftMs = Math.max(leftMs, untilMs - nowMs)
+    return leftMs
+  }
+
+  close(): void {
+    this.#sweep.cancel()
+  }
+
+  #expire(): boolean {
+    const nowMs = this.#clock.monotonicMs()
+    for (const [client, notices] of [...this.#byClient]) {
+      let count = 0
+      while (count < notices.length && (notices[count] as Notice).untilMs <= nowMs) count++
+      if (count === 0) continue
+      client.late()
+      this.#end(client, notices, count)
+    }
+    return this.#byClient.size > 0
+  }
+
+  /** Ends the first notices of a client. */
+  #end(client: Told, notices: Notice[], count: number): void {
+    if (count === 0) return
+    const ended = notices.splice(0, count)
+    if (notices.length === 0) this.#byClient.delete(client)
+    const partitions = new Set<number>()
+    for (const notice of ended) {
+      const open = this.#open.get(notice.partition)
+      const ofHash = open?.get(notice.hash)
+      ofHash?.delete(notice)
+      if (ofHash?.size === 0) open?.delete(notice.hash)
+      if (open?.size === 0) this.#open.delete(notice.partition)
+      partitions.add(notice.partition)
+    }
+    for (const partition of partitions) this.#release(partition)
+  }
+
+  #release(partition: number): void {
+    const parked = this.#parked.get(partition)
+    if (parked === undefined) return
+    const free: Parked[] = []
+    const left: Parked[] = []
+    for (const one of parked) (this.#isFree(partition, one) ? free : left).push(one)
+    if (free.length === 0) return
+    if (left.length === 0) this.#parked.delete(partition)
+    else this.#parked.set(partition, left)
+    for (const { run } of free) run()
+  }
+
+  /** Whether all changes that it waits for are told. */
+  #isFree(partition: number, { ticket, hash }: Parked): boolean {
+    for (const notices of this.#concerned(partition, hash)) {
+      const [oldest] = notices
+      if (oldest !== undefined && oldest.ticket <= ticket) return false
+    }
+    return true
+  }
+}
+
+const NOTHING: readonly Set<Notice>[] = []
+
+/** Hashes are compared as signed numbers, whatever their sign was. */
+function signed(hash: number | undefined): number | undefined {
+  return hash === undefined ? undefined : hash | 0
+}

@@ -1,0 +1,75 @@
+/**
+ * When this node last heard each other process: received a frame of its log, or an acknowledgement (R59). Other frames do
+ * not count, since only these two keep a primary going: the first lets this node grant it a lease, the second grants one.
+ *
+ * A process that was silent is *steady* again once it was heard without a gap for 5 s. The time doubles each time, up to 10
+ * minutes, and starts over after a process was steady for that long.
+ */
+
+import type { Clock } from '../../../kernel/clock.ts'
+import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
+import type { NodeIndex, Topology } from '../../../topology/topology.ts'
+
+interface Heard {
+  lastMs: number
+  /** Start of the present time without a gap. */
+  sinceMs: number
+  /** Gaps that still count. */
+  gaps: number
+}
+
+const STEADY_AFTER_MS = 5_000
+const STEADY_AFTER_MAX_MS = 600_000
+
+export class Hearing {
+  /** A process that was not heard for this long is silent, in milliseconds. */
+  readonly silentAfterMs: number
+  readonly #clock: Clock
+  readonly #steadyAfterMs: number
+  /** By position in the topology. A process that was never heard counts from when it got its position. */
+  #heard: Heard[] = []
+
+  constructor(clock: Clock, silentAfterMs: number, brokenRules?: BrokenRules) {
+    this.#steadyAfterMs = keeps(brokenRules, 'steady-before-primary') ? STEADY_AFTER_MS : 0
+    this.#clock = clock
+    this.silentAfterMs = silentAfterMs
+  }
+
+  /** A position that belongs to another process starts over. */
+  adopt(before: Topology | undefined, topology: Topology): void {
+    const nowMs = this.#clock.monotonicMs()
+    const heard = this.#heard
+    this.#heard = topology.nodes.map(({ incarnation }, node) => {
+      const known = before?.nodes[node]?.incarnation === incarnation ? heard[node] : undefined
+      return known ?? { lastMs: nowMs, sinceMs: nowMs, gaps: 0 }
+    })
+  }
+
+  heard(node: NodeIndex, nowMs: number): void {
+    const heard = this.#heard[node]
+    if (heard === undefined) return
+    if (nowMs - heard.lastMs > this.silentAfterMs) {
+      const wasSteady = heard.lastMs - heard.sinceMs >= STEADY_AFTER_MAX_MS
+      heard.gaps = wasSteady ? 1 : heard.gaps + 1
+      heard.sinceMs = nowMs
+    }
+    heard.lastMs = nowMs
+  }
+
+  /** For how long the process has not been heard, in milliseconds. */
+  silentMs(node: NodeIndex, nowMs: number): number {
+    return nowMs - (this.#heard[node]?.lastMs ?? nowMs)
+  }
+
+  isSilent(node: NodeIndex, nowMs: number): boolean {
+    return this.silentMs(node, nowMs) > this.silentAfterMs
+  }
+
+  /** Whether the process may get primaries: it was never silent, or has been heard for long enough since (R69). */
+  isSteady(node: NodeIndex, nowMs: number): boolean {
+    const heard = this.#heard[node]
+    if (heard === undefined || this.isSilent(node, nowMs)) return false
+    const waitMs = Math.min(STEADY_AFTER_MAX_MS, this.#steadyAfterMs * 2 ** (heard.gaps - 1))
+    return heard.gaps === 0 || nowMs - heard.sinceMs >= waitMs
+  }
+}

@@ -1,0 +1,60 @@
+/**
+ * Leases that this node grants. A primary with a lease may answer from memory alone, since no other node can have taken
+ * over (docs/internals/replication.md, "Leases and reads").
+ *
+ * Each ACK grants the primary a lease of `leaseMs` on every partition whose epoch both hold (R20). The holder counts it
+ * from when it *sent* the acknowledged frame and ends it a tenth early (R21); the grantor counts from its ACK. So if
+ * clocks drift by less than 5 %, the lease ends at the holder first. In a takeover the grantor reports how long it may
+ * still run.
+ *
+ * Only monotonic time is used. If it and the wall clock diverge by more than 500 ms between two checks, the machine may
+ * have been suspended, which monotonic clocks may not count. Earlier grants are then void (R24).
+ */
+
+import type { Clock } from '../../../kernel/clock.ts'
+import type { NodeIndex } from '../../../topology/topology.ts'
+
+export const LEASE_MS = 1000
+/** The share of a lease that its holder uses (R21). */
+export const LEASE_SHARE = 0.9
+const CLOCKS_APART_MS = 500
+
+/** Leases that this node granted, by node. */
+export class LeaseGrants {
+  readonly #leaseMs: number
+  readonly #untilMs = new Map<NodeIndex, number>()
+
+  constructor(leaseMs: number) {
+    this.#leaseMs = leaseMs
+  }
+
+  granted(node: NodeIndex, nowMs: number): void {
+    this.#untilMs.set(node, nowMs + this.#leaseMs)
+  }
+
+  /** Monotonic time at which the last lease granted to `node` ends at the latest. */
+  untilMs(node: NodeIndex): number {
+    return this.#untilMs.get(node) ?? Number.NEGATIVE_INFINITY
+  }
+}
+
+/** Detects that the machine was suspended. */
+export class SuspendDetector {
+  readonly #clock: Clock
+  #apartMs: number
+  #steadySinceMs = Number.NEGATIVE_INFINITY
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+    this.#apartMs = clock.wallMs() - clock.monotonicMs()
+  }
+
+  /** Monotonic time since which both clocks have agreed. Earlier grants are void. */
+  steadySinceMs(): number {
+    const nowMs = this.#clock.monotonicMs()
+    const apartMs = this.#clock.wallMs() - nowMs
+    if (Math.abs(apartMs - this.#apartMs) > CLOCKS_APART_MS) this.#steadySinceMs = nowMs
+    this.#apartMs = apartMs
+    return this.#steadySinceMs
+  }
+}

@@ -1,0 +1,35 @@
+/**
+ * The time in frames of the log: one that the clocks of all partitions led by this node have reached. A frame contains
+ * records of many partitions and one time. That is exact, unless a partition was taken over from a node with another
+ * clock.
+ */
+
+import type { Clock } from '../../../kernel/clock.ts'
+import type { Replica } from '../replicas/replica.ts'
+
+export class LedTime {
+  readonly #clock: Clock
+  /** Offset of the partition clock that is furthest behind. */
+  #offsetMs: number = Number.POSITIVE_INFINITY
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /** Adds a partition of which this node becomes primary. To be called before any of its records are sent. */
+  add({ clock }: Replica): void {
+    this.#offsetMs = Math.min(this.#offsetMs, clock.offsetMs)
+  }
+
+  /** Replaces the set of partitions of which this node is primary. */
+  list(primaries: readonly Replica[]): void {
+    this.#offsetMs = Number.POSITIVE_INFINITY
+    for (const replica of primaries) this.add(replica)
+  }
+
+  nowMs(): number {
+    // No receiver uses the time of a node that leads no partition.
+    if (this.#offsetMs === Number.POSITIVE_INFINITY) return this.#clock.wallMs()
+    return Math.max(0, this.#clock.monotonicMs() + this.#offsetMs)
+  }
+}

@@ -1,0 +1,118 @@
+/**
+ * The regions of the topology as this node uses them: their settings, the partition of a key, and this node's share of
+ * a region's size. The size of a region limits one copy in the whole cluster, so each node enforces the share of the
+ * partitions of which it is primary.
+ *
+ * Region ids are not reused. An id below `nextRegionId` that is in no record belongs to a dropped region. It may still
+ * occur in logs and copies, until the primaries have removed its entries through the log.
+ */
+
+import type { Engine } from '../../../engine/engine.ts'
+import {
+  type GroupRecord,
+  groupOf,
+  locate,
+  type RegionRecord,
+  type Topology,
+} from '../../../topology/topology.ts'
+import { isHiddenRegion, MARKS_REGION, regionOfLocks } from './lock-regions.ts'
+import type { Replica } from '../replicas/replica.ts'
+
+export class RegionTable {
+  readonly #engine: Engine
+  #regions: (RegionRecord | undefined)[] = []
+  /** By region: its group. */
+  #groups: (GroupRecord | undefined)[] = []
+  /** By region: this node's share of its size, in bytes; 0: no limit. */
+  #budgetBytes: number[] = []
+  #nextRegionId = 0
+  #adopted: readonly RegionRecord[] | undefined
+  ids: readonly number[] = []
+  /** Whether any region is coherent. */
+  hasCoherent = false
+
+  constructor(engine: Engine) {
+    this.#engine = engine
+  }
+
+  adopt(topology: Topology): void {
+    if (topology.regions === this.#adopted) return
+    this.#adopted = topology.regions
+    this.#regions = []
+    this.#groups = []
+    this.#budgetBytes = []
+    this.#nextRegionId = topology.nextRegionId
+    this.hasCoherent = topology.regions.some((region) => region.coherent)
+    this.ids = topology.regions.map((region) => region.regionId)
+    for (const region of topology.regions) {
+      this.#regions[region.regionId] = region
+      this.#groups[region.regionId] = groupOf(topology, region)
+      if (!this.#engine.hasRegion(region.regionId))
+        this.#engine.addRegion(region.regionId, { policy: region.policy })
+    }
+  }
+
+  get(regionId: number): RegionRecord | undefined {
+    return this.#regions[regionId]
+  }
+
+  groupOf(regionId: number): GroupRecord | undefined {
+    return this.#groups[regionId]
+  }
+
+  budgetBytes(regionId: number): number {
+    return this.#budgetBytes[regionId] ?? 0
+  }
+
+  /** The partition of a key; −1 when there is no such region. */
+  locate(regionId: number, key: Uint8Array, start: number, end: number): number {
+    const group = this.#groups[regionId]
+    return group === undefined ? -1 : locate(group, regionId, key, start, end)
+  }
+
+  /** Adds a dropped or hidden region to the engine, which does not know it. @returns false if it is neither */
+  admitDropped(regionId: number): boolean {
+    const isHidden = isHiddenRegion(regionId)
+    if (regionId >= this.#nextRegionId && !isHidden) return false
+    this.#engine.addRegion(regionId, { policy: 'lru', isKept: isHidden })
+    return true
+  }
+
+  /** Dropped regions of which this node still holds entries as primary. */
+  dropped(): number[] {
+    const engine = this.#engine
+    return engine
+      .regionIds()
+      .filter((regionId) => this.#isDropped(regionId) && engine.regionStats(regionId).entries > 0)
+  }
+
+  /** Locks are dropped with their region. */
+  #isDropped(regionId: number): boolean {
+    if (regionId === MARKS_REGION) return false
+    return this.#regions[isHiddenRegion(regionId) ? regionOfLocks(regionId) : regionId] === undefined
+  }
+
+  setBudgets(primaries: readonly Replica[]): void {
+    // Counted once per group, since there may be thousands of regions.
+    const shares = new Map<GroupRecord, number>()
+    for (const regionId of this.ids) {
+      const region = this.#regions[regionId]
+      const group = this.#groups[regionId]
+      if (region === undefined || group === undefined) continue
+      const share = shares.get(group) ?? shareOf(group, primaries)
+      shares.set(group, share)
+      const bytes = region.sizeBytes > 0 ? Math.max(1, Math.floor(region.sizeBytes * share)) : 0
+      this.#budgetBytes[regionId] = bytes
+      const entries = region.maxEntries > 0 ? Math.max(1, Math.round(region.maxEntries * share)) : 0
+      this.#engine.setBudget(regionId, bytes, entries)
+    }
+  }
+}
+
+/** The share of the group's partitions that these replicas lead. */
+function shareOf({ firstPartition, partitionCount }: GroupRecord, primaries: readonly Replica[]): number {
+  const end = firstPartition + partitionCount
+  let own = 0
+  for (const { partition } of primaries) if (partition >= firstPartition && partition < end) own++
+  return own / partitionCount
+}

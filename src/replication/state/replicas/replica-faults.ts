@@ -1,0 +1,89 @@
+/**
+ * Counts and logs faults of replicas, and handles followers that can no longer follow.
+ *
+ * A member that cannot follow is excluded, and failover.ts proposes an in-sync set without it. A learner starts its
+ * session again. Logs that contradict each other and replicas that differ from their primary indicate a bug, or a peer
+ * that sends false data.
+ */
+
+import type { Log } from '../../../kernel/log.ts'
+import type { AdoptedTopology } from '../cluster/adopted-topology.ts'
+import type { FollowerProgress, Replica } from './replica.ts'
+
+export interface ReplicationCounters {
+  /** Replicas excluded because they lag. */
+  lagging: number
+  /** Logs that contradicted each other. Always 0 without a bug. */
+  diverged: number
+  /** Writes that this node had applied and the cluster continued without. None was acknowledged by a quorum. */
+  rolledBackWrites: number
+  /** Replicas that differed from their primary. Always 0 without a bug. */
+  repairs: number
+}
+
+export class ReplicaFaults {
+  readonly counters: ReplicationCounters = { lagging: 0, diverged: 0, rolledBackWrites: 0, repairs: 0 }
+  readonly #log: Log
+  readonly #topology: AdoptedTopology
+  readonly #restartSync: (learner: FollowerProgress, why: string) => void
+
+  /** @param restartSync called for a learner that cannot catch up from the log */
+  constructor(
+    log: Log,
+    topology: AdoptedTopology,
+    restartSync: (learner: FollowerProgress, why: string) => void,
+  ) {
+    this.#log = log
+    this.#topology = topology
+    this.#restartSync = restartSync
+  }
+
+  /** The follower cannot catch up from the backlog. */
+  lags(replica: Replica, follower: FollowerProgress, why: string): void {
+    if (follower.session > 0) {
+      this.#restartSync(follower, why)
+      return
+    }
+    follower.state = 'needs-sync'
+    this.counters.lagging++
+    this.#log.warn('a replica lags and is left out until it is brought up again', {
+      node: this.#topology.nodeId(follower.node),
+      partition: replica.partition,
+      why,
+    })
+  }
+
+  /**
+   * The follower's memory is full. A set of two waits until there is room; a larger one continues without the follower.
+   */
+  isFull(replica: Replica, follower: FollowerProgress): void {
+    follower.state = 'awaiting'
+    if (follower.session > 0 || replica.members.length > 1) this.lags(replica, follower, 'its memory is full')
+  }
+
+  contradicts(replica: Replica, what: string): void {
+    this.counters.diverged++
+    // The peer may send false data. If it is a node of this cluster, this is a bug.
+    this.#log.warn('replicas of a partition contradict each other: please report it', {
+      partition: replica.partition,
+      what,
+    })
+  }
+
+  /** Excludes the member, so that its differing buckets are copied again. */
+  differs(replica: Replica, member: FollowerProgress, buckets: number): void {
+    this.counters.repairs++
+    this.#log.error('a replica holds something else than its primary: please report it', {
+      partition: replica.partition,
+      node: this.#topology.nodeId(member.node),
+      buckets,
+    })
+    this.lags(replica, member, 'it holds something else than its primary')
+  }
+
+  /** Writes applied here are not in the log with which the cluster continued. */
+  rolledBack(replica: Replica, writes: number): void {
+    this.counters.rolledBackWrites += writes
+    this.#log.warn('writes that no quorum had are given up', { partition: replica.partition, writes })
+  }
+}

@@ -1,0 +1,94 @@
+/**
+ * The replicas of this node by partition, and those it leads: as primary, or while it takes over.
+ *
+ * The lists of led replicas follow the roles. Many partitions can change role in one event-loop turn, so the lists are
+ * rebuilt once at its end. Adopting a topology rebuilds them at once.
+ */
+
+import type { CacheError } from '../../../kernel/errors.ts'
+import type { Scheduler } from '../../../kernel/scheduler.ts'
+import type { LedTime } from '../cluster/led-time.ts'
+import type { RegionTable } from '../regions/region-table.ts'
+import type { Replica } from './replica.ts'
+
+export class ReplicaTable {
+  /** The time in log frames of the led replicas. */
+  readonly time: LedTime
+  readonly #regions: RegionTable
+  readonly #scheduler: Scheduler
+  readonly #replicas: (Replica | undefined)[] = []
+  #primaries: Replica[] = []
+  #led: Replica[] = []
+  #isDue = false
+  #closed = false
+
+  constructor(regions: RegionTable, time: LedTime, scheduler: Scheduler) {
+    this.#regions = regions
+    this.time = time
+    this.#scheduler = scheduler
+  }
+
+  get(partition: number): Replica | undefined {
+    return this.#replicas[partition]
+  }
+
+  set(partition: number, replica: Replica | undefined): void {
+    this.#replicas[partition] = replica
+  }
+
+  *[Symbol.iterator](): Generator<Replica> {
+    for (const replica of this.#replicas) if (replica !== undefined) yield replica
+  }
+
+  get primaries(): readonly Replica[] {
+    return this.#primaries
+  }
+
+  /** The primaries and the replicas that are taking over. */
+  get led(): readonly Replica[] {
+    return this.#led
+  }
+
+  /** To be called when a role changed. Rebuilds the lists at the end of the event-loop turn. */
+  listSoon(): void {
+    if (this.#isDue) return
+    this.#isDue = true
+    this.#scheduler.endOfTurn(() => this.listIfDue())
+  }
+
+  /** Rebuilds the lists, and with them the budgets, if a role changed since. */
+  listIfDue(): void {
+    if (this.#isDue && !this.#closed) this.list()
+  }
+
+  list(): void {
+    this.#isDue = false
+    this.#led = this.#replicas.filter(
+      (replica): replica is Replica => replica?.role === 'primary' || replica?.role === 'taking-over',
+    )
+    this.#primaries = this.#led.filter(({ role }) => role === 'primary')
+    this.#regions.setBudgets(this.#primaries)
+    this.time.list(this.#primaries)
+  }
+
+  /** Fails outcomes past their deadline. @returns whether others still wait */
+  expire(nowMs: number): boolean {
+    let isAwaited = false
+    for (const replica of this.#primaries) {
+      if (replica.waiting === 0) continue
+      replica.expire(nowMs)
+      isAwaited ||= replica.waiting > 0
+    }
+    return isAwaited
+  }
+
+  /** The lists are no longer rebuilt. */
+  close(): void {
+    this.#closed = true
+  }
+
+  /** Fails all waiting outcomes. */
+  abandon(error: CacheError): void {
+    for (const replica of this.#primaries) replica.abandon(error)
+  }
+}

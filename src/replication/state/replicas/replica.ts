@@ -1,0 +1,382 @@
+/**
+ * One partition's replica at this node: its role, log position and, at the primary, the progress of other replicas.
+ *
+ * Invariants:
+ * - `partitionEpoch` never falls. Frames under a lower epoch are refused (R17).
+ * - `lastSequence` is the last operation applied here. A follower applies `lastSequence + 1` or nothing (R17).
+ * - `commitSequence` ≤ `lastSequence`. A majority of the in-sync set, this node included, holds everything up to it
+ *   (R12).
+ * - A member's `acked` ≤ `sent` ≤ the primary's `lastSequence`. Only what it *applied* under this epoch counts (R18).
+ * - Learners count for no quorum (R13).
+ */
+
+import { PartitionClock } from '../../../engine/partition-clock.ts'
+import { CacheError } from '../../../kernel/errors.ts'
+import type { NodeIndex } from '../../../topology/topology.ts'
+import { majorityOf } from '../../../topology/topology.ts'
+import { NO_RECORD } from './backlog.ts'
+import type { Outcome } from '../clients/outcome.ts'
+import { BACKUP, changeRole, PRIMARY, type Role, type RoleName } from './role.ts'
+
+/**
+ * Progress of another in-sync replica or a learner, as the primary knows it.
+ * - `probing`: has not reported its position under this epoch.
+ * - `replicating`: receives each record as it is logged.
+ * - `catching-up`: receives missing records from the backlog, in order.
+ * - `awaiting`: waits for a large value, for free memory or for a region that it does not know yet.
+ * - `needs-sync`: lacks records that the backlog no longer has. Excluded until it is copied again as a learner.
+ */
+export type FollowerState = 'probing' | 'replicating' | 'catching-up' | 'awaiting' | 'needs-sync'
+
+export interface FollowerProgress {
+  readonly node: NodeIndex
+  state: FollowerState
+  /** Highest sequence that it reported as applied. */
+  acked: number
+  /** Highest sequence sent on the present stream. */
+  sent: number
+  /** Epoch of the commit that added a learner; 0 for a member of the in-sync set. */
+  readonly session: number
+  /** Monotonic time at which its removal was last proposed. */
+  proposedMs: number
+  /** Whether its log is known to be a prefix of this one, because it followed this primary in an earlier epoch. */
+  isKnown: boolean
+  /** The newest partition epoch that it reported. Older reports may arrive later, on another stream. */
+  movedTo: number
+}
+
+/** Progress of a follower when an epoch begins: nothing is known. */
+function unprobed(node: NodeIndex, session: number): FollowerProgress {
+  return {
+    node,
+    state: 'probing',
+    acked: 0,
+    sent: 0,
+    session,
+    proposedMs: Number.NEGATIVE_INFINITY,
+    isKnown: false,
+    movedTo: 0,
+  }
+}
+
+export class Replica {
+  readonly partition: number
+  /** This node. */
+  readonly self: NodeIndex
+  #partitionEpoch: number
+  #role: Role
+  #primary: NodeIndex
+  #members: readonly FollowerProgress[]
+  #learners: readonly FollowerProgress[] = NO_MEMBERS
+  #quorum: number
+  /** Epoch in which the last record was ordered; 0 for an empty log. */
+  lastEpoch = 0
+  lastSequence = 0
+  commitSequence = 0
+  /** The whole in-sync set holds everything up to it. */
+  allSequence = 0
+  /** End of the log when this epoch began to be served. Earlier sets are settled once a quorum holds it (R37). */
+  settleSequence: number = NOTHING_TO_SETTLE
+  /** At the primary: the epoch in which it began to serve, and the end of its log then. */
+  termEpoch = 0
+  termSequence = 0
+  /** Monotonic time at which it began to serve, after an earlier primary. */
+  servesSinceMs: number = Number.NEGATIVE_INFINITY
+  /**
+   * The first record of this primary's term. Earlier records count as held by a quorum only together with it (R36): the
+   * latest log record wins a takeover, and a primary that nobody followed may have later ones.
+   */
+  barrierSequence = 0
+  /** Highest sequence that a quorum acknowledged under this epoch. */
+  heldSequence = 0
+  /** Monotonic time at which leases granted to earlier primaries end at the latest. */
+  leaseUntilMs: number = Number.NEGATIVE_INFINITY
+  /** Oldest and newest record of this partition in the backlog. */
+  firstRecord: number = NO_RECORD
+  lastRecord: number = NO_RECORD
+  /** The epoch of the record before the oldest one in the backlog. */
+  epochBeforeFirst = 0
+  #epochBeforeLast = 0
+  /** Whether another node had a copy in an earlier epoch. */
+  hadCopies = false
+  /** Monotonic time at which a client last read its log. */
+  watchedMs: number = Number.NEGATIVE_INFINITY
+  /** Monotonic time at which the present epoch was entered. */
+  enteredMs = 0
+  /** The clock by which its entries expire: that of the engine's partition. */
+  readonly clock: PartitionClock
+  /**
+   * Whether a learner's clock was set by SYNC_BEGIN only. There, nodes of older versions send the time of the last
+   * record, not the present time.
+   */
+  isClockLate = false
+  /** Test switch: learners' acknowledgements count. */
+  countsLearners = false
+  /** Test switch: a quorum is this much smaller than a majority. */
+  quorumLess = 0
+  /** Set while new writes are refused, so that another replica can reach the end of the log. */
+  frozen = false
+  /** Outcomes that wait for `commitSequence` and for `allSequence`, ordered by sequence. */
+  readonly #quorumWaiters: Outcome[] = []
+  readonly #allWaiters: Outcome[] = []
+
+  /** Creates the replica of a new partition. Its log is empty everywhere, so the primary serves at once. */
+  constructor(
+    partition: number,
+    partitionEpoch: number,
+    self: NodeIndex,
+    primary: NodeIndex,
+    inSync: readonly NodeIndex[],
+    clock: PartitionClock = new PartitionClock(),
+  ) {
+    this.partition = partition
+    this.clock = clock
+    this.self = self
+    this.#partitionEpoch = partitionEpoch
+    this.#primary = primary
+    this.#role = primary === self ? PRIMARY : BACKUP
+    this.#quorum = majorityOf(inSync.length)
+    this.#members = primary === self ? othersOf(inSync, self) : NO_MEMBERS
+  }
+
+  get partitionEpoch(): number {
+    return this.#partitionEpoch
+  }
+
+  get role(): RoleName {
+    return this.#role.kind
+  }
+
+  /** The role with its state. */
+  get state(): Role {
+    return this.#role
+  }
+
+  /** The node that orders this partition's operations. */
+  get primary(): NodeIndex {
+    return this.#primary
+  }
+
+  /** The other in-sync replicas. Empty unless this node is primary or takes over. */
+  get members(): readonly FollowerProgress[] {
+    return this.#members
+  }
+
+  /** At the primary: the replicas that are being synchronized. */
+  get learners(): readonly FollowerProgress[] {
+    return this.#learners
+  }
+
+  /** Size of a quorum, this replica included. */
+  get quorum(): number {
+    return this.quorumLess === 0 ? this.#quorum : Math.max(1, this.#quorum - this.quorumLess)
+  }
+
+  /**
+   * Enters another epoch, in this role. Acknowledgements under older epochs no longer count (R18).
+   * @param keepsAcks test switch: acknowledgements outlive the epoch
+   */
+  enter(
+    partitionEpoch: number,
+    role: Role,
+    primary: NodeIndex,
+    inSync: readonly NodeIndex[],
+    keepsAcks = false,
+  ): void {
+    const before = this.#members
+    this.hadCopies ||= before.length > 0 || this.#role.kind !== 'primary'
+    const ledOn = this.#role.kind === 'primary' && role.kind === 'primary'
+    this.#role = this.#role === role ? role : changeRole(this.#role, role)
+    this.#partitionEpoch = partitionEpoch
+    this.#primary = primary
+    this.#quorum = majorityOf(Math.max(1, inSync.length))
+    const leads = role.kind === 'primary' || role.kind === 'taking-over'
+    this.#members = leads ? othersOf(inSync, this.self, 'probing') : NO_MEMBERS
+    if (!leads) this.#learners = NO_MEMBERS
+    if (ledOn) {
+      for (const former of [...before, ...this.#learners]) {
+        const now = this.member(former.node)
+        if (now !== undefined && former.state !== 'needs-sync')
+          now.isKnown = former.isKnown || former.state !== 'probing'
+      }
+    }
+    for (const learner of this.#learners) forget(learner)
+    for (const member of before) {
+      const now = keepsAcks ? this.member(member.node) : undefined
+      if (now !== undefined) now.acked = member.acked
+      forget(member)
+    }
+    this.heldSequence = 0
+    this.settleSequence = NOTHING_TO_SETTLE
+  }
+
+  /** Changes the role within the epoch. */
+  become(role: Role): void {
+    this.#role = changeRole(this.#role, role)
+  }
+
+  /** Replaces the log position: when a sync session begins (R40), or when the log starts with loaded or former data. */
+  restart(lastEpoch: number, lastSequence: number): void {
+    this.lastEpoch = lastEpoch
+    this.lastSequence = lastSequence
+    this.commitSequence = Math.min(this.commitSequence, lastSequence)
+    this.allSequence = Math.min(this.allSequence, lastSequence)
+    this.firstRecord = NO_RECORD
+    this.lastRecord = NO_RECORD
+  }
+
+  /** The log has another record. */
+  appended(epoch: number): void {
+    this.#epochBeforeLast = this.lastEpoch
+    this.lastEpoch = epoch
+    this.lastSequence++
+  }
+
+  /** Notes where the last record is in the backlog. `oldest`: what the backlog still has. */
+  kept(record: number, oldest: number): void {
+    if (this.firstRecord < oldest) {
+      this.firstRecord = record
+      this.epochBeforeFirst = this.#epochBeforeLast
+    }
+    this.lastRecord = record
+  }
+
+  /** Sets the learners, at the primary. Those that stay keep their progress. */
+  setLearners(learners: readonly { readonly node: NodeIndex; readonly session: number }[]): void {
+    const before = this.#learners
+    if (learners.length === 0 && before.length === 0) return
+    this.#learners = learners.map(
+      ({ node, session }) =>
+        before.find((one) => one.node === node && one.session === session) ?? unprobed(node, session),
+    )
+    for (const one of before) if (!this.#learners.includes(one)) forget(one)
+  }
+
+  /** Test switch: removes a member before its removal is committed. */
+  removeEarly(member: FollowerProgress): void {
+    this.#members = this.#members.filter((one) => one !== member)
+    this.#quorum = majorityOf(this.#members.length + 1)
+  }
+
+  /** The member or learner at `node`, which receives this primary's log. */
+  follower(node: NodeIndex): FollowerProgress | undefined {
+    return this.member(node) ?? (this.#learners.length === 0 ? undefined : this.#learner(node))
+  }
+
+  #learner(node: NodeIndex): FollowerProgress | undefined {
+    for (const learner of this.#learners) if (learner.node === node) return learner
+    return undefined
+  }
+
+  member(node: NodeIndex): FollowerProgress | undefined {
+    // At most six members: a loop is faster than a map.
+    for (const member of this.#members) if (member.node === node) return member
+    return undefined
+  }
+
+  /** To be called after `lastSequence` or a member's `acked` rose. Completes outcomes that waited for it. */
+  advance(): void {
+    const { members, lastSequence } = this
+    let all = lastSequence
+    for (const member of members) if (member.acked < all) all = member.acked
+    const commit = this.quorum === 1 ? lastSequence : this.#heldByQuorum()
+    this.heldSequence = commit
+    if (commit >= this.barrierSequence) {
+      if (commit > this.commitSequence) this.commitSequence = commit
+      if (all > this.allSequence) this.allSequence = all
+    }
+    if (this.#quorumWaiters.length > 0) release(this.#quorumWaiters, this.commitSequence)
+    if (this.#allWaiters.length > 0) release(this.#allWaiters, this.allSequence)
+  }
+
+  /** Completes the outcome once enough replicas hold its sequence, perhaps at once. */
+  await(outcome: Outcome, by: 'quorum' | 'all'): void {
+    if (outcome.waitSequence <= (by === 'quorum' ? this.commitSequence : this.allSequence)) {
+      outcome.complete()
+      return
+    }
+    outcome.wait()
+    const queue = by === 'quorum' ? this.#quorumWaiters : this.#allWaiters
+    let at = queue.length
+    // A retry waits for the sequence of its first attempt, which may be older than those already in the queue.
+    while (at > 0 && (queue[at - 1] as Outcome).waitSequence > outcome.waitSequence) at--
+    if (at === queue.length) queue.push(outcome)
+    else queue.splice(at, 0, outcome)
+  }
+
+  get waiting(): number {
+    return this.#quorumWaiters.length + this.#allWaiters.length
+  }
+
+  /** Fails outcomes past their deadline. */
+  expire(nowMs: number): void {
+    expireIn(this.#quorumWaiters, nowMs)
+    expireIn(this.#allWaiters, nowMs)
+  }
+
+  /** Fails all waiting outcomes: with `rejected` those that were never applied. */
+  abandon(error: CacheError, rejected: CacheError = error): void {
+    for (const queue of [this.#quorumWaiters, this.#allWaiters])
+      for (const outcome of queue.splice(0)) outcome.fail(outcome.applied ? error : rejected)
+  }
+
+  /** The highest sequence that `quorum − 1` other members have applied. */
+  #heldByQuorum(): number {
+    const members = this.countsLearners ? [...this.members, ...this.learners] : this.members
+    const needed = this.quorum - 1
+    let best = 0
+    for (const candidate of members) {
+      if (candidate.acked <= best) continue
+      let holders = 0
+      for (const member of members) if (member.acked >= candidate.acked) holders++
+      if (holders >= needed) best = candidate.acked
+    }
+    return best
+  }
+}
+
+const NO_MEMBERS: readonly FollowerProgress[] = []
+const NOTHING_TO_SETTLE = Number.POSITIVE_INFINITY
+
+function othersOf(
+  inSync: readonly NodeIndex[],
+  self: NodeIndex,
+  state: FollowerState = 'replicating',
+): FollowerProgress[] {
+  return inSync.filter((node) => node !== self).map((node) => ({ ...unprobed(node, 0), state }))
+}
+
+/** Resets the progress, so that stale references cause no more records to be sent. */
+function forget(member: FollowerProgress): void {
+  member.state = 'probing'
+  member.acked = 0
+  member.sent = 0
+}
+
+function release(queue: Outcome[], reached: number): void {
+  let count = 0
+  while (count < queue.length && (queue[count] as Outcome).waitSequence <= reached) count++
+  if (count === 0) return
+  const done = queue.splice(0, count)
+  for (const outcome of done) outcome.complete()
+}
+
+function expireIn(queue: Outcome[], nowMs: number): void {
+  if (!queue.some((outcome) => outcome.deadlineMs <= nowMs)) return
+  const waiting = queue.filter((outcome) => outcome.deadlineMs > nowMs)
+  const late = queue.filter((outcome) => outcome.deadlineMs <= nowMs)
+  queue.splice(0, queue.length, ...waiting)
+  for (const outcome of late) {
+    outcome.fail(
+      outcome.applied
+        ? new CacheError(
+            'OUTCOME_UNKNOWN',
+            'the write was applied here, but not enough replicas acknowledged it in time: read to find out whether it lasts',
+          )
+        : new CacheError(
+            'TIMEOUT',
+            'not enough replicas acknowledged in time what the answer would show; nothing was changed',
+          ),
+    )
+  }
+}

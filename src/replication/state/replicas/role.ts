@@ -1,0 +1,46 @@
+/**
+ * The roles of a node for one partition. `NEXT` lists the permitted changes.
+ *
+ * A node becomes primary only through a takeover, except in a partition's first epoch, when every log is empty. A node
+ * without a role has no replica.
+ */
+
+import { CacheError } from '../../../kernel/errors.ts'
+import type { NodeIndex } from '../../../topology/topology.ts'
+import type { LearnerState } from './learner-state.ts'
+import type { Takeover } from './takeover.ts'
+
+export type Role =
+  /** Orders the partition's operations and answers clients. */
+  | { readonly kind: 'primary' }
+  /** Named primary by the record. Fetches all acknowledged writes, and waits until no other node can answer. */
+  | { readonly kind: 'taking-over'; readonly takeover: Takeover }
+  /** Holds a prefix of the primary's log. */
+  | { readonly kind: 'backup' }
+  /** Is being synchronized and counts for no quorum. */
+  | { readonly kind: 'learner'; readonly learner: LearnerState }
+  /** Left the in-sync set, but keeps its data unchanged while an unsettled set names it. */
+  | { readonly kind: 'kept' }
+
+export type RoleName = Role['kind']
+
+const NEXT: Readonly<Record<RoleName, readonly RoleName[]>> = {
+  primary: ['backup', 'learner', 'taking-over', 'kept'],
+  'taking-over': ['primary', 'backup', 'learner', 'taking-over', 'kept'],
+  backup: ['taking-over', 'learner', 'backup', 'kept'],
+  learner: ['backup', 'taking-over', 'learner', 'kept'],
+  kept: ['backup', 'taking-over', 'learner', 'kept'],
+}
+
+/** The role after a change. @throws CacheError INTERNAL if the change is not permitted */
+export function changeRole(from: Role, to: Role): Role {
+  if (NEXT[from.kind].includes(to.kind)) return to
+  throw new CacheError('INTERNAL', `a replica turned from ${from.kind} to ${to.kind}`)
+}
+
+export const PRIMARY: Role = { kind: 'primary' }
+export const BACKUP: Role = { kind: 'backup' }
+export const KEPT: Role = { kind: 'kept' }
+
+/** Stands for a node's position where none is known. */
+export const NO_NODE: NodeIndex = -1
