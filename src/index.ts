@@ -1,19 +1,18 @@
 /** ringcache: what applications import. */
 
-export type { Atomic, AtomicExpectation, AtomicResult, RefusedBy } from './client/operations/atomic.ts'
-export type { Batch, BatchResult } from './client/operations/batch.ts'
 export type { Cache } from './client/cache.ts'
 export type { Count } from './client/calls/answer.ts'
 export type { RetryPolicy } from './client/calls/retry.ts'
 export type { SetResult } from './client/calls/write-call.ts'
 export type { Serializer } from './client/codecs/value-codec.ts'
 export { connect } from './client/connect.ts'
+export type {
+  ConnectionEvent,
+  ConnectionState,
+  LoaderError,
+  NotStored,
+} from './client/connection/connection-status.ts'
 export type { GivenToken, TokenSource } from './client/connection/credentials.ts'
-export type { ConnectionEvent, ConnectionState, LoaderError, NotStored } from './client/connection/connection-status.ts'
-export type { EmbeddedOptions, EmbeddedRegion } from './client/options/embedded.ts'
-export type { EncryptionOptions } from './client/options/encryption.ts'
-export type { AccessControl, Entry } from './client/operations/entry.ts'
-export type { InvalidationStrategy } from './client/searches/invalidation.ts'
 export type {
   GetOrSetOptions,
   Loader,
@@ -25,6 +24,11 @@ export type { Lock } from './client/locks/lock.ts'
 export type { LockOptions, TryLockOptions, WithLockOptions } from './client/locks/locking-calls.ts'
 export type { ChannelPattern, SubscribeOptions } from './client/messages/messaging-calls.ts'
 export type { Message, MessageHandler, Subscription } from './client/messages/subscription.ts'
+export type { Atomic, AtomicExpectation, AtomicResult, RefusedBy } from './client/operations/atomic.ts'
+export type { Batch, BatchResult } from './client/operations/batch.ts'
+export type { AccessControl, Entry } from './client/operations/entry.ts'
+export type { RateLimitOptions, RateLimitResult } from './client/operations/rate-limit.ts'
+export type { NodeStats, Stats } from './client/operations/stats.ts'
 export type {
   CallOptions,
   CloseOptions,
@@ -42,12 +46,13 @@ export type {
   VersionCondition,
   WriteOptions,
 } from './client/options/client-options.ts'
-export type { RateLimitOptions, RateLimitResult } from './client/operations/rate-limit.ts'
-export type { ReencryptOptions, ReencryptProgress } from './client/reencryption/reencryption.ts'
-export type { Scan } from './client/searches/scan.ts'
-export type { NodeStats, Stats } from './client/operations/stats.ts'
-export type { InvalidateTagsOptions } from './client/searches/tag-invalidation.ts'
+export type { EmbeddedOptions, EmbeddedRegion } from './client/options/embedded.ts'
+export type { EncryptionOptions } from './client/options/encryption.ts'
 export type { TlsOptions } from './client/options/tls-options.ts'
+export type { ReencryptOptions, ReencryptProgress } from './client/reencryption/reencryption.ts'
+export type { InvalidationStrategy } from './client/searches/invalidation.ts'
+export type { Scan } from './client/searches/scan.ts'
+export type { InvalidateTagsOptions } from './client/searches/tag-invalidation.ts'
 export type { Change, KeyPattern, Watch, WatchOptions } from './client/watching/watch.ts'
 export { CacheError, type ErrorCode } from './kernel/errors.ts'
 export { compareVersions, type Version } from './kernel/ids.ts'

@@ -127,7 +127,7 @@ export class PartAgent {
     task.lease?.cancel()
     if (task.state !== 'working') return
     task.lease = this.#ports.scheduler.after(LEASE_MS, () => {
-      this.#ports.log.warn('nobody asks for a backup any more: it ends', { backup: task.backup })
+      this.#ports.log.warn('backup aborted: the coordinator stopped polling', { backup: task.backup })
       task.abort.abort()
     })
   }

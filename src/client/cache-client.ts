@@ -4,10 +4,7 @@ import { CacheError } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import type { Duration } from '../kernel/units.ts'
 import { Flag, Opcode } from '../wire/operations.ts'
-import { Atomic, AtomicCall } from './operations/atomic.ts'
-import { Batch } from './operations/batch.ts'
 import type { Cache } from './cache.ts'
-import { type Method, refuseArguments } from './options/call-options.ts'
 import type { Answer, Count } from './calls/answer.ts'
 import { withStackAbove } from './calls/call-error.ts'
 import { CallStarter } from './calls/call-starter.ts'
@@ -25,15 +22,6 @@ import type {
   LoaderError,
   NotStored,
 } from './connection/connection-status.ts'
-import { openKeys } from './options/encryption.ts'
-import type { Entry } from './operations/entry.ts'
-import { withFallback } from './options/fallback.ts'
-import {
-  type InvalidatedRegion,
-  type InvalidationStrategy,
-  invalidate,
-  registerStrategy,
-} from './searches/invalidation.ts'
 import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
 import { getOrSet, getOrSetMany } from './loading/loading-calls.ts'
 import { wrap } from './loading/wrap.ts'
@@ -47,14 +35,22 @@ import {
   type WithLockOptions,
   withLock,
 } from './locks/locking-calls.ts'
-import { setMany } from './operations/many-entries.ts'
-import { deleteMany, getMany, type RegionCalls } from './operations/many-keys.ts'
 import { type ChannelPattern, publish, type SubscribeOptions, subscribe } from './messages/messaging-calls.ts'
 import type { MessageHandler, Subscription } from './messages/subscription.ts'
 import { MISS, type NearCache } from './near/near-cache.ts'
 import type { Invalidation } from './near/near-caches.ts'
 import { warnWithoutNearCache } from './near/near-options.ts'
 import { NearRead, stalenessOf, usesNear } from './near/near-read.ts'
+import { Atomic, AtomicCall } from './operations/atomic.ts'
+import { Batch } from './operations/batch.ts'
+import type { Entry } from './operations/entry.ts'
+import { setMany } from './operations/many-entries.ts'
+import { deleteMany, getMany, type RegionCalls } from './operations/many-keys.ts'
+import { type RateLimitOptions, type RateLimitResult, rateLimit } from './operations/rate-limit.ts'
+import { clearRegion, regionStats } from './operations/region-calls.ts'
+import { changeAndReturn } from './operations/returned-values.ts'
+import type { Stats } from './operations/stats.ts'
+import { type Method, refuseArguments } from './options/call-options.ts'
 import {
   type CallOptions,
   type ClientSettings,
@@ -74,12 +70,16 @@ import {
   type SetOptions,
   type WriteOptions,
 } from './options/client-options.ts'
-import { type RateLimitOptions, type RateLimitResult, rateLimit } from './operations/rate-limit.ts'
+import { openKeys } from './options/encryption.ts'
+import { withFallback } from './options/fallback.ts'
 import { type ReencryptOptions, type ReencryptProgress, reencrypt } from './reencryption/reencryption.ts'
-import { clearRegion, regionStats } from './operations/region-calls.ts'
-import { changeAndReturn } from './operations/returned-values.ts'
+import {
+  type InvalidatedRegion,
+  type InvalidationStrategy,
+  invalidate,
+  registerStrategy,
+} from './searches/invalidation.ts'
 import { Scan } from './searches/scan.ts'
-import type { Stats } from './operations/stats.ts'
 import { type InvalidateTagsOptions, invalidateTags } from './searches/tag-invalidation.ts'
 import { keysToDelete } from './searches/thorough-scan.ts'
 import type { KeyPattern, Watch, WatchOptions } from './watching/watch.ts'

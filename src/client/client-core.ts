@@ -11,9 +11,11 @@ import type { KeysFrom } from '../security/key-places.ts'
 import type { KeyRing } from '../security/key-ring.ts'
 import type { LocalNode } from '../wire/local-node.ts'
 import type { Dialer } from '../wire/transport.ts'
-import type { CallBudget, CallServices } from './calls/call.ts'
+import type { CallServices, Deadline } from './calls/call.ts'
+import { Signals } from './calls/signals.ts'
 import { EncryptingCodec } from './codecs/encrypting-codec.ts'
 import { ValueCodec } from './codecs/value-codec.ts'
+import { ConnectionStatus } from './connection/connection-status.ts'
 import { CopyPool } from './connection/copy-pool.ts'
 import { Credentials } from './connection/credentials.ts'
 import { DirectReads } from './connection/direct-reads.ts'
@@ -22,8 +24,8 @@ import { PendingCount } from './connection/pending-count.ts'
 import { PendingPlaces } from './connection/pending-places.ts'
 import { Router } from './connection/router.ts'
 import { TurnClock } from './connection/turn-clock.ts'
-import { ConnectionStatus } from './connection/connection-status.ts'
-import type { InvalidationStrategy } from './searches/invalidation.ts'
+import { OwnWaits } from './deadlocks/own-waits.ts'
+import type { WaitGraph } from './deadlocks/wait-graph.ts'
 import { Breaker } from './loading/breaker.ts'
 import { GetOrSet } from './loading/get-or-set.ts'
 import { LoadDurations } from './loading/load-services.ts'
@@ -31,9 +33,7 @@ import { Locking } from './locks/locking.ts'
 import { Messaging } from './messages/messaging.ts'
 import { NearCaches } from './near/near-caches.ts'
 import { type CallOptions, type ClientSettings, parseTimeoutMs } from './options/client-options.ts'
-import { OwnWaits } from './deadlocks/own-waits.ts'
-import { Signals } from './calls/signals.ts'
-import type { WaitGraph } from './deadlocks/wait-graph.ts'
+import type { InvalidationStrategy } from './searches/invalidation.ts'
 import type { OpenWatch } from './watching/watch.ts'
 
 /** Time limit for opening one stream, in milliseconds. `connectTimeout` covers several attempts. */
@@ -252,7 +252,7 @@ export class ClientCore implements CallServices {
   }
 
   /** The time limit of a call. Valid until the next call of this method. */
-  budget(options: CallOptions | undefined): CallBudget {
+  budget(options: CallOptions | undefined): Deadline {
     const budget = this.#budget
     const { timeoutMs } = this.settings
     const own = options?.timeout === undefined ? timeoutMs : parseTimeoutMs(options.timeout)
@@ -331,7 +331,7 @@ export class ClientCore implements CallServices {
     this.#messaging?.close()
     for (const watch of [...this.watches]) void watch.close()
     this.#locking?.close()
-    // It has something to say to the nodes.
+    // Close near caches before the router: they must release their leases.
     this.near?.close()
     this.#credentials.close()
     this.#keyRefresh?.cancel()

@@ -23,14 +23,7 @@ import type { Cache } from './cache.ts'
 import { openClient } from './cache-client.ts'
 import type { ClientPorts } from './client-core.ts'
 import { decompress } from './codecs/compression.ts'
-import {
-  type EmbeddedOptions,
-  type MemberSettings,
-  resolveMember,
-  resolveMemoryBytes,
-  resolveRegions,
-} from './options/embedded.ts'
-import { openKeys } from './options/encryption.ts'
+import { WaitGraph } from './deadlocks/wait-graph.ts'
 import { openLazyClient } from './lazy-client.ts'
 import {
   type ClientSettings,
@@ -39,8 +32,15 @@ import {
   refuseUnknown,
   resolveSettings,
 } from './options/client-options.ts'
+import {
+  type EmbeddedOptions,
+  type MemberSettings,
+  resolveMember,
+  resolveMemoryBytes,
+  resolveRegions,
+} from './options/embedded.ts'
+import { openKeys } from './options/encryption.ts'
 import { resolveTls } from './options/tls-options.ts'
-import { WaitGraph } from './deadlocks/wait-graph.ts'
 
 const EMBEDDED_ADDRESS = 'embedded:0'
 /** One for all clients: two of them may wait for each other. */

@@ -51,7 +51,7 @@ const hash: Kind<string> = {
 }
 
 const secret: Kind<string> = {
-  allowed: `a text of at least ${SECRET_BYTES_MIN} bytes`,
+  allowed: `a string of at least ${SECRET_BYTES_MIN} bytes`,
   example: 'such as the output of `openssl rand -hex 32`',
   text: true,
   isSecret: true,
@@ -60,7 +60,7 @@ const secret: Kind<string> = {
 }
 
 const text: Kind<string> = {
-  allowed: 'a text of 1 to 256 characters',
+  allowed: 'a string of 1 to 256 characters',
   text: true,
   parse: (value) =>
     typeof value === 'string' && value !== '' && value.length <= 256 && !value.includes('\0')
@@ -126,7 +126,7 @@ const jwt = section({
   }),
   roles: option(text, {
     description:
-      'The claim with the roles: a list, or a text with spaces between them. `realm_access.roles` is a claim inside another. Names of claims may have dots, too.',
+      'The claim with the roles: a list, or a string with spaces between them. `realm_access.roles` is a claim inside another. Names of claims may have dots, too.',
     default: 'roles',
   }),
   name: option(text, { description: 'The claim with the name of the caller.', default: 'sub' }),

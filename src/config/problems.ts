@@ -20,7 +20,7 @@ export interface Problem {
   readonly message: string
   /** What was probably meant. */
   readonly hint?: string | undefined
-  /** Whether the value is a text that YAML took for a number or a truth value. */
+  /** Whether the value is a string that YAML took for a number or a truth value. */
   readonly needsQuotes?: boolean
   /**
    * Replaces `message` when the value comes from an environment variable, which may be a secret. Needed only if
@@ -38,7 +38,7 @@ export interface Written {
 }
 
 const FOUND_LENGTH_MAX = 60
-/** So many characters in a row count as a part of a text. Only its beginning is looked at. */
+/** So many characters in a row count as a part of a string. Only its beginning is looked at. */
 const PART_LENGTH = 8
 const PARTS_END = 1024
 /** No option begins so, but what follows a comma in a cron expression does. Between braces, a comma ends a value. */
@@ -56,7 +56,7 @@ export function problemText(problem: Problem, written: Written): string {
   if (written.variable !== undefined && (found !== undefined || concealed !== undefined))
     return `${name} is ${written.variable}, whose value does not fit${concealed ?? message}`
   if (isSecret(found))
-    return `${name} is a text that is not shown, as it may be a secret${message}${repeats(hint, found) ? '' : hint}`
+    return `${name} is a string that is not shown, as it may be a secret${message}${repeats(hint, found) ? '' : hint}`
   if (needsQuotes === true) {
     const text = written.plain ?? String(found)
     return `${name} is ${text}${message}. Put it in quotes: '${text}'`

@@ -22,7 +22,7 @@ const LENGTH_MIN = 32
 const LENGTH_MAX = 1024
 
 const secret: Kind<string> = {
-  allowed: `a text of ${LENGTH_MIN} to ${LENGTH_MAX} characters`,
+  allowed: `a string of ${LENGTH_MIN} to ${LENGTH_MAX} characters`,
   example: 'such as the output of `openssl rand -hex 32`',
   text: true,
   isSecret: true,

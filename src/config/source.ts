@@ -123,7 +123,7 @@ function unreadable(document: Document.Parsed): SyntaxMistake[] {
       const hint =
         isPair(parent) && isMerge(parent)
           ? ''
-          : `. Put the value in quotes if it is a text: '*${alias.source}'`
+          : `. Put the value in quotes if it is a string: '*${alias.source}'`
       add(alias, `there is no anchor &${alias.source} before this alias${hint}`)
     },
     Pair(_, pair) {

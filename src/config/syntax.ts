@@ -18,7 +18,7 @@ interface Line {
   readonly start: number
 }
 
-/** What a value without quotes may begin with, though it is meant as a text. */
+/** What a value without quotes may begin with, though it is meant as a string. */
 const SPECIAL_STARTS: readonly (readonly [RegExp, string])[] = [
   [/^\*/, '* begins an alias in YAML'],
   [/^[@`%]/, 'YAML reserves the first character of this value'],

@@ -57,7 +57,7 @@ export class TopologyFeed {
   readonly #ports: TopologyFeedPorts
   #fetchedMs = Number.NEGATIVE_INFINITY
   /** Pending notifications of the last change, one per node. */
-  #untold: (() => void)[] = []
+  #unacknowledged: (() => void)[] = []
   #spread: Timer | undefined
   #refetch: Timer | undefined
   #closed = false
@@ -138,9 +138,9 @@ export class TopologyFeed {
   decided(slot: number, value: Uint8Array, sessions: Iterable<ControlSession>): void {
     const links = [...this.#ports.links.all()]
     // Values are sent in order: a node that missed one fetches it.
-    for (const tell of this.#untold) tell()
+    for (const tell of this.#unacknowledged) tell()
     // Nodes are notified before this node applies the change: a node that the change removes still learns of it.
-    this.#untold = links.map((link) => () => link.send({ kind: 'decided', slot, value }))
+    this.#unacknowledged = links.map((link) => () => link.send({ kind: 'decided', slot, value }))
     const pauseMs = this.#canSpread(value) ? Math.min(SPREAD_MS, SPREAD_MAX_MS / links.length) : 0
     this.#spread?.cancel()
     // Notifies the first node now.
@@ -165,11 +165,11 @@ export class TopologyFeed {
     this.#spread = undefined
     if (this.#closed) return
     if (pauseMs === 0) {
-      for (const tell of this.#untold.splice(0)) tell()
+      for (const tell of this.#unacknowledged.splice(0)) tell()
       return
     }
-    this.#untold.shift()?.()
-    if (this.#untold.length > 0)
+    this.#unacknowledged.shift()?.()
+    if (this.#unacknowledged.length > 0)
       this.#spread = this.#ports.scheduler.after(pauseMs, () => this.#tellNext(pauseMs))
   }
 

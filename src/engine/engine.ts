@@ -167,16 +167,16 @@ export class Engine {
 
   // Regions and partitions
 
-  /** With `isKept`, its entries are not evicted for others. */
+  /** With `isPinned`, its entries are not evicted for others. */
   addRegion(
     regionId: number,
-    options: { readonly policy: EvictionPolicyName; readonly isKept?: boolean },
+    options: { readonly policy: EvictionPolicyName; readonly isPinned?: boolean },
   ): void {
     invariant(!this.#regionById.has(regionId), `region ${regionId} exists already`)
     invariant(this.#regions.length < SLOTS_MAX, 'too many regions')
     const Policy = options.policy === 'lru' ? LruPolicy : FifoPolicy
     const policy = new Policy(this.table, (e) => this.createdAtMs(e) - this.clock(this.partition(e)).offsetMs)
-    const region = new Region(regionId, this.#regions.length, policy, options.isKept)
+    const region = new Region(regionId, this.#regions.length, policy, options.isPinned)
     this.#regions.push(region)
     this.#regionById.set(regionId, region)
   }
@@ -772,7 +772,7 @@ export class Engine {
   fullestRegion(isBudgeted: boolean, isWanted: (regionId: number) => boolean): number | undefined {
     let fullest: Region | undefined
     for (const region of this.#regions) {
-      if (region.isKept || region.entries === 0 || region.isBudgeted !== isBudgeted) continue
+      if (region.isPinned || region.entries === 0 || region.isBudgeted !== isBudgeted) continue
       if ((fullest === undefined || region.bytes > fullest.bytes) && isWanted(region.id)) fullest = region
     }
     return fullest?.id

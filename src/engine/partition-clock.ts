@@ -19,7 +19,7 @@ const DRIFT = 1 / 1000
 export class PartitionClock {
   #offsetMs = 0
   /** Monotonic time at which it was last correct. NaN: it is an estimate, until the primary sends a time. */
-  #rightMs: number = Number.NaN
+  #leaseMs: number = Number.NaN
 
   /** Its time minus the monotonic time of this node. */
   get offsetMs(): number {
@@ -33,39 +33,39 @@ export class PartitionClock {
 
   /** The latest time that it is known to have reached; 0 if there is none. */
   get reachedMs(): number {
-    return Number.isNaN(this.#rightMs) ? 0 : this.#rightMs + this.#offsetMs
+    return Number.isNaN(this.#leaseMs) ? 0 : this.#leaseMs + this.#offsetMs
   }
 
   /** Sets the time as an estimate. */
   guess(timeMs: number, monotonicMs: number): void {
     this.#offsetMs = timeMs - monotonicMs
-    this.#rightMs = Number.NaN
+    this.#leaseMs = Number.NaN
   }
 
   /** The time is correct, since this node is primary. */
   lead(monotonicMs: number): void {
-    this.#rightMs = monotonicMs
+    this.#leaseMs = monotonicMs
   }
 
   /** The primary reported that it is `timeMs`. */
   follow(timeMs: number, monotonicMs: number): void {
     this.#offsetMs = timeMs - monotonicMs
-    this.#rightMs = monotonicMs
+    this.#leaseMs = monotonicMs
   }
 
   /** The primary reported that it is `timeMs` or later. */
   heard(timeMs: number, monotonicMs: number): void {
     const offsetMs = timeMs - monotonicMs
-    const driftMs = (monotonicMs - this.#rightMs) * DRIFT
+    const driftMs = (monotonicMs - this.#leaseMs) * DRIFT
     this.#offsetMs = Number.isNaN(driftMs) ? offsetMs : Math.max(offsetMs, this.#offsetMs - driftMs)
-    this.#rightMs = monotonicMs
+    this.#leaseMs = monotonicMs
   }
 
   /** The nodes from which this one takes over reported that it is `timeMs` or later. 0: they do not know. */
   reach(timeMs: number, monotonicMs: number): void {
     if (timeMs === 0) return
     const offsetMs = timeMs - monotonicMs
-    this.#offsetMs = Number.isNaN(this.#rightMs) ? offsetMs : Math.max(this.#offsetMs, offsetMs)
-    this.#rightMs = monotonicMs
+    this.#offsetMs = Number.isNaN(this.#leaseMs) ? offsetMs : Math.max(this.#offsetMs, offsetMs)
+    this.#leaseMs = monotonicMs
   }
 }

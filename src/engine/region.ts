@@ -23,7 +23,7 @@ export class Region {
   readonly slot: number
   readonly policy: EvictionPolicy
   /** Whether its entries are never evicted. */
-  readonly isKept: boolean
+  readonly isPinned: boolean
   /** 0: none. */
   budgetBytes = 0
   budgetEntries = 0
@@ -34,16 +34,16 @@ export class Region {
   /** By partition slot: the bytes of its entries, linked or not. */
   #storedBytes: Float64Array = new Float64Array(0)
 
-  constructor(id: number, slot: number, policy: EvictionPolicy, isKept = false) {
+  constructor(id: number, slot: number, policy: EvictionPolicy, isPinned = false) {
     this.id = id
     this.slot = slot
     this.policy = policy
-    this.isKept = isKept
+    this.isPinned = isPinned
   }
 
   /** Whether it gets memory before the regions that only memory limits. */
   get isBudgeted(): boolean {
-    return this.isKept || this.budgetBytes > 0 || this.budgetEntries > 0
+    return this.isPinned || this.budgetBytes > 0 || this.budgetEntries > 0
   }
 
   storedBytes(partitionSlot: number): number {

@@ -44,7 +44,7 @@ export interface RingcacheStoreOptions {
   readonly cache: CacheOrOptions
   /** Stands before every session id. Default `sess:`. */
   readonly prefix?: string
-  /** Time to live of sessions whose cookie has no `maxAge`: milliseconds, or a text with a unit. Default `1d`. */
+  /** Time to live of sessions whose cookie has no `maxAge`: milliseconds, or a string with a unit. Default `1d`. */
   readonly ttl?: Duration
   /**
    * What requests see while no node of the cluster answers. `fail`: an error. `skip`: no `req.session` at all, which lets pages

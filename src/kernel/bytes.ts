@@ -8,7 +8,7 @@
 import { CacheError } from './errors.ts'
 
 const encoder = new TextEncoder()
-// Without `ignoreBOM`, a text would lose a leading U+FEFF.
+// Without `ignoreBOM`, a string would lose a leading U+FEFF.
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 const TWO_32 = 0x1_0000_0000
 const NOTHING = new Uint8Array(0)
@@ -293,12 +293,15 @@ export class ByteReader {
   text(bytesMax = 65_536): string {
     const count = this.varint()
     if (count > bytesMax) {
-      throw new CacheError('PROTOCOL_ERROR', `a text of ${count} bytes exceeds the ${bytesMax} allowed here`)
+      throw new CacheError(
+        'PROTOCOL_ERROR',
+        `a string of ${count} bytes exceeds the ${bytesMax} allowed here`,
+      )
     }
     try {
       return decoder.decode(this.raw(count))
     } catch (cause) {
-      throw new CacheError('PROTOCOL_ERROR', 'a text is not valid UTF-8', { cause })
+      throw new CacheError('PROTOCOL_ERROR', 'a string is not valid UTF-8', { cause })
     }
   }
 

@@ -26,7 +26,7 @@ export function escapedCharacter(char: string): string {
   return units.map((unit) => `\\u${unit.toString(16).padStart(4, '0')}`).join('')
 }
 
-/** A text that is too long ends with the number of characters that are missing. */
+/** A string that is too long ends with the number of characters that are missing. */
 export function shortened(text: string, lengthMax: number = LENGTH_MAX): string {
   return text.length <= lengthMax
     ? text

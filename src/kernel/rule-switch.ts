@@ -80,18 +80,18 @@ export const RULES = [
   'recovered-waits',
   /** Recovered never uses an incomplete learner (R46). */
   'recovered-whole',
-  /** A write or delete of the key ends the right to load it (R49). */
+  /** A write or delete of the key ends the lease to load it (R49). */
   'write-ends-load',
   /** A loaded value is refused if one of its tags was invalidated meanwhile (R50). */
   'tag-refuses-load',
-  /** Only the holder of the present right stores what it loaded (R51). */
+  /** Only the holder of the present lease stores what it loaded (R51). */
   'load-needs-token',
-  /** One client at a time has the right to load an entry (R54). */
+  /** One client at a time has the lease to load an entry (R54). */
   'one-load-at-a-time',
-  /** Rights end when the primary loses its role (R55). */
-  'right-ends-with-role',
-  /** Rights last when the epoch changes under the same primary (R55). */
-  'right-outlasts-epoch',
+  /** Leases end when the primary loses its role (R55). */
+  'fill-lease-ends-with-role',
+  /** Leases last when the epoch changes under the same primary (R55). */
+  'fill-lease-outlasts-epoch',
   /** An invalidation of a tag is logged, and hides older entries on each replica (R52). */
   'invalidation-hides',
   /** A copy of a partition includes its invalidations (R53). */

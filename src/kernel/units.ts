@@ -22,7 +22,7 @@ export function parseDurationMs(value: Duration, what = 'duration'): number {
   if (ms === undefined || !Number.isFinite(ms) || ms < 0) {
     throw new CacheError(
       'INVALID_ARGUMENT',
-      `${what} is ${shown(value)}; give milliseconds as a number, or a text such as '250ms', '30s', '5m', '1h', '7d'`,
+      `${what} is ${shown(value)}; give milliseconds as a number, or a string such as '250ms', '30s', '5m', '1h', '7d'`,
     )
   }
   return ms
@@ -34,7 +34,7 @@ export function parseBytes(value: Bytes, what = 'size'): number {
   if (bytes === undefined || !Number.isSafeInteger(Math.round(bytes)) || bytes < 0) {
     throw new CacheError(
       'INVALID_ARGUMENT',
-      `${what} is ${shown(value)}; give bytes as a number, or a text such as '512kb', '64mb', '2gb'`,
+      `${what} is ${shown(value)}; give bytes as a number, or a string such as '512kb', '64mb', '2gb'`,
     )
   }
   return Math.round(bytes)

@@ -267,7 +267,7 @@ export class Gossip implements GossipLinkHandler {
         this.#handler.topologyDiffers(effect.nodeId, effect.topology.epoch, effect.topology.hash)
         return
       case 'declared-dead':
-        this.#ports.log.error('the other nodes hold this process for dead: it has to be started anew', {})
+        this.#ports.log.error('the cluster has declared this process dead: it must be restarted', {})
         this.#handler.declaredDead()
         return
       case 'goodbye-heard':

@@ -472,7 +472,7 @@ export class NodeCore {
   /** The other nodes declared this process dead and will not take it back. Only a new process can join them. */
   #declaredDead(): void {
     this.#failed(
-      new CacheError('CLOSED', `${this.options.nodeId} was held dead by the others: start it again`),
+      new CacheError('CLOSED', `${this.options.nodeId} was declared dead by the cluster: start it again`),
     )
   }
 

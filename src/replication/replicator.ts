@@ -54,25 +54,25 @@ import { Searches } from './primary/searches.ts'
 import { TagInvalidator } from './primary/tag-invalidator.ts'
 import { TagSweeps } from './primary/tag-sweeps.ts'
 import { WriteStages } from './primary/write-stages.ts'
+import { FillLeases } from './state/clients/fill-leases.ts'
+import { NearCacheTracker } from './state/clients/near-cache-tracker.ts'
+import { OperationTable, type SessionOutcomes } from './state/clients/operation-table.ts'
+import { UnacknowledgedChanges } from './state/clients/unacknowledged-changes.ts'
 import { AdoptedTopology } from './state/cluster/adopted-topology.ts'
-import type { Backlog } from './state/replicas/backlog.ts'
 import { ChangeBatcher } from './state/cluster/change-batcher.ts'
 import { type ClusterPort, staticCluster } from './state/cluster/cluster-port.ts'
-import { FillLeases } from './state/clients/fill-leases.ts'
 import { Hearing } from './state/cluster/hearing.ts'
-import { KeptAnswers } from './state/clients/near-cache-tracker.ts'
 import { LEASE_MS, LeaseGrants } from './state/cluster/lease-grants.ts'
 import { LedTime } from './state/cluster/led-time.ts'
-import type { NodeState } from './state/node-state.ts'
-import { OperationTable, type SessionOutcomes } from './state/clients/operation-table.ts'
-import type { ReplicationOptions } from './state/options.ts'
 import { Quarantine } from './state/cluster/quarantine.ts'
+import type { NodeState } from './state/node-state.ts'
+import type { ReplicationOptions } from './state/options.ts'
 import { RegionTable } from './state/regions/region-table.ts'
+import type { ReservedRemovals } from './state/regions/reserved-entries.ts'
+import type { Backlog } from './state/replicas/backlog.ts'
 import type { Replica } from './state/replicas/replica.ts'
 import { ReplicaFaults, type ReplicationCounters } from './state/replicas/replica-faults.ts'
 import { ReplicaTable } from './state/replicas/replica-table.ts'
-import type { ReservedRemovals } from './state/regions/reserved-entries.ts'
-import { UntoldChanges } from './state/clients/unacknowledged-changes.ts'
 
 export interface ReplicatorPorts {
   readonly engine: Engine
@@ -132,10 +132,10 @@ export class Replicator {
   readonly keySearches: Searches
   readonly fillLeases: FillLeases
   /** Answers in the near caches of clients. */
-  readonly kept: KeptAnswers
+  readonly kept: NearCacheTracker
   readonly keptWatch: KeptWatch
   /** Changes of coherent regions that clients may not know of. */
-  readonly untold: UntoldChanges
+  readonly unacknowledged: UnacknowledgedChanges
   readonly locks: Locks
   readonly primary: Primary
   readonly proposals: ChangeBatcher
@@ -180,11 +180,11 @@ export class Replicator {
     })
     const faults = new ReplicaFaults(logger, topology, (learner, why) => this.syncs.broken(learner, why))
     const fillLeases = new FillLeases(engine, clock, brokenRules, () => this.#sweep.wake())
-    const untold = new UntoldChanges(clock, scheduler, brokenRules)
-    const kept = new KeptAnswers(untold, brokenRules)
+    const unacknowledged = new UnacknowledgedChanges(clock, scheduler, brokenRules)
+    const kept = new NearCacheTracker(unacknowledged, brokenRules)
     const state: NodeState = {
       kept,
-      untold,
+      unacknowledged,
       fillLeases,
       engine,
       clock,
@@ -264,7 +264,7 @@ export class Replicator {
     this.keySearches = new Searches({ ...state, ...written })
     this.fillLeases = fillLeases
     this.kept = kept
-    this.untold = untold
+    this.unacknowledged = unacknowledged
     this.keptWatch = new KeptWatch({ ...state, reads })
     this.primary = new Primary({ ...state, applier, ...written })
     const locks = new Locks({ ...state, ...written, expireSoon: () => this.#sweep.wake() })
@@ -285,7 +285,7 @@ export class Replicator {
       replicaTimeoutMs,
       locks,
     })
-    const moves = new PrimaryMoves(scheduler, proposals, shipping, kept, untold)
+    const moves = new PrimaryMoves(scheduler, proposals, shipping, kept, unacknowledged)
     const roles = new Roles({ ...state, shipping, reads, locks, failover, moves, grants, receivers })
     const silence = new SilenceWatch({
       ...state,
@@ -504,7 +504,7 @@ export class Replicator {
     this.reads.close()
     this.fillLeases.close()
     this.locks.close()
-    this.untold.close()
+    this.unacknowledged.close()
     this.tagSweeps.close()
     const error = new CacheError(
       'OUTCOME_UNKNOWN',

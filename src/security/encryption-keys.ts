@@ -70,7 +70,7 @@ function pairsOf(text: string): EncryptionKey[] {
 
 function listOf(given: unknown): readonly EncryptionKey[] {
   if (Array.isArray(given)) return given as readonly EncryptionKey[]
-  throw wrong("encryption keys are a text such as 'id:key', or an array such as [{ id, key }]")
+  throw wrong("encryption keys are a string such as 'id:key', or an array such as [{ id, key }]")
 }
 
 function readKey(given: EncryptionKey | null | undefined, i: number): MasterKey {

@@ -42,7 +42,7 @@ const OPERATION_ACCESS: Readonly<Record<keyof typeof Opcode, OperationAccess>> =
   getEntry: { concerns: 'key', needs: read },
   has: { concerns: 'key', needs: read },
   ttl: { concerns: 'key', needs: read },
-  // Grants the right to load the entry, for which others wait.
+  // Grants the lease to load the entry, for which others wait.
   fetch: { concerns: 'key', needs: read | write },
   lease: { concerns: 'key', needs: write },
   set: { concerns: 'key', needs: write },

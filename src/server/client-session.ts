@@ -580,9 +580,9 @@ export class ClientSession implements FrameHandler, OutcomeSink {
     if (this.#near === undefined || this.#near.isOver) {
       const flushSoon = (): void => this.#responses.flushSoon()
       const { clock, scheduler } = this.#ports
-      const { kept, untold } = replicator
+      const { kept, unacknowledged } = replicator
       const access = this.#access
-      const ports = { clock, scheduler, engine, kept, untold, access, results: this.#out, flushSoon }
+      const ports = { clock, scheduler, engine, kept, unacknowledged, access, results: this.#out, flushSoon }
       this.#near = new NearFeed(ports, this.#near)
       this.#near.hold()
     }

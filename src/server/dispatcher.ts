@@ -15,8 +15,8 @@ import { ToldSink } from '../replication/primary/told-sink.ts'
 import { checkKey, checkWrite, type WriteLimits } from '../replication/primary/write-limits.ts'
 import type { Replicator } from '../replication/replicator.ts'
 import { Outcome, type OutcomeSink } from '../replication/state/clients/outcome.ts'
-import type { Replica } from '../replication/state/replicas/replica.ts'
 import { isReservedForOthers, reservedForOthers } from '../replication/state/regions/reserved-entries.ts'
+import type { Replica } from '../replication/state/replicas/replica.ts'
 import { type Grants, May } from '../security/access.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../wire/frames.ts'
@@ -153,8 +153,8 @@ export class Dispatcher {
   }
 
   /**
-   * FETCH: returns the entry, or grants this client the right to load it, or waits for the client that has it.
-   * @param holder the client's stream: the right ends with it
+   * FETCH: returns the entry, or grants this client the lease to load it, or waits for the client that has it.
+   * @param holder the client's stream: the lease ends with it
    * @param canWait whether the stream has room for operations that wait
    * @throws CacheError when it is refused
    */
@@ -178,8 +178,8 @@ export class Dispatcher {
     result.clear()
     const status = this.#fetched(replica, hash, op, body, result, holder)
     const isCoherent = this.#isCoherent(op)
-    const isHeld = isCoherent && replicator.untold.isShownWhenTold
-    const shown = isHeld ? new ToldSink(sink, replicator.untold, replica.partition, hash) : sink
+    const isHeld = isCoherent && replicator.unacknowledged.isShownWhenTold
+    const shown = isHeld ? new ToldSink(sink, replicator.unacknowledged, replica.partition, hash) : sink
     const waiting = (): Outcome => new Outcome(shown, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
     if (status === Status.again) {
       if (canWait && timeoutMs >= FETCH_WAIT_MS_MIN && op.mode !== FetchMode.refresh)
@@ -281,7 +281,7 @@ export class Dispatcher {
     return Status.ok
   }
 
-  /** LEASE: renews the right to load an entry, or ends it. The result is `absent` if the client has it no more. */
+  /** LEASE: renews the lease to load an entry, or ends it. The result is `absent` if the client has it no more. */
   lease(op: Operation, body: Uint8Array, requestId: number, w: ByteWriter): void {
     const { engine, replicator } = this.#ports
     const { partition } = this.#access.primaryOf(this.#access.partitionOf(op, body), op)
@@ -425,7 +425,7 @@ export class Dispatcher {
     const sequence = entry === NO_ENTRY ? replica.lastSequence : engine.versionSequence(entry)
     return (
       sequence <= commitSequence &&
-      (!replicator.untold.isShownWhenTold || replicator.untold.isTold(partition, hash)) &&
+      (!replicator.unacknowledged.isShownWhenTold || replicator.unacknowledged.isTold(partition, hash)) &&
       replicator.reads.hasLease(replica)
     )
   }
@@ -458,8 +458,8 @@ export class Dispatcher {
     const { engine, clock, counters, replicator } = this.#ports
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const isCoherent = this.#isCoherent(op)
-    const isHeld = isCoherent && replicator.untold.isShownWhenTold
-    const shown = isHeld ? new ToldSink(sink, replicator.untold, replica.partition, hash) : sink
+    const isHeld = isCoherent && replicator.unacknowledged.isShownWhenTold
+    const shown = isHeld ? new ToldSink(sink, replicator.unacknowledged, replica.partition, hash) : sink
     const outcome = new Outcome(shown, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
     outcome.applied = false
     outcome.waitSequence = replica.lastSequence
@@ -593,7 +593,7 @@ export class Dispatcher {
     w.raw(keys.bytes, 0, keys.length)
     if (!waits) return
     const told = this.#isCoherent(op)
-      ? new ToldSink(sink, replicator.untold, replica.partition, undefined)
+      ? new ToldSink(sink, replicator.unacknowledged, replica.partition, undefined)
       : sink
     const outcome = new Outcome(told, requestId, op.opcode, begunMs + timeoutMs)
     outcome.applied = false

@@ -12,9 +12,12 @@ import { type ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import { writeEntryValue } from '../replication/primary/entry-result.ts'
-import type { Keeper, KeptAnswers } from '../replication/state/clients/near-cache-tracker.ts'
+import type { Keeper, NearCacheTracker } from '../replication/state/clients/near-cache-tracker.ts'
+import {
+  NEAR_LEASE_MS,
+  type UnacknowledgedChanges,
+} from '../replication/state/clients/unacknowledged-changes.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
-import { NEAR_LEASE_MS, type UntoldChanges } from '../replication/state/clients/unacknowledged-changes.ts'
 import { May } from '../security/access.ts'
 import { KEEPS_NOTHING, Status, writeKept, writeResult } from '../wire/results.ts'
 import type { CallerAccess } from './caller-access.ts'
@@ -23,8 +26,8 @@ export interface NearFeedPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
   readonly engine: Engine
-  readonly kept: KeptAnswers
-  readonly untold: UntoldChanges
+  readonly kept: NearCacheTracker
+  readonly unacknowledged: UnacknowledgedChanges
   /** What the client may see. Undefined: everything. */
   readonly access?: Pick<CallerAccess, 'roles' | 'keys'>
   /** Where the results of the stream are written. */
@@ -150,7 +153,7 @@ export class NearFeed implements Keeper {
       if (known >= this.#former.told) this.#former = undefined
     }
     this.#acknowledged = known
-    this.#ports.untold.told(this, known)
+    this.#ports.unacknowledged.told(this, known)
     if (item !== KEEPS_NOTHING || this.#isOver) return
     this.#isOver = true
     this.#leaseUntilMs = Number.NEGATIVE_INFINITY

@@ -15,8 +15,8 @@ import { onDemand, type Scheduler, type SleepingTimer } from '../kernel/schedule
 import { Effect, EffectKind, isRewrite, readEffect } from '../replication/log/effects.ts'
 import { LogReader } from '../replication/log/log-reader.ts'
 import type { Replicator } from '../replication/replicator.ts'
-import { NO_RECORD } from '../replication/state/replicas/backlog.ts'
 import { Outcome, type OutcomeSink } from '../replication/state/clients/outcome.ts'
+import { NO_RECORD } from '../replication/state/replicas/backlog.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { May } from '../security/access.ts'
 import { NameKind, type Operation } from '../wire/operations.ts'
@@ -294,7 +294,7 @@ export class Watches {
     const { bytes } = this.#record
     return parts.every(({ kind, keyStart, keyEnd }) => {
       const hash = kind === ChangeKind.cleared ? undefined : engine.hashKey(regionId, bytes, keyStart, keyEnd)
-      return replicator.untold.isTold(partition, hash)
+      return replicator.unacknowledged.isTold(partition, hash)
     })
   }
 

@@ -185,7 +185,7 @@ function wrongMember(parsed: unknown): string | undefined {
   const { process, key, op, input, output, call, outcome } = parsed
   const returned = parsed['return']
   if (!Number.isSafeInteger(process)) return 'process must be an integer'
-  if (typeof key !== 'string') return 'key must be a text'
+  if (typeof key !== 'string') return 'key must be a string'
   if (typeof op !== 'string' || !OPS.has(op)) return `op must be one of ${[...OPS].join(', ')}`
   if (!isObject(input)) return 'input must be an object'
   if (!isObject(output)) return 'output must be an object'

@@ -282,6 +282,6 @@ function readName(r: ByteReader): string {
 
 function readText(r: ByteReader, lettersMax: number): string {
   const text = r.text(lettersMax * BYTES_PER_LETTER)
-  check(text.length <= lettersMax, `a text of a job has ${text.length} letters`)
+  check(text.length <= lettersMax, `a string of a job has ${text.length} letters`)
   return text
 }

@@ -24,9 +24,9 @@ export const Opcode = {
   getEntry: 0x02,
   has: 0x03,
   ttl: 0x04,
-  /** Reads an entry, or gets the right to load it. Protocol version 2, as all that is marked so. */
+  /** Reads an entry, or gets the lease to load it. Protocol version 2, as all that is marked so. */
   fetch: 0x05,
-  /** Renews or ends the right to load an entry. Version 2. */
+  /** Renews or ends the lease to load an entry. Version 2. */
   lease: 0x06,
   set: 0x10,
   /** A set whose value was uploaded on a bulk stream. */
@@ -36,7 +36,7 @@ export const Opcode = {
   touch: 0x14,
   increment: 0x15,
   atomic: 0x16,
-  /** A set with a grace period, or with the right to load the entry. Version 2. */
+  /** A set with a grace period, or with the lease to load the entry. Version 2. */
   fill: 0x17,
   /** A fill whose value was uploaded on a bulk stream. Version 2. */
   fillUploaded: 0x18,
@@ -124,11 +124,11 @@ export const DurabilityCode = { region: 0, one: 1, quorum: 2, all: 3 } as const
 export const ConditionCode = { none: 0, absent: 1, present: 2, version: 3 } as const
 /** What FETCH does if there is no fresh entry, or even if there is. */
 export const FetchMode = {
-  /** Returns the fresh entry; otherwise grants the right to load it, or waits for whoever has it. */
+  /** Returns the fresh entry; otherwise grants the lease to load it, or waits for whoever has it. */
   load: 0,
-  /** As `load`, but grants the right although the entry is fresh. */
+  /** As `load`, but grants the lease although the entry is fresh. */
   reload: 1,
-  /** Grants the right if nobody has it, and never waits. */
+  /** Grants the lease if nobody has it, and never waits. */
   refresh: 2,
 } as const
 /** What the name of a subscription means. */
@@ -226,7 +226,7 @@ export class Operation {
   uploadId = 0
   /** Fill: how long the entry stays available as a stale one. Invalidate: at most; 0: not at all. */
   graceMs = 0
-  /** Fill, lease: the right to load the entry; 0: none. */
+  /** Fill, lease: the lease to load the entry; 0: none. */
   token = 0
   /**
    * Fetch: a FetchMode. Subscribe, watch: a NameKind. Count: 1 restarts the time to live. Rate limit: a LimitAlgorithm.

@@ -76,7 +76,7 @@ export const Status = {
   forgotten: 11,
   /** Not a result: a tag was invalidated in a partition. Payload: varint of the region, text. */
   invalidated: 12,
-  /** Lowest error status: 0x80 + the error's wire number. Payload: a text. */
+  /** Lowest error status: 0x80 + the error's wire number. Payload: a string. */
   error: 0x80,
 } as const
 

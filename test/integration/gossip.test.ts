@@ -74,7 +74,7 @@ describe('gossip between processes', () => {
     expect(seen.filter(({ verdict }) => verdict === 'dead' || verdict === 'declared-dead')).toEqual([])
   })
 
-  it('holds nobody for dead because of a process whose event loop stalls for two seconds', async () => {
+  it('declares nobody dead because of a process whose event loop stalls for two seconds', async () => {
     child('n1').send(2000)
     await sleep(6000)
     expect(seen.filter(({ verdict }) => verdict === 'dead')).toEqual([])

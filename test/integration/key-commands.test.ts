@@ -119,7 +119,7 @@ it.runIf(isFull)('a counter that is set stays a counter', async () => {
 it.runIf(isFull)('what would be stored as something else is refused', async () => {
   const words = await ringcache(['key', 'set', 'a', 'hello'])
   expect(words.code).toBe(1)
-  expect(words.stderr).toContain('a text needs --text')
+  expect(words.stderr).toContain('a string needs --text')
   const large = await ringcache(['key', 'set', 'a', '{"id":1234567890123456789}'])
   expect(large.code).toBe(1)
   expect(large.stderr).toContain('1234567890123456789')

@@ -93,7 +93,7 @@ it('a load may take its whole hardTimeout', async () => {
   expect(load).toHaveBeenCalledOnce()
 })
 
-it('with a short cacheTimeout, others wait, and one late renewal costs no right', async () => {
+it('with a short cacheTimeout, others wait, and one late renewal costs no lease', async () => {
   cluster.close()
   cluster = await createTestCluster({ network: { slowShare: 0 } })
   cache = await cluster.connect()

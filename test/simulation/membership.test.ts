@@ -104,7 +104,7 @@ describe('a hung process', () => {
     expect(cluster.node(1).gossip?.counters.deathsRefuted).toBe(1)
   })
 
-  it.each(SIZES)('for two seconds, one of %i, wrongs nobody and is held for dead by nobody', async (size) => {
+  it.each(SIZES)('for two seconds, one of %i, wrongs nobody and is declared dead by nobody', async (size) => {
     for (let seed = 1; seed <= 6; seed++) {
       const cluster = await GossipCluster.started(size, seed)
       const stalled = cluster.node(1)

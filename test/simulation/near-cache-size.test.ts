@@ -6,7 +6,7 @@ let cluster: TestCluster
 afterEach(() => cluster.close())
 
 it.each([
-  ['a text of ASCII', 'x'.repeat(30_000), 3],
+  ['a string of ASCII', 'x'.repeat(30_000), 3],
   ['another text', '€'.repeat(20_000), 2],
   ['an object', { text: 'x'.repeat(30_000) }, 1],
 ])('a near cache counts %s by its size in memory, however well it compresses', async (_, value, kept) => {

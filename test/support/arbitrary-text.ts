@@ -6,7 +6,7 @@ const utf8 = new TextEncoder()
 /** The longest grapheme that fast-check draws: three characters outside the basic plane. */
 const GRAPHEME_BYTES_MAX = 12
 
-/** A text of at most `maxBytes` bytes in UTF-8. */
+/** A string of at most `maxBytes` bytes in UTF-8. */
 export function textOfBytes(maxBytes: number, minLength = 0): fc.Arbitrary<string> {
   const maxLength = Math.max(minLength, Math.floor(maxBytes / 4))
   const text = fc.string({ unit: 'grapheme', minLength, maxLength })

@@ -13,7 +13,7 @@ import { Status } from '../../src/wire/results.ts'
 import { type RawClient, type RawResult, target } from './raw-client.ts'
 
 /** Asks for an entry. @returns the token, if this client may load it */
-export async function fetchRight(client: RawClient, key: string): Promise<number | undefined> {
+export async function fetchLease(client: RawClient, key: string): Promise<number | undefined> {
   const { status, reader } = await client.request((w) => {
     writeOperationStart(w, Opcode.fetch, ReadCode.primary << 2, 100)
     target(w, key, 0)
@@ -23,8 +23,8 @@ export async function fetchRight(client: RawClient, key: string): Promise<number
   return status === Status.granted ? reader.varint() : undefined
 }
 
-/** @returns whether the client still has the right */
-export async function renewRight(client: RawClient, key: string, token: number): Promise<boolean> {
+/** @returns whether the client still has the lease */
+export async function renewFillLease(client: RawClient, key: string, token: number): Promise<boolean> {
   const { status } = await client.request((w) => {
     writeOperationStart(w, Opcode.lease, 0, 0)
     target(w, key, 0)

@@ -294,7 +294,7 @@ export class RequestMaker {
     for (const tag of TAGS) this.#w.blob(tag)
   }
 
-  /** The right to load an entry: none, or perhaps one that was granted in epoch 1. */
+  /** The lease to load an entry: none, or perhaps one that was granted in epoch 1. */
   #token(): number {
     return uniform(this.#random) < 0.5 ? 0 : 2 ** 28 + integerBetween(this.#random, 1, 50)
   }

@@ -23,7 +23,7 @@ export function folderError(what: string, error: unknown): CacheError {
     case 'EROFS':
       return new CacheError(
         'PERMISSION_DENIED',
-        `${failed}: it can't be written or read by this user; give it the right to, or name another folder`,
+        `${failed}: it can't be written or read by this user; grant the permission, or name another folder`,
         cause,
       )
     case 'ENOTDIR':

@@ -76,7 +76,7 @@ export class AdminChannel {
     this.#client.close()
   }
 
-  /** Why there was no safe connection. grpc-js reports such a failure as a text. */
+  /** Why there was no safe connection. grpc-js reports such a failure as a string. */
   #unsafe(error: ServiceError | null): CacheError | undefined {
     return error?.code === Status.UNAVAILABLE ? this.#credentials?.failure : undefined
   }

@@ -170,7 +170,7 @@ function claimAt(claims: unknown, path: readonly string[]): unknown {
   return undefined
 }
 
-/** A list, or a text with spaces between the roles, as in the claim `scope` (RFC 8693). */
+/** A list, or a string with spaces between the roles, as in the claim `scope` (RFC 8693). */
 function rolesOf(claim: unknown): string[] {
   const roles: unknown[] = typeof claim === 'string' ? claim.split(' ') : Array.isArray(claim) ? claim : []
   return roles

@@ -21,7 +21,7 @@ export function openError(error: unknown, { what, folder, option, ifDamaged }: P
     )
   if (codes.some((code) => ['EACCES', 'EPERM', 'EROFS'].includes(code)))
     return invalid(
-      `the ${what} ${folder} can't be written: give its user the right to, or name another (${option})`,
+      `the ${what} ${folder} can't be written: give its user write permission, or name another (${option})`,
     )
   if (codes.some((code) => ['ENOTDIR', 'EEXIST'].includes(code)))
     return invalid(`the ${what} ${folder} is no folder: name another (${option})`)

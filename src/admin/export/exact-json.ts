@@ -7,12 +7,12 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 
-/** What becomes of integers beyond 2^53: an error, a BigInt, or a text. */
+/** What becomes of integers beyond 2^53: an error, a BigInt, or a string. */
 export type LargeIntegers = 'refuse' | 'bigint' | 'text'
 
 export interface ParsedJson {
   readonly value: unknown
-  /** Whether a number was replaced by `{"$bigint":"…"}` or by a text. */
+  /** Whether a number was replaced by `{"$bigint":"…"}` or by a string. */
   readonly isConverted: boolean
 }
 
@@ -66,8 +66,8 @@ function convert(text: string, largeIntegers: LargeIntegers, remedy: string): st
 function changed(token: string, at: number, remedy: string): CacheError {
   const shown = token.length > 40 ? `${token.slice(0, 40)}…` : token
   const reason = INTEGER.test(token)
-    ? `is beyond 2^53, where a number loses digits: write {"$bigint":"${shown}"}, or a text in quotes${remedy}`
-    : 'does not fit a number of 64 bits: write a text in quotes'
+    ? `is beyond 2^53, where a number loses digits: write {"$bigint":"${shown}"}, or a string in quotes${remedy}`
+    : 'does not fit a number of 64 bits: write a string in quotes'
   return new CacheError('SERIALIZATION', `column ${at + 1}: ${shown} ${reason}`)
 }
 

@@ -19,7 +19,7 @@ export interface TextLine {
 /**
  * Yields all lines that are not empty. At most one line and one chunk are in memory.
  * @param source for messages
- * @throws CacheError SERIALIZATION when the source is no text at all
+ * @throws CacheError SERIALIZATION when the source is not a string at all
  */
 export async function* readLines(
   chunks: AsyncIterable<Uint8Array>,

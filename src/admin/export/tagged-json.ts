@@ -163,7 +163,8 @@ function readTagged(tag: string, content: unknown, depth: number): unknown {
       return Number(special)
     }
     case '$bigint':
-      if (typeof content !== 'string' || !/^-?\d+$/.test(content)) throw wrong('$bigint is a text of digits')
+      if (typeof content !== 'string' || !/^-?\d+$/.test(content))
+        throw wrong('$bigint is a string of digits')
       return BigInt(content)
     case '$date':
       return new Date(content === null ? Number.NaN : parseTimeMs(content, '$date'))

@@ -1,5 +1,5 @@
 /**
- * Parses durations and sizes of the command line as cluster.yaml and the client do: a text with a unit (`30s`, `64mb`),
+ * Parses durations and sizes of the command line as cluster.yaml and the client do: a string with a unit (`30s`, `64mb`),
  * or a bare number of milliseconds or bytes. The text functions write them in the same form.
  */
 

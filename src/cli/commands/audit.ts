@@ -13,13 +13,13 @@ import { isOfKind } from '../../observability/event-log.ts'
 import { AUDIT_ACTIONS } from '../../security/audit-actions.ts'
 import { type AuditRecord, parseLine } from '../../security/audit-chain.ts'
 import { AuditCheck, type AuditFinding, type AuditVerdict } from '../../security/audit-check.ts'
-import { EXIT } from '../exit-codes.ts'
 import { listed } from '../arguments/listed.ts'
-import { print, report } from '../terminal/output.ts'
 import { duration } from '../arguments/quantities.ts'
+import { wholeNumber } from '../arguments/whole-number.ts'
+import { EXIT } from '../exit-codes.ts'
+import { print, report } from '../terminal/output.ts'
 import { shownText } from '../terminal/shown-text.ts'
 import { table } from '../terminal/table.ts'
-import { wholeNumber } from '../arguments/whole-number.ts'
 
 interface AuditOptions {
   readonly config: string

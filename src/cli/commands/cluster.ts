@@ -3,10 +3,10 @@
 import { Command } from 'commander'
 import type { RebalanceAction, RebalanceReply } from '../../wire/admin.ts'
 import { pause, type SharedOptions, withCluster, withSharedOptions } from '../connection/connection.ts'
-import { clusterEventsCommand } from './events.ts'
 import { EXIT } from '../exit-codes.ts'
 import { print, progressText, report } from '../terminal/output.ts'
 import { namedValues, table } from '../terminal/table.ts'
+import { clusterEventsCommand } from './events.ts'
 
 const WAIT_MS = 500
 

@@ -7,13 +7,13 @@ import { CacheError } from '../../kernel/errors.ts'
 import { EVENT_KINDS } from '../../observability/event-kinds.ts'
 import { isOfKind } from '../../observability/event-log.ts'
 import type { EventMessage } from '../../wire/admin-observability.ts'
+import { listed } from '../arguments/listed.ts'
+import { duration } from '../arguments/quantities.ts'
+import { wholeNumber } from '../arguments/whole-number.ts'
 import { pause, type SharedOptions, withEveryNode, withSharedOptions } from '../connection/connection.ts'
 import { EXIT } from '../exit-codes.ts'
-import { listed } from '../arguments/listed.ts'
 import { print, report, silenceText } from '../terminal/output.ts'
-import { duration } from '../arguments/quantities.ts'
 import { shownJson, shownLine } from '../terminal/shown-text.ts'
-import { wholeNumber } from '../arguments/whole-number.ts'
 
 const POLL_MS = 1000
 /** The list of nodes is refreshed after this many polls. */

@@ -4,10 +4,10 @@ import { Command, InvalidArgumentError } from 'commander'
 import { fencingToken, type ListedLock } from '../../wire/locks.ts'
 import { withCache } from '../connection/cache-access.ts'
 import { EXIT } from '../exit-codes.ts'
-import { type KeyOptions, timeoutOf, withKeyOptions } from './key/key-options.ts'
 import { durationText, print, report } from '../terminal/output.ts'
 import { shownText } from '../terminal/shown-text.ts'
 import { table } from '../terminal/table.ts'
+import { type KeyOptions, timeoutOf, withKeyOptions } from './key/key-options.ts'
 
 interface BreakOptions extends KeyOptions {
   readonly token?: bigint

@@ -6,10 +6,10 @@ import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { Message } from '../../client/messages/subscription.ts'
 import { withCache } from '../connection/cache-access.ts'
 import { EXIT } from '../exit-codes.ts'
-import { type KeyOptions, timeoutOf, withKeyOptions } from './key/key-options.ts'
-import { readStdin, STDIN, typedValue } from './key/typed-value.ts'
 import { print, report } from '../terminal/output.ts'
 import { shownJson, shownText } from '../terminal/shown-text.ts'
+import { type KeyOptions, timeoutOf, withKeyOptions } from './key/key-options.ts'
+import { readStdin, STDIN, typedValue } from './key/typed-value.ts'
 
 interface PublishOptions extends KeyOptions {
   readonly text?: boolean
@@ -31,7 +31,7 @@ function publishCommand(): Command {
     .description('Send a message to those who have subscribed to the channel.')
     .argument('<channel>')
     .argument('<message>', `JSON, such as 12, '"text"' or '{"name":"Ada"}'; ${STDIN} reads stdin`)
-    .option('--text', 'the message is a text, not JSON')
+    .option('--text', 'the message is a string, not JSON')
     .action(async (channel: string, given: string, options: PublishOptions) => {
       const text = given === STDIN ? await readStdin() : given
       const value = new ReadableValues().read({ value: options.text === true ? text : typedValue(text) })

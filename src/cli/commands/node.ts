@@ -4,8 +4,8 @@ import { Command } from 'commander'
 import type { AdminApi, NodeReply } from '../../wire/admin.ts'
 import { pause, type SharedOptions, withCluster, withSharedOptions } from '../connection/connection.ts'
 import { print, progressText, report } from '../terminal/output.ts'
-import { nodeTable } from './status.ts'
 import { namedValues } from '../terminal/table.ts'
+import { nodeTable } from './status.ts'
 
 const WAIT_MS = 500
 

@@ -4,11 +4,16 @@ import { Command, InvalidArgumentError } from 'commander'
 import { type RegionContents, regionContents } from '../../admin/region-contents.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { NodeViewMessage, RegionMessage, RegionSettingsMessage } from '../../wire/admin.ts'
-import { countedStats, withCache } from '../connection/cache-access.ts'
-import { confirm } from '../terminal/confirmation.ts'
-import { type SharedOptions, withCluster, withEveryNode, withSharedOptions } from '../connection/connection.ts'
-import { entriesText, print, report, silenceText } from '../terminal/output.ts'
 import { roundedSize, size, timeToLive, typedDuration, typedSize } from '../arguments/quantities.ts'
+import { countedStats, withCache } from '../connection/cache-access.ts'
+import {
+  type SharedOptions,
+  withCluster,
+  withEveryNode,
+  withSharedOptions,
+} from '../connection/connection.ts'
+import { confirm } from '../terminal/confirmation.ts'
+import { entriesText, print, report, silenceText } from '../terminal/output.ts'
 import { type Column, table } from '../terminal/table.ts'
 
 /** Time limit for clearing one partition, retries included. */

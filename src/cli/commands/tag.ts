@@ -2,11 +2,11 @@
 
 import { Command } from 'commander'
 import { CacheError } from '../../kernel/errors.ts'
+import { duration } from '../arguments/quantities.ts'
 import { withCache } from '../connection/cache-access.ts'
 import { withSharedOptions } from '../connection/connection.ts'
-import { type KeyOptions, timeoutOf } from './key/key-options.ts'
 import { print } from '../terminal/output.ts'
-import { duration } from '../arguments/quantities.ts'
+import { type KeyOptions, timeoutOf } from './key/key-options.ts'
 
 interface InvalidateOptions extends KeyOptions {
   readonly stale?: boolean

@@ -13,7 +13,7 @@ const WIDE =
 const COMBINING = /^[\p{Mn}\p{Me}]$/u
 
 /**
- * A key or name as it is, or as a JSON string if it has hidden characters or could be taken for something else. A text
+ * A key or name as it is, or as a JSON string if it has hidden characters or could be taken for something else. A string
  * that begins with a quote is always such a string.
  */
 export function shownText(text: string): string {

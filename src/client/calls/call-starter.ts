@@ -2,14 +2,14 @@
 
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { CallOptionsCheck, type Method } from '../options/call-options.ts'
 import type { ClientCore } from '../client-core.ts'
+import { CallOptionsCheck, type Method } from '../options/call-options.ts'
 import { type CallOptions, parseTimeoutMs } from '../options/client-options.ts'
-import { checkSignal } from './signals.ts'
 import { watchSignal } from './call.ts'
 import { errorOfCall, withStackAbove } from './call-error.ts'
 import type { Call } from './pending.ts'
 import type { Pace } from './portions.ts'
+import { checkSignal } from './signals.ts'
 
 /** A call that can be submitted and awaited. */
 export interface Startable<T> extends Call {

@@ -5,9 +5,9 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
 import type { Router } from '../connection/router.ts'
 import type { TurnClock } from '../connection/turn-clock.ts'
-import type { Signals } from './signals.ts'
 import { errorOfCall, rejectWithCallers, withStackAbove } from './call-error.ts'
 import type { Call, Link } from './pending.ts'
+import type { Signals } from './signals.ts'
 
 export interface CallServices {
   readonly router: Router
@@ -19,7 +19,7 @@ export interface CallServices {
 }
 
 /** The time limit of a call. */
-export interface CallBudget {
+export interface Deadline {
   /** Monotonic milliseconds. */
   readonly deadlineMs: number
   /** The timeout sent with the operation. 0: none, the one from HELLO applies. */

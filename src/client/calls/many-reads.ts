@@ -9,7 +9,7 @@ import { Opcode, type Operation } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { MISS, type NearCache } from '../near/near-cache.ts'
 import { NearRead } from '../near/near-read.ts'
-import { type CallBudget, type CallServices, OneCall } from './call.ts'
+import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Call, Link } from './pending.ts'
 import { expectStatus, LargeRead, readValue, writeRead, writeTaggedRead } from './read-call.ts'
 import type { RegionHandle, Target } from './target.ts'
@@ -41,7 +41,7 @@ export class ManyReads extends OneCall<unknown[]> implements Call {
     keys: readonly string[],
     readKind: number,
     flags: number,
-    budget: CallBudget,
+    budget: Deadline,
     tags: Uint8Array | undefined,
     near?: NearCache,
     stalenessMs?: number,

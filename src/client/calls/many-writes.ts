@@ -5,7 +5,7 @@ import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import { LateValue } from '../codecs/late-value.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
-import { type CallBudget, type CallServices, OneCall } from './call.ts'
+import { type CallServices, type Deadline, OneCall } from './call.ts'
 import { type Mutation, writeMutation } from './mutation.ts'
 import type { OperationIds } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
@@ -42,7 +42,7 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
     services: CallServices,
     region: RegionHandle,
     items: readonly ManyWritesItem[],
-    budget: CallBudget,
+    budget: Deadline,
   ) {
     super(budget.deadlineMs, undefined)
     this.#services = services

@@ -85,7 +85,7 @@ export class Mutation {
   copy: PooledCopy | undefined
   /** Fill: how long the entry stays available as a stale one. */
   graceMs = 0
-  /** Fill: the right to load the entry; 0: none. */
+  /** Fill: the lease to load the entry; 0: none. */
   token = 0
   by = 0
   initial = 0
@@ -156,7 +156,7 @@ export class Mutation {
 
 /**
  * @param copies the pool that large values are copied into
- * @param token the right to load the entry; 0: none
+ * @param token the lease to load the entry; 0: none
  * @throws CacheError when the value or an option is invalid
  */
 export function setMutation(
@@ -190,7 +190,7 @@ export function setMutation(
   return mutation
 }
 
-/** The end of a load that found nothing. @param token the right to load the entry */
+/** The end of a load that found nothing. @param token the lease to load the entry */
 export function notFoundMutation(
   token: number,
   tags: Uint8Array | undefined,

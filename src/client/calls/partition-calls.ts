@@ -4,7 +4,7 @@ import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { Flag, Opcode, writeOperationId, writeOperationStart } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { type CallBudget, OneCall } from './call.ts'
+import { type Deadline, OneCall } from './call.ts'
 import type { OperationIds } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
 import { LOADING_VERSION, needVersion } from './protocol-version.ts'
@@ -44,7 +44,7 @@ export class ScanCall extends OneCall<ScanPage> implements Call {
     bytesMax: number,
     pattern: Uint8Array,
     readKind: number,
-    budget: CallBudget,
+    budget: Deadline,
     operation: string,
     thorough?: { readonly versionMin: number },
   ) {
@@ -105,7 +105,7 @@ abstract class PartitionWrite<T> extends OneCall<T> implements Call {
   #counter = 0
   #ids: OperationIds | undefined
 
-  constructor(region: RegionHandle, partition: number, budget: CallBudget) {
+  constructor(region: RegionHandle, partition: number, budget: Deadline) {
     super(budget.deadlineMs, undefined)
     this.#region = region
     this.#partition = partition
@@ -155,7 +155,7 @@ export class ClearCall extends PartitionWrite<number> {
   protected readonly head: readonly [Opcode, number]
   readonly #prefix: Uint8Array
 
-  constructor(region: RegionHandle, partition: number, durability: number, budget: CallBudget) {
+  constructor(region: RegionHandle, partition: number, durability: number, budget: Deadline) {
     super(region, partition, budget)
     this.head = [Opcode.clear, durability << 2]
     this.#prefix = region.prefixBytes
@@ -181,13 +181,7 @@ export class InvalidateCall extends PartitionWrite<void> {
    * @param tags encoded
    * @param graceMs how long the entries stay available as stale ones at most
    */
-  constructor(
-    region: RegionHandle,
-    partition: number,
-    tags: Uint8Array,
-    graceMs: number,
-    budget: CallBudget,
-  ) {
+  constructor(region: RegionHandle, partition: number, tags: Uint8Array, graceMs: number, budget: Deadline) {
     super(region, partition, budget)
     this.#tags = tags
     this.#graceMs = graceMs
@@ -216,7 +210,7 @@ export class StatsCall extends OneCall<string> implements Call {
   readonly #region: RegionHandle
   readonly #timeoutMs: number
 
-  constructor(region: RegionHandle, link: Link, budget: CallBudget) {
+  constructor(region: RegionHandle, link: Link, budget: Deadline) {
     super(budget.deadlineMs, link)
     this.#region = region
     this.#timeoutMs = budget.timeoutMs

@@ -3,7 +3,7 @@
 import { CacheError } from '../../kernel/errors.ts'
 import type { Link } from './pending.ts'
 
-/** From this version on there are rights to load entries, grace periods and invalidated tags. */
+/** From this version on there are leases to load entries, grace periods and invalidated tags. */
 export const LOADING_VERSION: number = 2
 /** From this version on nodes tell clients of changed entries, and pass on messages. */
 export const TELLING_VERSION: number = 4

@@ -11,9 +11,9 @@ import { Flag, Opcode, type Operation, writeOperationStart, writeTarget } from '
 import { Status } from '../../wire/results.ts'
 import { LateValue } from '../codecs/late-value.ts'
 import type { BulkCall } from '../connection/bulk.ts'
-import { type EntryHead, makeEntry, readEntryHead } from '../operations/entry.ts'
 import type { NearRead } from '../near/near-read.ts'
-import { type CallBudget, type CallServices, OneCall } from './call.ts'
+import { type EntryHead, makeEntry, readEntryHead } from '../operations/entry.ts'
+import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Call, Link } from './pending.ts'
 import { LOADING_VERSION, needVersion } from './protocol-version.ts'
 import type { RegionHandle, Target } from './target.ts'
@@ -56,7 +56,7 @@ export class ReadCall extends OneCall<unknown> implements Call, ValueReceiver {
     opcode: ReadOpcode,
     readKind: number,
     flags: number,
-    budget: CallBudget,
+    budget: Deadline,
     link: Link | undefined,
     tags?: Uint8Array,
     near?: NearRead,
@@ -148,7 +148,7 @@ export class ReadCall extends OneCall<unknown> implements Call, ValueReceiver {
   }
 }
 
-export interface LargeReadOptions extends CallBudget {
+export interface LargeReadOptions extends Deadline {
   readonly readKind: number
   readonly link: Link | undefined
   readonly tags?: Uint8Array | undefined

@@ -4,7 +4,7 @@ import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { type Opcode, writeOperationStart } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { type CoveredPartition, readCovered, writeAsked } from '../../wire/searches.ts'
-import { type CallBudget, OneCall } from './call.ts'
+import { type Deadline, OneCall } from './call.ts'
 import type { Call, Link } from './pending.ts'
 import { needVersion, SEARCH_VERSION } from './protocol-version.ts'
 import { expectStatus } from './read-call.ts'
@@ -35,7 +35,7 @@ export class SearchCall extends OneCall<readonly CoveredPartition[]> implements 
     region: RegionHandle,
     partitions: readonly number[],
     search: SearchOperation,
-    budget: CallBudget,
+    budget: Deadline,
   ) {
     super(budget.deadlineMs, undefined)
     this.operation = search.method

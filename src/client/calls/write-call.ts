@@ -10,11 +10,11 @@ import { Codec, Flag, Opcode, ReadCode } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { LateValue } from '../codecs/late-value.ts'
 import type { PooledCopy } from '../connection/copy-pool.ts'
-import { type Entry, makeEntry, readEntryHead, readVersion } from '../operations/entry.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
+import { type Entry, makeEntry, readEntryHead, readVersion } from '../operations/entry.ts'
 import { type Answer, readCount, readFound, readVerdict } from './answer.ts'
-import { type CallBudget, type CallServices, OneCall } from './call.ts'
+import { type CallServices, type Deadline, OneCall } from './call.ts'
 import { type Mutation, writeMutation } from './mutation.ts'
 import type { OperationIds } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
@@ -70,7 +70,7 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
     region: RegionHandle,
     key: string,
     mutation: Mutation,
-    budget: CallBudget,
+    budget: Deadline,
     operation: string,
     showsCurrent = true,
   ) {
@@ -196,7 +196,7 @@ export function readOutcome(
 ): WriteOutcome | CacheError {
   switch (mutation.opcode) {
     case Opcode.fill:
-      // Whoever loaded the entry no longer had the right to store it.
+      // Whoever loaded the entry no longer had the lease to store it.
       if (status === Status.absent && mutation.token > 0) return false
       return readStored(mutation, status, r, services, region, key)
     case Opcode.set:

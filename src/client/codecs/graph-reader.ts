@@ -142,7 +142,7 @@ function makeEmpty(node: Node, table: readonly unknown[]): unknown {
   }
 }
 
-/** A text member: the string itself, or a reference to a text node. */
+/** A string member: the string itself, or a reference to a string node. */
 function textOf(member: unknown, table: readonly unknown[]): string {
   if (typeof member === 'string') return member
   const node: unknown = Array.isArray(member) ? table[Number(member[0])] : undefined

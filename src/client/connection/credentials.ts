@@ -203,7 +203,7 @@ export class Credentials {
 
 /** @throws TypeError if it can't be a token. The message does not show it */
 export function checkToken(token: unknown, what: string): asserts token is string {
-  if (typeof token !== 'string' || token === '') throw new TypeError(`${what} is no text`)
+  if (typeof token !== 'string' || token === '') throw new TypeError(`${what} is not a string`)
   if (!/^[\x21-\x7e]+$/.test(token))
     throw new TypeError(`${what} has spaces or other characters that tokens never have`)
   if (token.length > TOKEN_BYTES_MAX) throw new TypeError(`${what} is longer than ${TOKEN_BYTES_MAX} bytes`)

@@ -16,7 +16,7 @@ export class Breaker {
   readonly #clock: Pick<Clock, 'monotonicMs'>
   readonly #settings: BreakerSettings | undefined
   #failures = 0
-  #closedUntilMs = 0
+  #openUntilMs = 0
   #lastError: unknown
 
   /** @param settings without them it never opens */
@@ -33,14 +33,14 @@ export class Breaker {
     }
     if (this.#failures < failures) return
     const nowMs = this.#clock.monotonicMs()
-    if (nowMs < this.#closedUntilMs)
+    if (nowMs < this.#openUntilMs)
       throw new CacheError(
         'UNAVAILABLE',
-        `the last ${this.#failures} loads failed, so loaders are not called for ${Math.ceil(this.#closedUntilMs - nowMs)} ms (circuitBreaker)`,
+        `the last ${this.#failures} loads failed, so loaders are not called for ${Math.ceil(this.#openUntilMs - nowMs)} ms (circuitBreaker)`,
         { cause: this.#lastError },
       )
     // This load tries; the others wait for another period.
-    this.#closedUntilMs = nowMs + retryAfterMs
+    this.#openUntilMs = nowMs + retryAfterMs
   }
 
   succeeded(): void {
@@ -51,6 +51,6 @@ export class Breaker {
     this.#failures++
     this.#lastError = error
     if (this.#settings !== undefined && this.#failures >= this.#settings.failures)
-      this.#closedUntilMs = this.#clock.monotonicMs() + this.#settings.retryAfterMs
+      this.#openUntilMs = this.#clock.monotonicMs() + this.#settings.retryAfterMs
   }
 }

@@ -1,5 +1,5 @@
 /**
- * FETCH: returns an entry, or grants this client the right to load it.
+ * FETCH: returns an entry, or grants this client the lease to load it.
  *
  * While another client loads the entry, the node answers when that ends, or when half of the call's time is over. So a
  * call without any answer means that the node can't be reached, however long the load takes.
@@ -22,15 +22,15 @@ import { LOADING_VERSION, needVersion } from '../calls/protocol-version.ts'
 import { expectStatus, LargeRead, readValue, type ValueReceiver } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 import { readShownEntry, SHOWN_IS_LARGE } from '../calls/write-call.ts'
-import type { Entry } from '../operations/entry.ts'
 import type { NearRead } from '../near/near-read.ts'
+import type { Entry } from '../operations/entry.ts'
 
 export interface Fetched {
   /** `again`: whoever loaded the entry has finished or given up, or still loads it. */
   readonly kind: 'fresh' | 'granted' | 'stale' | 'again'
   /** The fresh entry, or a stale one that may be used meanwhile. */
   readonly entry: Entry<unknown> | undefined
-  /** The right to load the entry. 0: none. */
+  /** The lease to load the entry. 0: none. */
   readonly token: number
 }
 
@@ -120,7 +120,7 @@ export class FetchCall extends OneCall<Fetched> implements Call, ValueReceiver {
   }
 
   override reject(slot: number, error: CacheError): void {
-    // The right to load is worth more than the stale entry.
+    // The lease to load is worth more than the stale entry.
     const { kind, token } = this.#found
     if (kind === 'granted') this.resolve({ kind, token, entry: undefined })
     else super.reject(slot, error)

@@ -1,5 +1,5 @@
 /**
- * `getOrSet` of one key. The key's primary gives one client of the whole cluster the right to load a missing entry; the
+ * `getOrSet` of one key. The key's primary gives one client of the whole cluster the lease to load a missing entry; the
  * others wait for its value, or get the stale one (docs/internals/replication.md, "Loading").
  *
  * - Nobody joins a load of another caller without asking the primary, because the entry may have been deleted since that
@@ -12,9 +12,9 @@
 import { CacheError, type ErrorCode, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
 import { FetchMode } from '../../wire/operations.ts'
-import { type Entry, makeEntry } from '../operations/entry.ts'
 import { MISS, type NearCache } from '../near/near-cache.ts'
 import { NearRead } from '../near/near-read.ts'
+import { type Entry, makeEntry } from '../operations/entry.ts'
 import { parseGraceMs } from '../options/client-options.ts'
 import { FetchCall, type Fetched } from './fetch-call.ts'
 import { LeaseCall } from './lease-call.ts'
@@ -36,7 +36,7 @@ const CALLERS_FAULT: ReadonlySet<ErrorCode> = new Set([
 ] as const)
 /** Pause before asking again when a node had no room to let the call wait. */
 const PAUSE_MS = 25
-/** Pause before asking again for the right to refresh an entry. */
+/** Pause before asking again for the lease to refresh an entry. */
 const REFRESH_PAUSE_MS = 100
 
 /** A load of this process that others may wait for. */
@@ -49,13 +49,13 @@ interface Joinable {
 
 export class GetOrSet {
   readonly #services: LoadServices
-  /** Loads of this process with the right to store, and for a while those that stored nothing. */
+  /** Loads of this process with the lease to store, and for a while those that stored nothing. */
   readonly #runs = new KeyMap<Joinable>()
   /** Loads without the cluster. */
   readonly #alone = new KeyMap<Joinable>()
   /** Until when the stale entry is used after a failed load. */
   readonly #backoffMs = new KeyMap<number>()
-  /** Until when the right to refresh an entry is not asked for again. */
+  /** Until when the lease to refresh an entry is not asked for again. */
   readonly #refreshMs = new KeyMap<number>()
 
   constructor(services: LoadServices) {
@@ -93,7 +93,7 @@ export class GetOrSet {
     return value
   }
 
-  /** The last load failed: uses what there is, and leaves the right to load to others. */
+  /** The last load failed: uses what there is, and leaves the lease to load to others. */
   async #inBackoff(call: LoadCall, startMs: number): Promise<unknown> {
     const { region, key, settings } = call
     const { core } = this.#services
@@ -102,7 +102,7 @@ export class GetOrSet {
       return this.#goOn(call, startMs, answer)
     const release = new LeaseCall(region, key, answer.token, true, core.clock.nowMs() + settings.cacheMs)
     core.router.submit(release, 0)
-    // Without it the right ends by itself.
+    // Without it the lease ends by itself.
     release.promise.catch(() => {})
     return answer.entry.value
   }
@@ -123,7 +123,7 @@ export class GetOrSet {
     const { region, key, settings } = call
     const { clock, scheduler, random } = this.#services
     const limitMs = startMs + settings.timeoutMs + settings.hardMs
-    const waitLimitMs = startMs + settings.timeoutMs + settings.rightMs
+    const waitLimitMs = startMs + settings.timeoutMs + settings.leaseMs
     let mode = settings.options.fresh === true ? FetchMode.reload : FetchMode.load
     let answer = first
     for (let askedMs = startMs; ; ) {
@@ -134,7 +134,7 @@ export class GetOrSet {
         // The value is of another serializer: a new one replaces it.
         mode = FetchMode.reload
       } else if (answer.kind === 'granted') {
-        return this.#loadWithRight(call, answer, limitMs)
+        return this.#loadWithLease(call, answer, limitMs)
       } else if (answer.entry !== undefined) {
         if (answer.kind === 'fresh') this.#refreshIfDue(call, answer.entry)
         // Its own load would store the stale value as a new one.
@@ -181,12 +181,12 @@ export class GetOrSet {
 
   #fetch({ region, key, settings }: LoadCall, mode: number, timeoutMs: number): Promise<Fetched> {
     const { core } = this.#services
-    const { rightMs, acceptsStale } = settings
+    const { leaseMs, acceptsStale } = settings
     const request = {
       key,
       mode: mode as typeof FetchMode.load,
       acceptsStale,
-      loadMs: rightMs,
+      loadMs: leaseMs,
       deadlineMs: core.clock.nowMs() + timeoutMs,
       timeoutMs,
     }
@@ -198,7 +198,7 @@ export class GetOrSet {
     return call.promise
   }
 
-  async #loadWithRight(call: LoadCall, { token, entry }: Fetched, limitMs: number): Promise<unknown> {
+  async #loadWithLease(call: LoadCall, { token, entry }: Fetched, limitMs: number): Promise<unknown> {
     const { settings } = call
     // The loader gets the entry, too.
     const stale =
@@ -241,8 +241,8 @@ export class GetOrSet {
   }
 
   #joinable({ settings }: LoadCall, { end }: LoadRun): Joinable {
-    // A load that ends with its `hardTimeout` still has to give up its right.
-    const untilMs = this.#services.clock.monotonicMs() + settings.rightMs + settings.cacheMs / 2
+    // A load that ends with its `hardTimeout` still has to give up its lease.
+    const untilMs = this.#services.clock.monotonicMs() + settings.leaseMs + settings.cacheMs / 2
     return { end, untilMs, endMs: Number.POSITIVE_INFINITY }
   }
 

@@ -1,4 +1,4 @@
-/** LEASE: renews the right to load an entry, or ends it. Resolves to whether the client had it. */
+/** LEASE: renews the lease to load an entry, or ends it. Resolves to whether the client had it. */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { Flag, Opcode, ReadCode, writeOperationStart, writeTarget } from '../../wire/operations.ts'

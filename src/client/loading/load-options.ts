@@ -61,7 +61,7 @@ export interface WrapOptions<A extends readonly unknown[], T> extends GetOrSetOp
   readonly key: string | ((...args: A) => string)
 }
 
-/** How long one client may have the right to load an entry, unless it has a `hardTimeout`. */
+/** How long one client may have the lease to load an entry, unless it has a `hardTimeout`. */
 const LOAD_MAX_MS = 30_000
 /** The time to live where neither call, client nor region names one. */
 export const LOADED_TTL_MS = 30_000
@@ -72,8 +72,8 @@ export interface LoadSettings {
   readonly softMs: number
   /** Infinity: no limit. */
   readonly hardMs: number
-  /** How long the right to load lasts at most. */
-  readonly rightMs: number
+  /** How long the lease to load lasts at most. */
+  readonly leaseMs: number
   readonly cacheMs: number
   readonly backoffMs: number
   /** Whether a stale entry may be returned. */
@@ -105,7 +105,7 @@ function settingsOf(given: GetOrSetOptions, timeoutMs: number): LoadSettings {
     timeoutMs,
     softMs: positiveMs(given.softTimeout, 'softTimeout', 500),
     hardMs,
-    rightMs: Number.isFinite(hardMs) ? Math.ceil(hardMs) : LOAD_MAX_MS,
+    leaseMs: Number.isFinite(hardMs) ? Math.ceil(hardMs) : LOAD_MAX_MS,
     cacheMs: Math.min(timeoutMs, positiveMs(given.cacheTimeout, 'cacheTimeout', 1000)),
     backoffMs: positiveMs(given.graceBackoff, 'graceBackoff', 10_000),
     acceptsStale: given.fresh !== true && given.grace !== undefined && parseGraceMs(given.grace) > 0,

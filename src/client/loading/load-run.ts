@@ -1,6 +1,6 @@
 /**
  * One run of a loader: gives it its context, ends it after `hardTimeout`, and stores
- * what it returns if this client has the right to do so.
+ * what it returns if this client has the lease to do so.
  */
 
 import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
@@ -24,7 +24,7 @@ import {
 } from './load-options.ts'
 import type { LoadServices } from './load-services.ts'
 
-/** Others may take the right of a holder that is silent for 2 s. */
+/** Others may take the lease of a holder that is silent for 2 s. */
 const RENEW_MS = 500
 /** Returned by a loader that wants nothing stored. */
 const SKIPPED = Symbol('skipped')
@@ -43,7 +43,7 @@ export interface LoadCall {
 
 export interface LoadRequest extends LoadCall {
   readonly previous: Entry<unknown> | undefined
-  /** The right to store the value; 0: none. */
+  /** The lease to store the value; 0: none. */
   readonly token: number
 }
 
@@ -60,13 +60,13 @@ export class LoadRun {
   #loaded: LoadEnd | undefined
   /** Whether the caller has the value already, and may have changed it. */
   #isTaken = false
-  #hasRight: boolean
+  #hasLease: boolean
   #renewal: Timer | undefined
 
   constructor(services: LoadServices, request: LoadRequest) {
     this.#services = services
     this.#request = request
-    this.#hasRight = request.token > 0
+    this.#hasLease = request.token > 0
     this.end = this.#run()
   }
 
@@ -79,7 +79,7 @@ export class LoadRun {
   async #run(): Promise<LoadEnd> {
     const { clock, core, durations, notStored } = this.#services
     const { region, key, settings, breaker, previous, token } = this.#request
-    if (this.#hasRight) this.#renewLater()
+    if (this.#hasLease) this.#renewLater()
     const startMs = clock.monotonicMs()
     let isAsked = false
     try {
@@ -110,7 +110,7 @@ export class LoadRun {
       if (isAsked && !isAborted) breaker?.failed(error)
       return { ...failed(error), isAborted, isShared: (await this.#release()) && !isAborted }
     } finally {
-      this.#hasRight = false
+      this.#hasLease = false
       this.#renewal?.cancel()
     }
   }
@@ -185,7 +185,7 @@ export class LoadRun {
         token,
       )
       if (await this.#write(mutation)) return undefined
-      return { reason: loadMs >= settings.rightMs ? 'late' : 'superseded' }
+      return { reason: loadMs >= settings.leaseMs ? 'late' : 'superseded' }
     } catch (error) {
       const { retryable, code } = toCacheError(error)
       // While the cluster is away nothing can be stored, which is no fault of the value.
@@ -207,7 +207,7 @@ export class LoadRun {
     }
   }
 
-  /** Resolves to false if this client no longer has the right. */
+  /** Resolves to false if this client no longer has the lease. */
   async #write(mutation: Mutation): Promise<boolean> {
     const { core, clock } = this.#services
     const { region, key, settings } = this.#request
@@ -236,20 +236,20 @@ export class LoadRun {
   #renewLater(): void {
     const { scheduler } = this.#services
     this.#renewal = scheduler.after(RENEW_MS, () => {
-      // Without an answer the right may last.
+      // Without an answer the lease may last.
       void this.#lease(false)
         .catch(() => true)
         .then((isHeld) => {
           if (!isHeld) this.#renewal = undefined
-          else if (this.#hasRight) this.#renewLater()
+          else if (this.#hasLease) this.#renewLater()
         })
     })
   }
 
-  /** Lets others load. Resolves to whether this client had the right until now, also for a value with these tags. */
+  /** Lets others load. Resolves to whether this client had the lease until now, also for a value with these tags. */
   #release(tags?: Uint8Array): Promise<boolean> {
-    if (!this.#hasRight) return Promise.resolve(false)
-    this.#hasRight = false
+    if (!this.#hasLease) return Promise.resolve(false)
+    this.#hasLease = false
     return this.#lease(true, tags).catch(() => false)
   }
 

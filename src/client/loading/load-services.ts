@@ -7,11 +7,11 @@ import type { Scheduler } from '../../kernel/scheduler.ts'
 import type { CallServices } from '../calls/call.ts'
 import type { WriteDefaults } from '../calls/mutation.ts'
 import type { RegionHandle } from '../calls/target.ts'
+import type { NotStored } from '../connection/connection-status.ts'
 import type { CopyPool } from '../connection/copy-pool.ts'
 import type { LoopTurns } from '../connection/loop-turns.ts'
-import type { NotStored } from '../connection/connection-status.ts'
-import type { NearCaches } from '../near/near-caches.ts'
 import type { OwnWaits } from '../deadlocks/own-waits.ts'
+import type { NearCaches } from '../near/near-caches.ts'
 
 /** What loads need of a client. */
 export interface LoadCore extends CallServices {

@@ -5,7 +5,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { NameKind, Opcode, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { type CallBudget, OneCall } from '../calls/call.ts'
+import { type Deadline, OneCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
 import { needVersion, TELLING_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
@@ -131,7 +131,7 @@ export class SubscribeCall extends MessageCall<void> implements Call {
   readonly #timeoutMs: number
   #known: Topology | undefined
 
-  constructor(subscribing: Subscribing, partition: number, budget: CallBudget) {
+  constructor(subscribing: Subscribing, partition: number, budget: Deadline) {
     super(budget.deadlineMs, undefined)
     this.#for = subscribing
     this.#partition = partition
@@ -181,7 +181,7 @@ export class UnsubscribeCall extends MessageCall<void> implements Call {
   readonly #id: number
   #isSent = false
 
-  constructor(link: Link, id: number, budget: CallBudget) {
+  constructor(link: Link, id: number, budget: Deadline) {
     super(budget.deadlineMs, link)
     this.#id = id
   }

@@ -94,7 +94,7 @@ function checkChannel(channel: unknown): void {
   if (typeof channel !== 'string' || channel === '')
     throw new CacheError(
       'INVALID_ARGUMENT',
-      "a channel is a text of at least one character, such as 'orders'",
+      "a channel is a string of at least one character, such as 'orders'",
     )
   if (channel.includes('*'))
     throw new CacheError(

@@ -8,7 +8,7 @@
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { MESSAGE_BYTES_MAX } from '../../wire/messages.ts'
-import type { CallBudget, CallServices } from '../calls/call.ts'
+import type { CallServices, Deadline } from '../calls/call.ts'
 import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import { type PendingBudget, reserve } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
@@ -93,7 +93,7 @@ export class Publisher {
     region: RegionHandle,
     channel: string,
     message: unknown,
-    budget: CallBudget,
+    budget: Deadline,
     { signal, encryption }: PublishOptions = {},
   ): Promise<number> {
     const { values, pending, signals } = this.#services

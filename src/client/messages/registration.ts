@@ -14,7 +14,7 @@ import { toCacheError } from '../../kernel/errors.ts'
 import { type Random, uniform } from '../../kernel/random.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import type { Topology } from '../../topology/topology.ts'
-import type { CallBudget, CallServices } from '../calls/call.ts'
+import type { CallServices, Deadline } from '../calls/call.ts'
 import type { Link } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { SubscribeCall, type Subscribing, UnsubscribeCall } from './message-calls.ts'
@@ -28,7 +28,7 @@ export interface RegistrationServices extends CallServices {
   readonly scheduler: Scheduler
   readonly random: Random
   /** The time limit of calls without a timeout of their own. */
-  budget(options: undefined): CallBudget
+  budget(options: undefined): Deadline
 }
 
 /** The name that is subscribed to. */
@@ -80,7 +80,7 @@ export class Registration implements Subscribing {
   }
 
   /** Registers it where it belongs. @throws CacheError when that was not possible in time */
-  async begin(budget: CallBudget, watch: (call: SubscribeCall) => void): Promise<void> {
+  async begin(budget: Deadline, watch: (call: SubscribeCall) => void): Promise<void> {
     await this.#cover(budget, watch)
     this.#isLive = true
     this.#hasGap = false
@@ -132,7 +132,7 @@ export class Registration implements Subscribing {
   }
 
   /** Registers it until every partition is covered by its present primary. */
-  async #cover(budget: CallBudget, watch?: (call: SubscribeCall) => void): Promise<void> {
+  async #cover(budget: Deadline, watch?: (call: SubscribeCall) => void): Promise<void> {
     const { router } = this.#services
     for (;;) {
       const missing = this.#missing()

@@ -255,7 +255,7 @@ export class NearCache implements NearStore {
   }
 }
 
-/** Estimate of what a value takes once it is decoded. A text of ASCII takes one byte per character. */
+/** Estimate of what a value takes once it is decoded. A string of ASCII takes one byte per character. */
 function memoryOf(value: unknown, encoded: EncodedValue): number {
   const bytes = rawBytesOf(encoded)
   if (typeof value !== 'string') return 2 * bytes

@@ -10,9 +10,8 @@ import { ATOMIC_MEMBERS_MAX, type AtomicCheck, writeAtomicCheck } from '../../wi
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import { Flag, Opcode, writeOperationId, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import type { Method } from '../options/call-options.ts'
 import { Answer, type Count, readVerdict } from '../calls/answer.ts'
-import { type CallBudget, type CallServices, OneCall } from '../calls/call.ts'
+import { type CallServices, type Deadline, OneCall } from '../calls/call.ts'
 import { withStackAbove } from '../calls/call-error.ts'
 import type { CallStarter } from '../calls/call-starter.ts'
 import {
@@ -33,6 +32,7 @@ import { readOutcome, versionOf } from '../calls/write-call.ts'
 import { LateValue } from '../codecs/late-value.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
+import type { Method } from '../options/call-options.ts'
 import {
   type CountOptions,
   checkCounterStep,
@@ -250,7 +250,7 @@ export class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
     writes: readonly Write[],
     options: WriteOptions | undefined,
     defaults: WriteDefaults,
-    budget: CallBudget,
+    budget: Deadline,
   ) {
     super(budget.deadlineMs, undefined)
     this.#services = services

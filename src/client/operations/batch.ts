@@ -6,9 +6,9 @@
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import type { Duration } from '../../kernel/units.ts'
-import { type Method, mergeOptions } from '../options/call-options.ts'
 import type { Count } from '../calls/answer.ts'
 import type { SetResult } from '../calls/write-call.ts'
+import { type Method, mergeOptions } from '../options/call-options.ts'
 import type {
   CallOptions,
   CountOptions,

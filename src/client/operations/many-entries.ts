@@ -2,15 +2,15 @@
 
 import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
-import { mergeOptions } from '../options/call-options.ts'
 import { addCallers, errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import { ManyWritesItem } from '../calls/many-writes.ts'
 import { Members } from '../calls/members.ts'
 import { type Mutation, setMutation } from '../calls/mutation.ts'
 import { nextTurn, PORTION_MAX, type Portion, sendInPortions } from '../calls/portions.ts'
 import { WriteCall, type WriteOutcome } from '../calls/write-call.ts'
-import { type RegionCalls, writeItems } from './many-keys.ts'
+import { mergeOptions } from '../options/call-options.ts'
 import type { SetOptions } from '../options/client-options.ts'
+import { type RegionCalls, writeItems } from './many-keys.ts'
 
 /** `[key, value, options]` */
 export type Pair = readonly [string, unknown, SetOptions?]

@@ -166,6 +166,6 @@ export function listOf<T extends Iterable<string> | AsyncIterable<string>>(keys:
   if (isList) return keys
   throw new CacheError(
     'INVALID_ARGUMENT',
-    `keys must be an array or another iterable of texts: ${method}(['a', 'b'])`,
+    `keys must be an array or another iterable of strings: ${method}(['a', 'b'])`,
   )
 }

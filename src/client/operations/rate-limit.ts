@@ -6,8 +6,8 @@ import { LimitAlgorithm, Opcode } from '../../wire/operations.ts'
 import type { Answer } from '../calls/answer.ts'
 import { Mutation, type WriteDefaults } from '../calls/mutation.ts'
 import { WriteCall } from '../calls/write-call.ts'
-import type { RegionCalls } from './many-keys.ts'
 import { parseSpanMs, type WriteOptions } from '../options/client-options.ts'
+import type { RegionCalls } from './many-keys.ts'
 
 export interface RateLimitOptions extends WriteOptions {
   /** How much passes in a window: an integer from 1 on. */

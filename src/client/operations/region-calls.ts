@@ -4,9 +4,9 @@ import { toCacheError } from '../../kernel/errors.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import { ClearCall, StatsCall } from '../calls/partition-calls.ts'
-import type { RegionCalls } from './many-keys.ts'
 import { type CallOptions, durabilityCode, type WriteOptions } from '../options/client-options.ts'
 import { allAnswers, partitionsOf, partitionsWithKeys } from '../searches/search.ts'
+import type { RegionCalls } from './many-keys.ts'
 import { type NodeStats, parseNodeStats, type Stats, sumStats } from './stats.ts'
 
 /** How a call goes through the partitions of a region. After each step it rests as long, so that others find the nodes idle. */

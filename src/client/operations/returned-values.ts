@@ -10,9 +10,9 @@ import { type Answer, IS_LARGE } from '../calls/answer.ts'
 import { Mutation } from '../calls/mutation.ts'
 import { ReadCall } from '../calls/read-call.ts'
 import { WriteCall } from '../calls/write-call.ts'
+import { type GetAndTouchOptions, parseTimeoutMs, parseTtlMs } from '../options/client-options.ts'
 import type { Entry } from './entry.ts'
 import type { RegionCalls } from './many-keys.ts'
-import { type GetAndTouchOptions, parseTimeoutMs, parseTtlMs } from '../options/client-options.ts'
 
 type ReturningMethod = 'getAndDelete' | 'getAndTouch'
 

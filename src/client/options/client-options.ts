@@ -13,9 +13,9 @@ import { DurabilityCode, ReadCode, TTL_MS_MAX } from '../../wire/operations.ts'
 import type { RetryPolicy } from '../calls/retry.ts'
 import type { Serializer } from '../codecs/value-codec.ts'
 import { checkToken, type TokenSource } from '../connection/credentials.ts'
-import { type ClientEncryption, type EncryptionOptions, resolveEncryption } from './encryption.ts'
-import type { AccessControl } from '../operations/entry.ts'
 import { type NearCacheOptions, type NearSettings, resolveNearCache } from '../near/near-options.ts'
+import type { AccessControl } from '../operations/entry.ts'
+import { type ClientEncryption, type EncryptionOptions, resolveEncryption } from './encryption.ts'
 import type { TlsOptions } from './tls-options.ts'
 
 const TIMEOUT_DEFAULT_MS = 2_000
@@ -272,7 +272,7 @@ export function resolveSettings(options: ConnectOptions): ClientSettings {
   if (!Array.isArray(nodes)) throw invalid("nodes must be an array of addresses, such as ['127.0.0.1:7401']")
   for (const option of ['region', 'keyPrefix', 'name'] as const) {
     const value: unknown = options[option]
-    if (value !== undefined && typeof value !== 'string') throw invalid(`${option} must be a text`)
+    if (value !== undefined && typeof value !== 'string') throw invalid(`${option} must be a string`)
   }
   if (options.retry !== undefined && typeof options.retry !== 'function')
     throw invalid('retry must be a function (attempt, error) => delay in milliseconds, or false')
@@ -450,7 +450,9 @@ export function checkCounterStep(step: number): number {
 /** Refuses what no message can show, such as a BigInt. */
 function checkDuration(value: Duration, what: string): Duration {
   if (value === null || typeof value === 'number' || typeof value === 'string') return value
-  throw invalid(`${what} is of type ${typeof value}; give milliseconds as a number, or a text such as '30s'`)
+  throw invalid(
+    `${what} is of type ${typeof value}; give milliseconds as a number, or a string such as '30s'`,
+  )
 }
 
 function positive(value: Duration, what: string): number {

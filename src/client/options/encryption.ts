@@ -104,7 +104,7 @@ export function openKeys(
 function providerOf(keys: ClientEncryption['keys'], keysFrom: KeysFrom | undefined): KeyProvider {
   if (typeof keys === 'function') return keys
   if (typeof keys === 'string' || Array.isArray(keys)) return () => keys
-  if (keysFrom === undefined) throw invalid('here, encryption.keys are a text, an array or a function')
+  if (keysFrom === undefined) throw invalid('here, encryption.keys are a string, an array or a function')
   return keysFrom(keys as KeyPlace)
 }
 

@@ -124,7 +124,7 @@ export class Scan implements AsyncIterable<string> {
 /** The pattern for stored keys: the escaped prefix, then the caller's pattern. */
 export function encodePattern(prefix: string, pattern: string): Uint8Array {
   if (typeof pattern !== 'string' || pattern === '') {
-    throw new CacheError('INVALID_ARGUMENT', "a pattern must be a text such as 'user:*'")
+    throw new CacheError('INVALID_ARGUMENT', "a pattern must be a string such as 'user:*'")
   }
   const full = prefix.replace(/[*?[\]\\]/g, '\\$&') + pattern
   const bytes = Buffer.from(full, 'utf8')

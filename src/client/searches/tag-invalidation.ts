@@ -10,8 +10,8 @@ import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import { checkTag, listOfTags } from '../calls/mutation.ts'
 import { InvalidateCall } from '../calls/partition-calls.ts'
 import type { RegionCalls } from '../operations/many-keys.ts'
-import { type CallOptions, parseTtlMs } from '../options/client-options.ts'
 import { onPartitions, type Steps } from '../operations/region-calls.ts'
+import { type CallOptions, parseTtlMs } from '../options/client-options.ts'
 import { partitionsOf, search } from './search.ts'
 
 export interface InvalidateTagsOptions extends CallOptions {

@@ -1,4 +1,4 @@
-/** Positions in the logs of partitions, as a text that an application can store. */
+/** Positions in the logs of partitions, as a string that an application can store. */
 
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
@@ -29,7 +29,7 @@ export function encodeCursor(scope: CursorScope, positions: ReadonlyMap<number, 
 export function decodeCursor(cursor: unknown, scope: CursorScope): Map<number, LogPosition> {
   const positions = new Map<number, LogPosition>()
   try {
-    if (typeof cursor !== 'string') throw new Error('not a text')
+    if (typeof cursor !== 'string') throw new Error('not a string')
     const bytes = Buffer.from(cursor, 'base64url')
     if (bytes.toString('base64url') !== cursor) throw new Error('not a cursor')
     const r = new ByteReader(bytes)

@@ -4,7 +4,7 @@ import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { NameKind, Opcode, writeOperationStart } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { ChangeKind, type LogPosition, writePosition } from '../../wire/watching.ts'
-import { type CallBudget, OneCall } from '../calls/call.ts'
+import { type Deadline, OneCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
 import { needVersion, TELLING_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
@@ -64,7 +64,7 @@ export class WatchCall extends OneCall<readonly Section[]> implements Call {
     positions: readonly LogPosition[],
     waitMs: number,
     values: ValueCodec,
-    budget: CallBudget,
+    budget: Deadline,
   ) {
     super(budget.deadlineMs, undefined)
     this.#watched = watched

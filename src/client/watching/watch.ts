@@ -13,7 +13,7 @@ import { type Random, uniform } from '../../kernel/random.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import type { Duration } from '../../kernel/units.ts'
 import { ChangeKind, type LogPosition, SectionState } from '../../wire/watching.ts'
-import type { CallBudget, CallServices } from '../calls/call.ts'
+import type { CallServices, Deadline } from '../calls/call.ts'
 import type { Link } from '../calls/pending.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { type CursorScope, encodeCursor } from './cursor.ts'
@@ -70,7 +70,7 @@ export interface WatchServices extends CallServices {
   readonly scheduler: Scheduler
   readonly random: Random
   /** The time limit of calls without a timeout of their own. */
-  budget(options: undefined): CallBudget
+  budget(options: undefined): Deadline
 }
 
 /** The log positions at which a watch begins that starts now, and what they are of. */
@@ -138,7 +138,7 @@ export class OpenWatch implements Watch {
   }
 
   /** Resolves once each partition has answered. @throws CacheError when that was not possible in time */
-  async begin(budget: CallBudget, watch: (call: WatchCall) => void): Promise<void> {
+  async begin(budget: Deadline, watch: (call: WatchCall) => void): Promise<void> {
     // Kept from the start, since a watch may be given up before it has read anything.
     for (const position of this.#idle.values()) if (position.next > 0) this.#trail.step(position)
     this.#read = this.#trail.here()
@@ -250,7 +250,7 @@ export class OpenWatch implements Watch {
   #ask(
     group: readonly LogPosition[],
     waitMs: number,
-    { deadlineMs, timeoutMs }: CallBudget,
+    { deadlineMs, timeoutMs }: Deadline,
     watch?: (call: WatchCall) => void,
   ): Promise<readonly Section[]> {
     const { router, values, clock } = this.#services

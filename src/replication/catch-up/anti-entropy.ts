@@ -15,8 +15,8 @@ import {
 } from '../../wire/replica-frames.ts'
 import type { LogSender } from '../followers/log-sender.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
-import { differing } from '../state/replicas/digests.ts'
 import type { NodeState } from '../state/node-state.ts'
+import { differing } from '../state/replicas/digests.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
 export interface AntiEntropyParts extends NodeState {

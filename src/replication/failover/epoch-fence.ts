@@ -20,8 +20,8 @@ import type { LogReceiver } from '../followers/log-receiver.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import { markFrames } from '../followers/mark-frames.ts'
 import type { ClusterPort } from '../state/cluster/cluster-port.ts'
-import { foldDigest } from '../state/replicas/digests.ts'
 import type { NodeState } from '../state/node-state.ts'
+import { foldDigest } from '../state/replicas/digests.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import { BACKUP } from '../state/replicas/role.ts'
 import type { Roles } from './roles.ts'
@@ -130,7 +130,7 @@ export class EpochFence {
         0,
         replica.leaseUntilMs - this.#parts.clock.monotonicMs(),
         // Clients may use what this node told them as primary (R79).
-        this.#parts.untold.leftMs(ask.partition),
+        this.#parts.unacknowledged.leftMs(ask.partition),
       ),
     }
   }

@@ -25,15 +25,15 @@ import { decodeTailHead, encodeFetchTail, type Position, TailStatus } from '../.
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { LogFollower } from '../log/log-follower.ts'
 import type { Locks } from '../primary/locks.ts'
+import { NEAR_LEASE_MS, type Told } from '../state/clients/unacknowledged-changes.ts'
 import { type ChangeBatcher, PROPOSE_AGAIN_MS } from '../state/cluster/change-batcher.ts'
 import type { ClusterPort } from '../state/cluster/cluster-port.ts'
-import { foldDigest } from '../state/replicas/digests.ts'
 import { LEASE_MS } from '../state/cluster/lease-grants.ts'
 import type { NodeState } from '../state/node-state.ts'
+import { foldDigest } from '../state/replicas/digests.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import { NO_NODE, PRIMARY } from '../state/replicas/role.ts'
 import { Takeover } from '../state/replicas/takeover.ts'
-import { NEAR_LEASE_MS, type Told } from '../state/clients/unacknowledged-changes.ts'
 
 export interface FailoverParts extends NodeState {
   readonly cluster: ClusterPort
@@ -313,7 +313,7 @@ export class Failover {
    * is shown or acknowledged. An earlier primary that answered knows how long they run (R79).
    */
   #awaitClients(replica: Replica, record: PartitionRecord, { answers }: Takeover): void {
-    const { clock, untold, regions } = this.#parts
+    const { clock, unacknowledged, regions } = this.#parts
     if (!regions.hasCoherent || !this.#awaitsClients) return
     const nowMs = clock.monotonicMs()
     const recovered = record.recoveredAt === record.partitionEpoch
@@ -321,7 +321,7 @@ export class Failover {
     let untilMs = NEVER
     for (const node of former)
       untilMs = Math.max(untilMs, answers.get(node)?.leaseUntilMs ?? nowMs + NEAR_LEASE_MS)
-    untold.wait(replica.partition, undefined, UNKNOWN_CLIENTS, 1, untilMs)
+    unacknowledged.wait(replica.partition, undefined, UNKNOWN_CLIENTS, 1, untilMs)
   }
 
   #beginSettling(replica: Replica, record: PartitionRecord): void {

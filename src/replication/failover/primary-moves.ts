@@ -14,10 +14,10 @@ import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import type { NodeAt } from '../../topology/changes.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
+import type { NearCacheTracker } from '../state/clients/near-cache-tracker.ts'
+import type { UnacknowledgedChanges } from '../state/clients/unacknowledged-changes.ts'
 import type { ChangeBatcher } from '../state/cluster/change-batcher.ts'
-import type { KeptAnswers } from '../state/clients/near-cache-tracker.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
-import type { UntoldChanges } from '../state/clients/unacknowledged-changes.ts'
 
 interface Move {
   readonly replica: Replica
@@ -38,19 +38,19 @@ export class PrimaryMoves {
   readonly #scheduler: Scheduler
   readonly #proposals: ChangeBatcher
   readonly #shipping: LogShipping
-  readonly #kept: KeptAnswers
-  readonly #untold: UntoldChanges
+  readonly #kept: NearCacheTracker
+  readonly #unacknowledged: UnacknowledgedChanges
   readonly #moves = new Map<Replica, Move>()
 
   constructor(
     scheduler: Scheduler,
     proposals: ChangeBatcher,
     shipping: LogShipping,
-    kept: KeptAnswers,
-    untold: UntoldChanges,
+    kept: NearCacheTracker,
+    unacknowledged: UnacknowledgedChanges,
   ) {
     this.#kept = kept
-    this.#untold = untold
+    this.#unacknowledged = unacknowledged
     this.#scheduler = scheduler
     this.#proposals = proposals
     this.#shipping = shipping
@@ -71,7 +71,7 @@ export class PrimaryMoves {
     if (this.#kept.hasLeases && this.#kept.dropsBeforeMove) {
       // Clients drop what they keep, so that the next primary need not wait for their leases (R79).
       this.#kept.left(replica.partition)
-      this.#untold.whenTold(replica.partition, undefined, () => this.advanced(replica))
+      this.#unacknowledged.whenTold(replica.partition, undefined, () => this.advanced(replica))
     }
     this.advanced(replica)
     return true
@@ -86,7 +86,7 @@ export class PrimaryMoves {
       return
     }
     if (move.target.acked < replica.lastSequence) return
-    if (!this.#untold.isTold(replica.partition, undefined)) return
+    if (!this.#unacknowledged.isTold(replica.partition, undefined)) return
     move.phase = 'proposed'
     this.#proposals.move({
       partition: replica.partition,

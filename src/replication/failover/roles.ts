@@ -19,10 +19,10 @@ import type { LogReceiver } from '../followers/log-receiver.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { LinearizableReads } from '../primary/linearizable-reads.ts'
 import type { Locks } from '../primary/locks.ts'
-import { LearnerState } from '../state/replicas/learner-state.ts'
 import type { LeaseGrants } from '../state/cluster/lease-grants.ts'
-import type { LogEnd } from '../state/replicas/log-end.ts'
 import type { NodeState } from '../state/node-state.ts'
+import { LearnerState } from '../state/replicas/learner-state.ts'
+import type { LogEnd } from '../state/replicas/log-end.ts'
 import { Replica } from '../state/replicas/replica.ts'
 import { BACKUP, KEPT, NO_NODE, PRIMARY, type Role } from '../state/replicas/role.ts'
 import type { Failover } from './failover.ts'
@@ -71,8 +71,8 @@ export class Roles {
   readonly #vouchesForAll: boolean
   readonly #countsLearners: boolean
   readonly #quorumLess: number
-  readonly #endsRightsWithRole: boolean
-  readonly #endsRightsWithEpoch: boolean
+  readonly #endsFillLeasesWithRole: boolean
+  readonly #endsFillLeasesWithEpoch: boolean
   readonly #overrules: boolean
 
   constructor(parts: RolesParts) {
@@ -84,8 +84,8 @@ export class Roles {
     this.#vouchesForAll = !keeps(brokenRules, 'unverified-touch-drops')
     this.#countsLearners = !keeps(brokenRules, 'learner-not-counted')
     this.#quorumLess = keeps(brokenRules, 'set-majority') ? 0 : 1
-    this.#endsRightsWithRole = keeps(brokenRules, 'right-ends-with-role')
-    this.#endsRightsWithEpoch = !keeps(brokenRules, 'right-outlasts-epoch')
+    this.#endsFillLeasesWithRole = keeps(brokenRules, 'fill-lease-ends-with-role')
+    this.#endsFillLeasesWithEpoch = !keeps(brokenRules, 'fill-lease-outlasts-epoch')
     this.#overrules = keeps(brokenRules, 'record-overrules-claim')
   }
 
@@ -288,7 +288,7 @@ export class Roles {
     replica.enteredMs = this.#parts.clock.monotonicMs()
     if (wasPrimary) replica.clock.lead(replica.enteredMs)
     if (wasPrimary && role.kind !== 'primary') this.#stopServing(replica)
-    else if (wasPrimary && this.#endsRightsWithEpoch) this.#parts.fillLeases.left(replica.partition)
+    else if (wasPrimary && this.#endsFillLeasesWithEpoch) this.#parts.fillLeases.left(replica.partition)
     if (role.kind !== 'taking-over' && role.kind !== 'primary') this.#parts.failover.forget(replica)
     this.#parts.receivers.get(primary)?.admit(replica.partition)
     if (formerPrimary !== primary)
@@ -320,7 +320,7 @@ export class Roles {
       notPrimary,
     )
     this.#parts.reads.check()
-    if (this.#endsRightsWithRole) this.#parts.fillLeases.left(replica.partition)
+    if (this.#endsFillLeasesWithRole) this.#parts.fillLeases.left(replica.partition)
     this.#parts.kept.left(replica.partition)
     this.#parts.locks.left(replica.partition)
     if (this.#parts.engine.isPrimary(replica.partition))

@@ -26,10 +26,10 @@ import {
 } from '../../wire/replica-frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
 import type { ReplicationLog } from '../log/replication-log.ts'
+import type { SessionOutcomes } from '../state/clients/operation-table.ts'
+import type { NodeState } from '../state/node-state.ts'
 import { NO_RECORD } from '../state/replicas/backlog.ts'
 import type { LogEnd } from '../state/replicas/log-end.ts'
-import type { NodeState } from '../state/node-state.ts'
-import type { SessionOutcomes } from '../state/clients/operation-table.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import { markFrames } from './mark-frames.ts'
 

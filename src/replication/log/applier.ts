@@ -14,11 +14,11 @@ import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import type { FillLeases } from '../state/clients/fill-leases.ts'
-import type { KeptAnswers } from '../state/clients/near-cache-tracker.ts'
+import type { NearCacheTracker } from '../state/clients/near-cache-tracker.ts'
 import type { OperationTable } from '../state/clients/operation-table.ts'
 import type { RegionTable } from '../state/regions/region-table.ts'
-import type { Replica } from '../state/replicas/replica.ts'
 import { ReservedRemovals } from '../state/regions/reserved-entries.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 import { fillDraft } from './effect-draft.ts'
 import { Effect, EffectKind, isRewrite, readEffect } from './effects.ts'
 
@@ -28,7 +28,7 @@ export type ResolveStage = (stageId: number) => LargeValue | undefined
 /** What the primary knows of clients that load or keep entries. */
 export interface ClientsOfEntries {
   readonly fillLeases: FillLeases
-  readonly kept: KeptAnswers
+  readonly kept: NearCacheTracker
 }
 
 const REASONS: Readonly<Record<number, RemovalReason>> = {
@@ -44,7 +44,7 @@ export class Applier {
   readonly #effect: Effect = new Effect()
   readonly #regions: RegionTable | undefined
   readonly #fillLeases: FillLeases | undefined
-  readonly #kept: KeptAnswers | undefined
+  readonly #kept: NearCacheTracker | undefined
   readonly #sharesInvalidations: boolean
   readonly #hidesUntilRemoved: boolean
   readonly #sparesHistory: boolean

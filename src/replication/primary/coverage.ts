@@ -14,8 +14,8 @@ import { keeps } from '../../kernel/rule-switch.ts'
 import type { Durability, RegionRecord } from '../../topology/topology.ts'
 import { type AskedPartition, type CoveredPartition, encodeCovered } from '../../wire/searches.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
-import type { NodeState } from '../state/node-state.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
+import type { NodeState } from '../state/node-state.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import type { LinearizableReads, Round } from './linearizable-reads.ts'
 
@@ -73,14 +73,16 @@ export class Coverage {
 
   /** The visit of the partition has ended in this event-loop turn. */
   add(replica: Replica, isFound: boolean): void {
-    const { untold } = this.#parts
+    const { unacknowledged } = this.#parts
     const { partition, partitionEpoch, lastSequence: sequence } = replica
     const isTold =
-      this.#request.region.coherent !== true || !this.#waitsForClients || untold.isTold(partition, undefined)
+      this.#request.region.coherent !== true ||
+      !this.#waitsForClients ||
+      unacknowledged.isTold(partition, undefined)
     const searched = { partition, isFound, replica, partitionEpoch, sequence, isTold }
     this.#searched.push(searched)
     if (isTold) return
-    untold.whenTold(partition, undefined, () => {
+    unacknowledged.whenTold(partition, undefined, () => {
       searched.isTold = true
       this.#check()
     })

@@ -13,8 +13,8 @@ import { EffectKind, writeEffectStart, writeKey } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { Allowances } from '../memory/allowances.ts'
 import type { EntryRoom } from '../memory/entry-room.ts'
-import { isHiddenRegion } from '../state/regions/lock-regions.ts'
 import type { NodeState } from '../state/node-state.ts'
+import { isHiddenRegion } from '../state/regions/lock-regions.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
 export interface ExpiryAndEvictionParts extends NodeState {

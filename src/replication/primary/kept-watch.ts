@@ -8,13 +8,13 @@
 
 import type { Clock } from '../../kernel/clock.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
-import type { KeptAnswers } from '../state/clients/near-cache-tracker.ts'
+import type { NearCacheTracker } from '../state/clients/near-cache-tracker.ts'
 import type { ReplicaTable } from '../state/replicas/replica-table.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
 
 export interface KeptWatchParts {
   readonly clock: Clock
-  readonly kept: KeptAnswers
+  readonly kept: NearCacheTracker
   readonly replicas: ReplicaTable
   readonly reads: LinearizableReads
   readonly brokenRules: BrokenRules | undefined

@@ -38,12 +38,12 @@ import {
   writeSetStart,
 } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
-import type { NodeState } from '../state/node-state.ts'
 import type { SessionOutcomes } from '../state/clients/operation-table.ts'
 import { Outcome, type OutcomeSink } from '../state/clients/outcome.ts'
 import type { Quarantine } from '../state/cluster/quarantine.ts'
-import type { Replica } from '../state/replicas/replica.ts'
+import type { NodeState } from '../state/node-state.ts'
 import { isReservedForOthers, replacesEntry, reservedForOthers } from '../state/regions/reserved-entries.ts'
+import type { Replica } from '../state/replicas/replica.ts'
 import type { AtomicGroup } from './atomic-group.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { writeCurrent } from './entry-result.ts'
@@ -158,11 +158,11 @@ export class Primary {
 
   /** Nobody sees a change in a coherent region before all know of it. */
   #toldSink(replica: Replica, { op, body, sink }: WriteRequest): ToldSink {
-    const { engine, untold } = this.#parts
+    const { engine, unacknowledged } = this.#parts
     const isOfKey =
       op.opcode !== Opcode.atomic && op.opcode !== Opcode.clear && op.opcode !== Opcode.invalidate
     const hash = isOfKey ? engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd) : undefined
-    return new ToldSink(sink, untold, replica.partition, hash)
+    return new ToldSink(sink, unacknowledged, replica.partition, hash)
   }
 
   /** During an upgrade, some nodes do not. Entries then end with their time to live. */

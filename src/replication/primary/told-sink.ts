@@ -2,22 +2,27 @@
 
 import type { CacheError } from '../../kernel/errors.ts'
 import type { Outcome, OutcomeSink } from '../state/clients/outcome.ts'
-import type { UntoldChanges } from '../state/clients/unacknowledged-changes.ts'
+import type { UnacknowledgedChanges } from '../state/clients/unacknowledged-changes.ts'
 
 export class ToldSink implements OutcomeSink {
   readonly #sink: OutcomeSink
-  readonly #untold: UntoldChanges
+  readonly #unacknowledged: UnacknowledgedChanges
   readonly #partition: number
   readonly #hash: number | undefined
   readonly #since: number
 
   /** @param hash undefined: the outcome shows or changes more than one key */
-  constructor(sink: OutcomeSink, untold: UntoldChanges, partition: number, hash: number | undefined) {
+  constructor(
+    sink: OutcomeSink,
+    unacknowledged: UnacknowledgedChanges,
+    partition: number,
+    hash: number | undefined,
+  ) {
     this.#sink = sink
-    this.#untold = untold
+    this.#unacknowledged = unacknowledged
     this.#partition = partition
     this.#hash = hash
-    this.#since = untold.first
+    this.#since = unacknowledged.first
   }
 
   waits(outcome: Outcome): void {
@@ -25,12 +30,12 @@ export class ToldSink implements OutcomeSink {
   }
 
   completed(outcome: Outcome): void {
-    if (this.#untold.isTold(this.#partition, this.#hash, this.#since)) {
+    if (this.#unacknowledged.isTold(this.#partition, this.#hash, this.#since)) {
       this.#sink.completed(outcome)
       return
     }
     const large = outcome.large?.retain()
-    this.#untold.whenTold(this.#partition, this.#hash, () => {
+    this.#unacknowledged.whenTold(this.#partition, this.#hash, () => {
       this.#sink.completed(outcome)
       large?.release()
     })

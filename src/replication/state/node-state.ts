@@ -8,15 +8,15 @@ import type { Log } from '../../kernel/log.ts'
 import type { MemoryAccount } from '../../kernel/memory-account.ts'
 import type { BrokenRules } from '../../kernel/rule-switch.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import type { AdoptedTopology } from './cluster/adopted-topology.ts'
 import type { FillLeases } from './clients/fill-leases.ts'
-import type { Hearing } from './cluster/hearing.ts'
-import type { KeptAnswers } from './clients/near-cache-tracker.ts'
+import type { NearCacheTracker } from './clients/near-cache-tracker.ts'
 import type { OperationTable } from './clients/operation-table.ts'
+import type { UnacknowledgedChanges } from './clients/unacknowledged-changes.ts'
+import type { AdoptedTopology } from './cluster/adopted-topology.ts'
+import type { Hearing } from './cluster/hearing.ts'
 import type { RegionTable } from './regions/region-table.ts'
 import type { ReplicaFaults } from './replicas/replica-faults.ts'
 import type { ReplicaTable } from './replicas/replica-table.ts'
-import type { UntoldChanges } from './clients/unacknowledged-changes.ts'
 
 export interface NodeState {
   readonly engine: Engine
@@ -27,12 +27,12 @@ export interface NodeState {
   readonly logger: Log
   readonly topology: AdoptedTopology
   readonly regions: RegionTable
-  /** Rights to load entries of which this node is primary. */
+  /** Leases to load entries of which this node is primary. */
   readonly fillLeases: FillLeases
   /** Answers in the near caches of clients. */
-  readonly kept: KeptAnswers
+  readonly kept: NearCacheTracker
   /** Changes of coherent regions that clients may not know of. */
-  readonly untold: UntoldChanges
+  readonly unacknowledged: UnacknowledgedChanges
   readonly replicas: ReplicaTable
   readonly operations: OperationTable
   readonly faults: ReplicaFaults

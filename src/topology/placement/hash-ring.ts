@@ -19,7 +19,7 @@ import { type RingMember, zoneOf } from './ring-member.ts'
 
 export type { RingMember } from './ring-member.ts'
 
-/** Maps a text to an integer 0 … 2^48 − 1, evenly. */
+/** Maps a string to an integer 0 … 2^48 − 1, evenly. */
 export type RingHash = (text: string) => number
 
 export interface RingOptions {
@@ -47,7 +47,7 @@ export class ConsistentHashRing implements Circle {
   #zones: readonly string[] = []
 
   /**
-   * @param members a text is the id of a member with weight 1
+   * @param members a string is the id of a member with weight 1
    * @throws CacheError CONFIGURATION if an option or a weight is out of range or two members share an id
    */
   constructor(members: readonly (RingMember | string)[] = [], options: RingOptions = {}) {

@@ -1,4 +1,4 @@
-/** What a run found, as data (report.json) and as a text for people. */
+/** What a run found, as data (report.json) and as a string for people. */
 
 import type { LedgerVerdict, WorkloadResult } from '../client/messages.ts'
 import type { FaultName } from '../faults/catalogue.ts'

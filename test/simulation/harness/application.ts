@@ -3,9 +3,9 @@
  * write too, and notes what it was told.
  */
 
-import type { BatchResult } from '../../../src/client/operations/batch.ts'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { SetResult } from '../../../src/client/calls/write-call.ts'
+import type { BatchResult } from '../../../src/client/operations/batch.ts'
 import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
 import type { Version } from '../../../src/kernel/ids.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'

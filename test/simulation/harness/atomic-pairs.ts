@@ -3,8 +3,8 @@
  * its history is that of one key, and an atomic group that happened by half shows as an answer that can't be explained.
  */
 
-import type { AtomicResult } from '../../../src/client/operations/atomic.ts'
 import type { Cache } from '../../../src/client/cache.ts'
+import type { AtomicResult } from '../../../src/client/operations/atomic.ts'
 import type { Version } from '../../../src/kernel/ids.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import type { HistoryInput, HistoryOp, HistoryOutput, HistoryValue } from '../../../src/testing/history.ts'

@@ -1,5 +1,5 @@
 /**
- * What the invalidated tags of a partition hide, as a text. Replicas whose logs end with the same record hide the same
+ * What the invalidated tags of a partition hide, as a string. Replicas whose logs end with the same record hide the same
  * entries, whichever of them were removed already.
  */
 

@@ -1,18 +1,18 @@
-/** Rights to load entries: nobody stores what was read before a change, and an entry is loaded once. */
+/** Leases to load entries: nobody stores what was read before a change, and an entry is loaded once. */
 
 import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { shown, text } from '../../support/cluster-bench.ts'
 import type { RawClient } from '../../support/raw-client.ts'
-import { fetchRight, fill, getWithTags, invalidate, renewRight } from '../../support/raw-loading.ts'
+import { fetchLease, fill, getWithTags, invalidate, renewFillLease } from '../../support/raw-loading.ts'
 import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedule.ts'
 
 /** The cluster knows invalidated tags and grace periods. */
 const LEVEL = { featureLevel: SUPPORTED_LEVELS.max }
 
-/** The right of `client` to load the entry. */
+/** The lease of `client` to load the entry. */
 async function granted(bench: RuleBench, client: RawClient, key: string): Promise<number> {
-  const token = await bench.run(fetchRight(client, key))
-  if (token === undefined) throw new Error(`no right to load ${key}`)
+  const token = await bench.run(fetchLease(client, key))
+  if (token === undefined) throw new Error(`no lease to load ${key}`)
   return token
 }
 
@@ -31,7 +31,7 @@ async function storesOld(
 export const LOADING_SCHEDULES: readonly Schedule[] = [
   schedule('one client loads an entry', ['one-load-at-a-time'], LEVEL, async (bench) => {
     await granted(bench, await bench.client(0), 'k')
-    const second = await bench.run(fetchRight(await bench.client(0), 'k'))
+    const second = await bench.run(fetchLease(await bench.client(0), 'k'))
     return second === undefined ? undefined : 'two clients load the same entry'
   }),
   schedule(
@@ -78,8 +78,8 @@ export const LOADING_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'the right to load ends when its primary loses the partition',
-    ['right-ends-with-role'],
+    'the lease to load ends when its primary loses the partition',
+    ['fill-lease-ends-with-role'],
     LEVEL,
     async (bench) => {
       const loader = await bench.client(0)
@@ -87,15 +87,15 @@ export const LOADING_SCHEDULES: readonly Schedule[] = [
       bench.moveTo(1)
       await bench.waitFor(() => bench.serves(1) && !bench.serves(0))
       await bench.run((await bench.client(1)).delete('k'))
-      await bench.run(renewRight(loader, 'k', token))
+      await bench.run(renewFillLease(loader, 'k', token))
       bench.moveTo(0)
       await bench.waitFor(() => bench.serves(0))
       return storesOld(bench, loader, token)
     },
   ),
   schedule(
-    'the right to load lasts while its primary does',
-    ['right-outlasts-epoch'],
+    'the lease to load lasts while its primary does',
+    ['fill-lease-outlasts-epoch'],
     LEVEL,
     async (bench) => {
       const [loader, other] = [await bench.client(0), await bench.client(0)]
@@ -104,7 +104,7 @@ export const LOADING_SCHEDULES: readonly Schedule[] = [
       const { epoch } = bench
       bench.die(2)
       await bench.waitFor(() => (bench.replica(0)?.partitionEpoch ?? 0) > epoch && bench.hasLease(0))
-      const second = await bench.run(fetchRight(other, 'k'))
+      const second = await bench.run(fetchLease(other, 'k'))
       return second === undefined ? undefined : 'two clients load the same entry, and nothing has changed'
     },
   ),

@@ -8,7 +8,7 @@ import { Status } from '../../../src/wire/results.ts'
 import { partitionOfKey, shown, text } from '../../support/cluster-bench.ts'
 import { GuardedCluster } from '../../support/guarded-cluster.ts'
 import type { RawClient, RawResult } from '../../support/raw-client.ts'
-import { fetchRight, fill, getWithTags } from '../../support/raw-loading.ts'
+import { fetchLease, fill, getWithTags } from '../../support/raw-loading.ts'
 import { invalidateTags, rewrite, scanToDelete } from '../../support/raw-searches.ts'
 import { clusterSchedule } from './cluster-schedule.ts'
 import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedule.ts'
@@ -237,7 +237,7 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
   ),
   schedule('a value is as old as the grant of its load', ['load-stamped-at-grant'], LEVEL, async (bench) => {
     const client = await bench.client(0)
-    const token = await bench.run(fetchRight(client, 'k'))
+    const token = await bench.run(fetchLease(client, 'k'))
     await bench.run(invalidateTags(client, bench.epoch, ['page']))
     await bench.run(fill(client, 'k', 'old', token ?? 0))
     return readsOld(bench, client)

@@ -62,7 +62,7 @@ describe('certificate files', () => {
       for (const isPath of [true, false]) {
         folder.write({ key })
         settle()
-        // A text that is not in PEM counts as a path.
+        // A string that is not in PEM counts as a path.
         if (!isPath && !key.includes('-----BEGIN')) continue
         const sources = isPath ? folder.sources : { ...folder.sources, key }
         const error = await CertificateFiles.open(sources).catch((cause: unknown) => cause as Error)

@@ -54,7 +54,7 @@ it.each<[string, (text: string) => string]>([
   ['without line ends', (text) => text.replaceAll('\n', '')],
   ['with CRLF and indented', (text) => text.replaceAll('\n', '\r\n\t')],
   ['in base64', base64],
-])('PEM %s is the same, as a text and in a file in UTF-16', async (_, change) => {
+])('PEM %s is the same, as a string and in a file in UTF-16', async (_, change) => {
   const plain = { ca: authority.ca + other.ca, ...node }
   const texts = { ca: change(plain.ca), cert: change(node.cert), key: change(node.key) }
   const { texts: expected } = (await CertificateFiles.open(plain)).current

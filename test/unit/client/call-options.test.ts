@@ -215,7 +215,7 @@ describe('a time to live', () => {
 })
 
 describe('tags', () => {
-  it('that are neither a text nor an array are refused, not dropped', async () => {
+  it('that are neither a string nor an array are refused, not dropped', async () => {
     const { untyped, failure } = await open()
     for (const tags of [5, new Set(['a']), null, { 0: 'a' }]) {
       expect(await failure(untyped['set']?.('k', 1, { tags }) as Promise<unknown>)).toMatchObject({

@@ -194,7 +194,7 @@ describe('values that were read without a frame', () => {
 describe('a read that can not be answered', () => {
   const cases: readonly [string, (client: EmbeddedClient) => Promise<unknown>][] = [
     ['an empty key', ({ cache }) => cache.get('')],
-    ['a key that is no text', ({ cache }) => cache.get(7 as unknown as string)],
+    ['a key that is not a string', ({ cache }) => cache.get(7 as unknown as string)],
     ['a key that is too long', ({ cache }) => cache.get('x'.repeat(2000))],
     ['half a surrogate pair', ({ cache }) => cache.get('\ud800')],
     ['an unknown region', ({ cache }) => cache.region('none').get('k')],

@@ -2,8 +2,8 @@
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
-import { type EncryptionOptions, resolveEncryption } from '../../../src/client/options/encryption.ts'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
+import { type EncryptionOptions, resolveEncryption } from '../../../src/client/options/encryption.ts'
 import type { CacheError } from '../../../src/kernel/errors.ts'
 import { randomHex, SeededRandom } from '../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'

@@ -1,10 +1,10 @@
 /** `connect({ lazy: true })`: a client that exists before its cluster answers, on virtual time. */
 
 import { describe, expect, it } from 'vitest'
-import type { BatchResult } from '../../../src/client/operations/batch.ts'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { ConnectionEvent } from '../../../src/client/connection/connection-status.ts'
 import { openLazyClient } from '../../../src/client/lazy-client.ts'
+import type { BatchResult } from '../../../src/client/operations/batch.ts'
 import { type ConnectOptions, resolveSettings } from '../../../src/client/options/client-options.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { type Bench, makeBench } from '../../support/client-on-loopback.ts'

@@ -226,7 +226,7 @@ describe('a mistake', () => {
       'replication.partitions is 1.5; allowed: a whole number from 1 to 65536',
     ],
     [
-      'a text for a number',
+      'a string for a number',
       'replication: { partitions: many }',
       '5:28',
       'replication.partitions is "many"; allowed: a whole number from 1 to 65536',
@@ -263,7 +263,7 @@ describe('a mistake', () => {
     ],
     ['no truth value', 'insecure: yes', '5:11', 'insecure is "yes"; allowed: true or false'],
     ['nothing where a value belongs', 'name:', '5:1', 'name is empty; allowed: 1 to 64 letters'],
-    ['a number where a text belongs', 'name: 12', '5:7', "Put it in quotes: '12'"],
+    ['a number where a string belongs', 'name: 12', '5:7', "Put it in quotes: '12'"],
     [
       'a misspelt option',
       'replication:\n  durabilty: one',

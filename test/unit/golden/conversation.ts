@@ -7,7 +7,7 @@
  */
 
 import { type CacheClient, openClient } from '../../../src/client/cache-client.ts'
-import { type ConnectOptions, resolveSettings } from '../../../src/client/options.ts'
+import { type ConnectOptions, resolveSettings } from '../../../src/client/options/client-options.ts'
 import { DEFAULT_REGION } from '../../../src/control/node-options.ts'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import type { Epoch, NodeId, PartitionEpoch, RegionId } from '../../../src/kernel/ids.ts'

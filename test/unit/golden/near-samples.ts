@@ -6,9 +6,9 @@ import { Engine } from '../../../src/engine/engine.ts'
 import { EntryDraft } from '../../../src/engine/entry-draft.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
-import { KeptAnswers } from '../../../src/replication/state/clients/near-cache-tracker.ts'
+import { NearCacheTracker } from '../../../src/replication/state/clients/near-cache-tracker.ts'
+import { UnacknowledgedChanges } from '../../../src/replication/state/clients/unacknowledged-changes.ts'
 import { Replica } from '../../../src/replication/state/replicas/replica.ts'
-import { UntoldChanges } from '../../../src/replication/state/clients/unacknowledged-changes.ts'
 import { NearFeed } from '../../../src/server/near-feed.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { FrameType, openFrame } from '../../../src/wire/frames.ts'
@@ -27,15 +27,15 @@ export function nearSamples(): readonly Sample[] {
   engine.addRegion(1, { policy: 'lru' })
   engine.addPartition(5)
   engine.setPrimary(5, true)
-  const untold = new UntoldChanges(time, time)
-  const kept = new KeptAnswers(untold)
+  const unacknowledged = new UnacknowledgedChanges(time, time)
+  const kept = new NearCacheTracker(unacknowledged)
   const results = new ByteWriter(64)
   const feed = new NearFeed({
     clock: time,
     scheduler: time,
     engine,
     kept,
-    untold,
+    unacknowledged,
     results,
     flushSoon: () => {},
   })
@@ -77,7 +77,7 @@ export function nearSamples(): readonly Sample[] {
     response('invalidated', () => feed.invalidated(5, 1, text('vip'))),
     response('kept in a coherent region', () => feed.keep(replica, draft.hash, REQUEST_ID, entry, 0, true)),
   ]
-  untold.close()
+  unacknowledged.close()
   return [...samples, ...clientSamples(samples)]
 }
 

@@ -48,7 +48,9 @@ it('an error code without its section, with wrong facts, or that is none is name
   )
   const problems = errorCodeProblems(folder)
   expect(problems).toContain('docs/reference/errors.md has no section "## TIMEOUT"')
-  expect(problems).toContain('docs/reference/errors.md: CLOSED should say "Retryable: no · gRPC status 14 · wire 20"')
+  expect(problems).toContain(
+    'docs/reference/errors.md: CLOSED should say "Retryable: no · gRPC status 14 · wire 20"',
+  )
   expect(problems).toContain('docs/reference/errors.md explains GONE, which is no error code')
 })
 

@@ -31,7 +31,7 @@ const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8')
 const WIRE_FORMAT = read('docs/internals/wire-format.md')
 const REPLICATION = read('docs/internals/replication.md')
 /** Such as `docs/internals/replication.md, "Log", R17`. */
-const CITATION = /docs\/(wire-format|replication)\.md((?:, (?:"[^"]+"|R\d+))+)/g
+const CITATION = /docs\/internals\/(wire-format|replication)\.md((?:, (?:"[^"]+"|R\d+))+)/g
 
 /** The bytes of a block that begins with "```hex NAME"; "#" begins a comment. */
 function example(name: string): Uint8Array {
@@ -244,7 +244,7 @@ it('the sections and rules that the code cites exist', () => {
       for (const [what, heading] of (cited ?? '').matchAll(/"([^"]+)"|R\d+/g)) {
         citations++
         const exists = heading === undefined ? RULES.includes(what) : document.includes(`# ${heading}\n`)
-        if (!exists) missing.push(`${file}: docs/${page}.md has no ${what}`)
+        if (!exists) missing.push(`${file}: docs/internals/${page}.md has no ${what}`)
       }
     }
   }

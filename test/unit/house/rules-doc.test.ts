@@ -5,7 +5,8 @@ import { describe, expect, it } from 'vitest'
 import { RULES } from '../../../src/kernel/rule-switch.ts'
 import { SCHEDULES } from '../../simulation/rules/schedules.ts'
 
-const read = (name: string): string => readFileSync(new URL(`../../../docs/${name}`, import.meta.url), 'utf8')
+const read = (name: string): string =>
+  readFileSync(new URL(`../../../docs/internals/${name}`, import.meta.url), 'utf8')
 const TABLES = `${read('testing.md')}\n${/^\| switch \|.*?\n\n/ms.exec(read('replication.md'))?.[0]}`
 
 describe('the table of rules in docs/internals/testing.md', () => {

@@ -34,7 +34,7 @@ describe('a duration', () => {
   ])('%j is none', (text) => {
     expect(() => parseDurationMs(text, 'ttl')).toThrow(CacheError)
     expect(() => parseDurationMs(text, 'ttl')).toThrow(
-      /^ttl is .*; give milliseconds as a number, or a text such as/,
+      /^ttl is .*; give milliseconds as a number, or a string such as/,
     )
   })
 
@@ -61,7 +61,9 @@ describe('a size', () => {
   it.each([-1, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 53, '', '5', 'mb', '1tb', '-1mb', '1k'])(
     '%j is none',
     (text) => {
-      expect(() => parseBytes(text, 'size')).toThrow(/^size is .*; give bytes as a number, or a text such as/)
+      expect(() => parseBytes(text, 'size')).toThrow(
+        /^size is .*; give bytes as a number, or a string such as/,
+      )
     },
   )
 })

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { KeptWatch } from '../../../src/replication/primary/kept-watch.ts'
 import type { LinearizableReads } from '../../../src/replication/primary/linearizable-reads.ts'
-import { type Keeper, KeptAnswers } from '../../../src/replication/state/clients/near-cache-tracker.ts'
+import { type Keeper, NearCacheTracker } from '../../../src/replication/state/clients/near-cache-tracker.ts'
 import type { ReplicaTable } from '../../../src/replication/state/replicas/replica-table.ts'
 
 /** A client that notes which partitions it was told to drop. */
@@ -20,7 +20,7 @@ function keeper(forgotten: number[]): Keeper {
 
 describe('before a response, a primary', () => {
   it('gives up partitions without a lease, also those that came in place of others', () => {
-    const kept = new KeptAnswers()
+    const kept = new NearCacheTracker()
     const leasedUntilMs = new Map([
       [1, 1000],
       [2, 100],

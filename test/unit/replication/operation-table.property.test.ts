@@ -1,7 +1,10 @@
 import { describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { OperationTable, type SessionOutcomes } from '../../../src/replication/state/clients/operation-table.ts'
+import {
+  OperationTable,
+  type SessionOutcomes,
+} from '../../../src/replication/state/clients/operation-table.ts'
 import { sized } from '../../support/test-size.ts'
 
 function codeOf(run: () => unknown): string {

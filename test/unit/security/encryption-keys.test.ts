@@ -17,7 +17,7 @@ describe('encryption keys', () => {
     ['', /there is no encryption key/],
     ['# nothing', /there is no encryption key/],
     [[], /there is no encryption key/],
-    [undefined, /are a text such as 'id:key'/],
+    [undefined, /are a string such as 'id:key'/],
     [`a:${KEY.toString('base64')},a:${KEY.toString('base64')}`, /two encryption keys have the id a/],
     ['c2VjcmV0c2VjcmV0', /key 1 has no id/],
     ['a:c2VjcmV0c2VjcmV0', /the encryption key a has 12 bytes, not 32: create one with `openssl/],

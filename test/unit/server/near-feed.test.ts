@@ -1,9 +1,12 @@
 import { describe, expect, it } from 'vitest'
 import type { Engine } from '../../../src/engine/engine.ts'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
-import { KeptAnswers } from '../../../src/replication/state/clients/near-cache-tracker.ts'
+import { NearCacheTracker } from '../../../src/replication/state/clients/near-cache-tracker.ts'
+import {
+  NEAR_LEASE_MS,
+  UnacknowledgedChanges,
+} from '../../../src/replication/state/clients/unacknowledged-changes.ts'
 import type { Replica } from '../../../src/replication/state/replicas/replica.ts'
-import { NEAR_LEASE_MS, UntoldChanges } from '../../../src/replication/state/clients/unacknowledged-changes.ts'
 import { NearFeed, type NearFeedPorts } from '../../../src/server/near-feed.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
@@ -12,18 +15,18 @@ const HASH = 77
 
 function bench(): {
   time: VirtualTime
-  kept: KeptAnswers
-  untold: UntoldChanges
+  kept: NearCacheTracker
+  unacknowledged: UnacknowledgedChanges
   feed: NearFeed
   ports: NearFeedPorts
 } {
   const time = new VirtualTime()
-  const untold = new UntoldChanges(time, time)
-  const kept = new KeptAnswers(untold)
+  const unacknowledged = new UnacknowledgedChanges(time, time)
+  const kept = new NearCacheTracker(unacknowledged)
   const results = new ByteWriter(64)
   const engine = {} as Engine
-  const ports = { clock: time, scheduler: time, engine, kept, untold, results, flushSoon: () => {} }
-  return { time, kept, untold, feed: new NearFeed(ports), ports }
+  const ports = { clock: time, scheduler: time, engine, kept, unacknowledged, results, flushSoon: () => {} }
+  return { time, kept, unacknowledged, feed: new NearFeed(ports), ports }
 }
 
 /** The client keeps that there is no such entry in a coherent region. */
@@ -33,21 +36,21 @@ function keep(feed: NearFeed): void {
 
 describe('a client that keeps answers of a coherent region', () => {
   it('is waited for from its first answer on, which may arrive before the rest of the response', async () => {
-    const { time, kept, untold, feed } = bench()
+    const { time, kept, unacknowledged, feed } = bench()
     keep(feed)
     kept.changed(PARTITION, HASH)
-    expect(untold.isTold(PARTITION, HASH)).toBe(false)
+    expect(unacknowledged.isTold(PARTITION, HASH)).toBe(false)
     await time.advance(NEAR_LEASE_MS + 50)
-    expect(untold.isTold(PARTITION, HASH)).toBe(true)
+    expect(unacknowledged.isTold(PARTITION, HASH)).toBe(true)
   })
 
   it('is not waited for once it acknowledges what it was told before it was to drop everything', () => {
-    const { kept, untold, feed, ports } = bench()
+    const { kept, unacknowledged, feed, ports } = bench()
     keep(feed)
     kept.changed(PARTITION, HASH)
     const next = new NearFeed(ports, feed)
-    expect(untold.isTold(PARTITION, HASH)).toBe(false)
+    expect(unacknowledged.isTold(PARTITION, HASH)).toBe(false)
     next.acknowledged(next.told)
-    expect(untold.isTold(PARTITION, HASH)).toBe(true)
+    expect(unacknowledged.isTold(PARTITION, HASH)).toBe(true)
   })
 })

@@ -36,7 +36,7 @@ it('a message that ends early, goes on, or exceeds a limit is refused', () => {
     expect(() => read(bytes.subarray(0, length))).toThrow(expect.objectContaining({ code: 'PROTOCOL_ERROR' }))
   expect(() => read(Uint8Array.of(...bytes, 0))).toThrow(/behind the end/)
   expect(() => read(bytes.with(8, 2))).toThrow(/flag/)
-  expect(() => read(written({ name: 'node1' }))).toThrow(/a text of 5 bytes exceeds the 4/)
+  expect(() => read(written({ name: 'node1' }))).toThrow(/a string of 5 bytes exceeds the 4/)
   const part = { part: 1, bytes: Uint8Array.of() }
   expect(() => read(written({ parts: [part, part, part] }))).toThrow(/a list of 3 exceeds the 2/)
 })

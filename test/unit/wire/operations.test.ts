@@ -228,7 +228,7 @@ const anySample: fc.Arbitrary<Sample> = fc.record<Sample>({
   condition: fc.integer({ min: 0, max: 3 }),
   conditionEpoch: fc.nat(),
   conditionSequence: fc.integer({ min: 0, max: 2 ** 48 - 1 }),
-  // A text never begins with the byte of a role.
+  // A string never begins with the byte of a role.
   tags: fc.array(
     bytes(20).filter(([first]) => first !== 0xff),
     { maxLength: 4 },

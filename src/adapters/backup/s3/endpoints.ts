@@ -90,7 +90,7 @@ export function realRegion(region: string): string {
   return region === 'aws-global' ? 'us-east-1' : region.replace(/^fips-|-fips$/, '')
 }
 
-/** Whether a text can be part of a host name, and so the name of a region. */
+/** Whether a string can be part of a host name, and so the name of a region. */
 export function isLabel(text: string): boolean {
   return text.length <= 63 && LABEL.test(text)
 }

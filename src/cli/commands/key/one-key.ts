@@ -9,11 +9,11 @@ import type { RawValue } from '../../../client/codecs/raw-value.ts'
 import type { SetOptions } from '../../../client/options/client-options.ts'
 import { CacheError } from '../../../kernel/errors.ts'
 import { Codec } from '../../../wire/operations.ts'
+import { listed } from '../../arguments/listed.ts'
+import { entryTimeToLive } from '../../arguments/quantities.ts'
 import { withCache } from '../../connection/cache-access.ts'
 import { EXIT } from '../../exit-codes.ts'
-import { listed } from '../../arguments/listed.ts'
 import { print } from '../../terminal/output.ts'
-import { entryTimeToLive } from '../../arguments/quantities.ts'
 import { shownJson, shownText } from '../../terminal/shown-text.ts'
 import { expiryText, type KeyOptions, reportMissing, timeoutOf, withKeyOptions } from './key-options.ts'
 import { readStdin, STDIN, typedValue } from './typed-value.ts'
@@ -59,7 +59,7 @@ export function setCommand(): Command {
     .description('Store a value in place of the entry, its tags and its time to live.')
     .argument('<key>')
     .argument('<value>', `JSON, such as 12, '"text"' or '{"name":"Ada"}'; ${STDIN} reads stdin`)
-    .option('--text', 'the value is a text, not JSON')
+    .option('--text', 'the value is a string, not JSON')
     .option('--counter', 'store a number as a counter. A number that replaces a counter always is one')
     .option(
       '--ttl <duration>',

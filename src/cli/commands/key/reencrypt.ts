@@ -2,12 +2,12 @@
 
 import { Command } from 'commander'
 import type { ReencryptProgress } from '../../../client/reencryption/reencryption.ts'
+import { wholeNumber } from '../../arguments/whole-number.ts'
 import { openEncryptingClient } from '../../connection/cache-access.ts'
 import { KEYS_OPTION, keyPlace } from '../../connection/encryption-keys.ts'
 import { EXIT } from '../../exit-codes.ts'
 import { durationText, entriesText, percent, print, report } from '../../terminal/output.ts'
 import { shownText } from '../../terminal/shown-text.ts'
-import { wholeNumber } from '../../arguments/whole-number.ts'
 import { type KeyOptions, timeoutOf, withKeyOptions } from './key-options.ts'
 
 interface Options extends KeyOptions {

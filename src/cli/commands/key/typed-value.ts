@@ -15,7 +15,7 @@ export function typedValue(text: string): unknown {
     if (cause instanceof CacheError) throw new CacheError('INVALID_ARGUMENT', cause.message, { cause })
     throw new CacheError(
       'INVALID_ARGUMENT',
-      `the value is not JSON (${(cause as Error).message}); a text needs --text, or quotes inside those of the shell: '"text"'`,
+      `the value is not JSON (${(cause as Error).message}); a string needs --text, or quotes inside those of the shell: '"text"'`,
       { cause },
     )
   }

@@ -6,12 +6,12 @@ import type { LargeIntegers } from '../../../admin/export/exact-json.ts'
 import { Importer, type RequireRegion } from '../../../admin/export/importer.ts'
 import { CacheError, toCacheError } from '../../../kernel/errors.ts'
 import type { AdminApi, RegionMessage, RegionSettingsMessage } from '../../../wire/admin.ts'
+import { wholeNumber } from '../../arguments/whole-number.ts'
 import { pause, type SharedOptions, withSharedOptions } from '../../connection/connection.ts'
 import { KEYS_OPTION, openStorageKeys } from '../../connection/encryption-keys.ts'
 import { EXIT, exitCodeOf } from '../../exit-codes.ts'
 import { durationText, percent, print, report } from '../../terminal/output.ts'
 import { openSource } from './text-file.ts'
-import { wholeNumber } from '../../arguments/whole-number.ts'
 import { type Transfer, withProgress, withTransfer } from './transfer.ts'
 
 /** Time limit for the client to learn of a new region, which normally takes milliseconds. */

@@ -1,20 +1,20 @@
 /**
- * The rights to load entries, at the primary: for each key, one client at a time may load the value and store it
+ * The leases to load entries, at the primary: for each key, one client at a time may load the value and store it
  * (docs/internals/replication.md, "Loading").
  *
- * - The right ends when the value is stored, when its holder gives it up or loses its stream, and at the time limit of
+ * - The lease ends when the value is stored, when its holder gives it up or loses its stream, and at the time limit of
  *   the load. It passes to the next who asks once the holder has been silent for `SILENCE_MS`.
  * - Every write and delete of the key ends it, also if nothing is stored: the loaded value may be older (R49). Expiry
  *   and eviction do not.
- * - A value is refused if one of its tags was invalidated since the right was granted: by a mark above the
- *   stamp of the right (R127), or by INVALIDATE (R50).
- * - Only the token of the present right stores a value (R51).
- * - One client at a time has the right (R54).
- * - Rights exist in memory only. They end with the role of the primary, not with the partition's epoch (R55).
+ * - A value is refused if one of its tags was invalidated since the lease was granted: by a mark above the
+ *   stamp of the lease (R127), or by INVALIDATE (R50).
+ * - Only the token of the present lease stores a value (R51).
+ * - One client at a time has the lease (R54).
+ * - Leases exist in memory only. They end with the role of the primary, not with the partition's epoch (R55).
  *
- * Keys are told apart by their hash. Two keys with one hash share a right: their loads follow each other.
+ * Keys are told apart by their hash. Two keys with one hash share a lease: their loads follow each other.
  *
- * Bounds: `LEASES_MAX` rights, and `TAGS_MAX` invalidated tags for each. More invalidations end it.
+ * Bounds: `LEASES_MAX` leases, and `TAGS_MAX` invalidated tags for each. More invalidations end it.
  */
 
 import { type Engine, Freshness } from '../../../engine/engine.ts'
@@ -24,7 +24,7 @@ import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
 import { Status } from '../../../wire/results.ts'
 import type { Outcome } from './outcome.ts'
 
-/** The holder renews the right more often than that. */
+/** The holder renews the lease more often than that. */
 const SILENCE_MS = 2_000
 const LEASES_MAX = 65_536
 const TAGS_MAX = 1_024
@@ -41,7 +41,7 @@ interface FillLease {
   /** The highest mark when it was granted. */
   readonly stamp: number
   readonly endMs: number
-  /** Without a sign of life others may take the right from then on. */
+  /** Without a sign of life others may take the lease from then on. */
   silentMs: number
   /** Tags of INVALIDATE since it was granted, each byte as one character. */
   readonly tags: string[]
@@ -83,8 +83,8 @@ export class FillLeases {
   }
 
   /**
-   * Grants the right to load the entry.
-   * @returns its token; undefined if another client has the right
+   * Grants the lease to load the entry.
+   * @returns its token; undefined if another client has the lease
    * @throws CacheError OVERLOADED
    */
   grant(
@@ -130,7 +130,7 @@ export class FillLeases {
     return lease.token
   }
 
-  /** Answers `outcome` with `again` once the right to load this entry ends, or at the outcome's deadline. */
+  /** Answers `outcome` with `again` once the lease to load this entry ends, or at the outcome's deadline. */
   await(partition: number, hash: number, outcome: Outcome): void {
     outcome.applied = false
     outcome.status = Status.again
@@ -178,7 +178,7 @@ export class FillLeases {
     }
   }
 
-  /** The holder still loads. @returns whether it has the right */
+  /** The holder still loads. @returns whether it has the lease */
   renew(partition: number, hash: number, token: number): boolean {
     const lease = this.#leases.get(partition)?.get(hash)
     const nowMs = this.#clock.monotonicMs()
@@ -194,7 +194,7 @@ export class FillLeases {
     )
   }
 
-  /** Ends the right. @returns whether nothing has outdated a value with these tags that its holder loaded */
+  /** Ends the lease. @returns whether nothing has outdated a value with these tags that its holder loaded */
   release(partition: number, hash: number, token: number, tags: Iterable<Uint8Array> = []): boolean {
     const lease = this.#leases.get(partition)?.get(hash)
     if (lease?.token !== token) return false
@@ -238,7 +238,7 @@ export class FillLeases {
       for (const [hash, lease] of leases) if (lease.holder === holder) this.#end(partition, hash, lease)
   }
 
-  /** Ends what is over, and answers those who have waited long enough. @returns whether any right is left */
+  /** Ends what is over, and answers those who have waited long enough. @returns whether any lease is left */
   expire(): boolean {
     const nowMs = this.#clock.monotonicMs()
     for (const [partition, leases] of this.#leases) {

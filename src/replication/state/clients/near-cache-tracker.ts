@@ -12,7 +12,7 @@
 
 import type { EntryIndex } from '../../../engine/entry-table.ts'
 import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
-import type { Told, UntoldChanges } from './unacknowledged-changes.ts'
+import type { Told, UnacknowledgedChanges } from './unacknowledged-changes.ts'
 
 /** A client that keeps answers. It is told in the turn of the change. */
 export interface Keeper extends Told {
@@ -63,7 +63,7 @@ class RecordTable {
   readonly linkNext: Int32Array = new Int32Array(RECORDS_MAX + 1)
 }
 
-export class KeptAnswers {
+export class NearCacheTracker {
   /** Partitions with records. */
   readonly partitions: Set<number> = new Set()
   /** Rises with each partition that is added to them. */
@@ -92,12 +92,12 @@ export class KeptAnswers {
   readonly dropsBeforeMove: boolean
   readonly #updatesLeased: boolean
 
-  readonly #untold: UntoldChanges | undefined
+  readonly #unacknowledged: UnacknowledgedChanges | undefined
   /** Whether any answer is of a coherent region. */
   #hasLeases = false
 
-  constructor(untold?: UntoldChanges, brokenRules?: BrokenRules) {
-    this.#untold = untold
+  constructor(unacknowledged?: UnacknowledgedChanges, brokenRules?: BrokenRules) {
+    this.#unacknowledged = unacknowledged
     this.#notesReaders = keeps(brokenRules, 'near-notes-readers')
     this.tellsInOrder = keeps(brokenRules, 'near-told-in-order')
     this.leasesOutlastStreams = keeps(brokenRules, 'coherent-lease-outlasts-stream')
@@ -290,7 +290,7 @@ export class KeptAnswers {
       const before = keeper.told
       tell(keeper)
       if (this.#hasLeases && keeper.told !== before)
-        this.#untold?.wait(partition, undefined, keeper, keeper.told, keeper.leaseUntilMs)
+        this.#unacknowledged?.wait(partition, undefined, keeper, keeper.told, keeper.leaseUntilMs)
     }
   }
 
@@ -308,7 +308,7 @@ export class KeptAnswers {
     keeper.changed(record)
     if (((t.flags[record] as number) & LEASED) === 0) return
     const partition = t.partitions[record] as number
-    this.#untold?.wait(partition, t.hashes[record], keeper, keeper.told, keeper.leaseUntilMs)
+    this.#unacknowledged?.wait(partition, t.hashes[record], keeper, keeper.told, keeper.leaseUntilMs)
   }
 
   /** Tells all clients of the record the new entry. @returns whether any keeps it */

@@ -39,7 +39,7 @@ interface Parked {
 /** Notices are looked at for their time this often, in milliseconds. */
 const SWEEP_MS = 20
 
-export class UntoldChanges {
+export class UnacknowledgedChanges {
   readonly #clock: Clock
   readonly #byClient = new Map<Told, Notice[]>()
   /** By partition and hash, the oldest first. Those of a whole partition have no hash. */

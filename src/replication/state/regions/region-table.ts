@@ -15,8 +15,8 @@ import {
   type RegionRecord,
   type Topology,
 } from '../../../topology/topology.ts'
-import { isHiddenRegion, MARKS_REGION, regionOfLocks } from './lock-regions.ts'
 import type { Replica } from '../replicas/replica.ts'
+import { isHiddenRegion, MARKS_REGION, regionOfLocks } from './lock-regions.ts'
 
 export class RegionTable {
   readonly #engine: Engine
@@ -74,7 +74,7 @@ export class RegionTable {
   admitDropped(regionId: number): boolean {
     const isHidden = isHiddenRegion(regionId)
     if (regionId >= this.#nextRegionId && !isHidden) return false
-    this.#engine.addRegion(regionId, { policy: 'lru', isKept: isHidden })
+    this.#engine.addRegion(regionId, { policy: 'lru', isPinned: isHidden })
     return true
   }
 

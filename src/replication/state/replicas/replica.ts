@@ -14,8 +14,8 @@ import { PartitionClock } from '../../../engine/partition-clock.ts'
 import { CacheError } from '../../../kernel/errors.ts'
 import type { NodeIndex } from '../../../topology/topology.ts'
 import { majorityOf } from '../../../topology/topology.ts'
-import { NO_RECORD } from './backlog.ts'
 import type { Outcome } from '../clients/outcome.ts'
+import { NO_RECORD } from './backlog.ts'
 import { BACKUP, changeRole, PRIMARY, type Role, type RoleName } from './role.ts'
 
 /**

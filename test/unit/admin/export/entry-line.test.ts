@@ -90,7 +90,7 @@ describe('the line of an entry', () => {
   it('keeps bytes that no client of this kind would write', () => {
     const bytes = (...all: number[]): Uint8Array => new Uint8Array(all)
     const odd: readonly RawValue[] = [
-      // 1.0 as a float, and a text as MessagePack: others may tell them from 1 and a plain text.
+      // 1.0 as a float, and a string as MessagePack: others may tell them from 1 and a plain text.
       new RawValue(Codec.msgpack, bytes(0xcb, 0x3f, 0xf0, 0, 0, 0, 0, 0, 0)),
       new RawValue(Codec.msgpack, bytes(0xa1, 0x61)),
       new RawValue(Codec.json, Buffer.from('{ "a": 12345678901234567890 }')),
@@ -195,7 +195,7 @@ describe('a line by hand', () => {
     ['[{"key":"k"}]', "an array; `jq -c '.[]'` writes its items as lines"],
     ['{"key":"k","value":1,"ttl":"1y"}', '"ttl" is "1y"'],
     ['{"key":"k","value":1,"ttl":1,"expiresAt":1}', 'either "expiresAt" or "ttl"'],
-    ['{"key":"k","value":1,"tags":"a"}', '"tags" is an array of texts'],
+    ['{"key":"k","value":1,"tags":"a"}', '"tags" is an array of strings'],
     ['{"key":"k","value":1,"form":"xml"}', '"form" is "json" or "counter"'],
     ['{"key":"k","value":"1","form":"counter"}', 'a counter is a number'],
     ['{"key":"k","stored":{"codec":-1,"base64":""}}', 'stored.codec is a number'],

@@ -46,7 +46,7 @@ describe('lines', () => {
     ])
   })
 
-  it('what is no text, or too long, is a problem of its own line only', async () => {
+  it('what is not a string, or too long, is a problem of its own line only', async () => {
     const mib = Buffer.alloc(1024 * 1024, 0x61)
     const long = Array.from({ length: 33 }, () => mib)
     const lines = await linesOf([

@@ -99,7 +99,7 @@ describe('values in JSON', () => {
   const wrong: readonly (readonly [unknown, string])[] = [
     [{ $dat: 1 }, '{"$$dat": …}'],
     [{ $number: 1 }, '$number is "NaN"'],
-    [{ $bigint: '1x' }, '$bigint is a text of digits'],
+    [{ $bigint: '1x' }, '$bigint is a string of digits'],
     [{ $date: 'yesterday' }, 'write a time in ISO 8601'],
     [{ $date: 5 }, 'write a time in ISO 8601'],
     [{ $map: [[1]] }, '$map is an array of [key, value]'],

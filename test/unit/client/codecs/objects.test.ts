@@ -136,10 +136,10 @@ const STORED: readonly (readonly [name: string, value: unknown, expected: unknow
   ['the result of toJSON', new Money(), 5],
   ['boxed values', [new String('a'), new Number(1), new Boolean(false), Object(5n)], ['a', 1, false, 5n]],
   ['a Date of a subclass', new Day(5), new Date(5)],
-  ['a Date of a subclass with a text of its own', new PreciseDate(5), '1970-01-01T00:00:00.005000001Z'],
+  ['a Date of a subclass with a string of its own', new PreciseDate(5), '1970-01-01T00:00:00.005000001Z'],
   ['bytes of a subclass', new Bytes([1, 2]), new Uint8Array([1, 2])],
   ['a Proxy of an object', proxyOf({ a: [proxyOf([1])] }), { a: [[1]] }],
-  ['a text that begins with U+FEFF', '\ufeffa', '\ufeffa'],
+  ['a string that begins with U+FEFF', '\ufeffa', '\ufeffa'],
 ]
 
 describe('objects', () => {

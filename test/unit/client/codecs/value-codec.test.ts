@@ -58,7 +58,7 @@ const samples: readonly (readonly [string, unknown])[] = [
   ],
   ['an empty text', ''],
   ['text beyond the basic plane', 'grüße 漢字 🎉'],
-  ['a text with a lone surrogate', 'a\ud800b'],
+  ['a string with a lone surrogate', 'a\ud800b'],
   ['a lone surrogate inside', { a: ['\udc00'] }],
   ['a key with a lone surrogate', { '\ud800': 1 }],
   ['an empty Buffer', Buffer.alloc(0)],
