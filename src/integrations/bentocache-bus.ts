@@ -11,6 +11,7 @@
 import { systemScheduler } from '../adapters/system/scheduler.ts'
 import type { Subscription } from '../client/messages/subscription.ts'
 import { toCacheError } from '../kernel/errors.ts'
+import { sleep } from '../kernel/sleep.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
 
 /** Keys in one message take at most this many characters; a message has at most 64 KiB. */
@@ -97,7 +98,7 @@ export class RingcacheBus {
         return
       } catch (error) {
         this.#warn(error)
-        await new Promise<void>((resolve) => systemScheduler.after(RETRY_MS, resolve))
+        await sleep(systemScheduler, RETRY_MS)
       }
     }
   }

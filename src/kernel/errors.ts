@@ -191,6 +191,9 @@ export function toCacheError(error: unknown): CacheError {
 
 /** @throws CacheError ABORTED */
 export function throwIfAborted(signal: AbortSignal | undefined): void {
-  if (signal?.aborted !== true) return
-  throw new CacheError('ABORTED', 'the call was aborted before it finished', { cause: signal.reason })
+  if (signal?.aborted === true) throw abortedError(signal)
+}
+
+export function abortedError(signal: AbortSignal | undefined): CacheError {
+  return new CacheError('ABORTED', 'the call was aborted before it finished', { cause: signal?.reason })
 }

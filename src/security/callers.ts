@@ -12,6 +12,7 @@
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
+import { sleep } from '../kernel/sleep.ts'
 import type { SecurityRecord } from '../topology/security-record.ts'
 import type { Topology } from '../topology/topology.ts'
 import type { Remote } from '../wire/transport.ts'
@@ -112,7 +113,7 @@ export class Callers {
     const giveUpMs = clock.monotonicMs() + timeoutMs
     while (this.#topology === undefined) {
       if (clock.monotonicMs() >= giveUpMs) throw starting()
-      await new Promise<void>((resolve) => scheduler.after(READY_CHECK_MS, resolve))
+      await sleep(scheduler, READY_CHECK_MS)
     }
   }
 

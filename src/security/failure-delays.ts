@@ -3,11 +3,11 @@
  * Correct credentials from the same address are accepted at once.
  */
 
+import { type Backoff, backoffMs } from '../kernel/backoff.ts'
 import type { Clock } from '../kernel/clock.ts'
 
-const DELAY_FIRST_MS = 25
 /** Clients wait for a second, and should learn the reason. */
-const DELAY_MAX_MS = 500
+const DELAY: Backoff = { firstMs: 25, maxMs: 500 }
 /** An address is forgotten after this time without a failure. */
 const FORGET_MS = 60_000
 const ADDRESSES_MAX = 10_000
@@ -46,6 +46,6 @@ export class FailureDelays {
       this.#failures.delete(oldest)
     }
     if (count === 1 || this.waiting >= WAITING_MAX) return 0
-    return Math.min(DELAY_MAX_MS, DELAY_FIRST_MS * 2 ** Math.min(10, count - 2))
+    return backoffMs(DELAY, count - 2)
   }
 }

@@ -10,6 +10,7 @@
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
+import { sleep } from '../kernel/sleep.ts'
 import { type KeyProvider, type MasterKey, readKeys } from './encryption-keys.ts'
 
 export interface KeyRingPorts {
@@ -124,7 +125,7 @@ export class KeyRing {
   async #ask(): Promise<void> {
     const { clock, scheduler } = this.#ports
     const waitMs = this.#askedMs + ASK_PAUSE_MS - clock.monotonicMs()
-    if (waitMs > 0) await new Promise<void>((resolve) => void scheduler.after(waitMs, resolve))
+    if (waitMs > 0) await sleep(scheduler, waitMs)
     this.#missed.clear()
     await this.refresh()
     this.#askedMs = clock.monotonicMs()

@@ -1,18 +1,14 @@
-/**
- * Limits bytes per second. Each byte uses up a share of time, and nothing may be sent while more time is used than has
- * passed. Only the next step is delayed, so callers limit the size of a step.
- */
+/** A throttle for code that works in callbacks: it calls back when bytes may be sent again. */
 
 import type { Clock } from '../../kernel/clock.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import { Throttle } from '../../kernel/throttle.ts'
 
 export class ByteRate {
-  readonly #bytesPerSecond: number
+  readonly #throttle: Throttle
   readonly #clock: Clock
   readonly #scheduler: Scheduler
   readonly #goOn: () => void
-  /** Monotonic time up to which the rate is used. */
-  #paidMs = 0
   #timer: Timer | undefined
 
   /**
@@ -20,7 +16,7 @@ export class ByteRate {
    * @param goOn called when bytes may be sent again
    */
   constructor(bytesPerSecond: number, clock: Clock, scheduler: Scheduler, goOn: () => void) {
-    this.#bytesPerSecond = bytesPerSecond
+    this.#throttle = new Throttle(bytesPerSecond)
     this.#clock = clock
     this.#scheduler = scheduler
     this.#goOn = goOn
@@ -28,8 +24,9 @@ export class ByteRate {
 
   /** Whether the rate is used up. If so, `goOn` is called once it is not. */
   holdsBack(nowMs: number): boolean {
-    if (this.#bytesPerSecond <= 0 || this.#paidMs <= nowMs) return false
-    this.#timer ??= this.#scheduler.after(this.#paidMs - nowMs, () => {
+    const waitMs = this.#throttle.waitMs(nowMs)
+    if (waitMs === 0) return false
+    this.#timer ??= this.#scheduler.after(waitMs, () => {
       this.#timer = undefined
       this.#goOn()
     })
@@ -38,8 +35,7 @@ export class ByteRate {
 
   /** Counts sent bytes. */
   spend(bytes: number): void {
-    if (this.#bytesPerSecond <= 0) return
-    this.#paidMs = Math.max(this.#paidMs, this.#clock.monotonicMs()) + (1000 * bytes) / this.#bytesPerSecond
+    this.#throttle.spend(bytes, this.#clock.monotonicMs())
   }
 
   close(): void {

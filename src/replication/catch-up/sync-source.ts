@@ -13,6 +13,7 @@
  * per session; one slice of work per event-loop turn.
  */
 
+import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import type { Epoch, PartitionEpoch } from '../../kernel/ids.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
@@ -67,10 +68,9 @@ const SHARED_WINDOW_BYTES = 256 * 1024
 const MOVES_PER_SLICE = 2
 /** A session without progress for this long starts again. */
 const STUCK_MS = 5000
-const RETRY_MIN_MS = 200
+const RETRY: Backoff = { firstMs: 200, maxMs: 1000 }
 /** A node that answered `busy` is asked again after this time. */
 const BUSY_MS = 40
-const RETRY_MAX_MS = 1000
 
 export class SyncSource {
   readonly #parts: SyncSourceParts
@@ -268,7 +268,7 @@ export class SyncSource {
     if (kind === 'promoting' && this.#promotesWhole) return
     if (kind === 'queued') return
     session.stages.endAll()
-    const delayMs = Math.min(RETRY_MAX_MS, RETRY_MIN_MS * 2 ** Math.min(10, session.failures++))
+    const delayMs = backoffMs(RETRY, session.failures++)
     session.phase = { kind: 'queued', notBeforeMs: this.#parts.clock.monotonicMs() + delayMs }
     this.#parts.logger.info('a learner is to be brought up anew', {
       partition: session.replica.partition,

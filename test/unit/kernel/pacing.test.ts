@@ -1,0 +1,66 @@
+import { getEventListeners } from 'node:events'
+import { describe, expect, it } from 'vitest'
+import { backoffMs } from '../../../src/kernel/backoff.ts'
+import { SeededRandom } from '../../../src/kernel/random.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
+import { Throttle } from '../../../src/kernel/throttle.ts'
+import { VirtualTime } from '../../../src/testing/virtual-time.ts'
+
+describe('a backoff', () => {
+  const backoff = { firstMs: 10, maxMs: 50 }
+
+  it('doubles up to its limit, and stays there', () => {
+    expect([0, 1, 2, 3, 5000].map((retries) => backoffMs(backoff, retries))).toEqual([10, 20, 40, 50, 50])
+  })
+
+  it('with jitter spreads over the upper half', () => {
+    const random = new SeededRandom(1)
+    const delays = Array.from({ length: 1000 }, () => backoffMs(backoff, 2, random))
+    expect([Math.floor(Math.min(...delays)), Math.ceil(Math.max(...delays))]).toEqual([20, 40])
+  })
+})
+
+describe('sleep', () => {
+  it('ends after its delay, and leaves no listener on its signal', async () => {
+    const time = new VirtualTime()
+    const { signal } = new AbortController()
+    const startMs = time.monotonicMs()
+    await time.until(sleep(time, 300, signal), 1000)
+    expect(time.monotonicMs() - startMs).toBe(300)
+    expect(getEventListeners(signal, 'abort')).toEqual([])
+  })
+
+  it('ends at once when its signal fires, or has fired', async () => {
+    const time = new VirtualTime()
+    const abort = new AbortController()
+    const sleeping = sleep(time, 300, abort.signal)
+    abort.abort('enough')
+    for (const one of [sleeping, sleep(time, 300, abort.signal)])
+      await expect(one).rejects.toMatchObject({ code: 'ABORTED', cause: 'enough' })
+  })
+})
+
+describe('a throttle', () => {
+  it('makes the next step wait for what the steps before have used', () => {
+    const throttle = new Throttle(100)
+    expect(throttle.waitMs(0)).toBe(0)
+    throttle.spend(50, 0)
+    throttle.spend(50, 0)
+    expect([throttle.waitMs(0), throttle.waitMs(400), throttle.waitMs(2000)]).toEqual([1000, 600, 0])
+  })
+
+  it('makes up for a pause only as far as its credit goes', () => {
+    for (const creditMs of [0, 1000]) {
+      const throttle = new Throttle(100, creditMs)
+      throttle.spend(1, 0)
+      throttle.spend(300, 60_000)
+      expect(throttle.waitMs(60_000)).toBe(3000 - creditMs)
+    }
+  })
+
+  it('without a rate never waits', () => {
+    const throttle = new Throttle(0)
+    throttle.spend(1e12, 0)
+    expect(throttle.waitMs(0)).toBe(0)
+  })
+})
