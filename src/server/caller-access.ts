@@ -12,8 +12,8 @@ import { type RoleTags, roleTag } from '../kernel/role-tags.ts'
 import { type Access, type AccessTable, type Grants, May, type NameKind } from '../security/access.ts'
 import type { Audit } from '../security/audit.ts'
 import { ADMIN_ROLE, type Identity } from '../security/identity.ts'
-import { ACCESS_OF_OPCODE, type OperationAccess } from '../security/operation-access.ts'
-import { isCheck, readAtomicMember } from '../wire/atomic.ts'
+import { readAtomicMember } from '../wire/atomic.ts'
+import { type OperationSpec, specOf } from '../wire/operation-specs.ts'
 import { Codec, ConditionCode, NameKind as Name, Opcode, Operation } from '../wire/operations.ts'
 
 export interface CallerAccessPorts {
@@ -73,11 +73,7 @@ export class CallerAccess {
     this.#follow()
     op.roles = this.#roles
     if (op.roleCount > 0) this.#checkReservation(op, body)
-    if (this.#access === undefined) return
-    const needed = ACCESS_OF_OPCODE[op.opcode]
-    // The reader of operations refuses unknown ones.
-    if (needed === undefined) throw new CacheError('PERMISSION_DENIED', 'an operation without permissions')
-    this.#require(this.#access, needed, op, body)
+    if (this.#access !== undefined) this.#require(this.#access, specOf(op.opcode), op, body)
   }
 
   /** Calls `changed` now if the rules or the caller's credentials are new. */
@@ -106,12 +102,14 @@ export class CallerAccess {
     } else checkReserved(op)
   }
 
-  #require(access: Access, { concerns, needs }: OperationAccess, op: Operation, body: Uint8Array): void {
+  #require(access: Access, spec: OperationSpec, op: Operation, body: Uint8Array): void {
     const { regionId, keyStart, keyEnd } = op
-    switch (concerns) {
+    let needs = 0
+    for (const permission of spec.needs) needs |= May[permission]
+    switch (spec.subject) {
       case 'key': {
         // A failed condition returns the present entry.
-        const all = op.condition !== ConditionCode.none && hasCondition(op.opcode) ? needs | May.read : needs
+        const all = op.condition !== ConditionCode.none && spec.isConditional ? needs | May.read : needs
         if (!access.keys(regionId).allow(all, body, keyStart, keyEnd)) this.#refuse(op, all, 'key', body)
         return
       }
@@ -145,8 +143,7 @@ export class CallerAccess {
         const member = this.#member
         for (let left = op.count; left > 0; left--) {
           readAtomicMember(reader, member)
-          const needed = isCheck(member) ? CHECK : (ACCESS_OF_OPCODE[member.opcode] as OperationAccess)
-          this.#require(access, needed, member, body)
+          this.#require(access, specOf(member.opcode), member, body)
         }
         return
       }
@@ -181,6 +178,13 @@ export class CallerAccess {
     return error
   }
 
+  /** Records in the audit log that the caller has taken a lock from its holder. */
+  brokeLock(region: string | undefined, key: Uint8Array): void {
+    const { identity, audit, address } = this.#ports
+    const details = { region, key: Buffer.from(key).toString() }
+    audit.record({ action: 'lock.broken', outcome: 'done', caller: identity(), address, details })
+  }
+
   #follow(): void {
     const identity = this.#ports.identity()
     const table = this.#ports.table()
@@ -199,31 +203,9 @@ export class CallerAccess {
 
 /** @throws CacheError INVALID_ARGUMENT */
 function checkReserved({ opcode, codec }: Operation): void {
-  const stores =
-    opcode === Opcode.set ||
-    opcode === Opcode.setUploaded ||
-    opcode === Opcode.fill ||
-    opcode === Opcode.fillUploaded
+  // These are SET, FILL and their uploaded forms.
+  const stores = specOf(opcode).result === 'version'
   // A counter loses its tags when it is incremented.
   if (stores && codec !== Codec.counter) return
   throw new CacheError('INVALID_ARGUMENT', 'only entries that are stored as values can be reserved for roles')
-}
-
-const CHECK: OperationAccess = { concerns: 'key', needs: May.read }
-
-/** The bits of a condition mean something else in other operations. */
-function hasCondition(opcode: number): boolean {
-  switch (opcode) {
-    case Opcode.set:
-    case Opcode.setUploaded:
-    case Opcode.fill:
-    case Opcode.fillUploaded:
-    case Opcode.delete:
-    case Opcode.getAndDelete:
-    case Opcode.getAndTouch:
-    case Opcode.count:
-      return true
-    default:
-      return false
-  }
 }

@@ -9,7 +9,6 @@
  */
 
 import type { NodeOptions } from '../control/node-options.ts'
-import type { LargeValue } from '../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
@@ -31,7 +30,8 @@ import {
   type Hello,
   negotiate,
 } from '../wire/handshake.ts'
-import { Flag, hasUploadedValue, Opcode, type Operation } from '../wire/operations.ts'
+import { specOf } from '../wire/operation-specs.ts'
+import { Flag, type Operation } from '../wire/operations.ts'
 import { writeErrorResult } from '../wire/results.ts'
 import type { FrameHandler, FrameStream, Remote } from '../wire/transport.ts'
 import { CallerAccess } from './caller-access.ts'
@@ -40,8 +40,10 @@ import type { Dispatcher } from './dispatcher.ts'
 import { Downloads } from './downloads.ts'
 import { MessageOutbox } from './messages/message-outbox.ts'
 import { NearFeed } from './near-feed.ts'
+import type { OperationContext } from './operation-context.ts'
 import { RequestQueue } from './request-queue.ts'
 import { ResponseWriter } from './response-writer.ts'
+import { route, type SessionParts } from './route.ts'
 import { SessionCaller } from './session-caller.ts'
 import { TimeSlice, type Turns } from './time-slice.ts'
 import { TopologyPush } from './topology-push.ts'
@@ -69,6 +71,7 @@ export interface SessionPorts {
 /** A stream without HELLO is closed after this time. */
 const HELLO_TIMEOUT_MS = 5000
 const FOREIGN_SESSIONS_MAX = 64
+const NO_BODY = new Uint8Array(0)
 
 /** `authenticating`: the greeting continues once the caller is known. */
 type State = 'greeting' | 'authenticating' | 'open' | 'closed'
@@ -107,7 +110,18 @@ export class ClientSession implements FrameHandler, OutcomeSink {
   readonly #messages: MessageOutbox
   /** Set once the client keeps answers. */
   #near: NearFeed | undefined
-  #download: ((requestId: number, value: LargeValue) => void) | undefined
+  readonly #context: OperationContext
+  readonly #parts: SessionParts = {
+    nearFeed: (plane) => this.#nearFeed(this.#context.op, plane),
+    write: ({ dispatcher }) => {
+      const { op, body, requestId } = this.#context
+      this.#write(dispatcher, op, body, requestId, undefined)
+    },
+    uploadedWrite: (plane) => {
+      const { op, body, requestId } = this.#context
+      this.#uploaded.set(plane, op, body, requestId)
+    },
+  }
   /** Receives the results of reads that had to wait. */
   readonly #reads: OutcomeSink = {
     waits: (outcome) => {
@@ -153,6 +167,19 @@ export class ClientSession implements FrameHandler, OutcomeSink {
     this.#topology = new TopologyPush(stream, ports)
     this.#downloads = new Downloads(stream)
     this.#messages = new MessageOutbox(stream, ports.scheduler, this.host)
+    this.#context = {
+      op: this.#requests.op,
+      body: NO_BODY,
+      requestId: 0,
+      timeoutMs: 0,
+      canWait: false,
+      download: undefined,
+      results: this.#out,
+      sink: this.#reads,
+      stream: this,
+      access: this.#access,
+      outbox: this.#messages,
+    }
     this.#uploaded = new UploadedWrites({
       clock: ports.clock,
       scheduler: ports.scheduler,
@@ -299,7 +326,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
     this.#timer?.cancel()
     this.#state = 'open'
     if (hello.lane === 'bulk') {
-      this.#download = (requestId, value) => this.#downloads.start(requestId, value)
+      this.#context.download = (requestId, value) => this.#downloads.start(requestId, value)
       this.#stream.widen?.()
     }
     const version = negotiate(hello.versionMin, hello.versionMax)
@@ -455,7 +482,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
       if (!isOperation) continue
       const { requestId } = requests
       if (requests.takeCancellation()) {
-        if (hasUploadedValue(op.opcode)) this.#uploaded.drop(op.uploadId)
+        if (specOf(op.opcode).kind === 'uploaded-write') this.#uploaded.drop(op.uploadId)
         writeErrorResult(this.#out, requestId, 'ABORTED', 'cancelled before it was carried out')
         continue
       }
@@ -470,6 +497,8 @@ export class ClientSession implements FrameHandler, OutcomeSink {
     }
     if (!requests.hasNext) {
       requests.finish()
+      // An idle session must not keep its last frame in memory.
+      this.#context.body = NO_BODY
       // The response says that the client was told of every change.
       if (this.#near !== undefined) {
         this.#ports.dataPlane()?.replicator.keptWatch.look()
@@ -489,80 +518,12 @@ export class ClientSession implements FrameHandler, OutcomeSink {
       if (this.#ports.isStopping())
         throw new CacheError('NOT_READY', 'this node is stopping: another one takes over in a moment')
       this.#access.check(op, body)
-      const { dispatcher } = plane
-      switch (op.opcode) {
-        case Opcode.get:
-        case Opcode.getEntry:
-        case Opcode.has:
-        case Opcode.ttl:
-          dispatcher.read(
-            op,
-            body,
-            requestId,
-            this.#out,
-            this.#download,
-            this.#reads,
-            this.#timeoutMs(op),
-            op.flags & Flag.track ? this.#nearFeed(op, plane) : undefined,
-          )
-          return
-        case Opcode.fetch: {
-          const canWait = this.#waiting < this.#ports.options.operationsMax / 2
-          const timeoutMs = this.#timeoutMs(op)
-          const near = op.flags & Flag.track ? this.#nearFeed(op, plane) : undefined
-          dispatcher.fetch(op, body, requestId, this.#out, this.#reads, timeoutMs, this, canWait, near)
-          return
-        }
-        case Opcode.lease:
-          dispatcher.lease(op, body, requestId, this.#out)
-          return
-        case Opcode.scan: {
-          const grants = this.#access.keys(op.regionId)
-          dispatcher.scan(op, body, requestId, this.#out, this.#reads, this.#timeoutMs(op), grants)
-          return
-        }
-        case Opcode.invalidateTags:
-        case Opcode.findPattern:
-        case Opcode.findPrefix:
-          plane.searches.execute(op, body, requestId, this.#reads, this.#timeoutMs(op), this.#access)
-          return
-        case Opcode.publish:
-          plane.messages.publish(op, body, requestId, this.#out, this.#reads, this.#timeoutMs(op))
-          return
-        case Opcode.subscribe:
-          plane.messages.subscribe(op, body, requestId, this.#out, this.#messages, this.#access)
-          return
-        case Opcode.unsubscribe:
-          plane.messages.unsubscribe(op, requestId, this.#out, this.#messages)
-          return
-        case Opcode.watch: {
-          const canWait = this.#waiting < this.#ports.options.operationsMax / 2
-          plane.watches.watch(op, body, requestId, this.#reads, canWait, this.#access)
-          return
-        }
-        case Opcode.lock:
-        case Opcode.unlock:
-        case Opcode.extendLock:
-        case Opcode.locks: {
-          const canWait = this.#waiting < this.#ports.options.operationsMax / 2
-          const timeoutMs = this.#timeoutMs(op)
-          const grants = this.#access.keys(op.regionId)
-          const { locks } = plane
-          if (locks.execute(op, body, requestId, this.#out, this.#reads, timeoutMs, this, canWait, grants))
-            this.#reportBroken(op, body, plane)
-          return
-        }
-        case Opcode.stats:
-          dispatcher.stats(op, requestId, this.#out)
-          return
-        case Opcode.setUploaded:
-        case Opcode.fillUploaded:
-        case Opcode.rewriteUploaded:
-          this.#uploaded.set(plane, op, body, requestId)
-          return
-        default:
-          this.#write(dispatcher, op, body, requestId, undefined)
-      }
+      const context = this.#context
+      context.body = body
+      context.requestId = requestId
+      context.timeoutMs = this.#timeoutMs(op)
+      context.canWait = this.#waiting < this.#ports.options.operationsMax / 2
+      route(plane, context, this.#parts)
     } catch (error) {
       // Removes a partly written result before the error.
       this.#out.length = before
@@ -574,9 +535,8 @@ export class ClientSession implements FrameHandler, OutcomeSink {
     }
   }
 
-  /** The client keeps the answer of this operation. */
   #nearFeed(op: Operation, { engine, replicator }: DataPlane): NearFeed | undefined {
-    if (this.hello?.lane !== 'operations') return undefined
+    if (!(op.flags & Flag.track) || this.hello?.lane !== 'operations') return undefined
     if (this.#near === undefined || this.#near.isOver) {
       const flushSoon = (): void => this.#responses.flushSoon()
       const { clock, scheduler } = this.#ports
@@ -658,7 +618,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
   #writeOutcome(outcome: Outcome): void {
     if (outcome.large !== undefined) {
       try {
-        this.#download?.(outcome.requestId, outcome.large)
+        this.#context.download?.(outcome.requestId, outcome.large)
       } catch (error) {
         const { code, message } = toCacheError(error)
         writeErrorResult(this.#out, outcome.requestId, code, message)
@@ -693,14 +653,6 @@ export class ClientSession implements FrameHandler, OutcomeSink {
       address,
       details: { code, reason: message },
     })
-  }
-
-  /** A lock was taken from its holder. */
-  #reportBroken({ regionId, keyStart, keyEnd }: Operation, body: Uint8Array, { topology }: DataPlane): void {
-    const region = topology.regions.find((one) => one.regionId === regionId)?.name
-    const key = Buffer.from(body.subarray(keyStart, keyEnd)).toString()
-    const caller = { caller: this.identity, address: this.#remote.address }
-    this.#ports.audit.record({ action: 'lock.broken', outcome: 'done', ...caller, details: { region, key } })
   }
 
   /** Sends the client the reason, then closes the stream. */

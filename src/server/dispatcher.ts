@@ -3,7 +3,7 @@
  * write to the primary. Results of reads are written at once, those of writes when they are durable.
  */
 
-import { type Engine, type EntryIndex, Freshness, type LargeValue, NO_ENTRY } from '../engine/engine.ts'
+import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../engine/engine.ts'
 import type { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
@@ -14,10 +14,10 @@ import type { WriteRequest } from '../replication/primary/primary.ts'
 import { ToldSink } from '../replication/primary/told-sink.ts'
 import { checkKey, checkWrite, type WriteLimits } from '../replication/primary/write-limits.ts'
 import type { Replicator } from '../replication/replicator.ts'
-import { Outcome, type OutcomeSink } from '../replication/state/clients/outcome.ts'
+import { Outcome } from '../replication/state/clients/outcome.ts'
 import { isReservedForOthers, reservedForOthers } from '../replication/state/regions/reserved-entries.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
-import { type Grants, May } from '../security/access.ts'
+import { May } from '../security/access.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../wire/frames.ts'
 import {
@@ -33,6 +33,7 @@ import {
 import { Status, writeResult } from '../wire/results.ts'
 import { Glob } from './glob.ts'
 import type { NearFeed } from './near-feed.ts'
+import type { OperationContext, StartDownload } from './operation-context.ts'
 import type { RegionCounters } from './region-counters.ts'
 import { ReplicaAccess, unknownRegion } from './replica-access.ts'
 
@@ -56,9 +57,6 @@ export interface DispatcherPorts {
   stats(regionId: number): string
 }
 
-/** Starts to send a value that is too large for a frame to the client in chunks. */
-export type StartDownload = (requestId: number, value: LargeValue) => void
-
 export class Dispatcher {
   readonly #ports: DispatcherPorts
   readonly #access: ReplicaAccess
@@ -77,28 +75,18 @@ export class Dispatcher {
   }
 
   /**
-   * GET, GET_ENTRY, HAS, TTL: writes the result to `w`.
-   * @param download sends large values; set on a bulk stream only. Without it, the client is told to use one
-   * @param sink receives the result if it has to wait
+   * GET, GET_ENTRY, HAS, TTL: answers from memory.
    * @param near told of the answer if the client keeps it
    * @throws CacheError when the read is refused
    */
-  read(
-    op: Operation,
-    body: Uint8Array,
-    requestId: number,
-    w: ByteWriter,
-    download: StartDownload | undefined,
-    sink: OutcomeSink,
-    timeoutMs: number,
-    near?: NearFeed,
-  ): void {
+  read(context: OperationContext, near: NearFeed | undefined): void {
+    const { op, body, requestId } = context
     const { engine, clock, limits } = this.#ports
     checkKey(op, limits.keyBytesMax)
     const replica = this.#access.readable(op, body)
     const isCoherent = this.#isCoherent(op)
     if (!isCoherent && this.#isLater(op, replica)) {
-      this.#readLater(replica, op, body, requestId, download !== undefined, sink, timeoutMs)
+      this.#readLater(replica, context)
       return
     }
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
@@ -106,12 +94,12 @@ export class Dispatcher {
     const entry = this.#visible(replica, op, body, hash, nowMs)
     const isUnsettled = isCoherent && (!this.#isSettled(replica, hash, entry) || this.#isLater(op, replica))
     if (isUnsettled || this.#showsMark(op)) {
-      this.#readLater(replica, op, body, requestId, download !== undefined, sink, timeoutMs)
+      this.#readLater(replica, context)
       return
     }
     if (near !== undefined && !(op.flags & Flag.allowStale))
       this.#keep(near, replica, op, hash, requestId, entry, nowMs)
-    this.#answer(op, entry, nowMs, requestId, w, download)
+    this.#answer(op, entry, nowMs, requestId, context.results, context.download)
   }
 
   /**
@@ -154,21 +142,10 @@ export class Dispatcher {
 
   /**
    * FETCH: returns the entry, or grants this client the lease to load it, or waits for the client that has it.
-   * @param holder the client's stream: the lease ends with it
-   * @param canWait whether the stream has room for operations that wait
    * @throws CacheError when it is refused
    */
-  fetch(
-    op: Operation,
-    body: Uint8Array,
-    requestId: number,
-    w: ByteWriter,
-    sink: OutcomeSink,
-    timeoutMs: number,
-    holder: object,
-    canWait: boolean,
-    near?: NearFeed,
-  ): void {
+  fetch(context: OperationContext, near: NearFeed | undefined): void {
+    const { op, body, requestId, results: w, sink, timeoutMs, canWait } = context
     const { engine, clock, limits, replicator } = this.#ports
     checkKey(op, limits.keyBytesMax)
     const replica = this.#access.primaryOf(this.#access.partitionOf(op, body), op)
@@ -176,7 +153,7 @@ export class Dispatcher {
     this.#requireOpen(replica, op, body, hash)
     const result = this.#scan
     result.clear()
-    const status = this.#fetched(replica, hash, op, body, result, holder)
+    const status = this.#fetched(replica, hash, op, body, result, context.stream)
     const isCoherent = this.#isCoherent(op)
     const isHeld = isCoherent && replicator.unacknowledged.isShownWhenTold
     const shown = isHeld ? new ToldSink(sink, replicator.unacknowledged, replica.partition, hash) : sink
@@ -282,7 +259,7 @@ export class Dispatcher {
   }
 
   /** LEASE: renews the lease to load an entry, or ends it. The result is `absent` if the client has it no more. */
-  lease(op: Operation, body: Uint8Array, requestId: number, w: ByteWriter): void {
+  lease({ op, body, requestId, results }: OperationContext): void {
     const { engine, replicator } = this.#ports
     const { partition } = this.#access.primaryOf(this.#access.partitionOf(op, body), op)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
@@ -291,7 +268,7 @@ export class Dispatcher {
       op.leaseMs > 0
         ? fillLeases.renew(partition, hash, op.token)
         : fillLeases.release(partition, hash, op.token, tagViews(op, body))
-    writeResult(w, requestId, isHeld ? Status.ok : Status.absent)
+    writeResult(results, requestId, isHeld ? Status.ok : Status.absent)
   }
 
   /**
@@ -444,15 +421,8 @@ export class Dispatcher {
   }
 
   /** Reads the value now, and sends it once it is proven current. */
-  #readLater(
-    replica: Replica,
-    op: Operation,
-    body: Uint8Array,
-    requestId: number,
-    isBulk: boolean,
-    sink: OutcomeSink,
-    timeoutMs: number,
-  ): void {
+  #readLater(replica: Replica, context: OperationContext): void {
+    const { op, body, requestId, sink, timeoutMs, download } = context
     // With `allowStale` other replicas get here. One that takes over would confirm a value from before its log was whole.
     this.#access.requirePrimary(replica)
     const { engine, clock, counters, replicator } = this.#ports
@@ -476,7 +446,7 @@ export class Dispatcher {
       const keep: StartDownload = (_, value) => {
         outcome.large = value.retain()
       }
-      this.#entry(op, entry, nowMs, requestId, w, isBulk ? keep : undefined)
+      this.#entry(op, entry, nowMs, requestId, w, download && keep)
       outcome.status = w.bytes[4] as number
       outcome.payload = w.bytes.slice(5, w.length)
     }
@@ -487,14 +457,14 @@ export class Dispatcher {
   /** The replica that a write goes to. @throws CacheError when this node is not its primary */
   writable(op: Operation, body: Uint8Array): Replica {
     const { replicator, limits } = this.#ports
-    if (op.opcode === Opcode.clear) {
-      this.#checkPartition(op)
-      return this.#access.primaryOf(op.partition, op)
-    }
-    if (op.opcode === Opcode.invalidate) {
-      this.#checkPartition(op)
+    if (op.opcode === Opcode.clear || op.opcode === Opcode.invalidate) {
+      this.#access.checkPartition(op)
       const { topology } = replicator
-      if (topology !== undefined && !isSupported(topology, 'tagInvalidations')) {
+      if (
+        op.opcode === Opcode.invalidate &&
+        topology !== undefined &&
+        !isSupported(topology, 'tagInvalidations')
+      ) {
         throw new CacheError(
           'UNSUPPORTED',
           'tags can be invalidated once every node runs a release that knows it: finish the upgrade',
@@ -513,15 +483,13 @@ export class Dispatcher {
   channel(op: Operation, body: Uint8Array): Replica {
     checkKey(op, this.#ports.limits.keyBytesMax)
     const isPattern = op.opcode === Opcode.subscribe && op.mode === NameKind.pattern
-    if (isPattern) this.#checkPartition(op)
+    if (isPattern) this.#access.checkPartition(op)
     return this.#access.primaryOf(isPattern ? op.partition : this.#access.partitionOf(op, body), op)
   }
 
   /** The replica that WATCH names. @throws CacheError when this node is not its primary */
   watched(op: Operation): Replica {
-    this.#checkPartition(op)
-    if (this.#ports.replicator.region(op.regionId) === undefined) throw unknownRegion(op.regionId)
-    return this.#access.primaryOf(op.partition, op)
+    return this.#access.namedPrimary(op)
   }
 
   write(replica: Replica, request: WriteRequest): void {
@@ -529,21 +497,11 @@ export class Dispatcher {
     this.#ports.replicator.primary.write(replica, request)
   }
 
-  /**
-   * SCAN: returns whole buckets of one partition, from `op.bucket`, until they hold `op.bytesMax` bytes of keys.
-   * @param grants what the caller may do; undefined: everything
-   */
-  scan(
-    op: Operation,
-    body: Uint8Array,
-    requestId: number,
-    w: ByteWriter,
-    sink: OutcomeSink,
-    timeoutMs: number,
-    grants?: Grants,
-  ): void {
+  /** SCAN: returns whole buckets of one partition, from `op.bucket`, until they hold `op.bytesMax` bytes of keys. */
+  scan({ op, body, requestId, results: w, sink, timeoutMs, access }: OperationContext): void {
+    const grants = access.keys(op.regionId)
     const { engine, replicator, clock } = this.#ports
-    this.#checkPartition(op)
+    this.#access.checkPartition(op)
     if (op.bucket >= BUCKETS) {
       throw new CacheError(
         'INVALID_ARGUMENT',
@@ -603,7 +561,7 @@ export class Dispatcher {
     replicator.reads.admit(replica, outcome)
   }
 
-  stats(op: Operation, requestId: number, w: ByteWriter): void {
+  stats({ op, requestId, results: w }: OperationContext): void {
     if (this.#ports.replicator.region(op.regionId) === undefined) throw unknownRegion(op.regionId)
     writeResult(w, requestId, Status.ok)
     w.text(this.#ports.stats(op.regionId))
@@ -637,16 +595,5 @@ export class Dispatcher {
     else w.uint8(engine.codec(entry))
     w.varint(bytes)
     download(requestId, value)
-  }
-
-  /** For operations that name a partition instead of a key. */
-  #checkPartition(op: Operation): void {
-    const count = this.#ports.replicator.topology?.partitions.length ?? 0
-    if (op.partition >= count) {
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `partition ${op.partition}; this cluster has partitions 0 to ${count - 1}`,
-      )
-    }
   }
 }

@@ -1,19 +1,18 @@
 /** LOCK, UNLOCK, EXTEND_LOCK and LOCKS: checks them, finds the replica, and passes them to its locks. */
 
-import type { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { LockName } from '../replication/primary/lock-queue.ts'
 import { checkKey } from '../replication/primary/write-limits.ts'
 import type { Replicator } from '../replication/replicator.ts'
-import { Outcome, type OutcomeSink } from '../replication/state/clients/outcome.ts'
-import type { Replica } from '../replication/state/replicas/replica.ts'
-import { type Grants, May } from '../security/access.ts'
+import { Outcome } from '../replication/state/clients/outcome.ts'
+import { May } from '../security/access.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { LOCK_TTL_MS_MAX } from '../wire/locks.ts'
-import { Opcode, type Operation } from '../wire/operations.ts'
+import { Opcode } from '../wire/operations.ts'
 import { Status, writeResult } from '../wire/results.ts'
-import { ReplicaAccess, unknownRegion } from './replica-access.ts'
+import type { OperationContext } from './operation-context.ts'
+import { ReplicaAccess } from './replica-access.ts'
 
 export interface LockRequestsPorts {
   readonly replicator: Replicator
@@ -33,25 +32,9 @@ export class LockRequests {
     this.#access = new ReplicaAccess(ports.replicator, ports.options.nodeId)
   }
 
-  /**
-   * @param sink receives the answer
-   * @param client the stream on which the client waits
-   * @param canWait whether the stream has room for operations that wait
-   * @param grants what the client may do with keys of the region; undefined: everything
-   * @returns whether it took a lock from its holder
-   * @throws CacheError when the operation is refused: nothing happened
-   */
-  execute(
-    op: Operation,
-    body: Uint8Array,
-    requestId: number,
-    w: ByteWriter,
-    sink: OutcomeSink,
-    timeoutMs: number,
-    client: object,
-    canWait: boolean,
-    grants?: Grants,
-  ): boolean {
+  /** @throws CacheError when the operation is refused: nothing happened */
+  execute(context: OperationContext): void {
+    const { op, body, requestId, results: w, sink, timeoutMs, canWait, access } = context
     const { replicator, clock } = this.#ports
     const { locks, topology } = replicator
     if (topology !== undefined && !isSupported(topology, 'locks')) {
@@ -61,11 +44,12 @@ export class LockRequests {
       )
     }
     if (op.opcode === Opcode.locks) {
-      const replica = this.#listed(op)
+      const replica = this.#access.namedPrimary(op)
+      const grants = access.keys(op.regionId)
       writeResult(w, requestId, Status.ok)
       const isShown = (key: Uint8Array): boolean => grants?.allow(May.read, key, 0, key.length) !== false
       locks.list(replica, op.regionId, op.count, w, isShown)
-      return false
+      return
     }
     checkKey(op, this.#ports.options.keyBytesMax)
     const replica = this.#access.primaryOf(this.#access.partitionOf(op, body), op)
@@ -77,10 +61,14 @@ export class LockRequests {
     const token = { epoch: op.conditionEpoch, sequence: op.conditionSequence }
     if (op.opcode === Opcode.extendLock) {
       locks.extend(replica, name, token, outcome)
-      return false
+      return
     }
     const attempt = { client: op.session, number: op.counter }
-    if (op.opcode === Opcode.unlock) return locks.unlock(replica, name, attempt, token, outcome)
+    if (op.opcode === Opcode.unlock) {
+      const isBroken = locks.unlock(replica, name, attempt, token, outcome)
+      if (isBroken) access.brokeLock(replicator.region(op.regionId)?.name, name.key)
+      return
+    }
     const { ttlMs, leaseMs } = op
     if (ttlMs < 1 || ttlMs > LOCK_TTL_MS_MAX)
       throw new CacheError(
@@ -90,19 +78,6 @@ export class LockRequests {
     if (leaseMs > 0 && !canWait)
       throw new CacheError('OVERLOADED', 'too many operations of this client wait: try again later')
     const waitMs = Math.min(leaseMs, Math.max(lastsMs / 2, lastsMs - ANSWER_MS))
-    locks.lock(replica, name, { attempt, ttlMs, waitMs, outcome, client })
-    return false
-  }
-
-  #listed(op: Operation): Replica {
-    const { replicator } = this.#ports
-    const count = replicator.topology?.partitions.length ?? 0
-    if (op.partition >= count)
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `partition ${op.partition}; this cluster has partitions 0 to ${count - 1}`,
-      )
-    if (replicator.region(op.regionId) === undefined) throw unknownRegion(op.regionId)
-    return this.#access.primaryOf(op.partition, op)
+    locks.lock(replica, name, { attempt, ttlMs, waitMs, outcome, client: context.stream })
   }
 }

@@ -1,6 +1,6 @@
 /** Counts client operations per region on this node. */
 
-import { Opcode } from '../wire/operations.ts'
+import { specOf } from '../wire/operation-specs.ts'
 
 export interface RegionCounts {
   hits: number
@@ -27,8 +27,8 @@ export class RegionCounters {
   }
 
   written(regionId: number, opcode: number): void {
-    if (opcode === Opcode.delete || opcode === Opcode.getAndDelete) this.#of(regionId).deletes++
-    else if (opcode !== Opcode.clear && opcode !== Opcode.invalidate) this.#of(regionId).sets++
+    const { statistic } = specOf(opcode)
+    if (statistic !== undefined) this.#of(regionId)[statistic]++
   }
 
   removed(regionId: number, why: 'evicted' | 'expired'): void {

@@ -30,6 +30,23 @@ export class ReplicaAccess {
     this.#nodeId = nodeId
   }
 
+  /** For operations that name a partition instead of a key. @throws CacheError INVALID_ARGUMENT */
+  checkPartition({ partition }: Operation): void {
+    const count = this.#replicator.topology?.partitions.length ?? 0
+    if (partition < count) return
+    throw new CacheError(
+      'INVALID_ARGUMENT',
+      `partition ${partition}; this cluster has partitions 0 to ${count - 1}`,
+    )
+  }
+
+  /** The replica of the partition that the operation names. @throws CacheError when this node is not its primary */
+  namedPrimary(op: Operation): Replica {
+    this.checkPartition(op)
+    if (this.#replicator.region(op.regionId) === undefined) throw unknownRegion(op.regionId)
+    return this.primaryOf(op.partition, op)
+  }
+
   /** @throws CacheError UNKNOWN_REGION */
   partitionOf(op: Operation, body: Uint8Array): number {
     const partition = this.#replicator.locate(op.regionId, body, op.keyStart, op.keyEnd)

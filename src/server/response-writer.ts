@@ -16,7 +16,7 @@ import {
   RESPONSE_FRAME_BYTES_TARGET,
   sendFrame,
 } from '../wire/frames.ts'
-import { Opcode } from '../wire/operations.ts'
+import { specOf } from '../wire/operation-specs.ts'
 import { Status, writeResult } from '../wire/results.ts'
 import type { FrameStream } from '../wire/transport.ts'
 
@@ -48,49 +48,23 @@ export class ResponseWriter {
   outcome(outcome: Outcome): void {
     const w = this.results
     writeResult(w, outcome.requestId, outcome.status)
-    if (isRead(outcome.opcode) || outcome.opcode >= Opcode.getAndDelete) {
-      if (outcome.payload !== undefined) w.raw(outcome.payload)
+    const { status, payload } = outcome
+    const { result } = specOf(outcome.opcode)
+    if (
+      result === 'answer' ||
+      status === Status.conditionFailed ||
+      (result === 'bytes' && status === Status.ok)
+    ) {
+      if (payload !== undefined) w.raw(payload)
       return
     }
-    switch (outcome.status) {
-      case Status.ok:
-        break
-      case Status.conditionFailed:
-        if (outcome.payload !== undefined) w.raw(outcome.payload)
-        return
-      default:
-        return
+    if (status !== Status.ok) return
+    if (result === 'version' || result === 'grant') {
+      w.varint(outcome.partitionEpoch)
+      w.varint(outcome.sequence)
     }
-    switch (outcome.opcode) {
-      case Opcode.set:
-      case Opcode.setUploaded:
-      case Opcode.fill:
-      case Opcode.fillUploaded:
-        w.varint(outcome.partitionEpoch)
-        w.varint(outcome.sequence)
-        return
-      case Opcode.lock:
-        w.varint(outcome.partitionEpoch)
-        w.varint(outcome.sequence)
-        w.varint(outcome.number)
-        return
-      case Opcode.increment:
-        w.float64(outcome.number)
-        return
-      case Opcode.clear:
-      case Opcode.publish:
-        w.varint(outcome.number)
-        return
-      case Opcode.atomic:
-      case Opcode.watch:
-      case Opcode.scan:
-      case Opcode.invalidateTags:
-      case Opcode.findPattern:
-      case Opcode.findPrefix:
-        if (outcome.payload !== undefined) w.raw(outcome.payload)
-        return
-      default:
-    }
+    if (result === 'count' || result === 'grant') w.varint(outcome.number)
+    if (result === 'float') w.float64(outcome.number)
   }
 
   /** Sends the results written so far. `answers` is the request frame that they complete, or 0. */
@@ -121,8 +95,4 @@ export class ResponseWriter {
     beginFrame(this.results, FrameType.response)
     this.results.uint32(0)
   }
-}
-
-function isRead(opcode: number): boolean {
-  return opcode <= Opcode.fetch
 }

@@ -12,7 +12,7 @@ import type { SearchRequest } from '../replication/primary/coverage.ts'
 import type { Visit } from '../replication/primary/searches.ts'
 import { durabilityOf } from '../replication/primary/write-admission.ts'
 import type { Replicator } from '../replication/replicator.ts'
-import { Outcome, type OutcomeSink } from '../replication/state/clients/outcome.ts'
+import { Outcome } from '../replication/state/clients/outcome.ts'
 import { reservedForOthers } from '../replication/state/regions/reserved-entries.ts'
 import { May } from '../security/access.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
@@ -20,6 +20,7 @@ import { Opcode, type Operation, TTL_MS_MAX, tagViews } from '../wire/operations
 import { readAsked } from '../wire/searches.ts'
 import type { CallerAccess } from './caller-access.ts'
 import { Glob } from './glob.ts'
+import type { OperationContext } from './operation-context.ts'
 import { unknownRegion } from './replica-access.ts'
 
 const HASHES = 2 ** 32
@@ -45,14 +46,7 @@ export class SearchRequests {
   }
 
   /** @throws CacheError when it is refused: nothing happened */
-  execute(
-    op: Operation,
-    body: Uint8Array,
-    requestId: number,
-    sink: OutcomeSink,
-    timeoutMs: number,
-    access: CallerAccess,
-  ): void {
+  execute({ op, body, requestId, sink, timeoutMs, access }: OperationContext): void {
     const { topology } = this.#replicator
     const region = this.#replicator.region(op.regionId)
     if (region === undefined || topology === undefined) throw unknownRegion(op.regionId)

@@ -5,7 +5,7 @@
 
 import type { Clock } from '../kernel/clock.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import { Opcode } from '../wire/operations.ts'
+import { specOf } from '../wire/operation-specs.ts'
 
 const OPERATIONS_MAX = 2048
 const MS_MAX = 5
@@ -34,7 +34,7 @@ export class TimeSlice {
   }
 
   carriedOut(opcode: number): void {
-    if (mayBeSlow(opcode) && this.#clock.monotonicMs() >= this.#endsMs) this.#left = 0
+    if (specOf(opcode).isSlow && this.#clock.monotonicMs() >= this.#endsMs) this.#left = 0
   }
 }
 
@@ -65,9 +65,4 @@ export class Turns {
       if (this.#waiting.length > 0) this.#scheduler.nextTurn(this.#next)
     }
   }
-}
-
-/** Operations whose time depends on what is stored, or on what others have subscribed to. */
-function mayBeSlow(opcode: number): boolean {
-  return opcode === Opcode.atomic || (opcode >= Opcode.scan && opcode < Opcode.getAndDelete)
 }

@@ -15,7 +15,7 @@ import { onDemand, type Scheduler, type SleepingTimer } from '../kernel/schedule
 import { Effect, EffectKind, isRewrite, readEffect } from '../replication/log/effects.ts'
 import { LogReader } from '../replication/log/log-reader.ts'
 import type { Replicator } from '../replication/replicator.ts'
-import { Outcome, type OutcomeSink } from '../replication/state/clients/outcome.ts'
+import { Outcome } from '../replication/state/clients/outcome.ts'
 import { NO_RECORD } from '../replication/state/replicas/backlog.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { May } from '../security/access.ts'
@@ -24,6 +24,7 @@ import { Status } from '../wire/results.ts'
 import { ChangeKind, readPosition, SectionState } from '../wire/watching.ts'
 import type { CallerAccess } from './caller-access.ts'
 import { Glob } from './glob.ts'
+import type { OperationContext } from './operation-context.ts'
 
 const LOOK_MS = 5
 /** Longest time that an answer waits for news. */
@@ -106,18 +107,9 @@ export class Watches {
 
   /**
    * WATCH: answers with the changes after the given positions, at once or when there are some.
-   * @param canWait whether the stream has room for operations that wait
-   * @param access undefined: the client may see everything
    * @throws CacheError when this node does not serve the partition that the operation names
    */
-  watch(
-    op: Operation,
-    body: Uint8Array,
-    requestId: number,
-    sink: OutcomeSink,
-    canWait: boolean,
-    access?: WatchAccess,
-  ): void {
+  watch({ op, body, requestId, sink, canWait, access }: OperationContext): void {
     const { replicator, clock } = this.#ports
     this.#ports.led(op)
     if (this.#waiting.length >= WAITING_MAX) {

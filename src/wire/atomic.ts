@@ -19,6 +19,7 @@
 
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
+import { specOf } from './operation-specs.ts'
 import {
   ConditionCode,
   Flag,
@@ -86,17 +87,12 @@ export function readAtomicMember(r: ByteReader, op: Operation): void {
       op.valueEnd = op.valueStart + bytes
       return
     }
-    case Opcode.set:
-    case Opcode.delete:
-    case Opcode.increment:
-    case Opcode.count:
-    case Opcode.rateLimit:
-      return
     case Opcode.getAndDelete:
     case Opcode.getAndTouch:
       if ((op.flags & Flag.condition) === 0) return
       throw new CacheError('PROTOCOL_ERROR', 'a condition outside the checks of an atomic group')
     default:
+      if (specOf(op.opcode).isGroupable) return
       throw new CacheError(
         'PROTOCOL_ERROR',
         `opcode 0x${op.opcode.toString(16)} can't be part of an atomic group`,

@@ -19,14 +19,15 @@ import { ROLE_TAG, type RoleTags } from '../kernel/role-tags.ts'
 import { beginFrame, FrameType } from './frames.ts'
 import { readHex, writeHex } from './handshake.ts'
 
+/** operation-specs.ts has a row for each. */
 export const Opcode = {
   get: 0x01,
   getEntry: 0x02,
   has: 0x03,
   ttl: 0x04,
-  /** Reads an entry, or gets the lease to load it. Protocol version 2, as all that is marked so. */
+  /** Reads an entry, or gets the lease to load it. */
   fetch: 0x05,
-  /** Renews or ends the lease to load an entry. Version 2. */
+  /** Renews or ends the lease to load an entry. */
   lease: 0x06,
   set: 0x10,
   /** A set whose value was uploaded on a bulk stream. */
@@ -36,44 +37,44 @@ export const Opcode = {
   touch: 0x14,
   increment: 0x15,
   atomic: 0x16,
-  /** A set with a grace period, or with the lease to load the entry. Version 2. */
+  /** A set with a grace period, or with the lease to load the entry. */
   fill: 0x17,
-  /** A fill whose value was uploaded on a bulk stream. Version 2. */
+  /** A fill whose value was uploaded on a bulk stream. */
   fillUploaded: 0x18,
-  /** Stores a value in another form, and keeps all else of its entry. Version 6. */
+  /** Stores a value in another form, and keeps all else of its entry. */
   rewrite: 0x19,
-  /** A rewrite whose value was uploaded on a bulk stream. Version 6. */
+  /** A rewrite whose value was uploaded on a bulk stream. */
   rewriteUploaded: 0x1a,
   scan: 0x20,
   clear: 0x21,
   stats: 0x22,
-  /** Invalidates tags in one partition. Version 2. */
+  /** Invalidates tags in one partition. */
   invalidate: 0x23,
-  /** Passes messages on to the subscriptions of a channel. Version 4, as the next two. */
+  /** Passes messages on to the subscriptions of a channel. */
   publish: 0x24,
   subscribe: 0x25,
   unsubscribe: 0x26,
-  /** Reads what changed after a position in the log (wire/watching.ts). Version 4. */
+  /** Reads what changed after a position in the log (wire/watching.ts). */
   watch: 0x27,
-  /** Locks (wire/locks.ts). Version 4. */
+  /** Locks (wire/locks.ts). */
   lock: 0x29,
   unlock: 0x2a,
   extendLock: 0x2b,
   /** Lists the locks of one partition. */
   locks: 0x2c,
-  /** Invalidates tags in many partitions of one node (wire/searches.ts). Version 7, as the next two. */
+  /** Invalidates tags in many partitions of one node (wire/searches.ts). */
   invalidateTags: 0x2d,
   /** Tells which partitions have keys that match a pattern. */
   findPattern: 0x2e,
   /** Tells which partitions have keys with a prefix. */
   findPrefix: 0x2f,
-  /** Deletes an entry and returns its value. Version 4. */
+  /** Deletes an entry and returns its value. */
   getAndDelete: 0x30,
-  /** Changes the expiry of an entry and returns its value. Version 4. */
+  /** Changes the expiry of an entry and returns its value. */
   getAndTouch: 0x31,
-  /** Changes a counter, and returns its expiry and whether it is new. Version 4. */
+  /** Changes a counter, and returns its expiry and whether it is new. */
   count: 0x32,
-  /** Decides whether a call passes a rate limit. Version 4. */
+  /** Decides whether a call passes a rate limit. */
   rateLimit: 0x33,
   /** An operation that was cancelled before it was sent. No result is returned. */
   none: 0x7f,
@@ -83,11 +84,6 @@ export type Opcode = (typeof Opcode)[keyof typeof Opcode]
 /** Whether the operation stores a value that it contains. */
 export function hasInlineValue(opcode: number): boolean {
   return opcode === Opcode.set || opcode === Opcode.fill || opcode === Opcode.rewrite
-}
-
-/** Whether the operation stores the value of an upload. */
-export function hasUploadedValue(opcode: number): boolean {
-  return opcode === Opcode.setUploaded || opcode === Opcode.fillUploaded || opcode === Opcode.rewriteUploaded
 }
 
 /** Bits of `flags`. Each names the operations it applies to. */

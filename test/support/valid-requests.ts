@@ -5,12 +5,12 @@ import { integerBetween, type Random, uniform } from '../../src/kernel/random.ts
 import { writeAtomicCheck } from '../../src/wire/atomic.ts'
 import { beginFrame, FRAME_HEADROOM, FrameType, PROTOCOL_VERSION_MAX } from '../../src/wire/frames.ts'
 import { encodeHello } from '../../src/wire/handshake.ts'
+import { specOf } from '../../src/wire/operation-specs.ts'
 import {
   beginRequest,
   Codec,
   Flag,
   hasInlineValue,
-  hasUploadedValue,
   Opcode,
   writeOperationId,
   writeOperationStart,
@@ -261,7 +261,7 @@ export class RequestMaker {
     const random = this.#random
     const w = this.#w
     const isFill = opcode === Opcode.fill || opcode === Opcode.fillUploaded
-    const isSet = hasInlineValue(opcode) || hasUploadedValue(opcode)
+    const isSet = hasInlineValue(opcode) || specOf(opcode).kind === 'uploaded-write'
     const condition = conditional && uniform(random) < 0.4 ? integerBetween(random, 1, 3) : 0
     const ttl = uniform(random) < 0.4 || opcode === Opcode.expire
     const tags = isSet && uniform(random) < 0.2

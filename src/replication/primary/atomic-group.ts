@@ -14,11 +14,12 @@ import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { ATOMIC_MEMBERS_MAX, isCheck, readAtomicMember } from '../../wire/atomic.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
+import { specOf } from '../../wire/operation-specs.ts'
 import { Codec, ConditionCode, Opcode, Operation } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { EffectKind, type SetFields, writeEffectStart, writeKey, writeSetStart } from '../log/effects.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { isReservedForOthers, replacesEntry, reservedForOthers } from '../state/regions/reserved-entries.ts'
+import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { decideLimitedCall } from './limited-call.ts'
 import { checkKey, checkSum, checkWrite, type WriteLimits } from './write-limits.ts'
@@ -437,7 +438,7 @@ export class AtomicGroup {
     if (entry === NO_ENTRY) return undefined
     const freshness = engine.freshness(entry, nowMs)
     if (isReservedForOthers(engine, entry, op.roles, nowMs)) {
-      if (!isCheck(op) && replacesEntry(op.opcode))
+      if (!isCheck(op) && specOf(op.opcode).creates)
         throw reservedForOthers('a key of the group holds an entry that is')
       return undefined
     }

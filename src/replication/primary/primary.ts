@@ -14,16 +14,8 @@ import { CacheError } from '../../kernel/errors.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import type { Durability, RegionRecord } from '../../topology/topology.ts'
-import {
-  Codec,
-  Flag,
-  hasInlineValue,
-  hasUploadedValue,
-  Opcode,
-  type Operation,
-  tagRanges,
-  tagViews,
-} from '../../wire/operations.ts'
+import { specOf } from '../../wire/operation-specs.ts'
+import { Codec, Flag, Opcode, type Operation, tagRanges, tagViews } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { StagedValue } from '../large-values/large-value-sender.ts'
@@ -42,7 +34,7 @@ import type { SessionOutcomes } from '../state/clients/operation-table.ts'
 import { Outcome, type OutcomeSink } from '../state/clients/outcome.ts'
 import type { Quarantine } from '../state/cluster/quarantine.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { isReservedForOthers, replacesEntry, reservedForOthers } from '../state/regions/reserved-entries.ts'
+import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import type { AtomicGroup } from './atomic-group.ts'
 import { conditionHolds } from './entry-condition.ts'
@@ -159,8 +151,7 @@ export class Primary {
   /** Nobody sees a change in a coherent region before all know of it. */
   #toldSink(replica: Replica, { op, body, sink }: WriteRequest): ToldSink {
     const { engine, unacknowledged } = this.#parts
-    const isOfKey =
-      op.opcode !== Opcode.atomic && op.opcode !== Opcode.clear && op.opcode !== Opcode.invalidate
+    const isOfKey = specOf(op.opcode).subject === 'key'
     const hash = isOfKey ? engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd) : undefined
     return new ToldSink(sink, unacknowledged, replica.partition, hash)
   }
@@ -174,14 +165,7 @@ export class Primary {
   #admit(replica: Replica, region: RegionRecord, op: Operation): Durability {
     const durability = durabilityOf(op.durability, region)
     requireWritable(this.#parts, replica, region, durability)
-    const adds =
-      hasInlineValue(op.opcode) ||
-      hasUploadedValue(op.opcode) ||
-      op.opcode === Opcode.increment ||
-      op.opcode === Opcode.atomic ||
-      op.opcode === Opcode.count ||
-      op.opcode === Opcode.rateLimit
-    if (adds && this.#parts.memory.level === 'full') {
+    if (specOf(op.opcode).creates && this.#parts.memory.level === 'full') {
       this.#parts.expiryAndEviction.evict(EVICTIONS_PER_WRITE)
       if (this.#parts.memory.level === 'full') {
         throw new CacheError(
@@ -205,7 +189,7 @@ export class Primary {
     outcome.number = session.foundNumber
     outcome.payload = session.foundPayload
     if (outcome.opcode === Opcode.delete && outcome.number === ONLY_STALE) outcome.status = Status.absent
-    if (returnsAnswer(outcome.opcode) && session.foundPayload !== undefined)
+    if (specOf(outcome.opcode).result === 'answer' && session.foundPayload !== undefined)
       answer(outcome, session.foundPayload)
     if (durability === 'one' || this.#answersRetriesEarly) {
       outcome.complete()
@@ -238,7 +222,7 @@ export class Primary {
     // A group looks at each of its keys.
     const isOwnKey = op.opcode !== Opcode.atomic
     if (isOwnKey && isReservedForOthers(engine, found, op.roles, nowMs)) {
-      if (replacesEntry(op.opcode)) throw reservedForOthers('this key holds an entry that is')
+      if (specOf(op.opcode).creates) throw reservedForOthers('this key holds an entry that is')
       this.#nothing(replica, outcome)
       return
     }
@@ -287,14 +271,10 @@ export class Primary {
       case Opcode.atomic:
         this.#atomic(replica, request, id, outcome, nowMs)
         return
-      case Opcode.getAndDelete:
-      case Opcode.getAndTouch:
-      case Opcode.count:
-      case Opcode.rateLimit:
-        this.#answer(replica, request, id, outcome, nowMs)
-        return
       default:
-        throw new CacheError('UNSUPPORTED', `operation 0x${op.opcode.toString(16)} is no write`)
+        if (specOf(op.opcode).result !== 'answer')
+          throw new CacheError('UNSUPPORTED', `operation 0x${op.opcode.toString(16)} is not a write`)
+        this.#answer(replica, request, id, outcome, nowMs)
     }
   }
 
@@ -658,11 +638,6 @@ export class Primary {
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
     this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
   }
-}
-
-/** Whether the operation returns more than a number. Its retry gets the answer that was logged with its effect. */
-function returnsAnswer(opcode: number): boolean {
-  return opcode >= Opcode.getAndDelete
 }
 
 /** @param result status and answer */

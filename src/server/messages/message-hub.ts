@@ -21,6 +21,7 @@ import { encodeMessage, MESSAGE_BYTES_MAX } from '../../wire/messages.ts'
 import { NameKind, type Operation } from '../../wire/operations.ts'
 import { Status, writeResult } from '../../wire/results.ts'
 import { Glob } from '../glob.ts'
+import type { OperationContext } from '../operation-context.ts'
 import type { MessageOutbox, MessageRoom, StreamSubscription } from './message-outbox.ts'
 
 /** Subscriptions of one stream, and how many of them may be patterns. */
@@ -102,17 +103,9 @@ export class MessageHub {
 
   /**
    * PUBLISH: passes the messages on, and answers to how many subscriptions.
-   * @param sink receives the answer if it has to wait
    * @throws CacheError when nothing was passed on
    */
-  publish(
-    op: Operation,
-    body: Uint8Array,
-    requestId: number,
-    w: ByteWriter,
-    sink: OutcomeSink,
-    timeoutMs: number,
-  ): void {
+  publish({ op, body, requestId, results: w, sink, timeoutMs }: OperationContext): void {
     const replica = this.#ports.led(op, body)
     checkMessages(op, body)
     const publication: Publication = {
@@ -140,16 +133,8 @@ export class MessageHub {
    * SUBSCRIBE: from now on the client gets what is published here. Answers with the partitions that the name may belong
    * to and that this node serves, each with its term: a client that knows all terms knows whether it may have missed
    * messages.
-   * @param access undefined: the client may receive everything
    */
-  subscribe(
-    op: Operation,
-    body: Uint8Array,
-    requestId: number,
-    w: ByteWriter,
-    outbox: MessageOutbox,
-    access?: ChannelAccess,
-  ): void {
+  subscribe({ op, body, requestId, results: w, outbox, access }: OperationContext): void {
     const replica = this.#ports.led(op, body)
     const isPattern = op.mode === NameKind.pattern
     if (!isPattern && op.mode !== NameKind.channel)
@@ -171,7 +156,7 @@ export class MessageHub {
     }
   }
 
-  unsubscribe(op: Operation, requestId: number, w: ByteWriter, outbox: MessageOutbox): void {
+  unsubscribe({ op, requestId, results: w, outbox }: OperationContext): void {
     const subscription = this.#streams.get(outbox)?.get(op.subscription)
     if (subscription !== undefined) this.#remove(subscription)
     writeResult(w, requestId, subscription === undefined ? Status.absent : Status.ok)

@@ -28,12 +28,13 @@ it('a page ends with the bucket in which its time is over, and the next one goes
   const dispatcher = new Dispatcher(ports, new ByteWriter(64))
 
   const op = Object.assign(new Operation(), { opcode: Opcode.scan, partition, bytesMax: 100_000 })
-  const nobody = { waits: () => {}, completed: () => {}, failed: () => {} }
+  const access = { keys: () => undefined }
   const found: string[] = []
   const pages: number[] = []
   while (op.bucket < 64) {
     const w = new ByteWriter(64)
-    dispatcher.scan(op, new Uint8Array(0), 1, w, nobody, 1000)
+    const context = { op, body: new Uint8Array(0), requestId: 1, results: w, timeoutMs: 1000, access }
+    dispatcher.scan(context as never)
     const r = new ByteReader(w.bytes, 5, w.length)
     const next = r.varint()
     pages.push(next - op.bucket)

@@ -6,7 +6,6 @@
 import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../../../engine/engine.ts'
 import { CacheError } from '../../../kernel/errors.ts'
 import type { RoleTags } from '../../../kernel/role-tags.ts'
-import { Opcode } from '../../../wire/operations.ts'
 
 /** Whether the caller must leave the entry alone. That holds for a stale entry, too. */
 export function isReservedForOthers(
@@ -59,18 +58,4 @@ export class ReservedRemovals {
 
 function nameOf(partition: number, sequence: number, hash: number): string {
   return `${partition} ${sequence} ${hash}`
-}
-
-/** Whether the write would put another entry in place of the reserved one. */
-export function replacesEntry(opcode: number): boolean {
-  switch (opcode) {
-    case Opcode.delete:
-    case Opcode.expire:
-    case Opcode.touch:
-    case Opcode.getAndDelete:
-    case Opcode.getAndTouch:
-      return false
-    default:
-      return true
-  }
 }

@@ -1,0 +1,32 @@
+/** What a part of the node gets in order to carry out one operation of a client. */
+
+import type { LargeValue } from '../engine/engine.ts'
+import type { ByteWriter } from '../kernel/bytes.ts'
+import type { OutcomeSink } from '../replication/state/clients/outcome.ts'
+import type { Operation } from '../wire/operations.ts'
+import type { CallerAccess } from './caller-access.ts'
+import type { MessageOutbox } from './messages/message-outbox.ts'
+
+/** Starts to send a value that is too large for a frame to the client in chunks. */
+export type StartDownload = (requestId: number, value: LargeValue) => void
+
+/** A session has one context and fills it for each operation. A part that answers later must copy what it needs. */
+export interface OperationContext {
+  readonly op: Operation
+  /** The frame that the offsets of `op` refer to. */
+  body: Uint8Array
+  requestId: number
+  timeoutMs: number
+  /** Whether the stream has room for operations that wait for other clients. */
+  canWait: boolean
+  /** Set on a bulk stream only. Without it, the client is told to ask for a large value there. */
+  download: StartDownload | undefined
+  /** Receives a result that is ready at once. */
+  readonly results: ByteWriter
+  /** Receives a result that has to wait. */
+  readonly sink: OutcomeSink
+  /** Identifies the client's stream. Fill leases and places in the queue of a lock end with it. */
+  readonly stream: object
+  readonly access: CallerAccess
+  readonly outbox: MessageOutbox
+}

@@ -1,0 +1,45 @@
+/** Passes each operation to the part of the node that carries it out. */
+
+import { CacheError } from '../kernel/errors.ts'
+import { type OperationKind, specOf } from '../wire/operation-specs.ts'
+import type { DataPlane } from './data-plane.ts'
+import type { NearFeed } from './near-feed.ts'
+import type { OperationContext } from './operation-context.ts'
+
+/** The parts that belong to the client's session. They act on the operation in the context. */
+export interface SessionParts {
+  /** @returns undefined unless the client wants the answer for its near cache */
+  nearFeed(plane: DataPlane): NearFeed | undefined
+  write(plane: DataPlane): void
+  uploadedWrite(plane: DataPlane): void
+}
+
+type Route = (plane: DataPlane, context: OperationContext, session: SessionParts) => void
+
+const ROUTES: Readonly<Record<OperationKind, Route>> = {
+  read: (plane, context, session) => plane.dispatcher.read(context, session.nearFeed(plane)),
+  fetch: (plane, context, session) => plane.dispatcher.fetch(context, session.nearFeed(plane)),
+  lease: (plane, context) => plane.dispatcher.lease(context),
+  write: (plane, _, session) => session.write(plane),
+  'uploaded-write': (plane, _, session) => session.uploadedWrite(plane),
+  scan: (plane, context) => plane.dispatcher.scan(context),
+  search: (plane, context) => plane.searches.execute(context),
+  stats: (plane, context) => plane.dispatcher.stats(context),
+  publish: (plane, context) => plane.messages.publish(context),
+  subscribe: (plane, context) => plane.messages.subscribe(context),
+  unsubscribe: (plane, context) => plane.messages.unsubscribe(context),
+  watch: (plane, context) => plane.watches.watch(context),
+  lock: (plane, context) => plane.locks.execute(context),
+  none: (_, { op }) => {
+    throw new CacheError('UNSUPPORTED', `there is no operation 0x${op.opcode.toString(16)}`)
+  },
+}
+
+/** A look-up by number is faster than one by name. */
+const BY_OPCODE: readonly Route[] = Array.from({ length: 256 }, (_, opcode) => ROUTES[specOf(opcode).kind])
+
+/** @throws CacheError when the operation is refused: nothing happened */
+export function route(plane: DataPlane, context: OperationContext, session: SessionParts): void {
+  const run = BY_OPCODE[context.op.opcode] ?? ROUTES.none
+  run(plane, context, session)
+}
