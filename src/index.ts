@@ -1,9 +1,8 @@
 /** ringcache: what applications import. */
 
 export type { Cache } from './client/cache.ts'
-export type { Count } from './client/calls/answer.ts'
 export type { RetryPolicy } from './client/calls/retry.ts'
-export type { SetResult } from './client/calls/write-call.ts'
+export type { SetResult } from './client/calls/shown-entry.ts'
 export type { Serializer } from './client/codecs/value-codec.ts'
 export { connect } from './client/connect.ts'
 export type {
@@ -21,13 +20,13 @@ export type {
   WrapOptions,
 } from './client/loading/load-options.ts'
 export type { Lock } from './client/locks/lock.ts'
-export type { LockOptions, TryLockOptions, WithLockOptions } from './client/locks/locking-calls.ts'
-export type { ChannelPattern, SubscribeOptions } from './client/messages/messaging-calls.ts'
+export type { ChannelPattern } from './client/messages/messaging-calls.ts'
 export type { Message, MessageHandler, Subscription } from './client/messages/subscription.ts'
 export type { Atomic, AtomicExpectation, AtomicResult, RefusedBy } from './client/operations/atomic.ts'
 export type { Batch, BatchResult } from './client/operations/batch.ts'
+export type { Count } from './client/operations/counters.ts'
 export type { AccessControl, Entry } from './client/operations/entry.ts'
-export type { RateLimitOptions, RateLimitResult } from './client/operations/rate-limit.ts'
+export type { RateLimitResult } from './client/operations/rate-limit.ts'
 export type { NodeStats, Stats } from './client/operations/stats.ts'
 export type {
   CallOptions,
@@ -48,12 +47,21 @@ export type {
 } from './client/options/client-options.ts'
 export type { EmbeddedOptions, EmbeddedRegion } from './client/options/embedded.ts'
 export type { EncryptionOptions } from './client/options/encryption.ts'
+export type {
+  InvalidateTagsOptions,
+  LockOptions,
+  RateLimitOptions,
+  ReencryptOptions,
+  ReencryptProgress,
+  SubscribeOptions,
+  TryLockOptions,
+  WatchOptions,
+  WithLockOptions,
+} from './client/options/methods.ts'
 export type { TlsOptions } from './client/options/tls-options.ts'
-export type { ReencryptOptions, ReencryptProgress } from './client/reencryption/reencryption.ts'
 export type { InvalidationStrategy } from './client/searches/invalidation.ts'
 export type { Scan } from './client/searches/scan.ts'
-export type { InvalidateTagsOptions } from './client/searches/tag-invalidation.ts'
-export type { Change, KeyPattern, Watch, WatchOptions } from './client/watching/watch.ts'
+export type { Change, KeyPattern, Watch } from './client/watching/watch.ts'
 export { CacheError, type ErrorCode } from './kernel/errors.ts'
 export { compareVersions, type Version } from './kernel/ids.ts'
 export type { Bytes, Duration } from './kernel/units.ts'

@@ -1,19 +1,16 @@
-/** Implements Cache: creates a call for each method and submits it to the router. */
+/** Implements Cache: each method names the module that carries it out. Calls enter through calls/region-calls.ts. */
 
 import { CacheError } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import type { Duration } from '../kernel/units.ts'
-import { Flag, Opcode } from '../wire/operations.ts'
+import type { KeyRing } from '../security/key-ring.ts'
+import { Opcode } from '../wire/operations.ts'
 import type { Cache } from './cache.ts'
-import type { Answer, Count } from './calls/answer.ts'
-import { withStackAbove } from './calls/call-error.ts'
-import { CallStarter } from './calls/call-starter.ts'
-import { encodeTags, fillCount, Mutation, setMutation, type WriteOpcode } from './calls/mutation.ts'
-import { ScanCall, type ScanPage } from './calls/partition-calls.ts'
-import type { Link } from './calls/pending.ts'
-import { ReadCall, type ReadOpcode } from './calls/read-call.ts'
+import { type Answer, Mutation } from './calls/mutation.ts'
+import { RegionCalls } from './calls/region-calls.ts'
+import type { SetResult } from './calls/shown-entry.ts'
 import { RegionHandle } from './calls/target.ts'
-import { type SetResult, WriteCall, type WriteOutcome } from './calls/write-call.ts'
+import { write } from './calls/write-call.ts'
 import { ClientCore, type ClientPorts } from './client-core.ts'
 import type {
   ConnectionEvent,
@@ -27,30 +24,26 @@ import { getOrSet, getOrSetMany } from './loading/loading-calls.ts'
 import { wrap } from './loading/wrap.ts'
 import type { Lock } from './locks/lock.ts'
 import { LockInspector } from './locks/lock-inspector.ts'
-import {
-  type LockOptions,
-  lock,
-  type TryLockOptions,
-  tryLock,
-  type WithLockOptions,
-  withLock,
-} from './locks/locking-calls.ts'
-import { type ChannelPattern, publish, type SubscribeOptions, subscribe } from './messages/messaging-calls.ts'
+import { lock, tryLock, withLock } from './locks/locking-calls.ts'
+import { type ChannelPattern, publish, subscribe } from './messages/messaging-calls.ts'
 import type { MessageHandler, Subscription } from './messages/subscription.ts'
-import { MISS, type NearCache } from './near/near-cache.ts'
+import { MISS } from './near/near-cache.ts'
 import type { Invalidation } from './near/near-caches.ts'
 import { warnWithoutNearCache } from './near/near-options.ts'
-import { NearRead, stalenessOf, usesNear } from './near/near-read.ts'
-import { Atomic, AtomicCall } from './operations/atomic.ts'
+import { Atomic } from './operations/atomic.ts'
 import { Batch } from './operations/batch.ts'
+import { type Count, CountMutation, IncrementMutation } from './operations/counters.ts'
+import { DeleteMutation } from './operations/delete.ts'
 import type { Entry } from './operations/entry.ts'
 import { setMany } from './operations/many-entries.ts'
-import { deleteMany, getMany, type RegionCalls } from './operations/many-keys.ts'
-import { type RateLimitOptions, type RateLimitResult, rateLimit } from './operations/rate-limit.ts'
-import { clearRegion, regionStats } from './operations/region-calls.ts'
+import { deleteMany, getMany } from './operations/many-keys.ts'
+import { type RateLimitResult, rateLimit } from './operations/rate-limit.ts'
+import { getAtOnce, read } from './operations/reads.ts'
 import { changeAndReturn } from './operations/returned-values.ts'
+import { setMutation } from './operations/set.ts'
 import type { Stats } from './operations/stats.ts'
-import { type Method, refuseArguments } from './options/call-options.ts'
+import { clearRegion, regionStats } from './operations/whole-region.ts'
+import { refuseArguments } from './options/call-options.ts'
 import {
   type CallOptions,
   type ClientSettings,
@@ -65,107 +58,74 @@ import {
   type PublishOptions,
   parseTtlMs,
   type ReadOptions,
-  readCode,
   type ScanOptions,
   type SetOptions,
   type WriteOptions,
 } from './options/client-options.ts'
 import { openKeys } from './options/encryption.ts'
 import { withFallback } from './options/fallback.ts'
-import { type ReencryptOptions, type ReencryptProgress, reencrypt } from './reencryption/reencryption.ts'
-import {
-  type InvalidatedRegion,
-  type InvalidationStrategy,
-  invalidate,
-  registerStrategy,
-} from './searches/invalidation.ts'
-import { Scan } from './searches/scan.ts'
-import { type InvalidateTagsOptions, invalidateTags } from './searches/tag-invalidation.ts'
-import { keysToDelete } from './searches/thorough-scan.ts'
-import type { KeyPattern, Watch, WatchOptions } from './watching/watch.ts'
+import type {
+  InvalidateTagsOptions,
+  LockOptions,
+  RateLimitOptions,
+  ReencryptOptions,
+  ReencryptProgress,
+  SubscribeOptions,
+  TryLockOptions,
+  WatchOptions,
+  WithLockOptions,
+} from './options/methods.ts'
+import { reencrypt } from './reencryption/reencryption.ts'
+import { type InvalidationStrategy, invalidate, registerStrategy } from './searches/invalidation.ts'
+import { allKeys, type Scan, scan } from './searches/scan.ts'
+import { invalidateTags } from './searches/tag-invalidation.ts'
+import type { KeyPattern, Watch } from './watching/watch.ts'
 import { watch } from './watching/watching-calls.ts'
 
 export class CacheClient<V = unknown> implements Cache<V> {
   readonly #core: ClientCore
-  readonly #starter: CallStarter
-  readonly #region: RegionHandle
   readonly #calls: RegionCalls
-  readonly #near: NearCache | undefined
 
-  /**
-   * Use `openClient`.
-   * @param starter shared by the regions of a client
-   */
-  constructor(core: ClientCore, region: RegionHandle, starter: CallStarter = new CallStarter(core)) {
+  /** Use `openClient`. */
+  constructor(core: ClientCore, region: RegionHandle) {
     this.#core = core
-    this.#starter = starter
-    this.#region = region
-    const { ttlMs, durability, readKind } = core.settings
-    this.#near = core.near?.of(region)
-    this.#calls = { starter, region, defaults: { ttlMs, durability }, readKind, near: this.#near }
+    this.#calls = new RegionCalls(core, region)
   }
 
   get<T = V, F = T>(key: string, options: FallbackOptions<F>): Promise<T | F>
   get(key: string, options?: GetOptions<V>): Promise<V | undefined>
   get<T>(key: string, options?: GetOptions<T>): Promise<T | undefined>
   get(key: string, options?: GetOptions<unknown>): Promise<unknown> {
-    if (options === undefined || options === null) {
-      const core = this.#core
-      const near = this.#near
-      if (near !== undefined) {
-        const value = near.read(key)
-        if (value !== MISS) return core.turns.answer(value, near.hitMs)
-      } else {
-        const found = core.router.getNow(this.#region, key, this.#calls.readKind)
-        if (found !== undefined) return found
-      }
-      const readKind =
-        near === undefined
-          ? this.#calls.readKind
-          : near.readKind(this.#calls.readKind, this.#region, core.router.topology)
-      const call = new ReadCall(
-        core,
-        this.#region,
-        key,
-        Opcode.get,
-        readKind,
-        0,
-        core.budget(undefined),
-        undefined,
-        undefined,
-        near === undefined ? undefined : new NearRead(near, key),
-      )
-      core.router.submit(call, 0)
-      call.isAwaited = true
-      return call.promise
-    }
-    const value = this.#read('get', key, Opcode.get, options)
-    return options.fallback === undefined ? value : withFallback(value, options.fallback)
+    if ((options === undefined || options === null) && this.#core.ports.observer === undefined)
+      return getAtOnce(this.#calls, key)
+    const value = read(this.#calls, 'get', key, options)
+    return options?.fallback === undefined ? value : withFallback(value, options.fallback)
   }
 
   getEntry(key: string, options?: ReadOptions): Promise<Entry<V> | undefined>
   getEntry<T>(key: string, options?: ReadOptions): Promise<Entry<T> | undefined>
   getEntry(key: string, options?: ReadOptions): Promise<Entry<unknown> | undefined> {
-    return this.#read('getEntry', key, Opcode.getEntry, options) as Promise<Entry<unknown> | undefined>
+    return read(this.#calls, 'getEntry', key, options) as Promise<Entry<unknown> | undefined>
   }
 
   peek(key: string): V | undefined
   peek<T>(key: string): T | undefined
   peek(key: string): unknown {
-    if (this.#near === undefined) {
+    const { near } = this.#calls
+    if (near === undefined) {
       warnWithoutNearCache()
       return undefined
     }
-    const value = this.#near.read(key)
+    const value = near.read(key)
     return value === MISS ? undefined : value
   }
 
   has(key: string, options?: ReadOptions): Promise<boolean> {
-    return this.#read('has', key, Opcode.has, options) as Promise<boolean>
+    return read(this.#calls, 'has', key, options) as Promise<boolean>
   }
 
   ttl(key: string, options?: ReadOptions): Promise<number | undefined> {
-    return this.#read('ttl', key, Opcode.ttl, options) as Promise<number | undefined>
+    return read(this.#calls, 'ttl', key, options) as Promise<number | undefined>
   }
 
   set(key: string, value: V, options?: SetOptions & { readonly when?: never }): Promise<Version>
@@ -179,30 +139,39 @@ export class CacheClient<V = unknown> implements Cache<V> {
     fifth?: unknown,
     sixth?: unknown,
   ): Promise<Version | SetResult<V>> {
-    return this.#starter.start('set', key, fourth === undefined ? options : undefined, (own) => {
+    return write(this.#calls, 'set', key, fourth === undefined ? options : undefined, (own) => {
       if (fourth !== undefined) refuseArguments('set', [options, fourth, fifth, sixth])
-      const { values, valueBytesMax, copies } = this.#core
-      const { defaults } = this.#calls
-      const mutation = setMutation(values, this.#region, key, value, own, defaults, valueBytesMax, copies)
-      return this.#writeCall('set', key, mutation, own)
+      const { core, region, defaults } = this.#calls
+      return setMutation(core.values, region, key, value, own, defaults, core.valueBytesMax, core.copies)
     }) as Promise<Version | SetResult<V>>
   }
 
   delete(key: string, options?: DeleteOptions): Promise<boolean> {
-    return this.#write('delete', key, Opcode.delete, options, (mutation, own) => {
+    return write(this.#calls, 'delete', key, options, (own) => {
+      const mutation = new DeleteMutation(own, this.#calls.defaults)
       mutation.setCondition(own?.when)
       mutation.setMode(own?.mode)
+      return mutation
     }) as Promise<boolean>
   }
 
   expire(key: string, ttl: Duration, options?: WriteOptions): Promise<boolean> {
-    return this.#write('expire', key, Opcode.expire, options, (mutation) =>
-      mutation.setTtl(parseTtlMs(ttl)),
-    ) as Promise<boolean>
+    return write(this.#calls, 'expire', key, options, (own) => {
+      const mutation = new Mutation(Opcode.expire, own, this.#calls.defaults)
+      mutation.setTtl(parseTtlMs(ttl))
+      return mutation
+    }) as Promise<boolean>
   }
 
   touch(key: string, options?: WriteOptions): Promise<boolean> {
-    return this.#write('touch', key, Opcode.touch, options, () => {}) as Promise<boolean>
+    const calls = this.#calls
+    return write(
+      calls,
+      'touch',
+      key,
+      options,
+      (own) => new Mutation(Opcode.touch, own, calls.defaults),
+    ) as Promise<boolean>
   }
 
   getAndDelete(key: string, options?: WriteOptions): Promise<V | undefined>
@@ -228,8 +197,12 @@ export class CacheClient<V = unknown> implements Cache<V> {
   count(key: string, by?: number, options?: CountOptions & { readonly when?: never }): Promise<Count>
   count(key: string, by: number | undefined, options: CountOptions): Promise<Count | undefined>
   async count(key: string, by = 1, options?: CountOptions): Promise<Count | undefined> {
-    const answer = await this.#write('count', key, Opcode.count, options, (mutation, own) =>
-      fillCount(mutation, by, own, this.#calls.defaults.ttlMs),
+    const answer = await write(
+      this.#calls,
+      'count',
+      key,
+      options,
+      (own) => new CountMutation(by, own, this.#calls.defaults),
     )
     return (answer as Answer).value as Count | undefined
   }
@@ -267,61 +240,49 @@ export class CacheClient<V = unknown> implements Cache<V> {
     entries: Readonly<Record<string, V>> | Iterable<readonly [string, V, SetOptions?]>,
     options?: SetOptions & { readonly when?: never },
   ): Promise<Map<string, Version | CacheError>> {
-    return setMany(this.#calls, entries, options)
+    return this.#calls.enterSteps('mset', undefined, options, (own) => setMany(this.#calls, entries, own))
   }
 
   mdelete(keys: Iterable<string> | AsyncIterable<string>, options?: WriteOptions): Promise<number> {
-    return deleteMany(this.#calls, keys, options)
+    return this.#calls.enterSteps('mdelete', undefined, options, (own) => deleteMany(this.#calls, keys, own))
   }
 
   batch(): Batch<V> {
-    return new Batch<V>(this, (options) => this.#starter.check('batch.execute', options))
+    return new Batch<V>(this, (options) => this.#core.options.check('batch.execute', options))
   }
 
   atomic(): Atomic<V> {
-    const { starter, defaults } = this.#calls
-    return new Atomic(starter, this.#region, defaults, (checks, writes, options) =>
-      starter.start('atomic.execute', undefined, options, (own) => {
-        const core = this.#core
-        return new AtomicCall(core, this.#region, checks, writes, own, defaults, core.budget(own))
-      }),
-    )
+    return new Atomic(this.#calls)
   }
 
   scan(pattern = '*', options?: ScanOptions): Scan {
-    return this.#scan('scan', pattern, options)
+    return scan(this.#calls, pattern, options)
   }
 
-  async keys(pattern = '*', options?: ScanOptions): Promise<string[]> {
-    const keys: string[] = []
-    for await (const key of this.#scan('keys', pattern, options)) keys.push(key)
-    return keys
+  keys(pattern = '*', options?: ScanOptions): Promise<string[]> {
+    return this.#calls.enterSteps('keys', undefined, options, (own) => allKeys(this.#calls, pattern, own))
   }
 
   invalidateTags(tags: string | readonly string[], options?: InvalidateTagsOptions): Promise<void> {
-    return invalidateTags(this.#calls, tags, options)
+    return this.#calls.enterSteps('invalidateTags', undefined, options, (own) =>
+      invalidateTags(this.#calls, tags, own),
+    )
   }
 
   invalidate(strategy: string, ...args: readonly unknown[]): Promise<void> {
-    const region: InvalidatedRegion = {
-      delete: (key) => this.delete(key),
-      mdelete: (keys) => this.mdelete(keys),
-      scan: (pattern) => keysToDelete(this.#calls, pattern),
-      invalidateTags: (tags) => this.invalidateTags(tags),
-    }
-    return invalidate(region, this.#core.strategies, strategy, args)
+    return invalidate(this.#calls, strategy, args)
   }
 
   registerInvalidationStrategy(name: string, strategy: InvalidationStrategy): void {
-    registerStrategy(this.#core.strategies, name, strategy)
+    registerStrategy(this.#calls, name, strategy)
   }
 
   clear(options?: WriteOptions): Promise<number> {
-    return clearRegion(this.#calls, options)
+    return this.#calls.enterSteps('clear', undefined, options, (own) => clearRegion(this.#calls, own))
   }
 
   reencrypt(options?: ReencryptOptions): Promise<ReencryptProgress> {
-    return reencrypt(this.#calls, options)
+    return this.#calls.enterSteps('reencrypt', undefined, options, (own) => reencrypt(this.#calls, own))
   }
 
   publish(channel: string, message: unknown, options?: PublishOptions): Promise<number> {
@@ -353,11 +314,11 @@ export class CacheClient<V = unknown> implements Cache<V> {
   }
 
   region<T = V>(name: string): Cache<T> {
-    return new CacheClient<T>(this.#core, this.#region.sibling(name), this.#starter)
+    return new CacheClient<T>(this.#core, this.#calls.region.sibling(name))
   }
 
   stats(options?: CallOptions): Promise<Stats> {
-    return regionStats(this.#calls, options)
+    return this.#calls.enterSteps('stats', undefined, options, (own) => regionStats(this.#calls, own))
   }
 
   get status(): ConnectionState {
@@ -391,51 +352,12 @@ export class CacheClient<V = unknown> implements Cache<V> {
     const link = this.#core.router.link(nodeId)
     if (link === undefined)
       throw new CacheError('INVALID_ARGUMENT', `there is no node ${JSON.stringify(nodeId)}`)
-    const read = (method: Method, key: string, opcode: ReadOpcode, options?: ReadOptions): Promise<unknown> =>
-      this.#read(method, key, opcode, { read: 'replica', ...options }, link)
+    const readThere = (method: 'get' | 'getEntry', key: string, options?: ReadOptions): Promise<unknown> =>
+      read(this.#calls, method, key, { read: 'replica', ...options }, link)
     return {
-      get: (key, options) => read('get', key, Opcode.get, options) as Promise<V | undefined>,
-      getEntry: (key, options) =>
-        read('getEntry', key, Opcode.getEntry, options) as Promise<Entry<V> | undefined>,
+      get: (key, options) => readThere('get', key, options) as Promise<V | undefined>,
+      getEntry: (key, options) => readThere('getEntry', key, options) as Promise<Entry<V> | undefined>,
     }
-  }
-
-  #read(
-    method: Method,
-    key: string,
-    opcode: ReadOpcode,
-    options: ReadOptions | undefined,
-    link?: Link,
-  ): Promise<unknown> {
-    return this.#starter.start(method, key, options, (own) => {
-      const core = this.#core
-      const flags = own?.allowStale === true ? Flag.allowStale : 0
-      const given = own?.read === undefined ? this.#calls.readKind : readCode(own.read)
-      const tags = own?.tags === undefined ? undefined : encodeTags(own.tags)
-      const near = link === undefined && usesNear(own) ? this.#near : undefined
-      const kind = near === undefined ? given : near.readKind(given, this.#region, core.router.topology)
-      const isKept = near !== undefined && (opcode === Opcode.get || opcode === Opcode.getEntry)
-      const fill = isKept ? new NearRead(near, key) : undefined
-      const budget = core.budget(own)
-      const stalenessMs = stalenessOf(own)
-      const call = new ReadCall(core, this.#region, key, opcode, kind, flags, budget, link, tags, fill)
-      if (near !== undefined) answerNear(near, call, key, opcode, stalenessMs)
-      return call
-    })
-  }
-
-  #write<O extends WriteOptions>(
-    method: Method,
-    key: string,
-    opcode: WriteOpcode,
-    options: O | undefined,
-    fill: (mutation: Mutation, options: O | undefined) => void,
-  ): Promise<WriteOutcome> {
-    return this.#starter.start(method, key, options, (own) => {
-      const mutation = new Mutation(opcode, own, this.#calls.defaults)
-      fill(mutation, own)
-      return this.#writeCall(method, key, mutation, own)
-    })
   }
 
   #add(
@@ -444,51 +366,15 @@ export class CacheClient<V = unknown> implements Cache<V> {
     by: number,
     options: IncrementOptions | undefined,
   ): Promise<number> {
-    return this.#write(method, key, Opcode.increment, options, (mutation, own) => {
-      const step = checkCounterStep(by)
-      mutation.by = method === 'increment' ? step : -step
-      mutation.initial = checkCounterStep(own?.initial ?? 0)
-      mutation.setTtl(own?.ttl === undefined ? this.#calls.defaults.ttlMs : parseTtlMs(own.ttl))
-    }) as Promise<number>
+    return write(
+      this.#calls,
+      method,
+      key,
+      options,
+      (own) =>
+        new IncrementMutation(method === 'increment' ? by : -checkCounterStep(by), own, this.#calls.defaults),
+    ) as Promise<number>
   }
-
-  #writeCall(method: Method, key: string, mutation: Mutation, options: CallOptions | undefined): WriteCall {
-    return new WriteCall(this.#core, this.#region, key, mutation, this.#core.budget(options), method)
-  }
-
-  #scan(method: 'scan' | 'keys', pattern: string, given: ScanOptions | undefined): Scan {
-    const { starter, region, readKind } = this.#calls
-    const core = this.#core
-    const fetch = (
-      partition: number,
-      bucket: number,
-      bytes: Uint8Array,
-      bytesMax: number,
-    ): Promise<ScanPage> =>
-      starter.start(method, undefined, given, (own) => {
-        const budget = core.budget(own)
-        return new ScanCall(region, partition, bucket, bytesMax, bytes, readKind, budget, method)
-      })
-    try {
-      const options = starter.check(method, given)
-      return new Scan(region, () => region.group(core.router.topology), fetch, pattern, options)
-    } catch (error) {
-      throw withStackAbove(starter.failure(error, method), this.#scan)
-    }
-  }
-}
-
-/** Answers a read of the value or of whether there is one, if the near cache can. */
-function answerNear(
-  near: NearCache,
-  call: ReadCall,
-  key: string,
-  opcode: ReadOpcode,
-  stalenessMs: number | undefined,
-): void {
-  if (opcode !== Opcode.get && opcode !== Opcode.has) return
-  const entry = near.entry(key, stalenessMs)
-  if (entry !== undefined) call.resolve(opcode === Opcode.has ? !entry.isAbsent : near.valueOf(entry))
 }
 
 /** Reads what one node holds. */
@@ -514,5 +400,21 @@ export async function openClient<V>(
     await core.close()
     throw error
   }
+  return new CacheClient<V>(core, region)
+}
+
+/**
+ * Opens a client that connects in the background, until it succeeds or is closed. Its calls wait for the cluster.
+ * @param keys for `settings.encryption`
+ */
+export function openLazyClient<V>(
+  ports: ClientPorts,
+  settings: ClientSettings,
+  onClose: () => Promise<void> = async () => {},
+  keys?: KeyRing,
+): CacheClient<V> {
+  const region = new RegionHandle(settings.region, settings.keyPrefix, settings.hashesLongKeys)
+  const core = new ClientCore(ports, settings, onClose, keys)
+  core.contactInBackground()
   return new CacheClient<V>(core, region)
 }

@@ -5,8 +5,7 @@
 import type { CacheError } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import type { Duration } from '../kernel/units.ts'
-import type { Count } from './calls/answer.ts'
-import type { SetResult } from './calls/write-call.ts'
+import type { SetResult } from './calls/shown-entry.ts'
 import type {
   ConnectionEvent,
   ConnectionState,
@@ -15,14 +14,14 @@ import type {
 } from './connection/connection-status.ts'
 import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
 import type { Lock } from './locks/lock.ts'
-import type { LockOptions, TryLockOptions, WithLockOptions } from './locks/locking-calls.ts'
-import type { ChannelPattern, SubscribeOptions } from './messages/messaging-calls.ts'
+import type { ChannelPattern } from './messages/messaging-calls.ts'
 import type { MessageHandler, Subscription } from './messages/subscription.ts'
 import type { Invalidation } from './near/near-caches.ts'
 import type { Atomic } from './operations/atomic.ts'
 import type { Batch } from './operations/batch.ts'
+import type { Count } from './operations/counters.ts'
 import type { Entry } from './operations/entry.ts'
-import type { RateLimitOptions, RateLimitResult } from './operations/rate-limit.ts'
+import type { RateLimitResult } from './operations/rate-limit.ts'
 import type { Stats } from './operations/stats.ts'
 import type {
   CallOptions,
@@ -39,11 +38,20 @@ import type {
   SetOptions,
   WriteOptions,
 } from './options/client-options.ts'
-import type { ReencryptOptions, ReencryptProgress } from './reencryption/reencryption.ts'
+import type {
+  InvalidateTagsOptions,
+  LockOptions,
+  RateLimitOptions,
+  ReencryptOptions,
+  ReencryptProgress,
+  SubscribeOptions,
+  TryLockOptions,
+  WatchOptions,
+  WithLockOptions,
+} from './options/methods.ts'
 import type { InvalidationStrategy } from './searches/invalidation.ts'
 import type { Scan } from './searches/scan.ts'
-import type { InvalidateTagsOptions } from './searches/tag-invalidation.ts'
-import type { KeyPattern, Watch, WatchOptions } from './watching/watch.ts'
+import type { KeyPattern, Watch } from './watching/watch.ts'
 
 /**
  * One region of a cluster. A missing entry reads as `undefined`; `null` is a value. Every method rejects with a

@@ -1,4 +1,4 @@
-/** The state shared by all regions of one client: connections, codec, settings. */
+/** The state shared by all regions of one client: connections, codec, settings, and the features that are in use. */
 
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
@@ -6,6 +6,7 @@ import type { ProcessHold } from '../kernel/process-hold.ts'
 import type { Random } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
 import { every, type Scheduler, type Timer } from '../kernel/scheduler.ts'
+import { sleep } from '../kernel/sleep.ts'
 import { type Duration, parseDurationMs } from '../kernel/units.ts'
 import type { KeysFrom } from '../security/key-places.ts'
 import type { KeyRing } from '../security/key-ring.ts'
@@ -26,15 +27,11 @@ import { Router } from './connection/router.ts'
 import { TurnClock } from './connection/turn-clock.ts'
 import { OwnWaits } from './deadlocks/own-waits.ts'
 import type { WaitGraph } from './deadlocks/wait-graph.ts'
-import { Breaker } from './loading/breaker.ts'
-import { GetOrSet } from './loading/get-or-set.ts'
-import { LoadDurations } from './loading/load-services.ts'
-import { Locking } from './locks/locking.ts'
-import { Messaging } from './messages/messaging.ts'
+import { Features } from './features.ts'
 import { NearCaches } from './near/near-caches.ts'
+import { CallOptionsCheck } from './options/call-options.ts'
 import { type CallOptions, type ClientSettings, parseTimeoutMs } from './options/client-options.ts'
-import type { InvalidationStrategy } from './searches/invalidation.ts'
-import type { OpenWatch } from './watching/watch.ts'
+import type { Method } from './options/methods.ts'
 
 /** Time limit for opening one stream, in milliseconds. `connectTimeout` covers several attempts. */
 const DIAL_TIMEOUT_MS = 1_000
@@ -47,6 +44,15 @@ const DRAIN_MS = 10_000
 const DRAIN_LOOKS = 3
 /** The longest delay of a timer. */
 const KEY_REFRESH_MS_MAX = 2 ** 31 - 1
+
+/**
+ * Stands around each call of the application, near-cache hits included, for tracing and metrics. It must call `run` once,
+ * at once, and settle as that does.
+ */
+type CallObserver = <T>(
+  call: { readonly method: Method; readonly region: string; readonly key: string | undefined },
+  run: () => Promise<T>,
+) => Promise<T>
 
 export interface ClientPorts {
   readonly clock: Clock
@@ -61,17 +67,13 @@ export interface ClientPorts {
   readonly keysFrom?: KeysFrom
   /** Finds calls that would wait for themselves. */
   readonly waitGraph?: WaitGraph
+  readonly observer?: CallObserver
   /** Rules that a test breaks. */
   readonly brokenRules?: BrokenRules | undefined
 }
 
-/** The tags of calls of `invalidateTags` that differ in nothing else. */
-interface SharedInvalidation {
-  readonly tags: Set<string>
-  readonly done: Promise<void>
-}
-
 export class ClientCore implements CallServices {
+  readonly ports: ClientPorts
   readonly settings: ClientSettings
   readonly router: Router
   readonly values: ValueCodec
@@ -82,26 +84,16 @@ export class ClientCore implements CallServices {
   readonly ownWaits: OwnWaits
   readonly signals: Signals = new Signals()
   readonly status: ConnectionStatus
-  /** Stands around all loaders. */
-  readonly breaker: Breaker
+  readonly options: CallOptionsCheck = new CallOptionsCheck()
+  readonly features: Features<ClientCore> = new Features<ClientCore>(this)
   /** Set if the client has near caches. */
   readonly near: NearCaches | undefined
   readonly #credentials: Credentials
   readonly #keyRefresh: Timer | undefined
-  readonly #ports: ClientPorts
   readonly #onClose: () => Promise<void>
   #closed: Promise<void> | undefined
-  /** Invalidation strategies of the application, by name. */
-  readonly strategies: Map<string, InvalidationStrategy> = new Map()
-  /** Calls of `invalidateTags` that are sent at the end of this event-loop turn. */
-  readonly invalidations: Map<string, SharedInvalidation> = new Map()
-  #loads: GetOrSet | undefined
-  #messaging: Messaging | undefined
-  /** To be closed with the client. */
-  readonly watches: Set<OpenWatch> = new Set()
-  #locking: Locking | undefined
   /** Reused for each call, which copies it. */
-  readonly #budget = { deadlineMs: 0, timeoutMs: 0 }
+  readonly #deadline = { deadlineMs: 0, timeoutMs: 0 }
 
   /** @param keys for `settings.encryption` */
   constructor(
@@ -110,14 +102,13 @@ export class ClientCore implements CallServices {
     onClose: () => Promise<void>,
     keys: KeyRing | undefined,
   ) {
-    this.#ports = ports
+    this.ports = ports
     this.#onClose = onClose
     this.settings = settings
     this.clock = new TurnClock(ports.clock, ports.scheduler)
     this.turns = new LoopTurns(ports.scheduler)
     this.ownWaits = new OwnWaits(ports.waitGraph, () => this.router.topology.clusterId)
     this.status = new ConnectionStatus(ports.scheduler)
-    this.breaker = new Breaker(ports.clock, settings.breaker)
     const { localNode } = ports
     const places = localNode && new PendingPlaces()
     this.pending = new PendingCount(settings.maxPending, ports.processHold, places)
@@ -189,62 +180,26 @@ export class ClientCore implements CallServices {
   }
 
   get scheduler(): Scheduler {
-    return this.#ports.scheduler
+    return this.ports.scheduler
   }
 
   wallMs(): number {
-    return this.#ports.clock.wallMs()
+    return this.ports.clock.wallMs()
   }
 
   /** Waits between two steps of a call. Like the steps, it keeps the process alive. */
-  rest(ms: number): Promise<void> {
+  async rest(ms: number): Promise<void> {
     this.pending.hold()
-    return new Promise((resolve) => {
-      this.scheduler.after(ms, () => {
-        this.pending.release()
-        resolve()
-      })
-    })
-  }
-
-  /** The loads of all regions. */
-  get loads(): GetOrSet {
-    const { clock, scheduler, random } = this.#ports
-    const { ttlMs, durability } = this.settings
-    this.#loads ??= new GetOrSet({
-      core: this,
-      clock,
-      scheduler,
-      processHold: this.pending,
-      random,
-      defaults: { ttlMs, durability },
-      durations: new LoadDurations(),
-      report: (key, error) => this.status.loaderFailed({ key, error }),
-      notStored: (what) => this.status.notStored(what),
-    })
-    return this.#loads
-  }
-
-  /** Messages of all regions. */
-  get messaging(): Messaging {
-    this.#messaging ??= new Messaging(this)
-    return this.#messaging
-  }
-
-  /** Locks of all regions. */
-  get locking(): Locking {
-    const { clock, scheduler, random, brokenRules } = this.#ports
-    const { timeoutMs } = this.settings
-    this.#locking ??= new Locking({ core: this, clock, scheduler, random, timeoutMs, brokenRules })
-    return this.#locking
+    await sleep(this.scheduler, ms)
+    this.pending.release()
   }
 
   get brokenRules(): BrokenRules | undefined {
-    return this.#ports.brokenRules
+    return this.ports.brokenRules
   }
 
   get random(): Random {
-    return this.#ports.random
+    return this.ports.random
   }
 
   get valueBytesMax(): number {
@@ -252,13 +207,17 @@ export class ClientCore implements CallServices {
   }
 
   /** The time limit of a call. Valid until the next call of this method. */
-  budget(options: CallOptions | undefined): Deadline {
-    const budget = this.#budget
-    const { timeoutMs } = this.settings
-    const own = options?.timeout === undefined ? timeoutMs : parseTimeoutMs(options.timeout)
-    budget.deadlineMs = this.clock.nowMs() + own
-    budget.timeoutMs = own === timeoutMs ? 0 : own
-    return budget
+  deadline(options: CallOptions | undefined): Deadline {
+    const deadline = this.#deadline
+    const own = this.timeoutMs(options)
+    deadline.deadlineMs = this.clock.nowMs() + own
+    deadline.timeoutMs = own === this.settings.timeoutMs ? 0 : own
+    return deadline
+  }
+
+  /** @throws CacheError INVALID_ARGUMENT */
+  timeoutMs(options: CallOptions | undefined): number {
+    return options?.timeout === undefined ? this.settings.timeoutMs : parseTimeoutMs(options.timeout)
   }
 
   /** Resolves once a topology is known. @throws CacheError naming the reason for each address that failed. */
@@ -271,7 +230,7 @@ export class ClientCore implements CallServices {
         timer?.cancel()
         reject(error)
       }
-      timer = this.#ports.scheduler.after(connectTimeoutMs, () => {
+      timer = this.ports.scheduler.after(connectTimeoutMs, () => {
         const greeted = nodes.filter((address) => this.router.isGreeted(address))
         const reasons = nodes.map((address) => {
           if (greeted.includes(address)) return `${address}: the cluster is still starting`
@@ -302,19 +261,18 @@ export class ClientCore implements CallServices {
 
   /** Closes once no call is under way. Calls that these make on their way still work, and so do new ones. */
   async drain(timeout: Duration = DRAIN_MS): Promise<void> {
-    const { clock, scheduler, processHold } = this.#ports
+    const { clock, scheduler, processHold } = this.ports
     const untilMs = clock.monotonicMs() + parseDurationMs(timeout, 'timeout')
     if (this.ownWaits.isWithinCall)
       throw new CacheError(
         'INVALID_ARGUMENT',
         'close({ drain: true }) would wait for itself: call it outside of loaders and withLock',
       )
-    // They never end by themselves.
-    for (const watch of [...this.watches]) void watch.close()
+    this.features.drain()
     processHold?.hold()
     // A call of several steps is idle for a turn between two of them.
     for (let idle = 0; idle < DRAIN_LOOKS && this.#closed === undefined && clock.monotonicMs() < untilMs; ) {
-      await new Promise<void>((resolve) => scheduler.after(1, resolve))
+      await sleep(scheduler, 1)
       idle = this.pending.isIdle && this.ownWaits.isIdle ? idle + 1 : 0
     }
     processHold?.release()
@@ -322,22 +280,19 @@ export class ClientCore implements CallServices {
   }
 
   close(): Promise<void> {
-    this.#closed ??= this.#shutDown()
+    this.#closed ??= this.features.close(() => this.#shutDown())
     this.status.change('closed')
     return this.#closed
   }
 
   async #shutDown(): Promise<void> {
-    this.#messaging?.close()
-    for (const watch of [...this.watches]) void watch.close()
-    this.#locking?.close()
     // Close near caches before the router: they must release their leases.
     this.near?.close()
     this.#credentials.close()
     this.#keyRefresh?.cancel()
     this.router.close()
     this.copies.close()
-    this.#ports.dialer.close()
+    this.ports.dialer.close()
     await this.#onClose()
   }
 }

@@ -20,11 +20,10 @@ import { silentLog } from '../kernel/log.ts'
 import type { KeyRing } from '../security/key-ring.ts'
 import { LoopbackNetwork } from '../wire/loopback.ts'
 import type { Cache } from './cache.ts'
-import { openClient } from './cache-client.ts'
+import { openClient, openLazyClient } from './cache-client.ts'
 import type { ClientPorts } from './client-core.ts'
 import { decompress } from './codecs/compression.ts'
 import { WaitGraph } from './deadlocks/wait-graph.ts'
-import { openLazyClient } from './lazy-client.ts'
 import {
   type ClientSettings,
   CONNECT_OPTIONS,

@@ -2,7 +2,7 @@
 
 import { afterEach, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
-import { openLazyClient } from '../../src/client/lazy-client.ts'
+import { openLazyClient } from '../../src/client/cache-client.ts'
 import { resolveSettings } from '../../src/client/options/client-options.ts'
 import { createTestCluster, type TestCluster } from '../../src/testing/test-cluster.ts'
 

@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { RateLimitOptions } from '../../src/client/operations/rate-limit.ts'
+import type { RateLimitOptions } from '../../src/client/options/methods.ts'
 
 export interface NamedLimit extends RateLimitOptions {
   readonly key: string

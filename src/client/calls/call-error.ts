@@ -6,6 +6,9 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 
+/** Room in a stack for the client's own functions, which would otherwise push out those of the application. */
+const OWN_FRAMES = 10
+
 /** What an error says about its call. */
 export interface CallDetails {
   readonly operation: string
@@ -34,7 +37,10 @@ export function errorOfCall(error: CacheError, { operation, key, done }: CallDet
 
 /** Gives the error the functions that called `below`, which is running. */
 export function withStackAbove(error: CacheError, below: (...args: never[]) => unknown): CacheError {
+  const depth = Error.stackTraceLimit
+  if (depth > 0) Error.stackTraceLimit += OWN_FRAMES
   Error.captureStackTrace(error, below)
+  Error.stackTraceLimit = depth
   return error
 }
 

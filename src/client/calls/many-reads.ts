@@ -41,19 +41,19 @@ export class ManyReads extends OneCall<unknown[]> implements Call {
     keys: readonly string[],
     readKind: number,
     flags: number,
-    budget: Deadline,
+    deadline: Deadline,
     tags: Uint8Array | undefined,
     near?: NearCache,
     stalenessMs?: number,
   ) {
-    super(budget.deadlineMs, undefined)
+    super(deadline.deadlineMs, undefined)
     this.readKind = readKind
     this.#services = services
     this.#region = region
     // A retry must ask for the same keys, whatever the application does with its array.
     this.#keys = keys.slice()
     this.#flags = flags | (readKind << 2)
-    this.#timeoutMs = budget.timeoutMs
+    this.#timeoutMs = deadline.timeoutMs
     this.#tags = tags
     // Every hole is filled before the promise resolves.
     this.#values = new Array<unknown>(keys.length)

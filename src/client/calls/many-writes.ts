@@ -6,12 +6,11 @@ import { LateValue } from '../codecs/late-value.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
 import { type CallServices, type Deadline, OneCall } from './call.ts'
-import { type Mutation, writeMutation } from './mutation.ts'
+import type { Mutation, WriteOutcome } from './mutation.ts'
 import type { OperationIds } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
 import { needVersion } from './protocol-version.ts'
 import type { RegionHandle, Target } from './target.ts'
-import { readOutcome, versionOf, type WriteOutcome } from './write-call.ts'
 
 export class ManyWritesItem {
   readonly key: string
@@ -42,13 +41,13 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
     services: CallServices,
     region: RegionHandle,
     items: readonly ManyWritesItem[],
-    budget: Deadline,
+    deadline: Deadline,
   ) {
-    super(budget.deadlineMs, undefined)
+    super(deadline.deadlineMs, undefined)
     this.#services = services
     this.#region = region
     this.#items = items
-    this.#timeoutMs = budget.timeoutMs
+    this.#timeoutMs = deadline.timeoutMs
     this.#missing = items.length
   }
 
@@ -73,13 +72,13 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
 
   encode(slot: number, w: ByteWriter, target: Target, link: Link): void {
     const item = this.#item(slot)
-    needVersion(versionOf(item.mutation), link)
+    needVersion(item.mutation.version, link)
     if (item.ids === undefined) {
       item.counter = link.ids.next()
       item.ids = link.ids
     }
     const session = item.ids === link.ids ? undefined : item.ids.session
-    writeMutation(w, item.mutation, this.#timeoutMs, target, item.counter, session, -1, link)
+    item.mutation.encode(w, this.#timeoutMs, target, item.counter, session, -1, link)
   }
 
   forget(near: NearCaches, slot: number, by: NearStream | undefined): void {
@@ -88,7 +87,7 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
 
   result(slot: number, status: number, r: ByteReader): void {
     const item = this.#item(slot)
-    const outcome = readOutcome(item.mutation, status, r, this.#services, this.#region, item.key)
+    const outcome = item.mutation.readResult(status, r, this.#services, this.#region, item.key)
     if (!(outcome instanceof LateValue) || this.isLate) {
       this.#settle(item, outcome)
       return

@@ -2,7 +2,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { nextTurn } from './portions.ts'
+import { nextTurn } from '../../kernel/sleep.ts'
 
 /** Members checked in one event-loop turn. */
 const CHECKED_MAX = 8192
@@ -26,7 +26,7 @@ export class Members<T> {
    * @returns undefined when that is done, as for every short array: the caller then sends the first portion at once, so
    * that no later call overtakes it.
    */
-  checkAll(scheduler: Scheduler | undefined): Promise<void> | undefined {
+  checkAll(scheduler: Scheduler): Promise<void> | undefined {
     return Array.isArray(this.#list) ? this.#checkFrom(this.#list, 0, scheduler) : undefined
   }
 
@@ -60,7 +60,7 @@ export class Members<T> {
     }
   }
 
-  #checkFrom(list: readonly T[], start: number, scheduler: Scheduler | undefined): Promise<void> | undefined {
+  #checkFrom(list: readonly T[], start: number, scheduler: Scheduler): Promise<void> | undefined {
     const end = Math.min(list.length, start + CHECKED_MAX)
     for (let i = start; i < end; i++) this.#check(list[i] as T)
     if (end < list.length) return nextTurn(scheduler).then(() => this.#checkFrom(list, end, scheduler))

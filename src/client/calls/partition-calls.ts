@@ -7,7 +7,7 @@ import { Status } from '../../wire/results.ts'
 import { type Deadline, OneCall } from './call.ts'
 import type { OperationIds } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
-import { LOADING_VERSION, needVersion } from './protocol-version.ts'
+import { needOperation, needVersion } from './protocol-version.ts'
 import { expectStatus } from './read-call.ts'
 import type { RegionHandle, Target } from './target.ts'
 
@@ -44,11 +44,11 @@ export class ScanCall extends OneCall<ScanPage> implements Call {
     bytesMax: number,
     pattern: Uint8Array,
     readKind: number,
-    budget: Deadline,
+    deadline: Deadline,
     operation: string,
     thorough?: { readonly versionMin: number },
   ) {
-    super(budget.deadlineMs, undefined)
+    super(deadline.deadlineMs, undefined)
     this.operation = operation
     this.readKind = readKind
     this.#region = region
@@ -57,7 +57,7 @@ export class ScanCall extends OneCall<ScanPage> implements Call {
     this.#bytesMax = bytesMax
     this.#pattern = pattern
     this.#thorough = thorough
-    this.#timeoutMs = budget.timeoutMs
+    this.#timeoutMs = deadline.timeoutMs
   }
 
   locate(_slot: number, target: Target): void {
@@ -105,11 +105,11 @@ abstract class PartitionWrite<T> extends OneCall<T> implements Call {
   #counter = 0
   #ids: OperationIds | undefined
 
-  constructor(region: RegionHandle, partition: number, budget: Deadline) {
-    super(budget.deadlineMs, undefined)
+  constructor(region: RegionHandle, partition: number, deadline: Deadline) {
+    super(deadline.deadlineMs, undefined)
     this.#region = region
     this.#partition = partition
-    this.#timeoutMs = budget.timeoutMs
+    this.#timeoutMs = deadline.timeoutMs
   }
 
   /** @returns opcode and flags */
@@ -155,8 +155,8 @@ export class ClearCall extends PartitionWrite<number> {
   protected readonly head: readonly [Opcode, number]
   readonly #prefix: Uint8Array
 
-  constructor(region: RegionHandle, partition: number, durability: number, budget: Deadline) {
-    super(region, partition, budget)
+  constructor(region: RegionHandle, partition: number, durability: number, deadline: Deadline) {
+    super(region, partition, deadline)
     this.head = [Opcode.clear, durability << 2]
     this.#prefix = region.prefixBytes
   }
@@ -181,14 +181,20 @@ export class InvalidateCall extends PartitionWrite<void> {
    * @param tags encoded
    * @param graceMs how long the entries stay available as stale ones at most
    */
-  constructor(region: RegionHandle, partition: number, tags: Uint8Array, graceMs: number, budget: Deadline) {
-    super(region, partition, budget)
+  constructor(
+    region: RegionHandle,
+    partition: number,
+    tags: Uint8Array,
+    graceMs: number,
+    deadline: Deadline,
+  ) {
+    super(region, partition, deadline)
     this.#tags = tags
     this.#graceMs = graceMs
   }
 
   override encode(slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needVersion(LOADING_VERSION, link)
+    needOperation(Opcode.invalidate, link)
     super.encode(slot, w, target, link)
   }
 
@@ -210,10 +216,10 @@ export class StatsCall extends OneCall<string> implements Call {
   readonly #region: RegionHandle
   readonly #timeoutMs: number
 
-  constructor(region: RegionHandle, link: Link, budget: Deadline) {
-    super(budget.deadlineMs, link)
+  constructor(region: RegionHandle, link: Link, deadline: Deadline) {
+    super(deadline.deadlineMs, link)
     this.#region = region
-    this.#timeoutMs = budget.timeoutMs
+    this.#timeoutMs = deadline.timeoutMs
   }
 
   locate(_slot: number, target: Target): void {

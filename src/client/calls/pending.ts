@@ -50,6 +50,8 @@ export interface Call {
   readonly link: Link | undefined
   /** Fills in the target of the operation. @throws CacheError when it has none. */
   locate(slot: number, target: Target): void
+  /** For a call that only waits until it has a target: called instead of sending it. */
+  located?(): void
   /** Appends the operation. */
   encode(slot: number, w: ByteWriter, target: Target, link: Link): void
   /**

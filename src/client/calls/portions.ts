@@ -7,6 +7,7 @@
  */
 
 import type { Scheduler } from '../../kernel/scheduler.ts'
+import { nextTurn, sleep } from '../../kernel/sleep.ts'
 import { overloaded, type PendingBudget } from './pending.ts'
 
 /** Most operations in a portion. */
@@ -29,8 +30,7 @@ export interface Portion {
 
 export interface Pace {
   readonly pending: PendingBudget
-  /** Without it the call never pauses. */
-  readonly scheduler: Scheduler | undefined
+  readonly scheduler: Scheduler
   /** How long to wait for room among the pending operations. The first portion does not wait. */
   readonly timeoutMs: number
 }
@@ -73,16 +73,11 @@ export async function sendInPortions(
         ahead = AHEAD
         continue
       }
-      if (patienceMs <= 0 || scheduler === undefined) throw overloaded(pending)
+      if (patienceMs <= 0) throw overloaded(pending)
       patienceMs -= ROOM_CHECK_MS
-      await new Promise<void>((resolve) => void scheduler.after(ROOM_CHECK_MS, resolve))
+      await sleep(scheduler, ROOM_CHECK_MS)
     }
   } finally {
     await Promise.allSettled(underWay.map(({ end }) => end))
   }
-}
-
-/** Lets the event loop do other work. */
-export async function nextTurn(scheduler: Scheduler | undefined): Promise<void> {
-  if (scheduler !== undefined) await new Promise<void>((resolve) => scheduler.nextTurn(resolve))
 }

@@ -1,6 +1,8 @@
-/** Operations that nodes of earlier releases do not know. */
+/** What nodes of earlier releases do not know. The versions of whole operations are in wire/operation-specs.ts. */
 
 import { CacheError } from '../../kernel/errors.ts'
+import { specOf } from '../../wire/operation-specs.ts'
+import type { Opcode } from '../../wire/operations.ts'
 import type { Link } from './pending.ts'
 
 /** From this version on there are leases to load entries, grace periods and invalidated tags. */
@@ -11,15 +13,19 @@ export const TELLING_VERSION: number = 4
 export const SECURITY_VERSION: number = 5
 /** From this version on values can be stored in another form, scans can list all keys, and LEASE takes tags. */
 export const REWRITE_VERSION: number = 6
-/** From this version on one operation searches many partitions of a node. */
-export const SEARCH_VERSION: number = 7
 /** From this version on a load that found nothing removes the entry. */
 export const NOT_FOUND_VERSION: number = 7
+
+/** As `needVersion`, for the version that introduced the operation. */
+export function needOperation(opcode: Opcode, link: Link): void {
+  needVersion(specOf(opcode).since, link)
+}
 
 /** @throws CacheError UNSUPPORTED if the node is too old, UNAVAILABLE if its release is not known yet. */
 export function needVersion(needed: number, link: Link): void {
   const { protocolVersion: version, name: node } = link
-  if (version >= needed) return
+  // Every node knows version 1, also one that has not answered yet.
+  if (version >= needed || needed <= 1) return
   if (version === 0) throw new CacheError('UNAVAILABLE', `${node} has not answered yet`, { node })
   throw new CacheError('UNSUPPORTED', `${node} runs an earlier release without this operation: upgrade it`, {
     node,

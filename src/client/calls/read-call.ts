@@ -56,19 +56,19 @@ export class ReadCall extends OneCall<unknown> implements Call, ValueReceiver {
     opcode: ReadOpcode,
     readKind: number,
     flags: number,
-    budget: Deadline,
+    deadline: Deadline,
     link: Link | undefined,
     tags?: Uint8Array,
     near?: NearRead,
   ) {
-    super(budget.deadlineMs, link)
+    super(deadline.deadlineMs, link)
     this.readKind = readKind
     this.#services = services
     this.#region = region
     this.#key = key
     this.#opcode = opcode
     this.#flags = flags | (readKind << 2)
-    this.#timeoutMs = budget.timeoutMs
+    this.#timeoutMs = deadline.timeoutMs
     this.#tags = tags
     this.#near = near
   }

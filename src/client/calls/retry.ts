@@ -10,17 +10,17 @@
  * the call's timeout, which by default is long enough for a failover.
  */
 
+import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import type { CacheError, ErrorCode } from '../../kernel/errors.ts'
-import { type Random, uniform } from '../../kernel/random.ts'
+import type { Random } from '../../kernel/random.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import type { Call } from './pending.ts'
 
 /** Returns the delay in milliseconds before retry number `attempt` (from 1), or false to give up. */
 export type RetryPolicy = (attempt: number, error: CacheError) => number | false
 
-const DELAY_MIN_MS = 10
-const DELAY_MAX_MS = 500
-const MOVED_DELAY_MAX_MS = 100
+const BACKOFF: Backoff = { firstMs: 10, maxMs: 500 }
+const MOVED_BACKOFF: Backoff = { firstMs: 10, maxMs: 100 }
 /** In milliseconds. Retries due within this time of each other run together. */
 const GRAIN_MS = 5
 
@@ -57,11 +57,7 @@ export function isTransient(error: CacheError): boolean {
 }
 
 export function defaultRetryPolicy(random: Random): RetryPolicy {
-  return (attempt, error) => {
-    const maxMs = MOVED.has(error.code) ? MOVED_DELAY_MAX_MS : DELAY_MAX_MS
-    const ceilingMs = Math.min(maxMs, DELAY_MIN_MS * 2 ** Math.min(10, attempt - 1))
-    return ceilingMs * (0.5 + 0.5 * uniform(random))
-  }
+  return (attempt, error) => backoffMs(MOVED.has(error.code) ? MOVED_BACKOFF : BACKOFF, attempt - 1, random)
 }
 
 interface Waiting {

@@ -6,7 +6,7 @@ import { Status } from '../../wire/results.ts'
 import { type CoveredPartition, readCovered, writeAsked } from '../../wire/searches.ts'
 import { type Deadline, OneCall } from './call.ts'
 import type { Call, Link } from './pending.ts'
-import { needVersion, SEARCH_VERSION } from './protocol-version.ts'
+import { needOperation } from './protocol-version.ts'
 import { expectStatus } from './read-call.ts'
 import type { RegionHandle, Target } from './target.ts'
 
@@ -35,15 +35,15 @@ export class SearchCall extends OneCall<readonly CoveredPartition[]> implements 
     region: RegionHandle,
     partitions: readonly number[],
     search: SearchOperation,
-    budget: Deadline,
+    deadline: Deadline,
   ) {
-    super(budget.deadlineMs, undefined)
+    super(deadline.deadlineMs, undefined)
     this.operation = search.method
     this.isWrite = search.method === 'invalidateTags'
     this.#region = region
     this.#partitions = partitions
     this.#search = search
-    this.#timeoutMs = budget.timeoutMs
+    this.#timeoutMs = deadline.timeoutMs
   }
 
   locate(_slot: number, target: Target): void {
@@ -51,7 +51,7 @@ export class SearchCall extends OneCall<readonly CoveredPartition[]> implements 
   }
 
   encode(_slot: number, w: ByteWriter, { topology, partition: first, regionId }: Target, link: Link): void {
-    needVersion(SEARCH_VERSION, link)
+    needOperation(this.#search.opcode, link)
     const { partitions } = topology
     const primary = partitions[first]?.primary
     writeOperationStart(w, this.#search.opcode, this.#search.flags, this.#timeoutMs)

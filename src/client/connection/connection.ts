@@ -8,9 +8,10 @@
  * A malformed frame closes the stream and fails its unanswered operations.
  */
 
+import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
-import { type Random, uniform } from '../../kernel/random.ts'
+import type { Random } from '../../kernel/random.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { FrameType } from '../../wire/frames.ts'
 import { decodeError, decodeWelcome, encodeToken, type Welcome } from '../../wire/handshake.ts'
@@ -23,8 +24,7 @@ import type { NearStream } from '../near/near-stream.ts'
 import { Batcher } from './batcher.ts'
 import type { TurnClock } from './turn-clock.ts'
 
-const RECONNECT_MIN_MS = 50
-const RECONNECT_MAX_MS = 2_000
+const RECONNECT: Backoff = { firstMs: 50, maxMs: 2_000 }
 /** A node counts as down after this many refusals … */
 const DOWN_FAILURES = 2
 /** … over at least this time, in milliseconds. */
@@ -426,9 +426,9 @@ export class Connection {
   #wait(): void {
     const { scheduler, random } = this.#ports
     const step = this.#backoffStep++
-    const ceilingMs =
-      step === 0 ? 0 : Math.min(RECONNECT_MAX_MS, RECONNECT_MIN_MS * 2 ** Math.min(10, step - 1))
-    const timer = scheduler.after(ceilingMs * (0.5 + 0.5 * uniform(random)), () => {
+    const delayMs = backoffMs(RECONNECT, step - 1, random)
+    // The first attempt follows at once.
+    const timer = scheduler.after(step === 0 ? 0 : delayMs, () => {
       if (this.#state.kind === 'waiting') this.#open()
     })
     this.#state = { kind: 'waiting', timer }

@@ -6,6 +6,7 @@
  * If the function fails, it is called again after 0.1 to 30 s. The last token stays in use until it expires.
  */
 
+import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { type Random, uniform } from '../../kernel/random.ts'
@@ -39,8 +40,7 @@ const RENEW_AFTER = 0.8
 /** Clients of one issuer do not all ask at once. */
 const RENEW_JITTER = 0.05
 const RENEW_MS_MIN = 1_000
-const RETRY_MS_MIN = 100
-const RETRY_MS_MAX = 30_000
+const RETRY: Backoff = { firstMs: 100, maxMs: 30_000 }
 const FUNCTION_TIMEOUT_MS = 30_000
 /** Without a token, calls wait this long for a function that fails. */
 const PATIENCE_MS = 1_000
@@ -166,8 +166,7 @@ export class Credentials {
   }
 
   #retry(): void {
-    const ceilingMs = Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** Math.min(20, this.#failures++))
-    this.#wait(ceilingMs * (0.5 + 0.5 * uniform(this.#ports.random)), () => this.#fetch())
+    this.#wait(backoffMs(RETRY, this.#failures++, this.#ports.random), () => this.#fetch())
   }
 
   #plan(renewMs: number): void {

@@ -117,12 +117,16 @@ export class Router {
       wallMs: () => options.wallMs(),
       timeoutMs: options.timeoutMs,
       status: options.status,
-      nodes: () => (this.#hasTopology ? this.nodes : [...this.#links.values()]),
+      nodes: () => (this.hasTopology ? this.nodes : [...this.#links.values()]),
     })
   }
 
   get topology(): Topology {
     return this.#target.topology
+  }
+
+  get hasTopology(): boolean {
+    return this.topology.epoch > 0
   }
 
   /** One link per node of the cluster, in the topology's order. */
@@ -183,13 +187,17 @@ export class Router {
     const target = this.#target
     try {
       call.locate(slot, target)
+      if (call.located !== undefined) {
+        call.located()
+        return
+      }
       if (this.#options.direct?.answer(call, slot, target) === true) return
       const link = call.link ?? this.#choose(target, call.readKind)
       link.submit(call, slot, target)
     } catch (error) {
       const reason = toCacheError(error)
       // Before the first contact no region is known.
-      const isEarly = reason.code === 'UNKNOWN_REGION' && !this.#hasTopology
+      const isEarly = reason.code === 'UNKNOWN_REGION' && !this.hasTopology
       if (isNew && this.#isHopeless(call, reason, 'unsent')) this.#refusals.refuse(call, slot, reason)
       else this.failed(call, slot, isEarly ? this.#reachability.error : reason, 'unsent')
     }
@@ -274,10 +282,6 @@ export class Router {
     const refusal = this.#reachability.admitAgain(call.deadlineMs)
     if (refusal === undefined) this.#send(call, slot, false)
     else call.reject(slot, finalError(call, slot, refusal, 'unsent'))
-  }
-
-  get #hasTopology(): boolean {
-    return this.topology.epoch > 0
   }
 
   #choose(target: Target, readKind: number): NodeLink {

@@ -18,10 +18,10 @@ import {
 import { Status } from '../../wire/results.ts'
 import { type CallServices, OneCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { LOADING_VERSION, needVersion } from '../calls/protocol-version.ts'
+import { needOperation } from '../calls/protocol-version.ts'
 import { expectStatus, LargeRead, readValue, type ValueReceiver } from '../calls/read-call.ts'
+import { readShownEntry, SHOWN_IS_LARGE } from '../calls/shown-entry.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
-import { readShownEntry, SHOWN_IS_LARGE } from '../calls/write-call.ts'
 import type { NearRead } from '../near/near-read.ts'
 import type { Entry } from '../operations/entry.ts'
 
@@ -77,7 +77,7 @@ export class FetchCall extends OneCall<Fetched> implements Call, ValueReceiver {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needVersion(LOADING_VERSION, link)
+    needOperation(Opcode.fetch, link)
     const { mode, acceptsStale, loadMs, timeoutMs } = this.#request
     const flags =
       (this.readKind << 2) |

@@ -11,6 +11,7 @@
 
 import { CacheError, type ErrorCode, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
+import { sleep } from '../../kernel/sleep.ts'
 import { FetchMode } from '../../wire/operations.ts'
 import { MISS, type NearCache } from '../near/near-cache.ts'
 import { NearRead } from '../near/near-read.ts'
@@ -152,7 +153,7 @@ export class GetOrSet {
         // Another wait would take too long.
         if (waitLimitMs - nowMs < settings.cacheMs / 2) return this.#answer(call, tooLate(key), undefined)
         if (nowMs - askedMs < PAUSE_MS && nowMs - startMs > PAUSE_MS)
-          await new Promise<void>((resolve) => scheduler.after(PAUSE_MS * (1 + uniform(random)), resolve))
+          await sleep(scheduler, PAUSE_MS * (1 + uniform(random)))
       }
       askedMs = clock.monotonicMs()
       answer = await this.#ask(call, mode, Math.min(settings.cacheMs, waitLimitMs - askedMs))

@@ -5,7 +5,7 @@ import { Flag, Opcode, ReadCode, writeOperationStart, writeTarget } from '../../
 import { Status } from '../../wire/results.ts'
 import { OneCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { LOADING_VERSION, needVersion, REWRITE_VERSION } from '../calls/protocol-version.ts'
+import { needOperation, REWRITE_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
@@ -43,7 +43,7 @@ export class LeaseCall extends OneCall<boolean> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needVersion(LOADING_VERSION, link)
+    needOperation(Opcode.lease, link)
     const tags = link.protocolVersion >= REWRITE_VERSION ? this.#tags : undefined
     writeOperationStart(w, Opcode.lease, tags === undefined ? 0 : Flag.tags, 0)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)

@@ -5,7 +5,8 @@
 
 import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
-import type { RegionCalls } from '../operations/many-keys.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import type { Breaker } from './breaker.ts'
 import { isCallersAbort } from './load-end.ts'
 import type { Loader, LoaderContext, LoaderOfMany } from './load-options.ts'
 
@@ -20,6 +21,7 @@ interface Waiting {
 export class LoadBatch {
   readonly #load: LoaderOfMany<unknown>
   readonly #calls: RegionCalls
+  readonly #breaker: Breaker
   /** Of the caller. */
   readonly #signal: AbortSignal | undefined
   #waiting: Waiting[] = []
@@ -31,11 +33,13 @@ export class LoadBatch {
     load: LoaderOfMany<unknown>,
     keys: Iterable<string>,
     calls: RegionCalls,
+    breaker: Breaker,
     signal: AbortSignal | undefined,
   ) {
     this.#load = load
     this.#unknown = new Set(keys)
     this.#calls = calls
+    this.#breaker = breaker
     this.#signal = signal
   }
 
@@ -55,7 +59,7 @@ export class LoadBatch {
   /** Through a promise, so that the loader runs in its caller's async context. */
   async #runLater(): Promise<void> {
     await new Promise<void>((resolve) => {
-      this.#timer = this.#calls.starter.scheduler.after(WAIT_MS, resolve)
+      this.#timer = this.#calls.core.scheduler.after(WAIT_MS, resolve)
     })
     await this.#run()
   }
@@ -69,8 +73,8 @@ export class LoadBatch {
     try {
       const keys = waiting.map(({ context }) => context.key)
       const given = [...keys]
-      const { starter, region } = this.#calls
-      const loaded = await starter.core.ownWaits.run('load', region, keys, () =>
+      const { core, region } = this.#calls
+      const loaded = await core.ownWaits.run('load', region, keys, () =>
         this.#call(given, first.context.signal),
       )
       const valueFor = loaded instanceof Map ? mapReader(loaded, keys) : arrayReader(loaded, keys, given)
@@ -82,7 +86,7 @@ export class LoadBatch {
 
   /** To the breaker this is one load, however many keys it has. */
   async #call(keys: readonly string[], signal: AbortSignal): Promise<unknown> {
-    const { breaker } = this.#calls.starter.core
+    const breaker = this.#breaker
     breaker.admit()
     const timedOut = (): void => breaker.failed(signal.reason)
     signal.addEventListener('abort', timedOut, { once: true })

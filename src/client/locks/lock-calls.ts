@@ -16,7 +16,7 @@ import { Opcode, writeOperationStart, writeTarget } from '../../wire/operations.
 import { Status } from '../../wire/results.ts'
 import { OneCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { needVersion, TELLING_VERSION } from '../calls/protocol-version.ts'
+import { needOperation } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
@@ -55,7 +55,7 @@ abstract class LockOperation<T> extends OneCall<T> implements Call {
 
   /** Writes what all of them begin with. */
   protected begin(w: ByteWriter, opcode: Opcode, target: Target, link: Link): void {
-    needVersion(TELLING_VERSION, link)
+    needOperation(opcode, link)
     const ms = this.clock.monotonicMs()
     this.sent = { ms, wallMs: this.clock.wallMs() }
     writeOperationStart(w, opcode, 0, Math.max(1, this.deadlineMs - ms))
@@ -226,7 +226,7 @@ export class ListLocksCall extends OneCall<LockPage> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needVersion(TELLING_VERSION, link)
+    needOperation(Opcode.locks, link)
     writeOperationStart(w, Opcode.locks, 0, 0)
     w.varint(target.regionId)
     w.varint(target.partitionEpoch)

@@ -1,8 +1,8 @@
 /** Lists and breaks locks, for operators. */
 
 import type { ListedLock } from '../../wire/locks.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
 import { Target } from '../calls/target.ts'
-import type { RegionCalls } from '../operations/many-keys.ts'
 import { ListLocksCall, UnlockCall } from './lock-calls.ts'
 
 /** Partitions that are asked at the same time. */
@@ -18,8 +18,8 @@ export class LockInspector {
 
   /** All locks of the region that somebody holds. Keys are without the client's prefix. */
   async list(): Promise<ListedLock[]> {
-    const { region, starter } = this.#calls
-    const { firstPartition, partitionCount } = region.group(starter.core.router.topology)
+    const { core, region } = this.#calls
+    const { firstPartition, partitionCount } = region.group(core.router.topology)
     const found: ListedLock[] = []
     for (let from = 0; from < partitionCount; from += AHEAD) {
       const partitions = Array.from({ length: Math.min(AHEAD, partitionCount - from) }, (_, i) =>
@@ -34,8 +34,8 @@ export class LockInspector {
 
   /** The lock of this key, if somebody has it. */
   async find(key: string): Promise<ListedLock | undefined> {
-    const { region, starter } = this.#calls
-    const target = new Target(starter.core.router.topology)
+    const { core, region } = this.#calls
+    const target = new Target(core.router.topology)
     target.setKey(region, key)
     const found = (await this.#partition(target.partition)).find((lock) => lock.key === region.prefix + key)
     return found === undefined ? undefined : { ...found, key }
@@ -43,20 +43,18 @@ export class LockInspector {
 
   /** Takes the lock from its holder, if it is still this grant. @returns whether it was */
   async break({ key, token }: Pick<ListedLock, 'key' | 'token'>): Promise<boolean> {
-    const { region, starter } = this.#calls
-    const { core } = starter
-    const { deadlineMs } = core.budget(undefined)
-    const call = new UnlockCall('break', { region, key }, core.locking.clock, deadlineMs, NOBODY, token)
+    const { core, region } = this.#calls
+    const { deadlineMs } = core.deadline(undefined)
+    const call = new UnlockCall('break', { region, key }, core.ports.clock, deadlineMs, NOBODY, token)
     core.router.submit(call, 0)
     return call.promise
   }
 
   async #partition(partition: number): Promise<ListedLock[]> {
-    const { region, starter } = this.#calls
-    const { core } = starter
+    const { core, region } = this.#calls
     const found: ListedLock[] = []
     for (let next = 0; ; ) {
-      const call = new ListLocksCall(region, partition, next, core.budget(undefined).deadlineMs)
+      const call = new ListLocksCall(region, partition, next, core.deadline(undefined).deadlineMs)
       core.router.submit(call, 0)
       const page = await call.promise
       found.push(...page.locks)

@@ -1,30 +1,16 @@
 /** `lock`, `tryLock` and `withLock` of a region. */
 
-import { CacheError, quoteKey, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, quoteKey, throwIfAborted } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
-import { type Duration, parseDurationMs } from '../../kernel/units.ts'
+import { parseDurationMs } from '../../kernel/units.ts'
 import { LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
 import { rejectWithCallers } from '../calls/call-error.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
 import { checkKey } from '../calls/target.ts'
-import type { RegionCalls } from '../operations/many-keys.ts'
-import { type CallOptions, parseTimeoutMs } from '../options/client-options.ts'
+import type { ClientCore } from '../client-core.ts'
+import type { LockOptions, TryLockOptions, WithLockOptions } from '../options/methods.ts'
 import type { HeldLock, Lock } from './lock.ts'
-import type { LockSettings } from './locking.ts'
-
-export interface TryLockOptions extends CallOptions {
-  /** The lock ends by itself after this time, unless it is extended. Default 10 s, at most 30 s. */
-  readonly ttl?: Duration
-}
-
-export interface LockOptions extends TryLockOptions {
-  /** How long to wait while others have the lock. Default 10 s. `timeout` is for the answers of the cluster, in addition. */
-  readonly waitTimeout?: Duration
-}
-
-export interface WithLockOptions extends LockOptions {
-  /** The lock is no longer extended after this time. Default: no limit. */
-  readonly maxHold?: Duration
-}
+import { Locking, type LockSettings } from './locking.ts'
 
 const TTL_MS = 10_000
 const WAIT_MS = 10_000
@@ -35,47 +21,59 @@ const EXTEND_AFTER = 1 / 3
 /** If that fails, it is tried again after this share. */
 const EXTEND_AGAIN = 1 / 20
 
-export async function lock(calls: RegionCalls, key: string, given: LockOptions | undefined): Promise<Lock> {
-  return acquire(calls, 'lock', key, given)
+function locking(core: ClientCore): Locking {
+  const { clock, scheduler, random, brokenRules } = core.ports
+  return new Locking({ core, clock, scheduler, random, timeoutMs: core.settings.timeoutMs, brokenRules })
 }
 
-export async function tryLock(
+export function lock(calls: RegionCalls, key: string, given: LockOptions | undefined): Promise<Lock> {
+  return calls.enter('lock', key, given, (options) => acquire(calls, 'lock', key, options))
+}
+
+export function tryLock(
   calls: RegionCalls,
   key: string,
   given: TryLockOptions | undefined,
 ): Promise<Lock | undefined> {
-  const { starter, region } = calls
-  try {
-    const options = starter.check('tryLock', given)
+  const { core, region } = calls
+  return calls.enterSteps('tryLock', key, given, (options) => {
     checkKey(region, key)
-    const settings = settingsOf(calls, { ...options, waitTimeout: 0 })
-    return await starter.core.locking.acquire('tryLock', { region, key }, settings)
-  } catch (error) {
-    return rejectWithCallers(starter.failure(error, 'tryLock', key))
-  }
+    return core.features
+      .get(locking)
+      .acquire('tryLock', { region, key }, settingsOf(core, { ...options, waitTimeout: 0 }))
+  })
 }
 
 /** Rejects with LOCK_LOST if the lock was lost before `run` had ended, else as `run` does. */
-export async function withLock<T>(
+export function withLock<T>(
   calls: RegionCalls,
   key: string,
   run: (lock: Lock) => T | Promise<T>,
   given: WithLockOptions | undefined,
 ): Promise<T> {
-  if (typeof run !== 'function') {
-    const error = new CacheError('INVALID_ARGUMENT', 'withLock needs a function: withLock(key, (lock) => …)')
-    return rejectWithCallers(calls.starter.failure(error, 'withLock', key))
-  }
-  const held = await acquire(calls, 'withLock', key, given)
-  const { scheduler, core } = calls.starter
+  return calls.enter('withLock', key, given, (options) => {
+    if (typeof run !== 'function')
+      throw new CacheError('INVALID_ARGUMENT', 'withLock needs a function: withLock(key, (lock) => …)')
+    return runLocked(calls, key, run, options)
+  })
+}
+
+async function runLocked<T>(
+  calls: RegionCalls,
+  key: string,
+  run: (lock: Lock) => T | Promise<T>,
+  options: WithLockOptions | undefined,
+): Promise<T> {
+  const held = await acquire(calls, 'withLock', key, options)
+  const { core } = calls
   const maxMs =
-    given?.maxHold === undefined ? Number.POSITIVE_INFINITY : parseDurationMs(given.maxHold, 'maxHold')
+    options?.maxHold === undefined ? Number.POSITIVE_INFINITY : parseDurationMs(options.maxHold, 'maxHold')
   let leftMs = maxMs
   let timer: Timer | undefined
   const extendIn = (delayMs: number): void => {
     leftMs -= delayMs
     if (leftMs < 0) return
-    timer = scheduler.after(delayMs, () => {
+    timer = core.scheduler.after(delayMs, () => {
       held.extend().then(
         () => extendIn(held.ttlMs * EXTEND_AFTER),
         () => {
@@ -89,7 +87,7 @@ export async function withLock<T>(
   try {
     const result = await core.ownWaits.run('lock', calls.region, [key], async () => run(held))
     if (!held.signal.aborted) return result
-    return await rejectWithCallers(calls.starter.failure(held.signal.reason, 'withLock', key))
+    return await rejectWithCallers(calls.failure(held.signal.reason, 'withLock', key))
   } finally {
     leftMs = -1
     timer?.cancel()
@@ -102,37 +100,36 @@ async function acquire(
   calls: RegionCalls,
   method: 'lock' | 'withLock',
   key: string,
-  given: WithLockOptions | undefined,
+  options: WithLockOptions | undefined,
 ): Promise<HeldLock> {
-  const { starter, region } = calls
-  const { locking, ownWaits } = starter.core
+  const { core, region } = calls
+  const { ownWaits } = core
+  const locks = core.features.get(locking)
   let waited: (() => void) | undefined
   try {
-    const options = starter.check(method, given)
     checkKey(region, key)
     if (options?.maxHold !== undefined) parseDurationMs(options.maxHold, 'maxHold')
-    const settings = settingsOf(calls, options)
+    const settings = settingsOf(core, options)
     const place = { region, key }
     const isOwn = (): boolean => ownWaits.isOwn('lock', region, key)
     waited = ownWaits.wait('lock', region, key)
     const firstMs = isOwn() ? Math.min(OWN_WAIT_MS, settings.waitMs) : settings.waitMs
-    let held = await locking.acquire(method, place, { ...settings, waitMs: firstMs })
+    let held = await locks.acquire(method, place, { ...settings, waitMs: firstMs })
     if (held === undefined && firstMs < settings.waitMs && !isOwn())
-      held = await locking.acquire(method, place, { ...settings, waitMs: settings.waitMs - firstMs })
+      held = await locks.acquire(method, place, { ...settings, waitMs: settings.waitMs - firstMs })
     if (held !== undefined) return held
     const text = isOwn()
       ? `${method} of ${quoteKey(key)} would wait for itself: it is called inside withLock of this key, or of one that its holder waits for. Locks are not reentrant: pass the lock on, and take several in one order`
-      : `${locking.holds(place) ? 'this client itself had' : 'others had'} the lock ${quoteKey(key)} for ${settings.waitMs} ms (waitTimeout): try again later`
+      : `${locks.holds(place) ? 'this client itself had' : 'others had'} the lock ${quoteKey(key)} for ${settings.waitMs} ms (waitTimeout): try again later`
     throw new CacheError('LOCK_TIMEOUT', text)
   } catch (error) {
-    return rejectWithCallers(starter.failure(toCacheError(error), method, key))
+    return rejectWithCallers(calls.failure(error, method, key))
   } finally {
     waited?.()
   }
 }
 
-function settingsOf({ starter }: RegionCalls, options: LockOptions | undefined): LockSettings {
-  const { timeoutMs } = starter.core.settings
+function settingsOf(core: ClientCore, options: LockOptions | undefined): LockSettings {
   const ttlMs = options?.ttl === undefined ? TTL_MS : Math.round(parseDurationMs(options.ttl, 'ttl'))
   if (ttlMs < 1 || ttlMs > LOCK_TTL_MS_MAX)
     throw new CacheError(
@@ -144,7 +141,7 @@ function settingsOf({ starter }: RegionCalls, options: LockOptions | undefined):
     ttlMs,
     waitMs:
       options?.waitTimeout === undefined ? WAIT_MS : parseDurationMs(options.waitTimeout, 'waitTimeout'),
-    timeoutMs: options?.timeout === undefined ? timeoutMs : parseTimeoutMs(options.timeout),
+    timeoutMs: core.timeoutMs(options),
     signal: options?.signal,
   }
 }

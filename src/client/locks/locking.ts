@@ -75,10 +75,6 @@ export class Locking {
     return [...this.#held.values()].some((held) => held.key === key && held.region.name === region.name)
   }
 
-  get clock(): Clock {
-    return this.#ports.clock
-  }
-
   close(): void {
     this.#isClosed = true
     for (const lock of this.#held.keys()) lock.lose('the client was closed')

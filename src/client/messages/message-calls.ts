@@ -7,7 +7,7 @@ import { NameKind, Opcode, writeOperationStart, writeTarget } from '../../wire/o
 import { Status } from '../../wire/results.ts'
 import { type Deadline, OneCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { needVersion, TELLING_VERSION } from '../calls/protocol-version.ts'
+import { needOperation } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
@@ -66,7 +66,7 @@ export class PublishCall extends MessageCall<number> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needVersion(TELLING_VERSION, link)
+    needOperation(Opcode.publish, link)
     const messages = this.#messages.filter((message) => !message.settled)
     writeOperationStart(w, Opcode.publish, 0, 0)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
@@ -131,11 +131,11 @@ export class SubscribeCall extends MessageCall<void> implements Call {
   readonly #timeoutMs: number
   #known: Topology | undefined
 
-  constructor(subscribing: Subscribing, partition: number, budget: Deadline) {
-    super(budget.deadlineMs, undefined)
+  constructor(subscribing: Subscribing, partition: number, deadline: Deadline) {
+    super(deadline.deadlineMs, undefined)
     this.#for = subscribing
     this.#partition = partition
-    this.#timeoutMs = budget.timeoutMs
+    this.#timeoutMs = deadline.timeoutMs
   }
 
   locate(_slot: number, target: Target): void {
@@ -146,7 +146,7 @@ export class SubscribeCall extends MessageCall<void> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needVersion(TELLING_VERSION, link)
+    needOperation(Opcode.subscribe, link)
     const { id, channel, pattern } = this.#for
     this.#for.asking(link)
     this.#known = target.topology
@@ -181,8 +181,8 @@ export class UnsubscribeCall extends MessageCall<void> implements Call {
   readonly #id: number
   #isSent = false
 
-  constructor(link: Link, id: number, budget: Deadline) {
-    super(budget.deadlineMs, link)
+  constructor(link: Link, id: number, deadline: Deadline) {
+    super(deadline.deadlineMs, link)
     this.#id = id
   }
 
@@ -192,7 +192,7 @@ export class UnsubscribeCall extends MessageCall<void> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, _target: Target, link: Link): void {
-    needVersion(TELLING_VERSION, link)
+    needOperation(Opcode.unsubscribe, link)
     writeOperationStart(w, Opcode.unsubscribe, 0, 0)
     w.varint(this.#id)
   }

@@ -93,7 +93,7 @@ export class Publisher {
     region: RegionHandle,
     channel: string,
     message: unknown,
-    budget: Deadline,
+    deadline: Deadline,
     { signal, encryption }: PublishOptions = {},
   ): Promise<number> {
     const { values, pending, signals } = this.#services
@@ -107,14 +107,14 @@ export class Publisher {
     if (signal?.aborted === true) throw aborted(signal.reason)
     // `slice` of a Buffer would not copy.
     const value = new Uint8Array(values.bytes.subarray(values.start, values.end))
-    const publication = new Publication(channel, values.codec, value, budget.deadlineMs, pending)
+    const publication = new Publication(channel, values.codec, value, deadline.deadlineMs, pending)
     const lane = this.#laneOf(region, channel)
     lane.waiting.push(publication)
     if (signal !== undefined)
       publication.unwatch = signals.watch(signal, (reason) =>
         this.#giveUp(lane, publication, aborted(reason)),
       )
-    if (budget.deadlineMs < this.#timerMs) this.#arm(budget.deadlineMs)
+    if (deadline.deadlineMs < this.#timerMs) this.#arm(deadline.deadlineMs)
     return publication.promise
   }
 

@@ -10,8 +10,9 @@
  * dropped, so that the order of a channel is kept (R81).
  */
 
+import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { toCacheError } from '../../kernel/errors.ts'
-import { type Random, uniform } from '../../kernel/random.ts'
+import type { Random } from '../../kernel/random.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import type { Topology } from '../../topology/topology.ts'
 import type { CallServices, Deadline } from '../calls/call.ts'
@@ -21,14 +22,13 @@ import { SubscribeCall, type Subscribing, UnsubscribeCall } from './message-call
 
 /** In place of a partition. */
 const UNKNOWN = -1
-const RETRY_MIN_MS = 20
-const RETRY_MAX_MS = 1000
+const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
 
 export interface RegistrationServices extends CallServices {
   readonly scheduler: Scheduler
   readonly random: Random
   /** The time limit of calls without a timeout of their own. */
-  budget(options: undefined): Deadline
+  deadline(options: undefined): Deadline
 }
 
 /** The name that is subscribed to. */
@@ -80,8 +80,8 @@ export class Registration implements Subscribing {
   }
 
   /** Registers it where it belongs. @throws CacheError when that was not possible in time */
-  async begin(budget: Deadline, watch: (call: SubscribeCall) => void): Promise<void> {
-    await this.#cover(budget, watch)
+  async begin(deadline: Deadline, watch: (call: SubscribeCall) => void): Promise<void> {
+    await this.#cover(deadline, watch)
     this.#isLive = true
     this.#hasGap = false
   }
@@ -132,14 +132,14 @@ export class Registration implements Subscribing {
   }
 
   /** Registers it until every partition is covered by its present primary. */
-  async #cover(budget: Deadline, watch?: (call: SubscribeCall) => void): Promise<void> {
+  async #cover(deadline: Deadline, watch?: (call: SubscribeCall) => void): Promise<void> {
     const { router } = this.#services
     for (;;) {
       const missing = this.#missing()
       if (missing.length === 0 || this.isClosed) return
       const results = await Promise.allSettled(
         missing.map((partition) => {
-          const call = new SubscribeCall(this, partition, budget)
+          const call = new SubscribeCall(this, partition, deadline)
           watch?.(call)
           if (!call.settled) router.submit(call, 0)
           return call.promise
@@ -197,7 +197,7 @@ export class Registration implements Subscribing {
     this.#isRenewing = true
     for (let attempt = 0; !this.isClosed; attempt++) {
       try {
-        const { deadlineMs, timeoutMs } = this.#services.budget(undefined)
+        const { deadlineMs, timeoutMs } = this.#services.deadline(undefined)
         await this.#cover({ deadlineMs, timeoutMs })
         break
       } catch (error) {
@@ -224,9 +224,8 @@ export class Registration implements Subscribing {
 
   #rest(attempt: number): Promise<void> {
     const { scheduler, random } = this.#services
-    const ceilingMs = Math.min(RETRY_MAX_MS, RETRY_MIN_MS * 2 ** Math.min(10, attempt))
     return new Promise((resolve) => {
-      this.#timer = scheduler.after(ceilingMs * (0.5 + 0.5 * uniform(random)), resolve)
+      this.#timer = scheduler.after(backoffMs(RETRY, attempt, random), resolve)
     })
   }
 
@@ -236,7 +235,7 @@ export class Registration implements Subscribing {
       links.map((link) => {
         this.#asked.delete(link)
         if (link.isDown) return undefined
-        const { deadlineMs, timeoutMs } = this.#services.budget(undefined)
+        const { deadlineMs, timeoutMs } = this.#services.deadline(undefined)
         const call = new UnsubscribeCall(link, this.id, { deadlineMs, timeoutMs })
         router.submit(call, 0)
         return call.promise

@@ -10,41 +10,33 @@ import { ATOMIC_MEMBERS_MAX, type AtomicCheck, writeAtomicCheck } from '../../wi
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import { Flag, Opcode, writeOperationId, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { Answer, type Count, readVerdict } from '../calls/answer.ts'
 import { type CallServices, type Deadline, OneCall } from '../calls/call.ts'
 import { withStackAbove } from '../calls/call-error.ts'
-import type { CallStarter } from '../calls/call-starter.ts'
-import {
-  checkSize,
-  epochFor,
-  fillCount,
-  Mutation,
-  setMutation,
-  type WriteDefaults,
-  writeMutation,
-} from '../calls/mutation.ts'
+import { Answer, epochFor, type Mutation, type WriteDefaults } from '../calls/mutation.ts'
 import type { OperationIds } from '../calls/operation-ids.ts'
 import type { Call, Link } from '../calls/pending.ts'
 import { needVersion, SECURITY_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
 import { type RegionHandle, Target } from '../calls/target.ts'
-import { readOutcome, versionOf } from '../calls/write-call.ts'
 import { LateValue } from '../codecs/late-value.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
-import type { Method } from '../options/call-options.ts'
 import {
   type CountOptions,
-  checkCounterStep,
   durabilityCode,
   type GetAndTouchOptions,
   type IncrementOptions,
-  parseTtlMs,
   type SetOptions,
   type VersionCondition,
   type WriteOptions,
 } from '../options/client-options.ts'
-import { limitMutation, type RateLimitOptions, type RateLimitResult } from './rate-limit.ts'
+import type { Method, RateLimitOptions } from '../options/methods.ts'
+import { type Count, CountMutation, IncrementMutation } from './counters.ts'
+import { DeleteMutation } from './delete.ts'
+import { LimitMutation, type RateLimitResult } from './rate-limit.ts'
+import { ReturningMutation } from './returned-values.ts'
+import { checkSize, setMutation } from './set.ts'
 
 /** Largest encoded group, in bytes. A group is sent in one frame. */
 const GROUP_BYTES_MAX = 512 * 1024
@@ -83,26 +75,16 @@ interface Write {
   readonly mutation: Mutation
 }
 
-export type ExecuteAtomic = (
-  checks: readonly Check[],
-  writes: readonly Write[],
-  options: WriteOptions | undefined,
-) => Promise<AtomicResult<unknown>>
-
 /** `R` is the type of the results. */
 export class Atomic<V = unknown, R = Version | boolean | number> {
-  readonly #starter: CallStarter
-  readonly #region: RegionHandle
+  readonly #calls: RegionCalls
   readonly #defaults: WriteDefaults
-  readonly #execute: ExecuteAtomic
   readonly #checks: Check[] = []
   readonly #writes: Write[] = []
 
-  constructor(starter: CallStarter, region: RegionHandle, defaults: WriteDefaults, execute: ExecuteAtomic) {
-    this.#starter = starter
-    this.#region = region
-    this.#defaults = { ...defaults, durability: 0 }
-    this.#execute = execute
+  constructor(calls: RegionCalls) {
+    this.#calls = calls
+    this.#defaults = { ...calls.defaults, durability: 0 }
   }
 
   /** Applies the group only if the key is as expected. @throws CacheError INVALID_ARGUMENT, SERIALIZATION. */
@@ -116,35 +98,32 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
     value: V,
     options?: Pick<SetOptions, 'ttl' | 'tags' | 'accessControl' | 'encryption'>,
   ): this {
-    return this.#add('atomic.set', key, () => {
-      const region = this.#region
-      const { values } = this.#starter.core
-      // The check has warned of `grace`. Nodes would refuse the whole frame for it.
-      const { grace: _grace, ...own }: SetOptions = this.#starter.check('atomic.set', options) ?? {}
-      const mutation = setMutation(values, region, key, value, own, this.#defaults, INLINE_VALUE_BYTES_MAX)
-      this.#writes.push({ key, mutation })
+    // Nodes would refuse the whole frame for `grace`. The check has warned of it.
+    return this.#write<SetOptions>('atomic.set', key, options, ({ grace: _grace, ...own } = {}) => {
+      const { core, region } = this.#calls
+      return setMutation(core.values, region, key, value, own, this.#defaults, INLINE_VALUE_BYTES_MAX)
     })
   }
 
   delete(key: string): this {
-    this.#writes.push({ key, mutation: new Mutation(Opcode.delete, undefined, this.#defaults) })
+    this.#writes.push({ key, mutation: new DeleteMutation(undefined, this.#defaults) })
     return this
   }
 
   /** Deletes the entry and returns its value. The group fails with VALUE_TOO_LARGE if that takes more than 64 KiB. */
   getAndDelete(key: string): Atomic<V, R | V | undefined> {
-    this.#writes.push({ key, mutation: new Mutation(Opcode.getAndDelete, undefined, this.#defaults) })
+    this.#writes.push({ key, mutation: new ReturningMutation('getAndDelete', undefined, this.#defaults) })
     return this as Atomic<V, R | V | undefined>
   }
 
   /** Changes the time to live as `Cache.getAndTouch`. @throws CacheError INVALID_ARGUMENT. */
   getAndTouch(key: string, options?: Pick<GetAndTouchOptions, 'ttl'>): Atomic<V, R | V | undefined> {
-    return this.#add('atomic.getAndTouch', key, () => {
-      const own = this.#starter.check('atomic.getAndTouch', options)
-      const mutation = new Mutation(Opcode.getAndTouch, undefined, this.#defaults)
-      if (own?.ttl !== undefined) mutation.setTtl(parseTtlMs(own.ttl))
-      this.#writes.push({ key, mutation })
-    }) as Atomic<V, R | V | undefined>
+    return this.#write(
+      'atomic.getAndTouch',
+      key,
+      options,
+      (own) => new ReturningMutation('getAndTouch', own, this.#defaults),
+    ) as Atomic<V, R | V | undefined>
   }
 
   /** As `Cache.count`. @throws CacheError INVALID_ARGUMENT. */
@@ -153,12 +132,12 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
     by = 1,
     options?: Omit<CountOptions, keyof WriteOptions>,
   ): Atomic<V, R | Count | undefined> {
-    return this.#add('atomic.count', key, () => {
-      const own = this.#starter.check('atomic.count', options)
-      const mutation = new Mutation(Opcode.count, undefined, this.#defaults)
-      fillCount(mutation, by, own, this.#defaults.ttlMs)
-      this.#writes.push({ key, mutation })
-    }) as Atomic<V, R | Count | undefined>
+    return this.#write(
+      'atomic.count',
+      key,
+      options,
+      (own) => new CountMutation(by, own, this.#defaults),
+    ) as Atomic<V, R | Count | undefined>
   }
 
   /**
@@ -169,34 +148,55 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
     key: string,
     options: Omit<RateLimitOptions, keyof WriteOptions | 'whenUnavailable'>,
   ): Atomic<V, R | RateLimitResult> {
-    return this.#add('atomic.rateLimit', key, () => {
-      const own = this.#starter.check('atomic.rateLimit', options)
-      this.#writes.push({ key, mutation: limitMutation(own, this.#defaults) })
-    }) as Atomic<V, R | RateLimitResult>
+    return this.#write(
+      'atomic.rateLimit',
+      key,
+      options,
+      (own) => new LimitMutation(own, this.#defaults),
+    ) as Atomic<V, R | RateLimitResult>
   }
 
   /** @throws CacheError INVALID_ARGUMENT. */
   increment(key: string, by = 1, options?: Pick<IncrementOptions, 'initial' | 'ttl'>): this {
-    return this.#add('atomic.increment', key, () => {
-      const own = this.#starter.check('atomic.increment', options)
-      const mutation = new Mutation(Opcode.increment, undefined, this.#defaults)
-      mutation.by = checkCounterStep(by)
-      mutation.initial = checkCounterStep(own?.initial ?? 0)
-      mutation.setTtl(own?.ttl === undefined ? this.#defaults.ttlMs : parseTtlMs(own.ttl))
-      this.#writes.push({ key, mutation })
-    })
+    return this.#write(
+      'atomic.increment',
+      key,
+      options,
+      (own) => new IncrementMutation(by, own, this.#defaults),
+    )
   }
 
   /** Sends the group. Rejects with INVALID_ARGUMENT when the keys are in different partitions. */
   execute(options?: WriteOptions): Promise<AtomicResult<R>> {
-    return this.#execute(this.#checks, this.#writes, options) as Promise<AtomicResult<R>>
+    const calls = this.#calls
+    return calls.enter('atomic.execute', undefined, options, (own) => {
+      const { core, region, defaults } = calls
+      return calls.send(
+        new AtomicCall(core, region, this.#checks, this.#writes, own, defaults, core.deadline(own)),
+        own,
+      )
+    }) as Promise<AtomicResult<R>>
+  }
+
+  #write<O extends object>(
+    method: Method,
+    key: string,
+    given: O | undefined,
+    make: (options: O | undefined) => Mutation,
+  ): this {
+    return this.#add(method, key, () => {
+      const mutation = make(this.#calls.core.options.check(method, given))
+      // The durability is that of the group.
+      mutation.flags &= ~Flag.durability
+      this.#writes.push({ key, mutation })
+    })
   }
 
   #add(method: Method | 'atomic.check', key: string, add: () => void): this {
     try {
       add()
     } catch (error) {
-      throw withStackAbove(this.#starter.failure(error, method, key), this.#add)
+      throw withStackAbove(this.#calls.failure(error, method, key), this.#add)
     }
     return this
   }
@@ -208,12 +208,12 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
         ('version' in expected && expected.version !== undefined) ||
         ('valueVersion' in expected && expected.valueVersion !== undefined)
       ) {
-        const probe = new Mutation(Opcode.delete, undefined, this.#defaults)
+        const probe = new DeleteMutation(undefined, this.#defaults)
         probe.setCondition(expected)
         return { kind: 'version', partitionEpoch: probe.conditionEpoch, sequence: probe.conditionSequence }
       }
       if ('value' in expected) {
-        const { values } = this.#starter.core
+        const { values } = this.#calls.core
         values.encodeToCompare(expected.value)
         checkSize(values, INLINE_VALUE_BYTES_MAX)
         const value = Uint8Array.from(values.bytes.subarray(values.start, values.end))
@@ -227,7 +227,7 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
   }
 }
 
-export class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
+class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
   readonly isWrite = true
   readonly operation = 'atomic.execute'
   readonly lane = 'operations'
@@ -250,16 +250,16 @@ export class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
     writes: readonly Write[],
     options: WriteOptions | undefined,
     defaults: WriteDefaults,
-    budget: Deadline,
+    deadline: Deadline,
   ) {
-    super(budget.deadlineMs, undefined)
+    super(deadline.deadlineMs, undefined)
     this.#services = services
     this.#region = region
     this.#checks = checks
     this.#writes = writes
     this.#durability =
       options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
-    this.#timeoutMs = budget.timeoutMs
+    this.#timeoutMs = deadline.timeoutMs
     this.#member = new Target(services.router.topology)
   }
 
@@ -308,8 +308,8 @@ export class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
     }
     for (const { key, mutation } of this.#writes) {
       member.setKey(this.#region, key)
-      needVersion(mutation.limited === undefined ? versionOf(mutation) : SECURITY_VERSION, link)
-      writeMutation(w, mutation, 0, member, 0, undefined, -1, link)
+      needVersion(mutation instanceof LimitMutation ? SECURITY_VERSION : mutation.version, link)
+      mutation.encode(w, 0, member, 0, undefined, -1, link)
     }
     if (w.length - start > GROUP_BYTES_MAX) {
       throw new CacheError(
@@ -340,7 +340,7 @@ export class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
     let failure: CacheError | undefined
     const late: Promise<void>[] = []
     for (const [i, { key, mutation }] of this.#writes.entries()) {
-      const outcome = readOutcome(mutation, r.uint8(), r, this.#services, this.#region, key)
+      const outcome = mutation.readResult(r.uint8(), r, this.#services, this.#region, key)
       if (outcome instanceof LateValue)
         late.push(
           (outcome as LateValue<Answer>).later().then(({ value }) => {
@@ -359,9 +359,9 @@ export class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
 
   #readRefusal(r: ByteReader): RefusedBy {
     const write = this.#writes[r.varint()]
-    if (write?.mutation.limited === undefined)
+    if (!(write?.mutation instanceof LimitMutation))
       throw new CacheError('PROTOCOL_ERROR', 'an atomic group was refused by a write that is no rate limit')
-    const { value } = readVerdict(write.mutation, Status.ok, r, this.#services.wallMs())
+    const { value } = write.mutation.readResult(Status.ok, r, this.#services)
     return { key: write.key, ...(value as RateLimitResult) }
   }
 

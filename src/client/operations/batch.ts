@@ -6,9 +6,8 @@
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import type { Duration } from '../../kernel/units.ts'
-import type { Count } from '../calls/answer.ts'
-import type { SetResult } from '../calls/write-call.ts'
-import { type Method, mergeOptions } from '../options/call-options.ts'
+import type { SetResult } from '../calls/shown-entry.ts'
+import { mergeOptions } from '../options/call-options.ts'
 import type {
   CallOptions,
   CountOptions,
@@ -19,7 +18,9 @@ import type {
   SetOptions,
   WriteOptions,
 } from '../options/client-options.ts'
-import type { RateLimitOptions, RateLimitResult } from './rate-limit.ts'
+import type { Method, RateLimitOptions } from '../options/methods.ts'
+import type { Count } from './counters.ts'
+import type { RateLimitResult } from './rate-limit.ts'
 
 export type BatchResult<V> =
   /** `getAndDelete` and `getAndTouch` return the value, or `undefined` if there was none. */

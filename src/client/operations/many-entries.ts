@@ -2,15 +2,18 @@
 
 import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
-import { addCallers, errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
+import { nextTurn } from '../../kernel/sleep.ts'
+import { addCallers, errorOfCall } from '../calls/call-error.ts'
 import { ManyWritesItem } from '../calls/many-writes.ts'
 import { Members } from '../calls/members.ts'
-import { type Mutation, setMutation } from '../calls/mutation.ts'
-import { nextTurn, PORTION_MAX, type Portion, sendInPortions } from '../calls/portions.ts'
-import { WriteCall, type WriteOutcome } from '../calls/write-call.ts'
+import type { Mutation, WriteOutcome } from '../calls/mutation.ts'
+import { PORTION_MAX, type Portion, sendInPortions } from '../calls/portions.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import { WriteCall } from '../calls/write-call.ts'
 import { mergeOptions } from '../options/call-options.ts'
 import type { SetOptions } from '../options/client-options.ts'
-import { type RegionCalls, writeItems } from './many-keys.ts'
+import { writeItems } from './many-keys.ts'
+import { type SetMutation, setMutation } from './set.ts'
 
 /** `[key, value, options]` */
 export type Pair = readonly [string, unknown, SetOptions?]
@@ -34,20 +37,15 @@ const OF_ONE_ENTRY: ReadonlySet<ErrorCode> = new Set([
 export async function setMany(
   calls: RegionCalls,
   entries: Readonly<Record<string, unknown>> | Iterable<Pair>,
-  given: SetOptions | undefined,
+  options: SetOptions | undefined,
 ): Promise<Map<string, Version | CacheError>> {
-  try {
-    const pairs = new Members(listOf(entries), checkPair)
-    const call = new EntriesCall(calls, pairs, calls.starter.check('mset', given))
-    await call.run()
-    for (let from = 0; from < call.failures.length; from += FAILURES_MAX) {
-      if (from > 0) await nextTurn(calls.starter.scheduler)
-      await addCallers(call.failures.slice(from, from + FAILURES_MAX))
-    }
-    return call.outcomes
-  } catch (error) {
-    return rejectWithCallers(errorOfCall(toCacheError(error), { operation: 'mset' }))
+  const call = new EntriesCall(calls, new Members(listOf(entries), checkPair), options)
+  await call.run()
+  for (let from = 0; from < call.failures.length; from += FAILURES_MAX) {
+    if (from > 0) await nextTurn(calls.core.scheduler)
+    await addCallers(call.failures.slice(from, from + FAILURES_MAX))
   }
+  return call.outcomes
 }
 
 class EntriesCall {
@@ -68,11 +66,10 @@ class EntriesCall {
   }
 
   async run(): Promise<void> {
-    const { starter } = this.#calls
     try {
-      const checking = this.#pairs.checkAll(starter.scheduler)
+      const checking = this.#pairs.checkAll(this.#calls.core.scheduler)
       if (checking !== undefined) await checking
-      await sendInPortions(starter.pace(this.#options), (countMax) => this.#next(countMax))
+      await sendInPortions(this.#calls.pace(this.#options), (countMax) => this.#next(countMax))
     } catch (error) {
       const reason = this.#stop === undefined ? toCacheError(error) : notSent(this.#stop)
       if (this.#stop === undefined && reason.code !== 'OVERLOADED') {
@@ -109,21 +106,19 @@ class EntriesCall {
     return { count, isLast: count < countMax && bytes < PORTION_BYTES, end }
   }
 
-  #mutationOf(key: string, value: unknown, given: SetOptions | undefined): Mutation {
-    const { starter, region, defaults } = this.#calls
-    const { values, valueBytesMax, copies } = starter.core
-    const own = starter.check('an entry of mset', given)
+  #mutationOf(key: string, value: unknown, given: SetOptions | undefined): SetMutation {
+    const { core, region, defaults } = this.#calls
+    const { values, valueBytesMax, copies } = core
+    const own = core.options.check('an entry of mset', given)
     const options = own === undefined ? this.#options : mergeOptions('mset', this.#options, own)
     return setMutation(values, region, key, value, options, defaults, valueBytesMax, copies)
   }
 
   async #writeLarge(key: string, mutation: Mutation): Promise<readonly [string, Version | CacheError]> {
-    const { starter, region } = this.#calls
-    const { core } = starter
-    const make = (): WriteCall =>
-      new WriteCall(core, region, key, mutation, core.budget(this.#options), 'mset', false)
+    const { core, region } = this.#calls
     try {
-      return [key, versionOf(await starter.start('mset', key, this.#options, make))]
+      const call = new WriteCall(core, region, key, mutation, core.deadline(this.#options), 'mset', false)
+      return [key, versionOf(await this.#calls.send(call, this.#options))]
     } catch (error) {
       return [key, toCacheError(error)]
     }
@@ -134,7 +129,7 @@ class EntriesCall {
     large: readonly Promise<readonly [string, Version | CacheError]>[],
     before: Promise<unknown>,
   ): Promise<number> {
-    await writeItems(this.#calls, 'mset', items, this.#options)
+    await writeItems(this.#calls, items, this.#options)
     const others = await Promise.all(large)
     await before
     for (const { key, outcome } of items) this.#note(key, versionOf(outcome as WriteOutcome | CacheError))
@@ -162,7 +157,7 @@ class EntriesCall {
         this.#note(key, reason)
         return ++count < PORTION_MAX
       })
-      if (count === PORTION_MAX) await nextTurn(this.#calls.starter.scheduler)
+      if (count === PORTION_MAX) await nextTurn(this.#calls.core.scheduler)
     }
   }
 }

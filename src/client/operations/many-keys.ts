@@ -1,54 +1,45 @@
 /** mget and mdelete. A short list of keys to read is one call; other lists are sent in portions. */
 
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
-import { Flag, Opcode } from '../../wire/operations.ts'
-import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
-import type { CallStarter } from '../calls/call-starter.ts'
+import { Flag } from '../../wire/operations.ts'
+import { errorOfCall } from '../calls/call-error.ts'
 import { ManyReads } from '../calls/many-reads.ts'
 import { ManyWrites, ManyWritesItem } from '../calls/many-writes.ts'
 import { Members } from '../calls/members.ts'
-import { encodeTags, Mutation, type WriteDefaults } from '../calls/mutation.ts'
+import { encodeTags } from '../calls/mutation.ts'
 import { PORTION_MAX, sendInPortions } from '../calls/portions.ts'
-import { checkKey, type RegionHandle } from '../calls/target.ts'
-import type { NearCache } from '../near/near-cache.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import { checkKey } from '../calls/target.ts'
 import { stalenessOf, usesNear } from '../near/near-read.ts'
 import { type CallOptions, type ReadOptions, readCode, type WriteOptions } from '../options/client-options.ts'
-
-/** A region of a client, with the client's defaults. */
-export interface RegionCalls {
-  readonly starter: CallStarter
-  readonly region: RegionHandle
-  readonly defaults: WriteDefaults
-  readonly readKind: number
-  readonly near: NearCache | undefined
-}
+import { DeleteMutation } from './delete.ts'
 
 export function getMany(
   calls: RegionCalls,
   keys: Iterable<string>,
   given: ReadOptions | undefined,
 ): Promise<unknown[]> {
-  const { count, max } = calls.starter.core.pending
+  const { count, max } = calls.core.pending
   return Array.isArray(keys) && keys.length <= PORTION_MAX && keys.length <= max - count
-    ? calls.starter.start('mget', undefined, given, (options) => manyReads(calls, keys, options))
-    : getInPortions(calls, keys, given)
+    ? calls.enter('mget', undefined, given, (options) => calls.send(manyReads(calls, keys, options), options))
+    : calls.enterSteps('mget', undefined, given, (options) => getInPortions(calls, keys, options))
 }
 
 async function getInPortions(
   calls: RegionCalls,
   keys: Iterable<string>,
-  given: ReadOptions | undefined,
+  options: ReadOptions | undefined,
 ): Promise<unknown[]> {
   const values: unknown[] = []
   const running = new Set<ManyReads>()
-  const read = async (portion: readonly string[], options: ReadOptions | undefined): Promise<number> => {
+  const read = async (portion: readonly string[]): Promise<number> => {
     const start = values.length
     // Keeps the places: a later portion may be answered first.
     for (let i = 0; i < portion.length; i++) values.push(undefined)
     const call = manyReads(calls, portion, options)
     running.add(call)
     try {
-      const found = await calls.starter.start('mget', undefined, options, () => call)
+      const found = await calls.send(call, options)
       for (let i = 0; i < found.length; i++) values[start + i] = found[i]
       return call.bytes
     } catch (error) {
@@ -58,26 +49,20 @@ async function getInPortions(
       running.delete(call)
     }
   }
-  try {
-    await sendKeys(calls, 'mget', keys, given, read)
-    return values
-  } catch (error) {
-    return rejectWithCallers(errorOfCall(toCacheError(error), { operation: 'mget' }))
-  }
+  await sendKeys(calls, 'mget', keys, options, read)
+  return values
 }
 
 /** Rejects with an error that says how many entries were deleted. */
 export async function deleteMany(
   calls: RegionCalls,
   keys: Iterable<string> | AsyncIterable<string>,
-  given: WriteOptions | undefined,
+  options: WriteOptions | undefined,
 ): Promise<number> {
   let deleted = 0
-  const send = async (portion: readonly string[], options: WriteOptions | undefined): Promise<number> => {
-    const items = portion.map(
-      (key) => new ManyWritesItem(key, new Mutation(Opcode.delete, options, calls.defaults)),
-    )
-    await writeItems(calls, 'mdelete', items, options)
+  const send = async (portion: readonly string[]): Promise<number> => {
+    const items = portion.map((key) => new ManyWritesItem(key, new DeleteMutation(options, calls.defaults)))
+    await writeItems(calls, items, options)
     let failed: CacheError | undefined
     for (const { key, outcome } of items) {
       if (outcome === true) deleted++
@@ -89,30 +74,28 @@ export async function deleteMany(
     return 0
   }
   try {
-    await sendKeys(calls, 'mdelete', keys, given, send)
+    await sendKeys(calls, 'mdelete', keys, options, send)
     return deleted
   } catch (error) {
-    return rejectWithCallers(errorOfCall(toCacheError(error), { operation: 'mdelete', done: deleted }))
+    throw errorOfCall(toCacheError(error), { operation: 'mdelete', done: deleted })
   }
 }
 
 /** Sends items as one call. They have their outcomes afterwards. */
 export async function writeItems(
-  { starter, region }: RegionCalls,
-  method: 'mset' | 'mdelete',
+  calls: RegionCalls,
   items: readonly ManyWritesItem[],
   options: CallOptions | undefined,
 ): Promise<void> {
-  const make = (): ManyWrites => new ManyWrites(starter.core, region, items, starter.core.budget(options))
-  await starter.start(method, undefined, options, make)
+  const { core, region } = calls
+  await calls.send(new ManyWrites(core, region, items, core.deadline(options)), options)
 }
 
 function manyReads(
-  { starter, region, readKind, near }: RegionCalls,
+  { core, region, readKind, near }: RegionCalls,
   keys: readonly string[],
   options: ReadOptions | undefined,
 ): ManyReads {
-  const { core } = starter
   const flags = options?.allowStale === true ? Flag.allowStale : 0
   const given = options?.read === undefined ? readKind : readCode(options.read)
   const tags = options?.tags === undefined ? undefined : encodeTags(options.tags)
@@ -124,7 +107,7 @@ function manyReads(
     keys,
     kind,
     flags,
-    core.budget(options),
+    core.deadline(options),
     tags,
     used,
     stalenessOf(options),
@@ -132,24 +115,23 @@ function manyReads(
 }
 
 /** @param send sends some of the keys and resolves with the bytes received */
-async function sendKeys<O extends CallOptions>(
-  { starter, region }: RegionCalls,
+async function sendKeys(
+  calls: RegionCalls,
   method: 'mget' | 'mdelete',
   list: Iterable<string> | AsyncIterable<string>,
-  given: O | undefined,
-  send: (keys: readonly string[], options: O | undefined) => Promise<number>,
+  options: CallOptions | undefined,
+  send: (keys: readonly string[]) => Promise<number>,
 ): Promise<void> {
-  const keys = new Members(listOf(list, method), (key) => checkKey(region, key))
-  const options = starter.check(method, given)
+  const keys = new Members(listOf(list, method), (key) => checkKey(calls.region, key))
   try {
-    const checking = keys.checkAll(starter.scheduler)
+    const checking = keys.checkAll(calls.core.scheduler)
     if (checking !== undefined) await checking
-    await sendInPortions(starter.pace(options), async (countMax) => {
+    await sendInPortions(calls.pace(options), async (countMax) => {
       const portion: string[] = []
       const taking = keys.take((key) => portion.push(key) < countMax)
       if (taking !== undefined) await taking
       const count = portion.length
-      return count === 0 ? undefined : { count, isLast: count < countMax, end: send(portion, options) }
+      return count === 0 ? undefined : { count, isLast: count < countMax, end: send(portion) }
     })
   } catch (error) {
     await keys.close()

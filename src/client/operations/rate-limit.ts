@@ -1,30 +1,16 @@
 /** rateLimit: one operation, which the primary of the key decides. */
 
+import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
-import type { Duration } from '../../kernel/units.ts'
 import { LimitAlgorithm, Opcode } from '../../wire/operations.ts'
-import type { Answer } from '../calls/answer.ts'
-import { Mutation, type WriteDefaults } from '../calls/mutation.ts'
-import { WriteCall } from '../calls/write-call.ts'
-import { parseSpanMs, type WriteOptions } from '../options/client-options.ts'
-import type { RegionCalls } from './many-keys.ts'
-
-export interface RateLimitOptions extends WriteOptions {
-  /** How much passes in a window: an integer from 1 on. */
-  readonly limit: number
-  readonly window: Duration
-  /** How much this call takes of the limit. Default 1. 0 takes nothing, and only asks. */
-  readonly cost?: number
-  /**
-   * `'fixed'` (default): the first call begins a window. `'sliding'`: no period as long as the window has more than `limit`.
-   * `'token-bucket'`: `limit` at once, and as much again evenly over each window.
-   */
-  readonly algorithm?: 'fixed' | 'sliding' | 'token-bucket'
-  /** After a call that exceeds the limit, all calls are refused for so long. Default: only as long as the limit says. */
-  readonly blockFor?: Duration
-  /** What happens if the cluster cannot decide in time. Default `'throw'`. */
-  readonly whenUnavailable?: 'allow' | 'deny' | 'throw'
-}
+import { Status } from '../../wire/results.ts'
+import type { CallServices } from '../calls/call.ts'
+import { Answer, Mutation, type WriteDefaults } from '../calls/mutation.ts'
+import { expectStatus } from '../calls/read-call.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import { write } from '../calls/write-call.ts'
+import { parseSpanMs } from '../options/client-options.ts'
+import type { RateLimitOptions } from '../options/methods.ts'
 
 export interface RateLimitResult {
   readonly allowed: boolean
@@ -65,13 +51,14 @@ export async function rateLimit(
   key: string,
   given: RateLimitOptions,
 ): Promise<RateLimitResult> {
-  const { starter, region, defaults } = calls
-  const { core } = starter
   try {
-    const answer = await starter.start('rateLimit', key, given, (own) => {
-      const mutation = limitMutation(own, defaults)
-      return new WriteCall(core, region, key, mutation, core.budget(own), 'rateLimit')
-    })
+    const answer = await write(
+      calls,
+      'rateLimit',
+      key,
+      given,
+      (options) => new LimitMutation(options, calls.defaults),
+    )
     return (answer as Answer).value as RateLimitResult
   } catch (thrown) {
     const error = toCacheError(thrown)
@@ -83,32 +70,52 @@ export async function rateLimit(
     const windowMs = parseSpanMs(given.window, 'window')
     const allowed = instead === 'allow'
     const remaining = allowed ? limit - cost : 0
-    const resetAt = core.wallMs() + windowMs
+    const resetAt = calls.core.wallMs() + windowMs
     return { allowed, limit, remaining, resetAt, retryAfterMs: allowed ? 0 : windowMs, refused: 0, error }
   }
 }
 
-/** @throws CacheError INVALID_ARGUMENT */
-export function limitMutation(options: RateLimitOptions | undefined, defaults: WriteDefaults): Mutation {
-  if (options === undefined) throw invalid("rateLimit needs options such as { limit: 100, window: '1m' }")
-  const { limit, cost = 1, algorithm = 'fixed', whenUnavailable } = options
-  if (!Number.isSafeInteger(limit) || limit < 1)
-    throw invalid(`limit is ${String(limit)}; give an integer from 1 on`)
-  if (!Number.isSafeInteger(cost) || cost < 0 || cost > limit)
-    throw invalid(`cost is ${String(cost)}; give an integer from 0 to the limit, ${limit}`)
-  if (!Object.hasOwn(ALGORITHMS, algorithm))
-    throw invalid(`algorithm is ${String(algorithm)}; give 'fixed', 'sliding' or 'token-bucket'`)
-  if (whenUnavailable !== undefined && !['allow', 'deny', 'throw'].includes(whenUnavailable))
-    throw invalid(`whenUnavailable is ${String(whenUnavailable)}; give 'allow', 'deny' or 'throw'`)
-  const mutation = new Mutation(Opcode.rateLimit, options, defaults)
-  mutation.limited = {
-    algorithm: ALGORITHMS[algorithm],
-    limit,
-    windowMs: parseSpanMs(options.window, 'window'),
-    cost,
-    blockMs: options.blockFor === undefined ? 0 : parseSpanMs(options.blockFor, 'blockFor'),
+export class LimitMutation extends Mutation {
+  readonly #algorithm: number
+  readonly #limit: number
+  readonly #windowMs: number
+  readonly #cost: number
+  readonly #blockMs: number
+
+  /** @throws CacheError INVALID_ARGUMENT */
+  constructor(options: RateLimitOptions | undefined, defaults: WriteDefaults) {
+    super(Opcode.rateLimit, options, defaults)
+    if (options === undefined) throw invalid("rateLimit needs options such as { limit: 100, window: '1m' }")
+    const { limit, cost = 1, algorithm = 'fixed', whenUnavailable } = options
+    if (!Number.isSafeInteger(limit) || limit < 1)
+      throw invalid(`limit is ${String(limit)}; give an integer from 1 on`)
+    if (!Number.isSafeInteger(cost) || cost < 0 || cost > limit)
+      throw invalid(`cost is ${String(cost)}; give an integer from 0 to the limit, ${limit}`)
+    if (!Object.hasOwn(ALGORITHMS, algorithm))
+      throw invalid(`algorithm is ${String(algorithm)}; give 'fixed', 'sliding' or 'token-bucket'`)
+    if (whenUnavailable !== undefined && !['allow', 'deny', 'throw'].includes(whenUnavailable))
+      throw invalid(`whenUnavailable is ${String(whenUnavailable)}; give 'allow', 'deny' or 'throw'`)
+    this.#algorithm = ALGORITHMS[algorithm]
+    this.#limit = limit
+    this.#windowMs = parseSpanMs(options.window, 'window')
+    this.#cost = cost
+    this.#blockMs = options.blockFor === undefined ? 0 : parseSpanMs(options.blockFor, 'blockFor')
   }
-  return mutation
+
+  override readResult(status: number, r: ByteReader, services: CallServices): Answer {
+    expectStatus(status, Status.ok)
+    const allowed = r.uint8() === 1
+    const remaining = r.varint()
+    const resetAt = services.wallMs() + r.varint()
+    const retryAfterMs = r.varint()
+    const refused = r.varint()
+    return new Answer({ allowed, limit: this.#limit, remaining, resetAt, retryAfterMs, refused })
+  }
+
+  protected override writeFields(w: ByteWriter): void {
+    w.uint8(this.#algorithm)
+    for (const part of [this.#limit, this.#windowMs, this.#cost, this.#blockMs]) w.varint(part)
+  }
 }
 
 function invalid(message: string): CacheError {

@@ -5,48 +5,87 @@
  * it only if the value is still the one that it read. Otherwise it begins again.
  */
 
-import { Opcode, ReadCode } from '../../wire/operations.ts'
-import { type Answer, IS_LARGE } from '../calls/answer.ts'
-import { Mutation } from '../calls/mutation.ts'
-import { ReadCall } from '../calls/read-call.ts'
+import type { ByteReader } from '../../kernel/bytes.ts'
+import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import { Flag, Opcode, ReadCode } from '../../wire/operations.ts'
+import { Status } from '../../wire/results.ts'
+import type { CallServices, Deadline } from '../calls/call.ts'
+import { Answer, Mutation, type WriteDefaults, type WriteOutcome } from '../calls/mutation.ts'
+import { expectStatus, ReadCall } from '../calls/read-call.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import type { RegionHandle } from '../calls/target.ts'
 import { WriteCall } from '../calls/write-call.ts'
-import { type GetAndTouchOptions, parseTimeoutMs, parseTtlMs } from '../options/client-options.ts'
+import { LateValue } from '../codecs/late-value.ts'
+import { type GetAndTouchOptions, parseTtlMs } from '../options/client-options.ts'
 import type { Entry } from './entry.ts'
-import type { RegionCalls } from './many-keys.ts'
 
 type ReturningMethod = 'getAndDelete' | 'getAndTouch'
 
-export async function changeAndReturn(
+/** The value is too large to be returned with its change: nothing was changed. */
+const IS_LARGE = new Answer(undefined)
+
+export function changeAndReturn(
   calls: RegionCalls,
   method: ReturningMethod,
   key: string,
   given: GetAndTouchOptions | undefined,
 ): Promise<unknown> {
-  const { starter, region, defaults } = calls
-  const { core } = starter
-  const startMs = core.clock.nowMs()
-  /** @param valueVersion undefined: any */
-  const change = (valueVersion?: Entry<unknown>['valueVersion']): Promise<unknown> =>
-    starter.start(method, key, given, (own) => {
-      const mutation = new Mutation(Opcode[method], own, defaults)
-      if (own?.ttl !== undefined) mutation.setTtl(parseTtlMs(own.ttl))
-      if (valueVersion !== undefined) mutation.setCondition({ valueVersion })
-      const budget = core.budget(valueVersion === undefined ? own : left(own))
-      return new WriteCall(core, region, key, mutation, budget, method)
-    })
-  const read = (): Promise<unknown> =>
-    starter.start(method, key, given, (own) => {
-      const budget = core.budget(left(own))
-      return new ReadCall(core, region, key, Opcode.getEntry, ReadCode.primary, 0, budget, undefined)
-    })
-  const left = (own: GetAndTouchOptions | undefined): { readonly timeout: number } => {
-    const timeoutMs = own?.timeout === undefined ? core.settings.timeoutMs : parseTimeoutMs(own.timeout)
-    return { timeout: Math.max(1, startMs + timeoutMs - core.clock.nowMs()) }
+  const { core, region, defaults } = calls
+  return calls.enterSteps(method, key, given, async (options) => {
+    const endMs = core.deadline(options).deadlineMs
+    const left = (): Deadline =>
+      core.deadline({ timeout: Math.max(1, Math.min(core.timeoutMs(options), endMs - core.clock.nowMs())) })
+    const change = (deadline: Deadline, entry?: Entry<unknown>): Promise<WriteOutcome> => {
+      const mutation = new ReturningMutation(method, options, defaults)
+      if (entry !== undefined) mutation.setCondition({ valueVersion: entry.valueVersion })
+      return calls.send(new WriteCall(core, region, key, mutation, deadline, method), options)
+    }
+    for (;;) {
+      const outcome = await change(core.deadline(options))
+      if (outcome !== IS_LARGE) return (outcome as Answer).value
+      const read = new ReadCall(core, region, key, Opcode.getEntry, ReadCode.primary, 0, left(), undefined)
+      const entry = (await calls.send(read, options)) as Entry<unknown> | undefined
+      if (entry !== undefined && (await change(left(), entry)) === true) return entry.value
+    }
+  })
+}
+
+/** With a condition, its outcome is whether that held. */
+export class ReturningMutation extends Mutation {
+  constructor(method: ReturningMethod, options: GetAndTouchOptions | undefined, defaults: WriteDefaults) {
+    super(Opcode[method], options, defaults)
+    if (options?.ttl !== undefined) this.setTtl(parseTtlMs(options.ttl))
   }
-  for (;;) {
-    const outcome = await change()
-    if (outcome !== IS_LARGE) return (outcome as Answer).value
-    const entry = (await read()) as Entry<unknown> | undefined
-    if (entry !== undefined && (await change(entry.valueVersion)) === true) return entry.value
+
+  override readResult(
+    status: number,
+    r: ByteReader,
+    services: CallServices,
+    region: RegionHandle,
+    key: string,
+  ): WriteOutcome | CacheError {
+    if (this.flags & Flag.condition) {
+      expectStatus(status, Status.ok, Status.conditionFailed)
+      return status === Status.ok
+    }
+    expectStatus(status, Status.ok, Status.absent, Status.large)
+    if (status === Status.absent) return new Answer(undefined)
+    if (status === Status.large) {
+      r.varint()
+      return IS_LARGE
+    }
+    const codec = r.uint8()
+    const length = r.varint()
+    const start = r.skip(length)
+    try {
+      return new Answer(services.values.decode(codec, r.bytes, start, start + length, false, region, key))
+    } catch (cause) {
+      if (cause instanceof LateValue) return cause.map((value) => new Answer(value))
+      return new CacheError(
+        'OUTCOME_UNKNOWN',
+        `the entry was changed, but this client cannot decode its value: ${toCacheError(cause).message}`,
+        { cause },
+      )
+    }
   }
 }

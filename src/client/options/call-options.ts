@@ -9,6 +9,7 @@
  */
 
 import { CacheError } from '../../kernel/errors.ts'
+import { checkSignal } from '../calls/signals.ts'
 import {
   display,
   foreignOption,
@@ -17,119 +18,7 @@ import {
   plainName,
   positionalOptions,
 } from './foreign-options.ts'
-
-type ReadMethod = 'get' | 'getEntry' | 'has' | 'ttl' | 'mget' | 'scan' | 'keys' | 'stats'
-type WriteMethod =
-  | 'getOrSet'
-  | 'getOrSetMany'
-  | 'context.set'
-  | 'publish'
-  | 'subscribe'
-  | 'watch'
-  | 'lock'
-  | 'tryLock'
-  | 'withLock'
-  | 'invalidateTags'
-  | 'set'
-  | 'mset'
-  | 'an entry of mset'
-  | 'delete'
-  | 'mdelete'
-  | 'clear'
-  | 'reencrypt'
-  | 'expire'
-  | 'touch'
-  | 'getAndDelete'
-  | 'getAndTouch'
-  | 'increment'
-  | 'decrement'
-  | 'count'
-  | 'rateLimit'
-  | 'batch.execute'
-  | 'atomic.execute'
-  | 'atomic.set'
-  | 'atomic.increment'
-  | 'atomic.getAndTouch'
-  | 'atomic.count'
-  | 'atomic.rateLimit'
-
-/** A method that takes options, as errors and warnings name it. */
-export type Method = ReadMethod | WriteMethod
-
-const CALL = ['timeout', 'signal']
-const READ = [...CALL, 'read', 'allowStale', 'tags', 'maxStaleness']
-const WRITE = [...CALL, 'durability']
-const SCAN = [...CALL, 'batchSize', 'cursor']
-const SET = [...WRITE, 'ttl', 'grace', 'tags', 'accessControl', 'when', 'encryption']
-const LOAD = [
-  ...WRITE,
-  'ttl',
-  'grace',
-  'tags',
-  'accessControl',
-  'ttlJitter',
-  'refreshAhead',
-  'earlyExpiration',
-  'softTimeout',
-  'hardTimeout',
-  'cacheTimeout',
-  'graceBackoff',
-  'negativeTtl',
-  'fresh',
-  'fallback',
-  'encryption',
-]
-const INCREMENT = [...WRITE, 'initial', 'ttl']
-const COUNT = ['initial', 'ttl', 'when', 'min', 'restartTtl']
-const LIMIT = ['limit', 'window', 'cost', 'algorithm', 'blockFor']
-
-const READS: Readonly<Record<ReadMethod, ReadonlySet<string>>> = {
-  get: new Set([...READ, 'fallback']),
-  getEntry: new Set(READ),
-  has: new Set(READ),
-  ttl: new Set(READ),
-  mget: new Set(READ),
-  scan: new Set(SCAN),
-  keys: new Set(SCAN),
-  stats: new Set(CALL),
-}
-
-const WRITES: Readonly<Record<WriteMethod, ReadonlySet<string>>> = {
-  getOrSet: new Set(LOAD),
-  getOrSetMany: new Set(LOAD),
-  'context.set': new Set(['ttl', 'grace', 'tags', 'accessControl', 'encryption']),
-  publish: new Set([...CALL, 'encryption']),
-  subscribe: new Set([...CALL, 'onMissed']),
-  watch: new Set([...CALL, 'from']),
-  lock: new Set([...CALL, 'ttl', 'waitTimeout']),
-  tryLock: new Set([...CALL, 'ttl']),
-  withLock: new Set([...CALL, 'ttl', 'waitTimeout', 'maxHold']),
-  invalidateTags: new Set([...CALL, 'mode', 'expireAfter']),
-  set: new Set(SET),
-  mset: new Set(SET),
-  'an entry of mset': new Set(['durability', 'ttl', 'grace', 'tags', 'accessControl', 'when', 'encryption']),
-  delete: new Set([...WRITE, 'when', 'mode']),
-  mdelete: new Set(WRITE),
-  clear: new Set(WRITE),
-  reencrypt: new Set([...CALL, 'pattern', 'encryptPlain', 'rate', 'cursor', 'onProgress']),
-  expire: new Set(WRITE),
-  touch: new Set(WRITE),
-  getAndDelete: new Set(WRITE),
-  getAndTouch: new Set([...WRITE, 'ttl']),
-  increment: new Set(INCREMENT),
-  decrement: new Set(INCREMENT),
-  count: new Set([...WRITE, ...COUNT]),
-  rateLimit: new Set([...WRITE, ...LIMIT, 'whenUnavailable']),
-  'batch.execute': new Set([...READ, 'durability', 'ttl']),
-  'atomic.execute': new Set(WRITE),
-  'atomic.set': new Set(['ttl', 'tags', 'accessControl', 'encryption']),
-  'atomic.increment': new Set(['initial', 'ttl']),
-  'atomic.getAndTouch': new Set(['ttl']),
-  'atomic.count': new Set(COUNT),
-  'atomic.rateLimit': new Set(LIMIT),
-}
-
-const OPTIONS: Readonly<Record<Method, ReadonlySet<string>>> = { ...READS, ...WRITES }
+import { type Method, OF_A_KEY, OPTIONS, STORING, WRITES } from './methods.ts'
 
 const SOME_ENTRIES = 'mdelete(keys) or mdelete(cache.scan(pattern)) for some of the entries'
 const PATTERN = 'the first argument for the pattern'
@@ -149,18 +38,6 @@ const OF_ONE_METHOD: Readonly<Partial<Record<Method, Readonly<Record<string, str
   keys: { pattern: PATTERN, match: PATTERN, count: 'batchSize' },
 }
 
-/** Methods whose first argument is a key, so that they may be passed to `keys.map`. */
-const OF_A_KEY: ReadonlySet<Method> = new Set([
-  'get',
-  'getEntry',
-  'has',
-  'ttl',
-  'delete',
-  'touch',
-  'getAndDelete',
-  'getAndTouch',
-])
-
 /** Names under which callers ask to protect an entry, as `plainName` writes them. */
 const PROTECTIONS: ReadonlySet<string> = new Set([
   'accesscontrol',
@@ -171,30 +48,10 @@ const PROTECTIONS: ReadonlySet<string> = new Set([
   'encrypted',
 ])
 
-/** Methods that store or send something, which anybody could read if such an option were ignored. */
-const STORING: ReadonlySet<Method> = new Set([
-  'set',
-  'mset',
-  'an entry of mset',
-  'getOrSet',
-  'getOrSetMany',
-  'context.set',
-  'publish',
-  'increment',
-  'decrement',
-  'count',
-  'rateLimit',
-  'batch.execute',
-  'atomic.execute',
-  'atomic.set',
-  'atomic.increment',
-  'atomic.count',
-  'atomic.rateLimit',
-] as const)
-
 /** Most unknown members that are remembered as reported. */
 const REPORTED_MAX = 256
 
+/** One for each client, so that its regions do not repeat a warning. */
 export class CallOptionsCheck {
   /** What was reported, as `method member`. */
   readonly #reported = new Set<string>()
@@ -216,7 +73,9 @@ export class CallOptionsCheck {
       if (!isPlain(options)) return this.#ignore(method, options)
       this.#unknown(method, name, options)
     }
-    return isEmpty && !isPlain(options) ? this.#ignore(method, options) : options
+    if (isEmpty && !isPlain(options)) return this.#ignore(method, options)
+    checkSignal((options as { readonly signal?: unknown }).signal)
+    return options
   }
 
   /** Handles what is no options object. */

@@ -8,13 +8,13 @@ import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { Codec, Flag, LIMIT_MARK, Opcode, ReadCode } from '../../wire/operations.ts'
 import type { CallServices } from '../calls/call.ts'
-import { Mutation } from '../calls/mutation.ts'
 import { ReadCall } from '../calls/read-call.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import type { EncryptingCodec } from '../codecs/encrypting-codec.ts'
 import { type RawValue, RawValueCodec } from '../codecs/raw-value.ts'
 import type { Entry } from '../operations/entry.ts'
-import type { RegionCalls } from '../operations/many-keys.ts'
+import { SetMutation } from '../operations/set.ts'
 import type { CallOptions } from '../options/client-options.ts'
 
 /** `current`: it has the first key already, or is gone. `plain`: it stays in clear. */
@@ -35,7 +35,7 @@ export class EntryReencryption {
     this.#codec = codec
     this.#options = options
     this.#encryptsPlain = encryptsPlain
-    const { core } = calls.starter
+    const { core } = calls
     const { router, clock, signals } = core
     this.#raw = { router, clock, signals, values: new RawValueCodec(), wallMs: () => core.wallMs() }
   }
@@ -56,27 +56,33 @@ export class EntryReencryption {
   }
 
   #read(key: string): Promise<Entry<RawValue> | undefined> {
-    const { starter, region } = this.#calls
-    return starter.start('reencrypt', key, this.#options, (own) => {
-      const budget = starter.core.budget(own)
-      // With `allowStale` alone, a node that is cut off would answer.
-      const kind = ReadCode.majority
-      return new ReadCall(this.#raw, region, key, Opcode.getEntry, kind, Flag.allowStale, budget, undefined)
-    }) as Promise<Entry<RawValue> | undefined>
+    const { core, region } = this.#calls
+    const deadline = core.deadline(this.#options)
+    // With `allowStale` alone, a node that is cut off would answer.
+    const kind = ReadCode.majority
+    const call = new ReadCall(
+      this.#raw,
+      region,
+      key,
+      Opcode.getEntry,
+      kind,
+      Flag.allowStale,
+      deadline,
+      undefined,
+    )
+    return this.#calls.send(call, this.#options) as Promise<Entry<RawValue> | undefined>
   }
 
   /** @returns false if the value was replaced or removed meanwhile */
   #write(key: string, { value, valueVersion }: Entry<RawValue>): Promise<boolean> {
-    const { starter, region, defaults } = this.#calls
-    const { core } = starter
-    return starter.start('reencrypt', key, this.#options, (own) => {
-      // Once the old key is gone, a failover must not bring back what it encrypted.
-      const mutation = new Mutation(Opcode.rewrite, { durability: 'quorum' }, defaults)
-      mutation.setCondition({ valueVersion })
-      this.#codec.encodeAnew(region, key, value)
-      mutation.setValue(this.#codec, core.valueBytesMax, core.copies)
-      return new WriteCall(core, region, key, mutation, core.budget(own), 'reencrypt')
-    }) as Promise<boolean>
+    const { core, region, defaults } = this.#calls
+    // Once the old key is gone, a failover must not bring back what it encrypted.
+    const mutation = new SetMutation(Opcode.rewrite, { durability: 'quorum' }, defaults)
+    mutation.setCondition({ valueVersion })
+    this.#codec.encodeAnew(region, key, value)
+    mutation.setValue(this.#codec, core.valueBytesMax, core.copies)
+    const call = new WriteCall(core, region, key, mutation, core.deadline(this.#options), 'reencrypt')
+    return this.#calls.send(call, this.#options) as Promise<boolean>
   }
 }
 

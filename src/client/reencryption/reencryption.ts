@@ -1,45 +1,14 @@
 /** `reencrypt`: goes through the entries of a region, a few at a time, so that old master keys can be removed. */
 
-import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
-import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
+import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
+import { Throttle } from '../../kernel/throttle.ts'
 import { REWRITE_VERSION } from '../calls/protocol-version.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
 import { EncryptingCodec } from '../codecs/encrypting-codec.ts'
-import type { RegionCalls } from '../operations/many-keys.ts'
-import type { CallOptions } from '../options/client-options.ts'
+import type { ReencryptOptions, ReencryptProgress } from '../options/methods.ts'
 import type { Scan } from '../searches/scan.ts'
 import { thoroughScan } from '../searches/thorough-scan.ts'
 import { EntryReencryption } from './reencrypted-entry.ts'
-
-/** `timeout` limits each read and write, not the whole. */
-export interface ReencryptOptions extends CallOptions {
-  /** Only keys that match this glob pattern. Default `'*'`. */
-  readonly pattern?: string
-  /** Also encrypts values that are stored in clear, except counters and rate limits. Default false. */
-  readonly encryptPlain?: boolean
-  /** Most entries per second, at least 1. Default 5,000. */
-  readonly rate?: number
-  /** Continues where an earlier call was: the `cursor` of its progress. */
-  readonly cursor?: string
-  /** Called about once per second, and at the end, also before an error. */
-  readonly onProgress?: (progress: ReencryptProgress) => void
-}
-
-export interface ReencryptProgress {
-  /** Entries that were looked at. Those that the other counts leave have the first key already, or are gone. */
-  readonly scanned: number
-  readonly reencrypted: number
-  /** Entries that stay in clear. */
-  readonly plain: number
-  /** Entries that stay as they are because of an error. They may still need an old key. */
-  readonly failed: number
-  /** The first 10 of these. */
-  readonly failures: readonly { readonly key: string; readonly error: CacheError }[]
-  /** The part of the region that is done, 0 to 1. */
-  readonly share: number
-  /** Estimated time until the end. Undefined at first. */
-  readonly remainingMs: number | undefined
-  readonly cursor: string
-}
 
 const RATE_DEFAULT = 5000
 /** Entries under way, whose values are in memory. */
@@ -53,26 +22,22 @@ const OF_AN_ENTRY: ReadonlySet<ErrorCode> = new Set(['SERIALIZATION', 'VALUE_TOO
 
 export async function reencrypt(
   calls: RegionCalls,
-  given: ReencryptOptions | undefined,
+  options: ReencryptOptions = {},
 ): Promise<ReencryptProgress> {
-  try {
-    const options = calls.starter.check('reencrypt', given) ?? {}
-    const { values } = calls.starter.core
-    if (!(values instanceof EncryptingCodec))
-      throw invalid('this client has no keys: connect with the option `encryption`')
-    const run = new Reencryption(calls, values, options)
-    await values.readKeys()
-    return await run.finish()
-  } catch (error) {
-    return rejectWithCallers(errorOfCall(toCacheError(error), { operation: 'reencrypt' }))
-  }
+  const { values } = calls.core
+  if (!(values instanceof EncryptingCodec))
+    throw invalid('this client has no keys: connect with the option `encryption`')
+  const run = new Reencryption(calls, values, options)
+  await values.readKeys()
+  return await run.finish()
 }
 
 class Reencryption {
   readonly #calls: RegionCalls
   readonly #entries: EntryReencryption
   readonly #scan: Scan
-  readonly #rate: number
+  readonly #stepSize: number
+  readonly #throttle: Throttle
   readonly #onProgress: ReencryptOptions['onProgress']
   readonly #counts = { reencrypted: 0, current: 0, plain: 0, failed: 0 }
   readonly #failures: ReencryptProgress['failures'][number][] = []
@@ -89,21 +54,22 @@ class Reencryption {
     if (onProgress !== undefined && typeof onProgress !== 'function')
       throw invalid('onProgress must be a function')
     this.#calls = calls
-    this.#rate = rate
+    this.#stepSize = Math.min(AT_ONCE, Math.ceil(rate / STEPS_PER_SECOND_MIN))
+    this.#throttle = new Throttle(rate)
     this.#onProgress = onProgress
     this.#entries = new EntryReencryption(calls, codec, options, encryptPlain)
     this.#scan = thoroughScan(calls, pattern, options, REWRITE_VERSION)
     this.#done = { cursor: this.#scan.cursor, share: this.#scan.share }
     this.#startShare = this.#done.share
-    this.#startMs = calls.starter.core.clock.nowMs()
+    this.#startMs = calls.core.clock.nowMs()
     this.#reportedMs = this.#startMs
   }
 
   async finish(): Promise<ReencryptProgress> {
-    const stepSize = Math.min(AT_ONCE, Math.ceil(this.#rate / STEPS_PER_SECOND_MIN))
     const keys: string[] = []
     try {
-      for await (const key of this.#scan) if (keys.push(key) === stepSize) await this.#step(keys.splice(0))
+      for await (const key of this.#scan)
+        if (keys.push(key) === this.#stepSize) await this.#step(keys.splice(0))
       await this.#step(keys)
       return this.#progress()
     } finally {
@@ -112,8 +78,8 @@ class Reencryption {
   }
 
   async #step(keys: readonly string[]): Promise<void> {
-    const { core } = this.#calls.starter
-    const endMs = core.clock.nowMs() + (1000 * keys.length) / this.#rate
+    const { core } = this.#calls
+    this.#throttle.spend(keys.length, core.clock.nowMs())
     // The scan names an entry twice while it is being loaded again.
     const distinct = [...new Set(keys)]
     // Nothing is under way any more when the call ends with an error.
@@ -125,7 +91,8 @@ class Reencryption {
       this.#reportedMs = nowMs
       this.#onProgress?.(this.#progress())
     }
-    if (endMs > nowMs) await core.rest(endMs - nowMs)
+    const waitMs = this.#throttle.waitMs(nowMs)
+    if (waitMs > 0) await core.rest(waitMs)
   }
 
   async #visit(key: string): Promise<void> {
@@ -133,7 +100,7 @@ class Reencryption {
       const outcome = await this.#entries.run(key)
       this.#counts[outcome]++
     } catch (cause) {
-      const error = toCacheError(cause)
+      const error = this.#calls.failure(cause, 'reencrypt', key)
       if (!OF_AN_ENTRY.has(error.code)) throw error
       if (this.#counts.failed++ < FAILURES_MAX) this.#failures.push({ key, error })
     }
@@ -142,7 +109,7 @@ class Reencryption {
   #progress(): ReencryptProgress {
     const { reencrypted, current, plain, failed } = this.#counts
     const { cursor, share } = this.#done
-    const elapsedMs = this.#calls.starter.core.clock.nowMs() - this.#startMs
+    const elapsedMs = this.#calls.core.clock.nowMs() - this.#startMs
     const gained = share - this.#startShare
     return {
       scanned: reencrypted + current + plain + failed,

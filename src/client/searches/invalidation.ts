@@ -1,78 +1,91 @@
 /** `invalidate`: deletes what a named strategy chooses. */
 
 import { CacheError } from '../../kernel/errors.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import { WriteCall } from '../calls/write-call.ts'
+import { DeleteMutation } from '../operations/delete.ts'
+import { deleteMany } from '../operations/many-keys.ts'
+import { invalidateTags } from './tag-invalidation.ts'
+import { keysToDelete } from './thorough-scan.ts'
 
 /** Receives the arguments that follow the strategy's name. */
 export type InvalidationStrategy = (...args: readonly never[]) => unknown
 
-/** What strategies need of a region. */
-export interface InvalidatedRegion {
-  delete(key: string): Promise<boolean>
-  mdelete(keys: AsyncIterable<string>): Promise<number>
-  /** Includes stale entries, and keys that are being loaded: a delete ends their loads (R49). */
-  scan(pattern: string): AsyncIterable<string>
-  invalidateTags(tags: readonly string[]): Promise<void>
-}
-
 /** Deletes an entry and all whose key begins with its key and a colon. */
-async function cascade(region: InvalidatedRegion, [key]: readonly unknown[]): Promise<void> {
-  const name = text(key, "the key: invalidate('cascade', 'user:1')")
-  const below = region.scan(`${name.replaceAll(/[*?[\]\\]/g, '\\$&')}:*`)
-  await Promise.all([region.delete(name), region.mdelete(below)])
+async function cascade(calls: RegionCalls, [key]: readonly unknown[]): Promise<void> {
+  const name = nonEmpty(key, "the key: invalidate('cascade', 'user:1')")
+  const { core, region, defaults } = calls
+  const own = new WriteCall(
+    core,
+    region,
+    name,
+    new DeleteMutation(undefined, defaults),
+    core.deadline(undefined),
+    'delete',
+  )
+  await Promise.all([
+    calls.send(own, undefined),
+    byPattern(calls, [`${name.replaceAll(/[*?[\]\\]/g, '\\$&')}:*`]),
+  ])
 }
 
-async function byPattern(region: InvalidatedRegion, [pattern]: readonly unknown[]): Promise<void> {
-  await region.mdelete(region.scan(text(pattern, "the pattern: invalidate('pattern', 'user:*')")))
+/** The keys include stale entries and keys that are being loaded: a delete ends their loads (R49). */
+async function byPattern(calls: RegionCalls, [pattern]: readonly unknown[]): Promise<void> {
+  const keys = keysToDelete(calls, nonEmpty(pattern, "the pattern: invalidate('pattern', 'user:*')"))
+  await deleteMany(calls, keys, undefined)
 }
 
-async function byTag(region: InvalidatedRegion, tags: readonly unknown[]): Promise<void> {
-  await region.invalidateTags(tags.flat().map((tag) => text(tag, "tags: invalidate('tag', 'users')")))
+async function byTag(calls: RegionCalls, tags: readonly unknown[]): Promise<void> {
+  const list = tags.flat().map((tag) => nonEmpty(tag, "tags: invalidate('tag', 'users')"))
+  await invalidateTags(calls, list, undefined)
 }
 
-const BUILT_IN: Readonly<
-  Record<string, (region: InvalidatedRegion, args: readonly unknown[]) => Promise<void>>
-> = {
-  cascade,
-  pattern: byPattern,
-  tag: byTag,
+const BUILT_IN = new Map([
+  ['cascade', cascade],
+  ['pattern', byPattern],
+  ['tag', byTag],
+])
+
+/** The strategies of the application, by name. */
+function ownStrategies(): Map<string, InvalidationStrategy> {
+  return new Map()
 }
 
-/** @param own strategies of the application, by name */
-export async function invalidate(
-  region: InvalidatedRegion,
-  own: ReadonlyMap<string, InvalidationStrategy>,
-  strategy: string,
-  args: readonly unknown[],
-): Promise<void> {
-  const builtIn = Object.hasOwn(BUILT_IN, strategy) ? BUILT_IN[strategy] : undefined
+export function invalidate(calls: RegionCalls, strategy: string, args: readonly unknown[]): Promise<void> {
+  const own = calls.core.features.get(ownStrategies)
   const named = own.get(strategy)
-  if (builtIn !== undefined) {
-    await builtIn(region, args)
-  } else if (named !== undefined) {
-    await named(...(args as readonly never[]))
-  } else {
-    const names = [...Object.keys(BUILT_IN), ...own.keys()].join(', ')
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      `there is no strategy ${JSON.stringify(strategy)}; there are: ${names}`,
+  // Its errors belong to the application.
+  if (named !== undefined)
+    return calls.enter(
+      'invalidate',
+      undefined,
+      undefined,
+      async () => void (await named(...(args as readonly never[]))),
     )
-  }
+  return calls.enterSteps('invalidate', undefined, undefined, async () => {
+    const builtIn = BUILT_IN.get(strategy)
+    if (builtIn === undefined) {
+      const names = [...BUILT_IN.keys(), ...own.keys()].join(', ')
+      throw new CacheError(
+        'INVALID_ARGUMENT',
+        `there is no strategy ${JSON.stringify(strategy)}; there are: ${names}`,
+      )
+    }
+    if (!calls.core.router.hasTopology) await calls.locate('invalidate', undefined)
+    await builtIn(calls, args)
+  })
 }
 
 /** @throws CacheError INVALID_ARGUMENT */
-export function registerStrategy(
-  own: Map<string, InvalidationStrategy>,
-  name: string,
-  strategy: InvalidationStrategy,
-): void {
+export function registerStrategy({ core }: RegionCalls, name: string, strategy: InvalidationStrategy): void {
   if (typeof strategy !== 'function')
-    throw new CacheError('INVALID_ARGUMENT', 'an invalidation strategy is a function')
-  if (Object.hasOwn(BUILT_IN, name))
+    throw new CacheError('INVALID_ARGUMENT', 'an invalidation strategy must be a function')
+  if (BUILT_IN.has(name))
     throw new CacheError('INVALID_ARGUMENT', `the strategy ${name} is built in: choose another name`)
-  own.set(name, strategy)
+  core.features.get(ownStrategies).set(name, strategy)
 }
 
-function text(given: unknown, what: string): string {
+function nonEmpty(given: unknown, what: string): string {
   if (typeof given === 'string' && given !== '') return given
   throw new CacheError('INVALID_ARGUMENT', `invalidate needs ${what}`)
 }

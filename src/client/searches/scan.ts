@@ -9,8 +9,9 @@
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { KEY_BYTES_MAX } from '../../kernel/key.ts'
 import type { GroupRecord } from '../../topology/topology.ts'
-import { rejectWithCallers } from '../calls/call-error.ts'
-import { SCAN_BUCKETS, type ScanPage } from '../calls/partition-calls.ts'
+import { rejectWithCallers, withStackAbove } from '../calls/call-error.ts'
+import { SCAN_BUCKETS, ScanCall, type ScanPage } from '../calls/partition-calls.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { ScanOptions } from '../options/client-options.ts'
 
@@ -34,10 +35,55 @@ interface Request {
   readonly page: Promise<ScanPage>
 }
 
+/** `scan` has no promise of its own, so each of its pages is a call. @throws CacheError INVALID_ARGUMENT */
+export function scan(calls: RegionCalls, pattern: string, given: ScanOptions | undefined): Scan {
+  try {
+    const options = calls.core.options.check('scan', given)
+    const fetch = pages(calls, 'scan', options)
+    return new Scan(
+      calls,
+      (...page) => calls.enter('scan', undefined, options, () => fetch(...page)),
+      pattern,
+      options,
+    )
+  } catch (error) {
+    throw withStackAbove(calls.failure(error, 'scan'), scan)
+  }
+}
+
+export async function allKeys(
+  calls: RegionCalls,
+  pattern: string,
+  options: ScanOptions | undefined,
+): Promise<string[]> {
+  const keys: string[] = []
+  for await (const key of new Scan(calls, pages(calls, 'keys', options), pattern, options)) keys.push(key)
+  return keys
+}
+
+/** @param thorough lists stale entries and keys that are being loaded, too */
+export function pages(
+  calls: RegionCalls,
+  method: 'scan' | 'keys' | 'reencrypt',
+  options: ScanOptions | undefined,
+  thorough?: { readonly readKind: number; readonly versionMin: number },
+): FetchPage {
+  const { core, region } = calls
+  const { readKind } = thorough ?? calls
+  return (partition, bucket, bytes, bytesMax) => {
+    const deadline = core.deadline(options)
+    return calls.send(
+      new ScanCall(region, partition, bucket, bytesMax, bytes, readKind, deadline, method, thorough),
+      options,
+    )
+  }
+}
+
 /** The keys that match a pattern. Iterate once, with `for await`. */
 export class Scan implements AsyncIterable<string> {
   readonly #region: RegionHandle
-  readonly #group: () => GroupRecord
+  readonly #calls: RegionCalls
+  readonly #options: ScanOptions | undefined
   readonly #fetch: FetchPage
   readonly #pattern: Uint8Array
   readonly #bytesMax: number
@@ -46,15 +92,11 @@ export class Scan implements AsyncIterable<string> {
   #bucket = 0
 
   /** @throws CacheError INVALID_ARGUMENT when the pattern or an option is invalid. */
-  constructor(
-    region: RegionHandle,
-    group: () => GroupRecord,
-    fetch: FetchPage,
-    pattern: string,
-    options: ScanOptions | undefined,
-  ) {
+  constructor(calls: RegionCalls, fetch: FetchPage, pattern: string, options: ScanOptions | undefined) {
+    const { region } = calls
     this.#region = region
-    this.#group = group
+    this.#calls = calls
+    this.#options = options
     this.#fetch = fetch
     this.#pattern = encodePattern(region.prefix, pattern)
     const batchSize = options?.batchSize ?? BATCH_DEFAULT
@@ -77,6 +119,7 @@ export class Scan implements AsyncIterable<string> {
   }
 
   async *[Symbol.asyncIterator](): AsyncIterator<string> {
+    if (!this.#calls.core.router.hasTopology) await this.#calls.locate('scan', this.#options)
     const group = this.#group()
     if (this.#partition > group.partitionCount) throw wrongCursor()
     const requests: Request[] = []
@@ -101,6 +144,10 @@ export class Scan implements AsyncIterable<string> {
         this.#bucket = 0
       }
     }
+  }
+
+  #group(): GroupRecord {
+    return this.#region.group(this.#calls.core.router.topology)
   }
 
   #ask(group: GroupRecord, partition: number, bucket: number): Request {

@@ -9,8 +9,8 @@ import { keeps } from '../../kernel/rule-switch.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { Opcode } from '../../wire/operations.ts'
 import type { CoveredPartition } from '../../wire/searches.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
 import { SearchCall, type SearchOperation } from '../calls/search-call.ts'
-import type { RegionCalls } from '../operations/many-keys.ts'
 import type { CallOptions } from '../options/client-options.ts'
 
 /**
@@ -23,18 +23,12 @@ export async function search(
   operation: SearchOperation,
   options: CallOptions | undefined,
 ): Promise<number[] | undefined> {
-  const { starter, region } = calls
-  const { core } = starter
+  const { core, region } = calls
   const found: number[] = []
   const isCovered = new Uint8Array(core.router.topology.partitions.length)
   for (let left = partitionsOf(calls); left.length > 0; ) {
     const requests = byPrimary(core.router.topology, left).map((partitions) =>
-      starter.start(
-        operation.method,
-        undefined,
-        options,
-        () => new SearchCall(region, partitions, operation, core.budget(options)),
-      ),
+      calls.send(new SearchCall(region, partitions, operation, core.deadline(options)), options),
     )
     let answers: (readonly CoveredPartition[])[]
     try {
@@ -70,7 +64,7 @@ export async function partitionsWithKeys(
   durability: number,
   options?: CallOptions,
 ): Promise<number[]> {
-  const { router, settings } = calls.starter.core
+  const { router, settings } = calls.core
   const all = partitionsOf(calls)
   // A search waits for the first answer of a node by retries, which the application may have switched off.
   if (
@@ -84,8 +78,8 @@ export async function partitionsWithKeys(
   return (await search(calls, { method, opcode, flags: durability << 2, rest: w.toBytes() }, options)) ?? all
 }
 
-export function partitionsOf({ starter, region }: RegionCalls): number[] {
-  const { firstPartition, partitionCount } = region.group(starter.core.router.topology)
+export function partitionsOf({ core, region }: RegionCalls): number[] {
+  const { firstPartition, partitionCount } = region.group(core.router.topology)
   const partitions: number[] = []
   for (let i = 0; i < partitionCount; i++) partitions.push(firstPartition + i)
   return partitions

@@ -4,25 +4,14 @@
 
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
-import type { Duration } from '../../kernel/units.ts'
 import { Flag, INVALIDATED_TAGS_MAX, Opcode, TAGS_MAX, TTL_MS_MAX } from '../../wire/operations.ts'
-import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import { checkTag, listOfTags } from '../calls/mutation.ts'
 import { InvalidateCall } from '../calls/partition-calls.ts'
-import type { RegionCalls } from '../operations/many-keys.ts'
-import { onPartitions, type Steps } from '../operations/region-calls.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import { onPartitions, type Steps } from '../operations/whole-region.ts'
 import { type CallOptions, parseTtlMs } from '../options/client-options.ts'
+import type { InvalidateTagsOptions } from '../options/methods.ts'
 import { partitionsOf, search } from './search.ts'
-
-export interface InvalidateTagsOptions extends CallOptions {
-  /**
-   * `'delete'` (default): the entries are gone. `'stale'`: they stay available for their grace period, to callers that
-   * accept stale entries.
-   */
-  readonly mode?: 'delete' | 'stale'
-  /** With `mode: 'stale'`: the longest time that they stay. Default: their whole grace period. */
-  readonly expireAfter?: Duration
-}
 
 /** A request with more bytes of tags would not fit into one frame. */
 const PORTION_BYTES = 32 * 1024
@@ -33,27 +22,26 @@ const INVALIDATION_STEPS: Steps = { partitions: 8, isGrouped: true, restMsMax: 2
 export async function invalidateTags(
   calls: RegionCalls,
   tags: string | readonly string[],
-  given: InvalidateTagsOptions | undefined,
+  options: InvalidateTagsOptions | undefined,
 ): Promise<void> {
-  const { starter, region } = calls
-  const { near } = starter.core
-  try {
-    const options = starter.check('invalidateTags', given)
-    const list = [...new Set(listOfTags(tags))]
-    if (list.length === 0) return
-    for (const tag of list) checkTag(tag)
-    const staleMs = staleMsOf(options)
-    near?.invalidated(region, list)
-    // With few partitions sharing saves little, and would send the call after the later writes of this turn.
-    const isAlone =
-      options?.signal !== undefined ||
-      list.length > TAGS_MAX ||
-      region.group(starter.core.router.topology).partitionCount <= INVALIDATION_STEPS.partitions
-    await (isAlone ? send : share)(calls, list, staleMs, options)
-    near?.invalidated(region, list)
-  } catch (error) {
-    return rejectWithCallers(errorOfCall(toCacheError(error), { operation: 'invalidateTags' }))
-  }
+  const { core, region } = calls
+  const list = [...new Set(listOfTags(tags))]
+  if (list.length === 0) return
+  for (const tag of list) checkTag(tag)
+  const staleMs = staleMsOf(options)
+  core.near?.invalidated(region, list)
+  // With few partitions sharing saves little, and would send the call after the later writes of this turn.
+  const isAlone =
+    options?.signal !== undefined ||
+    list.length > TAGS_MAX ||
+    region.group(core.router.topology).partitionCount <= INVALIDATION_STEPS.partitions
+  await (isAlone ? send : share)(calls, list, staleMs, options)
+  core.near?.invalidated(region, list)
+}
+
+/** The calls that are sent at the end of this event-loop turn: the tags of those that differ in nothing else. */
+function sharedCalls(): Map<string, { readonly tags: Set<string>; readonly done: Promise<void> }> {
+  return new Map()
 }
 
 /** As `send`, together with the like calls of this turn. */
@@ -63,17 +51,18 @@ async function share(
   staleMs: number,
   options: CallOptions | undefined,
 ): Promise<void> {
-  const { core } = calls.starter
-  const name = `${staleMs} ${core.budget(options).timeoutMs} ${calls.region.name}`
-  let shared = core.invalidations.get(name)
+  const { core } = calls
+  const name = `${staleMs} ${core.deadline(options).timeoutMs} ${calls.region.name}`
+  const waiting = core.features.get(sharedCalls)
+  let shared = waiting.get(name)
   if (shared === undefined) {
     const all = new Set<string>()
     const done = new Promise<void>((resolve) => core.scheduler.endOfTurn(resolve)).then(() => {
-      core.invalidations.delete(name)
+      waiting.delete(name)
       return send(calls, [...all], staleMs, options)
     })
     shared = { tags: all, done }
-    core.invalidations.set(name, shared)
+    waiting.set(name, shared)
   }
   for (const tag of tags) shared.tags.add(tag)
   try {
@@ -108,18 +97,13 @@ async function sendToEachPartition(
   staleMs: number,
   options: CallOptions | undefined,
 ): Promise<void> {
-  const { starter, region } = calls
+  const { core, region } = calls
   for (const portion of portionsOf(tags, TAGS_MAX)) {
     const w = new ByteWriter(64)
     writeTags(w, portion)
     const encoded = w.toBytes()
     await onPartitions(calls, partitionsOf(calls), INVALIDATION_STEPS, (partition) =>
-      starter.start(
-        'invalidateTags',
-        undefined,
-        options,
-        () => new InvalidateCall(region, partition, encoded, staleMs, starter.core.budget(options)),
-      ),
+      calls.send(new InvalidateCall(region, partition, encoded, staleMs, core.deadline(options)), options),
     )
   }
 }

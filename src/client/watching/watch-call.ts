@@ -6,7 +6,7 @@ import { Status } from '../../wire/results.ts'
 import { ChangeKind, type LogPosition, writePosition } from '../../wire/watching.ts'
 import { type Deadline, OneCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { needVersion, TELLING_VERSION } from '../calls/protocol-version.ts'
+import { needOperation } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 import { LateValue } from '../codecs/late-value.ts'
@@ -64,9 +64,9 @@ export class WatchCall extends OneCall<readonly Section[]> implements Call {
     positions: readonly LogPosition[],
     waitMs: number,
     values: ValueCodec,
-    budget: Deadline,
+    deadline: Deadline,
   ) {
-    super(budget.deadlineMs, undefined)
+    super(deadline.deadlineMs, undefined)
     this.#watched = watched
     this.#positions = positions
     this.#waitMs = waitMs
@@ -78,7 +78,7 @@ export class WatchCall extends OneCall<readonly Section[]> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needVersion(TELLING_VERSION, link)
+    needOperation(Opcode.watch, link)
     writeOperationStart(w, Opcode.watch, 0, 0)
     w.varint(target.regionId)
     w.varint(target.partitionEpoch)

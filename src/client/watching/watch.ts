@@ -8,14 +8,13 @@
  * a slow reader loses nothing that the nodes still have.
  */
 
+import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { toCacheError } from '../../kernel/errors.ts'
-import { type Random, uniform } from '../../kernel/random.ts'
+import type { Random } from '../../kernel/random.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
-import type { Duration } from '../../kernel/units.ts'
 import { ChangeKind, type LogPosition, SectionState } from '../../wire/watching.ts'
 import type { CallServices, Deadline } from '../calls/call.ts'
 import type { Link } from '../calls/pending.ts'
-import type { CallOptions } from '../options/client-options.ts'
 import { type CursorScope, encodeCursor } from './cursor.ts'
 import { Trail, type Waypoint } from './trail.ts'
 import { type Section, WatchCall, type WatchedName } from './watch-call.ts'
@@ -23,15 +22,6 @@ import { type Section, WatchCall, type WatchedName } from './watch-call.ts'
 /** The keys that match a glob pattern (`* ? [abc] \`). */
 export interface KeyPattern {
   readonly pattern: string
-}
-
-export interface WatchOptions extends CallOptions {
-  /** Time limit for the watch to become live. Default: the client's `timeout` (2 s). At most 30 s. */
-  readonly timeout?: Duration
-  /** Closes the watch, or gives it up if it is not live yet. */
-  readonly signal?: AbortSignal
-  /** The `cursor` of an earlier change or watch: starts with what came after it. Default: starts now. */
-  readonly from?: string
 }
 
 /** A change of an entry. */
@@ -63,14 +53,13 @@ export interface Watch<V = unknown> extends AsyncIterable<Change<V>>, AsyncDispo
 const READY_MAX = 1000
 /** So long a node may wait for a change before it answers. */
 const WAIT_MS = 1000
-const RETRY_MIN_MS = 20
-const RETRY_MAX_MS = 1000
+const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
 
 export interface WatchServices extends CallServices {
   readonly scheduler: Scheduler
   readonly random: Random
   /** The time limit of calls without a timeout of their own. */
-  budget(options: undefined): Deadline
+  deadline(options: undefined): Deadline
 }
 
 /** The log positions at which a watch begins that starts now, and what they are of. */
@@ -138,18 +127,18 @@ export class OpenWatch implements Watch {
   }
 
   /** Resolves once each partition has answered. @throws CacheError when that was not possible in time */
-  async begin(budget: Deadline, watch: (call: WatchCall) => void): Promise<void> {
+  async begin(deadline: Deadline, watch: (call: WatchCall) => void): Promise<void> {
     // Kept from the start, since a watch may be given up before it has read anything.
     for (const position of this.#idle.values()) if (position.next > 0) this.#trail.step(position)
     this.#read = this.#trail.here()
     let left = new Set(this.#idle.keys())
     while (left.size > 0 && !this.#closed) {
       const groups = this.#groups([...left])
-      const answers = await Promise.all(groups.map((group) => this.#ask(group, 0, budget, watch)))
+      const answers = await Promise.all(groups.map((group) => this.#ask(group, 0, deadline, watch)))
       const sections = answers.flat()
       for (const section of sections) this.#take(section)
       left = new Set(elsewhere(sections))
-      if (left.size > 0) await this.#rest(RETRY_MIN_MS)
+      if (left.size > 0) await this.#rest(RETRY.firstMs)
     }
     if (this.#ready.length === 0) this.#read = this.#trail.here()
     this.#isLive = true
@@ -222,23 +211,22 @@ export class OpenWatch implements Watch {
     let away: number[] = []
     let restMs = 0
     try {
-      const sections = await this.#ask(group, WAIT_MS, this.#services.budget(undefined))
+      const sections = await this.#ask(group, WAIT_MS, this.#services.deadline(undefined))
       if (this.#closed || regionId !== this.#scope.regionId) return
       this.#failures = 0
       away = elsewhere(sections)
       for (const position of group)
         if (!away.includes(position.partition)) this.#idle.set(position.partition, position)
       for (const section of sections) this.#take(section)
-      if (away.length > 0 || (sections.length === 0 && clock.nowMs() - begunMs < RETRY_MIN_MS))
-        restMs = RETRY_MIN_MS
+      if (away.length > 0 || (sections.length === 0 && clock.nowMs() - begunMs < RETRY.firstMs))
+        restMs = RETRY.firstMs
     } catch (error) {
       const { code, node } = toCacheError(error)
       // A client that was closed. It also closes its watches.
       if (code === 'CLOSED' && node === undefined) await this.close()
       if (this.#closed || regionId !== this.#scope.regionId) return
       away = group.map(({ partition }) => partition)
-      const ceilingMs = Math.min(RETRY_MAX_MS, RETRY_MIN_MS * 2 ** Math.min(10, this.#failures++))
-      restMs = ceilingMs * (0.5 + 0.5 * uniform(this.#services.random))
+      restMs = backoffMs(RETRY, this.#failures++, this.#services.random)
     }
     if (restMs > 0) await this.#rest(restMs)
     if (regionId === this.#scope.regionId)

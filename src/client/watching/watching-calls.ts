@@ -1,54 +1,66 @@
 /** `watch` of a region. */
 
-import { CacheError, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, throwIfAborted } from '../../kernel/errors.ts'
 import { watchSignal } from '../calls/call.ts'
-import { rejectWithCallers } from '../calls/call-error.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
 import { type RegionHandle, Target } from '../calls/target.ts'
 import type { Router } from '../connection/router.ts'
-import type { RegionCalls } from '../operations/many-keys.ts'
+import type { FeatureHooks } from '../features.ts'
+import type { WatchOptions } from '../options/methods.ts'
 import { encodePattern } from '../searches/scan.ts'
 import { decodeCursor } from './cursor.ts'
-import { type KeyPattern, OpenWatch, type Watch, type WatchOptions, type WatchStart } from './watch.ts'
+import { type KeyPattern, OpenWatch, type Watch, type WatchStart } from './watch.ts'
 import type { WatchedName } from './watch-call.ts'
 
+/** The open watches of a client. They never end by themselves. */
+function openWatches(): FeatureHooks & { readonly all: Set<OpenWatch> } {
+  const all = new Set<OpenWatch>()
+  const close = (): void => {
+    for (const one of [...all]) void one.close()
+  }
+  return { all, drain: close, close }
+}
+
 /** Resolves once every change from then on is reported. */
-export async function watch<T>(
-  { starter, region }: RegionCalls,
+export function watch<T>(
+  calls: RegionCalls,
   name: string | KeyPattern,
   given: WatchOptions | undefined,
 ): Promise<Watch<T>> {
-  const { core } = starter
-  let opened: OpenWatch | undefined
-  try {
-    const options = starter.check('watch', given)
-    const { signal, from } = options ?? {}
-    throwIfAborted(signal)
-    const { deadlineMs, timeoutMs } = core.budget(options)
-    const watched = watchedOf(core.router, region, name)
-    const start = (): WatchStart => startOf(core.router, watched)
-    const positions = from === undefined ? undefined : decodeCursor(from, start().scope)
-    opened = new OpenWatch(watched, core, start, positions)
-    core.watches.add(opened)
-    await opened.begin({ deadlineMs, timeoutMs }, (call) => {
-      if (signal !== undefined) watchSignal(call, signal, core)
-    })
-    throwIfAborted(signal)
-    if (opened.closed) throw new CacheError('CLOSED', 'the client was closed')
-    const one = opened
-    const unwatch = signal === undefined ? undefined : core.signals.watch(signal, () => void one.close())
-    one.ended = () => {
-      core.watches.delete(one)
-      unwatch?.()
-    }
-    return one as Watch<T>
-  } catch (error) {
-    if (opened !== undefined) {
-      core.watches.delete(opened)
-      void opened.close()
-    }
-    const shown = typeof name === 'string' ? name : name?.pattern
-    return rejectWithCallers(starter.failure(toCacheError(error), 'watch', shown))
-  }
+  const { core, region } = calls
+  return calls.enterSteps(
+    'watch',
+    typeof name === 'string' ? name : name?.pattern,
+    given,
+    async (options) => {
+      const { signal, from } = options ?? {}
+      throwIfAborted(signal)
+      const deadline = { ...core.deadline(options) }
+      const watched = watchedOf(core.router, region, name)
+      const start = (): WatchStart => startOf(core.router, watched)
+      const positions = from === undefined ? undefined : decodeCursor(from, start().scope)
+      const opened = new OpenWatch(watched, core, start, positions)
+      const { all } = core.features.get(openWatches)
+      all.add(opened)
+      try {
+        await opened.begin(deadline, (call) => {
+          if (signal !== undefined) watchSignal(call, signal, core)
+        })
+        throwIfAborted(signal)
+        if (opened.closed) throw new CacheError('CLOSED', 'the client was closed')
+      } catch (error) {
+        all.delete(opened)
+        void opened.close()
+        throw error
+      }
+      const unwatch = signal === undefined ? undefined : core.signals.watch(signal, () => void opened.close())
+      opened.ended = () => {
+        all.delete(opened)
+        unwatch?.()
+      }
+      return opened as Watch<T>
+    },
+  )
 }
 
 function watchedOf(router: Router, region: RegionHandle, name: string | KeyPattern): WatchedName {

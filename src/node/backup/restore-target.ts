@@ -8,7 +8,7 @@
 import type { RestoredEntry, RestoreMode, RestoreTarget, WriteResult } from '../../backup/restore-run.ts'
 import type { SecurityTarget } from '../../backup/restore-security.ts'
 import type { CacheClient } from '../../client/cache-client.ts'
-import type { SetResult } from '../../client/calls/write-call.ts'
+import type { SetResult } from '../../client/calls/shown-entry.ts'
 import { RawValue } from '../../client/codecs/raw-value.ts'
 import type { Entry } from '../../client/operations/entry.ts'
 import type { SetOptions } from '../../client/options/client-options.ts'

@@ -1,8 +1,8 @@
 /** Frames between clients and nodes besides REQUEST, and the envelope of all frames. */
 
 import { MessageReader, MessageWriter } from '../../../src/adapters/grpc/message-framing.ts'
+import { readShownEntry } from '../../../src/client/calls/shown-entry.ts'
 import { RegionHandle } from '../../../src/client/calls/target.ts'
-import { readShownEntry } from '../../../src/client/calls/write-call.ts'
 import { readVersion } from '../../../src/client/operations/entry.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { beginFrame, FrameType, finishFrame, openFrame } from '../../../src/wire/frames.ts'

@@ -4,7 +4,7 @@
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
-import type { SetResult } from '../../../src/client/calls/write-call.ts'
+import type { SetResult } from '../../../src/client/calls/shown-entry.ts'
 import type { BatchResult } from '../../../src/client/operations/batch.ts'
 import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
 import type { Version } from '../../../src/kernel/ids.ts'

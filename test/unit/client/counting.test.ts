@@ -2,8 +2,8 @@
 
 import { afterEach, describe, expect, expectTypeOf, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
-import type { Count } from '../../../src/client/calls/answer.ts'
-import { openLazyClient } from '../../../src/client/lazy-client.ts'
+import { openLazyClient } from '../../../src/client/cache-client.ts'
+import type { Count } from '../../../src/client/operations/counters.ts'
 import { resolveSettings } from '../../../src/client/options/client-options.ts'
 import type { Version } from '../../../src/kernel/ids.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'

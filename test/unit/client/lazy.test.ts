@@ -2,8 +2,8 @@
 
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
+import { openLazyClient } from '../../../src/client/cache-client.ts'
 import type { ConnectionEvent } from '../../../src/client/connection/connection-status.ts'
-import { openLazyClient } from '../../../src/client/lazy-client.ts'
 import type { BatchResult } from '../../../src/client/operations/batch.ts'
 import { type ConnectOptions, resolveSettings } from '../../../src/client/options/client-options.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'

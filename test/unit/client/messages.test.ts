@@ -2,7 +2,7 @@
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
-import { openLazyClient } from '../../../src/client/lazy-client.ts'
+import { openLazyClient } from '../../../src/client/cache-client.ts'
 import { BUFFERED_MAX, Inbox } from '../../../src/client/messages/subscription.ts'
 import { resolveSettings } from '../../../src/client/options/client-options.ts'
 import type { CacheError } from '../../../src/kernel/errors.ts'

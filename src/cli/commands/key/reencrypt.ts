@@ -1,7 +1,7 @@
 /** `ringcache key reencrypt`. */
 
 import { Command } from 'commander'
-import type { ReencryptProgress } from '../../../client/reencryption/reencryption.ts'
+import type { ReencryptProgress } from '../../../client/options/methods.ts'
 import { wholeNumber } from '../../arguments/whole-number.ts'
 import { openEncryptingClient } from '../../connection/cache-access.ts'
 import { KEYS_OPTION, keyPlace } from '../../connection/encryption-keys.ts'

@@ -2,11 +2,11 @@
 
 import { toCacheError } from '../../kernel/errors.ts'
 import type { Topology } from '../../topology/topology.ts'
-import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
+import { errorOfCall } from '../calls/call-error.ts'
 import { ClearCall, StatsCall } from '../calls/partition-calls.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
 import { type CallOptions, durabilityCode, type WriteOptions } from '../options/client-options.ts'
 import { allAnswers, partitionsOf, partitionsWithKeys } from '../searches/search.ts'
-import type { RegionCalls } from './many-keys.ts'
 import { type NodeStats, parseNodeStats, type Stats, sumStats } from './stats.ts'
 
 /** How a call goes through the partitions of a region. After each step it rests as long, so that others find the nodes idle. */
@@ -25,13 +25,11 @@ const CLEAR_STEPS: Steps = { partitions: 16, isGrouped: false, restMsMax: 5, aim
 const STEP_PARTITIONS_MAX = 128
 
 /** Rejects with an error that says how many entries were deleted. */
-export async function clearRegion(calls: RegionCalls, given: WriteOptions | undefined): Promise<number> {
-  const { starter, region, defaults } = calls
-  const { core } = starter
+export async function clearRegion(calls: RegionCalls, options: WriteOptions | undefined): Promise<number> {
+  const { core, region, defaults } = calls
   let removed = 0
   core.near?.wroteMany(region)
   try {
-    const options = starter.check('clear', given)
     const durability =
       options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
     const all = partitionsOf(calls)
@@ -40,33 +38,27 @@ export async function clearRegion(calls: RegionCalls, given: WriteOptions | unde
       all.length <= CLEAR_STEPS.partitions
         ? all
         : await partitionsWithKeys(calls, 'clear', region.prefixBytes, durability, options)
-    await onPartitions(calls, partitions, CLEAR_STEPS, (partition) =>
-      starter
-        .start(
-          'clear',
-          undefined,
-          options,
-          () => new ClearCall(region, partition, durability, core.budget(options)),
-        )
-        .then((count) => {
-          removed += count
-        }),
-    )
+    await onPartitions(calls, partitions, CLEAR_STEPS, async (partition) => {
+      const count = await calls.send(
+        new ClearCall(region, partition, durability, core.deadline(options)),
+        options,
+      )
+      removed += count
+    })
     core.near?.wroteMany(region)
     return removed
   } catch (error) {
-    return rejectWithCallers(errorOfCall(toCacheError(error), { operation: 'clear', done: removed }))
+    throw errorOfCall(toCacheError(error), { operation: 'clear', done: removed })
   }
 }
 
 /** @throws the error of one partition; then others may have been changed */
 export async function onPartitions(
-  { starter }: RegionCalls,
+  { core }: RegionCalls,
   wanted: readonly number[],
   steps: Steps,
   change: (partition: number) => Promise<void>,
 ): Promise<void> {
-  const { core } = starter
   const { topology } = core.router
   const all = [...wanted]
   const end = all.length
@@ -101,28 +93,24 @@ function replicaOf({ partitions, nodes }: Topology, partition: number, rank: num
 }
 
 /** Sums the statistics of the nodes that answer. Rejects if none does. */
-export async function regionStats(calls: RegionCalls, given: CallOptions | undefined): Promise<Stats> {
-  const { starter, region } = calls
-  const { core } = starter
-  try {
-    const options = starter.check('stats', given)
-    const links = core.router.nodes
-    const answers = await Promise.allSettled(
-      links.map(async (link): Promise<NodeStats> => {
-        const make = (): StatsCall => new StatsCall(region, link, core.budget(options))
-        return parseNodeStats(link.name, await starter.start('stats', undefined, options, make))
-      }),
-    )
-    const nodes: NodeStats[] = []
-    const missing: string[] = []
-    answers.forEach((answer, index) => {
-      if (answer.status === 'fulfilled') nodes.push(answer.value)
-      else missing.push(links[index]?.name ?? '')
-    })
-    const failure = answers.find((answer) => answer.status === 'rejected')
-    if (nodes.length === 0 && failure !== undefined) throw failure.reason
-    return sumStats(nodes, missing)
-  } catch (error) {
-    return rejectWithCallers(errorOfCall(toCacheError(error), { operation: 'stats' }))
-  }
+export async function regionStats(calls: RegionCalls, options: CallOptions | undefined): Promise<Stats> {
+  const { core, region } = calls
+  const links = core.router.nodes
+  const answers = await Promise.allSettled(
+    links.map(async (link) =>
+      parseNodeStats(
+        link.name,
+        await calls.send(new StatsCall(region, link, core.deadline(options)), options),
+      ),
+    ),
+  )
+  const nodes: NodeStats[] = []
+  const missing: string[] = []
+  answers.forEach((answer, index) => {
+    if (answer.status === 'fulfilled') nodes.push(answer.value)
+    else missing.push(links[index]?.name ?? '')
+  })
+  const failure = answers.find((answer) => answer.status === 'rejected')
+  if (nodes.length === 0 && failure !== undefined) throw failure.reason
+  return sumStats(nodes, missing)
 }

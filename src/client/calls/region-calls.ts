@@ -1,0 +1,162 @@
+/**
+ * The entry for the calls of one region. Every method of `Cache` that returns a promise goes through `enter`, once. It
+ * shows the call to the observer, checks its options, waits for the first topology if the call needs one, and names the
+ * call in its errors. The steps of a call reach the router through `send`.
+ *
+ * The one exception is a `get` without options while nobody observes: `CacheClient` sends that itself.
+ */
+
+import { type CacheError, toCacheError } from '../../kernel/errors.ts'
+import type { ClientCore } from '../client-core.ts'
+import type { NearCache } from '../near/near-cache.ts'
+import type { CallOptions } from '../options/client-options.ts'
+import { type Method, NEEDS_TOPOLOGY } from '../options/methods.ts'
+import { OneCall, watchSignal } from './call.ts'
+import { errorOfCall, rejectWithCallers, withStackAbove } from './call-error.ts'
+import type { WriteDefaults } from './mutation.ts'
+import type { Call } from './pending.ts'
+import type { Pace } from './portions.ts'
+import type { RegionHandle, Target } from './target.ts'
+
+/** A step that can be submitted and awaited. */
+type Step<T> = OneCall<T> &
+  Call & {
+    readonly slots: number
+    /** A step of several operations submits them itself. */
+    submit?(): void
+  }
+
+/** Carries out a call with its checked options. */
+type Run<T, O> = (options: O | undefined) => Promise<T>
+
+export class RegionCalls {
+  readonly core: ClientCore
+  readonly region: RegionHandle
+  readonly defaults: WriteDefaults
+  readonly readKind: number
+  readonly near: NearCache | undefined
+
+  constructor(core: ClientCore, region: RegionHandle) {
+    const { ttlMs, durability, readKind } = core.settings
+    this.core = core
+    this.region = region
+    this.defaults = { ttlMs, durability }
+    this.readKind = readKind
+    this.near = core.near?.of(region)
+  }
+
+  /**
+   * Makes a call. What `run` throws at once rejects the promise and names the call. Later errors pass as they are: those
+   * of a step name it already, and those of a loader belong to the application.
+   */
+  enter<T, O extends CallOptions>(
+    method: Method,
+    key: string | undefined,
+    given: O | null | undefined,
+    run: Run<T, O>,
+  ): Promise<T> {
+    const { observer } = this.core.ports
+    if (observer === undefined) return this.#run(method, key, given, run)
+    return observer({ method, region: this.region.name, key }, () => this.#run(method, key, given, run))
+  }
+
+  /** As `enter`, for a call of several steps: every error of `run` becomes a CacheError that names the call. */
+  enterSteps<T, O extends CallOptions>(
+    method: Method,
+    key: string | undefined,
+    given: O | null | undefined,
+    run: Run<T, O>,
+  ): Promise<T> {
+    return this.enter(method, key, given, async (options) => {
+      try {
+        return await run(options)
+      } catch (error) {
+        return rejectWithCallers(this.failure(error, method, key))
+      }
+    })
+  }
+
+  /** Submits one step of a call, and aborts it when the call's signal fires. */
+  send<T>(step: Step<T>, options: CallOptions | undefined): Promise<T> {
+    const { core } = this
+    if (options?.signal !== undefined) watchSignal(step, options.signal, core)
+    if (step.submit !== undefined) step.submit()
+    else if (!step.isSettled(0)) core.router.submit(step, 0)
+    step.isAwaited = true
+    return step.settled ? core.turns.answer(step.promise, core.clock.exactMs()) : step.promise
+  }
+
+  /** Resolves once the region can be located. Rejects like any step that could not be sent in time. */
+  async locate(method: Method, options: CallOptions | undefined): Promise<void> {
+    if (this.core.router.hasTopology) return
+    await this.send(new LocateCall(method, this.region, this.core.deadline(options).deadlineMs), options)
+  }
+
+  /** How a call of many keys is sent. @throws CacheError INVALID_ARGUMENT */
+  pace(options: CallOptions | undefined): Pace {
+    const { pending, scheduler } = this.core
+    return { pending, scheduler, timeoutMs: this.core.timeoutMs(options) }
+  }
+
+  /** A copy of the error that names the call. */
+  failure(error: unknown, method: string, key?: string): CacheError {
+    return errorOfCall(toCacheError(error), { operation: method, key })
+  }
+
+  #run<T, O extends CallOptions>(
+    method: Method,
+    key: string | undefined,
+    given: O | null | undefined,
+    run: Run<T, O>,
+  ): Promise<T> {
+    try {
+      const options = this.core.options.check(method, given)
+      if (this.core.router.hasTopology || !NEEDS_TOPOLOGY.has(method)) return run(options)
+      return this.#runLocated(method, key, options, run)
+    } catch (error) {
+      return Promise.reject(withStackAbove(this.failure(error, method, key), this.#run))
+    }
+  }
+
+  async #runLocated<T, O extends CallOptions>(
+    method: Method,
+    key: string | undefined,
+    options: O | undefined,
+    run: Run<T, O>,
+  ): Promise<T> {
+    try {
+      await this.locate(method, options)
+    } catch (error) {
+      return rejectWithCallers(this.failure(error, method, key))
+    }
+    return this.#run(method, key, options, run)
+  }
+}
+
+/** A step that is complete as soon as it has a target. The router retries and refuses it like any other. */
+class LocateCall extends OneCall<void> implements Call {
+  readonly isWrite = false
+  readonly lane = 'operations'
+  readonly readKind = 1
+  readonly slots = 1
+  readonly operation: string
+  readonly #region: RegionHandle
+
+  constructor(operation: string, region: RegionHandle, deadlineMs: number) {
+    super(deadlineMs, undefined)
+    this.operation = operation
+    this.#region = region
+  }
+
+  locate(_slot: number, target: Target): void {
+    target.setPartition(this.#region, 0)
+  }
+
+  located(): void {
+    this.resolve()
+  }
+
+  encode(): void {}
+
+  result(): void {}
+}

@@ -1,0 +1,69 @@
+/** The entry that a result shows beside its status: after a failed condition, or with a fill lease. */
+
+import type { ByteReader } from '../../kernel/bytes.ts'
+import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import type { Version } from '../../kernel/ids.ts'
+import { LateValue } from '../codecs/late-value.ts'
+import { type Entry, makeEntry, readEntryHead } from '../operations/entry.ts'
+import type { CallServices } from './call.ts'
+import type { RegionHandle } from './target.ts'
+
+/** The result of a conditional set. */
+export type SetResult<V> =
+  | { readonly ok: true; readonly version: Version }
+  /**
+   * The condition did not hold; `current` is the entry found. A value over 64 KiB is read separately afterwards, so it
+   * may be newer than the entry that the condition was checked against, or missing.
+   */
+  | { readonly ok: false; readonly current: Entry<V> | undefined }
+
+/** The value of the entry is too large to be part of the result. */
+export const SHOWN_IS_LARGE: unique symbol = Symbol('large')
+export const CURRENT_IS_LARGE: SetResult<unknown> = { ok: false, current: undefined }
+
+/** Reads the current entry after a failed condition; without `services`, skips it. */
+export function readCurrent(
+  r: ByteReader,
+  services: CallServices | undefined,
+  region: RegionHandle,
+  key: string,
+): SetResult<unknown> | CacheError {
+  try {
+    const current = readShownEntry(r, services, region, key)
+    return current === SHOWN_IS_LARGE ? CURRENT_IS_LARGE : { ok: false, current }
+  } catch (error) {
+    if (error instanceof LateValue)
+      return (error as LateValue<Entry<unknown>>).map((current) => ({ ok: false, current }))
+    const failure = toCacheError(error)
+    if (failure.code === 'PROTOCOL_ERROR') throw failure
+    return failure
+  }
+}
+
+/**
+ * Reads an entry that a result shows beside its status; without `services`, skips it.
+ * @throws CacheError PROTOCOL_ERROR if it is malformed, others if its value can't be decoded: then it was read
+ */
+export function readShownEntry(
+  r: ByteReader,
+  services: CallServices | undefined,
+  region: RegionHandle,
+  key: string,
+): Entry<unknown> | typeof SHOWN_IS_LARGE | undefined {
+  const presence = r.uint8()
+  if (presence === 0) return undefined
+  if (presence > 2) throw new CacheError('PROTOCOL_ERROR', `a result shows an entry as ${presence}`)
+  const head = readEntryHead(r)
+  const codec = r.uint8()
+  if (presence === 2) return SHOWN_IS_LARGE
+  const length = r.varint()
+  const start = r.skip(length)
+  if (services === undefined) return undefined
+  const entryOf = (value: unknown): Entry<unknown> => makeEntry(head, value, services.wallMs())
+  try {
+    return entryOf(services.values.decode(codec, r.bytes, start, start + length, false, region, key))
+  } catch (error) {
+    if (error instanceof LateValue) throw error.map(entryOf)
+    throw error
+  }
+}

@@ -1,0 +1,84 @@
+/** INCREMENT and COUNT. */
+
+import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import { Opcode } from '../../wire/operations.ts'
+import { Status } from '../../wire/results.ts'
+import { Answer, Mutation, type WriteDefaults } from '../calls/mutation.ts'
+import { expectStatus } from '../calls/read-call.ts'
+import {
+  type CountOptions,
+  checkCounterStep,
+  type IncrementOptions,
+  parseTtlMs,
+} from '../options/client-options.ts'
+
+/** The result of `count`. */
+export interface Count {
+  readonly value: number
+  /** Milliseconds until the counter ends; undefined: it does not expire. */
+  readonly ttlRemaining: number | undefined
+  /** Whether this call created the counter. */
+  readonly created: boolean
+}
+
+export class IncrementMutation extends Mutation {
+  readonly #by: number
+  readonly #initial: number
+
+  /** @throws CacheError INVALID_ARGUMENT */
+  constructor(by: number, options: IncrementOptions | undefined, defaults: WriteDefaults) {
+    super(Opcode.increment, options, defaults)
+    this.#by = checkCounterStep(by)
+    this.#initial = checkCounterStep(options?.initial ?? 0)
+    this.setTtl(options?.ttl === undefined ? defaults.ttlMs : parseTtlMs(options.ttl))
+  }
+
+  override readResult(status: number, r: ByteReader): number {
+    expectStatus(status, Status.ok)
+    return r.float64()
+  }
+
+  protected override writeFields(w: ByteWriter): void {
+    w.float64(this.#by)
+    w.float64(this.#initial)
+  }
+}
+
+export class CountMutation extends Mutation {
+  readonly #by: number
+  readonly #initial: number
+  /** A step down ends here. */
+  readonly #floor: number
+  readonly #restartsTtl: boolean
+
+  /** @throws CacheError INVALID_ARGUMENT */
+  constructor(by: number, options: CountOptions | undefined, defaults: WriteDefaults) {
+    super(Opcode.count, options, defaults)
+    const { initial = 0, min, when, restartTtl, ttl } = options ?? {}
+    this.#by = checkCounterStep(by)
+    this.#initial = checkCounterStep(initial)
+    this.#floor = min === undefined ? Number.NEGATIVE_INFINITY : checkCounterStep(min)
+    this.#restartsTtl = restartTtl === true
+    if (when !== undefined && when !== 'present')
+      throw new CacheError('INVALID_ARGUMENT', "when must be 'present': count() creates what is absent")
+    this.setCondition(when)
+    this.setTtl(ttl === undefined ? defaults.ttlMs : parseTtlMs(ttl))
+  }
+
+  override readResult(status: number, r: ByteReader): Answer {
+    expectStatus(status, Status.ok, Status.absent)
+    if (status === Status.absent) return new Answer(undefined)
+    const value = r.float64()
+    const leftMs = r.float64()
+    const count: Count = { value, ttlRemaining: leftMs < 0 ? undefined : leftMs, created: r.uint8() === 1 }
+    return new Answer(count)
+  }
+
+  protected override writeFields(w: ByteWriter): void {
+    w.float64(this.#by)
+    w.float64(this.#initial)
+    w.float64(this.#floor)
+    w.uint8(this.#restartsTtl ? 1 : 0)
+  }
+}

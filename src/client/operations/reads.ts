@@ -1,0 +1,56 @@
+/** get, getEntry, has and ttl: reads of one key, from the near cache if that may answer. */
+
+import { Flag, Opcode } from '../../wire/operations.ts'
+import { encodeTags } from '../calls/mutation.ts'
+import type { Link } from '../calls/pending.ts'
+import { ReadCall } from '../calls/read-call.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import { MISS } from '../near/near-cache.ts'
+import { NearRead, stalenessOf, usesNear } from '../near/near-read.ts'
+import { type ReadOptions, readCode } from '../options/client-options.ts'
+
+/** A `get` without options is the hottest path: it skips the entry, and allocates one call and one promise at most. */
+export function getAtOnce({ core, region, readKind, near }: RegionCalls, key: string): Promise<unknown> {
+  if (near !== undefined) {
+    const value = near.read(key)
+    if (value !== MISS) return core.turns.answer(value, near.hitMs)
+  } else {
+    const found = core.router.getNow(region, key, readKind)
+    if (found !== undefined) return found
+  }
+  const kind = near === undefined ? readKind : near.readKind(readKind, region, core.router.topology)
+  const fill = near === undefined ? undefined : new NearRead(near, key)
+  const deadline = core.deadline(undefined)
+  const call = new ReadCall(core, region, key, Opcode.get, kind, 0, deadline, undefined, undefined, fill)
+  core.router.submit(call, 0)
+  call.isAwaited = true
+  return call.promise
+}
+
+/** @param link the node to ask, whatever the topology says */
+export function read(
+  calls: RegionCalls,
+  method: 'get' | 'getEntry' | 'has' | 'ttl',
+  key: string,
+  given: ReadOptions | undefined,
+  link?: Link,
+): Promise<unknown> {
+  return calls.enter(method, key, given, (options) => {
+    const { core, region } = calls
+    const flags = options?.allowStale === true ? Flag.allowStale : 0
+    const asked = options?.read === undefined ? calls.readKind : readCode(options.read)
+    const tags = options?.tags === undefined ? undefined : encodeTags(options.tags)
+    const near = link === undefined && usesNear(options) ? calls.near : undefined
+    const kind = near === undefined ? asked : near.readKind(asked, region, core.router.topology)
+    const fill =
+      near !== undefined && (method === 'get' || method === 'getEntry') ? new NearRead(near, key) : undefined
+    const deadline = core.deadline(options)
+    const stalenessMs = stalenessOf(options)
+    const call = new ReadCall(core, region, key, Opcode[method], kind, flags, deadline, link, tags, fill)
+    if (near !== undefined && (method === 'get' || method === 'has')) {
+      const entry = near.entry(key, stalenessMs)
+      if (entry !== undefined) call.resolve(method === 'has' ? !entry.isAbsent : near.valueOf(entry))
+    }
+    return calls.send(call, options)
+  })
+}

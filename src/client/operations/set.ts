@@ -1,0 +1,170 @@
+/** SET, FILL and REWRITE: the writes that store a value. */
+
+import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import { roleTag } from '../../kernel/role-tags.ts'
+import { Codec, Flag, Opcode, TAG_BYTES_MAX } from '../../wire/operations.ts'
+import { Status } from '../../wire/results.ts'
+import type { CallServices } from '../calls/call.ts'
+import { encodeTags, Mutation, type WriteDefaults, type WriteOutcome } from '../calls/mutation.ts'
+import { NOT_FOUND_VERSION, SECURITY_VERSION } from '../calls/protocol-version.ts'
+import { expectStatus } from '../calls/read-call.ts'
+import { readCurrent } from '../calls/shown-entry.ts'
+import type { RegionHandle } from '../calls/target.ts'
+import type { ValueCodec } from '../codecs/value-codec.ts'
+import type { CopyPool } from '../connection/copy-pool.ts'
+import { parseGraceMs, parseTtlMs, type SetOptions, type WriteOptions } from '../options/client-options.ts'
+import { type AccessControl, readVersion } from './entry.ts'
+
+/** In bytes. Larger values are uploaded on the bulk stream, so that a frame can hold several operations. */
+const INLINE_SET_BYTES_MAX = 32 * 1024
+
+/** Roles that one entry can be reserved for. */
+const ENTRY_ROLES_MAX = 16
+
+export class SetMutation extends Mutation {
+  /** Tag count and tags, encoded. */
+  tags: Uint8Array | undefined
+  /** Whether there are roles among the tags. */
+  isReserved = false
+  codec = 0
+  /** A private copy, kept until the write has finished. */
+  value: Uint8Array | undefined
+  /** FILL: how long the entry stays available as a stale one. */
+  graceMs = 0
+  /** FILL: the lease to load the entry; 0: none. */
+  token = 0
+
+  override get version(): number {
+    if (this.codec === Codec.none) return NOT_FOUND_VERSION
+    return this.isReserved ? SECURITY_VERSION : super.version
+  }
+
+  /** Copies the value that was just encoded. @throws CacheError VALUE_TOO_LARGE */
+  setValue(values: ValueCodec, valueBytesMax: number, copies: CopyPool | undefined): void {
+    const length = checkSize(values, valueBytesMax)
+    const encoded =
+      values.start === 0 && values.end === values.bytes.length
+        ? values.bytes
+        : values.bytes.subarray(values.start, values.end)
+    if (length > INLINE_SET_BYTES_MAX && copies !== undefined) {
+      this.copy = copies.copy(encoded)
+      this.value = this.copy.bytes
+    } else {
+      this.value = Buffer.allocUnsafe(length)
+      this.value.set(encoded)
+    }
+    this.codec = values.codec
+  }
+
+  override readResult(
+    status: number,
+    r: ByteReader,
+    services: CallServices,
+    region: RegionHandle,
+    key: string,
+  ): WriteOutcome | CacheError {
+    if (this.opcode === Opcode.rewrite) return super.readResult(status, r, services, region, key)
+    // The lease had ended, so the loaded value was not stored.
+    if (status === Status.absent && this.token > 0) return false
+    const isConditional = (this.flags & Flag.condition) !== 0
+    if (status === Status.conditionFailed && isConditional) return readCurrent(r, services, region, key)
+    expectStatus(status, Status.ok)
+    const version = readVersion(r)
+    return isConditional ? { ok: true, version } : version
+  }
+
+  protected override get uploadedOpcode(): Opcode {
+    if (this.opcode === Opcode.rewrite) return Opcode.rewriteUploaded
+    return this.opcode === Opcode.fill ? Opcode.fillUploaded : Opcode.setUploaded
+  }
+
+  protected override writeFields(w: ByteWriter, uploadId: number): void {
+    if (this.tags !== undefined) w.raw(this.tags)
+    if (this.opcode === Opcode.fill) {
+      w.varint(this.graceMs)
+      w.varint(this.token)
+    }
+    w.uint8(this.codec)
+    if (uploadId < 0) w.blob(this.value as Uint8Array)
+    else w.uint32(uploadId)
+  }
+}
+
+/**
+ * @param copies the pool that large values are copied into
+ * @param token the lease to load the entry; 0: none
+ * @throws CacheError when the value or an option is invalid
+ */
+export function setMutation(
+  values: ValueCodec,
+  region: RegionHandle,
+  key: string,
+  value: unknown,
+  options: SetOptions | undefined,
+  defaults: WriteDefaults,
+  valueBytesMax: number,
+  copies?: CopyPool,
+  token = 0,
+): SetMutation {
+  const graceMs = options?.grace === undefined ? 0 : parseGraceMs(options.grace)
+  const mutation = new SetMutation(graceMs > 0 || token > 0 ? Opcode.fill : Opcode.set, options, defaults)
+  mutation.graceMs = graceMs
+  mutation.token = token
+  mutation.setTtl(options?.ttl === undefined ? defaults.ttlMs : parseTtlMs(options.ttl))
+  if (options !== undefined) {
+    mutation.setCondition(options.when)
+    const { tags, accessControl } = options
+    if (tags !== undefined || accessControl !== undefined) {
+      const roles = accessControl === undefined ? [] : rolesOf(accessControl)
+      mutation.isReserved = roles.length > 0
+      mutation.tags = encodeTags(tags === undefined ? [] : tags, roles)
+      if (mutation.tags !== undefined) mutation.flags |= Flag.tags
+    }
+  }
+  values.encodeFor(region, key, value, options?.encryption)
+  mutation.setValue(values, valueBytesMax, copies)
+  return mutation
+}
+
+/** The end of a load that found nothing. @param token the lease to load the entry */
+export function notFoundMutation(
+  token: number,
+  tags: Uint8Array | undefined,
+  options: WriteOptions,
+  defaults: WriteDefaults,
+): SetMutation {
+  const mutation = new SetMutation(Opcode.fill, options, defaults)
+  mutation.token = token
+  mutation.codec = Codec.none
+  mutation.value = new Uint8Array(0)
+  mutation.tags = tags
+  if (tags !== undefined) mutation.flags |= Flag.tags
+  return mutation
+}
+
+/** Returns the length of the value that was just encoded. @throws CacheError VALUE_TOO_LARGE */
+export function checkSize(values: ValueCodec, valueBytesMax: number): number {
+  const length = values.end - values.start
+  if (length <= valueBytesMax) return length
+  throw new CacheError(
+    'VALUE_TOO_LARGE',
+    `the value takes ${length} bytes; the cluster accepts at most ${valueBytesMax}: split it`,
+  )
+}
+
+/** @throws CacheError INVALID_ARGUMENT */
+function rolesOf(given: AccessControl): readonly Uint8Array[] {
+  const roles: unknown = (given as Partial<AccessControl> | null)?.roles
+  const isValid =
+    Array.isArray(roles) &&
+    roles.length > 0 &&
+    roles.length <= ENTRY_ROLES_MAX &&
+    roles.every((role) => typeof role === 'string' && role !== '' && Buffer.byteLength(role) < TAG_BYTES_MAX)
+  if (!isValid)
+    throw new CacheError(
+      'INVALID_ARGUMENT',
+      `accessControl is { roles: [...] } with 1 to ${ENTRY_ROLES_MAX} names of roles`,
+    )
+  return [...new Set(roles as readonly string[])].map(roleTag)
+}

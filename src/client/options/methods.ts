@@ -1,0 +1,279 @@
+/**
+ * The methods of `Cache` and the options that each takes. The compiler checks every list against the interface of its
+ * options. Options that many methods share are declared in client-options.ts.
+ */
+
+import type { CacheError } from '../../kernel/errors.ts'
+import type { Duration } from '../../kernel/units.ts'
+import type { GetOrSetOptions, LoadedOptions } from '../loading/load-options.ts'
+import type {
+  CallOptions,
+  CountOptions,
+  DeleteOptions,
+  GetAndTouchOptions,
+  GetOptions,
+  IncrementOptions,
+  PublishOptions,
+  ReadOptions,
+  ScanOptions,
+  SetOptions,
+  WriteOptions,
+} from './client-options.ts'
+
+export interface RateLimitOptions extends WriteOptions {
+  /** How much passes in a window: an integer from 1 on. */
+  readonly limit: number
+  readonly window: Duration
+  /** How much this call takes of the limit. Default 1. 0 takes nothing, and only asks. */
+  readonly cost?: number
+  /**
+   * `'fixed'` (default): the first call begins a window. `'sliding'`: no period as long as the window has more than `limit`.
+   * `'token-bucket'`: `limit` at once, and as much again evenly over each window.
+   */
+  readonly algorithm?: 'fixed' | 'sliding' | 'token-bucket'
+  /** After a call that exceeds the limit, all calls are refused for so long. Default: only as long as the limit says. */
+  readonly blockFor?: Duration
+  /** What happens if the cluster cannot decide in time. Default `'throw'`. */
+  readonly whenUnavailable?: 'allow' | 'deny' | 'throw'
+}
+
+export interface InvalidateTagsOptions extends CallOptions {
+  /**
+   * `'delete'` (default): the entries are gone. `'stale'`: they stay available for their grace period, to callers that
+   * accept stale entries.
+   */
+  readonly mode?: 'delete' | 'stale'
+  /** With `mode: 'stale'`: the longest time that they stay. Default: their whole grace period. */
+  readonly expireAfter?: Duration
+}
+
+export interface TryLockOptions extends CallOptions {
+  /** The lock ends by itself after this time, unless it is extended. Default 10 s, at most 30 s. */
+  readonly ttl?: Duration
+}
+
+export interface LockOptions extends TryLockOptions {
+  /** How long to wait while others have the lock. Default 10 s. `timeout` is for the answers of the cluster, in addition. */
+  readonly waitTimeout?: Duration
+}
+
+export interface WithLockOptions extends LockOptions {
+  /** The lock is no longer extended after this time. Default: no limit. */
+  readonly maxHold?: Duration
+}
+
+export interface SubscribeOptions extends CallOptions {
+  /** Time limit for the subscription to become live. Default: the client's `timeout` (2 s). At most 30 s. */
+  readonly timeout?: Duration
+  /** Closes the subscription, or gives it up if it is not live yet. */
+  readonly signal?: AbortSignal
+  /**
+   * Called when messages were dropped, or may have been lost: once for a run of dropped ones, and after a gap when
+   * messages arrive again. Whoever keeps copies of data can then read it again. If a loop has older messages to read, it is
+   * called again in the place where messages are missing.
+   */
+  readonly onMissed?: () => void
+}
+
+export interface WatchOptions extends CallOptions {
+  /** Time limit for the watch to become live. Default: the client's `timeout` (2 s). At most 30 s. */
+  readonly timeout?: Duration
+  /** Closes the watch, or gives it up if it is not live yet. */
+  readonly signal?: AbortSignal
+  /** The `cursor` of an earlier change or watch: starts with what came after it. Default: starts now. */
+  readonly from?: string
+}
+
+/** `timeout` limits each read and write, not the whole. */
+export interface ReencryptOptions extends CallOptions {
+  /** Only keys that match this glob pattern. Default `'*'`. */
+  readonly pattern?: string
+  /** Also encrypts values that are stored in clear, except counters and rate limits. Default false. */
+  readonly encryptPlain?: boolean
+  /** Most entries per second, at least 1. Default 5,000. */
+  readonly rate?: number
+  /** Continues where an earlier call was: the `cursor` of its progress. */
+  readonly cursor?: string
+  /** Called about once per second, and at the end, also before an error. */
+  readonly onProgress?: (progress: ReencryptProgress) => void
+}
+
+export interface ReencryptProgress {
+  /** Entries that were looked at. Those that the other counts leave have the first key already, or are gone. */
+  readonly scanned: number
+  readonly reencrypted: number
+  /** Entries that stay in clear. */
+  readonly plain: number
+  /** Entries that stay as they are because of an error. They may still need an old key. */
+  readonly failed: number
+  /** The first 10 of these. */
+  readonly failures: readonly { readonly key: string; readonly error: CacheError }[]
+  /** The part of the region that is done, 0 to 1. */
+  readonly share: number
+  /** Estimated time until the end. Undefined at first. */
+  readonly remainingMs: number | undefined
+  readonly cursor: string
+}
+
+type ReadMethod = 'get' | 'getEntry' | 'has' | 'ttl' | 'mget' | 'scan' | 'keys' | 'stats'
+type WriteMethod =
+  | 'getOrSet'
+  | 'getOrSetMany'
+  | 'context.set'
+  | 'publish'
+  | 'subscribe'
+  | 'watch'
+  | 'lock'
+  | 'tryLock'
+  | 'withLock'
+  | 'invalidate'
+  | 'invalidateTags'
+  | 'set'
+  | 'mset'
+  | 'an entry of mset'
+  | 'delete'
+  | 'mdelete'
+  | 'clear'
+  | 'reencrypt'
+  | 'expire'
+  | 'touch'
+  | 'getAndDelete'
+  | 'getAndTouch'
+  | 'increment'
+  | 'decrement'
+  | 'count'
+  | 'rateLimit'
+  | 'batch.execute'
+  | 'atomic.execute'
+  | 'atomic.set'
+  | 'atomic.increment'
+  | 'atomic.getAndTouch'
+  | 'atomic.count'
+  | 'atomic.rateLimit'
+
+/** A method, as errors and warnings name it. */
+export type Method = ReadMethod | WriteMethod
+
+/** A list of names that does not compile if one is no option of `O`, or if an option of `O` is missing. */
+type AllOf<O, N> = readonly N[] & ([keyof O] extends [N] ? unknown : { missing: Exclude<keyof O, N> })
+
+function all<O>(): <N extends keyof O & string>(names: AllOf<O, N>) => ReadonlySet<N> {
+  return (names) => new Set(names)
+}
+
+const CALL = all<CallOptions>()(['timeout', 'signal'])
+const READ = all<ReadOptions>()([...CALL, 'read', 'allowStale', 'tags', 'maxStaleness'])
+const WRITE = all<WriteOptions>()([...CALL, 'durability'])
+const SCAN = all<ScanOptions>()([...CALL, 'batchSize', 'cursor'])
+const ENTRY = all<LoadedOptions>()(['ttl', 'grace', 'tags', 'accessControl', 'encryption'])
+const SET = all<SetOptions>()([...WRITE, ...ENTRY, 'when'])
+const LOAD = all<GetOrSetOptions>()([
+  ...WRITE,
+  ...ENTRY,
+  'ttlJitter',
+  'refreshAhead',
+  'earlyExpiration',
+  'softTimeout',
+  'hardTimeout',
+  'cacheTimeout',
+  'graceBackoff',
+  'negativeTtl',
+  'fresh',
+  'fallback',
+])
+const INCREMENT = all<IncrementOptions>()([...WRITE, 'initial', 'ttl'])
+const COUNT = ['initial', 'ttl', 'when', 'min', 'restartTtl'] as const
+const LIMIT = ['limit', 'window', 'cost', 'algorithm', 'blockFor'] as const
+
+const READS: Readonly<Record<ReadMethod, ReadonlySet<string>>> = {
+  get: all<GetOptions<unknown>>()([...READ, 'fallback']),
+  getEntry: READ,
+  has: READ,
+  ttl: READ,
+  mget: READ,
+  scan: SCAN,
+  keys: SCAN,
+  stats: CALL,
+}
+
+export const WRITES: Readonly<Record<WriteMethod, ReadonlySet<string>>> = {
+  getOrSet: LOAD,
+  getOrSetMany: LOAD,
+  'context.set': ENTRY,
+  publish: all<PublishOptions>()([...CALL, 'encryption']),
+  subscribe: all<SubscribeOptions>()([...CALL, 'onMissed']),
+  watch: all<WatchOptions>()([...CALL, 'from']),
+  lock: all<LockOptions>()([...CALL, 'ttl', 'waitTimeout']),
+  tryLock: all<TryLockOptions>()([...CALL, 'ttl']),
+  withLock: all<WithLockOptions>()([...CALL, 'ttl', 'waitTimeout', 'maxHold']),
+  invalidate: new Set(),
+  invalidateTags: all<InvalidateTagsOptions>()([...CALL, 'mode', 'expireAfter']),
+  set: SET,
+  mset: SET,
+  'an entry of mset': all<Omit<SetOptions, keyof CallOptions>>()(['durability', ...ENTRY, 'when']),
+  delete: all<DeleteOptions>()([...WRITE, 'when', 'mode']),
+  mdelete: WRITE,
+  clear: WRITE,
+  reencrypt: all<ReencryptOptions>()([...CALL, 'pattern', 'encryptPlain', 'rate', 'cursor', 'onProgress']),
+  expire: WRITE,
+  touch: WRITE,
+  getAndDelete: WRITE,
+  getAndTouch: all<GetAndTouchOptions>()([...WRITE, 'ttl']),
+  increment: INCREMENT,
+  decrement: INCREMENT,
+  count: all<CountOptions>()([...WRITE, ...COUNT]),
+  rateLimit: all<RateLimitOptions>()([...WRITE, ...LIMIT, 'whenUnavailable']),
+  'batch.execute': all<ReadOptions & GetAndTouchOptions>()([...READ, 'durability', 'ttl']),
+  'atomic.execute': WRITE,
+  'atomic.set': all<Omit<LoadedOptions, 'grace'>>()(['ttl', 'tags', 'accessControl', 'encryption']),
+  'atomic.increment': all<Omit<IncrementOptions, keyof WriteOptions>>()(['initial', 'ttl']),
+  'atomic.getAndTouch': all<Omit<GetAndTouchOptions, keyof WriteOptions>>()(['ttl']),
+  'atomic.count': all<Omit<CountOptions, keyof WriteOptions>>()(COUNT),
+  'atomic.rateLimit': all<Omit<RateLimitOptions, keyof WriteOptions | 'whenUnavailable'>>()(LIMIT),
+}
+
+export const OPTIONS: Readonly<Record<Method, ReadonlySet<string>>> = { ...READS, ...WRITES }
+
+/** Methods that plan their steps from the topology. A client that has none yet waits for it first. */
+export const NEEDS_TOPOLOGY: ReadonlySet<Method> = new Set([
+  'keys',
+  'stats',
+  'clear',
+  'invalidateTags',
+  'reencrypt',
+  'subscribe',
+  'watch',
+])
+
+/** Methods whose first argument is a key, so that they may be passed to `keys.map`. */
+export const OF_A_KEY: ReadonlySet<Method> = new Set([
+  'get',
+  'getEntry',
+  'has',
+  'ttl',
+  'delete',
+  'touch',
+  'getAndDelete',
+  'getAndTouch',
+])
+
+/** Methods that store or send something, which anybody could read if such an option were ignored. */
+export const STORING: ReadonlySet<Method> = new Set([
+  'set',
+  'mset',
+  'an entry of mset',
+  'getOrSet',
+  'getOrSetMany',
+  'context.set',
+  'publish',
+  'increment',
+  'decrement',
+  'count',
+  'rateLimit',
+  'batch.execute',
+  'atomic.execute',
+  'atomic.set',
+  'atomic.increment',
+  'atomic.count',
+  'atomic.rateLimit',
+] as const)
