@@ -291,7 +291,7 @@ function parseSession(stored: unknown, key: string): SessionData | undefined {
   } catch {}
   throw new CacheError(
     'SERIALIZATION',
-    `${JSON.stringify(key)} holds no session: give the sessions a prefix or a region of their own`,
+    `${JSON.stringify(key)} does not hold a session: give the sessions a prefix or a region of their own`,
     { key },
   )
 }

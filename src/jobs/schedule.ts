@@ -34,12 +34,12 @@ const NICKNAMES = /^@(yearly|annually|monthly|weekly|daily|midnight|hourly)$/i
 export function parseSchedule(expression: string, timeZone = 'UTC'): Schedule {
   const text = expression.trim()
   if (!isTimeZone(timeZone))
-    throw new CacheError('INVALID_ARGUMENT', `"${timeZone}" is no time zone; use ${TIME_ZONE_ALLOWED}`)
+    throw new CacheError('INVALID_ARGUMENT', `"${timeZone}" is not a time zone; use ${TIME_ZONE_ALLOWED}`)
   if (text.length > EXPRESSION_LENGTH_MAX) throw wrong(text, 'it is too long')
   // croner would also accept a date, a year, and "?" for the current moment.
   if (!NICKNAMES.test(text) && ![5, 6].includes(text.split(/\s+/).length))
-    throw wrong(text, 'it has not five or six fields')
-  if (text.includes('?')) throw wrong(text, '"?" stands for nothing here')
+    throw wrong(text, 'it must have five or six fields')
+  if (text.includes('?')) throw wrong(text, '"?" is not supported')
   const options = { paused: true, mode: '5-or-6-parts', timezone: timeZone } as const
   const compute = (afterMs: number): number | undefined =>
     new Cron(text, { ...options, stopAt: new Date(afterMs + HORIZON_MS) })
@@ -59,7 +59,7 @@ export function parseSchedule(expression: string, timeZone = 'UTC'): Schedule {
   } catch (error) {
     throw wrong(text, error instanceof Error ? error.message : String(error))
   }
-  throw wrong(text, 'it comes at no time within nine years')
+  throw wrong(text, 'it matches no time in the next nine years')
 }
 
 /** A fixed time: the validity of an expression must not depend on when it is read. */
@@ -75,5 +75,8 @@ export function isTimeZone(name: string): boolean {
 }
 
 function wrong(text: string, reason: string): CacheError {
-  return new CacheError('INVALID_ARGUMENT', `"${text}" is no schedule (${reason}); use ${SCHEDULE_ALLOWED}`)
+  return new CacheError(
+    'INVALID_ARGUMENT',
+    `"${text}" is not a valid schedule (${reason}); use ${SCHEDULE_ALLOWED}`,
+  )
 }

@@ -1,4 +1,4 @@
-/** Checks and changes lists of rules of access. */
+/** Checks and changes lists of access rules. */
 
 import { type AccessRule, type Permission, RULES_MAX } from '../topology/security-record.ts'
 import { PERMISSIONS } from './access.ts'

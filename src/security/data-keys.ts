@@ -48,7 +48,7 @@ export function openDataKey(master: MasterKey, wrapped: Uint8Array): DataKey {
   } catch (cause) {
     throw new CacheError(
       'SERIALIZATION',
-      `the encryption key ${master.id} of this process is another one than the ${master.id} that was used, or the data was changed`,
+      `the encryption key ${master.id} of this process differs from the ${master.id} that was used, or the data was changed`,
       { cause },
     )
   }

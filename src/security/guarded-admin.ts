@@ -76,6 +76,6 @@ function check<Method extends keyof AdminApi>(
 ): void {
   if (identity.proof === 'node' || identity.roles.includes(ADMIN_ROLE)) return
   if (table === undefined)
-    throw new CacheError('NOT_READY', 'this node does not know the rules of access yet: try again')
+    throw new CacheError('NOT_READY', 'this node does not know the access rules yet: try again')
   table.requireOnCluster(identity, NEEDS[method](request), `the call ${method}`)
 }

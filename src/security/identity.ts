@@ -19,7 +19,7 @@ export interface Identity {
 export const ADMIN_ROLE = 'admin'
 
 /**
- * Of everybody, at a node that asks for no proof. Where there are no rules of access, that is enough for everything; where there
+ * Of everybody, at a node that asks for no proof. Where there are no access rules, that is enough for everything; where there
  * are some, for what they grant to the role `anyone`.
  */
 export const ANYONE: Identity = { name: 'anyone', roles: ['anyone'], proof: 'open' }

@@ -139,7 +139,7 @@ export class KeyRing {
       if (known !== undefined && !known.key.equals(key))
         throw new CacheError(
           'CONFIGURATION',
-          `the encryption key ${id} is another one than before: give a new key a new id, and keep the old one`,
+          `the encryption key ${id} differs from the one that had this id before: give a new key a new id, and keep the old one`,
         )
     }
     // Known keys stay the same objects.
@@ -152,7 +152,7 @@ export class KeyRing {
     const { provider, timeoutMs } = this.#options
     return new Promise((resolve, reject) => {
       const timer = this.#ports.scheduler.after(timeoutMs, () =>
-        reject(new CacheError('TIMEOUT', `the encryption keys were not there within ${timeoutMs} ms`)),
+        reject(new CacheError('TIMEOUT', `the encryption keys were not available within ${timeoutMs} ms`)),
       )
       const settle = async (): Promise<void> => {
         try {

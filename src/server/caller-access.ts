@@ -91,7 +91,7 @@ export class CallerAccess {
     if (this.#table?.hasReservations !== true)
       throw new CacheError(
         'UNSUPPORTED',
-        'accessControl can be used once every node runs a release that knows it: finish the upgrade',
+        'accessControl can be used once every node runs a release that supports it: finish the upgrade',
       )
     if (op.opcode === Opcode.atomic) {
       const reader = new ByteReader(body, op.valueStart, op.valueEnd)
@@ -160,7 +160,7 @@ export class CallerAccess {
     const name = body?.subarray(op.keyStart, op.keyEnd)
     const error =
       table()?.refusal(identity(), needs, kind, op.regionId, name) ??
-      new CacheError('PERMISSION_DENIED', 'the rules of access are not known yet')
+      new CacheError('PERMISSION_DENIED', 'the access rules are not known yet')
     throw this.refused(error)
   }
 

@@ -467,7 +467,7 @@ export class Dispatcher {
       ) {
         throw new CacheError(
           'UNSUPPORTED',
-          'tags can be invalidated once every node runs a release that knows it: finish the upgrade',
+          'tags can be invalidated once every node runs a release that supports it: finish the upgrade',
         )
       }
       return this.#access.primaryOf(op.partition, op)

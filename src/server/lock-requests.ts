@@ -40,7 +40,7 @@ export class LockRequests {
     if (topology !== undefined && !isSupported(topology, 'locks')) {
       throw new CacheError(
         'UNSUPPORTED',
-        'there are locks once every node runs a release that knows them: finish the upgrade',
+        'locks can be used once every node runs a release that supports them: finish the upgrade',
       )
     }
     if (op.opcode === Opcode.locks) {

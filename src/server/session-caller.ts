@@ -106,7 +106,7 @@ export class SessionCaller {
       this.#events.refused(
         new CacheError(
           'UNAUTHENTICATED',
-          `the new token is that of ${identity.name} with other roles, or of another caller than ${this.identity.name}: connect again`,
+          `the new token is that of ${identity.name} with other roles, or of a caller other than ${this.identity.name}: connect again`,
         ),
       )
     } catch (error) {

@@ -42,7 +42,7 @@ export class RegionHandle {
     if (length < 0 || length >= KEY_BYTES_MAX) {
       throw new CacheError(
         'INVALID_ARGUMENT',
-        `keyPrefix must be well-formed text of fewer than ${KEY_BYTES_MAX} bytes`,
+        `keyPrefix must be a well-formed string of fewer than ${KEY_BYTES_MAX} bytes`,
       )
     }
     this.prefixBytes = bytes.subarray(0, length)
@@ -151,7 +151,7 @@ function encodeStoredKey(region: RegionHandle, key: string, target: Uint8Array, 
   if (prefixEnd > at) target.set(prefixBytes, at)
   const bytes = key.length > KEY_BYTES_MAX ? key.length : encodeKey(key, target, prefixEnd)
   if (bytes < 0) {
-    throw new CacheError('INVALID_ARGUMENT', `the key ${quoteKey(key)} holds half a surrogate pair`, {
+    throw new CacheError('INVALID_ARGUMENT', `the key ${quoteKey(key)} contains an unpaired surrogate`, {
       key,
     })
   }
@@ -171,7 +171,9 @@ function encodeStoredKey(region: RegionHandle, key: string, target: Uint8Array, 
 function encodeHashedKey(key: string, target: Uint8Array, prefixEnd: number, prefixBytes: number): number {
   if (prefixBytes + HASHED_HEAD_BYTES + 1 + DIGEST_BYTES > KEY_BYTES_MAX) return 0
   if (!isWellFormed(key))
-    throw new CacheError('INVALID_ARGUMENT', `the key ${quoteKey(key)} holds half a surrogate pair`, { key })
+    throw new CacheError('INVALID_ARGUMENT', `the key ${quoteKey(key)} contains an unpaired surrogate`, {
+      key,
+    })
   const { written } = new TextEncoder().encodeInto(
     key,
     target.subarray(prefixEnd, prefixEnd + HASHED_HEAD_BYTES),

@@ -68,7 +68,7 @@ export function decompress(r: ByteReader, rawBytesMax: number): Uint8Array {
     throw new CacheError('SERIALIZATION', 'a compressed value is damaged', { cause })
   }
   if (raw.length !== rawBytes)
-    throw new CacheError('SERIALIZATION', 'a compressed value has another length than it says')
+    throw new CacheError('SERIALIZATION', 'a compressed value does not have the length that it declares')
   return raw
 }
 

@@ -109,7 +109,7 @@ export class EncryptingCodec extends ValueCodec {
     if (!isEncrypted && isRequired)
       throw new CacheError(
         'INVALID_ARGUMENT',
-        'this client requires encryption (encryption.required): it could not read a value in clear',
+        'this client requires encryption (encryption.required): it could not read an unencrypted value',
       )
     return isEncrypted
   }
@@ -131,7 +131,7 @@ export class EncryptingCodec extends ValueCodec {
     if (this.#settings.isDefault)
       throw new CacheError(
         'INVALID_ARGUMENT',
-        'encrypted values can not be compared: expect { version } or { valueVersion }',
+        'encrypted values cannot be compared: expect { version } or { valueVersion }',
       )
     super.encodeToCompare(value)
   }
@@ -287,7 +287,7 @@ export class EncryptingCodec extends ValueCodec {
       if (this.#settings.isRequired && region !== undefined && codec !== Codec.counter)
         throw new CacheError(
           'SERIALIZATION',
-          'the value is stored in clear, and this client requires encryption (encryption.required)',
+          'the value is stored unencrypted, and this client requires encryption (encryption.required)',
         )
       return super.decode(codec, bytes, start, end, owned)
     }

@@ -190,7 +190,7 @@ export class Credentials {
     const { iat, exp } = timesOf(text)
     const expiresMs = expiresAt === undefined ? exp : Number(expiresAt)
     if (expiresMs === undefined) return { text, expiresMs, renewMs: undefined }
-    if (!Number.isFinite(expiresMs)) throw new TypeError('expiresAt is no time')
+    if (!Number.isFinite(expiresMs)) throw new TypeError('expiresAt is not a valid time')
     if (expiresMs + CLOCKS_DIFFER_MS <= this.#ports.clock.wallMs())
       throw new TypeError('the token that it returned has expired')
     const bornMs = expiresAt === undefined && iat !== undefined ? iat : this.#ports.clock.wallMs()

@@ -95,7 +95,7 @@ function settingsOf(given: GetOrSetOptions, timeoutMs: number): LoadSettings {
   checkShare(given.refreshAhead, 'refreshAhead')
   const beta: unknown = given.earlyExpiration
   if (beta !== undefined && !(typeof beta === 'number' && beta >= 0 && beta < Number.POSITIVE_INFINITY))
-    throw invalid(`earlyExpiration is ${String(beta)}; give a number from 0 on, such as 1`)
+    throw invalid(`earlyExpiration is ${String(beta)}; give a number of at least 0, such as 1`)
   // Wrong options are reported at once, not after the load.
   if (given.ttl !== undefined) parseTtlMs(given.ttl)
   if (given.negativeTtl !== undefined) parseTtlMs(given.negativeTtl)
@@ -127,7 +127,7 @@ export function isRefreshDue(
 
 function checkShare(value: unknown, name: string): void {
   if (value !== undefined && !(typeof value === 'number' && value >= 0 && value <= 1))
-    throw invalid(`${name} is ${String(value)}; give a share from 0 to 1`)
+    throw invalid(`${name} is ${String(value)}; give a fraction from 0 to 1`)
 }
 
 function positiveMs(value: Duration | undefined, name: string, otherwise: number): number {

@@ -281,7 +281,7 @@ class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
       if (this.#member.partition === target.partition) continue
       throw new CacheError(
         'INVALID_ARGUMENT',
-        `the keys ${quoteKey(first.key)} and ${quoteKey(key)} lie in different partitions: give the keys of an atomic group a common part in braces, such as '{group}:a' and '{group}:b'`,
+        `the keys ${quoteKey(first.key)} and ${quoteKey(key)} are in different partitions: give the keys of an atomic group a common part in braces, such as '{group}:a' and '{group}:b'`,
         { key },
       )
     }

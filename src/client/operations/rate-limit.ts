@@ -88,7 +88,7 @@ export class LimitMutation extends Mutation {
     if (options === undefined) throw invalid("rateLimit needs options such as { limit: 100, window: '1m' }")
     const { limit, cost = 1, algorithm = 'fixed', whenUnavailable } = options
     if (!Number.isSafeInteger(limit) || limit < 1)
-      throw invalid(`limit is ${String(limit)}; give an integer from 1 on`)
+      throw invalid(`limit is ${String(limit)}; give an integer of at least 1`)
     if (!Number.isSafeInteger(cost) || cost < 0 || cost > limit)
       throw invalid(`cost is ${String(cost)}; give an integer from 0 to the limit, ${limit}`)
     if (!Object.hasOwn(ALGORITHMS, algorithm))

@@ -122,7 +122,7 @@ function unprotected(method: Method, name: string): CacheError {
   const own = plainName(name).startsWith('encrypt') ? 'encryption' : 'accessControl'
   const use = OPTIONS[method].has(own)
     ? `use ${own === 'encryption' ? 'encryption: true' : 'accessControl: { roles }'}`
-    : `${own} is an option of each set() and getOrSet(); rules of access protect the rest`
+    : `${own} is an option of each set() and getOrSet(); access rules protect the rest`
   return invalid(`${method} has no option ${display(name)}, and would not protect anything: ${use}`)
 }
 

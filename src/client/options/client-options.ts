@@ -425,7 +425,7 @@ function compressionThreshold(compression: ConnectOptions['compression']): numbe
     throw invalid("compression must be false or { algorithm: 'lz4', threshold }")
   if (compression.algorithm !== 'lz4') {
     throw invalid(
-      `compression.algorithm is ${JSON.stringify(compression.algorithm)}; 'lz4' is the one there is`,
+      `compression.algorithm is ${JSON.stringify(compression.algorithm)}; only 'lz4' is supported`,
     )
   }
   return parseBytes(compression.threshold ?? COMPRESSION_THRESHOLD_BYTES, 'compression.threshold')

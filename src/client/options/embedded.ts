@@ -130,7 +130,7 @@ export function resolveMember(embedded: EmbeddedOptions, tls?: TlsSources): Memb
   if (tls !== undefined && (tls.ca === undefined || tls.cert === undefined))
     throw invalid('a node that joins a cluster with TLS needs tls.ca, tls.cert and tls.key')
   if (tls === undefined && embedded.clients !== undefined)
-    throw invalid('embedded.clients is about their certificates: give the option tls, too')
+    throw invalid('embedded.clients sets whether clients need certificates: give the option tls, too')
   const nodeId = embedded.nodeId ?? address.replaceAll(/[^A-Za-z0-9]+/g, '-').replaceAll(/^-+|-+$/g, '')
   return {
     nodeId,

@@ -75,11 +75,11 @@ export function resolveEncryption(
     required = false,
   } = options as EncryptionOptions
   if (algorithm !== undefined && String(algorithm).toUpperCase() !== 'AES-256-GCM')
-    throw invalid(`encryption.algorithm is ${JSON.stringify(algorithm)}; 'AES-256-GCM' is the one there is`)
+    throw invalid(`encryption.algorithm is ${JSON.stringify(algorithm)}; only 'AES-256-GCM' is supported`)
   for (const [name, value] of Object.entries({ enabled, required }))
     if (typeof value !== 'boolean') throw invalid(`encryption.${name} must be true or false`)
   if (required && !enabled)
-    throw invalid('encryption.required refuses values in clear: leave out `enabled: false`')
+    throw invalid('encryption.required refuses unencrypted values: leave out `enabled: false`')
   const { keyRotationInterval, refreshInterval } = options as EncryptionOptions
   return {
     keys: checkKeys(keys),
@@ -110,10 +110,13 @@ function providerOf(keys: ClientEncryption['keys'], keysFrom: KeysFrom | undefin
 
 /** The application goes on with the keys that it has, so it can't catch this. */
 function warn({ message }: CacheError): void {
-  process.emitWarning(`the encryption keys were not read anew, and stay as they are: ${message}`, {
-    type: 'CacheWarning',
-    code: 'RINGCACHE_KEYS_NOT_READ',
-  })
+  process.emitWarning(
+    `the encryption keys could not be reloaded, so the previous ones stay in use: ${message}`,
+    {
+      type: 'CacheWarning',
+      code: 'RINGCACHE_KEYS_NOT_READ',
+    },
+  )
 }
 
 function checkKeys(keys: unknown): ClientEncryption['keys'] {

@@ -146,7 +146,7 @@ export class SyncSource {
     if (session.phase.kind === 'promoting' && session.phase.partitionEpoch !== replica.partitionEpoch)
       session.phase = { kind: 'whole' }
     if (!follows || kind === 'beginning') {
-      this.#again(session, 'it lost its place')
+      this.#again(session, 'it lost its position in the log')
       return
     }
     session.progressMs = clock.monotonicMs()
@@ -205,7 +205,7 @@ export class SyncSource {
         this.#busyUntilMs.set(node, nowMs + BUSY_MS)
         break
       default:
-        this.#again(session, 'it could not go on')
+        this.#again(session, 'it could not continue')
     }
     this.#pumpSoon()
   }
@@ -270,7 +270,7 @@ export class SyncSource {
     session.stages.endAll()
     const delayMs = backoffMs(RETRY, session.failures++)
     session.phase = { kind: 'queued', notBeforeMs: this.#parts.clock.monotonicMs() + delayMs }
-    this.#parts.logger.info('a learner is to be brought up anew', {
+    this.#parts.logger.info('restarting the catch-up of a learner', {
       partition: session.replica.partition,
       node: session.node,
       why,

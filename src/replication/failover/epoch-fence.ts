@@ -81,7 +81,7 @@ export class EpochFence {
       if (isRefuted)
         cluster.refused(
           topology.nodeId(receiver.node) ?? '',
-          'an epoch of a partition that the voters did not decide on',
+          'a partition epoch was not decided by the voters',
         )
       while (due.length > 0) this.answer(receiver, due.splice(0, ASKS_PER_FRAME))
     }

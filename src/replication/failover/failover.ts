@@ -295,7 +295,7 @@ export class Failover {
       if (level && (answer.digestLow !== own.low || answer.digestHigh !== own.high))
         this.#parts.faults.contradicts(
           replica,
-          `node ${member.node} holds something else at ${answer.sequence}`,
+          `node ${member.node} has a different log record at ${answer.sequence}`,
         )
       peer?.followFrom(replica, member, answer)
     }
@@ -343,7 +343,7 @@ export class Failover {
       if (nowMs - member.proposedMs < PROPOSE_AGAIN_MS) continue
       member.proposedMs = nowMs
       this.#parts.proposals.shrink({ ...partitionAt(replica), node: member.node })
-      this.#parts.logger.warn('a replica is to be taken out of the in-sync set', {
+      this.#parts.logger.warn('removing a replica from the in-sync set', {
         partition: replica.partition,
         node: member.node,
         why,

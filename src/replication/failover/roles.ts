@@ -309,12 +309,15 @@ export class Roles {
   /** Waiting outcomes were applied here. Only the next primary knows whether they last (R14). */
   #stopServing(replica: Replica): void {
     this.#parts.moves.end(replica)
-    const notPrimary = new CacheError('NOT_PRIMARY', 'another node became primary: ask there')
+    const notPrimary = new CacheError(
+      'NOT_PRIMARY',
+      'another node became primary: send the request to that node',
+    )
     replica.abandon(
       this.#unknownIfApplied
         ? new CacheError(
             'OUTCOME_UNKNOWN',
-            'the write was applied, then another node became primary: read to find out whether it lasts',
+            'the write was applied, then another node became primary: read the key to find out whether it took effect',
           )
         : notPrimary,
       notPrimary,

@@ -245,7 +245,7 @@ export class LogSender {
    */
   followFrom(replica: Replica, member: FollowerProgress, end: LogEnd): void {
     if (member.isKnown || this.#begins(replica, end)) this.#resume(replica, member, end.sequence)
-    else this.#leaveOut(replica, member, 'its log ends in another way, or is not known here any more')
+    else this.#leaveOut(replica, member, 'its log has diverged, or its position is unknown here')
   }
 
   #begins(replica: Replica, end: LogEnd): boolean {
@@ -441,7 +441,7 @@ export class LogSender {
     if (record < backlog.first) record = NO_RECORD
     while (record !== NO_RECORD && backlog.sequence(record) <= member.sent) record = backlog.next(record)
     if (record === NO_RECORD || backlog.sequence(record) !== member.sent + 1) {
-      this.#leaveOut(replica, member, 'the backlog no longer has what it lacks')
+      this.#leaveOut(replica, member, 'the records that it lacks have left the backlog')
       return
     }
     member.state = 'catching-up'
@@ -469,7 +469,7 @@ export class LogSender {
       while (!finished && this.#w.length < REQUEST_FRAME_BYTES_TARGET) {
         const { record } = one
         if (record < backlog.first) {
-          this.#leaveOut(replica, member, 'the backlog overran what it lacks')
+          this.#leaveOut(replica, member, 'the records that it lacks have left the backlog')
           finished = true
         } else if (this.#parts.log.missingStage(this.node, record)) {
           member.state = 'awaiting'

@@ -134,7 +134,7 @@ export class LargeValueSender {
     const stage = this.#stages.get(stageId)
     if (stage === undefined) return
     this.#stages.delete(stageId)
-    this.#settle(stage, new CacheError('ABORTED', 'the write was given up'))
+    this.#settle(stage, new CacheError('ABORTED', 'the write was abandoned'))
     for (const [node, lane] of this.#lanes) {
       const at = lane.transfers.findIndex((transfer) => transfer.stage === stage)
       if (at >= 0) lane.transfers.splice(at, 1)

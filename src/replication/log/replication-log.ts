@@ -188,6 +188,6 @@ export class ReplicationLog {
 
   #overrun(replica: Replica, follower: FollowerProgress, sequence: number): void {
     if (follower.state === 'needs-sync' || follower.state === 'probing' || follower.acked >= sequence) return
-    this.#parts.faults.lags(replica, follower, 'the backlog overran what it lacks')
+    this.#parts.faults.lags(replica, follower, 'the records that it lacks have left the backlog')
   }
 }

@@ -120,7 +120,7 @@ export class AtomicGroup {
       if (this.#parts.regions.locate(member.regionId, body, member.keyStart, member.keyEnd) !== partition) {
         throw new CacheError(
           'INVALID_ARGUMENT',
-          'the keys of an atomic group lie in several partitions: give them a common {hashtag}',
+          'the keys of an atomic group are in several partitions: give them a common {hashtag}',
         )
       }
       if (isCheck(member)) {
@@ -287,7 +287,7 @@ export class AtomicGroup {
       if (before.exists && before.codec !== Codec.counter) {
         throw new CacheError(
           'WRONG_TYPE',
-          'the value is not a counter: only what increment() made can be incremented, and it is never encrypted',
+          'the value is not a counter: only a value created by increment() or count() can be incremented, and counters are never encrypted',
         )
       }
       const base = before.exists ? before.counter : op.initial

@@ -155,7 +155,7 @@ export class ExpiryAndEviction {
     if (replica === undefined || replica.role !== 'primary') {
       throw new CacheError(
         'INTERNAL',
-        'an entry of a partition this node is not primary of was to be removed',
+        'tried to remove an entry of a partition whose primary is another node',
       )
     }
     const w = log.effect

@@ -211,7 +211,10 @@ export class LinearizableReads {
       for (const { outcome } of waiting.splice(0, confirmed)) {
         if (outcome.settled) continue
         if (replica.role === 'primary') this.#awaitCommit(replica, outcome)
-        else outcome.fail(new CacheError('NOT_PRIMARY', 'another node became primary: ask there'))
+        else
+          outcome.fail(
+            new CacheError('NOT_PRIMARY', 'another node became primary: send the request to that node'),
+          )
       }
     }
   }

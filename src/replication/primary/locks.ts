@@ -209,7 +209,9 @@ export class Locks {
     for (const lock of [...(this.#locks.get(partition)?.values() ?? [])]) {
       const waiting = this.#count(lock, () => lock.close())
       for (const outcome of waiting)
-        outcome.fail(new CacheError('NOT_PRIMARY', 'another node became primary: ask there'))
+        outcome.fail(
+          new CacheError('NOT_PRIMARY', 'another node became primary: send the request to that node'),
+        )
     }
   }
 

@@ -476,7 +476,7 @@ export class Primary {
       if (engine.codec(entry) !== Codec.counter || engine.valueBytes(entry) !== 8) {
         throw new CacheError(
           'WRONG_TYPE',
-          'the value is not a counter: only what increment() made can be incremented, and it is never encrypted',
+          'the value is not a counter: only a value created by increment() or count() can be incremented, and counters are never encrypted',
         )
       }
       const value = this.#value

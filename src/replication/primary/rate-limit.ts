@@ -205,6 +205,6 @@ function readTime(r: ByteReader): number {
 export function notLimit(): CacheError {
   return new CacheError(
     'WRONG_TYPE',
-    'the key holds another value: only rateLimit() can use what rateLimit() made',
+    'the key holds a value that is not a rate limit: give the limit a key of its own',
   )
 }

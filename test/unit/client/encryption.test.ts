@@ -95,7 +95,7 @@ describe('values of a client with encryption', () => {
     expect(await run(group.execute())).toMatchObject({ ok: true, results: [expect.anything(), 'one'] })
     expect(await run(cache.get('{a}2'))).toBe('two')
     expect(() => cache.atomic().check('{a}2', { value: 'two' })).toThrow(
-      /can not be compared: expect \{ version/,
+      /cannot be compared: expect \{ version/,
     )
   })
 
@@ -165,7 +165,7 @@ describe('an application that changes over', () => {
     await run(plain.set('old', 'clear'))
     expect(await run(cache.get('old'))).toBe('clear')
     const strict = await connect(['k1'], { required: true })
-    expect((await failure(strict.get('old'))).message).toMatch(/stored in clear/)
+    expect((await failure(strict.get('old'))).message).toMatch(/stored unencrypted/)
     const byCall = await connect(['k1'], { enabled: false })
     await run(byCall.set('a', 1))
     await run(byCall.set('b', 2, { encryption: true }))
@@ -224,7 +224,7 @@ describe('the option encryption', () => {
   it.each<[unknown, RegExp]>([
     ['yes', /must be true, false or options/],
     [{ key: 'x' }, /no option "key"; there are: keys, enabled/],
-    [{ algorithm: 'aes-128-cbc' }, /'AES-256-GCM' is the one there is/],
+    [{ algorithm: 'aes-128-cbc' }, /'AES-256-GCM' is supported/],
     [{ enabled: 'yes' }, /enabled must be true or false/],
     [{ enabled: false, required: true }, /leave out `enabled: false`/],
     [{ keys: 7 }, /keys must be 'id:key'/],

@@ -352,13 +352,13 @@ describe('a mistake', () => {
       'a schedule that is none',
       "maintenance:\n  schedule: '61 * * * *'\n  tasks: [{ type: compact }]",
       '6:13',
-      'maintenance.schedule: "61 * * * *" is no schedule (CronPattern: Invalid value for minute: 61); use a cron expression of five fields',
+      'maintenance.schedule: "61 * * * *" is not a valid schedule (CronPattern: Invalid value for minute: 61); use a cron expression of five fields',
     ],
     [
       'a schedule of a task with too few fields',
       "maintenance: { tasks: [{ type: compact, schedule: '* * *' }] }",
       '5:51',
-      'maintenance.tasks[0].schedule: "* * *" is no schedule (it has not five or six fields)',
+      'maintenance.tasks[0].schedule: "* * *" is not a valid schedule (it must have five or six fields)',
     ],
     [
       'a time zone that there is not',

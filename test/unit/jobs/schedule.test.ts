@@ -51,6 +51,6 @@ describe('a schedule', () => {
   })
 
   it('names a time zone that there is not', () => {
-    expect(() => parseSchedule('@daily', 'Mars/Base')).toThrow('"Mars/Base" is no time zone; use UTC')
+    expect(() => parseSchedule('@daily', 'Mars/Base')).toThrow('"Mars/Base" is not a time zone; use UTC')
   })
 })

@@ -71,7 +71,7 @@ describe('a key ring', () => {
     const ring = await open(() => keys)
     keys = [{ id: 'a', key: Buffer.alloc(32) }]
     await ring.refresh()
-    expect(failures[0]?.message).toMatch(/the encryption key a is another one than before/)
+    expect(failures[0]?.message).toMatch(/the encryption key a differs from the one that had this id before/)
     expect(ring.current.key.export().equals(keyNamed('a').key as Buffer)).toBe(true)
   })
 

@@ -42,7 +42,7 @@ it('an encrypted snapshot without its key is listed with the name of the key, an
     const library = await world.open(compression)
     expect(library.list()).toEqual([])
     expect(library.unusable()).toMatchObject([{ id, error: { code: 'CONFIGURATION' } }])
-    expect(() => library.show(id)).toThrow(/is encrypted with the key k1, which is not there/)
+    expect(() => library.show(id)).toThrow(/is encrypted with the key k1, which is missing/)
   }
   expect((await world.open(await compressionWith(['k1'], world.time))).list()).toHaveLength(1)
 })

@@ -46,7 +46,7 @@ export class ReplicaFaults {
     }
     follower.state = 'needs-sync'
     this.counters.lagging++
-    this.#log.warn('a replica lags and is left out until it is brought up again', {
+    this.#log.warn('a lagging replica is excluded until it has caught up', {
       node: this.#topology.nodeId(follower.node),
       partition: replica.partition,
       why,
@@ -73,17 +73,17 @@ export class ReplicaFaults {
   /** Excludes the member, so that its differing buckets are copied again. */
   differs(replica: Replica, member: FollowerProgress, buckets: number): void {
     this.counters.repairs++
-    this.#log.error('a replica holds something else than its primary: please report it', {
+    this.#log.error('a replica has diverged from its primary: please report it', {
       partition: replica.partition,
       node: this.#topology.nodeId(member.node),
       buckets,
     })
-    this.lags(replica, member, 'it holds something else than its primary')
+    this.lags(replica, member, 'it has diverged from its primary')
   }
 
   /** Writes applied here are not in the log with which the cluster continued. */
   rolledBack(replica: Replica, writes: number): void {
     this.counters.rolledBackWrites += writes
-    this.#log.warn('writes that no quorum had are given up', { partition: replica.partition, writes })
+    this.#log.warn('discarding writes that never reached a quorum', { partition: replica.partition, writes })
   }
 }

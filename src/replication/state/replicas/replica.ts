@@ -371,11 +371,11 @@ function expireIn(queue: Outcome[], nowMs: number): void {
       outcome.applied
         ? new CacheError(
             'OUTCOME_UNKNOWN',
-            'the write was applied here, but not enough replicas acknowledged it in time: read to find out whether it lasts',
+            'the write was applied here, but not enough replicas acknowledged it in time: read the key to find out whether it took effect',
           )
         : new CacheError(
             'TIMEOUT',
-            'not enough replicas acknowledged in time what the answer would show; nothing was changed',
+            'too few replicas confirmed the state of the entry in time; nothing was changed',
           ),
     )
   }

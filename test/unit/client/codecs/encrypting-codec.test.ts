@@ -190,7 +190,7 @@ describe('a client that changes over', () => {
     const plain = encrypt(new ValueCodec(FORM), 'clear')
     expect(decrypt(await codecWith(['k1']), plain)).toBe('clear')
     const strict = await codecWith(['k1'], { isRequired: true })
-    expect(() => decrypt(strict, plain)).toThrow(/stored in clear/)
+    expect(() => decrypt(strict, plain)).toThrow(/stored unencrypted/)
     expect(() => encrypt(strict, 'x', 'a', false)).toThrow(/requires encryption/)
     expect(decrypt(strict, encrypt(strict, 'x'))).toBe('x')
   })
