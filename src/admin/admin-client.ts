@@ -34,7 +34,7 @@ export function adminClient(channels: readonly AdminChannelPort[], timeoutMs: nu
       }
     }
     if (failures.length === 0)
-      throw new CacheError('CONFIGURATION', 'no address of a node is known: give --address')
+      throw new CacheError('CONFIGURATION', 'no node address is known: pass --address')
     throw new CacheError('UNAVAILABLE', failures.join('\n'))
   }
   return Object.fromEntries(

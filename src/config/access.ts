@@ -1,5 +1,6 @@
 /** The section `access`: what callers may do while the cluster has no rules of its own. */
 
+import { PERMISSIONS } from '../security/access.ts'
 import { mistakeIn, mistakeInAll } from '../security/access-rules.ts'
 import type { AccessRule, Permission } from '../topology/security-record.ts'
 import { type Kind, names } from './kinds.ts'
@@ -15,17 +16,17 @@ export interface AccessSection {
 }
 
 const pattern: Kind<string> = {
-  allowed: 'a key, or the beginning of keys followed by *',
+  allowed: 'a key, or a key prefix followed by *',
   example: 'such as user:*',
   text: true,
   parse: (value) => (typeof value === 'string' && value !== '' ? value : undefined),
 }
 
 const patterns: Kind<readonly string[]> = {
-  allowed: 'a list of channels, or beginnings of channels followed by *',
+  allowed: 'a list of channels, or of channel prefixes followed by *',
   example: 'such as [news:*]',
   text: false,
-  parse: textsIn,
+  parse: stringsIn,
 }
 
 /** Identity providers and certificates name roles in their own ways. */
@@ -33,10 +34,10 @@ const roles: Kind<readonly string[]> = {
   allowed: 'a list of roles',
   example: "such as [web, 'read:cache']",
   text: false,
-  parse: textsIn,
+  parse: stringsIn,
 }
 
-function textsIn(value: unknown): readonly string[] | undefined {
+function stringsIn(value: unknown): readonly string[] | undefined {
   return Array.isArray(value) &&
     value.length > 0 &&
     value.every((one) => typeof one === 'string' && one !== '')
@@ -49,27 +50,26 @@ const permissions: Kind<readonly Permission[]> = {
   example: 'such as [read, write]',
   text: false,
   parse: (value) =>
-    Array.isArray(value) && value.length > 0 && value.every((one) => NAMES.has(one))
+    Array.isArray(value) && value.length > 0 && value.every((one) => PERMISSIONS.includes(one))
       ? [...new Set(value as Permission[])]
       : undefined,
 }
 
-const NAMES: ReadonlySet<unknown> = new Set<Permission>(['read', 'write', 'delete', 'admin', 'monitor'])
-
 const rule: Schema<AccessSection> = section({
-  pattern: inherited(pattern, { description: 'The keys that the rule is about.', otherwise: 'no keys' }),
-  regions: inherited(names, { description: 'The regions that it is about.', otherwise: 'all' }),
+  pattern: inherited(pattern, { description: 'The keys that the rule applies to.', otherwise: 'no keys' }),
+  regions: inherited(names, { description: 'The regions that the rule applies to.', otherwise: 'all' }),
   channels: inherited(patterns, {
-    description: 'The channels of messages that it is about: `read` subscribes, `write` publishes.',
+    description:
+      'The message channels that the rule applies to. `read` allows subscribing, and `write` allows publishing.',
     otherwise: 'none',
   }),
   permissions: required(
     permissions,
-    'What it allows. `monitor` shows status, metrics and events, `admin` changes the cluster; both hold for the whole cluster.',
+    'The permissions that the rule grants. `monitor` allows reading status, metrics and events, and `admin` allows changing the cluster. Both apply to the whole cluster.',
   ),
   roles: required(
     roles,
-    'Who may do it: callers with one of these roles. `admin` may do everything without a rule.',
+    'The rule applies to callers with one of these roles. The `admin` role has full access without a rule.',
   ),
 })
 

@@ -35,21 +35,20 @@ export const auditSchema: Schema<AuditOptions | undefined> = optional(
     {
       enabled: inherited(flag, {
         description:
-          'Whether each node keeps an audit log: a record of security events and administrative actions. `audit: false` is short for `audit: { enabled: false }`.',
+          'Whether each node writes an audit log of security events and administrative actions. `audit: false` is short for `audit: { enabled: false }`.',
         otherwise:
-          'true if there is a section `audit`, or if clients or nodes need credentials (`auth`, `tls.clients`)',
+          'true if there is an `audit` section, or if clients or nodes need credentials (`auth`, `tls.clients`)',
       }),
       folder: inherited(folder, {
-        description:
-          'Where the audit log is kept, in a folder of the name of each node. A relative path starts at the folder of this file.',
-        otherwise: 'the folder `audit` in the data directory of the node',
+        description: 'The folder for audit logs. Each node uses a subfolder named after its id.',
+        otherwise: "the `audit` folder in the node's data directory",
       }),
       size: option(size('1mb', '1gb'), {
-        description: 'Size of one file of the audit log. After that the next one begins.',
+        description: 'The size at which the node starts a new log file.',
         default: '10mb',
       }),
       files: option(wholeNumber(2, 10_000), {
-        description: 'Number of files to keep. The oldest is removed when there are more.',
+        description: 'The number of log files to keep. The node removes the oldest file when there are more.',
         default: FILES,
       }),
     },

@@ -68,9 +68,9 @@ const text: Kind<string> = {
       : undefined,
 }
 
-/** Keys that somebody on the way could replace would let everybody in. */
+/** Requires HTTPS, because an attacker who replaced the keys in transit could sign any token. */
 const keySet: Kind<string> = {
-  allowed: 'the path of a file, or a URL with https:// (http:// only on this machine)',
+  allowed: 'a file path or an https:// URL (http:// only for localhost)',
   text: true,
   parse: (value) => {
     if (typeof value !== 'string' || !URL_START.test(value)) return folder.parse(value)
@@ -83,10 +83,13 @@ const keySet: Kind<string> = {
 }
 
 const token = section({
-  name: required(name, 'Who uses the token. While one token replaces another, both have the same name.'),
-  hash: required(hash, 'SHA-256 of the token. `ringcache token create NAME` prints it with the token.'),
+  name: required(
+    name,
+    'The name of the caller that uses the token. During a rotation, the old and the new token have the same name.',
+  ),
+  hash: required(hash, 'The SHA-256 hash of the token, as printed by `ringcache token create NAME`.'),
   roles: inherited(names, {
-    description: 'What the rules of access know the caller by. `admin` may do everything.',
+    description: "The caller's roles, which the access rules refer to. The `admin` role has full access.",
     otherwise: 'none',
   }),
 })
@@ -94,48 +97,47 @@ const token = section({
 const jwt = section({
   secret: inherited(secret, {
     description:
-      'Tokens are signed with this secret (HS256, HS384, HS512). Give one of `secret`, `secretFile`, `publicKey` and `jwks`.',
+      'The shared secret that verifies tokens (HS256, HS384, HS512). Set exactly one of `secret`, `secretFile`, `publicKey` and `jwks`.',
     otherwise: 'none',
   }),
   secretFile: inherited(folder, {
-    description: 'As `secret`, in a file. Space at its end does not count.',
+    description: 'A file that contains the shared secret. Trailing whitespace is ignored.',
     otherwise: 'none',
   }),
   publicKey: inherited(folder, {
-    description:
-      'Tokens are signed with the key that belongs to one of the public keys or certificates in this file, in PEM.',
+    description: 'A PEM file with the public keys or certificates that verify tokens.',
     otherwise: 'none',
   }),
   jwks: inherited(keySet, {
     description:
-      'Tokens are signed with a key of this JSON Web Key Set: a file or a URL. Nodes read a file again after 10 seconds and a URL after 10 minutes, or when a token names another key.',
+      'The file or URL of a JSON Web Key Set that verifies tokens. Nodes reload a file after 10 seconds and a URL after 10 minutes, or when a token names an unknown key.',
     otherwise: 'none',
   }),
   issuer: inherited(text, {
-    description: 'The claim `iss` that tokens must have.',
+    description: 'The `iss` claim that tokens must have.',
     otherwise: 'any',
   }),
   audience: inherited(text, {
     description:
-      'The claim `aud` that tokens must have. With `jwks` it is required. For access tokens of Amazon Cognito: the claim `client_id`.',
+      'The `aud` claim that tokens must have. It is required with `jwks`. For Amazon Cognito access tokens, it is compared with the `client_id` claim.',
     otherwise: 'any',
   }),
   leeway: option(duration('0ms', '5m'), {
-    description: 'By how much the clocks of the issuer and of the nodes may differ.',
+    description: 'The tolerated clock skew between the issuer and the nodes.',
     default: '30s',
   }),
   roles: option(text, {
     description:
-      'The claim with the roles: a list, or a string with spaces between them. `realm_access.roles` is a claim inside another. Names of claims may have dots, too.',
+      'The claim that contains the roles, as a list or a space-separated string. Use dots for a nested claim, such as `realm_access.roles`. Claim names that contain dots also work.',
     default: 'roles',
   }),
-  name: option(text, { description: 'The claim with the name of the caller.', default: 'sub' }),
+  name: option(text, { description: 'The claim that contains the name of the caller.', default: 'sub' }),
 })
 
 export const auth: Schema<AuthSection> = section({
   mode: option(choice('required', 'optional'), {
     description:
-      '`optional`: a node also takes callers without any credentials, while a cluster changes over to them. Wrong credentials are always refused.',
+      'With `optional`, nodes also accept callers without credentials, so that you can introduce authentication in a running cluster. Invalid credentials are always rejected.',
     default: 'required',
   }),
   ...secretOptions,
@@ -166,24 +168,12 @@ export function authContradictions({ auth: { jwt: signed } }: { readonly auth: A
   if (signed === undefined) return []
   const path = ['auth', 'jwt']
   const given = SOURCES.filter((source) => signed[source] !== undefined)
-  if (given.length !== 1)
-    return [
-      {
-        path,
-        message:
-          given.length === 0
-            ? ` says nothing of the keys; write one of ${SOURCES.join(', ')}`
-            : ` has ${given.join(' and ')}; leave all but one out`,
-      },
-    ]
+  if (given.length === 0) return [{ path, message: ` has no key source; set one of ${SOURCES.join(', ')}` }]
+  if (given.length > 1) return [{ path, message: ` has ${given.join(' and ')}; keep only one of them` }]
   if (signed.jwks === undefined || signed.audience !== undefined) return []
-  return [
-    {
-      path,
-      message:
-        ' has jwks but no audience; write the one that the issuer gives to tokens for this cluster, because it signs those for others with the same keys',
-    },
-  ]
+  const message =
+    ' has jwks but no audience; set the audience of the tokens for this cluster, because the issuer signs tokens for other services with the same keys'
+  return [{ path, message }]
 }
 
 function jwtOf(signed: JwtSection): SignedTokenOptions {

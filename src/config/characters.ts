@@ -5,7 +5,7 @@
 
 const KINDS: readonly (readonly [characters: RegExp, name: string, remedy: string])[] = [
   [/[\u00a0\u202f]/, 'a no-break space', 'write an ordinary space'],
-  [/[\u1680\u2000-\u200a\u205f\u3000]/, 'a space of another width', 'write an ordinary space'],
+  [/[\u1680\u2000-\u200a\u205f\u3000]/, 'a non-standard space', 'write an ordinary space'],
   [/[\u00ad\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]/, 'an invisible character', 'delete it'],
   [/[“”„‟«»‘’‚‛]/, 'a typographic quote', `write " or '`],
   [/[‐-―−]/, 'a typographic dash', 'write -'],

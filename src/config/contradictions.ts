@@ -9,7 +9,7 @@ import { encryptionContradictions } from './encryption.ts'
 import { exposure } from './exposure.ts'
 import { jobContradictions } from './jobs.ts'
 import { name as nameKind } from './kinds.ts'
-import type { OptionPath, Problem } from './problems.ts'
+import { conflict, type Problem } from './problems.ts'
 import { type ClusterFile, REGIONS_MAX } from './schema.ts'
 import { tlsContradictions } from './tls.ts'
 
@@ -29,14 +29,14 @@ export function contradictions(file: ClusterFile): Problem[] {
   ]
 }
 
-/** Rules of access where nobody can prove a role. */
+/** Access rules need authentication, because an anonymous caller has no role. */
 function lockOut({ access = [], auth, tls }: ClusterFile): Problem[] {
   if (access.length === 0 || tls !== undefined || needsTokens(auth)) return []
   return [
     {
       path: ['access'],
       message:
-        ' would lock everybody out, because nobody is asked for credentials: add the section `tls`, or tokens to `auth`',
+        ' would deny all callers, because no authentication is configured: add a `tls` section, or add tokens to `auth`',
     },
   ]
 }
@@ -50,7 +50,9 @@ function backupContradictions({ backup }: ClusterFile): Problem[] {
     storage.type === 'directory' ? (['bucket', 'prefix', 'region', 'endpoint'] as const) : (['path'] as const)
   const problems: Problem[] = others
     .filter((option) => storage[option] !== undefined)
-    .map((option) => problem([...path, option], storage[option], `the type is ${storage.type}; leave it out`))
+    .map((option) =>
+      conflict([...path, option], storage[option], `the type is ${storage.type}; remove this option`),
+    )
   if (storage[needed] === undefined)
     problems.push({
       path,
@@ -64,49 +66,25 @@ function nodeContradictions(file: ClusterFile): Problem[] {
   const problems: Problem[] = []
   const exposed = file.insecure ? undefined : exposure(file)
   for (const [index, node] of nodes.entries()) {
+    const path = ['nodes', index, 'address']
+    const { text, host, port } = node.address
     const sameId = nodes.findIndex(({ id }) => id === node.id)
-    if (sameId < index) {
-      problems.push(
-        problem(
-          ['nodes', index, 'id'],
-          node.id,
-          `nodes[${sameId}] has this id already; give each node its own`,
-        ),
-      )
-    }
+    if (sameId < index) problems.push(conflict(['nodes', index, 'id'], node.id, duplicate(sameId, 'id')))
     const sameAddress = nodes.findIndex(({ address }) => key(address) === key(node.address))
-    if (sameAddress < index) {
-      const path = ['nodes', index, 'address']
-      problems.push(
-        problem(
-          path,
-          node.address.text,
-          `nodes[${sameAddress}] has this address already; give each node its own`,
-        ),
-      )
-    }
-    if (nodes.length > 1 && isWildcard(node.address.host)) {
-      const { port } = node.address
-      problems.push(
-        problem(
-          ['nodes', index, 'address'],
-          node.address.text,
-          'the other nodes and the clients need an address at which they reach this node. ' +
-            `Write the name or IP address of its machine, such as 10.0.0.5:${port}, or 127.0.0.1:${port} if all run on one machine`,
-        ),
-      )
-    } else if (exposed !== undefined && !isLoopback(node.address.host)) {
-      problems.push(
-        problem(
-          ['nodes', index, 'address'],
-          node.address.text,
-          `this is beyond the loopback interface, where ${exposed.what}. ${exposed.advice}, ` +
-            'or use 127.0.0.1, or write `insecure: true` when everybody in that network may read and change everything',
-        ),
-      )
+    if (sameAddress < index) problems.push(conflict(path, text, duplicate(sameAddress, 'address')))
+    if (nodes.length > 1 && isWildcard(host)) {
+      const reason = `clients and other nodes cannot connect to a wildcard address. Use the host name or IP address of the machine, such as 10.0.0.5:${port}, or 127.0.0.1:${port} if all nodes run on one machine`
+      problems.push(conflict(path, text, reason))
+    } else if (exposed !== undefined && !isLoopback(host)) {
+      const reason = `this is not a loopback address, and ${exposed.what}. ${exposed.advice}, or use 127.0.0.1, or set \`insecure: true\` if everyone on that network may read and change all data`
+      problems.push(conflict(path, text, reason))
     }
   }
   return problems
+}
+
+function duplicate(index: number, option: string): string {
+  return `nodes[${index}] already has this ${option}; each node needs its own`
 }
 
 function key({ host, port }: { host: string; port: number }): string {
@@ -118,26 +96,21 @@ function replicationContradictions(file: ClusterFile): Problem[] {
   const factor = factorOf(file)
   const problems: Problem[] = []
   if (factor > nodes.length) {
-    problems.push(
-      problem(
-        ['replication', 'factor'],
-        factor,
-        `there ${nodes.length === 1 ? 'is 1 node' : `are ${nodes.length} nodes`}; list more nodes or lower it`,
-      ),
-    )
+    const reason = `there ${nodes.length === 1 ? 'is 1 node' : `are ${nodes.length} nodes`}; add nodes or lower the factor`
+    problems.push(conflict(['replication', 'factor'], factor, reason))
   }
   if (replication.minInSync > factor) {
-    problems.push(problem(['replication', 'minInSync'], replication.minInSync, aboveFactor(factor)))
+    problems.push(conflict(['replication', 'minInSync'], replication.minInSync, aboveFactor(factor)))
   }
   const path = ['replication', 'backlog']
   const backlog = backlogOf(file)
   if (backlog < limits.value) {
-    const reason = `a value may have ${limits.value} bytes (limits.value), which the backlog has to hold; raise it or lower limits.value`
-    problems.push({ ...problem(path, backlog, reason), related: ['limits', 'value'] })
+    const reason = `the backlog must be able to hold a value of ${limits.value} bytes (limits.value); raise it or lower limits.value`
+    problems.push({ ...conflict(path, backlog, reason), related: ['limits', 'value'] })
   }
   if (backlog > memory.limit / 2) {
-    const reason = `that is over half of the ${memory.limit} of memory.limit; lower it or raise memory.limit`
-    problems.push({ ...problem(path, backlog, reason), related: ['memory', 'limit'] })
+    const reason = `that is more than half of memory.limit (${memory.limit}); lower it or raise memory.limit`
+    problems.push({ ...conflict(path, backlog, reason), related: ['memory', 'limit'] })
   }
   return problems
 }
@@ -158,25 +131,21 @@ function regionContradictions(file: ClusterFile): Problem[] {
       problems.push({
         path,
         atKey: true,
-        message: ` is no name for a region; allowed: ${nameKind.allowed}`,
+        message: ` is not a valid region name; allowed: ${nameKind.allowed}`,
         hint: correctionOf(nameKind, name),
       })
     }
     if (region.minInSync !== undefined && region.minInSync > factor) {
-      problems.push(problem([...path, 'minInSync'], region.minInSync, aboveFactor(factor)))
+      problems.push(conflict([...path, 'minInSync'], region.minInSync, aboveFactor(factor)))
     }
     if (region.maxEntries !== undefined && region.policy.maxItems !== undefined) {
-      const message = 'maxEntries says the same and is given, too; leave one of the two out'
-      problems.push(problem([...path, 'policy', 'maxItems'], region.policy.maxItems, message))
+      const message = 'maxEntries is also set and means the same; remove one of them'
+      problems.push(conflict([...path, 'policy', 'maxItems'], region.policy.maxItems, message))
     }
   }
   return problems
 }
 
 function aboveFactor(factor: number): string {
-  return `there are ${factor} copies (replication.factor), so that quorum writes would always be refused; lower it`
-}
-
-function problem(path: OptionPath, found: unknown, message: string): Problem {
-  return { path, found, message: `, but ${message}` }
+  return `replication.factor is ${factor}, so quorum writes would always be rejected; lower it`
 }

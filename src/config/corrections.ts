@@ -30,7 +30,7 @@ const TRUTH: Readonly<Record<string, string>> = {
 export function correctionOf(kind: Kind<unknown>, value: unknown): string | undefined {
   if (typeof value !== 'string') return undefined
   const misleading = misleadingCharacter(value)
-  if (misleading !== undefined) return `. It holds ${misleading.what}`
+  if (misleading !== undefined) return `. It contains ${misleading.what}`
   const meant = candidates(value).find((text) => text !== value && kind.parse(text) !== undefined)
   if (meant === undefined) return undefined
   const isNumber = AMBIGUOUS_NUMBER.test(value) && kind.parse(Number(value)) !== undefined
@@ -45,7 +45,7 @@ export function structureCorrection(value: unknown, name: string | number | unde
   const isText = typeof value === 'string'
   const texts = [String(name ?? ''), ...(isText ? [value] : Object.keys(value ?? {}))]
   const [misleading] = texts.flatMap((text) => misleadingCharacter(text) ?? [])
-  if (misleading !== undefined) return `. It holds ${misleading.what}`
+  if (misleading !== undefined) return `. It contains ${misleading.what}`
   return isText && /^[A-Za-z]\w*:\S/.test(value) ? '. Write a space after the colon' : undefined
 }
 

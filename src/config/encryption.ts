@@ -3,7 +3,7 @@
 import { KEYS_VARIABLE } from '../security/key-places.ts'
 import { folder, name } from './kinds.ts'
 import { inherited, optional, type Schema, section } from './option.ts'
-import type { Problem } from './problems.ts'
+import { conflict, type Problem } from './problems.ts'
 
 export interface EncryptionSection {
   file?: string | undefined
@@ -21,16 +21,16 @@ export const encryptionSchema: Schema<EncryptionSection | undefined> = optional(
   section({
     file: inherited(folder, {
       description:
-        'File with the keys, as `id:key` lines of 32 bytes in base64. The first one encrypts snapshots and backups, all of them decrypt. A relative path starts at the folder of this file.',
+        'A file with one `id:key` line per key, where each key is 32 bytes in base64. The first key encrypts snapshots and backups, and all keys can decrypt.',
       otherwise: 'none',
     }),
     variable: inherited(name, {
-      description: 'Environment variable with the keys.',
-      otherwise: `${KEYS_VARIABLE}, unless \`file\` or \`module\` is given`,
+      description: 'The environment variable that contains the keys.',
+      otherwise: `${KEYS_VARIABLE}, unless \`file\` or \`module\` is set`,
     }),
     module: inherited(folder, {
       description:
-        'JavaScript module whose default export is a function that returns the keys, such as one that asks a key management service. A relative path starts at the folder of this file.',
+        'A JavaScript module whose default export is a function that returns the keys, for example from a key management service.',
       otherwise: 'none',
     }),
   }),
@@ -38,11 +38,8 @@ export const encryptionSchema: Schema<EncryptionSection | undefined> = optional(
 
 export function encryptionContradictions(section: EncryptionSection | undefined): Problem[] {
   const given = Object.entries(section ?? {}).filter(([, value]) => value !== undefined)
-  return given.slice(1).map(([option, found]) => ({
-    path: ['encryption', option],
-    found,
-    message: `, but encryption.${given[0]?.[0]} is given, too; leave one of the two out`,
-  }))
+  const reason = `encryption.${given[0]?.[0]} is also set; remove one of them`
+  return given.slice(1).map(([option, found]) => conflict(['encryption', option], found, reason))
 }
 
 export function encryptionOf({ file, variable, module }: EncryptionSection): EncryptionConfig {

@@ -1,10 +1,10 @@
-/** What somebody who reaches the ports of the nodes could do. */
+/** Describes the risk of exposing the nodes to a network without TLS or authentication. */
 
 import { needsTokens } from './auth.ts'
 import type { ClusterFile } from './schema.ts'
 
 export interface Exposure {
-  /** Completes "beyond the loopback interface, where …". */
+  /** A clause that states the risk. */
   readonly what: string
   readonly advice: string
 }
@@ -15,9 +15,8 @@ export function exposure(file: ClusterFile): Exposure | undefined {
   if (isEncrypted && hasAuthentication(file)) return undefined
   if (isEncrypted)
     return {
-      what: 'everybody may read and change everything, because clients need no credentials',
-      advice:
-        'Write `clients: certificate-or-token` into the section `tls`, or tokens into the section `auth`',
+      what: 'anyone can read and change all data, because clients need no credentials',
+      advice: 'Set `clients: certificate-or-token` in the `tls` section, or add tokens to the `auth` section',
     }
   return {
     what: hasAuthentication(file)
@@ -25,8 +24,8 @@ export function exposure(file: ClusterFile): Exposure | undefined {
       : 'traffic is neither encrypted nor authenticated',
     advice:
       file.tls === undefined
-        ? 'Run `ringcache cert init`, which creates certificates and the section `tls`'
-        : 'Write `mode: required` into the section `tls`',
+        ? 'Run `ringcache cert init`, which creates certificates and the `tls` section'
+        : 'Set `mode: required` in the `tls` section',
   }
 }
 

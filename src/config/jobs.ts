@@ -2,7 +2,7 @@
 
 import { parseSchedule, SCHEDULE_ALLOWED } from '../jobs/schedule.ts'
 import { JOBS_MAX, type JobDefinition } from '../topology/jobs.ts'
-import type { OptionPath, Problem } from './problems.ts'
+import { conflict, type OptionPath, type Problem } from './problems.ts'
 import type { ClusterFile, MaintenanceTask } from './schema.ts'
 
 /** The options that each task type accepts, in addition to the common ones. */
@@ -54,7 +54,7 @@ function backupContradictions({ backup }: ClusterFile): Problem[] {
   if (backup === undefined) return []
   const path = ['backup', 'schedule']
   if (backup.schedule !== undefined && backup.storage === undefined)
-    return [{ path, message: ' is given, but no backup.storage: say where backups are to lie' }]
+    return [{ path, message: ' is set, but backup.storage is missing: configure where backups are stored' }]
   return scheduleProblems(path, backup.schedule, backup.timeZone)
 }
 
@@ -74,33 +74,29 @@ function maintenanceContradictions(file: ClusterFile): Problem[] {
     problems.push(...scheduleProblems([...path, 'schedule'], task.schedule, timeZone))
     for (const option of OWN_OPTIONS) {
       if (task[option] === undefined || OPTIONS[task.type].includes(option)) continue
-      const message = ` is given, but a ${task.type} has no such option; leave it out`
+      const message = ` is set, but a ${task.type} task has no such option; remove it`
       problems.push({ path: [...path, option], message })
     }
     if (task.type === 'cleanup' && task.olderThan === undefined)
-      problems.push({ path, message: ` is a cleanup, which needs olderThan, such as 7d` })
+      problems.push({ path, message: ` is a cleanup task, which needs olderThan, such as 7d` })
     if (task.type === 'compact' && (task.threshold ?? 0) >= 1)
-      problems.push(wrong([...path, 'threshold'], task.threshold, 'a share of a log is below 1'))
+      problems.push(
+        conflict([...path, 'threshold'], task.threshold, 'a compact task needs a threshold below 1'),
+      )
     const regions = task.regions ?? []
     const unknown = regions.find((name) => name !== 'default' && file.regions[name] === undefined)
     if (unknown !== undefined)
-      problems.push(
-        wrong(
-          [...path, 'regions'],
-          unknown,
-          'there is no such region in this file; name those under regions',
-        ),
-      )
+      problems.push(conflict([...path, 'regions'], unknown, 'no such region is defined under `regions`'))
     const same = tasks.findIndex((other) => nameOf(other) === nameOf(task))
     if (same < i || nameOf(task) === BACKUP)
-      problems.push(
-        wrong(
+      problems.push({
+        ...conflict(
           [...path, 'name'],
           nameOf(task),
-          'another job has this name already; give each its own `name`',
-          [...path, 'type'],
+          'another job already has this name; set a unique `name`',
         ),
-      )
+        related: [...path, 'type'],
+      })
   }
   return problems
 }
@@ -124,9 +120,4 @@ function nameOf({ name, type }: MaintenanceTask): string {
 function specOf({ type, olderThan, regions, threshold }: MaintenanceTask): object {
   if (type === 'cleanup') return { olderThanMs: olderThan, regions: regions ?? [] }
   return { threshold: threshold ?? THRESHOLDS[type] }
-}
-
-function wrong(path: OptionPath, found: unknown, message: string, related?: OptionPath): Problem {
-  const problem = { path, found, message: `, but ${message}` }
-  return related === undefined ? problem : { ...problem, related }
 }

@@ -13,7 +13,7 @@ export interface Kind<T> {
   readonly text: boolean
   /** Messages never show the value. */
   readonly isSecret?: true
-  /** Returns undefined when `value` is not allowed. A number or truth value may be a string, such as from a variable. */
+  /** Returns undefined when `value` is not allowed. A number or boolean may be a string, such as from a variable. */
   parse(value: unknown): T | undefined
 }
 
@@ -46,7 +46,7 @@ export function size(min: string, max: string): Kind<number> {
 
 export function wholeNumber(min: number, max: number): Kind<number> {
   return {
-    allowed: `a whole number from ${min} to ${max}`,
+    allowed: `an integer from ${min} to ${max}`,
     text: false,
     parse: unambiguous((value) => {
       const number = numberOf(value)
@@ -92,7 +92,7 @@ const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 
 /** A short identifier. */
 export const name: Kind<string> = {
-  allowed: '1 to 64 letters, digits, dots, hyphens and underscores, the first a letter or digit',
+  allowed: '1 to 64 letters, digits, dots, hyphens and underscores, starting with a letter or digit',
   text: true,
   parse: (value) => (typeof value === 'string' && NAME.test(value) ? value : undefined),
 }
@@ -116,7 +116,7 @@ export const folder: Kind<string> = {
 
 /** A prefix for the names of objects (kernel/object-name.ts). */
 export const objectPrefix: Kind<string> = {
-  allowed: 'letters, digits and . _ = - in parts joined by /',
+  allowed: 'segments of letters, digits and . _ = - separated by /',
   text: true,
   parse: (value) =>
     typeof value === 'string' &&

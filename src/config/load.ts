@@ -71,8 +71,8 @@ export function parseClusterConfig(
 }
 
 /**
- * Validates an object with the same structure as the file; messages call it `name`. Its texts are taken as they are:
- * `${NAME}` is no variable.
+ * Validates an object with the same structure as the file; messages call it `name`. Its strings are taken literally:
+ * `${NAME}` is not substituted.
  * @throws CacheError CONFIGURATION naming each mistake.
  */
 export function resolveClusterConfig(
@@ -100,7 +100,7 @@ async function readBytes(path: string): Promise<Uint8Array> {
     const example = isFolder ? join(path, 'cluster.yaml') : 'cluster.yaml'
     throw new CacheError(
       'CONFIGURATION',
-      `the configuration ${resolve(path)} can't be read (${reason}); name an existing file, such as ${example}`,
+      `the configuration ${resolve(path)} cannot be read (${reason}); pass an existing file, such as ${example}`,
       { cause },
     )
   }
@@ -112,7 +112,7 @@ async function readBytes(path: string): Promise<Uint8Array> {
 function tooLarge(fileName: string, unit: string): CacheError {
   return new CacheError(
     'CONFIGURATION',
-    `${fileName} has over ${FILE_BYTES_MAX} ${unit}: is this a configuration?`,
+    `${fileName} has more than ${FILE_BYTES_MAX} ${unit}, which is too large for a configuration file`,
   )
 }
 
@@ -125,11 +125,9 @@ function parse(decoded: DecodedText, fileName: string, surroundings: Surrounding
   } catch (cause) {
     // The parser recurses.
     if (!(cause instanceof RangeError)) throw cause
-    throw new CacheError(
-      'CONFIGURATION',
-      `${fileName} has thousands of values inside each other: is this a configuration?`,
-      { cause },
-    )
+    throw new CacheError('CONFIGURATION', `${fileName} is nested too deeply for a configuration file`, {
+      cause,
+    })
   }
 }
 

@@ -106,7 +106,7 @@ export function list<T>(each: Schema<T>, max: number = Number.POSITIVE_INFINITY)
     read(value, path, problems) {
       if (Array.isArray(value) && value.length > 0 && value.length <= max)
         return value.map((one, i) => each.read(one, [...path, i], problems)) as T[]
-      problems.push(misplaced(path, value, `a list with one entry (- …) or more${most}`))
+      problems.push(misplaced(path, value, `a list with at least one entry (- …)${most}`))
       return undefined
     },
   }
@@ -148,7 +148,7 @@ function parse<T>(kind: Kind<T>, value: unknown, path: OptionPath, problems: Pro
   if (parsed !== undefined) return parsed
   const allowed = kind.example === undefined ? kind.allowed : `${kind.allowed}, ${kind.example}`
   if (kind.isSecret === true && value !== undefined) {
-    problems.push({ path, message: ` has a value that does not fit; allowed: ${allowed}` })
+    problems.push({ path, message: ` has an invalid value; allowed: ${allowed}` })
     return undefined
   }
   const isBare = kind.text && (typeof value === 'number' || typeof value === 'boolean')

@@ -20,7 +20,7 @@ export interface Problem {
   readonly message: string
   /** What was probably meant. */
   readonly hint?: string | undefined
-  /** Whether the value is a string that YAML took for a number or a truth value. */
+  /** Whether the value is a string that YAML took for a number or a boolean. */
   readonly needsQuotes?: boolean
   /**
    * Replaces `message` when the value comes from an environment variable, which may be a secret. Needed only if
@@ -54,9 +54,9 @@ export function problemText(problem: Problem, written: Written): string {
     WITH_SECRETS.includes(path[0]) && typeof text === 'string' && shownPath(text) !== text
   const name = pathText(path.map((step) => (isSecret(step) ? '…' : step)))
   if (written.variable !== undefined && (found !== undefined || concealed !== undefined))
-    return `${name} is ${written.variable}, whose value does not fit${concealed ?? message}`
+    return `${name} is ${written.variable}, whose value is invalid${concealed ?? message}`
   if (isSecret(found))
-    return `${name} is a string that is not shown, as it may be a secret${message}${repeats(hint, found) ? '' : hint}`
+    return `${name} is a string that is not shown because it may be a secret${message}${repeats(hint, found) ? '' : hint}`
   if (needsQuotes === true) {
     const text = written.plain ?? String(found)
     return `${name} is ${text}${message}. Put it in quotes: '${text}'`
@@ -87,13 +87,18 @@ function foundText(value: unknown): string {
   return text.length > FOUND_LENGTH_MAX ? `${text.slice(0, FOUND_LENGTH_MAX)}…` : text
 }
 
+/** A value that is valid by itself but conflicts with another option. `reason` completes "… is 9, but ". */
+export function conflict(path: OptionPath, found: unknown, reason: string): Problem {
+  return { path, found, message: `, but ${reason}` }
+}
+
 export function unknownOption(path: OptionPath, known: readonly string[]): Problem {
   const name = String(path.at(-1))
   const misleading = misleadingCharacter(name)
   const near = closest(name, known)
   const hint =
     misleading !== undefined
-      ? ` It holds ${misleading.what}.`
+      ? ` It contains ${misleading.what}.`
       : REST_OF_VALUE.test(name)
         ? ' If it belongs to the value before the comma, put that value in quotes.'
         : near === undefined

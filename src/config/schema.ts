@@ -131,69 +131,74 @@ const read = choice('primary', 'replica', 'nearest')
 const replicas = wholeNumber(1, 7)
 
 const node = section({
-  id: required(name, 'Name of the node, unique in the cluster. It stays the same when the process restarts.'),
+  id: required(
+    name,
+    'The name of the node. It must be unique in the cluster and stay the same across restarts.',
+  ),
   address: required(
     address,
-    'Where the node listens, and where clients and the other nodes reach it. Beyond the loopback interface only with `tls` and authentication, or with `insecure: true`.',
+    'The address that the node listens on, and that clients and other nodes connect to. A non-loopback address requires `tls` and authentication, or `insecure: true`.',
   ),
   zone: option(name, {
     description:
-      'Nodes of one zone fail together (a machine, a rack, a data centre). Copies go to distinct zones first.',
+      'The failure domain of the node, such as a machine, a rack or a data centre. Replicas are placed in different zones where possible.',
     default: 'default',
   }),
   weight: option(share(0.1, 100), {
     description:
-      'Share of the data that the node takes, relative to the others: 2 for a node with twice their memory. It applies when the node joins. A later change applies after `ringcache cluster rebalance`.',
+      "The node's share of the data, relative to the other nodes. Use 2 for a node with twice as much memory. The weight applies when the node joins; after a later change, run `ringcache cluster rebalance`.",
     default: 1,
   }),
   dataDir: inherited(folder, {
     description:
-      'Folder for the data that the node keeps on disk: its votes, the topology and snapshots. A relative path starts at the folder of this file. `none`: the node keeps nothing and returns as a new node each time. Never stop a majority of such nodes at once while others run.',
+      'The folder in which the node stores its votes, the topology and snapshots. With `none`, the node stores nothing and joins as a new node after each restart. Never stop a majority of such nodes at once while other nodes are running.',
     otherwise: 'data/<id>',
   }),
 })
 
 const replication = section({
   factor: inherited(replicas, {
-    description: 'Copies of every entry, the primary included. Never more than there are nodes.',
+    description:
+      'The number of replicas of each entry, including the primary. It cannot exceed the number of nodes.',
     otherwise: '3, or the number of nodes when there are fewer',
   }),
   partitions: option(wholeNumber(1, PARTITIONS_MAX), {
     description:
-      'Number of partitions that the keys are divided into. A partition is the unit of ownership and of replication. The number is fixed when the cluster is first started.',
+      'The number of partitions that the keys are divided into. A partition is the unit of ownership and replication. The number is fixed when the cluster first starts.',
     default: 1024,
   }),
   durability: option(durability, {
     description:
-      'When a write is acknowledged. `one`: the primary has applied it (lost if that node dies at once). `quorum`: a majority of the copies has applied it. `all`: every copy in sync has applied it.',
+      'The replicas that must apply a write before it is acknowledged. `one` waits for the primary, so the write is lost if that node fails right away. `quorum` waits for a majority, and `all` waits for every in-sync replica.',
     default: 'quorum',
   }),
   read: option(read, {
     description:
-      'Which copy answers reads. `primary`: the one that has every write. `replica`: a backup, which may be slightly behind. `nearest`: the copy that answers fastest.',
+      'The replica that serves reads. `primary` reads from the primary, which has every write. `replica` reads from a backup, which may lag slightly. `nearest` reads from the replica that responds fastest.',
     default: 'primary',
   }),
   minInSync: option(replicas, {
-    description: 'Quorum writes are refused while fewer copies than this are in sync. At most `factor`.',
+    description:
+      'Quorum writes are rejected while fewer replicas than this are in sync. It cannot exceed `factor`.',
     default: 1,
   }),
   network: option(choice('lan', 'wan', 'local'), {
     description:
-      'How far apart the nodes are. It sets how long a node may be silent before others take over its partitions, and before it is declared dead. `lan`: one data centre or region (1.1 s, 3 s). `wan`: tens of milliseconds apart, with losses (3 s, 10 s). `local`: one machine (1.1 s, 1.5 s).',
+      'The kind of network between the nodes. It sets two timeouts for an unresponsive node: until other nodes take over its partitions, and until it is declared dead. Use `lan` for one data centre or region (1.1 s and 3 s), `wan` for lossy links with tens of milliseconds of latency (3 s and 10 s), and `local` for one machine (1.1 s and 1.5 s).',
     default: 'lan',
   }),
   replicaTimeout: inherited(duration('50ms', '60s'), {
-    description: 'How long a copy may be silent before it is removed from the in-sync set.',
+    description: 'How long a replica may be unresponsive before it is removed from the in-sync set.',
     otherwise: '1.1s; 3s with `network: wan`',
   }),
   backlog: inherited(size('1mb', '16gb'), {
     description:
-      'Bytes of recent writes that a node keeps for copies that are behind. At least `limits.value`, at most half of `memory.limit`.',
+      'The amount of recent writes that a node keeps for lagging replicas. It must be at least `limits.value` and at most half of `memory.limit`.',
     otherwise: '64mb, or an eighth of `memory.limit` if that is less',
   }),
   onMajorityLoss: option(choice('serve', 'block'), {
     description:
-      'What happens if a partition loses so many copies at once that acknowledged writes may be lost. `serve`: it continues with the best copy that is left, or empty. `block`: it waits until the copies return or an operator decides.',
+      'What a partition does when it loses so many replicas at once that acknowledged writes may be lost. With `serve`, it continues from the best remaining replica, or empty. With `block`, it waits until the replicas return or an operator recovers it.',
     default: 'serve',
   }),
 })
@@ -201,38 +206,45 @@ const replication = section({
 const memory = section({
   limit: option(size('128mb', '1024gb'), {
     description:
-      'Memory that the process of one node may use: entries and their bookkeeping, backlog, buffers, the JavaScript heap (40 to 80 MB). At the limit, writes are refused.',
+      "The memory that one node's process may use, including entries and their overhead, the backlog, buffers and the JavaScript heap (40 to 80 MB). At the limit, the node rejects writes.",
     default: '1gb',
   }),
   highWatermark: option(share(0.5, 0.99), {
     description:
-      'Share of `memory.limit` above which entries are evicted, first those of regions without a budget. At least 6 % of the limit and 68 MB stay above it.',
+      'The fraction of `memory.limit` above which the node evicts entries, starting with regions that have no limit of their own. At least 6 % of the limit, and at least 68 MB, are reserved above the watermark.',
     default: 0.85,
   }),
 })
 
 const limits = section({
-  value: option(size('1kb', '64mb'), { description: 'Largest value, encoded.', default: '16mb' }),
-  key: option(size('16b', '1kb'), { description: 'Longest key, in bytes of UTF-8.', default: '1kb' }),
+  value: option(size('1kb', '64mb'), {
+    description: 'The maximum size of an encoded value.',
+    default: '16mb',
+  }),
+  key: option(size('16b', '1kb'), {
+    description: 'The maximum length of a key, in UTF-8 bytes.',
+    default: '1kb',
+  }),
   streams: option(wholeNumber(1, 100_000), {
-    description: 'Client streams that a node accepts at one time.',
+    description: 'The maximum number of concurrent client streams per node.',
     default: 1000,
   }),
   connectionsPerAddress: option(orNone(wholeNumber(8, 1_000_000)), {
     description:
-      'Connections that a node accepts from one IP address, or from one IPv6 network of 64 bits. Each client of a node has one or two, each other node eight. Whatever one address takes, others still get some.',
+      'The maximum number of connections that a node accepts from one IP address or IPv6 /64 network. A client uses one or two connections, and another node uses eight. However many connections one address takes, the node still accepts some from other addresses.',
     default: 'none',
   }),
   credit: option(size('128kb', '1gb'), {
-    description: 'Bytes of unanswered requests on one stream.',
+    description: 'The maximum size of the pending requests on one stream.',
     default: '4mb',
   }),
   operations: option(wholeNumber(16, 1_048_576), {
-    description: 'Unanswered operations on one stream.',
+    description: 'The maximum number of pending operations on one stream.',
     default: 16_384,
   }),
   timeoutMax: option(duration('1s', '10m'), {
-    description: 'Longest timeout of an operation. Nodes keep the outcomes of writes for twice as long.',
+    description:
+      'The maximum timeout of an operation. Nodes remember the results of writes for twice as long.',
     default: '30s',
   }),
 })
@@ -242,47 +254,47 @@ const maxEntries = orNone(wholeNumber(1, 1_000_000_000_000))
 const region = section({
   size: option(orNone(size('64kb', '1048576gb')), {
     description:
-      'Bytes (keys, values and their bookkeeping) that the region holds in the whole cluster, each entry counted once. Beyond it entries are evicted.',
+      'The cluster-wide size limit of the region. It counts keys, values and their overhead, but not replicas. Above the limit, entries are evicted.',
     default: 'none',
   }),
   maxEntries: inherited(maxEntries, {
     description:
-      'Entries that the region holds in the whole cluster, each counted once. Beyond it entries are evicted.',
+      'The cluster-wide limit on the number of entries in the region, not counting replicas. Above the limit, entries are evicted.',
     otherwise: 'none',
   }),
   ttl: option(orNone(duration('1ms', '36525d')), {
-    description: 'Time to live of entries that are written without one.',
+    description: 'The time to live of entries that are written without one.',
     default: 'none',
   }),
   policy: section(
     {
       type: option(choice('lru', 'fifo'), {
         description:
-          'Which entry is evicted first. `lru`: the least recently used one. `fifo`: the one written first. `policy: lru` is short for `policy: { type: lru }`.',
+          'The eviction policy. `lru` evicts the least recently used entry, and `fifo` evicts the entry that was written first. `policy: lru` is short for `policy: { type: lru }`.',
         default: 'lru',
       }),
       maxItems: inherited(maxEntries, {
-        description: 'Another way to write `maxEntries`; give one of the two.',
+        description: 'An alias of `maxEntries`. Set only one of them.',
         otherwise: 'none',
       }),
     },
     { short: 'type' },
   ),
   durability: inherited(durability, {
-    description: 'As `replication.durability`, for this region.',
+    description: 'Overrides `replication.durability` for this region.',
     otherwise: 'replication.durability',
   }),
   read: inherited(read, {
-    description: 'As `replication.read`, for this region.',
+    description: 'Overrides `replication.read` for this region.',
     otherwise: 'replication.read',
   }),
   minInSync: inherited(replicas, {
-    description: 'As `replication.minInSync`, for this region.',
+    description: 'Overrides `replication.minInSync` for this region.',
     otherwise: 'replication.minInSync',
   }),
   coherent: option(flag, {
     description:
-      'Whether near caches of clients never differ from the cluster. Writes there wait for clients that keep the old value. Fixed when the region is created.',
+      'Whether near caches always agree with the cluster. A write to a coherent region waits for the clients that have cached the old value. The setting is fixed when the region is created.',
     default: false,
   }),
 })
@@ -290,21 +302,22 @@ const region = section({
 const snapshots = section({
   interval: option(duration('1s', '7d'), {
     description:
-      'How often a node writes the changes since its last snapshot. The nodes take turns. If the whole cluster ends at once, the writes of about the last interval are lost.',
+      'How often a node writes the changes since its last snapshot. The nodes take turns. If all nodes crash at once, about one interval of writes is lost.',
     default: '5m',
   }),
   onStop: option(flag, {
-    description: 'Whether an orderly stop ends with a snapshot, if 3 s are enough for it.',
+    description:
+      'Whether a node writes a snapshot during a graceful shutdown, provided that it takes at most 3 s.',
     default: true,
   }),
   keep: option(wholeNumber(1, 100), {
     description:
-      'Number of full snapshots to keep, each with the incremental ones that build on it (at most 7).',
+      'The number of full snapshots to keep, each with up to 7 incremental snapshots that build on it.',
     default: 2,
   }),
   bytesPerSecond: option(orNone(size('1mb', '64gb')), {
     description:
-      'Bytes of entries that a node writes per second. The last snapshot before a stop has no limit.',
+      'The maximum rate at which a node writes entries to a snapshot. The snapshot at shutdown is not limited.',
     default: '50mb',
   }),
 })
@@ -313,19 +326,20 @@ const snapshots = section({
 const timing = {
   schedule: inherited(cron, {
     description:
-      'When it runs: a cron expression of five fields (minute, hour, day of month, month, day of week), or of six with seconds in front. One node of the cluster does each run.',
-    otherwise: 'runs only by command',
+      'A cron expression with five fields (minute, hour, day of month, month, day of week), or six with seconds first. Each run takes place on one node.',
+    otherwise: 'runs only on request',
   }),
   timeZone: option(timeZone, {
-    description: 'Time zone of the schedule.',
+    description: 'The time zone of the schedule.',
     default: 'UTC',
   }),
   timeLimit: option(duration('1s', '7d'), {
-    description: 'A run that takes longer is ended and counts as failed.',
+    description: 'The maximum duration of a run. A run that takes longer is aborted and counts as failed.',
     default: '6h',
   }),
   startWithin: option(duration('1s', '7d'), {
-    description: 'How late a run may start if no node was available at its time. After that it is missed.',
+    description:
+      'How late a run may start if no node was available at the scheduled time. After that, the run counts as missed.',
     default: '10m',
   }),
 }
@@ -333,73 +347,74 @@ const timing = {
 const storage = section({
   type: required(
     choice('directory', 's3'),
-    '`directory`: a folder that all nodes reach at the same path. `s3`: a bucket of S3 or of a server that speaks its protocol.',
+    'The kind of storage. `directory` is a folder that all nodes can reach at the same path. `s3` is a bucket on Amazon S3 or an S3-compatible server.',
   ),
   path: inherited(folder, {
-    description: 'With `directory`: the folder. A relative path starts at the folder of this file.',
+    description: 'The folder, for the type `directory`.',
     otherwise: 'required with `directory`',
   }),
   bucket: inherited(name, {
     description:
-      'With `s3`: the bucket. Credentials come from the environment, as with the AWS tools, never from this file.',
+      'The S3 bucket. Credentials come from the environment, as with the AWS tools, and never from this file.',
     otherwise: 'required with `s3`',
   }),
   prefix: inherited(objectPrefix, {
-    description: 'With `s3`: prefix of the names of all objects, such as `daily/`.',
+    description: 'The prefix of all S3 object names, such as `daily/`.',
     otherwise: 'none',
   }),
   region: inherited(name, {
-    description: 'With `s3`: the region of the bucket.',
+    description: 'The AWS region of the bucket.',
     otherwise: 'the region of the AWS environment or profile, or us-east-1',
   }),
   endpoint: inherited(url, {
-    description: "With `s3`: address of a server other than Amazon's.",
-    otherwise: "Amazon's",
+    description: 'The URL of an S3-compatible server.',
+    otherwise: 'Amazon S3',
   }),
 })
 
 const backup = section({
   ...timing,
   retention: inherited(duration('1m', '3650d'), {
-    description: 'Scheduled backups that are older are removed after each new one. The newest always stays.',
+    description:
+      'How long to keep scheduled backups. Older ones are removed after each new backup, but the newest is always kept.',
     otherwise: 'no limit, unless `keep` is set',
   }),
   keep: inherited(wholeNumber(1, 1000), {
     description:
-      'Number of the newest scheduled backups to keep, whatever their age. If `retention` is set, too, a backup stays if either of the two keeps it.',
+      'The number of recent scheduled backups to keep, regardless of their age. If `retention` is also set, a backup is kept as long as either option keeps it.',
     otherwise: 'no limit, unless `retention` is set',
   }),
   storage: optional(storage),
   bytesPerSecond: option(orNone(size('64kb', '64gb')), {
     description:
-      'Bytes of entries that all nodes together write per second. The option `--rate` of a command overrides it.',
+      'The maximum rate at which all nodes together write entries to a backup. The `--rate` option of a command overrides it.',
     default: 'none',
   }),
 })
 const task = section({
   type: required(
     choice('cleanup', 'compact', 'rebalance'),
-    '`cleanup` removes entries that were not written for a long time. `compact` frees the memory of removed entries. `rebalance` moves data off nodes that hold more than their share.',
+    'The kind of task. `cleanup` removes entries that have not been written for a long time. `compact` frees the memory of removed entries. `rebalance` moves data off nodes that hold more than their share.',
   ),
   name: inherited(name, {
-    description: 'Name for `ringcache jobs`. Required if there are two tasks of one type.',
-    otherwise: 'its type',
+    description: 'The name of the job in `ringcache jobs`. It is required if two tasks have the same type.',
+    otherwise: 'the type of the task',
   }),
   schedule: inherited(cron, {
-    description: 'As `maintenance.schedule`, for this task.',
+    description: 'Overrides `maintenance.schedule` for this task.',
     otherwise: 'maintenance.schedule',
   }),
   olderThan: inherited(duration('1s', '3650d'), {
-    description: 'With `cleanup`: entries that were not written for this time are removed.',
+    description: 'A `cleanup` task removes entries that have not been written for this long.',
     otherwise: 'required with `cleanup`',
   }),
   regions: inherited(names, {
-    description: 'With `cleanup`: the regions to clean up.',
+    description: 'The regions that a `cleanup` task works on.',
     otherwise: 'all',
   }),
   threshold: inherited(share(0.01, 10), {
     description:
-      'With `compact`: the share of dead bytes in the memory for entries above which a node compacts. With `rebalance`: by how much the fullest node must exceed its share, where 0.2 is a fifth.',
+      'For `compact`, the fraction of entry memory that must be garbage before a node compacts. For `rebalance`, the fraction by which the fullest node must exceed its share; 0.2 means 20 %.',
     otherwise: '0.3 with `compact`, 0.2 with `rebalance`',
   }),
 })
@@ -408,18 +423,21 @@ const maintenance = section({ ...timing, tasks: list(task) })
 
 const log = section({
   level: option(choice('debug', 'info', 'warn', 'error', 'silent'), {
-    description: 'Lowest level of the lines that are written.',
+    description: 'The lowest level that is logged.',
     default: 'info',
   }),
 })
 
 export const clusterSchema: Schema<ClusterFile> = section(
   {
-    name: option(name, { description: 'Name of the cluster, shown to operators.', default: 'ringcache' }),
+    name: option(name, {
+      description: 'The name of the cluster, which is shown to operators.',
+      default: 'ringcache',
+    }),
     nodes: list(node, NODES_MAX),
     insecure: option(flag, {
       description:
-        'Lets nodes listen beyond the loopback interface without `tls` or without authentication. Use it only in networks in which everybody may read and change everything.',
+        'Whether nodes may listen on non-loopback addresses without `tls` or without authentication. Use it only if everyone on the network may read and change all data.',
       default: false,
     }),
     tls: optional(tls),

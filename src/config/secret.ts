@@ -13,7 +13,7 @@ export interface SecretOptions {
 export interface PeersConfig {
   /** The present secret, then the one it replaces. Empty: nodes need none. */
   readonly secrets: readonly string[]
-  /** Also takes nodes that prove nothing, while a cluster changes over. */
+  /** Whether nodes without a secret are accepted too, while a running cluster introduces one. */
   readonly isOptional: boolean
 }
 
@@ -38,11 +38,11 @@ export const secretOptions: {
 } = {
   secret: inherited(secret, {
     description:
-      'What all nodes of the cluster know, and nobody else: a node takes streams of other nodes only if they prove that they know it.',
+      'The secret that the nodes of the cluster share. A node accepts streams only from nodes that prove that they know it.',
     otherwise: `the environment variable ${SECRET_VARIABLE}; without it, nodes need no secret`,
   }),
   previousSecret: inherited(secret, {
-    description: 'A secret that is accepted, too, while the nodes change over to another one in turn.',
+    description: 'A second secret that nodes also accept while you rotate `secret`.',
     otherwise: 'none',
   }),
 }
@@ -55,7 +55,7 @@ export function withSecret<T extends SecretOptions>(auth: T, variables: Variable
   if (value === undefined)
     problems.push({
       path: ['auth', 'secret'],
-      message: `: the environment variable ${SECRET_VARIABLE} does not fit; allowed: ${secret.allowed}, ${secret.example}`,
+      message: `: the environment variable ${SECRET_VARIABLE} is invalid; allowed: ${secret.allowed}, ${secret.example}`,
     })
   return { ...auth, secret: value }
 }

@@ -63,7 +63,9 @@ export function yamlSource(
   if (decoded.legacy !== undefined) mistakes = undecoded(document, text, decoded.legacy, mistakes)
   const zero = text.indexOf('\0')
   if (zero >= 0)
-    mistakes = [{ offset: zero, message: 'here is a zero byte: the file is damaged, or not saved as UTF-8' }]
+    mistakes = [
+      { offset: zero, message: 'the file contains a NUL byte here: it is damaged, or not saved as UTF-8' },
+    ]
   if (mistakes.length === 0) mistakes = unreadable(document)
   const original = new Map<Node, string>()
   if (mistakes.length === 0) mistakes = resolveScalars(document, variables, original)
@@ -88,7 +90,7 @@ function withoutSecret({ offset, message }: SyntaxMistake, text: string): string
   const [line = ''] = text.slice(text.lastIndexOf('\n', offset - 1) + 1).split('\n', 1)
   const [, value = ''] = SECRET_VALUE.exec(line) ?? []
   if (!repeats(message, value.replace(/\s#.*/, ''))) return message
-  return "this line can't be read, and is not shown, as it has a secret. Put the secret in single quotes, or into a variable"
+  return 'this line has a syntax error, and is not shown because it contains a secret. Put the secret in single quotes or in an environment variable'
 }
 
 /** Letters of a legacy code page do no harm in comments. */
@@ -98,7 +100,7 @@ function undecoded(
   legacy: string,
   others: readonly SyntaxMistake[],
 ): SyntaxMistake[] {
-  const message = `this letter is not in UTF-8. The file is probably in ${legacy}: save it as UTF-8`
+  const message = `this character is not valid UTF-8. The file is probably in ${legacy}: save it as UTF-8`
   const found: SyntaxMistake[] = []
   visit(document, {
     Scalar(_, { range }) {
@@ -128,13 +130,13 @@ function unreadable(document: Document.Parsed): SyntaxMistake[] {
     },
     Pair(_, pair) {
       if (isScalar(pair.key) && pair.key.value === '__proto__')
-        add(pair.key, '__proto__ is no name for anything; choose another')
+        add(pair.key, '__proto__ is not allowed as a name; choose another')
       if (
         isMerge(pair) &&
         resolved(pair.value as Node | null, document) !== undefined &&
         mergedMaps(pair, document).length === 0
       )
-        add(pair.key, '<< takes the options of other maps: write <<: *name, where &name stands at a map')
+        add(pair.key, '<< merges other maps: write <<: *name, where &name is the anchor of a map')
     },
   })
   return found

@@ -36,7 +36,12 @@ export function syntaxMistakes(document: Document.Parsed, text: string): SyntaxM
   if (errors.length === 0) return []
   const conflict = text.search(CONFLICT)
   if (conflict >= 0)
-    return [{ offset: conflict, message: 'a merge conflict is left here; resolve it and delete its marks' }]
+    return [
+      {
+        offset: conflict,
+        message: 'the file has an unresolved merge conflict here; resolve it and delete its markers',
+      },
+    ]
   const found: SyntaxMistake[] = []
   const messages = new Set<string>()
   const add = (mistake: SyntaxMistake): void => {
@@ -44,7 +49,7 @@ export function syntaxMistakes(document: Document.Parsed, text: string): SyntaxM
     messages.add(mistake.message)
   }
   for (const error of errors.filter(({ code }) => code === 'DUPLICATE_KEY'))
-    found.push({ offset: error.pos[0], message: `${error.message}: leave one of the two out` })
+    found.push({ offset: error.pos[0], message: `${error.message}: remove one of them` })
   const others = errors.filter(({ code }) => code !== 'DUPLICATE_KEY')
   const quotes = longQuotes(document, text)
   const end = text.trimEnd().length
@@ -76,21 +81,18 @@ function causeOf({ code, message, pos }: YAMLError, line: Line): SyntaxMistake |
   const column = Math.min(pos[0] - line.start, line.text.length)
   const at = (start: number, text: string): SyntaxMistake => ({ offset: line.start + start, message: text })
   if (code === 'TAB_AS_INDENT')
-    return at(
-      line.text.indexOf('\t'),
-      'YAML is indented with spaces, not with tabs: write two spaces for each',
-    )
+    return at(line.text.indexOf('\t'), 'YAML must be indented with spaces: replace each tab with two spaces')
   const misleading = misleadingCharacter(unquoted(line.text))
-  if (misleading !== undefined) return at(misleading.index, `here is ${misleading.what}`)
+  if (misleading !== undefined) return at(misleading.index, `the line contains ${misleading.what}`)
   const value = valueAt(line.text, column)
   const special = value === undefined ? undefined : specialReason(value)
   if (value !== undefined && special !== undefined) return at(value.start, inQuotes(special, value.text))
   if (code === 'BAD_DQ_ESCAPE')
-    return at(column, `${message}: put the value in single quotes, in which \\ stands for itself`)
+    return at(column, `${message}: put the value in single quotes, where \\ is not an escape character`)
   if (code === 'MULTIPLE_DOCS')
-    return at(column, 'a second document begins here; a cluster has one file with one document')
+    return at(column, 'a second document begins here; the file must contain only one')
   if (code === 'BAD_INDENT' && message.startsWith('All '))
-    return at(column, `${message}: indent this line like those beside it`)
+    return at(column, `${message}: indent this line like its siblings`)
   return missingColon(code, line) ?? badNesting(code, line, value?.start)
 }
 
@@ -112,16 +114,16 @@ function badNesting(
   if (code !== 'BLOCK_AS_IMPLICIT_KEY') return undefined
   const at = (column: number, message: string): SyntaxMistake => ({ offset: start + column, message })
   if (/^\s*- /.test(text) && valueStart === undefined)
-    return at(text.indexOf('-'), 'a list entry (- …) cannot stand beside options')
+    return at(text.indexOf('-'), 'a list entry (- …) cannot be on the same level as options')
   const [key] = /^\s*(?:- +)?[\w.-]+:\s+/.exec(text) ?? []
   if (key === undefined) return undefined
   const value = withoutComment(text.slice(key.length))
   return /:(?:\s|$)/.test(value)
     ? at(key.length, inQuotes('this value has a colon and a space', value))
-    : at(key.length, 'the next line is indented as if it belonged to this value; begin it further left')
+    : at(key.length, 'the next line is indented as if it belonged to this value; reduce its indentation')
 }
 
-/** Quoted texts over several lines, as ranges. */
+/** Quoted strings over several lines, as ranges. */
 function longQuotes(document: Document.Parsed, text: string): (readonly [start: number, end: number])[] {
   const found: (readonly [number, number])[] = []
   visit(document, {
@@ -134,7 +136,7 @@ function longQuotes(document: Document.Parsed, text: string): (readonly [start: 
   return found
 }
 
-/** A quoted text over several lines that ends where the parser stopped: its closing quote is missing. */
+/** A quoted string over several lines that ends where the parser stopped: its closing quote is missing. */
 function openQuote(
   quotes: readonly (readonly [start: number, end: number])[],
   { pos }: YAMLError,
@@ -173,7 +175,7 @@ function inQuotes(reason: string, value: string): string {
   return `${reason}; put it in quotes: '${value.replaceAll("'", "''")}'`
 }
 
-/** Blanks quoted texts and the comment, so that columns stay. */
+/** Blanks quoted strings and the comment, so that columns stay. */
 function unquoted(line: string): string {
   const blank = (text: string): string => ' '.repeat(text.length)
   return line.replace(/"(?:[^"\\]|\\.)*"|'[^']*'/g, blank).replace(/(?<=^|\s)#.*/, blank)

@@ -19,7 +19,7 @@ export const TLS_SECTIONS: Readonly<Record<Mode, Section>> = {
   },
   optional: {
     comment:
-      '# Both encrypted and plain connections are accepted. Once all clients use TLS, replace the last line by `clients: certificate-or-token`.\n',
+      '# Both encrypted and plain connections are accepted. Once all clients use TLS, replace the last line with `clients: certificate-or-token`.\n',
     text: 'tls:\n  folder: certs\n  mode: optional\n',
   },
 }

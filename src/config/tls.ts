@@ -3,7 +3,7 @@
 import { isWildcard } from '../kernel/address.ts'
 import { choice, folder } from './kinds.ts'
 import { inherited, option, type Schema, section } from './option.ts'
-import type { Problem } from './problems.ts'
+import { conflict, type Problem } from './problems.ts'
 
 export interface TlsSection {
   folder: string
@@ -26,45 +26,40 @@ export interface TlsConfig {
 export const tls: Schema<TlsSection> = section({
   folder: option(folder, {
     description:
-      'Folder with the certificate of the authority (`ca.crt`), and with the certificate and key of each node (`node1.crt`, `node1.key`), as `ringcache cert init` writes them. A relative path starts at the folder of this file. Nodes notice new files by themselves.',
+      "The folder with the CA certificate (`ca.crt`) and each node's certificate and key (`node1.crt`, `node1.key`), as written by `ringcache cert init`. Nodes reload changed files automatically.",
     default: 'certs',
   }),
   ca: inherited(folder, {
     description:
-      'File with the certificates of the authorities that the nodes trust, in PEM. They sign the certificates of nodes and clients.',
+      'A PEM file with the certificates of the trusted CAs, which sign the certificates of nodes and clients.',
     otherwise: 'ca.crt in `folder`',
   }),
   cert: inherited(folder, {
     description:
-      "File with a node's certificate, in PEM. `{node}` stands for the id of the node. The certificate has to name the host in the `address` of the node, and to be valid for servers and clients.",
+      "A PEM file with the node's certificate. `{node}` is replaced with the node id. The certificate must name the host in the node's `address` and be valid for both server and client authentication.",
     otherwise: '{node}.crt in `folder`',
   }),
   key: inherited(folder, {
-    description: "File with the key of a node's certificate, in PEM and without a password.",
+    description: "A PEM file with the node's private key, without a passphrase.",
     otherwise: '{node}.key in `folder`',
   }),
   mode: option(choice('required', 'optional'), {
     description:
-      '`required`: only encrypted connections are served. `optional`: plain ones, too, on the same port, while a cluster changes over.',
+      'With `required`, nodes accept only encrypted connections. With `optional`, they also accept unencrypted connections on the same port, so that a running cluster can migrate to TLS.',
     default: 'required',
   }),
   clients: option(choice('optional', 'required', 'certificate-or-token'), {
     description:
-      '`required`: every client needs a certificate that an authority in `ca` has signed. Its common name is the name of the client, its organizational units are the roles. `certificate-or-token`: a token of the section `auth` is enough, too.',
+      "With `required`, every client needs a certificate signed by a CA in `ca`. The common name is the client's name, and the organizational units are its roles. With `certificate-or-token`, a token from the `auth` section is also accepted.",
     default: 'optional',
   }),
 })
 
 export function tlsContradictions(tls: TlsSection | undefined): Problem[] {
   if (tls?.mode !== 'optional' || tls.clients === 'optional') return []
-  return [
-    {
-      path: ['tls', 'clients'],
-      found: tls.clients,
-      message:
-        ', but `tls.mode` is optional, so that whoever connects without TLS needs no certificate; leave it out until all clients use TLS',
-    },
-  ]
+  const reason =
+    '`tls.mode` is optional, so a client without TLS needs no certificate; remove this option until all clients use TLS'
+  return [conflict(['tls', 'clients'], tls.clients, reason)]
 }
 
 /** @param needsTokens whether callers without a certificate have to show a token */

@@ -16,20 +16,16 @@ export function substitute(text: string, variables: Variables): { value: string;
     const [, name = '', colon, otherwise] = PARTS.exec(reference) ?? []
     if (name === '' || otherwise?.includes('${')) {
       mistakes.push(
-        `${reference} is no variable: write \${NAME} or \${NAME:-default}, without another variable in it, or $\${ for the characters \${`,
+        `${reference} is not a valid variable reference: write \${NAME} or \${NAME:-default}, without nested variables, or $\${ for the characters \${`,
       )
       return ''
     }
     const found = variables[name]
     if (found !== undefined && (found !== '' || colon === '')) return found
     if (otherwise !== undefined) return otherwise
-    if (found === '') mistakes.push(empty(name, 'is empty'))
-    else mistakes.push(empty(name, 'is not set'))
+    const state = found === '' ? 'is empty' : 'is not set'
+    mistakes.push(`the environment variable ${name} ${state}: set it, or add a default: \${${name}:-default}`)
     return ''
   })
   return { value, mistakes }
-}
-
-function empty(name: string, state: string): string {
-  return `the environment variable ${name} ${state}: set it, or write a default: \${${name}:-default}`
 }

@@ -30,7 +30,7 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
   if (exposed !== undefined && nodes.some(({ address }) => !isLoopback(address.host)))
     warnings.push({
       path: ['insecure'],
-      message: ` is true, and nodes listen beyond the loopback interface, where ${exposed.what}. ${exposed.advice}`,
+      message: ` is true, and nodes listen on non-loopback addresses, where ${exposed.what}. ${exposed.advice}`,
     })
   for (const [i, { address, dataDir }] of nodes.entries()) {
     warnings.push(...pathWarnings(['nodes', i, 'dataDir'], dataDir))
@@ -38,7 +38,7 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
       warnings.push({
         path: ['nodes', i, 'address'],
         found: address.text,
-        message: `: the node tells its address to clients, and on other machines this one leads nowhere. Write the name or IP address of its machine, such as 10.0.0.5:${address.port}`,
+        message: `: the node advertises this address, but clients on other machines cannot connect to it. Use the host name or IP address of the machine, such as 10.0.0.5:${address.port}`,
       })
   }
   for (const [name, { ttl }] of Object.entries(regions)) {
@@ -58,7 +58,7 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
   if (memory.limit > memoryBytes)
     warnings.push({
       path: ['memory', 'limit'],
-      message: ` is ${mib(memory.limit)}, but this machine or container has ${mib(memoryBytes)}: the system may end the process before the limit is reached. Write ${mib(Math.max(memoryBytes * SUGGESTED_SHARE, LIMIT_MIN))} or less`,
+      message: ` is ${mib(memory.limit)}, but this machine or container has ${mib(memoryBytes)}: the system may kill the process before the limit is reached. Write ${mib(Math.max(memoryBytes * SUGGESTED_SHARE, LIMIT_MIN))} or less`,
     })
   return warnings
 }
@@ -73,9 +73,9 @@ function suspicion(path: string): string | undefined {
   const [, posix, windows] = SHELL_VARIABLE.exec(path) ?? []
   const variable = posix ?? windows
   if (variable !== undefined)
-    return `, a folder of this name. For the environment variable write \${${variable}}`
+    return `, which is taken literally as a folder name. To use the environment variable, write \${${variable}}`
   if (CONTROL.test(path))
-    return ', which has a control character. Put a path with \\ in single quotes, in which \\ stands for itself'
+    return ', which has a control character. Put a path with \\ in single quotes, where \\ is not an escape character'
   const [end] = PATH_ENDS.exec(path) ?? []
   if (end === undefined) return undefined
   const what = misleadingCharacter(end)?.what ?? 'a quote or space: delete it'

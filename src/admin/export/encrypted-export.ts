@@ -58,9 +58,13 @@ export async function* decryptedExport(
     try {
       return opener?.open(`export ${pieces++}`, Buffer.from(line.toString('latin1'), 'base64'))
     } catch (cause) {
-      throw new CacheError('DATA_LOSS', `${source}: piece ${pieces} was changed, or is in another place`, {
-        cause,
-      })
+      throw new CacheError(
+        'DATA_LOSS',
+        `${source}: encrypted chunk ${pieces} was modified or is out of order`,
+        {
+          cause,
+        },
+      )
     }
   }
   for await (const chunk of chunks) {
@@ -80,11 +84,11 @@ export async function* decryptedExport(
       if (piece !== undefined) yield piece
     }
     if (rest.length > LINE_BYTES_MAX)
-      throw new CacheError('DATA_LOSS', `${source}: a line is longer than any of an encrypted export`)
+      throw new CacheError('DATA_LOSS', `${source}: a line is too long for an encrypted export`)
   }
   if (isPlain || rest.length === 0) return
   if (opener === undefined) yield rest
-  else throw new CacheError('DATA_LOSS', `${source} ends within a line: the file is incomplete`)
+  else throw new CacheError('DATA_LOSS', `${source} ends in the middle of a line: the file is incomplete`)
 }
 
 /** Whether the file begins like an encrypted export, as far as it is there. */

@@ -99,17 +99,20 @@ export class EntryLines {
     if (line['ringcache'] !== undefined) return readFrame(line)
     const unknown = Object.keys(line).find((name) => !MEMBERS.includes(name))
     if (unknown !== undefined)
-      throw wrong(`an entry has no member ${JSON.stringify(unknown)}; there are: ${MEMBERS.join(', ')}`)
+      throw wrong(
+        `${JSON.stringify(unknown)} is not a property of an entry; use one of ${MEMBERS.join(', ')}`,
+      )
     const { region, key, tags, roles } = line
-    if (typeof key !== 'string' || key === '')
-      throw wrong('"key" is missing: a string of at least one character')
-    if (region !== undefined && typeof region !== 'string') throw wrong('"region" is a string')
+    if (typeof key !== 'string' || key === '') throw wrong('"key" must be a non-empty string')
+    if (region !== undefined && typeof region !== 'string') throw wrong('"region" must be a string')
     if (tags !== undefined && !(Array.isArray(tags) && tags.every((tag) => typeof tag === 'string')))
-      throw wrong('"tags" is an array of strings')
+      throw wrong('"tags" must be an array of strings')
     if (roles !== undefined && !(Array.isArray(roles) && roles.every((role) => typeof role === 'string')))
-      throw wrong('"roles" is an array of strings')
+      throw wrong('"roles" must be an array of strings')
     if (isConverted && line['form'] === 'json' && this.#largeIntegers === 'bigint')
-      throw wrong('it has an integer beyond 2^53 and "form":"json", which has no BigInt: leave out "form"')
+      throw wrong(
+        'the line has an integer beyond 2^53, but "form":"json" does not support BigInt: remove "form"',
+      )
     const { ms: expiresAtMs, warning } = readExpiry(line, nowMs)
     return {
       kind: 'entry',
@@ -144,29 +147,34 @@ function parse(
   } catch (cause) {
     if (cause instanceof CacheError) throw cause
     // As `jq .` prints it.
-    const hint = /^\s*[[{]\s*$/.test(text) ? '. An entry is one line; `jq -c .` writes such lines' : ''
-    throw new CacheError('SERIALIZATION', `it is not JSON (${(cause as Error).message})${hint}`, { cause })
+    const hint = /^\s*[[{]\s*$/.test(text)
+      ? '. Each entry must be on one line; `jq -c .` converts the file'
+      : ''
+    throw new CacheError('SERIALIZATION', `the line is not JSON (${(cause as Error).message})${hint}`, {
+      cause,
+    })
   }
   const { value: line, isConverted } = parsed
   if (Array.isArray(line))
-    throw wrong("it is no JSON object but an array; `jq -c '.[]'` writes its items as lines")
+    throw wrong("the line is an array, not a JSON object; `jq -c '.[]'` writes each item on its own line")
   if (typeof line !== 'object' || line === null)
-    throw wrong('it is no JSON object, such as {"key":"user:1","value":1}')
+    throw wrong('the line must be a JSON object, such as {"key":"user:1","value":1}')
   return { line: line as Record<string, unknown>, isConverted }
 }
 
 function readFrame(line: Record<string, unknown>): HeadLine | EndLine {
   if (line['ringcache'] === 'end') {
     const { entries } = line
-    if (typeof entries !== 'number') throw wrong('the last line of an export says how many entries there are')
+    if (typeof entries !== 'number')
+      throw wrong('the closing line of an export must have the number of "entries"')
     return { kind: 'end', entries }
   }
-  if (line['ringcache'] !== 'export') throw wrong('"ringcache" is "export" or "end"')
+  if (line['ringcache'] !== 'export') throw wrong('"ringcache" must be "export" or "end"')
   const { format, regions } = line
   if (typeof format !== 'number' || format > FORMAT)
     throw new CacheError(
       'UNSUPPORTED',
-      `its format is ${JSON.stringify(format)}; this release reads up to ${FORMAT}: use a newer one`,
+      `the file has format ${JSON.stringify(format)}, but this release reads formats up to ${FORMAT}: upgrade ringcache`,
     )
   const isList = Array.isArray(regions) && regions.every((one) => typeof one?.name === 'string')
   return { kind: 'head', regions: isList ? (regions as RegionMessage[]) : [] }
@@ -174,18 +182,20 @@ function readFrame(line: Record<string, unknown>): HeadLine | EndLine {
 
 function readValue(line: Record<string, unknown>): WrittenValue {
   const { value, form, stored } = line
-  if ((value === undefined) === (stored === undefined)) throw wrong('an entry has either "value" or "stored"')
+  if ((value === undefined) === (stored === undefined))
+    throw wrong('an entry must have either "value" or "stored"')
   if (stored !== undefined) {
-    if (typeof stored !== 'object' || stored === null) throw wrong('"stored" is {"codec":…,"base64":…}')
+    if (typeof stored !== 'object' || stored === null) throw wrong('"stored" must be {"codec":…,"base64":…}')
     return { stored: stored as { codec: number; base64: string } }
   }
   if (form === undefined) return { value }
-  if (form !== 'json' && form !== 'counter') throw wrong('"form" is "json" or "counter"')
+  if (form !== 'json' && form !== 'counter') throw wrong('"form" must be "json" or "counter"')
   return { value, form }
 }
 
 function readExpiry({ expiresAt, ttl }: Record<string, unknown>, nowMs: number): ReadTtl {
-  if (expiresAt !== undefined && ttl !== undefined) throw wrong('an entry has either "expiresAt" or "ttl"')
+  if (expiresAt !== undefined && ttl !== undefined)
+    throw wrong('an entry cannot have both "expiresAt" and "ttl"')
   if (ttl !== undefined) {
     const { ms, warning } = parseTtl(ttl, nowMs)
     return { ms: ms === undefined ? undefined : nowMs + ms, warning }

@@ -67,7 +67,7 @@ function changed(token: string, at: number, remedy: string): CacheError {
   const shown = token.length > 40 ? `${token.slice(0, 40)}…` : token
   const reason = INTEGER.test(token)
     ? `is beyond 2^53, where a number loses digits: write {"$bigint":"${shown}"}, or a string in quotes${remedy}`
-    : 'does not fit a number of 64 bits: write a string in quotes'
+    : 'does not fit into a 64-bit float: write it as a string in quotes'
   return new CacheError('SERIALIZATION', `column ${at + 1}: ${shown} ${reason}`)
 }
 

@@ -278,7 +278,7 @@ export class Importer {
   #bad(line: TextLine, problem: string): void {
     const message = `${this.#where(line)}: ${problem}`
     if (!this.#options.skipBadLines) {
-      throw new CacheError('SERIALIZATION', `${message}; --skip-bad-lines passes over such lines`)
+      throw new CacheError('SERIALIZATION', `${message}; use --skip-bad-lines to skip invalid lines`)
     }
     this.counts.badLines++
     if (this.counts.problems.length < PROBLEMS_MAX) this.counts.problems.push(message)

@@ -19,7 +19,7 @@ export interface TextLine {
 /**
  * Yields all lines that are not empty. At most one line and one chunk are in memory.
  * @param source for messages
- * @throws CacheError SERIALIZATION when the source is not a string at all
+ * @throws CacheError SERIALIZATION when the source is not text
  */
 export async function* readLines(
   chunks: AsyncIterable<Uint8Array>,
@@ -60,7 +60,7 @@ class LineBuffer {
     this.#parts = []
     if (wasTooLong) return undefined
     return this.#problem(
-      `it is longer than ${LINE_BYTES_MAX} bytes, the most that a line may have; each entry is a line of its own`,
+      `the line exceeds the limit of ${LINE_BYTES_MAX} bytes; each entry must be on its own line`,
     )
   }
 
@@ -78,14 +78,14 @@ class LineBuffer {
   #decode(bytes: Uint8Array = new Uint8Array()): TextLine | undefined {
     if (bytes.includes(0))
       return this.#problem(
-        'it has zero bytes, as UTF-16 has: convert all parts to UTF-8 before you join them',
+        'the line contains NUL bytes, which suggests UTF-16: convert all parts to UTF-8 before you join them',
       )
     let text: string
     try {
       text = this.#decoder.decode(bytes).replace(BYTE_ORDER_MARKS, '')
     } catch {
       return this.#problem(
-        'it is not UTF-8; if it is in a code page of Windows, convert the file with `iconv -f WINDOWS-1252 -t UTF-8`',
+        'the line is not UTF-8; if the file uses a Windows code page, convert it with `iconv -f WINDOWS-1252 -t UTF-8`',
       )
     }
     return text.trim() === '' ? undefined : { number: this.#number, text, problem: '' }

@@ -53,7 +53,7 @@ export class ReadableValues {
     if (stored !== undefined) {
       const { codec } = stored
       if (!Number.isInteger(codec) || codec < 0 || codec > 0xff)
-        throw new CacheError('SERIALIZATION', 'stored.codec is a number from 0 to 255')
+        throw new CacheError('SERIALIZATION', 'stored.codec must be an integer from 0 to 255')
       return new RawValue(codec, bytesOf(stored.base64, 'stored.base64'))
     }
     const raw = this.#encode(written)
@@ -89,7 +89,8 @@ export class ReadableValues {
     if (form === 'json') return new RawValue(Codec.json, Buffer.from(JSON.stringify(value), 'utf8'))
     const decoded = fromTaggedJson(value)
     if (form === 'counter') {
-      if (typeof decoded !== 'number') throw new CacheError('SERIALIZATION', 'a counter is a number')
+      if (typeof decoded !== 'number')
+        throw new CacheError('SERIALIZATION', 'the value of a counter must be a number')
       const w = new ByteWriter(COUNTER_BYTES)
       w.float64(decoded)
       return new RawValue(Codec.counter, w.toBytes())

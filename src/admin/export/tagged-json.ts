@@ -159,21 +159,21 @@ function readTagged(tag: string, content: unknown, depth: number): unknown {
       return undefined
     case '$number': {
       const special = ['NaN', 'Infinity', '-Infinity', '-0'].find((name) => name === content)
-      if (special === undefined) throw wrong('$number is "NaN", "Infinity", "-Infinity" or "-0"')
+      if (special === undefined) throw wrong('$number must be "NaN", "Infinity", "-Infinity" or "-0"')
       return Number(special)
     }
     case '$bigint':
       if (typeof content !== 'string' || !/^-?\d+$/.test(content))
-        throw wrong('$bigint is a string of digits')
+        throw wrong('$bigint must be a string of digits')
       return BigInt(content)
     case '$date':
       return new Date(content === null ? Number.NaN : parseTimeMs(content, '$date'))
     case '$map':
       if (!Array.isArray(content) || !content.every((pair) => Array.isArray(pair) && pair.length === 2))
-        throw wrong('$map is an array of [key, value]')
+        throw wrong('$map must be an array of [key, value] pairs')
       return new Map(content.map(([key, item]) => [read(key, depth + 2), read(item, depth + 2)]))
     case '$set':
-      if (!Array.isArray(content)) throw wrong('$set is an array')
+      if (!Array.isArray(content)) throw wrong('$set must be an array')
       return new Set(content.map((item) => read(item, depth + 1)))
     default:
       return readBytes(tag, content)
@@ -185,7 +185,7 @@ function readBytes(tag: string, content: unknown): unknown {
   const view = Object.hasOwn(VIEWS, name) ? VIEWS[name] : undefined
   if (view === undefined && !['$buffer', '$bytes', '$ArrayBuffer'].includes(tag)) {
     throw wrong(
-      `${JSON.stringify(tag)} is no tag; an object with this one member is written {${JSON.stringify(`$${tag}`)}: …}`,
+      `${JSON.stringify(tag)} is not a known type tag; write an object with this single property as {${JSON.stringify(`$${tag}`)}: …}`,
     )
   }
   const bytes = bytesOf(content, tag)
@@ -197,14 +197,14 @@ function readBytes(tag: string, content: unknown): unknown {
   try {
     return new view(copy.buffer)
   } catch {
-    throw wrong(`${copy.length} bytes are no whole number of elements of ${tag}`)
+    throw wrong(`${copy.length} bytes are not a multiple of the element size of ${tag}`)
   }
 }
 
 /** @throws CacheError SERIALIZATION unless the text is complete, canonical base64 */
 export function bytesOf(base64: unknown, what: string): Buffer {
   const bytes = typeof base64 === 'string' ? Buffer.from(base64, 'base64') : undefined
-  if (bytes === undefined || bytes.toString('base64') !== base64) throw wrong(`${what} is no base64`)
+  if (bytes === undefined || bytes.toString('base64') !== base64) throw wrong(`${what} is not valid base64`)
   return bytes
 }
 

@@ -18,7 +18,7 @@ const COMPRESSED: readonly (readonly [name: string, command: string, start: read
 
 /**
  * @param source for messages
- * @throws CacheError SERIALIZATION when the bytes are no text
+ * @throws CacheError SERIALIZATION when the bytes are not text
  */
 export async function* toUtf8(chunks: AsyncIterable<Uint8Array>, source: string): AsyncGenerator<Uint8Array> {
   let start: Uint8Array | undefined = new Uint8Array()
@@ -41,11 +41,11 @@ export async function* toUtf8(chunks: AsyncIterable<Uint8Array>, source: string)
 function decoderOf(bytes: Uint8Array, source: string): TextDecoder | undefined {
   for (const [name, command, start] of COMPRESSED) {
     if (start.every((byte, i) => bytes[i] === byte))
-      throw wrong(`${source} is compressed (${name}): give the output of \`${command} FILE\` as stdin`)
+      throw wrong(`${source} is compressed (${name}): pipe the output of \`${command} FILE\` to stdin`)
   }
   const [a, b, c, d] = bytes
   if ((a === 0xff && b === 0xfe && c === 0 && d === 0) || (a === 0 && b === 0))
-    throw wrong(`${source} is no UTF-8; if it is UTF-32, convert it with \`iconv -f UTF-32 -t UTF-8 FILE\``)
+    throw wrong(`${source} is not UTF-8; if it is UTF-32, convert it with \`iconv -f UTF-32 -t UTF-8 FILE\``)
   const isLittle = (a === 0xff && b === 0xfe) || (a !== 0 && b === 0 && d === 0)
   const isBig = (a === 0xfe && b === 0xff) || (a === 0 && b !== 0 && c === 0)
   if (!isLittle && !isBig) return undefined
@@ -58,7 +58,7 @@ function decoded(decoder: TextDecoder, bytes: Uint8Array | undefined, source: st
     return Buffer.from(decoder.decode(bytes, { stream: bytes !== undefined }), 'utf8')
   } catch {
     throw wrong(
-      `${source} begins in UTF-16 but goes on in another encoding: convert its parts to UTF-8 before you join them`,
+      `${source} begins in UTF-16 but continues in another encoding: convert its parts to UTF-8 before you join them`,
     )
   }
 }

@@ -45,10 +45,12 @@ export function parseTimeMs(text: unknown, what: string): number {
 export function parseExpiryMs(value: unknown): number {
   const ms = typeof value === 'number' ? value : parseTimeMs(value, '"expiresAt"')
   const shown = `"expiresAt" is ${JSON.stringify(value)}`
-  if (ms <= 0) throw wrong(`${shown}; leave it out of an entry that does not expire`)
+  if (ms <= 0) throw wrong(`${shown}; omit it for an entry that does not expire`)
   if (ms < PLAUSIBLE_MS_MIN) {
-    const seconds = `seconds since 1970 as milliseconds; write ${new Date(ms * 1000).toISOString()}`
-    throw wrong(`${shown}, which is in 1970: it seems to be ${seconds}, or ${ms * 1000}`)
+    const meant = `${new Date(ms * 1000).toISOString()}, or ${ms * 1000}`
+    throw wrong(
+      `${shown}, which is in 1970: it seems to be in seconds instead of milliseconds; write ${meant}`,
+    )
   }
   if (typeof value === 'number' && ms >= PLAUSIBLE_MS_MAX) {
     const unit = ms >= NANOSECONDS_MIN ? 'nanoseconds' : 'microseconds'
@@ -70,12 +72,12 @@ export interface ReadTtl {
 export function parseTtl(value: unknown, nowMs: number): ReadTtl {
   if (value === 'never') return { ms: undefined, warning: undefined }
   if (typeof value !== 'number') return { ms: parseDurationMs(value as string, '"ttl"'), warning: undefined }
-  if (value <= 0) throw wrong(`"ttl" is ${value}; leave it out of an entry that does not expire`)
+  if (value <= 0) throw wrong(`"ttl" is ${value}; omit it for an entry that does not expire`)
   const seconds = `"ttl" is ${value}, which is ${value / 1000} s: a number is milliseconds. For seconds write "${value}s"`
   if (value < 1000) throw wrong(`${seconds}, for milliseconds "${value}ms"`)
   const yearMs = 365 * 86_400_000
   if (value > nowMs - yearMs && value < nowMs + 5 * yearMs)
-    throw wrong(`"ttl" is ${value}, which seems to be a time and not a duration; call it "expiresAt"`)
+    throw wrong(`"ttl" is ${value}, which seems to be a timestamp instead of a duration; use "expiresAt"`)
   return { ms: parseDurationMs(value, '"ttl"'), warning: value < SHORT_TTL_MS ? seconds : undefined }
 }
 

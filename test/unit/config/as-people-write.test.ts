@@ -64,7 +64,7 @@ describe('a file of an editor', () => {
     ],
   ])('has its encoding named where a value needs it: %s', async (_, bytes, encoding) => {
     await expect(load(bytes)).rejects.toThrow(
-      `c.yaml:4:9: this letter is not in UTF-8. The file is probably in ${encoding}: save it as UTF-8`,
+      `c.yaml:4:9: this character is not valid UTF-8. The file is probably in ${encoding}: save it as UTF-8`,
     )
   })
 })
@@ -94,9 +94,9 @@ describe('a variable of the environment', () => {
   })
 
   it.each([
-    ['NONE', 'the environment variable NONE is not set: set it, or write a default: ${NONE:-default}'],
-    ['EMPTY', 'the environment variable EMPTY is empty: set it, or write a default: ${EMPTY:-default}'],
-    ['1', '${1} is no variable'],
+    ['NONE', 'the environment variable NONE is not set: set it, or add a default: ${NONE:-default}'],
+    ['EMPTY', 'the environment variable EMPTY is empty: set it, or add a default: ${EMPTY:-default}'],
+    ['1', '${1} is not a valid variable reference'],
   ])('without a value is an error: %s', (name, said) => {
     expect(() => path(`/a/\${${name}}`)).toThrow(`c.yaml:7:11: ${said}`)
   })
@@ -137,14 +137,14 @@ describe('what YAML reads as something else', () => {
     [
       'a no-break space before an option',
       `regions:\n${SPACE}${SPACE}sessions: { ttl: 5m }`,
-      '5:1: \\u00a0\\u00a0sessions is not an option. It holds a no-break space (U+00A0): write an ordinary space',
+      '5:1: \\u00a0\\u00a0sessions is not an option. It contains a no-break space (U+00A0): write an ordinary space',
     ],
     [
       'a no-break space after a colon',
       `regions:\n  sessions:${SPACE}{ ttl: 5m }`,
-      'It holds a no-break space (U+00A0): write an ordinary space',
+      'It contains a no-break space (U+00A0): write an ordinary space',
     ],
-    ['a tab', 'regions:\n\tsessions: { ttl: 5m }', '5:1: YAML is indented with spaces, not with tabs'],
+    ['a tab', 'regions:\n\tsessions: { ttl: 5m }', '5:1: YAML must be indented with spaces'],
     ['typographic quotes', 'name: “x”', 'a typographic quote'],
     [
       'a policy that there is not',
@@ -162,7 +162,7 @@ describe('a valid value that is probably not meant', () => {
   it('is more memory than the machine or container has', () => {
     expect(parse(`${NODES}memory: { limit: 2gb }`).warnings).toEqual([])
     expect(parse(`${NODES}memory: { limit: 3gb }`).warnings).toEqual([
-      'c.yaml:4:18: memory.limit is 3072mb, but this machine or container has 2048mb: the system may end the process before the limit is reached. Write 1536mb or less',
+      'c.yaml:4:18: memory.limit is 3072mb, but this machine or container has 2048mb: the system may kill the process before the limit is reached. Write 1536mb or less',
     ])
   })
 
@@ -174,9 +174,9 @@ describe('a valid value that is probably not meant', () => {
 
   it.each(['0.0.0.0', '[::]'])('is %s as the address of a single node', (host) => {
     expect(parse(`insecure: true\nnodes: [{ id: a, address: '${host}:7401' }]`).warnings).toEqual([
-      expect.stringContaining('insecure is true, and nodes listen beyond the loopback interface'),
+      expect.stringContaining('insecure is true, and nodes listen on non-loopback addresses'),
       expect.stringContaining(
-        'the node tells its address to clients, and on other machines this one leads nowhere',
+        'the node advertises this address, but clients on other machines cannot connect to it',
       ),
     ])
   })
@@ -184,7 +184,7 @@ describe('a valid value that is probably not meant', () => {
   it.each(['0.0.0.0', '[::]'])('is refused if it is %s and others must reach the node', (host) => {
     const text = `insecure: true\n${NODES.replace('127.0.0.1:7401', `${host}:7401`)}`
     expect(() => parse(text)).toThrow(
-      /^c\.yaml:3:23: nodes\[0\]\.address is ".*:7401", but the other nodes and the clients need an address/,
+      /^c\.yaml:3:23: nodes\[0\]\.address is ".*:7401", but clients and other nodes cannot connect to a wildcard address/,
     )
   })
 })

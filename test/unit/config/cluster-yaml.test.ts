@@ -217,19 +217,19 @@ describe('a mistake', () => {
       'a number out of range',
       'replication:\n  factor: 9',
       '6:11',
-      'replication.factor is 9; allowed: a whole number from 1 to 7',
+      'replication.factor is 9; allowed: an integer from 1 to 7',
     ],
     [
       'a fraction',
       'replication: { partitions: 1.5 }',
       '5:28',
-      'replication.partitions is 1.5; allowed: a whole number from 1 to 65536',
+      'replication.partitions is 1.5; allowed: an integer from 1 to 65536',
     ],
     [
       'a string for a number',
       'replication: { partitions: many }',
       '5:28',
-      'replication.partitions is "many"; allowed: a whole number from 1 to 65536',
+      'replication.partitions is "many"; allowed: an integer from 1 to 65536',
     ],
     [
       'an unknown word',
@@ -296,7 +296,7 @@ describe('a mistake', () => {
       'a bucket for backups with a path',
       'backup: { storage: { type: s3, bucket: b, path: /x } }',
       '5:49',
-      'backup.storage.path is "/x", but the type is s3; leave it out',
+      'backup.storage.path is "/x", but the type is s3; remove this option',
     ],
     [
       'a secret in the address of a server',
@@ -314,39 +314,39 @@ describe('a mistake', () => {
       'two ways to say the same',
       'regions: { r: { maxEntries: 5, policy: { maxItems: 6 } } }',
       '5:52',
-      'regions.r.policy.maxItems is 6, but maxEntries says the same',
+      'regions.r.policy.maxItems is 6, but maxEntries is also set',
     ],
     [
       'a bad name of a region',
       'regions: { "a b": {} }',
       '5:12',
-      'regions.a b is no name for a region; allowed: 1 to 64',
+      'regions.a b is not a valid region name; allowed: 1 to 64',
     ],
     [
       'a region named after the root of objects',
       'regions: { __proto__: {} }',
       '5:12',
-      '__proto__ is no name',
+      '__proto__ is not allowed as a name',
     ],
     ['a factor above the nodes', 'replication: { factor: 4 }', '5:24', 'is 4, but there are 3 nodes'],
     [
       'minInSync above the factor',
       'replication: { factor: 2, minInSync: 3 }',
       '5:38',
-      'is 3, but there are 2 copies',
+      'is 3, but replication.factor is 2',
     ],
     [
       'minInSync of a region',
       'regions: { r: { minInSync: 4 } }',
       '5:28',
-      'regions.r.minInSync is 4, but there are 3',
+      'regions.r.minInSync is 4, but replication.factor is 3',
     ],
     ['a backlog below a value', 'replication: { backlog: 8mb }', '5:25', 'limits.value'],
     [
       'a backlog that fills memory',
       'memory: { limit: 128mb }\nreplication: { backlog: 65mb }',
       '6:25',
-      'replication.backlog is 68157440, but that is over half',
+      'replication.backlog is 68157440, but that is more than half',
     ],
     [
       'a schedule that is none',
@@ -370,25 +370,25 @@ describe('a mistake', () => {
       'a cleanup that does not say of what',
       'maintenance: { tasks: [{ type: cleanup }] }',
       '5:24',
-      'maintenance.tasks[0] is a cleanup, which needs olderThan, such as 7d',
+      'maintenance.tasks[0] is a cleanup task, which needs olderThan, such as 7d',
     ],
     [
       'an option of another task',
       'maintenance: { tasks: [{ type: compact, olderThan: 7d }] }',
       '5:52',
-      'a compact has no such option',
+      'a compact task has no such option',
     ],
     [
       'two tasks of one name',
       'maintenance: { tasks: [{ type: compact }, { type: compact }] }',
       '5:51',
-      'maintenance.tasks[1].name is "compact", but another job has this name already',
+      'maintenance.tasks[1].name is "compact", but another job already has this name',
     ],
     [
       'a cleanup of a region that is not there',
       'maintenance: { tasks: [{ type: cleanup, olderThan: 7d, regions: [a] }] }',
       '5:65',
-      'is "a", but there is no such region in this file',
+      'is "a", but no such region is defined',
     ],
     [
       'a level that is none',
@@ -427,8 +427,10 @@ describe('a mistake', () => {
   it('such as a repeated id or address names the other node', () => {
     const text = NODES.replace('id: c', 'id: a').replace(':7403', ':7402')
     expect(mistakes(text)).toEqual([
-      expect.stringMatching(/^c\.yaml:4:11: nodes\[2\]\.id is "a", but nodes\[0\] has this id already/),
-      expect.stringMatching(/^c\.yaml:4:23: nodes\[2\]\.address is "127\.0\.0\.1:7402", but nodes\[1\] has/),
+      expect.stringMatching(/^c\.yaml:4:11: nodes\[2\]\.id is "a", but nodes\[0\] already has this id/),
+      expect.stringMatching(
+        /^c\.yaml:4:23: nodes\[2\]\.address is "127\.0\.0\.1:7402", but nodes\[1\] already has/,
+      ),
     ])
   })
 
@@ -439,7 +441,7 @@ describe('a mistake', () => {
     [
       'no nodes',
       'nodes: []',
-      'c.yaml:1:8: nodes is an empty list; allowed: a list with one entry (- …) or more, at most 100',
+      'c.yaml:1:8: nodes is an empty list; allowed: a list with at least one entry (- …), at most 100',
     ],
     ['a key twice', 'name: a\nname: b\n', 'c.yaml:2:1: Map keys must be unique'],
     ['broken indentation', 'name: a\n  nodes: b\n', 'c.yaml:1:7: '],
@@ -488,7 +490,7 @@ describe('a file on disk', () => {
 
   it('is named in full when it can not be read', async () => {
     await expect(loadClusterConfig('no-such-folder/c.yaml')).rejects.toThrow(
-      new RegExp(`^the configuration ${resolve('no-such-folder/c.yaml')} can't be read`),
+      new RegExp(`^the configuration ${resolve('no-such-folder/c.yaml')} cannot be read`),
     )
   })
 })

@@ -30,15 +30,15 @@ describe('the section tls', () => {
     expect(parse(`${FAR}tls: { clients: required }`).warnings).toEqual([])
     const refused: [string, RegExp][] = [
       ['', /neither encrypted nor authenticated\. Run `ringcache cert init`/],
-      ['tls: {}', /clients need no credentials\. Write `clients: certificate-or-token`/],
-      ['tls: { mode: optional }', /neither encrypted nor authenticated\. Write `mode: required`/],
+      ['tls: {}', /clients need no credentials\. Set `clients: certificate-or-token`/],
+      ['tls: { mode: optional }', /neither encrypted nor authenticated\. Set `mode: required`/],
     ]
     for (const [section, message] of refused) {
       expect(() => parse(FAR + section)).toThrow(message)
       // What started before starts still.
       const { warnings } = parse(`${FAR}insecure: true\n${section}`)
       expect(warnings).toEqual([
-        expect.stringMatching(/^c\.yaml:2:11: insecure is true, and nodes listen beyond/),
+        expect.stringMatching(/^c\.yaml:2:11: insecure is true, and nodes listen on non-loopback/),
       ])
       expect(warnings[0]).toMatch(message)
     }
