@@ -41,5 +41,5 @@ it('takes the first word of a node for an answer, for a change may be under way'
 it('says what each node said when none answers', async () => {
   const api = adminClient([new Channel('a', 'UNAVAILABLE'), new Channel('b', 'UNAVAILABLE')], 1000)
   await expect(api.status({})).rejects.toThrow('a says no\nb says no')
-  await expect(adminClient([], 1000).status({})).rejects.toThrow('give --address')
+  await expect(adminClient([], 1000).status({})).rejects.toThrow('pass --address')
 })

@@ -256,7 +256,7 @@ describe('an import', () => {
     const cache = await cluster.connect()
     const text = '{"key":"a","value":1}\n\n{"key":"b","valu":1}\n{"key":"c","value":1}\n'
     const error = await failure(importerOf(await rawClient()).run(bytesOf(text)))
-    expect(error.message).toMatch(/^dump\.jsonl:3: an entry has no member "valu"; .* --skip-bad-lines/)
+    expect(error.message).toMatch(/^dump\.jsonl:3: "valu" is not a property of an entry; .* --skip-bad-lines/)
     expect(await cluster.run(cache.mget(['a', 'b', 'c']))).toEqual([1, undefined, undefined])
     const counts = await imported(importerOf(await rawClient(), { skipBadLines: true }), text)
     expect(counts).toMatchObject({ stored: 1, kept: 1, badLines: 1 })

@@ -59,9 +59,9 @@ describe('lines', () => {
     const shown = lines.map(({ number, text, problem }) => [number, text ?? problem.replace(/[;:,] .*/, '')])
     expect(shown).toEqual([
       [1, 'abc'],
-      [2, 'it is not UTF-8'],
-      [3, 'it has zero bytes'],
-      [4, 'it is longer than 33554432 bytes'],
+      [2, 'the line is not UTF-8'],
+      [3, 'the line contains NUL bytes'],
+      [4, 'the line exceeds the limit of 33554432 bytes'],
       [5, 'b'],
     ])
   })
@@ -102,9 +102,9 @@ describe('the encoding', () => {
   }
 
   const refused: readonly (readonly [string, Uint8Array])[] = [
-    ['dump.jsonl is compressed (gzip): give the output of `gunzip -c FILE`', gzipSync('{"key":"a"}')],
-    ['dump.jsonl is no UTF-8; if it is UTF-32', Buffer.from([0xff, 0xfe, 0, 0, 0x7b, 0, 0, 0])],
-    ['dump.jsonl begins in UTF-16 but goes on in another', Buffer.concat([little, Buffer.from('{}\n')])],
+    ['dump.jsonl is compressed (gzip): pipe the output of `gunzip -c FILE`', gzipSync('{"key":"a"}')],
+    ['dump.jsonl is not UTF-8; if it is UTF-32', Buffer.from([0xff, 0xfe, 0, 0, 0x7b, 0, 0, 0])],
+    ['dump.jsonl begins in UTF-16 but continues in another', Buffer.concat([little, Buffer.from('{}\n')])],
   ]
   for (const [message, bytes] of refused) {
     it(`an error names the cause: ${message}`, async () => {

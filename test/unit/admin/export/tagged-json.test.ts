@@ -98,15 +98,15 @@ describe('values in JSON', () => {
 
   const wrong: readonly (readonly [unknown, string])[] = [
     [{ $dat: 1 }, '{"$$dat": …}'],
-    [{ $number: 1 }, '$number is "NaN"'],
-    [{ $bigint: '1x' }, '$bigint is a string of digits'],
+    [{ $number: 1 }, '$number must be "NaN"'],
+    [{ $bigint: '1x' }, '$bigint must be a string of digits'],
     [{ $date: 'yesterday' }, 'write a time in ISO 8601'],
     [{ $date: 5 }, 'write a time in ISO 8601'],
-    [{ $map: [[1]] }, '$map is an array of [key, value]'],
-    [{ $set: {} }, '$set is an array'],
-    [{ $bytes: 'a' }, '$bytes is no base64'],
-    [{ $Float64Array: 'AAA=' }, 'no whole number of elements'],
-    [{ $constructor: '' }, 'is no tag'],
+    [{ $map: [[1]] }, '$map must be an array of [key, value]'],
+    [{ $set: {} }, '$set must be an array'],
+    [{ $bytes: 'a' }, '$bytes is not valid base64'],
+    [{ $Float64Array: 'AAA=' }, 'not a multiple of the element size'],
+    [{ $constructor: '' }, 'is not a known type tag'],
   ]
   for (const [json, message] of wrong) {
     it(`refuses ${JSON.stringify(json)}`, () => {

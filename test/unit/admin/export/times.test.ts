@@ -55,11 +55,11 @@ describe('an expiry', () => {
   })
 
   const refused: readonly (readonly [unknown, string])[] = [
-    [1_700_000_000, 'seconds since 1970 as milliseconds; write 2023-11-14T22:13:20.000Z, or 1700000000000'],
-    ['1970-01-20T16:13:20Z', 'seconds since 1970 as milliseconds; write 2023-11-14T22:13:20.000Z'],
+    [1_700_000_000, 'in seconds instead of milliseconds; write 2023-11-14T22:13:20.000Z, or 1700000000000'],
+    ['1970-01-20T16:13:20Z', 'in seconds instead of milliseconds; write 2023-11-14T22:13:20.000Z'],
     [1_700_000_000_000_000, 'microseconds since 1970'],
     [1_700_000_000_000_000_000, 'nanoseconds since 1970'],
-    [-1, 'leave it out of an entry that does not expire'],
+    [-1, 'omit it for an entry that does not expire'],
   ]
   for (const [value, message] of refused) {
     it(`${value} is refused with the likely unit`, () => {
@@ -81,8 +81,8 @@ describe('a time to live', () => {
       warning: expect.stringContaining('which is 3.6 s: a number is milliseconds. For seconds write "3600s"'),
     })
     expect(() => parseTtl(60, NOW_MS)).toThrow('For seconds write "60s", for milliseconds "60ms"')
-    expect(() => parseTtl(0, NOW_MS)).toThrow('leave it out')
-    expect(() => parseTtl(NOW_MS + 60_000, NOW_MS)).toThrow('call it "expiresAt"')
+    expect(() => parseTtl(0, NOW_MS)).toThrow('omit it')
+    expect(() => parseTtl(NOW_MS + 60_000, NOW_MS)).toThrow('use "expiresAt"')
     expect(() => parseTtl('60', NOW_MS)).toThrow('"ttl" is "60"')
   })
 })
