@@ -1,11 +1,10 @@
 /** All commands of `ringcache`, and the exit codes of failed ones (exit-codes.ts). */
 
 import { readFileSync } from 'node:fs'
-import { Command } from 'commander'
 import { CacheError } from '../kernel/errors.ts'
+import { Command } from './command.ts'
 import { exitCodeOf } from './exit-codes.ts'
 import { report } from './terminal/output.ts'
-import { shownLines } from './terminal/shown-text.ts'
 
 const { version } = JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8')) as {
   version: string
@@ -33,19 +32,27 @@ const COMMANDS: Readonly<Record<string, () => Promise<Command>>> = {
   metrics: async () => (await import('./commands/metrics.ts')).metricsCommand(),
 }
 
+/** Builds the command tree. If `name` is a command, only that one is loaded; help and misspelt names need all. */
+export async function createProgram(name = ''): Promise<Command> {
+  const program = new Command('ringcache')
+    .description('Run and administer ringcache, a distributed, replicated in-memory cache.')
+    .version(version, '-V, --version', 'show the version')
+    .example(
+      'start --config cluster.yaml --node node1',
+      'status',
+      'key get user:1',
+      'region create sessions --ttl 30m',
+    )
+  const only = Object.hasOwn(COMMANDS, name) ? COMMANDS[name] : undefined
+  const loaders = only === undefined ? Object.values(COMMANDS) : [only]
+  for (const command of await Promise.all(loaders.map((load) => load()))) program.addCommand(command)
+  return program
+}
+
 /** Runs the command named by the arguments of the process. */
 export async function run(): Promise<void> {
-  const program = new Command('ringcache')
-    .description('A distributed, replicated in-memory cache.')
-    .version(version)
   const [name = ''] = process.argv.slice(2)
-  // Help, and the suggestion for a misspelt name, need all commands.
-  const wanted = Object.hasOwn(COMMANDS, name) ? [COMMANDS[name]] : Object.values(COMMANDS)
-  for (const command of await Promise.all(wanted.map((load) => load?.()))) {
-    if (command !== undefined) program.addCommand(command)
-  }
-
-  escapeErrors(program)
+  const program = await createProgram(name)
   try {
     refuseSecrets(name, process.argv.slice(3))
     await program.parseAsync()
@@ -65,12 +72,6 @@ function refuseSecrets(command: string, options: readonly string[]): void {
   if (found === undefined || command === 'lock') return
   throw new CacheError(
     'INVALID_ARGUMENT',
-    'a token never stands on a command line, where others can read it: set RINGCACHE_TOKEN, or RINGCACHE_TOKEN_FILE to a file with it',
+    'do not pass a token on the command line, where other users can read it: set RINGCACHE_TOKEN, or set RINGCACHE_TOKEN_FILE to the path of a file that contains it',
   )
-}
-
-/** Errors of usage quote the arguments. */
-function escapeErrors(command: Command): void {
-  command.configureOutput({ writeErr: (text) => process.stderr.write(shownLines(text)) })
-  for (const one of command.commands) escapeErrors(one)
 }

@@ -92,5 +92,5 @@ it('the audit log of a node survives its crash, and names who did what', async (
   writeFileSync(file, readFileSync(file, 'utf8').replace('"sessions"', '"sessionz"'))
   const changed = await audit('verify', '--config', join(config.folder, 'cluster.yaml'))
   expect(changed.code).toBe(4)
-  expect(changed.text).toMatch(/NOT WHOLE.*\n.*entry 2 was changed/)
+  expect(changed.text).toMatch(/NOT INTACT.*\n.*entry 2 was changed/)
 })

@@ -113,7 +113,7 @@ it.runIf(isFull)('commands say what is wrong, by words and by exit code', async 
   expect(await json('region', 'alter', 'sessions', '--read', 'nearest')).toMatchObject({ read: 'nearest' })
   expect((await ringcache('region', 'drop', 'sessions')).code).toBe(1)
   expect((await ringcache('region', 'drop', 'sessions', '--accept-loss')).stdout).toBe(
-    'sessions is dropped\n',
+    'sessions was dropped\n',
   )
   await cluster.nodes[2]?.close(500)
   await expect.poll(async () => (await ringcache('cluster', 'safe')).code, { interval: 500 }).toBe(4)

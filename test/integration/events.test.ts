@@ -79,14 +79,14 @@ it.runIf(isFull)('chooses among events and nodes, and names a node that is away'
   expect((await ringcache('events', 'tail', '-n', '1')).stdout.split('\n')).toHaveLength(2)
   const wrong = await ringcache('events', 'tail', '--kind', 'snap')
   expect(wrong).toMatchObject({ code: 1, stdout: '' })
-  expect(wrong.stderr).toMatch(/there is no event kind snap; there are node\.started, /)
+  expect(wrong.stderr).toMatch(/there is no event kind snap; use one of node\.started, /)
 
   const second = await ringcache('metrics', 'show', '--node', 'node2')
   expect(second.stdout).toContain('ringcache_node_serving{node="node2"} 1')
   expect(second.stdout).not.toContain('"node1"')
   expect(await ringcache('metrics', 'show', '--node', 'nobody')).toMatchObject({
     code: 1,
-    stderr: 'there is no node nobody; there are node1, node2, node3\n',
+    stderr: 'there is no node nobody; use one of node1, node2, node3\n',
   })
 
   await cluster.nodes[2]?.close(500)

@@ -76,7 +76,7 @@ it('what one cluster exports another imports, with the regions it had', async ()
     expect(JSON.parse(written.stdout)).toMatchObject({ regions: ['default', 'sessions'], entries: 2005 })
     expect(await snapshot('export', '--file', file)).toMatchObject({
       code: 1,
-      stderr: `${file} exists; give another name, or --replace\n`,
+      stderr: `${file} already exists; choose another name or use --replace\n`,
     })
     const some = await snapshot('export', '--region', 'default', '--prefix', 'key:199')
     expect(some.stdout.trim().split('\n')).toHaveLength(11 + 2)
@@ -135,14 +135,14 @@ it.runIf(isFull)(
     const unread = await piped.ended
     expect(unread.code).toBe(3)
     expect(unread.stderr).toMatch(
-      /stopped: the reader of the output has closed it\nended after \d+ entries\n$/,
+      /the export stopped because the reader closed the pipe\nthe export failed after \d+ entries\n$/,
     )
 
     const bad = join(folder, 'bad.jsonl')
     writeFileSync(bad, '{"key":"a","value":1}\n{"key":"b","value":{"$dat":1}}\n{"key":"c","value":1}\n')
     const refused = await snapshot('import', '--file', bad)
     expect(refused.code).toBe(3)
-    expect(refused.stderr).toContain(`${bad}:2: "$dat" is no tag`)
+    expect(refused.stderr).toContain(`${bad}:2: "$dat" is not a known type tag`)
     const skipped = await snapshot('import', '--file', bad, '--skip-bad-lines', '-o', 'json')
     expect(skipped.code).toBe(0)
     expect(JSON.parse(skipped.stdout)).toMatchObject({ stored: 1, kept: 1, badLines: 1 })
@@ -153,14 +153,14 @@ it.runIf(isFull)(
     waiting.child.kill('SIGINT')
     const interrupted = await waiting.ended
     expect(interrupted).toMatchObject({ code: 3, stderr: 'stopped\n' })
-    expect(interrupted.stdout).toMatch(/^1 entries stored, in /)
+    expect(interrupted.stdout).toMatch(/^1 entry stored, in /)
 
     const whole = join(folder, 'whole.jsonl')
     expect((await snapshot('export', '--file', whole)).code).toBe(0)
     writeFileSync(whole, readFileSync(whole, 'utf8').split('\n').slice(0, 10).join('\n'))
     const cut = await snapshot('import', '--file', whole)
     expect(cut.code).toBe(3)
-    expect(cut.stderr).toContain('the file is incomplete, and entries are missing')
+    expect(cut.stderr).toContain('the file is truncated and entries are missing')
     expect((await snapshot('import', '--file', join(folder, 'none'))).code).toBe(1)
   },
 )

@@ -66,7 +66,7 @@ async function json<T>(...args: string[]): Promise<T> {
 it('values are set and read as JSON, and are those of other clients', async () => {
   expect(await ringcache(['key', 'set', 'user:1', '{"name":"Ada","tags":[1,null]}'])).toEqual({
     code: 0,
-    stdout: 'user:1 is stored\n',
+    stdout: 'user:1 was stored\n',
     stderr: '',
   })
   expect(await cache.get('user:1')).toEqual({ name: 'Ada', tags: [1, null] })
@@ -99,7 +99,7 @@ it.runIf(isFull)('a value can be text, come from stdin, or depend on what is the
   expect(await cache.get('piped')).toEqual([1, 2])
   expect(await ringcache(['key', 'set', 'text', '1', '--when', 'absent'])).toMatchObject({
     code: 3,
-    stdout: 'not stored: text exists already\n',
+    stdout: 'not stored: text already exists\n',
   })
   expect(await cache.get('text')).toBe('12')
   expect(await ringcache(['key', 'set', 'other', '-'], Buffer.from([0xff]))).toMatchObject({
@@ -119,7 +119,7 @@ it.runIf(isFull)('a counter that is set stays a counter', async () => {
 it.runIf(isFull)('what would be stored as something else is refused', async () => {
   const words = await ringcache(['key', 'set', 'a', 'hello'])
   expect(words.code).toBe(1)
-  expect(words.stderr).toContain('a string needs --text')
+  expect(words.stderr).toContain('to pass a string, use --text')
   const large = await ringcache(['key', 'set', 'a', '{"id":1234567890123456789}'])
   expect(large.code).toBe(1)
   expect(large.stderr).toContain('1234567890123456789')
@@ -157,7 +157,7 @@ it.runIf(isFull)('keys are listed as text, and their control characters as escap
   expect(await ringcache(['key', 'list', '-r', 'nope', '-o', 'json'])).toMatchObject({ code: 1, stdout: '' })
   const one = await ringcache(['key', 'list', '-n', '1'])
   expect(one.stdout.trim().split('\n')).toHaveLength(1)
-  expect(one.stderr).toBe('there are more keys: see --limit and --all\n')
+  expect(one.stderr).toBe('there are more keys: use --limit or --all to list them\n')
 })
 
 it.runIf(isFull)('keys that match a pattern are deleted only with --yes', async () => {
@@ -166,7 +166,7 @@ it.runIf(isFull)('keys that match a pattern are deleted only with --yes', async 
     code: 1,
     stdout: '',
     stderr:
-      'this would delete 2 entries of the region default. There is no terminal on which to ask: add --yes to do it\n',
+      'this would delete 2 entries from the region default. There is no terminal to ask for confirmation: add --yes to proceed\n',
   })
   expect((await ringcache(['key', 'delete', '--match', 'a:*', '--dry-run'])).stdout).toBe(
     '2 entries would be deleted\n',
@@ -213,7 +213,7 @@ it('regions are listed with what is in them, and cleared only with --yes', async
   expect(stdout).toMatch(/^sessions +50 +5000 +[\d.]+kb +64mb +30m /m)
   const refused = await ringcache(['region', 'clear', 'sessions'])
   expect(refused).toMatchObject({ code: 1, stdout: '' })
-  expect(refused.stderr).toContain('delete all 50 entries of the region sessions')
+  expect(refused.stderr).toContain('delete 50 entries from the region sessions')
   expect((await sessions.stats()).entries).toBe(50)
   expect((await ringcache(['region', 'clear', 'sessions', '--yes'])).stdout).toBe('50 entries deleted\n')
   expect((await sessions.stats()).entries).toBe(0)

@@ -71,7 +71,7 @@ describe('launcher', () => {
     'runs a cluster with TLS after one more command, also with another number of nodes',
     async () => {
       const cert = await run('dist/cli/main.js', 'cert', 'init', '-c', config)
-      expect(cert).toMatchObject({ code: 0, output: expect.stringContaining('has a new section `tls`') })
+      expect(cert).toMatchObject({ code: 0, output: expect.stringContaining('Added a `tls` section') })
       const start = new Start(config)
       await start.until(/^ready {2}3 nodes of test serve/m)
       expect(start.output).toContain("certs/ca.crt', cert: '")
@@ -103,7 +103,7 @@ describe('launcher', () => {
     expect(mistake.output).not.toContain('    at ')
     expect(await run('scripts/cluster.mjs', '--config', '/no/such.yaml', 'up')).toMatchObject({
       code: 1,
-      output: expect.stringContaining("can't be read"),
+      output: expect.stringContaining('cannot be read'),
     })
     expect((await cluster('up', '--nodes', 'many')).code).toBe(1)
     writeFileSync(config, `nodes:\n  - { id: node1, address: '127.0.0.1:${FIRST_PORT + 1}' }\n`)

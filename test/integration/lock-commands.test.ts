@@ -69,7 +69,7 @@ async function listed(...args: readonly string[]): Promise<Listed> {
 }
 
 it('list shows who has which lock, and how many wait', async () => {
-  expect(await ringcache('list')).toEqual({ code: 0, stdout: 'nobody has a lock\n', stderr: '' })
+  expect(await ringcache('list')).toEqual({ code: 0, stdout: 'no locks are held\n', stderr: '' })
   const lock = await take('report')
   await take('import', cache.region('jobs'))
   const next = cache.lock('report', { waitTimeout: '5m' })
@@ -92,10 +92,10 @@ it('break gives a lock to the next client, and only from the holder that was mea
   const next = cache.lock('report', { waitTimeout: '5m' })
   const wrong = await ringcache('break', 'report', '--token', '1')
   expect(wrong).toMatchObject({ code: 3, stdout: '' })
-  expect(wrong.stderr).toContain('nobody with the token 1 has the lock report of the region default')
+  expect(wrong.stderr).toContain('the lock report in the region default is not held with the token 1')
   expect(await ringcache('break', 'report', '--token', String(lock.fencingToken))).toEqual({
     code: 0,
-    stdout: 'report is free again\n',
+    stdout: 'report was released\n',
     stderr: '',
   })
   const second = await next
@@ -105,7 +105,7 @@ it('break gives a lock to the next client, and only from the holder that was mea
   await second.release()
   const nobody = await ringcache('break', 'report')
   expect(nobody).toMatchObject({ code: 3, stdout: '' })
-  expect(nobody.stderr).toContain('nobody has the lock report of the region default')
+  expect(nobody.stderr).toContain('the lock report in the region default is not held\n')
   expect((await ringcache('break', 'report', '--token', 'x')).stderr).toContain('ringcache lock list')
 })
 
@@ -121,7 +121,7 @@ it.runIf(isFull)('odd keys are shown on one line each, and can be broken', async
     const { code, stdout: said } = await ringcache('break', key)
     expect(code).toBe(0)
     // biome-ignore lint/suspicious/noControlCharactersInRegex: these must not reach a terminal
-    expect(said).toMatch(/^[^\u0000-\u001f]* is free again\n$/)
+    expect(said).toMatch(/^[^\u0000-\u001f]* was released\n$/)
   }
   expect((await listed()).locks).toHaveLength(keys.length - 2)
   const tooLong = await ringcache('break', `${LONGEST}x`)

@@ -37,11 +37,11 @@ export function timeToLive(text: string): number {
   return NONE.includes(text) ? 0 : duration(text)
 }
 
-/** The time to live of an entry in milliseconds; 0: it does not expire, which has to be said in words. */
+/** The time to live of an entry in milliseconds; 0: it does not expire, which must be written as `never` or `none`. */
 export function entryTimeToLive(text: string): number {
   const ms = timeToLive(text)
   if (ms === 0 && /\d/.test(text))
-    throw new InvalidArgumentError('Write never if the entry is not to expire, or at least 1ms.')
+    throw new InvalidArgumentError('Write never for an entry that does not expire, or at least 1ms.')
   return ms
 }
 

@@ -6,6 +6,6 @@ import { InvalidArgumentError } from 'commander'
 export function wholeNumber(text: string): number {
   const number = Number(text)
   if (!/^\d+$/.test(text) || number < 1 || !Number.isSafeInteger(number))
-    throw new InvalidArgumentError('use a whole number of at least 1')
+    throw new InvalidArgumentError('The value must be an integer of at least 1.')
   return number
 }

@@ -1,10 +1,11 @@
 /** `ringcache access`: shows and changes what callers may do, and says whether a role may do something. */
 
-import { Command } from 'commander'
+import { PERMISSIONS } from '../../security/access.ts'
 import type { AdminApi } from '../../wire/admin.ts'
 import type { AccessRuleMessage } from '../../wire/admin-access.ts'
 import { listed } from '../arguments/listed.ts'
-import { type SharedOptions, withCluster, withSharedOptions } from '../connection/connection.ts'
+import { Command } from '../command.ts'
+import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
 import { EXIT } from '../exit-codes.ts'
 import { print } from '../terminal/output.ts'
 import { shownText } from '../terminal/shown-text.ts'
@@ -26,11 +27,9 @@ interface TestOptions extends SharedOptions {
   readonly channel?: boolean
 }
 
-const ALL = ['read', 'write', 'delete', 'admin', 'monitor']
-
 export function accessCommand(): Command {
   return new Command('access')
-    .description('Show and change what callers may do.')
+    .description('Manage the access rules.')
     .addCommand(listCommand())
     .addCommand(allowCommand())
     .addCommand(denyCommand())
@@ -38,63 +37,64 @@ export function accessCommand(): Command {
 }
 
 function listCommand(): Command {
-  return withSharedOptions(new Command('list'))
-    .description('List the rules. What none allows is refused; without rules every caller may do everything.')
-    .action((options: SharedOptions) =>
-      withCluster(options, async (api) => {
-        const { rules } = await api.listAccess({})
-        print(options, rules, () => ruleTable(rules))
-        await warnOfRegions(
-          api,
-          rules.flatMap(({ regions }) => regions),
-        )
-      }),
+  return new ClusterCommand('list')
+    .description(
+      'List the access rules. Anything that no rule allows is denied. If there are no rules, every caller has full access.',
     )
+    .adminAction(async (api, options) => {
+      const { rules } = await api.listAccess({})
+      print(options, rules, () => ruleTable(rules))
+      await warnOfRegions(
+        api,
+        rules.flatMap(({ regions }) => regions),
+      )
+    })
 }
 
 function allowCommand(): Command {
-  return withRuleOptions(new Command('allow'))
-    .description('Give permissions to roles. Holds at once, for open connections, too.')
-    .requiredOption('--may <permission,...>', `what is allowed: ${ALL.join(', ')}`, listed)
-    .action((pattern: string | undefined, options: RuleOptions) =>
-      withCluster(options, async (api) => {
-        const { rules } = await api.changeAccess({
-          action: 'ALLOW',
-          rule: ruleOf(pattern, options),
-          open: false,
-        })
-        print(options, rules, () => ruleTable(rules))
-        await warnOfRegions(api, options.region ?? [])
-      }),
-    )
+  return ruleCommand('allow')
+    .description('Grant permissions to roles. The change applies immediately, also to open connections.')
+    .example("'cart:*' --role web --may read,write", '--role ops --may monitor')
+    .requiredOption('--may <permission,...>', `permissions to grant: ${PERMISSIONS.join(', ')}`, listed)
+    .adminAction(async (api, options: RuleOptions, pattern: string | undefined) => {
+      const { rules } = await api.changeAccess({
+        action: 'ALLOW',
+        rule: ruleOf(pattern, options),
+        open: false,
+      })
+      print(options, rules, () => ruleTable(rules))
+      await warnOfRegions(api, options.region ?? [])
+    })
 }
 
 function denyCommand(): Command {
-  return withRuleOptions(new Command('deny'))
+  return ruleCommand('deny')
     .description(
-      'Take permissions that a rule gives to roles. Other rules may still give them: see `access test`.',
+      'Remove permissions from a rule. Other rules may still grant them: check with `ringcache access test`.',
     )
-    .option('--may <permission,...>', 'what is taken (default: all)', listed)
-    .option('--open', 'even if no rule is left, so that every caller may do everything')
-    .action((pattern: string | undefined, options: DenyOptions) =>
-      withCluster(options, async (api) => {
-        const rule = ruleOf(pattern, options)
-        const { rules } = await api.changeAccess({ action: 'DENY', rule, open: options.open === true })
-        print(options, rules, () => ruleTable(rules))
-      }),
-    )
+    .example("'cart:*' --role web --may write")
+    .option('--may <permission,...>', 'permissions to remove (default: all)', listed)
+    .option('--open', 'allow removing the last rule, which gives every caller full access')
+    .adminAction(async (api, options: DenyOptions, pattern: string | undefined) => {
+      const rule = ruleOf(pattern, options)
+      const { rules } = await api.changeAccess({ action: 'DENY', rule, open: options.open === true })
+      print(options, rules, () => ruleTable(rules))
+    })
 }
 
 function testCommand(): Command {
-  return withSharedOptions(new Command('test'))
-    .description('Say whether a role may do something, and by which rule. Exit code 3: it may not.')
-    .argument('<role>')
-    .argument('<permission>', ALL.join(', '))
-    .argument('[key]', 'a key; none for admin and monitor')
+  return new ClusterCommand('test')
+    .description(
+      'Check whether a role has a permission. The command shows the rule that grants it, and exits with code 3 if access is denied.',
+    )
+    .example('web write cart:1')
+    .argument('<role>', 'role to check')
+    .argument('<permission>', `one of ${PERMISSIONS.join(', ')}`)
+    .argument('[key]', 'key to check; omit it for admin and monitor')
     .option('--region <name>', 'region of the key', 'default')
-    .option('--channel', 'the key is a channel')
-    .action((role: string, permission: string, name: string | undefined, options: TestOptions) =>
-      withCluster(options, async (api) => {
+    .option('--channel', 'treat the key as a channel name')
+    .adminAction(
+      async (api, options: TestOptions, role: string, permission: string, name: string | undefined) => {
         const { region, channel: isChannel = false } = options
         const answer = await api.testAccess({ role, permission, region, name: name ?? '', isChannel })
         print(options, answer, () => {
@@ -103,36 +103,45 @@ function testCommand(): Command {
           return rule === undefined ? verdict : `${verdict}\n${ruleTable([rule])}`
         })
         if (!answer.allowed) process.exitCode = EXIT.failed
-      }),
+      },
     )
 }
 
-function withRuleOptions(command: Command): Command {
-  return withSharedOptions(command)
-    .argument('[pattern]', 'a key, or the beginning of keys and *, such as "user:*"; * for all')
-    .requiredOption('--role <name,...>', 'roles that the rule is for', listed)
-    .option('--region <name,...>', 'only in these regions', listed)
-    .option('--channel <pattern,...>', 'channels of messages: read subscribes, write publishes', listed)
+function ruleCommand(name: string): ClusterCommand {
+  return new ClusterCommand(name)
+    .argument('[pattern]', "a key, a prefix such as 'user:*', or '*' for all keys")
+    .requiredOption('--role <name,...>', 'roles that the rule applies to', listed)
+    .option('--region <name,...>', 'limit the rule to these regions', listed)
+    .option(
+      '--channel <pattern,...>',
+      'message channels; read allows subscribing and write allows publishing',
+      listed,
+    )
 }
 
 async function warnOfRegions(api: Pick<AdminApi, 'listRegions'>, names: readonly string[]): Promise<void> {
   if (names.length === 0) return
-  // The command has done its work, and a new rule may have taken the right to ask.
+  // The command has already succeeded, and the new rule may deny this call.
   const known = await api.listRegions({}).catch(() => undefined)
   for (const name of new Set(names))
     if (known?.regions.every((region) => region.name !== name) === true)
       console.error(
-        `warning: a rule names the region ${shownText(name)}, which does not exist: \`ringcache region list\` shows those that do`,
+        `warning: a rule names the region ${shownText(name)}, which does not exist: \`ringcache region list\` shows the existing regions`,
       )
 }
 
 function ruleOf(pattern: string | undefined, options: RuleOptions): AccessRuleMessage {
-  const { role: roles, region: regions = [], channel: channels = [], may: permissions = ALL } = options
+  const {
+    role: roles,
+    region: regions = [],
+    channel: channels = [],
+    may: permissions = PERMISSIONS,
+  } = options
   return { pattern: pattern ?? '', regions, channels, permissions, roles }
 }
 
 function ruleTable(rules: readonly AccessRuleMessage[]): string {
-  if (rules.length === 0) return 'there are no rules: every caller may do everything'
+  if (rules.length === 0) return 'there are no rules: every caller has full access'
   const shown = (names: readonly string[], none: string): string =>
     names.length === 0 ? none : names.map(shownText).join(', ')
   return table(

@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { Command, InvalidArgumentError, Option } from 'commander'
+import { InvalidArgumentError } from 'commander'
 import { auditFiles, type FileLine, linesOf } from '../../adapters/audit/audit-lines.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import { auditFolderOf } from '../../config/audit.ts'
@@ -13,17 +13,18 @@ import { isOfKind } from '../../observability/event-log.ts'
 import { AUDIT_ACTIONS } from '../../security/audit-actions.ts'
 import { type AuditRecord, parseLine } from '../../security/audit-chain.ts'
 import { AuditCheck, type AuditFinding, type AuditVerdict } from '../../security/audit-check.ts'
+import { checkKinds } from '../arguments/kinds.ts'
 import { listed } from '../arguments/listed.ts'
 import { duration } from '../arguments/quantities.ts'
 import { wholeNumber } from '../arguments/whole-number.ts'
+import { Command } from '../command.ts'
 import { EXIT } from '../exit-codes.ts'
-import { print, report } from '../terminal/output.ts'
+import { type OutputOptions, outputOption, print, report } from '../terminal/output.ts'
 import { shownText } from '../terminal/shown-text.ts'
 import { table } from '../terminal/table.ts'
 
-interface AuditOptions {
+interface AuditOptions extends OutputOptions {
   readonly config: string
-  readonly output: 'text' | 'json'
 }
 
 interface VerifyOptions extends AuditOptions {
@@ -40,31 +41,30 @@ const HASH = /^[0-9a-f]{64}$/i
 
 export function auditCommand(): Command {
   return new Command('audit')
-    .description('Check and show the record of security events and administrative actions.')
+    .description('Verify and read the audit logs on this machine.')
     .addCommand(verifyCommand())
     .addCommand(showCommand())
 }
 
-function withFolder(command: Command): Command {
-  return command
-    .argument('[folder]', 'folder of an audit log; default: those of all nodes that run on this machine')
-    .option(
-      '-c, --config <file>',
-      'configuration file that names the folders, if none is given',
-      'cluster.yaml',
-    )
-    .addOption(new Option('-o, --output <form>', 'output format').choices(['text', 'json']).default('text'))
+function logCommand(name: string): Command {
+  return new Command(name)
+    .argument('[folder]', 'folder of an audit log (default: the logs of all nodes on this machine)')
+    .option('-c, --config <file>', 'configuration file that names the folders', 'cluster.yaml')
+    .addOption(outputOption())
 }
 
 function verifyCommand(): Command {
-  return withFolder(new Command('verify'))
-    .description('Check that no entry was changed, removed or put in between.')
+  return logCommand('verify')
+    .description(
+      'Check that no audit entry was changed, removed or inserted. The command exits with code 4 if a log is not intact.',
+    )
+    .example('', 'data/node1/audit')
     .option(
       '--last <hash>',
-      'hash of an entry that was kept elsewhere: it must be in the log, and proves all entries up to it',
+      'hash of an entry that you stored elsewhere; it must be in the log, and it authenticates all entries up to that one',
       (text: string) => {
         if (HASH.test(text)) return text.toLowerCase()
-        throw new InvalidArgumentError('A hash has 64 hexadecimal digits.')
+        throw new InvalidArgumentError('The hash must have 64 hexadecimal digits.')
       },
     )
     .action(async (folder: string | undefined, options: VerifyOptions) => {
@@ -82,25 +82,26 @@ function verifyCommand(): Command {
       )
       if (!isProven)
         report(
-          'no entry has the hash that --last names. The log was written anew, or its end was cut off, or the file with this entry was removed because there were too many',
+          'no entry has the hash given with --last. The log was rewritten or truncated, or the file with that entry was removed by log rotation',
         )
       if (!whole) process.exitCode = EXIT.unsafe
     })
 }
 
 function showCommand(): Command {
-  return withFolder(new Command('show'))
-    .description('List the last entries, in order of time.')
+  return logCommand('show')
+    .description('List the latest audit entries in chronological order.')
+    .example('--since 24h --action region,access')
     .option('--since <duration>', 'maximum age of the entries, such as 24h', duration)
     .option(
       '--action <action,...>',
-      'only these actions, such as region.dropped, or region for all of that group',
+      'show only these actions, such as region.dropped, or a group, such as region',
       listed,
     )
-    .option('-n, --lines <count>', 'number of newest entries', wholeNumber, 100)
+    .option('-n, --lines <count>', 'number of entries to show', wholeNumber, 100)
     .action(async (folder: string | undefined, options: ShowOptions) => {
       const { action: actions = [], since, lines } = options
-      checkActions(actions)
+      checkKinds('action', actions, Object.keys(AUDIT_ACTIONS))
       const from = since === undefined ? '' : new Date(systemClock.wallMs() - since).toISOString()
       const found: AuditRecord[] = []
       for (const path of await foldersOf(folder, options)) {
@@ -115,7 +116,7 @@ function showCommand(): Command {
         found.push(...newest)
       }
       found.sort((a, b) => a.time.localeCompare(b.time, 'en'))
-      const entries = found.slice(Math.max(0, found.length - lines))
+      const entries = found.slice(-lines)
       print(options, { entries }, () => (entries.length === 0 ? 'no entries' : entriesTable(entries)))
     })
 }
@@ -152,8 +153,8 @@ async function foldersOf(given: string | undefined, { config: file }: AuditOptio
   throw new CacheError(
     'INVALID_ARGUMENT',
     given === undefined
-      ? `no node of ${file} has an audit log on this machine: name its folder`
-      : `there is no audit log in ${given}: name the folder \`audit\` in the data directory of a node`,
+      ? `no node of ${file} has an audit log on this machine: pass the folder of the log as an argument`
+      : `there is no audit log in ${given}: pass the \`audit\` folder in the data directory of a node`,
   )
 }
 
@@ -164,39 +165,24 @@ async function configuredFolders(file: string): Promise<string[]> {
 
 function unreadable(folder: string, error: unknown): CacheError {
   const reason = error instanceof Error ? error.message : String(error)
-  return new CacheError('INVALID_ARGUMENT', `the audit log in ${folder} can't be read: ${reason}`, {
+  return new CacheError('INVALID_ARGUMENT', `the audit log in ${folder} cannot be read: ${reason}`, {
     cause: error,
   })
 }
 
-/** @throws CacheError INVALID_ARGUMENT when an action does not exist */
-function checkActions(actions: readonly string[]): void {
-  const known = Object.keys(AUDIT_ACTIONS)
-  const wrong = actions.find((action) => !known.some((one) => isOfKind(one, action)))
-  if (wrong === undefined) return
-  throw new CacheError('INVALID_ARGUMENT', `there is no action ${wrong}; there are ${known.join(', ')}`)
-}
-
-function verdictText({
-  whole,
-  entries,
-  first,
-  since,
-  until,
-  end,
-  findings,
-  lost,
-  proven,
-}: AuditVerdict): string {
+function verdictText(verdict: AuditVerdict): string {
+  const { whole, entries, first, since, until, end, findings, lost, proven } = verdict
   const lines = [
-    `${whole ? 'whole' : 'NOT WHOLE'}: entries ${first} to ${end.sequence} (${entries}), from ${since ?? '-'} to ${until ?? '-'}`,
+    `${whole ? 'intact' : 'NOT INTACT'}: entries ${first} to ${end.sequence} (${entries}), from ${since ?? '-'} to ${until ?? '-'}`,
     ...findings.map(findingText),
     ...(lost === 0
       ? []
-      : [`${lost} entries are missing, because the disk was full or hung; entries audit.missing say when`]),
+      : [
+          `${lost} entries are missing because the disk was full or unresponsive; the audit.missing entries show when`,
+        ]),
     ...(proven === undefined
       ? []
-      : [`the hash of --last is that of entry ${proven}: all entries up to it are proven`]),
+      : [`the --last hash matches entry ${proven}: all entries up to it are authentic`]),
     `last hash: ${end.hash}`,
   ]
   return lines.map((line) => `  ${line}`).join('\n')
@@ -207,11 +193,11 @@ function findingText({ place, kind, first, last, since, until }: AuditFinding): 
   const entries = first === last ? `entry ${first}` : `entries ${first} to ${last}`
   switch (kind) {
     case 'changed':
-      return `${place}: ${entries} was changed, or something was put after it, ${between}`
+      return `${place}: ${entries} was changed, or a line was inserted after it, ${between}`
     case 'missing':
       return `${place}: ${entries} ${first === last ? 'is' : 'are'} missing, ${between}`
     case 'no-entry':
-      return `${place}: ${entries} is no entry, after ${since ?? 'the beginning'}`
+      return `${place}: ${entries} is not a valid entry, after ${since ?? 'the beginning'}`
     case 'incomplete':
       return `${place}: the line is incomplete, after ${since ?? 'the beginning'}`
   }

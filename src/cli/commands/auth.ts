@@ -1,70 +1,59 @@
-/** `ringcache auth`: credentials that the cluster does not accept any more. */
+/** `ringcache auth`: revokes and restores credentials. */
 
-import { Command, InvalidArgumentError } from 'commander'
+import { InvalidArgumentError } from 'commander'
 import { systemClock } from '../../adapters/system/clock.ts'
-import type { AdminApi } from '../../wire/admin.ts'
 import type { RevokedReply } from '../../wire/admin-credentials.ts'
 import { duration } from '../arguments/quantities.ts'
-import { type SharedOptions, withCluster, withSharedOptions } from '../connection/connection.ts'
+import { Command } from '../command.ts'
+import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
 import { print } from '../terminal/output.ts'
 import { shownText } from '../terminal/shown-text.ts'
 import { table } from '../terminal/table.ts'
 
 const ID =
-  'the name of a caller, the id of a token (jti), the hash of a static token, or the SHA-256 of a certificate'
+  'a caller name, a token id (jti), the hash of a static token, or the SHA-256 fingerprint of a certificate'
 
 export function authCommand(): Command {
   return new Command('auth')
-    .description('Revoke credentials of clients and operators.')
+    .description('Revoke and restore credentials.')
     .addCommand(revokeCommand())
     .addCommand(restoreCommand())
     .addCommand(listCommand())
 }
 
 function revokeCommand(): Command {
-  return withSharedOptions(new Command('revoke'))
-    .description('Refuse a credential from now on, and end the streams that use it.')
+  return new ClusterCommand('revoke')
+    .description('Revoke a credential and close the streams that use it.')
+    .example('old-app --until 30d')
     .argument('<id>', ID)
     .option(
       '--until <time>',
-      'when the credential ends on its own, such as 2027-01-31, or 8h from now; then the revocation is forgotten',
+      'when the credential expires, as a date (2027-01-31) or a duration (8h); the revocation is removed at that time',
       timeOf,
     )
-    .action(async (id: string, options: SharedOptions & { readonly until?: number }) => {
-      await show(
-        options,
-        (api) => api.revokeCredential({ id, untilMs: options.until ?? 0 }),
-        `${shownText(id)} is revoked`,
-      )
+    .adminAction(async (api, options: SharedOptions & { readonly until?: number }, id: string) => {
+      const reply = await api.revokeCredential({ id, untilMs: options.until ?? 0 })
+      print(options, reply, () => `${shownText(id)} is revoked`)
     })
 }
 
 function restoreCommand(): Command {
-  return withSharedOptions(new Command('restore'))
+  return new ClusterCommand('restore')
     .description('Accept a revoked credential again.')
+    .example('old-app')
     .argument('<id>', ID)
-    .action(async (id: string, options: SharedOptions) => {
-      await show(options, (api) => api.restoreCredential({ id }), `${shownText(id)} is accepted again`)
+    .adminAction(async (api, options, id: string) => {
+      print(options, await api.restoreCredential({ id }), () => `${shownText(id)} is accepted again`)
     })
 }
 
 function listCommand(): Command {
-  return withSharedOptions(new Command('revoked'))
+  return new ClusterCommand('revoked')
     .description('List the revoked credentials.')
-    .action(async (options: SharedOptions) => {
-      await show(options, (api) => api.listRevoked({}))
+    .adminAction(async (api, options) => {
+      const reply = await api.listRevoked({})
+      print(options, reply, () => listText(reply))
     })
-}
-
-async function show(
-  options: SharedOptions,
-  call: (api: AdminApi) => Promise<RevokedReply>,
-  done?: string,
-): Promise<void> {
-  await withCluster(options, async (api) => {
-    const reply = await call(api)
-    print(options, reply, () => done ?? listText(reply))
-  })
 }
 
 function listText({ revoked }: RevokedReply): string {

@@ -1,8 +1,8 @@
 /** `ringcache cluster`: finds problems, checks whether a node may stop, and controls rebalancing. */
 
-import { Command } from 'commander'
 import type { RebalanceAction, RebalanceReply } from '../../wire/admin.ts'
-import { pause, type SharedOptions, withCluster, withSharedOptions } from '../connection/connection.ts'
+import { Command } from '../command.ts'
+import { ClusterCommand, pause, type SharedOptions } from '../connection/connection.ts'
 import { EXIT } from '../exit-codes.ts'
 import { print, progressText, report } from '../terminal/output.ts'
 import { namedValues, table } from '../terminal/table.ts'
@@ -26,94 +26,103 @@ export function clusterCommand(): Command {
     .addCommand(checkCommand())
     .addCommand(safeCommand())
     .addCommand(rebalanceCommand())
-    .addCommand(stepCommand('pause', 'PAUSE', 'Start no new moves until resumed. Repairs continue.'))
-    .addCommand(stepCommand('resume', 'RESUME', 'Continue a paused rebalance.'))
-    .addCommand(stepCommand('cancel', 'CANCEL', 'Move data back to where it was before the last change.'))
+    .addCommand(
+      stepCommand(
+        'pause',
+        'PAUSE',
+        'Pause the rebalance. No new moves start until you resume it, but repairs continue.',
+      ),
+    )
+    .addCommand(stepCommand('resume', 'RESUME', 'Resume a paused rebalance.'))
+    .addCommand(
+      stepCommand(
+        'cancel',
+        'CANCEL',
+        'Cancel the rebalance. Data moves back to where it was before the last change.',
+      ),
+    )
     .addCommand(recoverCommand())
     .addCommand(clusterEventsCommand())
 }
 
 function checkCommand(): Command {
-  return withSharedOptions(new Command('check'))
-    .description('List all problems of the cluster.')
-    .action(async (options: SharedOptions) => {
-      await withCluster(options, async (api) => {
-        const check = await api.clusterCheck({})
-        const { findings } = check
-        print(options, check, () =>
-          findings.length === 0
-            ? 'all is well'
-            : namedValues(findings.map(({ severity, message }) => [severity.padEnd(8), message] as const)),
-        )
-        if (findings.some(({ severity }) => severity !== 'info')) process.exitCode = EXIT.unsafe
-      })
+  return new ClusterCommand('check')
+    .description(
+      'List the problems of the cluster. The command exits with code 4 if it finds a warning or worse.',
+    )
+    .adminAction(async (api, options) => {
+      const check = await api.clusterCheck({})
+      const { findings } = check
+      print(options, check, () =>
+        findings.length === 0
+          ? 'no problems found'
+          : namedValues(findings.map(({ severity, message }) => [severity.padEnd(8), message] as const)),
+      )
+      if (findings.some(({ severity }) => severity !== 'info')) process.exitCode = EXIT.unsafe
     })
 }
 
 function safeCommand(): Command {
-  return withSharedOptions(new Command('safe'))
-    .description('Exit with 0 only if any one node can stop now without data loss or an outage.')
-    .option('-w, --wait', 'wait until that is the case')
-    .action(async (options: SafeOptions) => {
-      await withCluster(options, async (api) => {
-        let answer = await api.clusterSafe({})
-        while (!answer.safe && options.wait === true) {
-          await pause(WAIT_MS)
-          answer = await api.clusterSafe({})
-        }
-        print(options, answer, () => (answer.safe ? 'safe' : `not safe:\n${answer.reasons.join('\n')}`))
-        if (!answer.safe) process.exitCode = EXIT.unsafe
-      })
+  return new ClusterCommand('safe')
+    .description(
+      'Check whether any one node can stop now. The command exits with code 0 only if that would cause neither data loss nor an outage, and otherwise with code 4. All nodes must be up, every partition must have at least two replicas, all in sync, and the voters must keep a majority without one node. Clusters of one or two nodes are never safe.',
+    )
+    .example('--wait')
+    .option('-w, --wait', 'wait until the cluster is safe')
+    .adminAction(async (api, options: SafeOptions) => {
+      let answer = await api.clusterSafe({})
+      while (!answer.safe && options.wait === true) {
+        await pause(WAIT_MS)
+        answer = await api.clusterSafe({})
+      }
+      print(options, answer, () => (answer.safe ? 'safe' : `not safe:\n${answer.reasons.join('\n')}`))
+      if (!answer.safe) process.exitCode = EXIT.unsafe
     })
 }
 
 function rebalanceCommand(): Command {
-  return withSharedOptions(new Command('rebalance'))
-    .description('Rebalance the data, or show the progress.')
-    .option('--dry-run', 'only show what would move')
-    .option('--include-drained', 'also give data to nodes that were drained, or whose join was cancelled')
-    .option('-w, --wait', 'wait until nothing is left to move')
-    .action(async (options: RebalanceOptions) => {
-      await withCluster(options, async (api) => {
-        const includeDrained = options.includeDrained === true
-        const action = options.dryRun === true ? 'DRY_RUN' : 'START'
-        let reply = await api.rebalance({ action, includeDrained })
-        while (options.wait === true && action === 'START' && isRunning(reply)) {
-          if (options.output === 'text') report(progressText(reply.progress))
-          await pause(2 * WAIT_MS)
-          reply = await api.rebalance({ action: 'SHOW', includeDrained: false })
-        }
-        print(options, reply, () => {
-          const first =
-            action === 'DRY_RUN'
-              ? `would copy ${reply.copiesToMove} partitions`
-              : progressText(reply.progress)
-          return `${first}\n\n${loadTable(reply)}`
-        })
+  return new ClusterCommand('rebalance')
+    .description(
+      'Move partitions until each node has its share. If a rebalance is running, the command shows its progress.',
+    )
+    .example('--dry-run', '--wait')
+    .option('--dry-run', 'show what would move without moving it')
+    .option('--include-drained', 'also move data to nodes that were drained or whose join was cancelled')
+    .option('-w, --wait', 'wait until the rebalance has finished')
+    .adminAction(async (api, options: RebalanceOptions) => {
+      const includeDrained = options.includeDrained === true
+      const action = options.dryRun === true ? 'DRY_RUN' : 'START'
+      let reply = await api.rebalance({ action, includeDrained })
+      while (options.wait === true && action === 'START' && isRunning(reply)) {
+        if (options.output === 'text') report(progressText(reply.progress))
+        await pause(2 * WAIT_MS)
+        reply = await api.rebalance({ action: 'SHOW', includeDrained: false })
+      }
+      print(options, reply, () => {
+        const first =
+          action === 'DRY_RUN' ? `would copy ${reply.copiesToMove} partitions` : progressText(reply.progress)
+        return `${first}\n\n${loadTable(reply)}`
       })
     })
 }
 
 function stepCommand(name: string, action: RebalanceAction, description: string): Command {
-  return withSharedOptions(new Command(name))
-    .description(description)
-    .action(async (options: SharedOptions) => {
-      await withCluster(options, async (api) => {
-        const reply = await api.rebalance({ action, includeDrained: false })
-        print(options, reply, () => progressText(reply.progress))
-      })
-    })
+  return new ClusterCommand(name).description(description).adminAction(async (api, options) => {
+    const reply = await api.rebalance({ action, includeDrained: false })
+    print(options, reply, () => progressText(reply.progress))
+  })
 }
 
 function recoverCommand(): Command {
-  return withSharedOptions(new Command('recover'))
-    .description('Restart partitions that lost too many replicas from the remaining data. Loses writes.')
+  return new ClusterCommand('recover')
+    .description(
+      'Recover partitions that lost too many replicas. They restart from the remaining data, so writes may be lost.',
+    )
+    .example('--accept-loss')
     .requiredOption('--accept-loss', 'confirm that writes held only by the lost replicas are lost')
-    .action(async (options: SharedOptions) => {
-      await withCluster(options, async (api) => {
-        const reply = await api.recover({})
-        print(options, reply, () => `${reply.partitions} partitions restart from the remaining data`)
-      })
+    .adminAction(async (api, options) => {
+      const reply = await api.recover({})
+      print(options, reply, () => `${reply.partitions} partitions restart from the remaining data`)
     })
 }
 

@@ -1,19 +1,20 @@
 /** `ringcache events tail` and `ringcache cluster events`: the events of all nodes, in order of time. */
 
-import { Command } from 'commander'
 import { EventFeed } from '../../admin/event-feed.ts'
 import type { EveryNode, SilentNode } from '../../admin/every-node.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import { onOneLine } from '../../kernel/one-line.ts'
 import { EVENT_KINDS } from '../../observability/event-kinds.ts'
-import { isOfKind } from '../../observability/event-log.ts'
 import type { EventMessage } from '../../wire/admin-observability.ts'
+import { checkKinds } from '../arguments/kinds.ts'
 import { listed } from '../arguments/listed.ts'
 import { duration } from '../arguments/quantities.ts'
 import { wholeNumber } from '../arguments/whole-number.ts'
-import { pause, type SharedOptions, withEveryNode, withSharedOptions } from '../connection/connection.ts'
+import { Command } from '../command.ts'
+import { ClusterCommand, pause, type SharedOptions, withEveryNode } from '../connection/connection.ts'
 import { EXIT } from '../exit-codes.ts'
-import { print, report, silenceText } from '../terminal/output.ts'
-import { shownJson, shownLine } from '../terminal/shown-text.ts'
+import { exitWhenPipeCloses, print, report, silenceText } from '../terminal/output.ts'
+import { shownJson } from '../terminal/shown-text.ts'
 
 const POLL_MS = 1000
 /** The list of nodes is refreshed after this many polls. */
@@ -28,9 +29,11 @@ interface EventOptions extends SharedOptions {
 
 export function eventsCommand(): Command {
   return new Command('events')
-    .description('Show events of the nodes.')
+    .description('Show the events of the nodes.')
     .addCommand(
-      listCommand('tail').option('-f, --follow', 'keep running, and print new events until interrupted'),
+      listCommand('tail')
+        .option('-f, --follow', 'print new events until interrupted')
+        .example('--follow --kind snapshot'),
     )
 }
 
@@ -40,18 +43,19 @@ export function clusterEventsCommand(): Command {
 }
 
 function listCommand(name: string): Command {
-  return withSharedOptions(new Command(name))
-    .description('List the last events of all nodes, in order of time.')
+  return new ClusterCommand(name)
+    .description('List the latest events of all nodes in chronological order.')
+    .example('--since 10m')
     .option('--since <duration>', 'maximum age of the events, such as 10m', duration)
     .option(
       '--kind <kind,...>',
-      'only these kinds, such as snapshot.failed, or snapshot for all of that group',
+      'show only these kinds, such as snapshot.failed, or a group, such as snapshot',
       listed,
     )
-    .option('-n, --lines <count>', 'number of newest events', wholeNumber, 100)
+    .option('-n, --lines <count>', 'number of events to show', wholeNumber, 100)
     .action(async (options: EventOptions) => {
       const kinds = options.kind ?? []
-      checkKinds(kinds)
+      checkKinds('event kind', kinds, Object.keys(EVENT_KINDS))
       const feed = new EventFeed({ withinMs: options.since ?? 0, kinds })
       await withEveryNode(options, async (nodes) => {
         if (options.follow === true) await follow(nodes, feed, options)
@@ -62,10 +66,10 @@ function listCommand(name: string): Command {
 
 async function show(nodes: EveryNode, feed: EventFeed, options: EventOptions): Promise<void> {
   await nodes.find()
-  const { answers, missing } = await nodes.ask('listEvents', ({ nodeId }) => feed.requestFor(nodeId))
-  const events = newest(feed.take(answers), options.lines)
+  const { answers, missing } = await ask(nodes, feed)
+  const events = feed.take(answers).slice(-options.lines)
   print(options, { events: events.map(eventJson), missing }, () =>
-    events.length === 0 ? 'nothing happened' : events.map(eventText).join('\n'),
+    events.length === 0 ? 'no events' : events.map(eventText).join('\n'),
   )
   for (const node of missing) report(silenceText(node))
   if (missing.length > 0) process.exitCode = EXIT.unreachable
@@ -75,17 +79,16 @@ async function show(nodes: EveryNode, feed: EventFeed, options: EventOptions): P
  * Prints each event as one line, also in JSON. A node that does not answer is reported once, until it answers again.
  */
 async function follow(nodes: EveryNode, feed: EventFeed, options: EventOptions): Promise<never> {
-  // The reader has closed the pipe, as `head` does.
-  process.stdout.on('error', () => process.exit(EXIT.done))
+  exitWhenPipeCloses()
   let silent: readonly SilentNode[] = []
   for (let poll = 0; ; poll++) {
     if (poll % POLLS_PER_FIND === 0) await nodes.find()
     const { answers, missing } = await asked(nodes, feed, poll > 0)
     const fresh = feed.take(answers)
-    for (const event of poll === 0 ? newest(fresh, options.lines) : fresh)
+    for (const event of poll === 0 ? fresh.slice(-options.lines) : fresh)
       console.log(options.output === 'json' ? shownJson(eventJson(event)) : eventText(event))
     for (const node of missing) if (!isAmong(node, silent)) report(silenceText(node))
-    for (const node of silent) if (!isAmong(node, missing)) report(`${node.nodeId} answers again`)
+    for (const node of silent) if (!isAmong(node, missing)) report(`${node.nodeId} is reachable again`)
     silent = missing
     await pause(POLL_MS)
   }
@@ -106,18 +109,6 @@ function ask(nodes: EveryNode, feed: EventFeed): ReturnType<typeof nodes.ask<'li
   return nodes.ask('listEvents', ({ nodeId }) => feed.requestFor(nodeId))
 }
 
-/** @throws CacheError INVALID_ARGUMENT when a kind does not exist */
-function checkKinds(kinds: readonly string[]): void {
-  const known = Object.keys(EVENT_KINDS)
-  const wrong = kinds.find((kind) => !known.some((one) => isOfKind(one, kind)))
-  if (wrong === undefined) return
-  throw new CacheError('INVALID_ARGUMENT', `there is no event kind ${wrong}; there are ${known.join(', ')}`)
-}
-
-function newest(events: readonly EventMessage[], count: number): readonly EventMessage[] {
-  return events.slice(Math.max(0, events.length - count))
-}
-
 function isAmong({ address }: SilentNode, nodes: readonly SilentNode[]): boolean {
   return nodes.some((node) => node.address === address)
 }
@@ -128,7 +119,7 @@ function eventJson(event: EventMessage): object {
 
 function eventText({ timeMs, severity, nodeId, kind, message, count, lastMs }: EventMessage): string {
   const again = count === 1 ? '' : ` (${count} times, last ${timeText(lastMs)})`
-  return `${timeText(timeMs)}  ${severity.padEnd(7)}  ${nodeId}  ${kind}  ${shownLine(message)}${again}`
+  return `${timeText(timeMs)}  ${severity.padEnd(7)}  ${nodeId}  ${kind}  ${onOneLine(message)}${again}`
 }
 
 function timeText(ms: number): string {

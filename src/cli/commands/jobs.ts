@@ -1,6 +1,5 @@
 /** `ringcache jobs`: the cluster's scheduled jobs and their results. */
 
-import { Command } from 'commander'
 import { loadClusterConfig } from '../../config/load.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { AdminApi } from '../../wire/admin.ts'
@@ -11,9 +10,10 @@ import type {
   ListJobsReply,
   OpenRunMessage,
 } from '../../wire/admin-jobs.ts'
-import { pause, type SharedOptions, withCluster, withSharedOptions } from '../connection/connection.ts'
+import { Command } from '../command.ts'
+import { ClusterCommand, pause, type SharedOptions, withCluster } from '../connection/connection.ts'
 import { EXIT } from '../exit-codes.ts'
-import { durationText, print, report } from '../terminal/output.ts'
+import { durationText, print, report, timeText } from '../terminal/output.ts'
 import { table } from '../terminal/table.ts'
 
 const WAIT_MS = 500
@@ -29,7 +29,7 @@ interface ApplyOptions extends SharedOptions {
 
 export function jobsCommand(): Command {
   return new Command('jobs')
-    .description('List scheduled jobs, run them now, and show their results.')
+    .description('Manage scheduled jobs.')
     .addCommand(listCommand())
     .addCommand(runCommand())
     .addCommand(cancelCommand())
@@ -40,61 +40,52 @@ export function jobsCommand(): Command {
 }
 
 function listCommand(): Command {
-  return withSharedOptions(new Command('list'))
+  return new ClusterCommand('list')
     .description('List the jobs and the current runs.')
-    .action(async (options: SharedOptions) => {
-      await withCluster(options, async (api) => {
-        const reply = await api.listJobs({})
-        print(options, reply, () => listText(reply))
-      })
+    .adminAction(async (api, options) => {
+      const reply = await api.listJobs({})
+      print(options, reply, () => listText(reply))
     })
 }
 
 function runCommand(): Command {
-  return withSharedOptions(new Command('run'))
-    .description('Run a job now, and wait until it ends.')
-    .argument('<name>')
-    .option('--dry-run', 'change nothing, only report what would change')
-    .option('--no-wait', 'start it without waiting')
-    .action(async (name: string, options: RunOptions) => {
-      await withCluster(options, async (api) => {
-        const { atMs } = await api.runJob({ name, dryRun: options.dryRun === true })
-        if (!options.wait) {
-          print(
-            options,
-            { name, atMs },
-            () => `${name} is running; \`ringcache jobs list\` shows its progress`,
-          )
-          return
-        }
-        const ended = await untilEnd(api, name, atMs, options)
-        print(options, ended, () => `${ended.outcome}: ${ended.result}`)
-        if (ended.outcome !== 'done') process.exitCode = EXIT.failed
-      })
+  return new ClusterCommand('run')
+    .description('Run a job now and wait for its result.')
+    .example('cleanup --dry-run')
+    .argument('<name>', 'name of the job')
+    .option('--dry-run', 'show what would change without changing it')
+    .option('--no-wait', 'start the job without waiting for its result')
+    .adminAction(async (api, options: RunOptions, name: string) => {
+      const { atMs } = await api.runJob({ name, dryRun: options.dryRun === true })
+      if (!options.wait) {
+        print(options, { name, atMs }, () => `${name} is running; \`ringcache jobs list\` shows its progress`)
+        return
+      }
+      const ended = await untilEnd(api, name, atMs, options)
+      print(options, ended, () => `${ended.outcome}: ${ended.result}`)
+      if (ended.outcome !== 'done') process.exitCode = EXIT.failed
     })
 }
 
 function cancelCommand(): Command {
-  return withSharedOptions(new Command('cancel'))
+  return new ClusterCommand('cancel')
     .description('Cancel the current run of a job.')
-    .argument('<name>')
-    .action(async (name: string, options: SharedOptions) => {
-      await withCluster(options, async (api) => {
-        await api.cancelJob({ name })
-        print(options, { name, cancelled: true }, () => `${name} is being cancelled`)
-      })
+    .example('cleanup')
+    .argument('<name>', 'name of the job')
+    .adminAction(async (api, options, name: string) => {
+      await api.cancelJob({ name })
+      print(options, { name, cancelled: true }, () => `${name} is being cancelled`)
     })
 }
 
 function historyCommand(): Command {
-  return withSharedOptions(new Command('history'))
-    .description('List the last finished and missed runs, oldest first.')
-    .argument('[name]', 'only this job')
-    .action(async (name: string | undefined, options: SharedOptions) => {
-      await withCluster(options, async (api) => {
-        const { runs } = await api.jobHistory({ name: name ?? '' })
-        print(options, runs, () => (runs.length === 0 ? 'nothing has run yet' : historyTable(runs)))
-      })
+  return new ClusterCommand('history')
+    .description('List the latest finished and missed runs, oldest first.')
+    .example('backup')
+    .argument('[name]', 'show only this job')
+    .adminAction(async (api, options, name: string | undefined) => {
+      const { runs } = await api.jobHistory({ name: name ?? '' })
+      print(options, runs, () => (runs.length === 0 ? 'nothing has run yet' : historyTable(runs)))
     })
 }
 
@@ -105,21 +96,23 @@ interface ScheduleOptions extends SharedOptions {
 
 /** @param only the name of the job; undefined: the first argument names it */
 export function scheduleCommand(command: string, only: string | undefined): Command {
-  const base = withSharedOptions(new Command(command))
-    .description(`Show when ${only === undefined ? 'a job' : `the ${only}`} runs, or change the schedule.`)
+  const base = new ClusterCommand(command)
+    .description(`Show or change the schedule of ${only === undefined ? 'a job' : `the ${only} job`}.`)
     .option('--time-zone <name>', 'time zone of the schedule, such as Europe/Berlin')
-    .option('--never', 'run only on request')
+    .option('--never', 'remove the schedule, so that the job runs only on request')
   const expression = 'a cron expression in quotes, such as "0 3 * * *"'
   if (only === undefined) {
     return base
-      .argument('<name>')
+      .argument('<name>', 'name of the job')
       .argument('[schedule]', expression)
+      .example("cleanup '0 5 * * *'", 'cleanup --never')
       .action((name: string, schedule: string | undefined, options: ScheduleOptions) =>
         showOrSet(name, schedule, options),
       )
   }
   return base
     .argument('[schedule]', expression)
+    .example("'0 3 * * *' --time-zone Europe/Berlin")
     .action((schedule: string | undefined, options: ScheduleOptions) => showOrSet(only, schedule, options))
 }
 
@@ -140,9 +133,10 @@ async function showOrSet(
 }
 
 function applyCommand(): Command {
-  return withSharedOptions(new Command('apply'))
-    .description('Replace the jobs of the cluster with those of its configuration file.')
-    .option('--dry-run', 'only report what would change')
+  return new ClusterCommand('apply')
+    .description('Replace the jobs of the cluster with those in the configuration file.')
+    .example('--config cluster.yaml --dry-run')
+    .option('--dry-run', 'show what would change without changing it')
     .action(async (options: ApplyOptions) => {
       const wanted = (await loadClusterConfig(options.config)).jobs
       await withCluster(options, async (api) => {
@@ -160,16 +154,15 @@ function applyCommand(): Command {
 }
 
 function dropCommand(): Command {
-  return withSharedOptions(new Command('drop'))
+  return new ClusterCommand('drop')
     .description(
-      'Remove a job from the cluster. Remove it from the configuration file first, or it comes back.',
+      'Remove a job from the cluster. Remove it from the configuration file first, or the cluster creates it again.',
     )
-    .argument('<name>')
-    .action(async (name: string, options: SharedOptions) => {
-      await withCluster(options, async (api) => {
-        await api.dropJob({ name })
-        print(options, { name, dropped: true }, () => `${name} is dropped`)
-      })
+    .example('cleanup')
+    .argument('<name>', 'name of the job')
+    .adminAction(async (api, options, name: string) => {
+      await api.dropJob({ name })
+      print(options, { name, dropped: true }, () => `${name} was dropped`)
     })
 }
 
@@ -204,24 +197,17 @@ async function find(api: AdminApi, name: string): Promise<JobMessage> {
   const known = jobs.map(({ definition }) => definition.name).join(', ')
   throw new CacheError(
     'INVALID_ARGUMENT',
-    `there is no job ${name}; ${known === '' ? 'there are none: see maintenance and backup in docs/reference/configuration.md' : `there are ${known}`}`,
+    `there is no job ${name}; ${known === '' ? 'define jobs in the `maintenance` or `backup` section of cluster.yaml' : `use one of ${known}`}`,
   )
 }
 
 function isSame(a: JobDefinitionMessage, b: JobDefinitionMessage): boolean {
-  return (
-    a.name === b.name &&
-    a.kind === b.kind &&
-    a.schedule === b.schedule &&
-    a.timeZone === b.timeZone &&
-    a.timeLimitMs === b.timeLimitMs &&
-    a.startWithinMs === b.startWithinMs &&
-    a.spec === b.spec
-  )
+  const fields = ['name', 'kind', 'schedule', 'timeZone', 'timeLimitMs', 'startWithinMs', 'spec'] as const
+  return fields.every((field) => a[field] === b[field])
 }
 
 function applyText({ set, dropped }: { set: string[]; dropped: string[] }, isDryRun: boolean): string {
-  if (set.length + dropped.length === 0) return 'the cluster already has the jobs of the file'
+  if (set.length + dropped.length === 0) return 'the jobs of the cluster already match the file'
   const lines = [
     ...(set.length === 0 ? [] : [`${isDryRun ? 'would set' : 'set'} ${set.join(', ')}`]),
     ...(dropped.length === 0 ? [] : [`${isDryRun ? 'would drop' : 'dropped'} ${dropped.join(', ')}`]),
@@ -270,7 +256,7 @@ function runTable(runs: readonly OpenRunMessage[]): string {
       run.nodeId,
       run.attempt,
       timeText(run.startedMs),
-      run.cancelled ? 'to end' : progressOf(run),
+      run.cancelled ? 'cancelling' : progressOf(run),
     ]),
   )
 }
@@ -294,11 +280,7 @@ function missedText({ count, endedMs, result }: EndedRunMessage): string {
 }
 
 function progressOf({ progress }: OpenRunMessage): string {
-  if (progress === undefined || progress === null) return 'begun'
+  if (progress === undefined || progress === null) return 'started'
   const { done, total, text } = progress
   return total === 0 ? text : `${done} of ${total}, ${text}`
-}
-
-function timeText(ms: number): string {
-  return new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z')
 }

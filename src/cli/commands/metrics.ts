@@ -1,11 +1,11 @@
 /** `ringcache metrics show`: the metrics of one or all nodes, in the text format of Prometheus. */
 
-import { Command } from 'commander'
 import { prometheusText } from '../../adapters/prometheus/exposition.ts'
 import { mergedMetrics } from '../../admin/merged-metrics.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { MetricFamily } from '../../observability/metric-families.ts'
-import { type SharedOptions, withEveryNode, withSharedOptions } from '../connection/connection.ts'
+import { Command } from '../command.ts'
+import { ClusterCommand, type SharedOptions, withEveryNode } from '../connection/connection.ts'
 import { EXIT } from '../exit-codes.ts'
 import { print, report, silenceText } from '../terminal/output.ts'
 
@@ -14,13 +14,16 @@ interface MetricOptions extends SharedOptions {
 }
 
 export function metricsCommand(): Command {
-  return new Command('metrics').description('Show metrics of the nodes.').addCommand(showCommand())
+  return new Command('metrics').description('Show the metrics of the nodes.').addCommand(showCommand())
 }
 
 function showCommand(): Command {
-  return withSharedOptions(new Command('show'))
-    .description('Print the metrics of all nodes in the text format of Prometheus, each with a label `node`.')
-    .option('--node <id>', 'only this node')
+  return new ClusterCommand('show')
+    .description(
+      'Print the metrics of all nodes in the Prometheus text format. Each sample has a `node` label.',
+    )
+    .example('--node node1')
+    .option('--node <id>', 'show only this node')
     .action(async (options: MetricOptions) => {
       await withEveryNode(options, async (nodes) => {
         const known = await nodes.find()
@@ -28,7 +31,7 @@ function showCommand(): Command {
         if (node !== undefined && !known.some(({ nodeId }) => nodeId === node))
           throw new CacheError(
             'INVALID_ARGUMENT',
-            `there is no node ${node}; there are ${known.map(({ nodeId, address }) => nodeId || address).join(', ')}`,
+            `there is no node ${node}; use one of ${known.map(({ nodeId, address }) => nodeId || address).join(', ')}`,
           )
         const { answers, missing } = await nodes.ask('getMetrics', ({ nodeId }) =>
           node === undefined || nodeId === node ? {} : undefined,

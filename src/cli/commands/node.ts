@@ -1,8 +1,8 @@
 /** `ringcache node`: lists nodes and removes them from the cluster. */
 
-import { Command } from 'commander'
 import type { AdminApi, NodeReply } from '../../wire/admin.ts'
-import { pause, type SharedOptions, withCluster, withSharedOptions } from '../connection/connection.ts'
+import { Command } from '../command.ts'
+import { ClusterCommand, pause, type SharedOptions } from '../connection/connection.ts'
 import { print, progressText, report } from '../terminal/output.ts'
 import { namedValues } from '../terminal/table.ts'
 import { nodeTable } from './status.ts'
@@ -17,18 +17,20 @@ interface LeaveOptions extends SharedOptions {
 
 export function nodeCommand(): Command {
   return new Command('node')
-    .description('List nodes, and remove them from the cluster.')
+    .description('List, drain and remove nodes.')
     .addCommand(listCommand())
     .addCommand(infoCommand())
     .addCommand(
-      leaveCommand('drain', 'Move all data off a node; it stays a member.', (api, request) =>
-        api.drainNode(request),
+      leaveCommand(
+        'drain',
+        'Move all data off a node. The node remains a member and receives no data until you undo the drain.',
+        (api, request) => api.drainNode(request),
       ),
     )
     .addCommand(
       leaveCommand(
         'decommission',
-        'Move all data off a node, which then leaves the cluster.',
+        'Move all data off a node and remove it from the cluster.',
         (api, request) => api.decommissionNode(request),
       ),
     )
@@ -36,27 +38,22 @@ export function nodeCommand(): Command {
 }
 
 function listCommand(): Command {
-  return withSharedOptions(new Command('list'))
-    .description('List all nodes.')
-    .action(async (options: SharedOptions) => {
-      await withCluster(options, async (api) => {
-        const reply = await api.listNodes({})
-        print(options, reply.nodes, () => nodeTable(reply.nodes))
-      })
-    })
+  return new ClusterCommand('list').description('List all nodes.').adminAction(async (api, options) => {
+    const reply = await api.listNodes({})
+    print(options, reply.nodes, () => nodeTable(reply.nodes))
+  })
 }
 
 function infoCommand(): Command {
-  return withSharedOptions(new Command('info'))
-    .description('Show one node.')
+  return new ClusterCommand('info')
+    .description('Show the details of a node.')
+    .example('node1')
     .argument('<node>', 'id of the node')
-    .action(async (nodeId: string, options: SharedOptions) => {
-      await withCluster(options, async (api) => {
-        const { node } = await api.getNode({ nodeId })
-        print(options, node, () =>
-          namedValues(Object.entries(node).map(([name, value]) => [name, String(value)] as const)),
-        )
-      })
+    .adminAction(async (api, options, nodeId: string) => {
+      const { node } = await api.getNode({ nodeId })
+      print(options, node, () =>
+        namedValues(Object.entries(node).map(([name, value]) => [name, String(value)] as const)),
+      )
     })
 }
 
@@ -65,34 +62,32 @@ function leaveCommand(
   description: string,
   call: (api: AdminApi, request: { nodeId: string; undo: boolean; force: boolean }) => Promise<NodeReply>,
 ): Command {
-  return withSharedOptions(new Command(name))
+  return new ClusterCommand(name)
     .description(description)
+    .example('node3 --wait', 'node3 --undo')
     .argument('<node>', 'id of the node')
-    .option('--undo', 'undo an earlier command: the node gets its share again')
-    .option('--force', 'even if too few nodes remain for all replicas')
+    .option('--undo', 'undo the command, so that the node gets its share of the data again')
+    .option('--force', 'proceed even if too few nodes remain for all replicas')
     .option('-w, --wait', 'wait until the node is empty')
-    .action(async (nodeId: string, options: LeaveOptions) => {
-      await withCluster(options, async (api) => {
-        const undo = options.undo === true
-        await call(api, { nodeId, undo, force: options.force === true })
-        if (options.wait === true && !undo) await untilEmpty(api, nodeId, options)
-        const node = await find(api, nodeId)
-        print(options, node ?? { nodeId, state: 'gone' }, () =>
-          node === undefined ? `${nodeId} has left the cluster` : nodeTable([node]),
-        )
-      })
+    .adminAction(async (api, options: LeaveOptions, nodeId: string) => {
+      const undo = options.undo === true
+      await call(api, { nodeId, undo, force: options.force === true })
+      if (options.wait === true && !undo) await untilEmpty(api, nodeId, options)
+      const node = await find(api, nodeId)
+      print(options, node ?? { nodeId, state: 'gone' }, () =>
+        node === undefined ? `${nodeId} has left the cluster` : nodeTable([node]),
+      )
     })
 }
 
 function removeCommand(): Command {
-  return withSharedOptions(new Command('remove'))
+  return new ClusterCommand('remove')
     .description('Remove a failed node that will not return.')
+    .example('node3')
     .argument('<node>', 'id of the node')
-    .action(async (nodeId: string, options: SharedOptions) => {
-      await withCluster(options, async (api) => {
-        await api.removeNode({ nodeId })
-        print(options, { nodeId, state: 'gone' }, () => `${nodeId} was removed from the cluster`)
-      })
+    .adminAction(async (api, options, nodeId: string) => {
+      await api.removeNode({ nodeId })
+      print(options, { nodeId, state: 'gone' }, () => `${nodeId} was removed from the cluster`)
     })
 }
 

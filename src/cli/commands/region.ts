@@ -1,19 +1,15 @@
 /** `ringcache region`: lists, creates, alters, clears and drops regions of a running cluster. */
 
-import { Command, InvalidArgumentError } from 'commander'
+import { InvalidArgumentError } from 'commander'
 import { type RegionContents, regionContents } from '../../admin/region-contents.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { NodeViewMessage, RegionMessage, RegionSettingsMessage } from '../../wire/admin.ts'
 import { roundedSize, size, timeToLive, typedDuration, typedSize } from '../arguments/quantities.ts'
+import { Command } from '../command.ts'
 import { countedStats, withCache } from '../connection/cache-access.ts'
-import {
-  type SharedOptions,
-  withCluster,
-  withEveryNode,
-  withSharedOptions,
-} from '../connection/connection.ts'
+import { ClusterCommand, type SharedOptions, withEveryNode } from '../connection/connection.ts'
 import { confirm } from '../terminal/confirmation.ts'
-import { entriesText, print, report, silenceText } from '../terminal/output.ts'
+import { entriesText, print, printDeleted, report, silenceText } from '../terminal/output.ts'
 import { type Column, table } from '../terminal/table.ts'
 
 /** Time limit for clearing one partition, retries included. */
@@ -64,58 +60,57 @@ export function regionCommand(): Command {
 }
 
 function listCommand(): Command {
-  return withSharedOptions(new Command('list'))
-    .description('List all regions: what is in them, their limits and settings.')
-    .action(async (options: SharedOptions) => {
-      await withCluster(options, async (api) => {
-        const { regions } = await api.listRegions({})
-        const contents = await contentsOf(options, (await api.listNodes({})).nodes)
-        const answer = regions.map((region) => {
-          const { entries, bytes } = contents?.get(region.name) ?? NONE
-          const isKnown = contents !== undefined
-          return { ...region, entries: isKnown ? entries : null, bytes: isKnown ? bytes : null }
-        })
-        print(options, answer, () => listTable(answer))
+  return new ClusterCommand('list')
+    .description('List the regions with their usage, limits and settings.')
+    .adminAction(async (api, options) => {
+      const { regions } = await api.listRegions({})
+      const contents = await contentsOf(options, (await api.listNodes({})).nodes)
+      const answer = regions.map((region) => {
+        const { entries, bytes } = contents?.get(region.name) ?? NONE
+        const isKnown = contents !== undefined
+        return { ...region, entries: isKnown ? entries : null, bytes: isKnown ? bytes : null }
       })
+      print(options, answer, () => listTable(answer))
     })
 }
 
 function createCommand(): Command {
-  return withSettings(new Command('create'))
+  return settingsCommand('create')
     .description('Create a region.')
-    .argument('<name>')
+    .example('sessions --size 64mb --ttl 30m')
+    .argument('<name>', 'name of the region')
     .option('--group <name>', 'placement group of the region', 'default')
-    .option('--coherent', 'near caches of clients never differ from the cluster; writes wait for them')
-    .action(async (name: string, options: SettingOptions) => {
-      await withCluster(options, async (api) => {
-        const { region } = await api.createRegion({
-          name,
-          group: options.group ?? '',
-          settings: settingsOf(options),
-        })
-        print(options, region, () => regionTable(region))
+    .option('--coherent', 'keep near caches coherent: writes wait until cached copies are invalidated')
+    .adminAction(async (api, options: SettingOptions, name: string) => {
+      const { region } = await api.createRegion({
+        name,
+        group: options.group ?? '',
+        settings: settingsOf(options),
       })
+      print(options, region, () => regionTable(region))
     })
 }
 
 function alterCommand(): Command {
-  return withSettings(new Command('alter'))
-    .description('Change settings of a region; the others stay as they are.')
-    .argument('<name>')
-    .action(async (name: string, options: SettingOptions) => {
-      await withCluster(options, async (api) => {
-        const { region } = await api.alterRegion({ name, settings: settingsOf(options) })
-        print(options, region, () => regionTable(region))
-      })
+  return settingsCommand('alter')
+    .description('Change the settings of a region. Settings that you omit keep their values.')
+    .example('sessions --size 128mb')
+    .argument('<name>', 'name of the region')
+    .adminAction(async (api, options: SettingOptions, name: string) => {
+      const { region } = await api.alterRegion({ name, settings: settingsOf(options) })
+      print(options, region, () => regionTable(region))
     })
 }
 
 function clearCommand(): Command {
-  return withSharedOptions(new Command('clear'))
-    .description('Delete all entries of a region. The region and its settings stay.')
-    .argument('<name>')
-    .option('--dry-run', 'delete nothing, only count the entries')
-    .option('--yes', 'do not ask')
+  return new ClusterCommand('clear')
+    .description(
+      'Delete all entries of a region, but keep the region. The command asks for confirmation, and needs --yes if there is no terminal.',
+    )
+    .example('sessions --dry-run')
+    .argument('<name>', 'name of the region')
+    .option('--dry-run', 'count the entries without deleting them')
+    .option('--yes', 'do not ask for confirmation')
     .action((name: string, options: ClearOptions) =>
       withCache(options, name, CLEAR_MS, async (access) => {
         const dryRun = options.dryRun === true
@@ -123,51 +118,40 @@ function clearCommand(): Command {
         const { entries } = stats
         const isCounted = uncounted.length === 0
         if (dryRun && !isCounted)
-          throw new CacheError('UNAVAILABLE', `not counted: no answer from ${uncounted.join(', ')}`)
+          throw new CacheError(
+            'UNAVAILABLE',
+            `the entries could not be counted: ${uncounted.join(', ')} did not answer`,
+          )
         if (!dryRun && (entries > 0 || !isCounted)) {
-          const all = !isCounted
-            ? 'all entries'
-            : entries === 1
-              ? 'the only entry'
-              : `all ${entriesText(entries)}`
-          await confirm(`delete ${all} of the region ${name}`, options.yes === true)
+          const count = isCounted ? entriesText(entries) : 'all entries'
+          await confirm(`delete ${count} from the region ${name}`, options.yes === true)
         }
-        const deleted = dryRun ? entries : await access.client.clear()
-        print(
-          options,
-          { region: name, deleted, dryRun },
-          () => `${entriesText(deleted)} ${dryRun ? 'would be ' : ''}deleted`,
-        )
+        printDeleted(options, name, dryRun ? entries : await access.client.clear())
       }),
     )
 }
 
 function dropCommand(): Command {
-  return withSharedOptions(new Command('drop'))
+  return new ClusterCommand('drop')
     .description('Drop a region and all its entries.')
-    .argument('<name>')
-    .requiredOption('--accept-loss', 'confirm that all its entries are lost')
-    .action(async (name: string, options: SharedOptions) => {
-      await withCluster(options, async (api) => {
-        await api.dropRegion({ name })
-        print(options, { name, dropped: true }, () => `${name} is dropped`)
-      })
+    .example('sessions --accept-loss')
+    .argument('<name>', 'name of the region')
+    .requiredOption('--accept-loss', 'confirm that all entries of the region are lost')
+    .adminAction(async (api, options, name: string) => {
+      await api.dropRegion({ name })
+      print(options, { name, dropped: true }, () => `${name} was dropped`)
     })
 }
 
-function withSettings(command: Command): Command {
-  return withSharedOptions(command)
-    .option('--size <bytes>', 'size limit in the whole cluster, such as 2gb; 0: no limit', size)
-    .option('--entries <count>', 'most entries in the whole cluster; 0: no limit', integer)
-    .option(
-      '--ttl <duration>',
-      'time to live of entries written without one, such as 30m; 0: none',
-      timeToLive,
-    )
-    .option('--policy <name>', 'lru or fifo')
-    .option('--durability <level>', 'one, quorum or all')
-    .option('--read <kind>', 'primary, replica, nearest, majority or linearizable')
-    .option('--min-in-sync <count>', 'fewest replicas in sync for quorum writes', integer)
+function settingsCommand(name: string): ClusterCommand {
+  return new ClusterCommand(name)
+    .option('--size <bytes>', 'cluster-wide size limit, such as 2gb, or 0 for no limit', size)
+    .option('--entries <count>', 'cluster-wide limit on entries, or 0 for no limit', integer)
+    .option('--ttl <duration>', 'default time to live, such as 30m, or 0 for none', timeToLive)
+    .option('--policy <name>', 'eviction policy: lru or fifo')
+    .option('--durability <level>', 'replicas that must apply a write: one, quorum or all')
+    .option('--read <kind>', 'read mode: primary, replica, nearest, majority or linearizable')
+    .option('--min-in-sync <count>', 'minimum number of in-sync replicas for quorum writes', integer)
 }
 
 function settingsOf(options: SettingOptions): RegionSettingsMessage {
@@ -185,7 +169,7 @@ function settingsOf(options: SettingOptions): RegionSettingsMessage {
 }
 
 function integer(text: string): number {
-  if (!/^\d+$/.test(text)) throw new InvalidArgumentError('use a whole number')
+  if (!/^\d+$/.test(text)) throw new InvalidArgumentError('The value must be a non-negative integer.')
   return Number(text)
 }
 

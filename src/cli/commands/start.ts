@@ -1,16 +1,17 @@
 /** `ringcache start`: runs one node of a cluster in this process until it is stopped. */
 
 import { inspect } from 'node:util'
-import { Command } from 'commander'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
+import { Command } from '../command.ts'
 import { NodeRun } from '../node-run.ts'
 import { report } from '../terminal/output.ts'
 
 export function startCommand(): Command {
   return new Command('start')
-    .description('Run one node of a cluster until SIGTERM or SIGINT.')
-    .requiredOption('-n, --node <id>', 'which node of the configuration this is')
-    .option('-c, --config <file>', 'configuration of the cluster', 'cluster.yaml')
+    .description('Run one node of a cluster in the foreground. SIGTERM or SIGINT stops the node gracefully.')
+    .example('--config cluster.yaml --node node1')
+    .requiredOption('-n, --node <id>', 'id of this node in the configuration')
+    .option('-c, --config <file>', 'configuration file of the cluster', 'cluster.yaml')
     .action(async ({ node: nodeId, config }: { node: string; config: string }) => {
       // Takes longer to load than everything that the other commands need.
       const { CacheNode } = await import('../../node/cache-node.ts')

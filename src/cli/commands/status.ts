@@ -1,33 +1,32 @@
 /** `ringcache status`: an overview of the cluster. */
 
-import { Command } from 'commander'
 import type { NodeViewMessage } from '../../wire/admin.ts'
-import { type SharedOptions, withCluster, withSharedOptions } from '../connection/connection.ts'
+import type { Command } from '../command.ts'
+import { ClusterCommand } from '../connection/connection.ts'
 import { print, progressText } from '../terminal/output.ts'
 import { namedValues, table } from '../terminal/table.ts'
 
 export function statusCommand(): Command {
-  return withSharedOptions(new Command('status'))
+  return new ClusterCommand('status')
     .description('Show an overview of the cluster.')
-    .action(async (options: SharedOptions) => {
-      await withCluster(options, async (api) => {
-        const status = await api.status({})
-        const { nodes } = await api.listNodes({})
-        print(options, { ...status, members: nodes }, () => {
-          const { partitions, partitionsFull, partitionsBlocked, partitionsUnsettled } = status
-          const overview = namedValues([
-            ['cluster', `${status.clusterName} (${status.clusterId}), epoch ${status.epoch}`],
-            ['nodes', `${status.nodesUp} of ${status.nodes} up; voters ${status.voters.join(', ')}`],
-            [
-              'partitions',
-              `${partitionsFull} of ${partitions} complete, ${partitionsBlocked} blocked, ${partitionsUnsettled} settling`,
-            ],
-            ['regions', status.regions.join(', ')],
-            ['rebalance', progressText(status.progress)],
-            ['safe', status.safe ? 'yes: any one node may stop' : 'no: see `ringcache cluster check`'],
-          ])
-          return `${overview}\n\n${nodeTable(nodes)}`
-        })
+    .example('', '--address 127.0.0.1:7401 --output json')
+    .adminAction(async (api, options) => {
+      const status = await api.status({})
+      const { nodes } = await api.listNodes({})
+      print(options, { ...status, members: nodes }, () => {
+        const { partitions, partitionsFull, partitionsBlocked, partitionsUnsettled } = status
+        const overview = namedValues([
+          ['cluster', `${status.clusterName} (${status.clusterId}), epoch ${status.epoch}`],
+          ['nodes', `${status.nodesUp} of ${status.nodes} up; voters ${status.voters.join(', ')}`],
+          [
+            'partitions',
+            `${partitionsFull} of ${partitions} complete, ${partitionsBlocked} blocked, ${partitionsUnsettled} settling`,
+          ],
+          ['regions', status.regions.join(', ')],
+          ['rebalance', progressText(status.progress)],
+          ['safe', status.safe ? 'yes: any one node may stop' : 'no: see `ringcache cluster check`'],
+        ])
+        return `${overview}\n\n${nodeTable(nodes)}`
       })
     })
 }

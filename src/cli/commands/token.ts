@@ -1,11 +1,11 @@
 /** `ringcache token`: static tokens. */
 
-import { Command } from 'commander'
 import { systemRandom } from '../../adapters/system/random.ts'
 import { name as nameKind } from '../../config/kinds.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { hashOfToken, newToken } from '../../security/tokens.ts'
 import { listed } from '../arguments/listed.ts'
+import { Command } from '../command.ts'
 
 interface CreateOptions {
   readonly role?: readonly string[]
@@ -17,14 +17,11 @@ export function tokenCommand(): Command {
     .addCommand(
       new Command('create')
         .description(
-          'Print a new token on standard output, and what belongs into cluster.yaml on standard error. Nothing keeps the token.',
+          'Create a static token. The command prints the token to stdout and the lines for cluster.yaml to stderr. The token is not stored anywhere.',
         )
-        .argument('<name>', 'who will use it')
-        .option(
-          '-r, --role <name,...>',
-          'what the rules of access know it by; admin may do everything',
-          listed,
-        )
+        .example('my-application --role web')
+        .argument('<name>', 'name of the client or operator')
+        .option('-r, --role <name,...>', 'roles for the access rules; the admin role has full access', listed)
         .action(create),
     )
 }
@@ -34,21 +31,21 @@ function create(name: string, { role = [] }: CreateOptions): void {
     if (nameKind.parse(one) === undefined)
       throw new CacheError(
         'INVALID_ARGUMENT',
-        `${JSON.stringify(one)} is no name; allowed: ${nameKind.allowed}`,
+        `${JSON.stringify(one)} is not a valid name; allowed: ${nameKind.allowed}`,
       )
   }
   const token = newToken(systemRandom)
-  // Without quotes, some names are numbers or truth values in YAML.
+  // Without quotes, some names are numbers or booleans in YAML.
   const quoted = (one: string): string => `'${one}'`
   const lines = [`    - name: ${quoted(name)}`, `      hash: ${hashOfToken(token)}`]
   if (role.length > 0) lines.push(`      roles: [${role.map(quoted).join(', ')}]`)
   console.log(token)
   console.error(
     `
-The token is shown this once.
+The token is shown only once.
 1. Give it to the client in RINGCACHE_TOKEN. With TLS the client also needs RINGCACHE_CA, such as certs/ca.crt.
-2. If the section \`tls\` has \`clients: required\`, write \`clients: certificate-or-token\` there, or give the client a certificate, too.
-3. Add its hash to cluster.yaml, after the tokens that are there already, and restart the nodes one by one:
+2. If the \`tls\` section has \`clients: required\`, change it to \`clients: certificate-or-token\`, or also give the client a certificate.
+3. Add the token's hash to cluster.yaml, after any existing tokens, and restart the nodes one by one:
 
 auth:
   tokens:

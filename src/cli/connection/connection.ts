@@ -1,7 +1,7 @@
 /** Options shared by all operator commands: which cluster to connect to, and how to print the answer. */
 
 import { existsSync } from 'node:fs'
-import { type Command, Option } from 'commander'
+import { Option } from 'commander'
 import { AdminChannel } from '../../adapters/grpc/admin-channel.ts'
 import { adminServiceOf, loadProtos } from '../../adapters/grpc/proto.ts'
 import { environmentToken } from '../../adapters/system/environment-token.ts'
@@ -13,12 +13,13 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { AdminApi } from '../../wire/admin.ts'
 import { listed } from '../arguments/listed.ts'
 import { duration } from '../arguments/quantities.ts'
+import { COMMON_OPTIONS, Command } from '../command.ts'
+import { type OutputOptions, outputOption } from '../terminal/output.ts'
 import { connectorOf } from './tls.ts'
 
-export interface SharedOptions {
+export interface SharedOptions extends OutputOptions {
   readonly address?: readonly string[]
   readonly config: string
-  readonly output: 'text' | 'json'
   /** Milliseconds. */
   readonly timeout: number
 }
@@ -27,31 +28,37 @@ const DEFAULT_CONFIG = 'cluster.yaml'
 const DEFAULT_ADDRESS = '127.0.0.1:7401'
 const TIMEOUT_MS = 5_000
 
-export function withSharedOptions(command: Command): Command {
-  return command
-    .option(
-      '-a, --address <host:port,...>',
-      'addresses of nodes, tried in this order; one that answers is enough',
-      listed,
-    )
-    .option('-c, --config <file>', 'configuration file with the addresses, if none are given', DEFAULT_CONFIG)
-    .addOption(new Option('-o, --output <form>', 'output format').choices(['text', 'json']).default('text'))
-    .addOption(
-      new Option('--timeout <duration>', 'time limit for the answer of a node')
+/** A command that connects to a cluster. */
+export class ClusterCommand extends Command {
+  constructor(name: string) {
+    super(name)
+    const options = [
+      new Option('-a, --address <host:port,...>', 'node addresses, tried in this order').argParser(listed),
+      new Option('-c, --config <file>', 'configuration file of the cluster').default(DEFAULT_CONFIG),
+      outputOption(),
+      new Option('--timeout <duration>', 'how long to wait for a node')
         .argParser(duration)
         .default(TIMEOUT_MS, '5s'),
+    ]
+    for (const option of options) this.addOption(option.helpGroup(COMMON_OPTIONS))
+  }
+
+  /** Sets an action that receives the admin API, the options and then the arguments of the command. */
+  adminAction<Options extends SharedOptions, Args extends unknown[]>(
+    run: (api: AdminApi, options: Options, ...args: Args) => Promise<void>,
+  ): this {
+    return this.action(() =>
+      withCluster(this.opts(), (api) => run(api, this.opts(), ...(this.processedArgs as Args))),
     )
+  }
 }
 
-/** Runs `work` with a connection to the cluster, and closes it afterwards. */
+/** Calls `run` with a connection to the cluster, and closes it afterwards. */
 export async function withCluster(
   options: SharedOptions,
   run: (api: AdminApi) => Promise<void>,
 ): Promise<void> {
-  const addresses = await addressesOf(options)
-  const definition = adminServiceOf(loadProtos())
-  const tls = await connectorOf(options.config)
-  const channels = addresses.map((address) => new AdminChannel(address, definition, tls, tokenOfCommand))
+  const channels = (await addressesOf(options)).map(await channelOpener(options))
   try {
     await run(adminClient(channels, options.timeout))
   } finally {
@@ -59,21 +66,24 @@ export async function withCluster(
   }
 }
 
-/** Runs `work` with connections to all nodes, and closes them afterwards. */
+/** Calls `run` with connections to all nodes, and closes them afterwards. */
 export async function withEveryNode(
   options: SharedOptions,
   run: (nodes: EveryNode) => Promise<void>,
 ): Promise<void> {
   const addresses = await addressesOf(options)
-  const definition = adminServiceOf(loadProtos())
-  const tls = await connectorOf(options.config)
-  const open = (address: string): AdminChannel => new AdminChannel(address, definition, tls, tokenOfCommand)
-  const nodes = new EveryNode(open, addresses, options.timeout)
+  const nodes = new EveryNode(await channelOpener(options), addresses, options.timeout)
   try {
     await run(nodes)
   } finally {
     nodes.close()
   }
+}
+
+async function channelOpener({ config }: SharedOptions): Promise<(address: string) => AdminChannel> {
+  const definition = adminServiceOf(loadProtos())
+  const tls = await connectorOf(config)
+  return (address) => new AdminChannel(address, definition, tls, tokenOfCommand)
 }
 
 async function tokenOfCommand(): Promise<string> {
@@ -95,7 +105,7 @@ export async function addressesOf({ address, config }: SharedOptions): Promise<r
     if (wrong !== undefined)
       throw new CacheError(
         'CONFIGURATION',
-        `"${wrong}" is no address; write host:port, such as ${DEFAULT_ADDRESS}`,
+        `"${wrong}" is not a valid address; use host:port, such as ${DEFAULT_ADDRESS}`,
       )
     return addresses
   }

@@ -12,7 +12,7 @@ const KEYS_TIMEOUT_MS = 10_000
 
 export const KEYS_OPTION: readonly [string, string] = [
   '--encryption-keys <file>',
-  `file with encryption keys; by default they are in the environment variable ${KEYS_VARIABLE}`,
+  `file with the encryption keys (default: the keys in ${KEYS_VARIABLE})`,
 ]
 
 export function keyPlace(file: string | undefined): { readonly env: string } | { readonly file: string } {

@@ -5,7 +5,7 @@ import { CacheError } from '../../kernel/errors.ts'
 
 /**
  * Resolves when the operator agrees, or has agreed with `--yes`.
- * @param what happens, such as `delete all 12 entries of the region sessions`
+ * @param what happens, such as `delete 12 entries from the region sessions`
  * @throws CacheError INVALID_ARGUMENT when there is no terminal to ask on, ABORTED when the answer is no
  */
 export async function confirm(what: string, isAgreed: boolean): Promise<void> {
@@ -13,7 +13,7 @@ export async function confirm(what: string, isAgreed: boolean): Promise<void> {
   if (!process.stdin.isTTY || !process.stderr.isTTY)
     throw new CacheError(
       'INVALID_ARGUMENT',
-      `this would ${what}. There is no terminal on which to ask: add --yes to do it`,
+      `this would ${what}. There is no terminal to ask for confirmation: add --yes to proceed`,
     )
   if (!(await asked(`This will ${what}. Continue? [y/N] `)))
     throw new CacheError('ABORTED', 'nothing was changed')

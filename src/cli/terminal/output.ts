@@ -1,18 +1,46 @@
-/** Prints answers: text, or JSON with `--output json`. Users' texts in them cannot act on the terminal. */
+/** Prints answers: text, or JSON with `--output json`. Control characters in user data are escaped. */
 
+import { Option } from 'commander'
 import type { SilentNode } from '../../admin/every-node.ts'
+import { onItsLines } from '../../kernel/one-line.ts'
 import type { ProgressMessage } from '../../wire/admin.ts'
-import type { SharedOptions } from '../connection/connection.ts'
-import { shownJson, shownLines } from './shown-text.ts'
+import { EXIT } from '../exit-codes.ts'
+import { shownJson } from './shown-text.ts'
+
+export interface OutputOptions {
+  readonly output: 'text' | 'json'
+}
+
+export function outputOption(): Option {
+  return new Option('-o, --output <form>', 'output format').choices(['text', 'json']).default('text')
+}
 
 /** @param text called only when the output is not JSON */
-export function print(options: Pick<SharedOptions, 'output'>, answer: object, text: () => string): void {
-  console.log(options.output === 'json' ? shownJson(answer, 2) : shownLines(text()))
+export function print(options: OutputOptions, answer: object, text: () => string): void {
+  console.log(options.output === 'json' ? shownJson(answer, 2) : onItsLines(text()))
 }
 
 /** Tells the operator something beside the answer: progress, a warning or an error. */
 export function report(text: string): void {
-  console.error(shownLines(text))
+  console.error(onItsLines(text))
+}
+
+export function printDeleted(
+  options: OutputOptions & { readonly dryRun?: boolean },
+  region: string,
+  deleted: number,
+): void {
+  const { dryRun = false } = options
+  print(
+    options,
+    { region, deleted, dryRun },
+    () => `${entriesText(deleted)} ${dryRun ? 'would be ' : ''}deleted`,
+  )
+}
+
+/** Ends the process when the reader of stdout closes the pipe, as `head` does. */
+export function exitWhenPipeCloses(): void {
+  process.stdout.on('error', () => process.exit(EXIT.done))
 }
 
 export function progressText(progress: ProgressMessage): string {
@@ -22,7 +50,7 @@ export function progressText(progress: ProgressMessage): string {
     return state === 'paused' ? 'paused; nothing to move' : 'nothing to move'
   const done = stepsTotal === 0 ? '' : `, ${percent(stepsTotal - stepsLeft, stepsTotal)} done`
   const eta = etaMs === undefined ? '' : `, about ${durationText(etaMs)} left`
-  return `${state}${done}: ${copiesLeft} copies to go (${copiesRunning} under way), ${handoversLeft} primaries to hand over, ${removalsLeft} copies to remove${eta}`
+  return `${state}${done}: ${copiesLeft} copies to make (${copiesRunning} in progress), ${handoversLeft} primaries to hand over, ${removalsLeft} copies to remove${eta}`
 }
 
 export function silenceText({ nodeId, address, reason }: SilentNode): string {
@@ -40,6 +68,11 @@ export function durationText(ms: number): string {
   if (minutes < 120) return `${minutes} min`
   const hours = Math.ceil(minutes / 60)
   return hours < 48 ? `${hours} h` : `${Math.ceil(hours / 24)} days`
+}
+
+/** ISO 8601, to the second. */
+export function timeText(ms: number): string {
+  return new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z')
 }
 
 export function sizeText(bytes: number): string {

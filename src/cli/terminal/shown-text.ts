@@ -1,9 +1,9 @@
 /**
- * Shows users' texts on a terminal. Keys and values may have control characters, which move the cursor or recolour the
+ * Shows user data on a terminal. Keys and values may have control characters, which move the cursor or recolour the
  * screen, and invisible ones, which make two keys look the same. Both are shown as JSON escapes.
  */
 
-import { escapedCharacter, onItsLines, onOneLine } from '../../kernel/one-line.ts'
+import { escapedCharacter } from '../../kernel/one-line.ts'
 
 /** Control, format and private characters, lone surrogates, and white space other than the two usual spaces. */
 const HIDDEN = /(?![ \u3000])[\p{C}\p{Z}]/u
@@ -30,16 +30,6 @@ export function shownJson(value: unknown, indent?: number): string {
 export function withoutHidden(json: string): string {
   // Line breaks are hidden characters, too, but only of the layout: JSON.stringify escapes those of texts.
   return json.replace(HIDDEN_ALL, (char) => (char === '\n' ? char : escapedCharacter(char)))
-}
-
-/** A message of one or more lines that may quote users' texts. */
-export function shownLines(text: string): string {
-  return onItsLines(text)
-}
-
-/** The same for a message that has to stay on one line. */
-export function shownLine(text: string): string {
-  return onOneLine(text)
 }
 
 /** Columns of a terminal that the text takes. */

@@ -4,7 +4,8 @@
  * each row becomes a list. Elsewhere each row is one line with all columns, for `grep` and `awk`.
  */
 
-import { shownLine, widthOf } from './shown-text.ts'
+import { onOneLine } from '../../kernel/one-line.ts'
+import { widthOf } from './shown-text.ts'
 
 type Cell = string | number
 
@@ -25,7 +26,7 @@ export function table(
   width: number = terminalWidth(),
 ): string {
   const all = head.map((column, c) => {
-    const cells = rows.map((row) => (typeof row[c] === 'number' ? row[c] : shownLine(row[c] ?? '')))
+    const cells = rows.map((row) => (typeof row[c] === 'number' ? row[c] : onOneLine(row[c] ?? '')))
     if (typeof column === 'string') return { title: column, cells, isUsual: false }
     const { title, usual } = column
     return { title, cells, isUsual: usual === undefined || cells.every((cell) => cell === usual) }
@@ -62,7 +63,7 @@ export function namedValues(
   const nameWidth = Math.max(...values.map(([name]) => name.length))
   const rest = Math.max(COLUMN_MIN, width - nameWidth - GAP.length)
   return values
-    .map(([name, value]) => beside([[name], wrapped(shownLine(value), rest)], [nameWidth, rest]))
+    .map(([name, value]) => beside([[name], wrapped(onOneLine(value), rest)], [nameWidth, rest]))
     .join('\n')
 }
 

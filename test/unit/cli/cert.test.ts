@@ -47,14 +47,14 @@ describe('ringcache cert', () => {
     for (const key of [pem, Buffer.from(pem).toString('base64'), 'MIGH/AgEA'.repeat(20)]) {
       writeFileSync(config, `${CONFIG}tls: { clients: required, key: ${JSON.stringify(key)} }\n`)
       expect((await loadClusterConfig(config)).tls?.key).toBe(key)
-      await expect(run('init')).rejects.toThrow(/^tls\.key holds PEM, .* give a path there$/)
+      await expect(run('init')).rejects.toThrow(/^tls\.key contains PEM data, .* set the option to a path$/)
       expect(readdirSync(folder)).toEqual(['cluster.yaml'])
     }
   })
 
   it('makes a cluster secure that could not listen beyond its machine before', async () => {
-    await expect(loadClusterConfig(config)).rejects.toThrow(/beyond the loopback interface/)
-    expect(await run('init')).toContain('has a new section `tls` at its end')
+    await expect(loadClusterConfig(config)).rejects.toThrow(/not a loopback address/)
+    expect(await run('init')).toContain('Added a `tls` section at the end')
     const { tls, warnings } = await loadClusterConfig(config)
     expect(tls).toMatchObject({ mode: 'required', clients: 'required', ca: join(folder, 'certs', 'ca.crt') })
     expect(warnings).toEqual([])
@@ -87,8 +87,8 @@ describe('ringcache cert', () => {
     expect(readFileSync(config, 'utf8')).toBe(CONFIG)
     expect(output).toContain('clients: certificate-or-token')
     const before = certificate('ca').serialNumber
-    await expect(run('init')).rejects.toThrow(/ca\.crt exists: give --force/)
-    await expect(run('issue', 'node1')).rejects.toThrow(/node1\.crt exists: give --force/)
+    await expect(run('init')).rejects.toThrow(/ca\.crt already exists: use --force/)
+    await expect(run('issue', 'node1')).rejects.toThrow(/node1\.crt already exists: use --force/)
     expect(certificate('ca').serialNumber).toBe(before)
     await run('init', '--force')
     expect(certificate('ca').serialNumber).not.toBe(before)
@@ -105,7 +105,7 @@ describe('ringcache cert', () => {
     expect(certificate('node4').checkIP('10.0.0.4')).toBe('10.0.0.4')
     await expect(run('issue', 'node1', '--force', '--role', 'admin')).rejects.toThrow(/servers have no roles/)
     for (const name of ['ca', '../shop', ''])
-      await expect(run('issue', name)).rejects.toThrow(/Allowed|authority/)
+      await expect(run('issue', name)).rejects.toThrow(/must consist of|authority/)
   })
 
   it('replaces the authority in steps, between which both are trusted', async () => {
@@ -118,14 +118,14 @@ describe('ringcache cert', () => {
     await run('issue', '--all')
     const next = certificate('ca')
     for (const name of ['node1', 'admin']) expect(certificate(name).verify(next.publicKey)).toBe(true)
-    expect(await run('rotate', '--finish')).toContain('1 authority is no longer in')
+    expect(await run('rotate', '--finish')).toContain('Removed 1 CA from')
     expect(readFileSync(join(folder, 'certs', 'ca.crt'), 'utf8').match(/BEGIN/g)).toHaveLength(1)
     expect(certificate('ca').serialNumber).toBe(next.serialNumber)
   })
 
   it('covers the names and addresses of this machine for a node that listens at all of them', async () => {
     writeFileSync(config, "insecure: true\nnodes: [{ id: a, address: '0.0.0.0:7401' }]\n")
-    expect(await run('init')).toContain('Delete `insecure: true`')
+    expect(await run('init')).toContain('Remove `insecure: true`')
     expect(certificate('a').checkHost(hostname().toLowerCase())).toBeDefined()
   })
 

@@ -2,14 +2,8 @@
 
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import {
-  shownJson,
-  shownLine,
-  shownLines,
-  shownText,
-  widthOf,
-  withoutHidden,
-} from '../../../src/cli/terminal/shown-text.ts'
+import { shownJson, shownText, widthOf, withoutHidden } from '../../../src/cli/terminal/shown-text.ts'
+import { onItsLines, onOneLine } from '../../../src/kernel/one-line.ts'
 
 const ACTIVE = /(?!\n)[\p{Cc}\u2028\u2029\u202a-\u202e\u2066-\u2069]/u
 
@@ -57,8 +51,8 @@ it('JSON parses to the same value, and has no control characters but those of it
 })
 
 it('messages keep their lines, unless they have only one', () => {
-  expect(shownLines('no key a\u001b[0m\u0007\nask b')).toBe('no key a\\u001b[0m\\u0007\nask b')
-  expect(shownLine('a\nb\tc')).toBe('a\\nb\\tc')
+  expect(onItsLines('no key a\u001b[0m\u0007\nask b')).toBe('no key a\\u001b[0m\\u0007\nask b')
+  expect(onOneLine('a\nb\tc')).toBe('a\\nb\\tc')
 })
 
 it('wide characters take two columns, combining ones none', () => {

@@ -1,12 +1,13 @@
 /** `ringcache cert`: a development authority, and the certificates of nodes and clients. */
 
 import { relative } from 'node:path'
-import { Command, InvalidArgumentError, Option } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import { name as nameKind } from '../../../config/kinds.ts'
 import { CacheError } from '../../../kernel/errors.ts'
 import { ADMIN_ROLE } from '../../../security/identity.ts'
 import { listed } from '../../arguments/listed.ts'
 import { wholeNumber } from '../../arguments/whole-number.ts'
+import { Command } from '../../command.ts'
 import { ADMIN } from '../../connection/tls.ts'
 import { shownText } from '../../terminal/shown-text.ts'
 import { CertificateStore, type Issued } from './certificate-store.ts'
@@ -35,22 +36,23 @@ const ROLE_LENGTH_MAX = 64
 
 export function certCommand(): Command {
   return new Command('cert')
-    .description('Create certificates for the nodes of a cluster and for its clients.')
+    .description('Create TLS certificates for nodes and clients.')
     .addCommand(initCommand())
     .addCommand(issueCommand())
     .addCommand(rotateCommand())
 }
 
 function initCommand(): Command {
-  const leave = new Option('--no-config', 'do not add the section `tls` to the configuration')
+  const leave = new Option('--no-config', 'do not add the `tls` section to the configuration')
   // Commander would take it for the opposite of --config.
   leave.attributeName = () => 'addsSection'
-  return withOptions(new Command('init'))
+  return certificateCommand('init')
     .description(
-      'Create an authority, a certificate for each node of the configuration and one for administrators, and switch TLS on.',
+      'Set up TLS for a cluster. The command creates a certificate authority (CA), a certificate for each node and one for administrators, and enables TLS in the configuration.',
     )
-    .option('-f, --force', 'replace an existing authority; what it signed is not trusted any more')
-    .option('--optional', 'accept plain connections, too, while an open cluster changes over')
+    .example('--config cluster.yaml')
+    .option('-f, --force', 'replace an existing CA; its certificates will not be trusted')
+    .option('--optional', 'also accept unencrypted connections while a running cluster migrates to TLS')
     .addOption(leave)
     .action(async (options: InitOptions) => {
       const { config, section, addSection } = await secureConfig(
@@ -63,90 +65,94 @@ function initCommand(): Command {
       const issued = await issueAll(store, config, options.days)
       created([store.authorityFile, store.authorityKeyFile], issued)
       const file = shownText(options.config)
-      if (addSection === undefined) console.log(`${file} has a section \`tls\` already; it stays as it is.`)
+      if (addSection === undefined)
+        console.log(`${file} already has a \`tls\` section, which was not changed.`)
       else if (options.addsSection !== false && (await addSection()))
-        console.log(`${file} has a new section \`tls\` at its end.`)
+        console.log(`Added a \`tls\` section at the end of ${file}.`)
       else console.log(`Add this to ${file}:\n\n${section}`)
       if (config.insecure && config.tls.mode === 'required')
-        console.log(`Delete \`insecure: true\` in ${file}: it is no longer needed.`)
+        console.log(`Remove \`insecure: true\` from ${file}: it is no longer needed.`)
       console.log(`
 Next: start the nodes. \`ringcache status\` and the other commands find their certificate through ${file}.
 - A node on another machine needs ${shown(store.authorityFile)}, its own certificate and its own key.
-- \`ringcache cert issue my-application\` creates a certificate for an application, \`ringcache token create my-application\` a token. Either is enough.
-- ${shown(store.authorityKeyFile)} stays here: whoever has it can issue certificates.`)
+- \`ringcache cert issue my-application\` creates a certificate for an application, and \`ringcache token create my-application\` creates a token. An application needs only one of them.
+- Keep ${shown(store.authorityKeyFile)} on this machine: anyone who has it can issue certificates.`)
     })
 }
 
 function issueCommand(): Command {
-  return withOptions(new Command('issue'))
+  return certificateCommand('issue')
     .description(
-      'Create a certificate: for a node of the configuration, for a client, or with --host for a server that is not in the configuration.',
+      'Issue a certificate for a client or a node. Use --host for a server that is not in the configuration.',
     )
+    .example('my-application --role web', '--all')
     .argument('[name]', 'the id of a node, or the name of a client', certificateName)
     .option('-r, --role <role,...>', 'roles of the client', roles)
-    .option('--host <host,...>', 'names and IP addresses at which the server is reached', listed)
+    .option('--host <host,...>', 'host names and IP addresses of the server', listed)
     .option('--all', 'renew the certificates of all nodes and of the administrators; implies --force')
     .option('-f, --force', 'replace an existing certificate')
     .action(async (name: string | undefined, options: IssueOptions) => {
       const { config } = await secureConfig(options.config)
       const store = new CertificateStore(config.tls, options.force === true)
       if ((name === undefined) !== (options.all === true))
-        throw new CacheError('CONFIGURATION', 'name one certificate, or give --all')
+        throw new CacheError('CONFIGURATION', 'pass either the name of a certificate or --all')
       if (name === undefined) {
         created([], await issueAll(store, config, options.days))
-        console.log('Nodes on this machine use them within seconds. Copy the others to their machines.')
+        console.log(
+          'Nodes on this machine load the new certificates within seconds. Copy the other certificates to their machines.',
+        )
         return
       }
       store.refuseExisting([name], false)
       const node = config.nodes.find(({ id }) => id === name)
       const hosts = options.host ?? (node === undefined ? [] : hostsOf(node.host))
       if (hosts.length > 0 && options.role !== undefined)
-        throw new CacheError(
-          'CONFIGURATION',
-          `${name} is a server, and servers have no roles: leave --role out`,
-        )
+        throw new CacheError('CONFIGURATION', `${name} is a server, and servers have no roles: omit --role`)
       const issued = await store.issue({ name, hosts, units: options.role ?? [] }, options.days)
       created([], [issued])
-      if (hosts.length > 0) console.log(`It is valid for ${hosts.join(', ')}.`)
+      if (hosts.length > 0) console.log(`The certificate is valid for ${hosts.join(', ')}.`)
       else {
         const [ca, cert, key] = [store.authorityFile, issued.cert, issued.key].map(shown)
         console.log(`Give the client these files, and connect with
 
   connect({ nodes, tls: { ca: '${ca}', cert: '${cert}', key: '${key}' } })
 
-or set RINGCACHE_CA, RINGCACHE_CERT and RINGCACHE_KEY to them.`)
+or set RINGCACHE_CA, RINGCACHE_CERT and RINGCACHE_KEY to their paths.`)
       }
     })
 }
 
 function rotateCommand(): Command {
-  return withOptions(new Command('rotate'))
-    .description('Create another authority. The former one stays trusted until --finish.')
-    .option('--finish', 'trust the new authority only')
+  return certificateCommand('rotate')
+    .description(
+      'Replace the certificate authority (CA). The previous CA stays trusted until you run the command with --finish.',
+    )
+    .example('', '--finish')
+    .option('--finish', 'stop trusting the previous CA')
     .action(async (options: CertOptions & { readonly finish?: true }) => {
       const { config } = await secureConfig(options.config)
       const store = new CertificateStore(config.tls, true)
       const file = shown(store.authorityFile)
       if (options.finish === true) {
         const dropped = await store.dropFormerAuthorities()
-        const count = dropped === 1 ? '1 authority is' : `${dropped} authorities are`
-        console.log(`${count} no longer in ${file}. Copy it to all machines with nodes or clients.`)
+        const count = dropped === 1 ? '1 CA' : `${dropped} CAs`
+        console.log(`Removed ${count} from ${file}. Copy the file to all machines with nodes or clients.`)
         return
       }
       await store.renewAuthority(config.name)
-      console.log(`${file} holds the new authority and the former one.
+      console.log(`${file} now contains the new CA and the previous one.
 
 Next:
-1. Copy ${file} to all machines with nodes or clients, and wait some seconds.
-2. \`ringcache cert issue --all\`, and \`ringcache cert issue NAME --force\` for each application. Copy their files.
-3. \`ringcache cert rotate --finish\`, and copy ${file} again.`)
+1. Copy ${file} to all machines with nodes or clients, and wait a few seconds.
+2. Run \`ringcache cert issue --all\`, and \`ringcache cert issue NAME --force\` for each application. Copy their files.
+3. Run \`ringcache cert rotate --finish\`, and copy ${file} again.`)
     })
 }
 
-function withOptions(command: Command): Command {
-  return command
-    .option('-c, --config <file>', 'configuration of the cluster', 'cluster.yaml')
-    .option('--days <count>', 'how long the certificates are valid', wholeNumber, DAYS)
+function certificateCommand(name: string): Command {
+  return new Command(name)
+    .option('-c, --config <file>', 'configuration file of the cluster', 'cluster.yaml')
+    .option('--days <count>', 'validity of the certificates in days', wholeNumber, DAYS)
 }
 
 async function issueAll(
@@ -176,14 +182,15 @@ function shown(file: string): string {
 }
 
 function certificateName(text: string): string {
-  if (nameKind.parse(text) === undefined) throw new InvalidArgumentError(`Allowed: ${nameKind.allowed}.`)
-  if (text === 'ca') throw new InvalidArgumentError('This is the name of the authority.')
+  if (nameKind.parse(text) === undefined)
+    throw new InvalidArgumentError(`The name must consist of ${nameKind.allowed}.`)
+  if (text === 'ca') throw new InvalidArgumentError('The name ca is reserved for the certificate authority.')
   return text
 }
 
 function roles(text: string, before: readonly string[] | undefined): readonly string[] {
   const all = listed(text, before)
   if (all.some((role) => role.length > ROLE_LENGTH_MAX))
-    throw new InvalidArgumentError(`A role has at most ${ROLE_LENGTH_MAX} characters.`)
+    throw new InvalidArgumentError(`A role must have at most ${ROLE_LENGTH_MAX} characters.`)
   return all
 }

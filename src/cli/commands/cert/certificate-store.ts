@@ -42,7 +42,9 @@ export class CertificateStore {
   constructor(tls: TlsConfig, replaces: boolean) {
     const inPlace = (['ca', 'cert', 'key'] as const).find((name) => isPemInPlace(tls[name]))
     if (inPlace !== undefined)
-      throw configuration(`tls.${inPlace} holds PEM, and this command writes files: give a path there`)
+      throw configuration(
+        `tls.${inPlace} contains PEM data, but this command writes files: set the option to a path`,
+      )
     this.#tls = tls
     this.#replaces = replaces
   }
@@ -65,7 +67,7 @@ export class CertificateStore {
     const files = withAuthority ? [this.authorityFile, this.authorityKeyFile, ...own] : own
     const found = files.find((file) => existsSync(file))
     if (found !== undefined)
-      throw configuration(`${shownText(found)} exists: give --force to replace it, or leave it as it is`)
+      throw configuration(`${shownText(found)} already exists: use --force to replace it`)
   }
 
   async createAuthority(clusterName: string): Promise<void> {
@@ -107,14 +109,16 @@ export class CertificateStore {
     const file = this.authorityKeyFile
     if (!existsSync(file))
       throw configuration(
-        `${shownText(file)} is missing: only the machine with the key of the authority can issue certificates. \`ringcache cert init\` creates an authority`,
+        `${shownText(file)} is missing: only the machine that has the CA key can issue certificates. Run \`ringcache cert init\` to create a CA`,
       )
     const key = await readText(file)
     const privateKey = createPrivateKey(key)
     const blocks = (await readText(this.authorityFile)).match(PEM_BLOCK) ?? []
     const cert = blocks.find((block) => new X509Certificate(block).checkPrivateKey(privateKey))
     if (cert === undefined)
-      throw configuration(`${shownText(file)} belongs to no certificate in ${shownText(this.authorityFile)}`)
+      throw configuration(
+        `${shownText(file)} does not match any certificate in ${shownText(this.authorityFile)}`,
+      )
     return { cert, key }
   }
 }
@@ -135,7 +139,7 @@ async function store(file: string, text: string, mode: number): Promise<void> {
     await rename(draft, file)
   } catch (cause) {
     await rm(draft, { force: true }).catch(() => {})
-    throw configuration(`${shownText(file)} can't be written: ${(cause as Error).message}`)
+    throw configuration(`${shownText(file)} cannot be written: ${(cause as Error).message}`)
   }
 }
 
@@ -143,7 +147,7 @@ async function readText(file: string): Promise<string> {
   try {
     return await readFile(file, 'utf8')
   } catch (cause) {
-    throw configuration(`${shownText(file)} can't be read: ${(cause as Error).message}`)
+    throw configuration(`${shownText(file)} cannot be read: ${(cause as Error).message}`)
   }
 }
 

@@ -27,7 +27,7 @@ export async function secureConfig(path: string, mode: Mode = 'required'): Promi
   const text = bytes?.toString() ?? ''
   if (bytes === undefined || !lacksTls(text)) {
     const { tls, ...config } = await loadClusterConfig(path)
-    if (tls === undefined) throw new CacheError('CONFIGURATION', `${path} has no section \`tls\``)
+    if (tls === undefined) throw new CacheError('CONFIGURATION', `${path} has no \`tls\` section`)
     return { config: { ...config, tls } }
   }
   // Without the section, a file with addresses of other machines is refused.

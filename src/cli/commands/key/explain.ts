@@ -1,6 +1,5 @@
 /** `ringcache key explain`: where a key lives and why, what its copies hold, and what may have removed it. */
 
-import { Command } from 'commander'
 import { type KeyCopy, type KeyPlacement, placementOf } from '../../../admin/key-placement.ts'
 import type { CacheClient } from '../../../client/cache-client.ts'
 import type { RawValue } from '../../../client/codecs/raw-value.ts'
@@ -9,11 +8,12 @@ import type { Stats } from '../../../client/operations/stats.ts'
 import { toCacheError } from '../../../kernel/errors.ts'
 import { Codec } from '../../../wire/operations.ts'
 import { typedDuration, typedSize } from '../../arguments/quantities.ts'
-import { type CacheAccess, countedStats, withCache } from '../../connection/cache-access.ts'
+import type { Command } from '../../command.ts'
+import { type CacheAccess, countedStats } from '../../connection/cache-access.ts'
 import { entriesText, print } from '../../terminal/output.ts'
 import { shownText } from '../../terminal/shown-text.ts'
 import { namedValues, table } from '../../terminal/table.ts'
-import { expiryText, type KeyOptions, timeoutOf, withKeyOptions } from './key-options.ts'
+import { expiryText, RegionCommand } from './key-options.ts'
 
 interface ReadCopy extends KeyCopy {
   /** Of the entry on this node; undefined: it has none, or did not answer. */
@@ -45,16 +45,17 @@ const CODEC_NAMES: Readonly<Record<number, string>> = {
 }
 
 export function explainCommand(): Command {
-  return withKeyOptions(new Command('explain'))
-    .description('Show where a key lives and why, and when it expires.')
-    .argument('<key>')
-    .action((key: string, options: KeyOptions) =>
-      withCache(options, options.region, timeoutOf(options), async (access) => {
-        const placement = placementOf(access.topology(), options.region, key)
-        const explanation = await explain(access, placement, key)
-        print(options, jsonOf(explanation), () => textOf(explanation))
-      }),
+  return new RegionCommand('explain')
+    .description(
+      'Show which nodes store a key, and why. The output includes the version on each replica, the expiry and the limits of the region.',
     )
+    .example('user:1')
+    .argument('<key>', 'key to explain')
+    .cacheAction(async (access, options, key: string) => {
+      const placement = placementOf(access.topology(), options.region, key)
+      const explanation = await explain(access, placement, key)
+      print(options, jsonOf(explanation), () => textOf(explanation))
+    })
 }
 
 async function explain(access: CacheAccess, placement: KeyPlacement, key: string): Promise<Explanation> {
@@ -191,7 +192,7 @@ function regionText({ region }: KeyPlacement, stats: Stats | undefined): string 
   return [
     name,
     ...(stats === undefined ? [] : [`has ${entriesText(stats.entries)}`]),
-    limits.length === 0 ? 'no limit of its own' : `at most ${limits.join(' and ')} (${policy})`,
+    limits.length === 0 ? 'no limit' : `at most ${limits.join(' and ')} (${policy})`,
     ttlMs === 0 ? 'no default time to live' : `default time to live ${typedDuration(ttlMs)}`,
   ].join('; ')
 }

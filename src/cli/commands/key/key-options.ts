@@ -1,8 +1,8 @@
-/** What the `key` commands share. */
+/** Shared code of the commands that work in one region: `key`, `tag`, `lock` and `message`. */
 
-import type { Command } from 'commander'
 import { CacheError } from '../../../kernel/errors.ts'
-import { type SharedOptions, withSharedOptions } from '../../connection/connection.ts'
+import { type CacheAccess, withCache } from '../../connection/cache-access.ts'
+import { ClusterCommand, type SharedOptions } from '../../connection/connection.ts'
 import { EXIT } from '../../exit-codes.ts'
 import { durationText, report } from '../../terminal/output.ts'
 import { shownText } from '../../terminal/shown-text.ts'
@@ -10,16 +10,35 @@ import { shownText } from '../../terminal/shown-text.ts'
 /** The client's limit. */
 const TIMEOUT_MAX_MS = 30_000
 
+export const PATTERN_HELP = "glob pattern, such as 'user:*'; supports *, ?, [abc] and \\"
+
 export interface KeyOptions extends SharedOptions {
   readonly region: string
 }
 
-export function withKeyOptions(command: Command): Command {
-  return withSharedOptions(command).option('-r, --region <name>', 'region of the key', 'default')
+export class RegionCommand extends ClusterCommand {
+  constructor(name: string) {
+    super(name)
+    this.option('-r, --region <name>', 'region to use', 'default')
+  }
+
+  /** Sets an action that receives a client of the region, the options and then the arguments of the command. */
+  cacheAction<Options extends KeyOptions, Args extends unknown[]>(
+    run: (access: CacheAccess, options: Options, ...args: Args) => Promise<void>,
+  ): this {
+    return this.action(() =>
+      withRegion(this.opts(), (access) => run(access, this.opts(), ...(this.processedArgs as Args))),
+    )
+  }
+}
+
+export function withRegion(options: KeyOptions, run: (access: CacheAccess) => Promise<void>): Promise<void> {
+  return withCache(options, options.region, timeoutOf(options), run)
 }
 
 export function timeoutOf({ timeout }: SharedOptions): number {
-  if (timeout > TIMEOUT_MAX_MS) throw new CacheError('INVALID_ARGUMENT', 'give a --timeout of at most 30s')
+  if (timeout > TIMEOUT_MAX_MS)
+    throw new CacheError('INVALID_ARGUMENT', '--timeout must be at most 30s for this command')
   return timeout
 }
 

@@ -1,6 +1,6 @@
 /** `ringcache key`: reads and changes single entries, and tells where they live. Values are JSON, as in exports. */
 
-import { Command } from 'commander'
+import { Command } from '../../command.ts'
 import { explainCommand } from './explain.ts'
 import { deleteCommand, listCommand } from './many-keys.ts'
 import { getCommand, setCommand, ttlCommand } from './one-key.ts'
@@ -8,7 +8,7 @@ import { reencryptCommand } from './reencrypt.ts'
 
 export function keyCommand(): Command {
   return new Command('key')
-    .description('Read, change, delete and list entries.')
+    .description('Read, write, delete and list entries.')
     .addCommand(getCommand())
     .addCommand(setCommand())
     .addCommand(deleteCommand())

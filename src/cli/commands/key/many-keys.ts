@@ -1,16 +1,14 @@
 /** `ringcache key list` and `delete`. */
 
 import { once } from 'node:events'
-import { Command } from 'commander'
 import type { Cache } from '../../../client/cache.ts'
 import { CacheError } from '../../../kernel/errors.ts'
 import { wholeNumber } from '../../arguments/whole-number.ts'
-import { withCache } from '../../connection/cache-access.ts'
-import { EXIT } from '../../exit-codes.ts'
+import type { Command } from '../../command.ts'
 import { confirm } from '../../terminal/confirmation.ts'
-import { entriesText, print, report } from '../../terminal/output.ts'
+import { entriesText, exitWhenPipeCloses, printDeleted, report } from '../../terminal/output.ts'
 import { shownJson, shownText } from '../../terminal/shown-text.ts'
-import { type KeyOptions, timeoutOf, withKeyOptions } from './key-options.ts'
+import { type KeyOptions, PATTERN_HELP, RegionCommand, withRegion } from './key-options.ts'
 
 const LIMIT = 1000
 /** Keys deleted by one call. */
@@ -28,29 +26,29 @@ interface DeleteOptions extends KeyOptions {
 }
 
 export function listCommand(): Command {
-  return withKeyOptions(new Command('list'))
-    .description('List keys, in no particular order.')
-    .argument('[pattern]', "only those that match, such as 'user:*' (* ? [abc] \\)", '*')
-    .option('-n, --limit <count>', 'most keys to list', wholeNumber, LIMIT)
+  return new RegionCommand('list')
+    .description('List keys in no particular order.')
+    .example("'user:*' --region sessions")
+    .argument('[pattern]', PATTERN_HELP, '*')
+    .option('-n, --limit <count>', 'maximum number of keys to list', wholeNumber, LIMIT)
     .option('--all', 'list all keys')
-    .action((pattern: string, options: ListOptions) =>
-      withCache(options, options.region, timeoutOf(options), ({ client }) =>
-        list(client.scan(pattern), options),
-      ),
-    )
+    .cacheAction(({ client }, options: ListOptions, pattern: string) => list(client.scan(pattern), options))
 }
 
 export function deleteCommand(): Command {
-  return withKeyOptions(new Command('delete'))
-    .description('Delete entries.')
-    .argument('[keys...]')
-    .option('--match <pattern>', "all keys that match, such as 'user:*' (* ? [abc] \\)")
-    .option('--dry-run', 'delete nothing, only count the entries')
-    .option('--yes', 'delete what matches without asking')
+  return new RegionCommand('delete')
+    .description(
+      'Delete entries by key or by pattern. With --match the command asks for confirmation, and needs --yes if there is no terminal.',
+    )
+    .example('user:1 user:2', "--match 'user:*' --dry-run")
+    .argument('[keys...]', 'keys to delete')
+    .option('--match <pattern>', `delete all keys that match this ${PATTERN_HELP}`)
+    .option('--dry-run', 'count the entries without deleting them')
+    .option('--yes', 'do not ask for confirmation')
     .action(async (keys: readonly string[], options: DeleteOptions) => {
       if (keys.length > 0 === (options.match !== undefined))
-        throw new CacheError('INVALID_ARGUMENT', 'give either keys or --match')
-      await withCache(options, options.region, timeoutOf(options), async ({ client }) => {
+        throw new CacheError('INVALID_ARGUMENT', 'pass either keys or --match')
+      await withRegion(options, async ({ client }) => {
         if (options.match === undefined) await deleteNamed(client, keys, options)
         else await deleteMatching(client, options.match, options)
       })
@@ -59,8 +57,7 @@ export function deleteCommand(): Command {
 
 /** Prints keys as they arrive, since all of them may not fit into memory. */
 async function list(keys: AsyncIterable<string>, options: ListOptions): Promise<void> {
-  // The reader has closed the pipe, as `head` does.
-  process.stdout.on('error', () => process.exit(EXIT.done))
+  exitWhenPipeCloses()
   const isJson = options.output === 'json'
   // Printed with the first key, so that a scan that fails at once prints nothing.
   const start = `{\n  "region": ${shownJson(options.region)},\n  "keys": [`
@@ -75,7 +72,7 @@ async function list(keys: AsyncIterable<string>, options: ListOptions): Promise<
     count++
   }
   if (isJson) await write(`${count === 0 ? start : '\n  '}],\n  "more": ${isMore}\n}\n`)
-  else if (isMore) report('there are more keys: see --limit and --all')
+  else if (isMore) report('there are more keys: use --limit or --all to list them')
 }
 
 async function write(text: string): Promise<void> {
@@ -86,9 +83,9 @@ async function deleteNamed(cache: Cache, keys: readonly string[], options: Delet
   const distinct = [...new Set(keys)]
   if (options.dryRun === true) {
     const found = await Promise.all(distinct.map((key) => cache.has(key)))
-    printCount(options, found.filter((exists) => exists).length)
+    printDeleted(options, options.region, found.filter((exists) => exists).length)
   } else {
-    printCount(options, await cache.mdelete(distinct))
+    printDeleted(options, options.region, await cache.mdelete(distinct))
   }
 }
 
@@ -97,10 +94,10 @@ async function deleteMatching(cache: Cache, pattern: string, options: DeleteOpti
     let count = 0
     for await (const _ of cache.scan(pattern)) count++
     if (options.dryRun === true || count === 0) {
-      printCount(options, count)
+      printDeleted(options, options.region, count)
       return
     }
-    await confirm(`delete ${entriesText(count)} of the region ${options.region}`, false)
+    await confirm(`delete ${entriesText(count)} from the region ${options.region}`, false)
   }
   let deleted = 0
   let keys: string[] = []
@@ -110,14 +107,5 @@ async function deleteMatching(cache: Cache, pattern: string, options: DeleteOpti
     deleted += await cache.mdelete(keys)
     keys = []
   }
-  printCount(options, deleted + (await cache.mdelete(keys)))
-}
-
-function printCount(options: DeleteOptions, count: number): void {
-  const dryRun = options.dryRun === true
-  print(
-    options,
-    { region: options.region, deleted: count, dryRun },
-    () => `${entriesText(count)} ${dryRun ? 'would be ' : ''}deleted`,
-  )
+  printDeleted(options, options.region, deleted + (await cache.mdelete(keys)))
 }

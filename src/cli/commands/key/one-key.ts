@@ -1,6 +1,6 @@
 /** `ringcache key get`, `set` and `ttl`. */
 
-import { Command, Option } from 'commander'
+import { Option } from 'commander'
 import { EntryLines } from '../../../admin/export/entry-line.ts'
 import { ReadableValues } from '../../../admin/export/readable-value.ts'
 import type { Cache } from '../../../client/cache.ts'
@@ -11,12 +11,12 @@ import { CacheError } from '../../../kernel/errors.ts'
 import { Codec } from '../../../wire/operations.ts'
 import { listed } from '../../arguments/listed.ts'
 import { entryTimeToLive } from '../../arguments/quantities.ts'
-import { withCache } from '../../connection/cache-access.ts'
+import type { Command } from '../../command.ts'
 import { EXIT } from '../../exit-codes.ts'
 import { print } from '../../terminal/output.ts'
 import { shownJson, shownText } from '../../terminal/shown-text.ts'
-import { expiryText, type KeyOptions, reportMissing, timeoutOf, withKeyOptions } from './key-options.ts'
-import { readStdin, STDIN, typedValue } from './typed-value.ts'
+import { expiryText, type KeyOptions, RegionCommand, reportMissing, withRegion } from './key-options.ts'
+import { readValue, VALUE_HELP } from './typed-value.ts'
 
 interface SetCommandOptions extends KeyOptions {
   readonly text?: boolean
@@ -27,75 +27,85 @@ interface SetCommandOptions extends KeyOptions {
 }
 
 export function getCommand(): Command {
-  return withKeyOptions(new Command('get'))
-    .description('Print the value of a key as JSON. -o json prints the whole entry, as an export does.')
-    .argument('<key>')
-    .action((key: string, options: KeyOptions) =>
-      withCache(options, options.region, timeoutOf(options), async ({ client }) => {
-        const entry = await client.getEntry(key)
-        if (entry === undefined) {
-          reportMissing(key, options.region)
-          return
-        }
-        const line = JSON.parse(new EntryLines().write(options.region, key, entry, true)) as object
-        print(options, line, () => {
-          if ('value' in line) return shownJson(line.value)
-          const { codec, bytes } = entry.value
-          const reason =
-            codec === Codec.encrypted
-              ? `is encrypted with the key ${shownText(keyIdOf(bytes, 0, bytes.length))}`
-              : 'has no form in JSON, or is too large for it'
-          throw new CacheError(
-            'SERIALIZATION',
-            `the value of ${shownText(key)} ${reason}; -o json shows its stored bytes`,
-          )
-        })
-      }),
+  return new RegionCommand('get')
+    .description(
+      'Print the value of a key as JSON. With -o json the command prints the whole entry in the export format. It exits with code 3 if the key does not exist.',
     )
+    .example('user:1')
+    .argument('<key>', 'key of the entry')
+    .cacheAction(async ({ client }, options, key: string) => {
+      const entry = await client.getEntry(key)
+      if (entry === undefined) {
+        reportMissing(key, options.region)
+        return
+      }
+      const line = JSON.parse(new EntryLines().write(options.region, key, entry, true)) as object
+      print(options, line, () => {
+        if ('value' in line) return shownJson(line.value)
+        const { codec, bytes } = entry.value
+        const reason =
+          codec === Codec.encrypted
+            ? `is encrypted with the key ${shownText(keyIdOf(bytes, 0, bytes.length))}`
+            : 'cannot be represented as JSON, or is too large'
+        throw new CacheError(
+          'SERIALIZATION',
+          `the value of ${shownText(key)} ${reason}; -o json shows its stored bytes`,
+        )
+      })
+    })
 }
 
 export function setCommand(): Command {
-  return withKeyOptions(new Command('set'))
-    .description('Store a value in place of the entry, its tags and its time to live.')
-    .argument('<key>')
-    .argument('<value>', `JSON, such as 12, '"text"' or '{"name":"Ada"}'; ${STDIN} reads stdin`)
-    .option('--text', 'the value is a string, not JSON')
-    .option('--counter', 'store a number as a counter. A number that replaces a counter always is one')
+  return new RegionCommand('set')
+    .description(
+      'Store a value under a key. The command replaces an existing entry, including its tags and time to live.',
+    )
+    .example('user:1 \'{"name":"Ada"}\' --ttl 30m --tag users', 'greeting hello --text --when absent')
+    .argument('<key>', 'key of the entry')
+    .argument('<value>', VALUE_HELP)
+    .option('--text', 'store the value as a string instead of parsing it as JSON')
+    .option(
+      '--counter',
+      'store a number as a counter; a number that replaces a counter is always stored as one',
+    )
     .option(
       '--ttl <duration>',
-      'time to live, such as 30m, or never; default: that of the region',
+      'time to live, such as 30m, or never (default: the TTL of the region)',
       entryTimeToLive,
     )
     .option('--tag <name,...>', 'tags of the entry', listed)
-    .addOption(new Option('--when <state>', 'store only if the key is so').choices(['absent', 'present']))
+    .addOption(
+      new Option(
+        '--when <state>',
+        'store only if the key is in this state, and otherwise exit with code 3',
+      ).choices(['absent', 'present']),
+    )
     .action(async (key: string, given: string, options: SetCommandOptions) => {
-      const text = given === STDIN ? await readStdin() : given
-      const value = options.text === true ? text : typedValue(text)
+      const value = await readValue(given, options.text)
       if (options.counter === true && typeof value !== 'number')
-        throw new CacheError('INVALID_ARGUMENT', 'a counter is a number')
-      await withCache(options, options.region, timeoutOf(options), ({ client }) =>
-        store(client, key, value, options),
-      )
+        throw new CacheError('INVALID_ARGUMENT', 'the value of a counter must be a number')
+      await withRegion(options, ({ client }) => store(client, key, value, options))
     })
 }
 
 export function ttlCommand(): Command {
-  return withKeyOptions(new Command('ttl'))
-    .description('Show when an entry expires, or change it.')
-    .argument('<key>')
-    .argument('[duration]', 'the new time to live from now on, such as 30m, or never', entryTimeToLive)
-    .action((key: string, ttlMs: number | undefined, options: KeyOptions) =>
-      withCache(options, options.region, timeoutOf(options), async ({ client }) => {
-        if (ttlMs !== undefined) await client.expire(key, ttlMs === 0 ? 'never' : ttlMs)
-        const left = await client.ttl(key)
-        if (left === undefined) {
-          reportMissing(key, options.region)
-          return
-        }
-        const known = Number.isFinite(left) ? left : undefined
-        print(options, { region: options.region, key, ttlMs: known ?? null }, () => expiryText(known))
-      }),
+  return new RegionCommand('ttl')
+    .description(
+      'Show or change the time to live of an entry. The command exits with code 3 if the key does not exist.',
     )
+    .example('user:1', 'user:1 2h')
+    .argument('<key>', 'key of the entry')
+    .argument('[duration]', 'new time to live, such as 30m, or never', entryTimeToLive)
+    .cacheAction(async ({ client }, options, key: string, ttlMs: number | undefined) => {
+      if (ttlMs !== undefined) await client.expire(key, ttlMs === 0 ? 'never' : ttlMs)
+      const left = await client.ttl(key)
+      if (left === undefined) {
+        reportMissing(key, options.region)
+        return
+      }
+      const known = Number.isFinite(left) ? left : undefined
+      print(options, { region: options.region, key, ttlMs: known ?? null }, () => expiryText(known))
+    })
 }
 
 async function store(
@@ -116,8 +126,8 @@ async function store(
       ? (await cache.set(key, raw, settings as Omit<SetOptions, 'when'>)) !== undefined
       : (await cache.set(key, raw, { ...settings, when })).ok
   print(options, { region, key, stored: isStored }, () => {
-    if (isStored) return `${shownText(key)} is stored`
-    return `not stored: ${shownText(key)} ${when === 'absent' ? 'exists already' : 'does not exist'}`
+    if (isStored) return `${shownText(key)} was stored`
+    return `not stored: ${shownText(key)} ${when === 'absent' ? 'already exists' : 'does not exist'}`
   })
   if (!isStored) process.exitCode = EXIT.failed
 }

@@ -1,14 +1,14 @@
 /** `ringcache key reencrypt`. */
 
-import { Command } from 'commander'
 import type { ReencryptProgress } from '../../../client/reencryption/reencryption.ts'
 import { wholeNumber } from '../../arguments/whole-number.ts'
+import type { Command } from '../../command.ts'
 import { openEncryptingClient } from '../../connection/cache-access.ts'
 import { KEYS_OPTION, keyPlace } from '../../connection/encryption-keys.ts'
 import { EXIT } from '../../exit-codes.ts'
 import { durationText, entriesText, percent, print, report } from '../../terminal/output.ts'
 import { shownText } from '../../terminal/shown-text.ts'
-import { type KeyOptions, timeoutOf, withKeyOptions } from './key-options.ts'
+import { type KeyOptions, PATTERN_HELP, RegionCommand, timeoutOf } from './key-options.ts'
 
 interface Options extends KeyOptions {
   readonly encryptionKeys?: string
@@ -18,13 +18,16 @@ interface Options extends KeyOptions {
 }
 
 export function reencryptCommand(): Command {
-  return withKeyOptions(new Command('reencrypt'))
-    .description('Encrypt the values of a region with the first key, so that the others can be removed.')
-    .argument('[pattern]', "only entries that match, such as 'user:*' (* ? [abc] \\)", '*')
+  return new RegionCommand('reencrypt')
+    .description(
+      'Re-encrypt the values of a region with the first encryption key. Afterwards you can remove the older keys.',
+    )
+    .example('--region sessions --encryption-keys keys.txt')
+    .argument('[pattern]', PATTERN_HELP, '*')
     .option(...KEYS_OPTION)
-    .option('--encrypt-plain', 'also encrypt values that are stored in clear')
-    .option('--rate <count>', 'most entries per second', wholeNumber, 5000)
-    .option('--cursor <position>', 'continue where an interrupted run ended')
+    .option('--encrypt-plain', 'also encrypt values that are stored unencrypted')
+    .option('--rate <count>', 'maximum entries per second', wholeNumber, 5000)
+    .option('--cursor <position>', 'resume an interrupted run from this position')
     .action(run)
 }
 
@@ -69,7 +72,7 @@ function progressText(progress: ReencryptProgress): string {
 }
 
 function countsText({ scanned, reencrypted, plain, failed }: ReencryptProgress): string {
-  return `${reencrypted} of ${entriesText(scanned)} re-encrypted, ${plain} in clear, ${failed} failed`
+  return `${reencrypted} of ${entriesText(scanned)} re-encrypted, ${plain} unencrypted, ${failed} failed`
 }
 
 function printResult(options: Options, result: ReencryptProgress): void {
@@ -83,6 +86,6 @@ function printResult(options: Options, result: ReencryptProgress): void {
     [countsText(result), ...failures.map(({ key, message }) => `${shownText(key)}: ${message}`)].join('\n'),
   )
   if (failed === 0) return
-  report('keep the old keys until these entries are deleted, or a further run has no failures')
+  report('keep the old keys until these entries are deleted or another run has no failures')
   process.exitCode = EXIT.failed
 }

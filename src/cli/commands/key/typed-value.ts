@@ -4,24 +4,30 @@ import { buffer } from 'node:stream/consumers'
 import { parseExactJson } from '../../../admin/export/exact-json.ts'
 import { CacheError } from '../../../kernel/errors.ts'
 
-/** In place of a value: read it from stdin. */
-export const STDIN = '-'
+/** Describes an argument that `readValue` reads. */
+export const VALUE_HELP = `JSON, such as 12, '"Ada"' or '{"name":"Ada"}'; - reads from stdin`
+
+/** @param isString whether the argument is the value itself rather than JSON */
+export async function readValue(argument: string, isString = false): Promise<unknown> {
+  const text = argument === '-' ? await readStdin() : argument
+  return isString ? text : parseValue(text)
+}
 
 /** @throws CacheError INVALID_ARGUMENT when the text is not JSON, or has a number that would change */
-export function typedValue(text: string): unknown {
+function parseValue(text: string): unknown {
   try {
     return parseExactJson(text.replace(/^\ufeff/, ''), 'refuse', '').value
   } catch (cause) {
     if (cause instanceof CacheError) throw new CacheError('INVALID_ARGUMENT', cause.message, { cause })
     throw new CacheError(
       'INVALID_ARGUMENT',
-      `the value is not JSON (${(cause as Error).message}); a string needs --text, or quotes inside those of the shell: '"text"'`,
+      `the value is not JSON (${(cause as Error).message}); to pass a string, use --text or put JSON quotes inside the shell's quotes: '"text"'`,
       { cause },
     )
   }
 }
 
-export async function readStdin(): Promise<string> {
+async function readStdin(): Promise<string> {
   const bytes = await buffer(process.stdin)
   try {
     return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes)

@@ -4,13 +4,12 @@
  */
 
 import { isAbsolute, resolve } from 'node:path'
-import type { Command } from 'commander'
 import { systemClock } from '../../../adapters/system/clock.ts'
 import { CacheError, type ErrorCode } from '../../../kernel/errors.ts'
+import { onOneLine } from '../../../kernel/one-line.ts'
 import type { AdminApi, BackupRunMessage, StartBackupRunRequest } from '../../../wire/admin.ts'
-import { pause, type SharedOptions, withCluster, withSharedOptions } from '../../connection/connection.ts'
+import { ClusterCommand, pause, type SharedOptions, withCluster } from '../../connection/connection.ts'
 import { report } from '../../terminal/output.ts'
-import { shownLine } from '../../terminal/shown-text.ts'
 
 export interface PlaceOptions extends SharedOptions {
   readonly to?: string
@@ -22,8 +21,11 @@ const SHOWN_EVERY_MS = 1000
 const STARTS_MAX = 10
 const START_AGAIN_MS = 1000
 
-export function withPlace(command: Command, what: string): Command {
-  return withSharedOptions(command).option('--to <place>', `${what}: a folder or s3://bucket/prefix`)
+export function backupCommand(name: string): ClusterCommand {
+  return new ClusterCommand(name).option(
+    '--to <place>',
+    'backup location: a folder or s3://bucket/prefix (default: backup.storage)',
+  )
 }
 
 type Wanted = Partial<StartBackupRunRequest> & Pick<StartBackupRunRequest, 'action'>
@@ -128,7 +130,7 @@ class ProgressLine {
     const nowMs = systemClock.monotonicMs()
     if (process.stderr.isTTY) {
       // A line that the terminal breaks could not be overwritten.
-      const line = shownLine(text).slice(0, (process.stderr.columns || 80) - 1)
+      const line = onOneLine(text).slice(0, (process.stderr.columns || 80) - 1)
       process.stderr.write(`\r${line.padEnd(this.#width)}`)
       this.#width = line.length
     } else if (nowMs >= this.#dueMs) {

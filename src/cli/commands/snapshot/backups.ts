@@ -1,6 +1,5 @@
 /** `ringcache snapshot create|list|show|verify|restore|delete`: backups of the whole cluster (docs/backup.md). */
 
-import { Command } from 'commander'
 import { systemClock } from '../../../adapters/system/clock.ts'
 import type { BackupManifest } from '../../../backup/backup-manifest.ts'
 import type { BackupListing } from '../../../backup/cluster-backups.ts'
@@ -10,11 +9,12 @@ import { CacheError } from '../../../kernel/errors.ts'
 import type { BackupRunMessage } from '../../../wire/admin.ts'
 import { listed } from '../../arguments/listed.ts'
 import { size } from '../../arguments/quantities.ts'
+import type { Command } from '../../command.ts'
 import { EXIT } from '../../exit-codes.ts'
-import { durationText, percent, print, sizeText } from '../../terminal/output.ts'
+import { durationText, entriesText, percent, print, sizeText, timeText } from '../../terminal/output.ts'
 import { withoutHidden } from '../../terminal/shown-text.ts'
 import { namedValues, table } from '../../terminal/table.ts'
-import { type PlaceOptions, withPlace, withRun } from './backup-run.ts'
+import { backupCommand, type PlaceOptions, withRun } from './backup-run.ts'
 
 interface CreateOptions extends PlaceOptions {
   readonly resume?: boolean
@@ -36,11 +36,12 @@ export function backupCommands(): Command[] {
 }
 
 function createCommand(): Command {
-  return withPlace(new Command('create'), 'where to store the backup')
-    .description('Back up the whole cluster while it serves.')
-    .argument('[name]', 'name of the backup; default: the time, such as 20260131-235959')
+  return backupCommand('create')
+    .description('Back up the whole cluster while it is running.')
+    .example('before-upgrade --to ./backups', '--to s3://my-bucket/daily --rate 50mb')
+    .argument('[name]', 'name of the backup (default: the current time, such as 20260131-235959)')
     .option('--resume', 'continue an unfinished backup')
-    .option('--rate <bytes>', 'most bytes that all nodes together write per second, such as 50mb', size)
+    .option('--rate <bytes>', 'maximum bytes per second for all nodes together, such as 50mb', size)
     .action(async (given: string | undefined, options: CreateOptions) => {
       const name = given ?? nameOfNow()
       await withRun<BackupManifest>(
@@ -51,15 +52,16 @@ function createCommand(): Command {
         (manifest) =>
           print(options, manifest, () => {
             const { entries, rawBytes, storedBytes, startedMs, finishedMs } = manifest
-            return `${name}: ${entries} entries, ${sizeText(rawBytes)} in ${sizeText(storedBytes)}, ${durationText(finishedMs - startedMs)}`
+            return `${name}: ${entriesText(entries)}, ${sizeText(rawBytes)} in ${sizeText(storedBytes)}, ${durationText(finishedMs - startedMs)}`
           }),
       )
     })
 }
 
 function listCommand(): Command {
-  return withPlace(new Command('list'), 'where the backups are stored')
-    .description('List backups, the newest first.')
+  return backupCommand('list')
+    .description('List the backups, newest first.')
+    .example('--to ./backups')
     .action(async (options: PlaceOptions) => {
       await withRun<BackupListing[]>(
         options,
@@ -72,9 +74,10 @@ function listCommand(): Command {
 }
 
 function showCommand(): Command {
-  return withPlace(new Command('show'), 'where the backups are stored')
+  return backupCommand('show')
     .description('Show the details of a backup.')
-    .argument('<name>')
+    .example('before-upgrade --to ./backups')
+    .argument('<name>', 'name of the backup')
     .action(async (name: string, options: PlaceOptions) => {
       await withRun<BackupManifest>(
         options,
@@ -87,10 +90,11 @@ function showCommand(): Command {
 }
 
 function verifyCommand(): Command {
-  return withPlace(new Command('verify'), 'where the backups are stored')
-    .description('Read every byte of a backup and check its counts and checksums.')
-    .argument('<name>')
-    .option('--rate <bytes>', 'most bytes to read per second, such as 50mb', size)
+  return backupCommand('verify')
+    .description('Read a whole backup and verify its counts and checksums.')
+    .example('before-upgrade --to ./backups')
+    .argument('<name>', 'name of the backup')
+    .option('--rate <bytes>', 'maximum bytes to read per second, such as 50mb', size)
     .action(async (name: string, options: CreateOptions) => {
       await withRun<Verification>(
         options,
@@ -100,7 +104,7 @@ function verifyCommand(): Command {
         (found) => {
           print(options, found, () =>
             found.isGood
-              ? `${name} is good: ${found.partitions} partitions, ${found.entries} entries, ${sizeText(found.storedBytes)} read`
+              ? `${name} is intact: ${found.partitions} partitions, ${entriesText(found.entries)}, ${sizeText(found.storedBytes)} read`
               : [`${name} is damaged:`, ...found.problems].join('\n'),
           )
           if (!found.isGood) process.exitCode = EXIT.failed
@@ -110,18 +114,19 @@ function verifyCommand(): Command {
 }
 
 function restoreCommand(): Command {
-  return withPlace(new Command('restore'), 'where the backup is stored')
+  return backupCommand('restore')
     .description(
-      'Restore a backup into the cluster, which may have other nodes and partitions. Existing keys are kept by default.',
+      'Restore a backup into the cluster. The cluster may have different nodes and partitions than the one that was backed up. Existing keys are kept by default.',
     )
-    .argument('<name>')
-    .option('--region <name,...>', 'only these regions', listed)
-    .option('--prefix <text>', 'only keys with this prefix')
+    .example('before-upgrade --to ./backups --dry-run', 'before-upgrade --to ./backups --overwrite')
+    .argument('<name>', 'name of the backup')
+    .option('--region <name,...>', 'restore only these regions', listed)
+    .option('--prefix <text>', 'restore only keys with this prefix')
     .option('--if-newer', 'also replace entries that are older than those in the backup')
     .option('--overwrite', 'replace all existing entries')
-    .option('--dry-run', 'write nothing, only report what would be written')
+    .option('--dry-run', 'show what would be restored without writing it')
     .option('--skip-damaged', 'skip damaged parts instead of stopping')
-    .option('--rate <bytes>', 'most bytes to read per second, such as 50mb', size)
+    .option('--rate <bytes>', 'maximum bytes to read per second, such as 50mb', size)
     .action(async (name: string, options: RestoreOptions) => {
       if (options.ifNewer === true && options.overwrite === true)
         throw new CacheError('INVALID_ARGUMENT', 'use either --if-newer or --overwrite, not both')
@@ -150,31 +155,26 @@ function restoreCommand(): Command {
 }
 
 function deleteCommand(): Command {
-  return withPlace(new Command('delete'), 'where the backup is stored')
-    .description('Delete a backup, finished or not.')
-    .argument('<name>')
+  return backupCommand('delete')
+    .description('Delete a finished or unfinished backup.')
+    .example('before-upgrade --to ./backups')
+    .argument('<name>', 'name of the backup')
     .action(async (name: string, options: PlaceOptions) => {
       await withRun<object>(
         options,
         { action: 'DELETE', name },
         undefined,
         () => '',
-        (result) => print(options, result, () => `${name} is deleted`),
+        (result) => print(options, result, () => `${name} was deleted`),
       )
     })
 }
 
-function progressText({
-  action,
-  partitionsDone,
-  partitions,
-  entries,
-  written,
-  rawBytes,
-  etaMs,
-}: BackupRunMessage): string {
+function progressText(run: BackupRunMessage): string {
+  const { action, partitionsDone, partitions, entries, written, rawBytes, etaMs } = run
   if (partitions === 0) return ''
-  const counts = action === 'RESTORE' ? `${entries} entries read, ${written} written` : `${entries} entries`
+  const counts =
+    action === 'RESTORE' ? `${entriesText(entries)} read, ${written} written` : `${entriesText(entries)}`
   const eta = etaMs === undefined ? '' : `, about ${durationText(etaMs)} left`
   return `${percent(partitionsDone, partitions)}: ${partitionsDone} of ${partitions} partitions, ${counts}, ${sizeText(rawBytes)}${eta}`
 }
@@ -215,7 +215,7 @@ function reportText(report: RestoreReport): string {
   const { name, dryRun, entries, written, kept, expired, passedOver, refused } = report
   const would = dryRun ? 'would be written' : 'written'
   return [
-    `${name}: ${entries} entries read, ${written} ${would}, ${kept} kept as they are, ${expired} expired, ${passedOver} passed over, ${refused} refused`,
+    `${name}: ${entriesText(entries)} read, ${written} ${would}, ${kept} kept, ${expired} expired, ${passedOver} filtered out, ${refused} refused`,
     ...report.regions
       .filter((region) => region.written + region.kept > 0 || region.created)
       .map((region) => {
@@ -225,12 +225,8 @@ function reportText(report: RestoreReport): string {
     ...(report.applied ?? []).map((count) => `${dryRun ? 'would be applied' : 'applied'}: ${count}`),
     ...report.differences.map(withoutHidden),
     ...report.refusals.map((reason) => `refused: ${reason}`),
-    ...report.damaged.map((problem) => `left out: ${problem}`),
+    ...report.damaged.map((problem) => `skipped: ${problem}`),
   ].join('\n')
-}
-
-function timeText(ms: number): string {
-  return new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z')
 }
 
 function nameOfNow(): string {

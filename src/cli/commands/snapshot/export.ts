@@ -1,15 +1,15 @@
 /** `ringcache snapshot export`: writes all live entries as lines of JSON (docs/export.md). */
 
-import { Command } from 'commander'
 import { encryptedWriter } from '../../../admin/export/encrypted-export.ts'
 import { Exporter } from '../../../admin/export/exporter.ts'
 import { CacheError, toCacheError } from '../../../kernel/errors.ts'
 import type { RegionMessage } from '../../../wire/admin.ts'
 import { listed } from '../../arguments/listed.ts'
 import { wholeNumber } from '../../arguments/whole-number.ts'
-import { type SharedOptions, withSharedOptions } from '../../connection/connection.ts'
+import type { Command } from '../../command.ts'
+import { ClusterCommand, type SharedOptions } from '../../connection/connection.ts'
 import { KEYS_OPTION, openStorageKeys } from '../../connection/encryption-keys.ts'
-import { durationText, percent, sizeText } from '../../terminal/output.ts'
+import { durationText, entriesText, percent, sizeText } from '../../terminal/output.ts'
 import { shownJson } from '../../terminal/shown-text.ts'
 import { openTarget } from './text-file.ts'
 import { type Transfer, withProgress, withTransfer } from './transfer.ts'
@@ -26,16 +26,17 @@ interface ExportCommandOptions extends SharedOptions {
 }
 
 export function exportCommand(): Command {
-  return withSharedOptions(new Command('export'))
-    .description('Write all live entries as lines of JSON, which `snapshot import` can read.')
-    .option('-r, --region <name,...>', 'only these regions', listed)
-    .option('--prefix <text>', 'only keys with this prefix', '')
-    .option('-f, --file <file>', 'file to write; - is stdout', '-')
+  return new ClusterCommand('export')
+    .description('Export all live entries as JSON Lines. `ringcache snapshot import` reads this format.')
+    .example('--file shop.jsonl', '--region sessions --prefix user:')
+    .option('-r, --region <name,...>', 'export only these regions', listed)
+    .option('--prefix <text>', 'export only keys with this prefix', '')
+    .option('-f, --file <file>', 'file to write, or - for stdout', '-')
     .option('--replace', 'replace an existing file')
-    .option('--rate <entries>', 'most entries per second', wholeNumber)
-    .option('--encrypt', 'encrypt the file, with the first encryption key')
+    .option('--rate <entries>', 'maximum entries per second', wholeNumber)
+    .option('--encrypt', 'encrypt the file with the first encryption key')
     .option(...KEYS_OPTION)
-    .option('--meta', 'also write version and creation time, which an import does not restore')
+    .option('--meta', "include each entry's version and creation time, which an import does not restore")
     .action((options: ExportCommandOptions) =>
       withTransfer(options, (transfer) => runExport(options, transfer)),
     )
@@ -77,7 +78,9 @@ async function runExport(options: ExportCommandOptions, transfer: Transfer): Pro
     await target.abandon()
     const { code, message } = toCacheError(error)
     if (signal.aborted) throw new CacheError('ABORTED', `stopped after ${counts.entries} entries`)
-    throw new CacheError(code, `${message}\nended after ${counts.entries} entries`, { cause: error })
+    throw new CacheError(code, `${message}\nthe export failed after ${counts.entries} entries`, {
+      cause: error,
+    })
   }
   const durationMs = Math.round(ports.clock.monotonicMs() - startMs)
   const { entries, bytes, gone } = counts
@@ -85,7 +88,7 @@ async function runExport(options: ExportCommandOptions, transfer: Transfer): Pro
   const summary =
     options.output === 'json'
       ? shownJson({ file: options.file, regions: names, entries, bytes, gone, durationMs }, 2)
-      : `${entries} entries of ${names.join(', ')} written, ${sizeText(bytes)} in ${durationText(durationMs)}`
+      : `${entriesText(entries)} of ${names.join(', ')} written, ${sizeText(bytes)} in ${durationText(durationMs)}`
   // stdout contains the entries.
   if (options.file === '-') console.error(summary)
   else console.log(summary)
@@ -101,10 +104,7 @@ function chosen(
     const region = all.find((one) => one.name === name)
     if (region !== undefined) return region
     const others = all.map((one) => one.name).join(', ')
-    throw new CacheError(
-      'UNKNOWN_REGION',
-      `there is no region ${JSON.stringify(name)}; the cluster has: ${others}`,
-    )
+    throw new CacheError('UNKNOWN_REGION', `there is no region ${JSON.stringify(name)}; use one of ${others}`)
   })
 }
 

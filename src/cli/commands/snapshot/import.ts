@@ -1,16 +1,17 @@
 /** `ringcache snapshot import`: stores the entries of a file written by `snapshot export` or by hand. */
 
-import { Command, Option } from 'commander'
+import { Option } from 'commander'
 import { decryptedExport } from '../../../admin/export/encrypted-export.ts'
 import type { LargeIntegers } from '../../../admin/export/exact-json.ts'
 import { Importer, type RequireRegion } from '../../../admin/export/importer.ts'
 import { CacheError, toCacheError } from '../../../kernel/errors.ts'
 import type { AdminApi, RegionMessage, RegionSettingsMessage } from '../../../wire/admin.ts'
 import { wholeNumber } from '../../arguments/whole-number.ts'
-import { pause, type SharedOptions, withSharedOptions } from '../../connection/connection.ts'
+import type { Command } from '../../command.ts'
+import { ClusterCommand, pause, type SharedOptions } from '../../connection/connection.ts'
 import { KEYS_OPTION, openStorageKeys } from '../../connection/encryption-keys.ts'
 import { EXIT, exitCodeOf } from '../../exit-codes.ts'
-import { durationText, percent, print, report } from '../../terminal/output.ts'
+import { durationText, entriesText, percent, print, report } from '../../terminal/output.ts'
 import { openSource } from './text-file.ts'
 import { type Transfer, withProgress, withTransfer } from './transfer.ts'
 
@@ -33,24 +34,23 @@ interface ImportCommandOptions extends SharedOptions {
 }
 
 export function importCommand(): Command {
-  return withSharedOptions(new Command('import'))
-    .description(
-      'Import the entries of a file that `snapshot export` wrote. Existing entries are kept by default.',
-    )
-    .option('-f, --file <file>', 'file to read; - is stdin', '-')
+  return new ClusterCommand('import')
+    .description('Import entries from an export file. Existing entries are kept by default.')
+    .example('--file shop.jsonl --create-regions')
+    .option('-f, --file <file>', 'file to read, or - for stdin', '-')
     .option('--overwrite', 'replace existing entries')
-    .option('--dry-run', 'store nothing, only report what would be stored')
-    .option('--skip-bad-lines', 'skip invalid lines, and count them')
+    .option('--dry-run', 'show what would be imported without storing it')
+    .option('--skip-bad-lines', 'skip and count invalid lines')
     .option('--create-regions', 'create missing regions with their exported settings')
-    .option('-r, --region <name>', 'only entries of this region')
-    .option('--prefix <text>', 'only keys with this prefix', '')
-    .option('--into <region>', 'store everything in this region')
+    .option('-r, --region <name>', 'import only the entries of this region')
+    .option('--prefix <text>', 'import only keys with this prefix', '')
+    .option('--into <region>', 'store all entries in this region')
     .option(...KEYS_OPTION)
-    .option('--rate <entries>', 'most entries per second', wholeNumber)
+    .option('--rate <entries>', 'maximum entries per second', wholeNumber)
     .addOption(
       new Option(
         '--large-integers <form>',
-        'store integers beyond 2^53, which a number cannot hold, as this; refused by default',
+        'store integers beyond 2^53 as BigInts or strings instead of rejecting them',
       ).choices(['bigint', 'text']),
     )
     .action((options: ImportCommandOptions) =>
@@ -102,11 +102,11 @@ async function runImport(options: ImportCommandOptions, transfer: Transfer): Pro
     const rest = [
       [counts.kept, 'already existed and were kept'],
       [counts.expired, 'had expired'],
-      [counts.filtered, 'have other regions or prefixes'],
+      [counts.filtered, 'were filtered out by region or prefix'],
       [counts.badLines, 'lines skipped'],
     ] as const
     const parts = rest.filter(([count]) => count > 0).map(([count, what]) => `, ${count} ${what}`)
-    return `${counts.stored} entries ${verb}${parts.join('')}, in ${durationText(durationMs)}`
+    return `${entriesText(counts.stored)} ${verb}${parts.join('')}, in ${durationText(durationMs)}`
   })
   for (const warning of counts.warnings) report(`warning: ${warning}`)
   if (counts.shortTtls > 1) report(`warning: ${counts.shortTtls} entries have such a "ttl"`)
@@ -116,7 +116,7 @@ async function runImport(options: ImportCommandOptions, transfer: Transfer): Pro
     process.exitCode = exitCodeOf(failure.code)
   } else if (isCutOff) {
     report(
-      `${source.name} has no last line {"ringcache":"end",…}: the file is incomplete, and entries are missing, unless a filter such as grep removed that line`,
+      `${source.name} lacks the closing line {"ringcache":"end",…}: the file is truncated and entries are missing, unless a filter such as grep removed that line`,
     )
     process.exitCode = EXIT.failed
   }
@@ -159,7 +159,7 @@ async function describe(api: AdminApi, name: string, exported: RegionMessage): P
   if (region.group !== group)
     throw new CacheError(
       'CONFIGURATION',
-      `the region ${name} was exported from the placement group ${group}, but the first line, which says so, comes after its entries. Drop the region, and import the file with that line first`,
+      `the region ${name} was exported from the placement group ${group}, but the header line with that setting comes after its entries. Drop the region, and import the file with that line first`,
     )
 }
 

@@ -36,9 +36,9 @@ export interface TextSource {
 export async function openTarget(file: string, replace: boolean): Promise<TextTarget> {
   if (file === '-') return new StandardOutput()
   const existing = await stat(file).catch(() => undefined)
-  if (existing?.isDirectory() === true) throw configuration(`${file} is a folder; give the name of a file`)
+  if (existing?.isDirectory() === true) throw configuration(`${file} is a folder; pass the path of a file`)
   if (existing?.isFile() === true && !replace)
-    throw configuration(`${file} exists; give another name, or --replace`)
+    throw configuration(`${file} already exists; choose another name or use --replace`)
   // A device or a pipe cannot be renamed into place.
   const isOrdinary = existing === undefined || existing.isFile()
   if (existing?.isFile() === true) await access(file, constants.W_OK).catch((cause) => fail(file, cause))
@@ -51,12 +51,12 @@ export async function openTarget(file: string, replace: boolean): Promise<TextTa
 export async function openSource(file: string, signal: AbortSignal): Promise<TextSource> {
   if (file === '-') return new StreamSource('stdin', undefined, process.stdin, signal)
   const handle = await open(file, 'r').catch((cause: NodeJS.ErrnoException) => {
-    throw configuration(`${file} can't be read: ${cause.message}`, cause)
+    throw configuration(`${file} cannot be read: ${cause.message}`, cause)
   })
   const size = await handle.stat()
   if (size.isDirectory()) {
     await handle.close()
-    throw configuration(`${file} is a folder; give the name of a file`)
+    throw configuration(`${file} is a folder; pass the path of a file`)
   }
   const stream = handle.createReadStream({ highWaterMark: READ_BYTES })
   return new StreamSource(file, size.isFile() ? size.size : undefined, stream, signal)
@@ -98,8 +98,8 @@ class StandardOutput implements TextTarget {
   #failure: CacheError | undefined
   readonly #onError = (error: NodeJS.ErrnoException): void => {
     this.#failure = isGone(error)
-      ? new CacheError('ABORTED', 'stopped: the reader of the output has closed it', { cause: error })
-      : new CacheError('STORAGE_FAILED', `stdout can't be written: ${error.message}`, { cause: error })
+      ? new CacheError('ABORTED', 'the export stopped because the reader closed the pipe', { cause: error })
+      : new CacheError('STORAGE_FAILED', `stdout cannot be written: ${error.message}`, { cause: error })
   }
 
   constructor() {

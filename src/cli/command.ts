@@ -1,0 +1,80 @@
+/**
+ * The base class of all commands. It adds examples to Commander's help and wraps the help at 80 columns, or at the
+ * width of a narrower terminal. scripts/docs/commands.ts generates the reference from the same descriptions.
+ */
+
+import { Command as BaseCommand, Help, type Option } from 'commander'
+import { onItsLines } from '../kernel/one-line.ts'
+
+/** The heading of the options that every command has that connects to a cluster. */
+export const COMMON_OPTIONS = 'Common options:'
+
+const COLUMNS_MAX = 80
+
+export class Command extends BaseCommand {
+  declare readonly commands: readonly Command[]
+  readonly #examples: string[] = []
+
+  constructor(name: string) {
+    super(name)
+    this.helpOption('-h, --help', 'show this help')
+    this.addHelpText('after', () => ['\nExamples:', ...this.examples].join('\n  '))
+    // Usage errors quote the arguments, which may contain control characters.
+    this.configureOutput({ writeErr: (text) => process.stderr.write(onItsLines(text)) })
+  }
+
+  /** For example `ringcache region create`. */
+  get fullName(): string {
+    return this.parent instanceof Command ? `${this.parent.fullName} ${this.name()}` : this.name()
+  }
+
+  /** Complete command lines. By default, a group has the first example of each subcommand, and a command its name. */
+  get examples(): readonly string[] {
+    if (this.#examples.length > 0) return this.#examples.map((args) => `${this.fullName} ${args}`.trimEnd())
+    if (this.commands.length === 0) return [this.fullName]
+    return this.commands.flatMap(({ examples }) => examples.slice(0, 1))
+  }
+
+  /** @param lines for each example, what follows the name of the command in a shell */
+  example(...lines: string[]): this {
+    this.#examples.push(...lines)
+    return this
+  }
+
+  override createHelp(): Help {
+    return new NarrowHelp()
+  }
+}
+
+class NarrowHelp extends Help {
+  override minWidthToWrap = 20
+
+  override prepareContext({ helpWidth }: { helpWidth?: number }): void {
+    this.helpWidth = Math.min(helpWidth || COLUMNS_MAX, COLUMNS_MAX)
+  }
+
+  override subcommandTerm(command: BaseCommand): string {
+    return super.subcommandTerm(command).replace(' [options]', '')
+  }
+
+  override optionDescription(option: Option): string {
+    return `${super.optionDescription(option)}${option.mandatory ? ' (required)' : ''}`
+  }
+
+  /** Lists of commands show only the first sentence of each description. */
+  override subcommandDescription(command: BaseCommand): string {
+    return command.name() === 'help'
+      ? 'Show the help of a command.'
+      : command.description().replace(/\. .*/, '.')
+  }
+
+  /** Puts the common options after the command's own. */
+  override groupItems<T extends BaseCommand | Option>(
+    _all: T[],
+    visible: T[],
+    groupOf: (item: T) => string,
+  ): Map<string, T[]> {
+    const own = visible.filter((item) => groupOf(item) !== COMMON_OPTIONS)
+    return super.groupItems(own, visible, groupOf)
+  }
+}
