@@ -23,13 +23,14 @@ import { renderTable, statusOf } from './launcher/table.mjs'
 
 const SERVE_TIMEOUT_MS = 30_000
 
-const program = new Command('cluster')
-  .description('Runs the nodes of a cluster as background processes of this machine.')
-  .option('-c, --config <file>', 'configuration of the cluster (default: cluster.yaml)')
+const program = new Command('node scripts/cluster.mjs')
+  .description('Run the nodes of a cluster as background processes on this machine.')
+  .option('-c, --config <file>', 'configuration file (default: cluster.yaml)')
   .option('-n, --nodes <count>', 'run this many nodes, on consecutive ports', wholeNumber)
-  .configureHelp({ showGlobalOptions: true })
+  .configureHelp({ showGlobalOptions: true, helpWidth: Math.min(process.stdout.columns || 80, 80) })
+  .addHelpText('after', '\nExample:\n  node scripts/cluster.mjs up')
 
-command('up', 'start the nodes that are not running, and wait until all serve').action(async () => {
+command('up', 'Start the stopped nodes and wait until all are ready.', '--nodes 5').action(async () => {
   const cluster = await load()
   const { rows } = await statusOf(cluster)
   const stopped = rows.filter(({ state }) => state === 'stopped').map(({ node }) => node)
@@ -37,19 +38,21 @@ command('up', 'start the nodes that are not running, and wait until all serve').
   await printStatus(cluster)
 })
 
-command('down', 'stop all nodes').action(async () => {
+command('down', 'Stop all nodes.').action(async () => {
   const cluster = await load()
   const stopped = await Promise.all(cluster.nodes.map(stopNode))
   console.log(`${stopped.filter(Boolean).length} nodes stopped`)
 })
 
-command('status', 'show every node; exit code 3 when one does not serve').action(async () => {
-  process.exitCode = (await printStatus(await load())) ? 0 : 3
-})
+command('status', 'Show the state of each node. The exit code is 3 if a node is not serving.').action(
+  async () => {
+    process.exitCode = (await printStatus(await load())) ? 0 : 3
+  },
+)
 
-command('logs [node]', 'show the end of the logs')
+command('logs [node]', 'Show the last lines of the logs.', 'node1 --follow')
   .option('-l, --lines <count>', 'lines per node', wholeNumber, 20)
-  .option('-f, --follow', 'go on with what is added')
+  .option('-f, --follow', 'print new lines until interrupted')
   .action(async (id, { lines, follow }) => {
     const cluster = await load()
     const nodes = id === undefined ? cluster.nodes : [find(cluster, id)]
@@ -57,16 +60,17 @@ command('logs [node]', 'show the end of the logs')
     if (follow) for (const node of nodes) followLog(node, nodes.length > 1)
   })
 
-command('kill <node>', 'end a node at once, as a crash would').action(async (id) => {
+command('kill <node>', 'Kill a node to simulate a crash.', 'node2').action(async (id) => {
   await killNode(find(await load(), id))
   console.log(`${id} killed`)
 })
 
-command('restart [node]', 'stop a node in order and start it again')
-  .option('-a, --all', 'restart all nodes at once; what they held is lost')
+command('restart [node]', 'Stop a node gracefully and start it again.', 'node2')
+  .option('-a, --all', 'restart all nodes at once, which loses their data')
   .action(async (id, { all }) => {
     const cluster = await load()
-    if ((id === undefined) === (all === undefined)) throw new LauncherError('Name one node, or give --all.')
+    if ((id === undefined) === (all === undefined))
+      throw new LauncherError('Pass either the id of a node or --all.')
     const nodes = all ? cluster.nodes : [find(cluster, id)]
     await Promise.all(nodes.map(stopNode))
     await start(cluster, nodes)
@@ -81,8 +85,10 @@ try {
   process.exitCode = error.exitCode
 }
 
-function command(usage, description) {
-  return program.command(usage).description(description)
+function command(usage, description, exampleArgs = '') {
+  const added = program.command(usage).description(description)
+  const example = `${program.name()} ${added.name()} ${exampleArgs}`.trimEnd()
+  return added.addHelpText('after', `\nExample:\n  ${example}`)
 }
 
 function load() {
@@ -115,7 +121,7 @@ function find(cluster, id) {
   const node = cluster.nodes.find((candidate) => candidate.id === id)
   if (node !== undefined) return node
   throw new LauncherError(
-    `There is no node ${id}; there are ${cluster.nodes.map((each) => each.id).join(', ')}.`,
+    `There is no node ${id}; use one of ${cluster.nodes.map((each) => each.id).join(', ')}.`,
   )
 }
 
@@ -140,7 +146,7 @@ function followLog(node, named) {
 function wholeNumber(text) {
   const count = Number(text)
   if (!Number.isInteger(count) || count < 1 || count > 100) {
-    throw new LauncherError(`${text} is no whole number from 1 to 100.`)
+    throw new LauncherError(`${text} is not an integer from 1 to 100.`)
   }
   return count
 }

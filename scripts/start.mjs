@@ -15,6 +15,17 @@ import { PrepareError, prepare, root } from './prepare.mjs'
 
 const SERVE_TIMEOUT_MS = 30_000
 const REDRAW_MS = 1000
+const HELP = `Usage: npm start -- [options]
+
+Build ringcache and run a cluster on this machine until you press Ctrl-C.
+
+Options:
+  --config <file>  configuration file (default: cluster.yaml)
+  --nodes <count>  run this many nodes, on consecutive ports
+  -h, --help       show this help
+
+Example:
+  npm start -- --nodes 5`
 
 /** Imported after `prepare`, which installs the packages that these modules need. */
 const launcher = {}
@@ -32,6 +43,7 @@ try {
 
 async function main() {
   const options = readOptions()
+  if (options === undefined) return console.log(HELP)
   prepare()
   Object.assign(
     launcher,
@@ -53,16 +65,24 @@ async function main() {
   await watch(cluster)
 }
 
+/** Returns undefined for --help. */
 function readOptions() {
   try {
-    const { values } = parseArgs({ options: { config: { type: 'string' }, nodes: { type: 'string' } } })
+    const { values } = parseArgs({
+      options: {
+        config: { type: 'string' },
+        nodes: { type: 'string' },
+        help: { type: 'boolean', short: 'h' },
+      },
+    })
+    if (values.help) return undefined
     const nodes = values.nodes === undefined ? undefined : Number(values.nodes)
     if (nodes !== undefined && !(Number.isInteger(nodes) && nodes >= 1 && nodes <= 100)) {
-      throw new Error(`--nodes is ${values.nodes}; give a whole number from 1 to 100`)
+      throw new Error(`--nodes is ${values.nodes}; it must be an integer from 1 to 100`)
     }
     return { ...(values.config && { config: values.config }), ...(nodes && { nodes }) }
   } catch (error) {
-    throw new PrepareError(`${error.message}\nusage: npm start -- [--nodes N] [--config FILE]`)
+    throw new PrepareError(`${error.message}\n\n${HELP}`)
   }
 }
 
