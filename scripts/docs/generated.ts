@@ -1,5 +1,6 @@
 /** The documents generated from code. */
 
+import { commandsDoc } from './commands.ts'
 import { configurationDoc } from './configuration.ts'
 import { observabilityDoc } from './observability.ts'
 import { securityDoc } from './security.ts'
@@ -12,6 +13,7 @@ export interface GeneratedDoc {
 
 export function generatedDocs(): GeneratedDoc[] {
   return [
+    { path: 'docs/reference/commands.md', text: commandsDoc() },
     { path: 'docs/reference/configuration.md', text: configurationDoc() },
     { path: 'docs/reference/observability.md', text: observabilityDoc() },
     { path: 'docs/security.md', text: securityDoc() },
