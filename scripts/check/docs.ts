@@ -1,14 +1,15 @@
 /**
- * Checks the documents: generated ones are up to date, every link has a target, every error code is explained, and no
- * file contains a path of the machine it was written on.
+ * Checks the documents: generated ones are up to date, every link has a target, every error code is explained, the
+ * chapters of the guide are linked in order, and no file contains a path of the machine it was written on.
  */
 
 import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
-import { dirname, join, relative, resolve } from 'node:path'
+import { basename, dirname, join, relative, resolve } from 'node:path'
 import { ERROR_KINDS } from '../../src/kernel/errors.ts'
 import { generatedDocs } from '../docs/generated.ts'
 
+const CONTENTS = 'docs/README.md'
 const ERRORS_DOC = 'docs/reference/errors.md'
 /** Absolute paths below a home or working folder. Loopback URLs and absolute paths in containers are allowed. */
 const MACHINE_PATH = /(?<![\w.])\/(?:home|Users|work|root|mnt)\/[\w.-]+/
@@ -22,6 +23,7 @@ export function docProblems(root: string): string[] {
     ...outdated(root),
     ...documents.flatMap((file) => brokenLinks(root, file)),
     ...errorCodeProblems(root),
+    ...contentsProblems(root, documents),
     ...files.flatMap((file) => machinePaths(root, file)),
   ]
 }
@@ -79,6 +81,27 @@ function headings(path: string): Set<string> {
     anchors.add(unique)
   }
   return anchors
+}
+
+/** The table of contents lists every page but the decisions, and each chapter of the guide ends with a link to the next. */
+export function contentsProblems(root: string, documents: readonly string[]): string[] {
+  const read = (file: string): string => readFileSync(join(root, file), 'utf8')
+  const listed = [...read(CONTENTS).matchAll(/\]\(([^)#]+\.md)\)/g)].map(([, path]) => `docs/${path}`)
+  const problems = documents
+    .filter((file) => /^docs\/(?!README|internals\/decisions\/)/.test(file) && !listed.includes(file))
+    .map((file) => `${CONTENTS} does not list ${file}`)
+  const chapters = listed.filter((file) => file.startsWith('docs/guide/') && documents.includes(file))
+  for (const [index, chapter] of chapters.entries()) {
+    const next = chapters[index + 1]
+    if (
+      next !== undefined &&
+      !read(chapter)
+        .trimEnd()
+        .endsWith(`](${basename(next)})`)
+    )
+      problems.push(`${chapter} should end with a link to ${next}`)
+  }
+  return problems
 }
 
 /** Every code needs its own section with a correct statement about retrying, and every section an existing code. */

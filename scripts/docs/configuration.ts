@@ -34,6 +34,11 @@ regions:
 /** The text above the table of a map, by the map's path. */
 const SECTIONS: Readonly<Record<string, string>> = {
   '': '## The cluster',
+  tls: '## `tls`\n\nThis section encrypts all connections; see [security](../guide/security.md#securing-a-cluster).',
+  auth: '## `auth`\n\nThis section sets how clients and nodes authenticate; see [tokens](../guide/security.md#tokens).',
+  'access[]': '## `access`\n\nA list of [access rules](../guide/security.md#access-rules).',
+  audit: '## `audit`',
+  encryption: '## `encryption`\n\nThis section names the keys that encrypt snapshots and backups.',
   'nodes[]': '## `nodes`\n\nA list with one entry or more, at most 100.',
   replication: '## `replication`',
   memory: '## `memory`',
@@ -44,9 +49,9 @@ const SECTIONS: Readonly<Record<string, string>> = {
     'letter or digit.',
   snapshots:
     '## `snapshots`\n\nEach node writes its data to its `dataDir`, and loads it when it starts; see ' +
-    '[operation](operation.md#warm-restart). Without this section there are no snapshots. `snapshots: {}` uses the defaults.',
+    '[warm restart](../guide/operation.md#warm-restart). Without this section there are no snapshots. `snapshots: {}` uses the defaults.',
   backup:
-    '## `backup`\n\nLocation and schedule of backups of the whole cluster; see [backups](backup.md). Without this section ' +
+    '## `backup`\n\nLocation and schedule of backups of the whole cluster; see [backups](../guide/backups.md). Without this section ' +
     '`ringcache snapshot` needs `--to`.',
   maintenance:
     '## `maintenance`\n\nScheduled maintenance; see [jobs](jobs.md). The cluster takes a job from this file if it has none of that ' +
@@ -68,7 +73,13 @@ export function configurationDoc(): string {
     if (heading === undefined)
       throw new Error(`scripts/docs/configuration.ts has no heading for "${section}"`)
     const lines = rows.filter((row) => row.section === section).map((row) => row.line)
-    return [heading, '', '| option | default | allowed | |', '| --- | --- | --- | --- |', ...lines].join('\n')
+    return [
+      heading,
+      '',
+      '| Option | Default | Allowed | Meaning |',
+      '| --- | --- | --- | --- |',
+      ...lines,
+    ].join('\n')
   })
   return `${[INTRODUCTION.trimEnd(), ...parts].join('\n\n')}\n`
 }

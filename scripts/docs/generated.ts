@@ -1,5 +1,6 @@
 /** The documents generated from code. */
 
+import { apiDoc } from './api.ts'
 import { configurationDoc } from './configuration.ts'
 import { observabilityDoc } from './observability.ts'
 import { securityDoc } from './security.ts'
@@ -12,8 +13,9 @@ export interface GeneratedDoc {
 
 export function generatedDocs(): GeneratedDoc[] {
   return [
+    { path: 'docs/reference/api.md', text: apiDoc() },
     { path: 'docs/reference/configuration.md', text: configurationDoc() },
     { path: 'docs/reference/observability.md', text: observabilityDoc() },
-    { path: 'docs/security.md', text: securityDoc() },
+    { path: 'docs/reference/security.md', text: securityDoc() },
   ]
 }

@@ -37,7 +37,9 @@ function metricTable(): string {
   const rows = Object.entries(METRICS).map(([name, { type, unit, help, labels }]) => {
     return `| \`${name}\` | ${type} | ${unit} | ${labelsText(labels)} | ${help} |`
   })
-  return ['| metric | type | unit | labels | |', '| --- | --- | --- | --- | --- |', ...rows].join('\n')
+  return ['| metric | type | unit | labels | meaning |', '| --- | --- | --- | --- | --- |', ...rows].join(
+    '\n',
+  )
 }
 
 function labelsText(labels: Readonly<Record<string, readonly string[]>>): string {

@@ -1,11 +1,11 @@
-/** Generates the table of actions in docs/security.md. The other text of the document is handwritten. */
+/** Generates the table of actions in docs/reference/security.md. The other text of the document is handwritten. */
 
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { AUDIT_ACTIONS } from '../../src/security/audit-actions.ts'
 import { withTable } from './observability.ts'
 
-const DOCUMENT: string = join(resolve(import.meta.dirname, '../..'), 'docs/security.md')
+const DOCUMENT: string = join(resolve(import.meta.dirname, '../..'), 'docs/reference/security.md')
 
 /** Returns the whole document. */
 export function securityDoc(): string {

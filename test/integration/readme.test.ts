@@ -1,4 +1,4 @@
-/** The code in README.md and docs/client.md runs, with the package as it is built. */
+/** The first programs of README.md and of the guide run, with the package as it is built. */
 
 import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -8,7 +8,7 @@ import { expect, it } from 'vitest'
 import { WAIT_MS_MAX } from '../support/patience.ts'
 
 const ROOT = join(import.meta.dirname, '../..')
-const ADDRESS = "{ nodes: ['127.0.0.1:7401'] }"
+const GETTING_STARTED = 'docs/guide/getting-started.md'
 
 /** The blocks of a document in this language. */
 function blocks(document: string, language: string): string[] {
@@ -34,29 +34,13 @@ it('the example in README.md prints what stands beside it', async () => {
   expect((await run(code)).split('\n')).toEqual(expected)
 })
 
-it('every example in docs/client.md runs', async () => {
-  // These need a cluster: embedded-member.test.ts and credentials.test.ts run them.
-  const examples = blocks('docs/client.md', 'ts').filter((code) => !/join:|auth:/.test(code))
-  expect(examples.length).toBeGreaterThan(5)
-  const bodies = examples.map((code) =>
-    code.replace(/^import .*$/gm, '').replaceAll(ADDRESS, '{ embedded: true }'),
-  )
-  const code = `
-    import { connect } from 'ringcache'
-    const cache = await connect({ embedded: true })
-    const value = 'value'
-    const version = await cache.set('other', value)
-    const readFromDatabase = async () => 'from the database'
-    const user = { name: 'Ada' }
-    const readUser = async () => user
-    ${bodies.map((body) => `{\n${body}\n}`).join('\n')}
-    console.log('done')
-    process.exit(0)`
-  expect((await run(code)).split('\n').at(-1)).toBe('done')
+it('the first program of the guide queries twice', async () => {
+  const [code = ''] = blocks(GETTING_STARTED, 'js')
+  expect(await run(code)).toBe('querying the database\nquerying the database')
 })
 
 it('CommonJS can require it', async () => {
-  const [code = ''] = blocks('docs/client.md', 'js')
+  const [, code = ''] = blocks(GETTING_STARTED, 'js')
   const use =
     "connect({ embedded: true }).then(async (c) => { console.log(await c.has('k')); await c.close() })"
   expect(await run(`${code}\n${use}`, 'commonjs')).toBe('false')

@@ -1,5 +1,5 @@
 /**
- * For the cases of this folder: compiles and runs an example of docs/integrations.md, as a user's application would.
+ * For the cases of this folder: compiles and runs an example of docs/guide/integrations.md, as a user's application would.
  *
  * The example is the first code block after a heading. It connects to a node that is started here instead of to
  * 127.0.0.1:7401. A line `await call // result` becomes an assertion of that result.
@@ -13,7 +13,7 @@ import path from 'node:path'
 import { pathToFileURL } from 'node:url'
 
 const DOCUMENTED_ADDRESS = '127.0.0.1:7401'
-const PAGE = new URL('../../docs/integrations.md', import.meta.url)
+const PAGE = new URL('../../docs/guide/integrations.md', import.meta.url)
 const COMPILER_OPTIONS = [
   ...['--module', 'nodenext', '--target', 'es2022', '--types', 'node', '--strict', '--skipLibCheck'],
   ...['--experimentalDecorators', '--emitDecoratorMetadata'],
@@ -68,7 +68,8 @@ function codeAfter(heading) {
   const page = fs.readFileSync(PAGE, 'utf8')
   const start = page.indexOf(`\n## ${heading}\n`)
   const code = /\n```ts\n(.*?)\n```\n/s.exec(page.slice(start))?.[1]
-  if (start < 0 || code === undefined) throw new Error(`docs/integrations.md has no example of ${heading}`)
+  if (start < 0 || code === undefined)
+    throw new Error(`docs/guide/integrations.md has no example of ${heading}`)
   return code
 }
 

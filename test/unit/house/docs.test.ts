@@ -4,12 +4,17 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { brokenLinks, errorCodeProblems, machinePaths } from '../../../scripts/check/docs.ts'
+import {
+  brokenLinks,
+  contentsProblems,
+  errorCodeProblems,
+  machinePaths,
+} from '../../../scripts/check/docs.ts'
 
 let folder: string
 beforeAll(() => {
   folder = mkdtempSync(join(tmpdir(), 'ringcache-docs-'))
-  mkdirSync(join(folder, 'docs'))
+  for (const part of ['guide', 'reference']) mkdirSync(join(folder, 'docs', part), { recursive: true })
 })
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
@@ -38,6 +43,20 @@ it('links that lead nowhere, to a missing heading or out of the project are name
     'docs/page.md: the link ../../outside.md leads out of the project',
     'docs/page.md: the link picture.png leads nowhere',
     'docs/page.md: docs/page.md has no heading #nothing',
+  ])
+})
+
+it('a page that the contents lack, and a chapter without a link to the next, are named', () => {
+  const documents = [
+    write('docs/README.md', '[a](guide/a.md) [b](guide/b.md) [c](guide/c.md)'),
+    write('docs/guide/a.md', 'Next: [b](b.md)\n'),
+    write('docs/guide/b.md', 'Next: [a](a.md)\n'),
+    write('docs/guide/c.md', 'The end.\n'),
+    write('docs/reference/forgotten.md', ''),
+  ]
+  expect(contentsProblems(folder, documents)).toEqual([
+    'docs/README.md does not list docs/reference/forgotten.md',
+    'docs/guide/b.md should end with a link to docs/guide/c.md',
   ])
 })
 
