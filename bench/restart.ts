@@ -34,7 +34,7 @@ const POLL_MS = 20
 const SNAPSHOT_TIMEOUT_MS = 180_000
 const MEMORY_PER_ENTRY_BYTES = 300
 const MEMORY_BASE_BYTES = 512 * 2 ** 20
-/** The limit in docs/guarantees.md. */
+/** The limit of this benchmark. */
 const BYTES_SHARE_MAX = 0.05
 const TIME_SHARE_MAX = 0.25
 

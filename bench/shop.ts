@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- shop`: customers use two processes of examples/shop, first on BentoCache with Redis, then on a full
- * ringcache cluster in which a node dies, returns, and another joins. docs/shop.md describes the method.
+ * ringcache cluster in which a node dies, returns, and another joins. docs/reference/benchmarks.md describes the method.
  */
 
 import { spawnSync } from 'node:child_process'

@@ -33,7 +33,7 @@ const WARMUP_MS = 2000
 const POLL_MS = 20
 const MEMORY_PER_ENTRY_BYTES = 300
 const MEMORY_BASE_BYTES = 512 * 2 ** 20
-/** The limit in docs/guarantees.md: twice the earlier value, or this. */
+/** The limit of this benchmark: twice the earlier value, or this. */
 const P99_MS = 5
 
 export interface ServedOptions {

@@ -1,5 +1,5 @@
 /**
- * Runs the shop (docs/shop.md). Without arguments the cache is in this process. With the addresses of a cluster, any
+ * Runs the shop (docs/guide/getting-started.md). Without arguments the cache is in this process. With the addresses of a cluster, any
  * number of processes share it:
  *
  *   npm run shop

@@ -1,4 +1,4 @@
-/** Exit codes of the commands (docs/operation.md, "Commands"). */
+/** Exit codes of the commands (docs/reference/commands.md). */
 
 import type { ErrorCode } from '../kernel/errors.ts'
 

@@ -105,7 +105,7 @@ export const EVENT_KINDS: Readonly<Record<EventKind, EventKindFacts>> = {
     severity: 'warning',
     meaning:
       'a certificate of the node, or of an authority that it trusts, ends within two weeks or has ended. After its end new connections fail',
-    advice: 'replace it: see [TLS](operation.md#tls)',
+    advice: 'replace it: see [TLS](../guide/security.md#renewing-certificates)',
   },
   'audit.failed': {
     severity: 'error',

@@ -1,5 +1,5 @@
 /**
- * What callers may do, compiled from the rules of the topology record (docs/access.md).
+ * What callers may do, compiled from the rules of the topology record (docs/guide/security.md).
  *
  * A rule grants permissions on the keys and channels that it names to callers with one of its roles. Rules only grant:
  * what none allows is refused, as soon as there is one. Callers with the role `admin` may do everything.

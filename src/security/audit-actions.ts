@@ -1,5 +1,5 @@
 /**
- * Everything that the audit log can hold, with its meaning. docs/security.md contains this table; `npm run docs`
+ * Everything that the audit log can hold, with its meaning. docs/reference/security.md contains this table; `npm run docs`
  * updates it.
  */
 

@@ -3,7 +3,7 @@
  * (AES Key Wrap, RFC 3394), so master keys never encrypt data, and need no nonces.
  *
  * **No nonce repeats under a data key:** only the object that drew the key encrypts with it, and it counts. Processes,
- * restarts, forked processes and threads draw keys of their own, and no clock is involved (docs/encryption.md, "Nonces").
+ * restarts, forked processes and threads draw keys of their own, and no clock is involved (docs/reference/security.md, "Nonces").
  */
 
 import { createCipheriv, createDecipheriv, createSecretKey, type KeyObject } from 'node:crypto'

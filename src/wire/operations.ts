@@ -133,7 +133,7 @@ export const FetchMode = {
 } as const
 /** What the name of a subscription means. */
 export const NameKind = { channel: 0, pattern: 1 } as const
-/** How a rate limit counts (docs/client.md). */
+/** How a rate limit counts (docs/guide/locks-messages-rate-limits.md). */
 export const LimitAlgorithm = { fixed: 0, sliding: 1, tokenBucket: 2 } as const
 /** The u32 that begins the stored state of a rate limit, so that other bytes are not taken for one. */
 export const LIMIT_MARK: number = 0x726c_0001

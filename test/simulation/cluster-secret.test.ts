@@ -11,7 +11,7 @@ import { unhealed } from './harness/healing.ts'
 const FIRST = 'the first secret of this very cluster'
 const SECOND = 'the second secret of this very cluster'
 
-/** What docs/internals/replication.md tells operators to do. */
+/** What docs/guide/security.md tells operators to do. */
 const STEPS: readonly PeerAccessOptions[] = [
   { secrets: [FIRST], isOptional: true },
   { secrets: [FIRST] },

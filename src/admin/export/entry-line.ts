@@ -1,5 +1,5 @@
 /**
- * The lines of an export, each one JSON object (docs/export.md):
+ * The lines of an export, each one JSON object (docs/reference/export.md):
  *
  * ```
  * {"ringcache":"export","format":1,"cluster":"shop","exportedAt":"2026-01-31T12:00:00.000Z","regions":[{"name":"default",…}]}

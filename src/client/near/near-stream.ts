@@ -1,5 +1,5 @@
 /**
- * What one stream from a node says about the answers that this client keeps (docs/coherence.md).
+ * What one stream from a node says about the answers that this client keeps (docs/guide/loading-and-invalidating.md).
  *
  * The node writes each change between its results, in the order of events. So when it has answered a request, the client
  * knows of every change up to the moment in which the node read that request, and so of every change before the request was

@@ -199,7 +199,7 @@ export interface ConnectOptions {
    */
   readonly nearCache?: boolean | NearCacheOptions
   /**
-   * Encrypts values in this process (docs/encryption.md): nodes, disks and backups hold no value in clear. `true` takes the
+   * Encrypts values in this process (docs/guide/security.md): nodes, disks and backups hold no value in clear. `true` takes the
    * keys from the environment variable RINGCACHE_ENCRYPTION_KEYS. Default: off.
    */
   readonly encryption?: boolean | EncryptionOptions

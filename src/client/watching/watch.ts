@@ -1,5 +1,5 @@
 /**
- * The changes of the entries that an application watches (docs/messages.md, "Changes of entries").
+ * The changes of the entries that an application watches (docs/guide/locks-messages-rate-limits.md, "Watching entries").
  *
  * Invariant: every committed change after the position at which the watch began is delivered once and in the order of its
  * partition, or a change of type `missed` stands in its place.

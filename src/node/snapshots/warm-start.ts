@@ -1,5 +1,5 @@
 /**
- * Loads the node's partitions from its snapshots before it asks for a role (docs/operation.md, "Warm restart").
+ * Loads the node's partitions from its snapshots before it asks for a role (docs/reference/storage.md, "Snapshots").
  *
  * - Loaded data is unconfirmed. As a learner, the node keeps what equals the primary's data and copies the rest. It
  *   never serves the data before that, unless the partition starts over with it (docs/internals/replication.md, "Loss of a majority").

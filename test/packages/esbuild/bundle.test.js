@@ -1,4 +1,4 @@
-/** The settings are those of docs/install.md. */
+/** The settings are those of docs/reference/packaging.md. */
 
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'

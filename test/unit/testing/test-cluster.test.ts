@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { createTestCluster, type TestNode } from '../../../src/testing/index.ts'
 
 describe('a test cluster', () => {
-  it('does what docs/internals/testing.md shows', async () => {
+  it('serves through the death and return of a node', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 7 })
     const cache = await cluster.connect({ timeout: 3000 })
     await cluster.run(cache.set('user:1', { name: 'Ada' }))

@@ -1,4 +1,4 @@
-/** Reads values that an operator typed: JSON with the `$` members of exports (docs/export.md), and exact numbers. */
+/** Reads values that an operator typed: JSON with the `$` members of exports (docs/reference/export.md), and exact numbers. */
 
 import { buffer } from 'node:stream/consumers'
 import { parseExactJson } from '../../../admin/export/exact-json.ts'

@@ -1,4 +1,4 @@
-/** `ringcache snapshot create|list|show|verify|restore|delete`: backups of the whole cluster (docs/backup.md). */
+/** `ringcache snapshot create|list|show|verify|restore|delete`: backups of the whole cluster (docs/guide/backups.md). */
 
 import { Command } from 'commander'
 import { systemClock } from '../../../adapters/system/clock.ts'

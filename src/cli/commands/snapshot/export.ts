@@ -1,4 +1,4 @@
-/** `ringcache snapshot export`: writes all live entries as lines of JSON (docs/export.md). */
+/** `ringcache snapshot export`: writes all live entries as lines of JSON (docs/reference/export.md). */
 
 import { Command } from 'commander'
 import { encryptedWriter } from '../../../admin/export/encrypted-export.ts'

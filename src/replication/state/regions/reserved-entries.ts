@@ -1,5 +1,5 @@
 /**
- * Entries that are reserved for some roles (docs/access.md). To other callers there is no such entry: they find nothing, and
+ * Entries that are reserved for some roles (docs/reference/security.md). To other callers there is no such entry: they find nothing, and
  * delete nothing. But they can't write the key, because that would replace it.
  */
 
