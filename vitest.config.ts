@@ -1,11 +1,13 @@
 /**
- * One project per kind of test. `npm test` runs all but `services`, which needs servers of other makes.
+ * One project per kind of test. `npm test` runs all but `services`, which needs servers of other makes. The tests of
+ * the benchmarks are in bench/test, in folders of the same names.
  *
  * Tests that only compute (unit, simulation) run first. Those that need the machine to answer in real time follow (contract,
  * integration). Their files run side by side, so each has ports of its own.
  */
 
 import { availableParallelism } from 'node:os'
+import { posix } from 'node:path'
 import { defineConfig, type ViteUserConfig } from 'vitest/config'
 import { WAIT_MS_MAX } from './test/support/patience.ts'
 import { FULL_ONLY_FILES, isFull } from './test/support/test-size.ts'
@@ -40,8 +42,8 @@ const config: ViteUserConfig = defineConfig({
     projects: kinds.map(({ name, groupOrder, maxWorkers, isolate }) => ({
       test: {
         name,
-        include: [`test/${name}/**/*.test.ts`],
-        exclude: isFull ? [] : FULL_ONLY_FILES.map((file) => `test/${file}`),
+        include: [`test/${name}/**/*.test.ts`, `bench/test/${name}/**/*.test.ts`],
+        exclude: isFull ? [] : FULL_ONLY_FILES.map((file) => posix.join('test', file)),
         environment: 'node',
         setupFiles: ['test/support/property-seed.ts', 'test/support/byte-equality.ts'],
         pool: 'forks',

@@ -9,11 +9,12 @@
 import { writeFileSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
+import { fromDist } from '../scripts/harness/dist.ts'
+import { nowMs } from '../scripts/harness/monotonic.ts'
+import { median } from '../scripts/harness/statistics.ts'
+import { table } from '../scripts/harness/table.ts'
 import type { Cache } from '../src/client/cache.ts'
 import type { PlaceOptions } from '../src/client/connect.ts'
-import { fromDist } from '../test/chaos/client/topology-watch.ts'
-import { nowMs } from '../test/chaos/monotonic.ts'
-import { table } from '../test/chaos/report/report.ts'
 import { runCommand } from './command.ts'
 import { type EmbeddedBenchOptions, parseOptions, USAGE } from './embedded/options.ts'
 import { THIS_BUILD } from './peers/build.ts'
@@ -123,8 +124,4 @@ async function embeddedOf(name: string, build: string, keys: number): Promise<Su
   const cache = await connect({ embedded: true })
   await cache.mset(entriesOf(keys))
   return { name, get: (key) => cache.get(key), close: () => cache.close() }
-}
-
-function median(values: readonly number[]): number {
-  return values.toSorted((a, b) => a - b)[values.length >> 1] ?? 0
 }

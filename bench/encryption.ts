@@ -8,6 +8,9 @@
 
 import { createCipheriv, createDecipheriv, createSecretKey, randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
+import { nowMs } from '../scripts/harness/monotonic.ts'
+import { median } from '../scripts/harness/statistics.ts'
+import { table } from '../scripts/harness/table.ts'
 import { systemClock } from '../src/adapters/system/clock.ts'
 import { systemRandom } from '../src/adapters/system/random.ts'
 import { systemScheduler } from '../src/adapters/system/scheduler.ts'
@@ -15,8 +18,6 @@ import { RegionHandle } from '../src/client/calls/target.ts'
 import { EncryptingCodec } from '../src/client/codecs/encrypting-codec.ts'
 import { ValueCodec } from '../src/client/codecs/value-codec.ts'
 import { KeyRing } from '../src/security/key-ring.ts'
-import { nowMs } from '../test/chaos/monotonic.ts'
-import { table } from '../test/chaos/report/report.ts'
 import { runCommand, UsageError, wholeNumberOf } from './command.ts'
 
 const USAGE = `npm run bench -- encryption [--seconds N] [--bytes N] [--json FILE]
@@ -182,9 +183,4 @@ function microseconds(work: () => unknown): number {
     spentMs = nowMs() - startMs
   }
   return (1000 * spentMs) / count
-}
-
-function median(values: readonly number[]): number {
-  const sorted = [...values].sort((a, b) => a - b)
-  return sorted[Math.floor(sorted.length / 2)] ?? Number.NaN
 }

@@ -4,7 +4,7 @@
  * driver sends sets and gets on 200 keys at a fixed rate, regardless of earlier calls.
  *
  * Columns: *window*, the longest period in which calls failed or exceeded the threshold, without a gap of 200 ms, over
- * all keys (test/chaos/report/windows.ts); *no success*, the time from the fault to the first answer for a key of that
+ * all keys (scripts/harness/outage-windows.ts); *no success*, the time from the fault to the first answer for a key of that
  * primary; *others*, the longest call on other keys.
  */
 
@@ -13,13 +13,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { nowMs } from '../scripts/harness/monotonic.ts'
+import { DirectNetwork } from '../scripts/harness/network/direct-network.ts'
+import { NamespaceNetwork } from '../scripts/harness/network/namespace-network.ts'
+import type { End, Network } from '../scripts/harness/network/network.ts'
+import { RemoteProcess } from '../scripts/harness/remote-process.ts'
+import { table } from '../scripts/harness/table.ts'
 import { integerBetween, SeededRandom } from '../src/kernel/random.ts'
-import { nowMs } from '../test/chaos/monotonic.ts'
-import { DirectNetwork } from '../test/chaos/network/direct-network.ts'
-import { NamespaceNetwork } from '../test/chaos/network/namespace-network.ts'
-import type { ChaosNetwork, End } from '../test/chaos/network/network.ts'
-import { RemoteProcess } from '../test/chaos/remote.ts'
-import { table } from '../test/chaos/report/report.ts'
 import { runCommand } from './command.ts'
 import { analyse, type FailoverFigures, type Injection } from './failover/analysis.ts'
 import type { DriverMethods } from './failover/messages.ts'
@@ -68,7 +68,7 @@ async function measureAll(options: FailoverOptions): Promise<number> {
 async function measure(name: TargetName, fault: FaultKind, options: FailoverOptions): Promise<Result> {
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-failover-'))
   try {
-    await using network: ChaosNetwork =
+    await using network: Network =
       fault === 'cut' ? await openNamespaces() : new DirectNetwork(options.firstPort)
     await network.addClient(CLIENT)
     let driver: RemoteProcess<DriverMethods> | undefined

@@ -4,9 +4,10 @@
  */
 
 import { parseArgs } from 'node:util'
+import { fromDist } from '../scripts/harness/dist.ts'
+import { median } from '../scripts/harness/statistics.ts'
 import type { Cache } from '../src/client/cache.ts'
 import type { ConnectOptions } from '../src/client/options/client-options.ts'
-import { fromDist } from '../test/chaos/client/topology-watch.ts'
 import { THIS_BUILD } from './peers/build.ts'
 import { missingRingcache, startRingcache } from './peers/servers/ringcache.ts'
 
@@ -54,8 +55,7 @@ export async function run(args: readonly string[]): Promise<number> {
     await cache.close()
     await servers.stop()
   }
-  const median = ratios.sort((a, b) => a - b)[Math.floor(ratios.length / 2)] as number
-  console.log(`median: withLock takes ${median.toFixed(2)} × as long as set`)
+  console.log(`median: withLock takes ${median(ratios).toFixed(2)} × as long as set`)
   return 0
 }
 

@@ -10,10 +10,11 @@ import { writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { Redis } from 'ioredis'
+import { fromDist } from '../scripts/harness/dist.ts'
+import { median } from '../scripts/harness/statistics.ts'
+import { table } from '../scripts/harness/table.ts'
 import type { Cache } from '../src/client/cache.ts'
 import type { ConnectOptions } from '../src/client/options/client-options.ts'
-import { fromDist } from '../test/chaos/client/topology-watch.ts'
-import { table } from '../test/chaos/report/report.ts'
 import { THIS_BUILD } from './peers/build.ts'
 import { cpuUsOf } from './peers/process-usage.ts'
 import { startRedis } from './peers/servers/redis.ts'
@@ -169,7 +170,6 @@ async function openRedis(firstPort: number, subscribers: number): Promise<System
 /** The median of the rounds. */
 function render(figures: readonly Figures[]): string[] {
   const names = [...new Set(figures.map(({ system }) => system))]
-  const median = (values: number[]): number => values.sort((a, b) => a - b)[values.length >> 1] ?? 0
   return table([
     ['system', 'messages/s', 'lost', 'cores of the servers'],
     ...names.map((name) => {

@@ -6,9 +6,10 @@
  */
 
 import { parseArgs } from 'node:util'
+import { fromDist } from '../scripts/harness/dist.ts'
+import { median, quantile } from '../scripts/harness/statistics.ts'
 import type { Cache } from '../src/client/cache.ts'
 import type { ConnectOptions } from '../src/client/options/client-options.ts'
-import { fromDist } from '../test/chaos/client/topology-watch.ts'
 import { runCommand, UsageError, wholeNumberOf } from './command.ts'
 import { type Reader, SUBJECTS } from './near-cache/subjects.ts'
 import { THIS_BUILD } from './peers/build.ts'
@@ -192,14 +193,9 @@ async function timeWrites(addresses: readonly string[], writes: number): Promise
     const beganMs = performance.now()
     await Promise.all([other.set(key, 2), gone.then(() => tookMs.push(performance.now() - beganMs))])
   }
-  tookMs.sort((a, b) => a - b)
-  const at = (share: number): string => (tookMs[Math.floor(share * (tookMs.length - 1))] as number).toFixed(2)
+  const at = (share: number): string => quantile(tookMs, share).toFixed(2)
   console.log(`a write is out of another near cache after ${at(0.5)} ms, p99 ${at(0.99)} ms`)
   await Promise.all([near.close(), other.close()])
-}
-
-function median(values: readonly number[]): number {
-  return [...values].sort((a, b) => a - b)[values.length >> 1] ?? Number.NaN
 }
 
 function million(perSecond: number): string {

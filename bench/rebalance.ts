@@ -14,9 +14,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { ChaosCluster } from '../test/chaos/cluster/chaos-cluster.ts'
-import { DirectNetwork } from '../test/chaos/network/direct-network.ts'
-import { RemoteProcess } from '../test/chaos/remote.ts'
+import { ProcessCluster } from '../scripts/harness/cluster/process-cluster.ts'
+import { DirectNetwork } from '../scripts/harness/network/direct-network.ts'
+import { RemoteProcess } from '../scripts/harness/remote-process.ts'
 import { runCommand } from './command.ts'
 import type { DriverMethods } from './rebalance/messages.ts'
 import { CLIENT, type MoveLimits, MovingCluster } from './rebalance/moving-cluster.ts'
@@ -65,7 +65,7 @@ async function measureIn(folder: string, options: RebalanceBenchOptions): Promis
   const { entries, valueBytes, build, partitions } = options
   await using network = new DirectNetwork(options.firstPort)
   const memoryBytes = MEMORY_BASE_BYTES + 1.2 * entries * (MEMORY_PER_ENTRY_BYTES + valueBytes)
-  await using cluster = await ChaosCluster.start({
+  await using cluster = await ProcessCluster.start({
     ...{ nodes: NODES, spares: MORE_NODES, network, build, folder, partitions },
     smallDisk: false,
     falseClock: false,
@@ -109,7 +109,7 @@ async function measureIn(folder: string, options: RebalanceBenchOptions): Promis
 }
 
 interface Run {
-  readonly cluster: ChaosCluster
+  readonly cluster: ProcessCluster
   readonly bench: MovingCluster
   readonly restMs: number
   readonly phase: (name: string) => Promise<void>

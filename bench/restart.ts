@@ -16,13 +16,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { TopologyWatch } from '../test/chaos/client/topology-watch.ts'
-import { ChaosCluster } from '../test/chaos/cluster/chaos-cluster.ts'
-import type { ChaosNode } from '../test/chaos/cluster/chaos-node.ts'
-import { nowMs } from '../test/chaos/monotonic.ts'
-import { DirectNetwork } from '../test/chaos/network/direct-network.ts'
-import { ProxyNetwork } from '../test/chaos/network/proxy-network.ts'
-import { RemoteProcess } from '../test/chaos/remote.ts'
+import type { ClusterNode } from '../scripts/harness/cluster/cluster-node.ts'
+import { ProcessCluster } from '../scripts/harness/cluster/process-cluster.ts'
+import { nowMs } from '../scripts/harness/monotonic.ts'
+import { DirectNetwork } from '../scripts/harness/network/direct-network.ts'
+import { ProxyNetwork } from '../scripts/harness/network/proxy-network.ts'
+import { RemoteProcess } from '../scripts/harness/remote-process.ts'
+import { TopologyWatch } from '../scripts/harness/topology-watch.ts'
 import { runCommand } from './command.ts'
 import type { DriverMethods, LoadSamples, PhaseSamples } from './rebalance/messages.ts'
 import { parseOptions, type RestartBenchOptions, USAGE } from './restart/options.ts'
@@ -93,24 +93,18 @@ export async function measureRestarts(folder: string, options: RestartBenchOptio
   const restMs = 1000 * options.restSeconds
   const memoryBytes = MEMORY_BASE_BYTES + entries * (MEMORY_PER_ENTRY_BYTES + valueBytes)
   await using network = new ProxyNetwork(options.firstPort)
-  await using cluster = await ChaosCluster.start({
+  await using cluster = await ProcessCluster.start({
     ...{ nodes: NODES, spares: 0, network, build, folder, partitions: options.partitions },
     smallDisk: false,
     falseClock: false,
     memoryLimit: `${Math.ceil(memoryBytes / 2 ** 20)}mb`,
     snapshots: { interval: `${options.snapshotSeconds}s`, bytesPerSecond: '1gb' },
   })
-  const node = cluster.nodes[NODES - 1] as ChaosNode
+  const node = cluster.nodes[NODES - 1] as ClusterNode
   await using driver = new RemoteProcess<DriverMethods>(new DirectNetwork(0), 'client1', DRIVER_PROCESS)
   await driver.call('connect', { addresses: cluster.addresses, build, entries, valueBytes, updateShare: 0 })
   say(`stored ${entries} entries in ${(await driver.call('fill', null)).seconds.toFixed(1)} s`)
-  const bench = new Restarts(
-    node,
-    network,
-    folder,
-    options,
-    await TopologyWatch.open(build, cluster.addresses),
-  )
+  const bench = new Restarts(node, network, folder, options, await TopologyWatch.open(cluster.addresses))
   try {
     await bench.snapshot()
     await driver.call('open', { perSecond: options.readsPerSecond, phase: 'warm-up' })
@@ -148,14 +142,14 @@ export async function measureRestarts(folder: string, options: RestartBenchOptio
 
 /** The node that restarts. */
 class Restarts {
-  readonly #node: ChaosNode
+  readonly #node: ClusterNode
   readonly #network: ProxyNetwork
   readonly #folder: string
   readonly #options: RestartBenchOptions
   readonly #watch: TopologyWatch
 
   constructor(
-    node: ChaosNode,
+    node: ClusterNode,
     network: ProxyNetwork,
     folder: string,
     options: RestartBenchOptions,

@@ -1,7 +1,8 @@
 /** Evaluates the driver's samples of each fault, and summarizes all faults of a kind. */
 
-import type { Samples } from '../../test/chaos/client/messages.ts'
-import { type Episode, type Span, windowIn } from '../../test/chaos/report/windows.ts'
+import type { Samples } from '../../scripts/harness/open-loop.ts'
+import { type Episode, type Span, windowIn } from '../../scripts/harness/outage-windows.ts'
+import { median, sum } from '../../scripts/harness/statistics.ts'
 
 /** One fault. Times are milliseconds of the run's clock. */
 export interface Injection {
@@ -91,16 +92,4 @@ function figuresOf(samples: Samples, injection: Injection, stallMs: number): Inj
     wholeAfterMs: wholeMs - startMs,
     episodes: all.episodes,
   }
-}
-
-function median(values: readonly number[]): number {
-  const sorted = [...values].sort((a, b) => a - b)
-  const middle = Math.floor(sorted.length / 2)
-  if (sorted.length === 0) return 0
-  if (sorted.length % 2 === 1) return sorted[middle] as number
-  return ((sorted[middle - 1] as number) + (sorted[middle] as number)) / 2
-}
-
-function sum(values: readonly number[]): number {
-  return values.reduce((total, value) => total + value, 0)
 }

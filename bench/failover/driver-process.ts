@@ -4,12 +4,16 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
+import { codeOf, fromDist } from '../../scripts/harness/dist.ts'
+import {
+  type CallOutcome,
+  OpenLoop,
+  type OpenLoopCall,
+  type Samples,
+} from '../../scripts/harness/open-loop.ts'
+import { serveMethods } from '../../scripts/harness/remote-process.ts'
+import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
 import type { ConnectOptions } from '../../src/client/options/client-options.ts'
-import { codeOf } from '../../test/chaos/client/ledger.ts'
-import type { Samples } from '../../test/chaos/client/messages.ts'
-import { type CallOutcome, OpenLoop, type OpenLoopCall } from '../../test/chaos/client/open-loop.ts'
-import { fromDist, TopologyWatch } from '../../test/chaos/client/topology-watch.ts'
-import { serveMethods } from '../../test/chaos/remote.ts'
 import { type IoredisConnection, type IoredisLibrary, ready, splitAddress } from '../peers/clients/ioredis.ts'
 import { loadLibrary } from '../peers/library.ts'
 import type { DriverMethods, DriverSettings, TopologyView } from './messages.ts'
@@ -41,7 +45,7 @@ class Driver {
         timeout: settings.timeoutMs,
         connectTimeout: 20_000,
       })
-      this.#watch = await TopologyWatch.open(settings.build, settings.addresses)
+      this.#watch = await TopologyWatch.open(settings.addresses)
     } else {
       const { Cluster } = loadLibrary<IoredisLibrary>('ioredis')
       const redis = await ready(

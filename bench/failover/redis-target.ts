@@ -5,8 +5,8 @@ import { once } from 'node:events'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { nowMs } from '../../test/chaos/monotonic.ts'
-import type { ChaosNetwork, End } from '../../test/chaos/network/network.ts'
+import { nowMs } from '../../scripts/harness/monotonic.ts'
+import type { End, Network } from '../../scripts/harness/network/network.ts'
 import { loadLibrary } from '../peers/library.ts'
 import { CLIENT, type FailoverTarget } from './target.ts'
 
@@ -31,20 +31,20 @@ interface NodeLine {
 export class RedisTarget implements FailoverTarget {
   readonly name: string
   readonly driver = 'redis-cluster'
-  readonly network: ChaosNetwork
+  readonly network: Network
   readonly ends: readonly End[] = Array.from({ length: 2 * MASTERS }, (_, at) => `redis${at + 1}`)
   readonly #folder: string
   readonly #nodeTimeoutMs: number
   readonly #processes = new Map<End, ChildProcess>()
 
-  private constructor(network: ChaosNetwork, folder: string, nodeTimeoutMs: number) {
+  private constructor(network: Network, folder: string, nodeTimeoutMs: number) {
     this.network = network
     this.#folder = folder
     this.#nodeTimeoutMs = nodeTimeoutMs
     this.name = `Redis Cluster 3+3, node timeout ${nodeTimeoutMs / 1000} s`
   }
 
-  static async start(network: ChaosNetwork, folder: string, nodeTimeoutMs: number): Promise<RedisTarget> {
+  static async start(network: Network, folder: string, nodeTimeoutMs: number): Promise<RedisTarget> {
     const target = new RedisTarget(network, folder, nodeTimeoutMs)
     try {
       for (const end of target.ends) {

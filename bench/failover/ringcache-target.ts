@@ -1,8 +1,8 @@
 /** Three ringcache nodes that run from `dist`. */
 
-import { ChaosCluster } from '../../test/chaos/cluster/chaos-cluster.ts'
-import type { ChaosNode } from '../../test/chaos/cluster/chaos-node.ts'
-import type { ChaosNetwork, End } from '../../test/chaos/network/network.ts'
+import type { ClusterNode } from '../../scripts/harness/cluster/cluster-node.ts'
+import { ProcessCluster } from '../../scripts/harness/cluster/process-cluster.ts'
+import type { End, Network } from '../../scripts/harness/network/network.ts'
 import type { TopologyView } from './messages.ts'
 import type { FailoverTarget } from './target.ts'
 
@@ -12,11 +12,11 @@ const PARTITIONS = 256
 export class RingcacheTarget implements FailoverTarget {
   readonly name = 'ringcache, 3 nodes'
   readonly driver = 'ringcache'
-  readonly network: ChaosNetwork
-  readonly #cluster: ChaosCluster
+  readonly network: Network
+  readonly #cluster: ProcessCluster
   readonly #view: () => Promise<TopologyView>
 
-  private constructor(network: ChaosNetwork, cluster: ChaosCluster, view: () => Promise<TopologyView>) {
+  private constructor(network: Network, cluster: ProcessCluster, view: () => Promise<TopologyView>) {
     this.network = network
     this.#cluster = cluster
     this.#view = view
@@ -24,12 +24,12 @@ export class RingcacheTarget implements FailoverTarget {
 
   /** @param view returns the topology as the driver's client knows it. */
   static async start(
-    network: ChaosNetwork,
+    network: Network,
     folder: string,
     build: string,
     view: () => Promise<TopologyView>,
   ): Promise<RingcacheTarget> {
-    const cluster = await ChaosCluster.start({
+    const cluster = await ProcessCluster.start({
       ...{ nodes: NODES, spares: 0, network, build, folder, partitions: PARTITIONS },
       smallDisk: false,
       falseClock: false,
@@ -73,7 +73,7 @@ export class RingcacheTarget implements FailoverTarget {
     return this.#cluster[Symbol.asyncDispose]()
   }
 
-  #node(id: End): ChaosNode {
+  #node(id: End): ClusterNode {
     const node = this.#cluster.nodes.find((each) => each.id === id)
     if (node === undefined) throw new Error(`there is no node ${id}`)
     return node

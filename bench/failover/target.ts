@@ -1,6 +1,6 @@
 /** A cluster whose nodes are killed, paused or disconnected while a driver sends calls to it. */
 
-import type { ChaosNetwork, End } from '../../test/chaos/network/network.ts'
+import type { End, Network } from '../../scripts/harness/network/network.ts'
 import type { DriverKind } from './messages.ts'
 
 export const CLIENT: End = 'client1'
@@ -9,7 +9,7 @@ export interface FailoverTarget extends AsyncDisposable {
   /** For the report. */
   readonly name: string
   readonly driver: DriverKind
-  readonly network: ChaosNetwork
+  readonly network: Network
   readonly addresses: readonly string[]
   /** Every process of the cluster. */
   readonly ends: readonly End[]

@@ -1,7 +1,8 @@
 /** The figures of a run and their table. */
 
-import type { Samples } from '../../test/chaos/client/messages.ts'
-import { table } from '../../test/chaos/report/report.ts'
+import type { Samples } from '../../scripts/harness/open-loop.ts'
+import { quantile } from '../../scripts/harness/statistics.ts'
+import { table } from '../../scripts/harness/table.ts'
 import { LatencyHistogram } from '../peers/latency-histogram.ts'
 import type { HitSamples, SubjectName } from './messages.ts'
 
@@ -73,14 +74,12 @@ function waitsOf(samples: readonly Samples[], group: number, { fromMs, toMs }: H
       if (one.outcome[at] !== 0) failed++
     }
   }
-  waits.sort((a, b) => a - b)
-  const quantile = (share: number): number => waits[Math.ceil(share * waits.length) - 1] ?? 0
   return {
     requests: waits.length,
     failed,
-    p50Ms: quantile(0.5),
-    p99Ms: quantile(0.99),
-    maxMs: quantile(1),
+    p50Ms: quantile(waits, 0.5),
+    p99Ms: quantile(waits, 0.99),
+    maxMs: quantile(waits, 1),
   }
 }
 

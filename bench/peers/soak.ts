@@ -7,6 +7,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
+import { mean } from '../../scripts/harness/statistics.ts'
 import { integerBetween, SeededRandom } from '../../src/kernel/random.ts'
 import type { Entry, PeerClient } from './peer.ts'
 import { rssBytesOf } from './process-usage.ts'
@@ -104,8 +105,4 @@ function summary(name: string, rssBytes: readonly number[]): SoakProcess {
   )
   const endBytes = mean(rssBytes.slice(-window))
   return { name, rssBytes, middleBytes, endBytes, growth: endBytes / middleBytes - 1 }
-}
-
-function mean(values: readonly number[]): number {
-  return values.reduce((sum, value) => sum + value, 0) / Math.max(1, values.length)
 }

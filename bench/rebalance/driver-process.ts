@@ -5,13 +5,12 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
+import { codeOf, fromDist } from '../../scripts/harness/dist.ts'
+import { nowMs } from '../../scripts/harness/monotonic.ts'
+import { serveMethods } from '../../scripts/harness/remote-process.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import type { ConnectOptions } from '../../src/client/options/client-options.ts'
 import { SeededRandom, uniform } from '../../src/kernel/random.ts'
-import { codeOf } from '../../test/chaos/client/ledger.ts'
-import { fromDist } from '../../test/chaos/client/topology-watch.ts'
-import { nowMs } from '../../test/chaos/monotonic.ts'
-import { serveMethods } from '../../test/chaos/remote.ts'
 import { zipf } from '../peers/workload.ts'
 import { type DriverMethods, type DriverSettings, keyOf, type LoadSamples, NOT_FOUND } from './messages.ts'
 import { SteadyLoad, type TimedCall } from './steady-load.ts'

@@ -3,15 +3,15 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { ClusterNode } from '../../scripts/harness/cluster/cluster-node.ts'
+import { CommandLine } from '../../scripts/harness/cluster/command-line.ts'
+import type { ProcessCluster } from '../../scripts/harness/cluster/process-cluster.ts'
+import { nowMs } from '../../scripts/harness/monotonic.ts'
+import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
 import { AdminChannel } from '../../src/adapters/grpc/admin-channel.ts'
 import { adminServiceOf, loadProtos } from '../../src/adapters/grpc/proto.ts'
 import { adminClient } from '../../src/admin/admin-client.ts'
 import type { AdminApi } from '../../src/wire/admin.ts'
-import { TopologyWatch } from '../../test/chaos/client/topology-watch.ts'
-import type { ChaosCluster } from '../../test/chaos/cluster/chaos-cluster.ts'
-import type { ChaosNode } from '../../test/chaos/cluster/chaos-node.ts'
-import { CommandLine } from '../../test/chaos/command-line.ts'
-import { nowMs } from '../../test/chaos/monotonic.ts'
 import { Holdings, type Moved, type NodeLoad } from './holdings.ts'
 import type { RebalanceBenchOptions } from './options.ts'
 import { idealForJoin, idealForLeave, imbalanceOf, type MoveFigures } from './report.ts'
@@ -31,7 +31,7 @@ export type MoveLimits = Pick<MoveFigures, 'secondsMax' | 'megabytesPerSecondMin
 
 /** The cluster that grows and shrinks. */
 export class MovingCluster implements AsyncDisposable {
-  readonly #cluster: ChaosCluster
+  readonly #cluster: ProcessCluster
   readonly #folder: string
   readonly #options: RebalanceBenchOptions
   readonly #watch: TopologyWatch
@@ -45,7 +45,7 @@ export class MovingCluster implements AsyncDisposable {
   #begunAnew = 0
 
   private constructor(
-    cluster: ChaosCluster,
+    cluster: ProcessCluster,
     folder: string,
     options: RebalanceBenchOptions,
     watch: TopologyWatch,
@@ -62,16 +62,16 @@ export class MovingCluster implements AsyncDisposable {
   }
 
   static async open(
-    cluster: ChaosCluster,
+    cluster: ProcessCluster,
     folder: string,
     options: RebalanceBenchOptions,
   ): Promise<MovingCluster> {
-    const watch = await TopologyWatch.open(options.build, cluster.addresses)
+    const watch = await TopologyWatch.open(cluster.addresses)
     return new MovingCluster(cluster, folder, options, watch)
   }
 
   /** Starts the nodes. Resolves once they are members; the time of the move counts from the call. */
-  async join(nodes: readonly ChaosNode[]): Promise<void> {
+  async join(nodes: readonly ClusterNode[]): Promise<void> {
     this.#begin()
     await Promise.all(nodes.map((node) => node.start()))
     await this.#until('the new nodes are members', START_TIMEOUT_MS, async () => {
@@ -83,7 +83,7 @@ export class MovingCluster implements AsyncDisposable {
     this.#expected = new Set(nodes.map(({ id }) => id))
   }
 
-  async leave(nodes: readonly ChaosNode[]): Promise<void> {
+  async leave(nodes: readonly ClusterNode[]): Promise<void> {
     this.#begin()
     this.#expected = new Set()
     await Promise.all(
@@ -98,7 +98,7 @@ export class MovingCluster implements AsyncDisposable {
     return idealForJoin(all, come, members)
   }
 
-  idealForLeave(nodes: readonly ChaosNode[]): Moved {
+  idealForLeave(nodes: readonly ClusterNode[]): Moved {
     return idealForLeave(
       this.#loads,
       nodes.map(({ id }) => id),

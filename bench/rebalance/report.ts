@@ -5,7 +5,7 @@
  * partitions. Leaving nodes must have each of their replicas copied elsewhere.
  */
 
-import { table } from '../../test/chaos/report/report.ts'
+import { table } from '../../scripts/harness/table.ts'
 import { LatencyHistogram, type SparseHistogram } from '../peers/latency-histogram.ts'
 import type { Moved, NodeLoad } from './holdings.ts'
 import type { LoadSamples, PhaseSamples, SecondSample } from './messages.ts'

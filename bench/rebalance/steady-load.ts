@@ -4,7 +4,7 @@
  * driver's own lateness, which is also reported separately, because it may dominate on a machine with few cores.
  */
 
-import { nowMs } from '../../test/chaos/monotonic.ts'
+import { nowMs } from '../../scripts/harness/monotonic.ts'
 import { LatencyHistogram } from '../peers/latency-histogram.ts'
 import { type LoadSamples, NOT_FOUND, type PhaseSamples, type SecondSample } from './messages.ts'
 

@@ -12,13 +12,15 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { ClusterNode } from '../../scripts/harness/cluster/cluster-node.ts'
+import { ProcessCluster } from '../../scripts/harness/cluster/process-cluster.ts'
+import { fromDist } from '../../scripts/harness/dist.ts'
+import { nowMs } from '../../scripts/harness/monotonic.ts'
+import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
+import { median } from '../../scripts/harness/statistics.ts'
+import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import type { ConnectOptions } from '../../src/client/options/client-options.ts'
-import { fromDist, TopologyWatch } from '../../test/chaos/client/topology-watch.ts'
-import { ChaosCluster } from '../../test/chaos/cluster/chaos-cluster.ts'
-import type { ChaosNode } from '../../test/chaos/cluster/chaos-node.ts'
-import { nowMs } from '../../test/chaos/monotonic.ts'
-import { DirectNetwork } from '../../test/chaos/network/direct-network.ts'
 
 export interface StartsOptions {
   readonly startEntries: number
@@ -77,16 +79,12 @@ export async function measureStarts(folder: string, options: StartsOptions): Pro
   ]
 }
 
-function medianOf(seconds: readonly number[]): number {
-  return seconds.toSorted((a, b) => a - b)[seconds.length >> 1] ?? Number.NaN
-}
-
 export function renderStarts(figures: readonly StartFigure[], entries: number): string[] {
   return [
     `starts of ${NODES} nodes, ${entries} entries of ${VALUE.length} bytes`,
     ...figures.map(({ name, seconds, limitSeconds }) => {
       const limit = limitSeconds === undefined ? '' : `; limit ${limitSeconds} s`
-      return `${name}: ${medianOf(seconds).toFixed(2)} s (${seconds.map((one) => one.toFixed(2)).join(', ')})${limit}`
+      return `${name}: ${median(seconds).toFixed(2)} s (${seconds.map((one) => one.toFixed(2)).join(', ')})${limit}`
     }),
   ]
 }
@@ -94,7 +92,7 @@ export function renderStarts(figures: readonly StartFigure[], entries: number): 
 /** The limits that do not hold, in words. */
 export function brokenStarts(figures: readonly StartFigure[]): string[] {
   return figures.flatMap(({ name, seconds, limitSeconds = Number.POSITIVE_INFINITY }) =>
-    medianOf(seconds) <= limitSeconds ? [] : [`${name}: ${medianOf(seconds).toFixed(2)} s`],
+    median(seconds) <= limitSeconds ? [] : [`${name}: ${median(seconds).toFixed(2)} s`],
   )
 }
 
@@ -105,7 +103,7 @@ class Starts {
   readonly #folder: string
   readonly #options: StartsOptions
   readonly #keys: readonly string[]
-  #cluster: ChaosCluster | undefined
+  #cluster: ProcessCluster | undefined
 
   constructor(folder: string, options: StartsOptions) {
     this.#folder = folder
@@ -122,7 +120,7 @@ class Starts {
     const { firstPort, build, partitions } = this.#options
     const { connect } = await fromDist<{ connect: Connect }>(build, 'index.js')
     const beganMs = nowMs()
-    const starting = ChaosCluster.start({
+    const starting = ProcessCluster.start({
       ...{ nodes: NODES, spares: 0, network: new DirectNetwork(firstPort), build, folder: this.#folder },
       partitions,
       smallDisk: false,
@@ -167,8 +165,8 @@ class Starts {
   }
 
   async restartOne(): Promise<{ readonly inSync: number; readonly leads: number }> {
-    const node = this.#nodes[NODES - 1] as ChaosNode
-    const watch = await TopologyWatch.open(this.#options.build, this.#addresses)
+    const node = this.#nodes[NODES - 1] as ClusterNode
+    const watch = await TopologyWatch.open(this.#addresses)
     try {
       const place = (): number =>
         watch.topology.nodes.findIndex(({ nodeId, state }) => nodeId === node.id && state === 'active')
@@ -197,7 +195,7 @@ class Starts {
     }
   }
 
-  get #nodes(): readonly ChaosNode[] {
+  get #nodes(): readonly ClusterNode[] {
     return this.#cluster?.nodes ?? []
   }
 

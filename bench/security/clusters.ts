@@ -4,8 +4,9 @@
  * not compile the same code equally well each time.
  */
 
+import { nowMs } from '../../scripts/harness/monotonic.ts'
+import { median } from '../../scripts/harness/statistics.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
-import { nowMs } from '../../test/chaos/monotonic.ts'
 import { connectRingcache, type RingcacheClient } from '../peers/clients/ringcache.ts'
 import { type DataSet, makeDataSet, type UserRecord } from '../peers/records.ts'
 import { type RingcacheSettings, startRingcache } from '../peers/servers/ringcache.ts'
@@ -47,7 +48,7 @@ export async function costOf(base: Variant, other: Variant, load: Load): Promise
     costs.push(1 - after / before)
     console.log(`${base.name} ${shown(before)} op/s, ${other.name} ${shown(after)} op/s`)
   }
-  return costs.sort((a, b) => a - b)[Math.floor(costs.length / 2)] as number
+  return median(costs)
 }
 
 interface LoadedCluster extends AsyncDisposable {

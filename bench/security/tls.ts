@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { TestAuthority } from '../../test/support/tls/certificates.ts'
+import { TestAuthority } from '../../scripts/harness/certificates.ts'
 import { costOf, type Load, PLAIN } from './clusters.ts'
 
 const NODES = ['node1', 'node2', 'node3']

@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { parse, stringify } from 'yaml'
-import { ChaosNode } from '../../test/chaos/cluster/chaos-node.ts'
-import { DirectNetwork } from '../../test/chaos/network/direct-network.ts'
+import { ClusterNode } from '../../scripts/harness/cluster/cluster-node.ts'
+import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
 import { THIS_BUILD } from '../peers/build.ts'
 
 const MAIN = join(THIS_BUILD, 'dist', 'cli', 'main.js')
@@ -16,7 +16,7 @@ const SETTLE_TIMEOUT_MS = 600_000
 const POLL_MS = 2000
 
 export class ShopCluster implements AsyncDisposable {
-  readonly nodes: readonly [ChaosNode, ChaosNode, ChaosNode, ChaosNode]
+  readonly nodes: readonly [ClusterNode, ClusterNode, ClusterNode, ClusterNode]
   /** Of the first three nodes. */
   readonly addresses: readonly string[]
 
@@ -27,13 +27,13 @@ export class ShopCluster implements AsyncDisposable {
       const id = `node${at + 1}`
       return { id, address: `127.0.0.1:${port}`, zone: id, dataDir: join(folder, id) }
     })
-    const node = (at: number): ChaosNode => {
+    const node = (at: number): ClusterNode => {
       const { id, dataDir } = listed[at] as (typeof listed)[number]
       const configFile = `${dataDir}.yaml`
       const nodes = listed.slice(0, Math.max(FOUNDERS, at + 1))
       writeFileSync(configFile, stringify({ ...example, nodes, memory: { limit: memoryBytes } }))
       void network.addNode(id)
-      return new ChaosNode({
+      return new ClusterNode({
         id,
         network,
         main: MAIN,

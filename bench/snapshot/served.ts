@@ -14,11 +14,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { ChaosCluster } from '../../test/chaos/cluster/chaos-cluster.ts'
-import type { ChaosNode } from '../../test/chaos/cluster/chaos-node.ts'
-import { nowMs } from '../../test/chaos/monotonic.ts'
-import { DirectNetwork } from '../../test/chaos/network/direct-network.ts'
-import { RemoteProcess } from '../../test/chaos/remote.ts'
+import type { ClusterNode } from '../../scripts/harness/cluster/cluster-node.ts'
+import { ProcessCluster } from '../../scripts/harness/cluster/process-cluster.ts'
+import { nowMs } from '../../scripts/harness/monotonic.ts'
+import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
+import { RemoteProcess } from '../../scripts/harness/remote-process.ts'
 import { LatencyHistogram } from '../peers/latency-histogram.ts'
 import type { DriverMethods, PhaseSamples } from '../rebalance/messages.ts'
 
@@ -76,7 +76,7 @@ export async function measureServed(options: ServedOptions): Promise<ServedFigur
     await sleep(turnsMs - (Date.now() % turnsMs) + AFTER_TURN_MS)
     await using network = new DirectNetwork(options.firstPort)
     const memoryBytes = MEMORY_BASE_BYTES + entries * (MEMORY_PER_ENTRY_BYTES + valueBytes)
-    await using cluster = await ChaosCluster.start({
+    await using cluster = await ProcessCluster.start({
       ...{ nodes: NODES, spares: 0, network, build, folder, partitions },
       smallDisk: false,
       falseClock: false,
@@ -130,7 +130,7 @@ class Writer {
   state: 'waiting' | 'writing' | 'done' = 'waiting'
   tookMs = 0
 
-  constructor(node: ChaosNode, folder: string) {
+  constructor(node: ClusterNode, folder: string) {
     this.#snapshots = join(node.dataDir, 'snapshots')
     this.#log = join(folder, `${node.id}.log`)
     this.#bytesBefore = this.#bytes

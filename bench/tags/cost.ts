@@ -1,7 +1,7 @@
 /** What a small invalidation and a small cascade cost, in sets. They take short turns, so that noise concerns both. */
 
+import { nowMs } from '../../scripts/harness/monotonic.ts'
 import type { Cache } from '../../src/client/cache.ts'
-import { nowMs } from '../../test/chaos/monotonic.ts'
 
 export interface Cost {
   readonly what: string

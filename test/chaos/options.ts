@@ -2,8 +2,8 @@
 
 import { resolve } from 'node:path'
 import { parseArgs } from 'node:util'
+import type { NetworkKind } from '../../scripts/harness/network/network.ts'
 import { FAULT_NAMES, FAULTS, type FaultName } from './faults/catalogue.ts'
-import type { NetworkKind } from './network/network.ts'
 
 export interface ChaosOptions {
   readonly durationMs: number

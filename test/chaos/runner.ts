@@ -8,22 +8,22 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { CommandLine } from '../../scripts/harness/cluster/command-line.ts'
+import { ProcessCluster } from '../../scripts/harness/cluster/process-cluster.ts'
+import { SmallDisk } from '../../scripts/harness/cluster/small-disk.ts'
+import { nowMs, nowNs } from '../../scripts/harness/monotonic.ts'
+import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
+import { NamespaceNetwork } from '../../scripts/harness/network/namespace-network.ts'
+import type { Network, NetworkKind } from '../../scripts/harness/network/network.ts'
+import { ProxyNetwork } from '../../scripts/harness/network/proxy-network.ts'
+import { RemoteProcess } from '../../scripts/harness/remote-process.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
 import { parseHistory } from '../../src/testing/history.ts'
 import type { ClientMethods, LedgerVerdict, ReadMode, WorkloadResult } from './client/messages.ts'
-import { ChaosCluster } from './cluster/chaos-cluster.ts'
-import { SmallDisk } from './cluster/small-disk.ts'
-import { CommandLine } from './command-line.ts'
 import { FAULTS } from './faults/catalogue.ts'
 import type { FaultContext } from './faults/fault.ts'
 import { FaultSchedule } from './faults/schedule.ts'
-import { nowMs, nowNs } from './monotonic.ts'
-import { DirectNetwork } from './network/direct-network.ts'
-import { NamespaceNetwork } from './network/namespace-network.ts'
-import type { ChaosNetwork, NetworkKind } from './network/network.ts'
-import { ProxyNetwork } from './network/proxy-network.ts'
 import type { ChaosOptions } from './options.ts'
-import { RemoteProcess } from './remote.ts'
 import { type ChaosReport, type FaultRecord, makeReport } from './report/report.ts'
 import { judge } from './report/verdict.ts'
 import { Safety } from './safety.ts'
@@ -39,7 +39,7 @@ export async function runChaos(options: ChaosOptions, folder: string): Promise<C
   await using network = await openNetwork(options.network, options.firstPort)
   const ends = Array.from({ length: options.clients }, (_, at) => `client${at + 1}`)
   for (const end of ends) await network.addClient(end)
-  await using cluster = await ChaosCluster.start({
+  await using cluster = await ProcessCluster.start({
     nodes: options.nodes,
     spares: options.faults.includes('members') ? 1 : 0,
     network,
@@ -98,7 +98,7 @@ export async function runChaos(options: ChaosOptions, folder: string): Promise<C
   return report
 }
 
-async function openNetwork(kind: NetworkKind, firstPort: number): Promise<ChaosNetwork> {
+async function openNetwork(kind: NetworkKind, firstPort: number): Promise<Network> {
   switch (kind) {
     case 'direct':
       return new DirectNetwork(firstPort)

@@ -4,24 +4,24 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { CommandLine } from '../../scripts/harness/cluster/command-line.ts'
+import type { ProcessCluster } from '../../scripts/harness/cluster/process-cluster.ts'
+import { nowMs } from '../../scripts/harness/monotonic.ts'
+import type { RemoteProcess } from '../../scripts/harness/remote-process.ts'
 import type { ClientMethods } from './client/messages.ts'
-import type { ChaosCluster } from './cluster/chaos-cluster.ts'
-import type { CommandLine } from './command-line.ts'
-import { nowMs } from './monotonic.ts'
-import type { RemoteProcess } from './remote.ts'
 
 const POLL_MS = 100
 const PROBE_TIMEOUT_MS = 2_000
 
 export class Safety {
-  readonly #cluster: ChaosCluster
+  readonly #cluster: ProcessCluster
   readonly #client: RemoteProcess<ClientMethods>
   readonly #commandLine: CommandLine
   readonly #healMs: number
   #hasCommand = false
 
   constructor(
-    cluster: ChaosCluster,
+    cluster: ProcessCluster,
     client: RemoteProcess<ClientMethods>,
     commandLine: CommandLine,
     healMs: number,

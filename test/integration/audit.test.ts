@@ -3,10 +3,10 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, expect, it } from 'vitest'
+import { type Ended, runCommand } from '../../scripts/harness/run-command.ts'
 import { connect } from '../../src/client/connect.ts'
 import type { AuditRecord } from '../../src/security/audit-chain.ts'
 import type { AuditVerdict } from '../../src/security/audit-check.ts'
-import { type Ended, runCommand } from '../support/backup/command.ts'
 import { configure, type Launched, launch } from '../support/launched-command.ts'
 import { PATIENT } from '../support/patience.ts'
 

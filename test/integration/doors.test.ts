@@ -16,6 +16,7 @@ import { loadSync } from '@grpc/proto-loader'
 import { protoPath as healthProto } from 'grpc-health-check'
 import { SignJWT } from 'jose'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { CertificateFolder, TestAuthority } from '../../scripts/harness/certificates.ts'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
 import { systemRandom } from '../../src/adapters/system/random.ts'
 import { TlsConnector } from '../../src/adapters/tls/tls-connector.ts'
@@ -30,7 +31,6 @@ import type { Lane } from '../../src/wire/transport.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT } from '../support/patience.ts'
 import { isFull } from '../support/test-size.ts'
-import { CertificateFolder, TestAuthority } from '../support/tls/certificates.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: replies of a stub made at run time have no static type.
 type Reply = any

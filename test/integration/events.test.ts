@@ -1,8 +1,8 @@
 /** `ringcache events` and `ringcache metrics`, as processes, against real nodes of which one goes away. */
 
 import { expect, it } from 'vitest'
+import { type Ended, runCommand } from '../../scripts/harness/run-command.ts'
 import { connect } from '../../src/client/connect.ts'
-import { type Ended, runCommand } from '../support/backup/command.ts'
 import { MAIN } from '../support/launched-command.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { ObservedNode } from '../support/observed-node.ts'

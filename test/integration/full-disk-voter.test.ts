@@ -8,10 +8,10 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { ClassicLevel } from 'classic-level'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { SmallDisk } from '../../scripts/harness/cluster/small-disk.ts'
 import { LevelStore } from '../../src/adapters/level/level-store.ts'
 import { systemRandom } from '../../src/adapters/system/random.ts'
 import { ConsensusStore } from '../../src/consensus/consensus-store.ts'
-import { SmallDisk } from '../chaos/cluster/small-disk.ts'
 
 const PROGRAM = fileURLToPath(new URL('../support/voter-process.ts', import.meta.url))
 /** Of util-linux. */

@@ -3,14 +3,13 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, it } from 'vitest'
-import { TopologyWatch } from '../chaos/client/topology-watch.ts'
-import { DirectNetwork } from '../chaos/network/direct-network.ts'
-import { RemoteProcess } from '../chaos/remote.ts'
+import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
+import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
+import { RemoteProcess } from '../../scripts/harness/remote-process.ts'
+import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
 import type { Asked, LoadingMethods } from '../support/loading-process.ts'
-import { startNodeProcesses } from '../support/node-processes.ts'
 import { SlowDatabase } from '../support/slow-database.ts'
 
-const BUILD = fileURLToPath(new URL('../..', import.meta.url))
 const APPLICATION = fileURLToPath(new URL('../support/loading-process.ts', import.meta.url))
 const FIRST_PORT = 17_700
 const NODES = { replication: { partitions: 64 } }
@@ -45,7 +44,7 @@ async function askAll(
 ): Promise<{ loads: number; answers: readonly Asked[] }> {
   await using processes = await startNodeProcesses(firstPort, 3, NODES)
   await using database = await SlowDatabase.open(LOAD_MS, unanswered)
-  const watch = await TopologyWatch.open(BUILD, processes.addresses)
+  const watch = await TopologyWatch.open(processes.addresses)
   const applications = NAMES.map(startApplication)
   try {
     await Promise.all(

@@ -4,9 +4,9 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { expect, it } from 'vitest'
-import { TopologyWatch } from '../chaos/client/topology-watch.ts'
+import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
+import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
 import { GuardedCounter } from '../support/guarded-counter.ts'
-import { startNodeProcesses } from '../support/node-processes.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const FIRST_PORT = 18_300
@@ -21,7 +21,7 @@ const STOP_MS = 3000
 it('a counter behind a lock loses no addition, whoever is killed or stopped', async () => {
   await using counter = await GuardedCounter.open(INCREMENTS)
   await using processes = await startNodeProcesses(FIRST_PORT, 3, { replication: { partitions: 64 } })
-  const watch = await TopologyWatch.open(ROOT, processes.addresses)
+  const watch = await TopologyWatch.open(processes.addresses)
   const users = new Map<string, ChildProcess>()
   const start = (name: string): void => {
     const args = ['--import', 'tsx', 'test/support/locking-process.ts', name, counter.url]

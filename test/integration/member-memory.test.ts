@@ -1,8 +1,8 @@
 /** The memory of a member that is embedded in an application, and what `cluster check` says of it, on real sockets. */
 
 import { expect, it } from 'vitest'
+import { runCommand } from '../../scripts/harness/run-command.ts'
 import { connect } from '../../src/client/connect.ts'
-import { runCommand } from '../support/backup/command.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT } from '../support/patience.ts'
 

@@ -6,7 +6,7 @@ import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import type { ConnectionEvent } from '../../src/client/connection/connection-status.ts'
 import type { CacheError } from '../../src/kernel/errors.ts'
-import { type NodeProcesses, startNodeProcesses } from '../support/node-processes.ts'
+import { type NodeProcesses, startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 
 const FIRST_PORT = 17_670
 const OPTIONS = { replication: { partitions: 64 } }

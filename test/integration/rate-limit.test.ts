@@ -4,9 +4,9 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { expect, it } from 'vitest'
-import { TopologyWatch } from '../chaos/client/topology-watch.ts'
+import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
 import type { LimitedAnswer, LimitedReport, NamedLimit } from '../support/limited-process.ts'
-import { startNodeProcesses } from '../support/node-processes.ts'
+import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const FIRST_PORT = 18_400
@@ -85,7 +85,7 @@ function mostWithin(ms: number, passed: readonly LimitedAnswer[]): number {
 it('exactly the limit passes per window, from 8 processes, also when the primary fails', async () => {
   await using processes = await startNodeProcesses(FIRST_PORT, 3, { replication: { partitions: 64 } })
   await using callers = new Callers(processes.addresses)
-  const watch = await TopologyWatch.open(ROOT, processes.addresses)
+  const watch = await TopologyWatch.open(processes.addresses)
   const primary = (): string => watch.owners(['{limits}'])[0] as string
 
   /** One window, with a fault after a quarter of the limit, until calls are refused that were made after it. */

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
+import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
+import { runCommand } from '../../scripts/harness/run-command.ts'
 import { connect } from '../../src/client/connect.ts'
-import { runCommand } from '../support/backup/command.ts'
-import { startNodeProcesses } from '../support/node-processes.ts'
 import { WriteLoad } from '../support/write-load.ts'
 
 describe('SIGTERM of node after node under load', () => {

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
+import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { connect } from '../../src/client/connect.ts'
 import { compareVersions, type Version } from '../../src/kernel/ids.ts'
-import { startNodeProcesses } from '../support/node-processes.ts'
 import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT, until } from '../support/patience.ts'
 import { sized } from '../support/test-size.ts'

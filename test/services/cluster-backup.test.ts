@@ -1,14 +1,14 @@
 /** Backups of a cluster of real processes in a bucket of a real server, and through one that fails. */
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
+import { resultOf, runCommand } from '../../scripts/harness/run-command.ts'
 import type { BackupManifest } from '../../src/backup/backup-manifest.ts'
 import type { BackupListing } from '../../src/backup/cluster-backups.ts'
 import type { RestoreReport } from '../../src/backup/restore-run.ts'
 import type { Verification } from '../../src/backup/verify-run.ts'
 import { connect } from '../../src/client/connect.ts'
-import { resultOf, runCommand } from '../support/backup/command.ts'
 import { expectVaried, REGIONS, writeVaried } from '../support/backup/varied-data.ts'
-import { startNodeProcesses } from '../support/node-processes.ts'
 import {
   BUCKET,
   FaultyS3,

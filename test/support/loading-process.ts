@@ -1,12 +1,12 @@
 /** An application in a process of its own that loads through the cache; `serveMethods` runs it, tests steer it. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
+import { type CallOutcome, OpenLoop } from '../../scripts/harness/open-loop.ts'
+import { serveMethods } from '../../scripts/harness/remote-process.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import type { GetOrSetOptions } from '../../src/client/loading/load-options.ts'
 import type { ConnectOptions } from '../../src/client/options/client-options.ts'
-import { type CallOutcome, OpenLoop } from '../chaos/client/open-loop.ts'
-import { serveMethods } from '../chaos/remote.ts'
 
 export interface Asked {
   /** Each different value or error that the callers got. */

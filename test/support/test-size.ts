@@ -13,7 +13,7 @@ export function sized<T>(quick: T, full: T): T {
   return isFull ? full : quick
 }
 
-/** Files below `test` that `npm test` does not load. */
+/** Files that `npm test` does not load, relative to the folder `test`. */
 export const FULL_ONLY_FILES: readonly string[] = [
   // They need root, or mount a disk.
   'integration/full-disk-voter.test.ts',
@@ -29,7 +29,7 @@ export const FULL_ONLY_FILES: readonly string[] = [
   'integration/log-faults.test.ts',
   'integration/outage.test.ts',
   'integration/rate-limit.test.ts',
-  'integration/restart-bytes.test.ts',
+  '../bench/test/integration/restart-bytes.test.ts',
   'integration/rolling-restart.test.ts',
   'integration/snapshot-faults.test.ts',
   'integration/snapshot-kills.test.ts',

@@ -4,18 +4,19 @@
  */
 
 import { createWriteStream, type WriteStream } from 'node:fs'
+import { COHERENT_REGION, hasCoherent } from '../../../scripts/harness/cluster/coherent-region.ts'
+import { codeOf, fromDist } from '../../../scripts/harness/dist.ts'
+import { nowNs } from '../../../scripts/harness/monotonic.ts'
+import { OpenLoop } from '../../../scripts/harness/open-loop.ts'
+import { serveMethods } from '../../../scripts/harness/remote-process.ts'
+import { TopologyWatch } from '../../../scripts/harness/topology-watch.ts'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
 import { HistoryRecorder, historyLine } from '../../../src/testing/history.ts'
-import { COHERENT_REGION, hasCoherent } from '../coherent-region.ts'
-import { nowNs } from '../monotonic.ts'
-import { serveMethods } from '../remote.ts'
 import { CheckedWorkload } from './checked-workload.ts'
-import { codeOf, Ledger } from './ledger.ts'
+import { Ledger } from './ledger.ts'
 import { LockWorkload } from './lock-workload.ts'
 import type { ClientMethods, ClientSettings, ReadMode, WorkloadResult, WorkloadSettings } from './messages.ts'
-import { OpenLoop } from './open-loop.ts'
-import { fromDist, TopologyWatch } from './topology-watch.ts'
 
 type Connect = (options: ConnectOptions) => Promise<Cache>
 
@@ -42,7 +43,7 @@ class ChaosClient {
   async connect(settings: ClientSettings): Promise<{ read: ReadMode }> {
     this.#settings = settings
     const { connect } = await fromDist<{ connect: Connect }>(settings.build, 'index.js')
-    this.#watch = await TopologyWatch.open(settings.build, settings.addresses)
+    this.#watch = await TopologyWatch.open(settings.addresses)
     this.#cache = await connect({
       nodes: settings.addresses,
       timeout: settings.timeoutMs,

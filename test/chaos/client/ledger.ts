@@ -4,11 +4,12 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
+import { codeOf } from '../../../scripts/harness/dist.ts'
+import type { CallOutcome, OpenLoopCall } from '../../../scripts/harness/open-loop.ts'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type Random, SeededRandom } from '../../../src/kernel/random.ts'
 import type { LedgerCounts, LedgerVerdict, ReadMode } from './messages.ts'
-import type { CallOutcome, OpenLoopCall } from './open-loop.ts'
 
 const BATCH = 100
 const READ_ATTEMPTS = 10
@@ -110,10 +111,4 @@ export class Ledger {
   #key(number: number): string {
     return `ledger-${this.#client}-${number}`
   }
-}
-
-/** Errors come from dist, where CacheError is another class than the one of src. */
-export function codeOf(error: unknown): string {
-  const { code } = error as Partial<CacheError>
-  return typeof code === 'string' ? code : String(error)
 }

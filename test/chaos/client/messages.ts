@@ -1,5 +1,7 @@
 /** What the runner and a client process tell each other. */
 
+import type { Samples } from '../../../scripts/harness/open-loop.ts'
+
 export interface ClientSettings {
   /** Number of the client, from 0. */
   readonly client: number
@@ -40,19 +42,6 @@ export interface WorkloadResult {
   readonly ledger: LedgerCounts
   /** Calls that ended in a way that no operation may end in. */
   readonly problems: readonly string[]
-}
-
-/** Calls at a fixed rate, as columns. Times are milliseconds of the run's clock. */
-export interface Samples {
-  /** When the call was due. */
-  readonly dueMs: Float64Array
-  readonly endMs: Float64Array
-  /** 0: answered, 1: failed, 2: unknown outcome. */
-  readonly outcome: Uint8Array
-  /** Which group the call belongs to, say by the node that its key lay on; 255: none. */
-  readonly group: Uint8Array
-  /** Code or message of the failures, most frequent first. */
-  readonly errors: Readonly<Record<string, number>>
 }
 
 export interface LedgerCounts {

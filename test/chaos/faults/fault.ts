@@ -1,14 +1,14 @@
 /** What a fault is, and what it has to work with. */
 
+import type { ClusterNode } from '../../../scripts/harness/cluster/cluster-node.ts'
+import type { CommandLine } from '../../../scripts/harness/cluster/command-line.ts'
+import type { ProcessCluster } from '../../../scripts/harness/cluster/process-cluster.ts'
+import type { End, Network } from '../../../scripts/harness/network/network.ts'
 import { integerBetween, type Random } from '../../../src/kernel/random.ts'
-import type { ChaosCluster } from '../cluster/chaos-cluster.ts'
-import type { ChaosNode } from '../cluster/chaos-node.ts'
-import type { CommandLine } from '../command-line.ts'
-import type { ChaosNetwork, End } from '../network/network.ts'
 
 export interface FaultContext {
-  readonly cluster: ChaosCluster
-  readonly network: ChaosNetwork
+  readonly cluster: ProcessCluster
+  readonly network: Network
   readonly clients: readonly End[]
   readonly random: Random
   readonly commandLine: CommandLine
@@ -31,7 +31,7 @@ export interface Fault {
 export class FaultError extends Error {}
 
 /** One that runs; more often than not a primary, for that is where faults hurt. */
-export async function anyNode({ cluster, random, leaders }: FaultContext): Promise<ChaosNode> {
+export async function anyNode({ cluster, random, leaders }: FaultContext): Promise<ClusterNode> {
   const leading = await leaders()
   const primaries = cluster.running.filter(({ id }) => leading.includes(id))
   const wantsPrimary = integerBetween(random, 0, 3) > 0 && primaries.length > 0

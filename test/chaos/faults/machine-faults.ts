@@ -1,8 +1,8 @@
 /** What happens to a machine: its disk is full, its wall clock jumps. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { FalseClock } from '../cluster/false-clock.ts'
-import { SmallDisk } from '../cluster/small-disk.ts'
+import { FalseClock } from '../../../scripts/harness/cluster/false-clock.ts'
+import { SmallDisk } from '../../../scripts/harness/cluster/small-disk.ts'
 import { between, type Fault, FaultError, pick, seconds } from './fault.ts'
 
 /** Longer than a process may go on with the old offset. */

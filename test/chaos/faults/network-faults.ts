@@ -1,7 +1,7 @@
 /** What happens between processes. Every one of these heals by itself: nodes keep running, and keep what they hold. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { End } from '../network/network.ts'
+import type { End } from '../../../scripts/harness/network/network.ts'
 import { anyNode, between, type Fault, type FaultContext, pick, seconds } from './fault.ts'
 
 const CUT_MS_MIN = 1_000

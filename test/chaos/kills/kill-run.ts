@@ -10,14 +10,14 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { ClusterNode } from '../../../scripts/harness/cluster/cluster-node.ts'
+import { CommandLine } from '../../../scripts/harness/cluster/command-line.ts'
+import { ProcessCluster } from '../../../scripts/harness/cluster/process-cluster.ts'
+import { nowMs } from '../../../scripts/harness/monotonic.ts'
+import { DirectNetwork } from '../../../scripts/harness/network/direct-network.ts'
 import type { BackupListing } from '../../../src/backup/cluster-backups.ts'
 import { connect } from '../../../src/client/connect.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { ChaosCluster } from '../cluster/chaos-cluster.ts'
-import type { ChaosNode } from '../cluster/chaos-node.ts'
-import { CommandLine } from '../command-line.ts'
-import { nowMs } from '../monotonic.ts'
-import { DirectNetwork } from '../network/direct-network.ts'
 import { say } from '../say.ts'
 import { Counters } from './counters.ts'
 import { auditSnapshots, slowestSnapshotMs } from './snapshot-audit.ts'
@@ -81,7 +81,7 @@ export async function runKills(options: KillOptions): Promise<KillReport> {
   mkdirSync(folder, { recursive: true })
   await using network = new DirectNetwork(options.firstPort)
   await network.addClient('client')
-  await using cluster = await ChaosCluster.start({
+  await using cluster = await ProcessCluster.start({
     nodes: NODES,
     spares: 0,
     network,
@@ -108,7 +108,7 @@ export async function runKills(options: KillOptions): Promise<KillReport> {
 
 class KillRun {
   readonly #options: KillOptions
-  readonly #cluster: ChaosCluster
+  readonly #cluster: ProcessCluster
   readonly #counters: Counters
   readonly #commandLine: CommandLine
   readonly #random: SeededRandom
@@ -123,7 +123,7 @@ class KillRun {
 
   constructor(
     options: KillOptions,
-    cluster: ChaosCluster,
+    cluster: ProcessCluster,
     counters: Counters,
     commandLine: CommandLine,
     random: SeededRandom,
@@ -321,9 +321,9 @@ class KillRun {
     }
   }
 
-  #anyNode(): ChaosNode {
+  #anyNode(): ClusterNode {
     const { nodes } = this.#cluster
-    return nodes[this.#between(0, nodes.length - 1)] as ChaosNode
+    return nodes[this.#between(0, nodes.length - 1)] as ClusterNode
   }
 
   /** What was acknowledged earlier than this before the end of all processes must be there. */
@@ -335,7 +335,7 @@ class KillRun {
     return Math.max(INTERVAL_MS, writingMs) + writingMs + SLACK_MS
   }
 
-  async #kill(nodes: readonly ChaosNode[]): Promise<void> {
+  async #kill(nodes: readonly ClusterNode[]): Promise<void> {
     this.#kills += nodes.filter((node) => node.isRunning).length
     await Promise.all(nodes.map((node) => node.kill()))
   }

@@ -1,9 +1,11 @@
 /** What a run found, as data (report.json) and as a string for people. */
 
+import { outside, type Span, type WindowSummary, windowIn } from '../../../scripts/harness/outage-windows.ts'
+import { quantile, sum } from '../../../scripts/harness/statistics.ts'
+import { table } from '../../../scripts/harness/table.ts'
 import type { LedgerVerdict, WorkloadResult } from '../client/messages.ts'
 import type { FaultName } from '../faults/catalogue.ts'
 import type { HistoryVerdict } from './verdict.ts'
-import { outside, quantile, type Span, type WindowSummary, windowIn } from './windows.ts'
 
 /** One fault that was injected. Times are milliseconds of the run's clock. */
 export interface FaultRecord {
@@ -113,17 +115,15 @@ export function makeReport(run: RunRecord): ChaosReport {
   })
   const spans = run.faults.map(spanOf)
   const { calls, errors, unknown } = outside(samples, spans)
-  const latencies = samples
-    .flatMap(({ dueMs, endMs, outcome }) => {
-      const quiet: number[] = []
-      for (let at = 0; at < dueMs.length; at++) {
-        const [due, end] = [dueMs[at] as number, endMs[at] as number]
-        const isQuiet = !spans.some(({ fromMs, toMs }) => end >= fromMs && due <= toMs)
-        if (isQuiet && outcome[at] === 0) quiet.push(end - due)
-      }
-      return quiet
-    })
-    .sort((a, b) => a - b)
+  const latencies = samples.flatMap(({ dueMs, endMs, outcome }) => {
+    const quiet: number[] = []
+    for (let at = 0; at < dueMs.length; at++) {
+      const [due, end] = [dueMs[at] as number, endMs[at] as number]
+      const isQuiet = !spans.some(({ fromMs, toMs }) => end >= fromMs && due <= toMs)
+      if (isQuiet && outcome[at] === 0) quiet.push(end - due)
+    }
+    return quiet
+  })
   const lost = run.ledger.flatMap((verdict) => verdict.lost)
   const unread = run.ledger.flatMap((verdict) => verdict.unread)
   const staleReads = run.clients.flatMap((client) => client.ledger.staleReads)
@@ -234,26 +234,12 @@ export function renderReport(report: ChaosReport): string {
   ].join('\n')
 }
 
-export function table(rows: readonly (readonly string[])[]): string[] {
-  const widths = rows[0]?.map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0))) ?? []
-  return rows.map((row) =>
-    row
-      .map((cell, column) => cell.padEnd(widths[column] ?? 0))
-      .join('  ')
-      .trimEnd(),
-  )
-}
-
 function ms(value: number): string {
   return `${value.toFixed(0)} ms`
 }
 
 function percent(share: number): string {
   return `${(share * 100).toFixed(2)} %`
-}
-
-function sum(values: readonly number[]): number {
-  return values.reduce((total, value) => total + value, 0)
 }
 
 function together(counts: readonly Readonly<Record<string, number>>[]): Record<string, number> {

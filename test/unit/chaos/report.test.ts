@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import type { Samples, WorkloadResult } from '../../chaos/client/messages.ts'
+import type { Samples } from '../../../scripts/harness/open-loop.ts'
+import type { WorkloadResult } from '../../chaos/client/messages.ts'
 import { type ChaosReport, makeReport, type RunRecord, renderReport } from '../../chaos/report/report.ts'
 
 const samples: Samples = {

@@ -1,0 +1,44 @@
+/** One minute of `npm run bench -- shop`. It asserts nothing that depends on the speed of the machine. */
+
+import { spawnSync } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, expect, it, vi } from 'vitest'
+import type { PeerResult } from '../../shop/peer-run.ts'
+import type { RingcacheResult } from '../../shop/ringcache-run.ts'
+import { run } from '../../shop.ts'
+
+const TIMEOUT_MS = 15 * 60_000
+
+const folder = mkdtempSync(join(tmpdir(), 'ringcache-shop-test-'))
+const hasRedis = spawnSync('redis-server', ['--version']).error === undefined
+
+afterAll(() => rmSync(folder, { recursive: true }))
+
+it('customers of a full cluster notice no kill, restart or join', { timeout: TIMEOUT_MS }, async () => {
+  const file = join(folder, 'results.json')
+  const size = ['--minutes', '1', '--memory', '256', '--port-base', '7740']
+  expect(await run([...size, '--json', file, ...(hasRedis ? [] : ['--no-peer'])])).toBe(0)
+  const { ringcache, peer } = JSON.parse(readFileSync(file, 'utf8')) as {
+    ringcache: RingcacheResult
+    peer?: PeerResult
+  }
+  expect(ringcache.events).toHaveLength(3)
+  // Far from the goals, which are for a long run on nodes of the default size.
+  expect(ringcache.whole.hitRatio).toBeGreaterThan(ringcache.idealHitRatio / 2)
+  expect(Math.max(...ringcache.samples.flatMap(({ residentBytes }) => residentBytes))).toBeLessThan(
+    2 * 2 ** 28,
+  )
+  if (hasRedis) expect(peer?.faults.error).toBe(0)
+})
+
+it.each([
+  [['--minutes', '0'], '--minutes 0: give a number from'],
+  [['--memory', '1gb'], '--memory 1gb: give a number from'],
+  [['--traces', folder], 'give a folder that has web12.keys.gz'],
+])('%j is refused with what to give', async (args, advice) => {
+  using errors = vi.spyOn(console, 'error').mockReturnValue()
+  expect(await run(args)).toBe(2)
+  expect(errors).toHaveBeenCalledWith(expect.stringContaining(advice))
+})

@@ -1,0 +1,11 @@
+/** The coherent region of a `ProcessCluster`, for keys that are read from near caches. */
+
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+
+export const COHERENT_REGION = 'coherent'
+
+/** Whether the build has near caches, and so coherent regions. */
+export function hasCoherent(build: string): boolean {
+  return existsSync(join(build, 'dist', 'client', 'near'))
+}

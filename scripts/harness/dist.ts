@@ -1,0 +1,15 @@
+/** Code from the `dist` folder of a checkout: the build that is measured or tested, which may be of another release. */
+
+import { pathToFileURL } from 'node:url'
+import type { CacheError } from '../../src/kernel/errors.ts'
+
+/** `dist` does not exist when types are checked, so the caller names the exports that it uses. */
+export async function fromDist<T>(build: string, module: string): Promise<T> {
+  return (await import(pathToFileURL(`${build}/dist/${module}`).href)) as T
+}
+
+/** The code of an error. `instanceof` would fail, because `dist` has a CacheError class of its own. */
+export function codeOf(error: unknown): string {
+  const { code } = error as Partial<CacheError>
+  return typeof code === 'string' ? code : String(error)
+}
