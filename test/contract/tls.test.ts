@@ -1,6 +1,7 @@
 /** What TLS adds to the transport: who is at the other end, and errors that say what is wrong. */
 
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
+import { TestAuthority, validity } from '../../scripts/harness/certificates.ts'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
 import { GrpcServer } from '../../src/adapters/grpc/server.ts'
 import { CertificateFiles } from '../../src/adapters/tls/certificate-files.ts'
@@ -9,7 +10,6 @@ import type { TlsPortOptions } from '../../src/adapters/tls/tls-port.ts'
 import type { CacheError } from '../../src/kernel/errors.ts'
 import type { FrameStream, Remote } from '../../src/wire/transport.ts'
 import { PATIENT } from '../support/patience.ts'
-import { TestAuthority, validity } from '../support/tls/certificates.ts'
 
 const ADDRESS = '127.0.0.1:7560'
 

@@ -1,3 +1,4 @@
+import { TestAuthority } from '../../scripts/harness/certificates.ts'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
 import { GrpcServer } from '../../src/adapters/grpc/server.ts'
 import { systemScheduler } from '../../src/adapters/system/scheduler.ts'
@@ -11,7 +12,6 @@ import { VirtualTime } from '../../src/testing/virtual-time.ts'
 import { LoopbackNetwork } from '../../src/wire/loopback.ts'
 import { until } from '../support/patience.ts'
 import { isFull } from '../support/test-size.ts'
-import { TestAuthority } from '../support/tls/certificates.ts'
 import { type TransportHarness, transportContract } from './transport.contract.ts'
 
 transportContract('gRPC', async () => overGrpc())

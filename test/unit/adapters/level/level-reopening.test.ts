@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { ClassicLevel } from 'classic-level'
 import { afterEach, beforeEach, describe, expect, it, type TestContext } from 'vitest'
+import { SmallDisk } from '../../../../scripts/harness/cluster/small-disk.ts'
 import { LevelSnapshotStore } from '../../../../src/adapters/level/level-snapshot-store.ts'
-import { SmallDisk } from '../../../chaos/cluster/small-disk.ts'
 
 const MIB = 24
 const value = new Uint8Array(3000).fill(7)
