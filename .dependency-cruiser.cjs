@@ -173,6 +173,20 @@ module.exports = {
       to: { path: '^(test|bench|scripts|examples)/' },
     },
     {
+      name: 'bench-apart-from-test',
+      comment: 'What benchmarks and tests share belongs in scripts/harness, which imports from neither.',
+      severity: 'error',
+      from: { path: '^(bench|scripts/harness)/' },
+      to: { path: '^test/' },
+    },
+    {
+      name: 'test-apart-from-bench',
+      comment: 'The tests of a benchmark belong in bench/test, and shared code in scripts/harness.',
+      severity: 'error',
+      from: { path: '^(test|scripts/harness)/' },
+      to: { path: '^bench/' },
+    },
+    {
       name: 'no-cycles',
       severity: 'error',
       from: {},

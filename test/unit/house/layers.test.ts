@@ -51,6 +51,9 @@ const WRONG: readonly (readonly [file: string, text: string, violation: RegExp])
   ],
   ['src/strange/canary.ts', "import '../kernel/clock.ts'", /known-layers: src\/strange\/canary\.ts/],
   ['src/kernel/canary-missing.ts', "import './nowhere.ts'", /resolvable: src\/kernel\/canary-missing\.ts → /],
+  ['bench/canary.ts', "import '../test/canary-right.ts'", /bench-apart-from-test: bench\/canary\.ts/],
+  ['test/canary.ts', "import '../bench/canary.ts'", /test-apart-from-bench: test\/canary\.ts/],
+  ['scripts/harness/canary.ts', "import '../../test/canary.ts'", /bench-apart-from-test: scripts\/harness\//],
 ]
 /** Files that break no rule. */
 const RIGHT: readonly (readonly [file: string, text: string])[] = [
@@ -62,6 +65,7 @@ const RIGHT: readonly (readonly [file: string, text: string])[] = [
     'src/adapters/canary-right.ts',
     "import type {} from '../node/canary-port.ts'\nimport 'node:net'\nimport '@grpc/grpc-js'",
   ],
+  ['test/canary-right.ts', "import '../src/kernel/clock.ts'"],
   ['src/cli/canary.ts', "import '../adapters/canary-right.ts'"],
   ['src/wire/canary-pure.ts', "import 'node:buffer'\nimport '../kernel/clock.ts'"],
 ]
