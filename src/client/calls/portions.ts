@@ -50,7 +50,8 @@ export async function sendInPortions(
   let patienceMs = 0
   try {
     while (hasNext || underWay.length > 0) {
-      const room = pending.max - pending.count
+      // Portions that are sent ahead leave room for other calls, also when `maxPending` is small.
+      const room = pending.max - pending.count - (underWay.length > 0 ? PORTION_MAX : 0)
       if (hasNext && underWay.length < ahead && room > 0) {
         const portion = await next(Math.min(countMax, room))
         if (portion === undefined) {
