@@ -1,4 +1,4 @@
-/** A client and a fake cluster on virtual time, without a network. */
+/** A client of fake nodes on virtual time, for tests of protocol faults. */
 
 import { type CacheClient, openClient } from '../../src/client/cache-client.ts'
 import { type ConnectOptions, resolveSettings } from '../../src/client/options/client-options.ts'

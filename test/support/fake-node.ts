@@ -1,11 +1,11 @@
 /**
- * A cluster of nodes that speak the wire protocol from a map in memory: what client tests talk to. Replicas hold what their
- * primary holds, at once. A test can look at what arrived, hold answers back, fail them, or answer with bytes of its own.
+ * Fake nodes, for tests of how the client handles protocol faults. A test can inspect what arrived, hold answers back, fail
+ * them, or replace their bytes. The nodes share their entries and give well-formed answers, but they ignore conditions, tags,
+ * glob patterns and operation ids. Features are tested on real nodes (client-on-cluster.ts).
  */
 
 import { ByteReader, ByteWriter } from '../../src/kernel/bytes.ts'
 import { CacheError, type ErrorCode } from '../../src/kernel/errors.ts'
-import { xxh32 } from '../../src/kernel/hash.ts'
 import type { ClusterId, Epoch, Incarnation, NodeId, PartitionEpoch, RegionId } from '../../src/kernel/ids.ts'
 import { encodeTopology } from '../../src/topology/codec.ts'
 import type { NodeRecord, Topology } from '../../src/topology/topology.ts'
@@ -20,17 +20,17 @@ import {
 } from '../../src/wire/frames.ts'
 import { decodeHello, encodeError, encodeWelcome, type Hello } from '../../src/wire/handshake.ts'
 import type { LoopbackNetwork } from '../../src/wire/loopback.ts'
-import { Codec, ConditionCode, Flag, Opcode, Operation, readOperation } from '../../src/wire/operations.ts'
+import { Codec, Opcode, Operation, readOperation } from '../../src/wire/operations.ts'
 import { Status, writeEntryMeta, writeErrorResult, writeResult } from '../../src/wire/results.ts'
 import type { FrameHandler, FrameStream, StreamService } from '../../src/wire/transport.ts'
+
+/** The bucket with which a scan of a partition ends. */
+const SCAN_END = 64
 
 export interface FakeClusterOptions {
   readonly nodes?: number
   readonly partitions?: number
-  readonly clusterId?: string
-  readonly valueBytesMax?: number
   readonly creditBytes?: number
-  readonly operationsMax?: number
   readonly wallMs?: () => number
 }
 
@@ -38,9 +38,7 @@ interface Stored {
   codec: number
   value: Uint8Array
   sequence: number
-  createdAtMs: number
   expiresAtMs: number
-  tags: string[]
 }
 
 /** An operation as it arrived, for assertions. */
@@ -50,13 +48,9 @@ export interface Received {
   readonly counter: number
   readonly session: string
   readonly timeoutMs: number
-  readonly readKind: number
   /** −1: none given. */
   readonly ttlMs: number
-  /** 0: none given. */
-  readonly durability: number
   readonly requestId: number
-  readonly frameNumber: number
   readonly firstIncomplete: number
 }
 
@@ -74,10 +68,7 @@ export class FakeCluster {
     this.options = {
       nodes: 3,
       partitions: 16,
-      clusterId: '00112233445566778899aabbccddeeff',
-      valueBytesMax: 16 * 1024 * 1024,
       creditBytes: 16 * 1024 * 1024,
-      operationsMax: 1 << 20,
       wallMs: () => 0,
       ...options,
     }
@@ -139,8 +130,6 @@ export class FakeNode {
   readonly frames: number[] = []
   /** Streams that are open. */
   readonly streams: Set<FrameStream> = new Set()
-  /** Off for benchmarks: nothing is kept of what arrives. */
-  recordOperations = true
   /** `hold`: no answer. An error code: answered with it. Undefined: answered as it should be. */
   behave: ((op: Received) => 'hold' | ErrorCode | undefined) | undefined
   /** While true nothing at all is answered, not even frames. */
@@ -249,9 +238,9 @@ class FakeSession {
         nodeId: this.#node.nodeId,
         incarnation: this.#node.incarnation ?? topology.nodes[this.#node.index]?.incarnation ?? '',
         keyBytesMax: 1024,
-        valueBytesMax: options.valueBytesMax,
+        valueBytesMax: 16 * 1024 * 1024,
         creditBytes: options.creditBytes,
-        operationsMax: options.operationsMax,
+        operationsMax: 1 << 20,
         topology: this.#node.notReady ? new Uint8Array(0) : encodeTopology(topology, 'client'),
       }),
     )
@@ -271,13 +260,9 @@ class FakeSession {
     for (; r.remaining > 0; count++) {
       const requestId = (firstId + count) >>> 0
       readOperation(r, op)
-      if (op.opcode === Opcode.none) {
-        if (node.recordOperations)
-          node.received.push(this.#describe(r, requestId, frameNumber, firstIncomplete))
-        continue
-      }
-      const received = this.#describe(r, requestId, frameNumber, firstIncomplete)
-      if (node.recordOperations) node.received.push(received)
+      const received = this.#describe(r, requestId, firstIncomplete)
+      node.received.push(received)
+      if (op.opcode === Opcode.none) continue
       const verdict = node.behave?.(received)
       const mark = out.length
       this.#answer(r, op, requestId, out, after)
@@ -285,7 +270,7 @@ class FakeSession {
       out.length = mark
       if (verdict !== 'hold') writeErrorResult(out, requestId, verdict, 'as the test asked')
     }
-    if (node.recordOperations) node.frames.push(count)
+    node.frames.push(count)
     if (node.silent) return
     const message = finishFrame(out)
     const sent = node.tamper === undefined ? message : node.tamper(message)
@@ -293,7 +278,7 @@ class FakeSession {
     for (const value of after) this.#stream.send(value)
   }
 
-  #describe(r: ByteReader, requestId: number, frameNumber: number, firstIncomplete: number): Received {
+  #describe(r: ByteReader, requestId: number, firstIncomplete: number): Received {
     const op = this.#op
     const keyed = op.opcode < Opcode.scan
     const writes = op.opcode >= Opcode.set && op.opcode < Opcode.scan
@@ -303,11 +288,8 @@ class FakeSession {
       counter: writes || op.opcode === Opcode.clear ? op.counter : 0,
       session: op.session === '' ? (this.#hello?.session ?? '') : op.session,
       timeoutMs: op.timeoutMs,
-      readKind: op.readKind,
       ttlMs: writes ? op.ttlMs : -1,
-      durability: (op.flags & Flag.durability) >> 2,
       requestId,
-      frameNumber,
       firstIncomplete,
     }
   }
@@ -321,12 +303,13 @@ class FakeSession {
       return
     }
     if (op.opcode === Opcode.clear) {
-      this.#clear(r, op, requestId, out)
+      writeResult(out, requestId, Status.ok)
+      out.varint(0)
       return
     }
     if (op.opcode === Opcode.stats) {
       writeResult(out, requestId, Status.ok)
-      out.text(JSON.stringify({ hits: 3, misses: 1, entries: 2, bytes: 10, sets: 5 }))
+      out.text('{}')
       return
     }
     const partition = locate(group, op.regionId, r.bytes, op.keyStart, op.keyEnd)
@@ -364,13 +347,9 @@ class FakeSession {
   ): void {
     const { cluster } = this.#node
     const store = cluster.store(partition)
-    const key = keyOf(op.regionId, r.bytes.subarray(op.keyStart, op.keyEnd))
+    const key = Buffer.from(r.bytes.subarray(op.keyStart, op.keyEnd)).toString()
     const nowMs = cluster.options.wallMs()
-    let entry = store.get(key)
-    if (entry !== undefined && entry.expiresAtMs !== 0 && entry.expiresAtMs <= nowMs) {
-      store.delete(key)
-      entry = undefined
-    }
+    const entry = store.get(key)
     switch (op.opcode) {
       case Opcode.get:
       case Opcode.getEntry: {
@@ -414,10 +393,6 @@ class FakeSession {
         return
       case Opcode.set:
       case Opcode.setUploaded: {
-        if (!holds(op, entry)) {
-          this.#failedCondition(entry, out)
-          return
-        }
         const value =
           op.opcode === Opcode.set
             ? Uint8Array.from(r.bytes.subarray(op.valueStart, op.valueEnd))
@@ -433,9 +408,7 @@ class FakeSession {
           codec: op.codec,
           value,
           sequence: ++cluster.sequence,
-          createdAtMs: nowMs,
           expiresAtMs: op.ttlMs > 0 ? nowMs + op.ttlMs : 0,
-          tags: readTags(r.bytes, op),
         }
         store.set(key, stored)
         writeVersion(out, stored)
@@ -444,10 +417,6 @@ class FakeSession {
       case Opcode.delete:
         if (entry === undefined) {
           out.uint8(Status.absent)
-          return
-        }
-        if (!holds(op, entry)) {
-          this.#failedCondition(entry, out)
           return
         }
         store.delete(key)
@@ -463,11 +432,6 @@ class FakeSession {
         out.uint8(Status.ok)
         return
       case Opcode.increment: {
-        if (entry !== undefined && entry.codec !== Codec.counter) {
-          out.uint8(Status.error + 5)
-          out.text('not a counter')
-          return
-        }
         const before = entry === undefined ? op.initial : Buffer.from(entry.value).readDoubleLE(0)
         const value = Buffer.alloc(8)
         value.writeDoubleLE(before + op.by)
@@ -476,9 +440,7 @@ class FakeSession {
           codec: Codec.counter,
           value,
           sequence: ++cluster.sequence,
-          createdAtMs: nowMs,
           expiresAtMs,
-          tags: [],
         })
         out.uint8(Status.ok)
         out.float64(before + op.by)
@@ -489,87 +451,29 @@ class FakeSession {
     }
   }
 
-  #failedCondition(entry: Stored | undefined, out: ByteWriter): void {
-    out.uint8(Status.conditionFailed)
-    const inline = entry !== undefined && entry.value.length <= INLINE_VALUE_BYTES_MAX
-    out.uint8(entry === undefined ? 0 : inline ? 1 : 2)
-    if (entry === undefined) return
-    writeHead(out, entry)
-    out.uint8(entry.codec)
-    if (inline) out.blob(entry.value)
-  }
-
   #atomic(r: ByteReader, op: Operation, partition: number, requestId: number, out: ByteWriter): void {
-    const member = this.#member
-    const store = this.#node.cluster.store(partition)
-    const { count } = op
-    let failed = -1
     const results = new ByteWriter(256)
     let writes = 0
-    for (let i = 0; i < count; i++) {
-      readAtomicMember(r, member)
-      const entry = store.get(keyOf(member.regionId, r.bytes.subarray(member.keyStart, member.keyEnd)))
-      if (isCheck(member)) {
-        const given = r.bytes.subarray(member.valueStart, member.valueEnd)
-        const held =
-          member.opcode === Opcode.has
-            ? holds(member, entry)
-            : entry?.codec === member.codec && Buffer.compare(entry.value, given) === 0
-        if (!held && failed < 0) failed = i
-      } else if (failed < 0) {
-        writes++
-        this.#one(r, member, partition, requestId, results, [])
-      }
-    }
-    writeResult(out, requestId, failed < 0 ? Status.ok : Status.conditionFailed)
-    out.varint(failed < 0 ? writes : failed)
-    if (failed < 0) out.raw(results.toBytes())
-  }
-
-  #scan(r: ByteReader, op: Operation, requestId: number, out: ByteWriter): void {
-    const pattern = globOf(Buffer.from(r.bytes.subarray(op.patternStart, op.patternEnd)).toString())
-    const store = this.#node.cluster.store(op.partition)
-    const keys: string[] = []
-    let bytes = 0
-    let bucket = op.bucket
-    for (; bucket < 64 && bytes < op.bytesMax; bucket++) {
-      for (const stored of store.keys()) {
-        if (bucketOf(stored) !== bucket || !stored.startsWith(`${op.regionId}/`)) continue
-        const key = stored.slice(`${op.regionId}/`.length)
-        bytes += key.length
-        if (pattern.test(key)) keys.push(key)
-      }
+    for (let i = 0; i < op.count; i++) {
+      readAtomicMember(r, this.#member)
+      if (isCheck(this.#member)) continue
+      writes++
+      this.#one(r, this.#member, partition, requestId, results, [])
     }
     writeResult(out, requestId, Status.ok)
-    out.varint(bucket)
+    out.varint(writes)
+    out.raw(results.toBytes())
+  }
+
+  /** Answers with the whole partition at once. A pattern without `*` is taken as a key. */
+  #scan(r: ByteReader, op: Operation, requestId: number, out: ByteWriter): void {
+    const pattern = Buffer.from(r.bytes.subarray(op.patternStart, op.patternEnd)).toString()
+    const all = [...this.#node.cluster.store(op.partition).keys()]
+    const keys = all.filter((key) => pattern.includes('*') || key === pattern)
+    writeResult(out, requestId, Status.ok)
+    out.varint(SCAN_END)
     out.varint(keys.length)
     for (const key of keys) out.text(key)
-  }
-
-  #clear(r: ByteReader, op: Operation, requestId: number, out: ByteWriter): void {
-    const prefix = `${op.regionId}/${Buffer.from(r.bytes.subarray(op.patternStart, op.patternEnd)).toString()}`
-    const store = this.#node.cluster.store(op.partition)
-    let removed = 0
-    for (const key of [...store.keys()]) {
-      if (!key.startsWith(prefix)) continue
-      store.delete(key)
-      removed++
-    }
-    writeResult(out, requestId, Status.ok)
-    out.varint(removed)
-  }
-}
-
-function holds(op: Operation, entry: Stored | undefined): boolean {
-  switch ((op.flags & Flag.condition) >> 4) {
-    case ConditionCode.absent:
-      return entry === undefined
-    case ConditionCode.present:
-      return entry !== undefined
-    case ConditionCode.version:
-      return entry !== undefined && op.conditionEpoch === 1 && op.conditionSequence === entry.sequence
-    default:
-      return true
   }
 }
 
@@ -577,47 +481,17 @@ function writeHead(out: ByteWriter, entry: Stored): void {
   writeEntryMeta(out, {
     partitionEpoch: 1,
     sequence: entry.sequence,
-    createdAtMs: entry.createdAtMs,
+    createdAtMs: 0,
     expiresAtMs: entry.expiresAtMs,
     staleAtMs: 0,
   })
-  out.varint(entry.tags.length)
-  for (const tag of entry.tags) out.text(tag)
+  out.varint(0) // tags
 }
 
 function writeVersion(out: ByteWriter, entry: Stored): void {
   out.uint8(Status.ok)
   out.varint(1)
   out.varint(entry.sequence)
-}
-
-function readTags(bytes: Uint8Array, op: Operation): string[] {
-  const tags: string[] = []
-  const r = new ByteReader(bytes, op.tagsStart)
-  for (let i = 0; i < op.tagCount; i++) tags.push(r.text())
-  return tags
-}
-
-function keyOf(regionId: number, key: Uint8Array): string {
-  return `${regionId}/${Buffer.from(key).toString()}`
-}
-
-function bucketOf(key: string): number {
-  const bytes = Buffer.from(key)
-  return xxh32(bytes, 0, bytes.length, 7) % 64
-}
-
-function globOf(pattern: string): RegExp {
-  const source = pattern.replace(
-    /\\(.)|([*?])|(\[[^\]]*\])|([^A-Za-z0-9])/gs,
-    (whole, escaped, wild, set) => {
-      if (escaped !== undefined) return `\\u{${(escaped as string).codePointAt(0)?.toString(16)}}`
-      if (wild !== undefined) return wild === '*' ? '.*' : '.'
-      if (set !== undefined) return set as string
-      return `\\u{${(whole as string).codePointAt(0)?.toString(16)}}`
-    },
-  )
-  return new RegExp(`^${source}$`, 'su')
 }
 
 function makeTopology(options: Required<FakeClusterOptions>): Topology {
@@ -646,7 +520,7 @@ function makeTopology(options: Required<FakeClusterOptions>): Topology {
     minInSync: 1,
   })
   return {
-    clusterId: options.clusterId as ClusterId,
+    clusterId: '00112233445566778899aabbccddeeff' as ClusterId,
     clusterName: 'fake',
     epoch: 1 as Epoch,
     hashKey: undefined,

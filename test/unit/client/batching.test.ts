@@ -3,12 +3,6 @@ import { Opcode } from '../../../src/wire/operations.ts'
 import { openBench } from '../../support/client-on-loopback.ts'
 
 describe('batching', () => {
-  it('sends the operations of one tick to one node as one frame', async () => {
-    const { cache, run, cluster } = await openBench({}, { nodes: 1 })
-    await run(Promise.all(Array.from({ length: 50 }, (_, i) => cache.get(`k${i}`))))
-    expect(cluster.nodes[0]?.frames).toEqual([50])
-  })
-
   it('keeps one frame in flight per node and gathers what is issued meanwhile', async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
     const [node] = cluster.nodes

@@ -156,22 +156,3 @@ describe('an error', () => {
     expect(reported).toMatchObject([{ operation: 'get' }, { operation: 'mget' }])
   })
 })
-
-describe('a counter', () => {
-  it('changes and starts only by what a double holds exactly', async () => {
-    const { cache, run, failure, cluster } = await openBench()
-    const beyond = Number.MAX_SAFE_INTEGER + 1
-    for (const call of [
-      () => cache.increment('n', beyond),
-      () => cache.decrement('n', beyond),
-      () => cache.increment('n', 1, { initial: -beyond }),
-      () => cache.increment('n', Number.POSITIVE_INFINITY),
-      () => cache.increment('n', 5n as never),
-      () => cache.increment('n', { initial: 1 } as never),
-    ])
-      expect(await failure(call())).toMatchObject({ code: 'INVALID_ARGUMENT', key: 'n' })
-    expect(cluster.received).toHaveLength(0)
-    expect(await run(cache.increment('n', Number.MAX_SAFE_INTEGER))).toBe(Number.MAX_SAFE_INTEGER)
-    expect(await run(cache.increment('half', 0.5))).toBe(0.5)
-  })
-})

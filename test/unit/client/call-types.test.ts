@@ -1,9 +1,10 @@
 /** The compiler checks most of this file: `npm run check -- types`. */
 
 import { describe, expect, expectTypeOf, it } from 'vitest'
-import type { Cache } from '../../../src/client/cache.ts'
 import type { Entry } from '../../../src/client/operations/entry.ts'
-import { openBench } from '../../support/client-on-loopback.ts'
+import { shareCluster } from '../../support/client-on-cluster.ts'
+
+const open = shareCluster({ nodes: 1 })
 
 interface User {
   readonly name: string
@@ -11,29 +12,28 @@ interface User {
 
 describe('the type of a value', () => {
   it('can be given for one call', async () => {
-    const { cache, run } = await openBench()
-    const untyped: Cache = cache
+    const { cache, run } = await open()
     const ada: User = { name: 'Ada' }
-    await run(untyped.set('user:1', ada))
+    await run(cache.set('user:1', ada))
 
-    const user = await run(untyped.get<User>('user:1'))
+    const user = await run(cache.get<User>('user:1'))
     expectTypeOf(user).toEqualTypeOf<User | undefined>()
     expect(user?.name).toBe('Ada')
 
-    const entry = await run(untyped.getEntry<User>('user:1'))
+    const entry = await run(cache.getEntry<User>('user:1'))
     expectTypeOf(entry).toEqualTypeOf<Entry<User> | undefined>()
     expect(entry?.value.name).toBe('Ada')
 
-    const users = await run(untyped.mget<User>(['user:1', 'user:2']))
+    const users = await run(cache.mget<User>(['user:1', 'user:2']))
     expectTypeOf(users).toEqualTypeOf<(User | undefined)[]>()
     expect(users.map((one) => one?.name)).toEqual(['Ada', undefined])
 
-    const other = await run(untyped.get<User>('user:2', { fallback: ada }))
+    const other = await run(cache.get<User>('user:2', { fallback: ada }))
     expect(other?.name).toBe('Ada')
   })
 
   it('is that of the region where a call says nothing', async () => {
-    const { cache, run } = await openBench()
+    const { cache, run } = await open()
     const users = cache.region<User>('sessions')
     expectTypeOf(await run(users.get('a'))).toEqualTypeOf<User | undefined>()
     expectTypeOf(await run(users.getEntry('a'))).toEqualTypeOf<Entry<User> | undefined>()
@@ -47,7 +47,7 @@ describe('the type of a value', () => {
 
 describe('the type of a value with a fallback', () => {
   it('is not undefined', async () => {
-    const { cache, run } = await openBench()
+    const { cache, run } = await open()
     const users = cache.region<User>('sessions')
     const ada: User = { name: 'Ada' }
     expectTypeOf(await run(users.get('a', { fallback: ada }))).toEqualTypeOf<User>()
@@ -61,7 +61,7 @@ describe('the type of a value with a fallback', () => {
 })
 
 it('the result of ttl is a valid ttl, whatever the settings of the compiler', async () => {
-  const { cache, run } = await openBench()
+  const { cache, run } = await open()
   await run(cache.set('a', 1, { ttl: await run(cache.ttl('a')) }))
   expect(await run(cache.ttl('a'))).toBe(Number.POSITIVE_INFINITY)
 })

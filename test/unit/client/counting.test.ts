@@ -5,10 +5,12 @@ import type { Cache } from '../../../src/client/cache.ts'
 import type { Count } from '../../../src/client/calls/answer.ts'
 import { openLazyClient } from '../../../src/client/lazy-client.ts'
 import { resolveSettings } from '../../../src/client/options/client-options.ts'
+import { ByteReader } from '../../../src/kernel/bytes.ts'
 import type { Version } from '../../../src/kernel/ids.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
-import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
-import { openBench } from '../../support/client-on-loopback.ts'
+import { createTestCluster, type TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
+import { FrameType, openFrame } from '../../../src/wire/frames.ts'
+import { decodeHello, encodeHello } from '../../../src/wire/handshake.ts'
 
 const running: TestCluster[] = []
 afterEach(() => {
@@ -205,9 +207,26 @@ describe('a client that connects in the background', () => {
   })
 })
 
+/** Makes the node choose protocol version 1, by lowering the highest version that each HELLO offers. */
+function speakVersion1({ network }: TestCluster, { address, host, core }: TestNode): void {
+  if (core === undefined) throw new Error('the node does not run')
+  network.listen(address, host, (service, stream, remote) => {
+    const handler = core.accept(service, stream, remote)
+    const lowered = (hello: Uint8Array): Uint8Array =>
+      openFrame(encodeHello({ ...decodeHello(new ByteReader(hello, 1)), versionMax: 1 }))
+    return {
+      frame: (body) => handler.frame(body[0] === FrameType.hello ? lowered(body) : body),
+      drained: () => handler.drained(),
+      closed: (error) => handler.closed(error),
+    }
+  })
+}
+
 describe('nodes of an earlier release', () => {
   it('do not know them, and compare the version of the entry with that of the value', async () => {
-    const { cache, run } = await openBench()
+    const { cluster, run } = await open()
+    for (const node of cluster.nodes) speakVersion1(cluster, node)
+    const cache = await cluster.connect()
     for (const call of [
       () => cache.count('k'),
       () => cache.getAndDelete('k'),

@@ -1,8 +1,10 @@
 import { describe, expect, it } from 'vitest'
 import { PORTION_MAX } from '../../../src/client/calls/portions.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { Opcode } from '../../../src/wire/operations.ts'
+import { shareCluster } from '../../support/client-on-cluster.ts'
 import { openBench } from '../../support/client-on-loopback.ts'
+
+const open = shareCluster({ nodes: 2, node: { replicationFactor: 1 } })
 
 const COUNT = 10_000
 const keys: readonly string[] = Array.from({ length: COUNT }, (_, i) => `user:${i}`)
@@ -10,11 +12,14 @@ const pairs = keys.map((key, i) => [key, i] as const)
 
 describe('many times more keys than may be pending', () => {
   it('are written, read and deleted, and leave room for other calls', async () => {
-    const { cache, run, cluster, time } = await openBench({ maxPending: 2500 })
+    const { cache, run, time } = await open({ maxPending: 2500 })
+    const before = await run(cache.stats())
     const others: Promise<unknown>[] = []
-    let turns = 0
+    let pending = 0
     time.afterEvent = () => {
-      if (++turns % 2 === 0) others.push(cache.has('other'))
+      if (pending === 10) return
+      pending++
+      others.push(cache.has('other').finally(() => pending--))
     }
     const outcomes = await run(cache.mset(pairs))
     expect([...outcomes.keys()]).toEqual(keys)
@@ -25,11 +30,11 @@ describe('many times more keys than may be pending', () => {
     expect(others.length).toBeGreaterThan(5)
     expect(new Set(await run(Promise.all(others)))).toEqual(new Set([false]))
     expect(await run(cache.keys())).toEqual([])
-    expect(cluster.received.filter((op) => op.opcode === Opcode.set)).toHaveLength(COUNT)
+    expect((await run(cache.stats())).sets - before.sets).toBe(COUNT)
   })
 
   it('are sent at most a portion in one turn of the event loop', async () => {
-    const { cache, run, time } = await openBench({}, { nodes: 1 })
+    const { cache, run, time } = await open()
     const perTurn = new Map<number, number>()
     const counted = function* (): Iterable<string> {
       for (const key of keys) {
@@ -45,7 +50,7 @@ describe('many times more keys than may be pending', () => {
   })
 
   it('may come from any list: a Set, a Map, a generator, a scan', async () => {
-    const { cache, run } = await openBench()
+    const { cache, run } = await open()
     await run(cache.mset(new Map(pairs)))
     expect(await run(cache.mget(new Set(keys)))).toEqual(pairs.map(([, value]) => value))
     expect(await run(cache.mget(keys.values()))).toHaveLength(COUNT)
@@ -54,7 +59,7 @@ describe('many times more keys than may be pending', () => {
   })
 
   it('are the keys that the list held when the call began', async () => {
-    const { cache, run } = await openBench()
+    const { cache, run } = await open()
     const list = [...keys]
     const writing = cache.mset(pairs)
     const reading = run(writing).then(() => {
@@ -67,8 +72,32 @@ describe('many times more keys than may be pending', () => {
 })
 
 describe('a short list', () => {
+  it('is read in order, written with an outcome for each key, and deleted with a count', async () => {
+    const { cache, run } = await open()
+    const outcomes = await run(
+      cache.mset([
+        ['a', 1],
+        ['b', 2, { ttl: '1s' }],
+        ['', 3],
+        ['c', () => {}],
+      ]),
+    )
+    expect([...outcomes.keys()]).toEqual(['a', 'b', '', 'c'])
+    expect(outcomes.get('')).toMatchObject({ code: 'INVALID_ARGUMENT' })
+    expect(outcomes.get('c')).toMatchObject({ code: 'SERIALIZATION' })
+    expect(await run(cache.mget(new Set(['b', 'x', 'a'])))).toEqual([2, undefined, 1])
+    expect(await run(cache.mdelete(['a', 'b', 'x']))).toBe(2)
+  })
+
+  it('may be empty', async () => {
+    const { cache, run } = await open()
+    expect(await run(cache.mget([]))).toEqual([])
+    expect(await run(cache.mset({}))).toEqual(new Map())
+    expect(await run(cache.mdelete([]))).toBe(0)
+  })
+
   it('is sent at once: later calls do not overtake it, and later changes of its values do not count', async () => {
-    const { cache, run } = await openBench()
+    const { cache, run } = await open()
     const value = { n: 1 }
     const all = [cache.mset({ a: value, b: value }), cache.set('a', 'later')]
     value.n = 2
@@ -79,7 +108,7 @@ describe('a short list', () => {
   })
 
   it('keeps the last value of a key that it holds twice', async () => {
-    const { cache, run } = await openBench()
+    const { cache, run } = await open()
     const outcomes = await run(
       cache.mset([
         ['a', 1],
@@ -97,15 +126,29 @@ describe('a call that fails', () => {
   const wrong = [...keys, 'half \ud800']
 
   it('sends nothing if a key of its list is wrong', async () => {
-    const { cache, run, failure, cluster, time } = await openBench()
+    const { cache, run, failure, requests, time } = await open()
     for (const list of [wrong, wrong.slice(-10)]) {
       for (const call of [() => cache.mget(list), () => cache.mdelete(list)])
         expect(await failure(call())).toMatchObject({ code: 'INVALID_ARGUMENT', key: 'half \ud800' })
     }
     expect(await failure(cache.mset([...pairs, 5 as never]))).toMatchObject({ code: 'INVALID_ARGUMENT' })
     await time.advance(5000)
-    expect(cluster.received).toHaveLength(0)
+    expect(requests).toEqual([])
     await run(cache.set('k', 1))
+  })
+
+  it('on one node fails as a whole if it reads, and for the keys of that node if it writes', async () => {
+    const { cache, run, failure, cluster } = await openBench()
+    const [node] = cluster.nodes
+    if (node === undefined) throw new Error('no node')
+    node.behave = () => 'VALUE_TOO_LARGE'
+    const keys = Array.from({ length: 30 }, (_, i) => `k${i}`)
+    const outcomes = await run(cache.mset(keys.map((key) => [key, 1] as const)))
+    for (const key of keys) {
+      if (cluster.primaryOf(key) === node) expect(outcomes.get(key)).toBeInstanceOf(CacheError)
+      else expect(outcomes.get(key)).toMatchObject({ sequence: expect.any(Number) })
+    }
+    expect(await failure(cache.mget(keys))).toMatchObject({ code: 'VALUE_TOO_LARGE' })
   })
 
   it('leaves nothing running, and says how many entries it deleted', async () => {
@@ -183,7 +226,7 @@ describe('a call that fails', () => {
   })
 
   it('of a list that throws ends with the cause, and closes the list', async () => {
-    const { cache, failure } = await openBench()
+    const { cache, failure } = await open()
     const cause = new Error('no more')
     const broken = function* (): Iterable<string> {
       yield 'a'
@@ -191,7 +234,7 @@ describe('a call that fails', () => {
     }
     expect(await failure(cache.mget(broken()))).toMatchObject({ code: 'INVALID_ARGUMENT', cause })
     let closed = 0
-    const open = function* (): Iterable<string> {
+    const unfinished = function* (): Iterable<string> {
       try {
         yield 'a'
         yield ''
@@ -199,8 +242,8 @@ describe('a call that fails', () => {
         closed++
       }
     }
-    expect(await failure(cache.mget(open()))).toMatchObject({ code: 'INVALID_ARGUMENT' })
-    expect(await failure(cache.mdelete(open()))).toMatchObject({ code: 'INVALID_ARGUMENT' })
+    expect(await failure(cache.mget(unfinished()))).toMatchObject({ code: 'INVALID_ARGUMENT' })
+    expect(await failure(cache.mdelete(unfinished()))).toMatchObject({ code: 'INVALID_ARGUMENT' })
     expect(closed).toBe(2)
   })
 })

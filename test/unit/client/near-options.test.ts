@@ -1,6 +1,5 @@
 import { describe, expect, it, vi } from 'vitest'
 import { resolveNearCache, warnWithoutNearCache } from '../../../src/client/near/near-options.ts'
-import { openBench } from '../../support/client-on-loopback.ts'
 
 describe('the options of near caches', () => {
   it.each<[unknown, RegExp]>([
@@ -15,16 +14,6 @@ describe('the options of near caches', () => {
     [{ values: 'clone' }, /give 'copy', 'frozen' or 'shared'/],
   ])('refuse %j', (given, message) => {
     expect(() => resolveNearCache(given as never)).toThrow(message)
-  })
-
-  it('refuse a staleness for one call that is wrong, or that the read would not keep', async () => {
-    const { cache } = await openBench()
-    const wrong = { maxStaleness: 'soon' as never }
-    await expect(cache.get('a', wrong)).rejects.toThrow(/maxStaleness is "soon"/)
-    await expect(cache.mget(['a'], wrong)).rejects.toThrow(/maxStaleness is "soon"/)
-    const nearest = { maxStaleness: '1s', read: 'nearest' } as const
-    await expect(cache.get('a', nearest)).rejects.toThrow(/read: 'nearest' may return older values/)
-    await cache.close()
   })
 })
 

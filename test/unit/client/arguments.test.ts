@@ -1,0 +1,94 @@
+import { describe, expect, it } from 'vitest'
+import { shareCluster } from '../../support/client-on-cluster.ts'
+
+const open = shareCluster({ nodes: 1 })
+
+describe('arguments', () => {
+  it('that make no sense are refused with a reason', async () => {
+    const { cache, failure } = await open({ keyPrefix: 'p:' })
+    const calls: [() => Promise<unknown>, string][] = [
+      [() => cache.get(''), 'INVALID_ARGUMENT'],
+      [() => cache.get(5 as never), 'INVALID_ARGUMENT'],
+      [() => cache.get('a\ud800'), 'INVALID_ARGUMENT'],
+      [() => cache.get('x'.repeat(1023)), 'KEY_TOO_LARGE'],
+      [() => cache.get('漢'.repeat(341)), 'KEY_TOO_LARGE'],
+      [() => cache.get('x'.repeat(1e6)), 'KEY_TOO_LARGE'],
+      [() => cache.set('k', 1, { ttl: 0 }), 'INVALID_ARGUMENT'],
+      [() => cache.set('k', 1, { ttl: 0.5 }), 'INVALID_ARGUMENT'],
+      [() => cache.set('k', 1, { ttl: -1 }), 'INVALID_ARGUMENT'],
+      [() => cache.set('k', 1, { ttl: Number.NaN }), 'INVALID_ARGUMENT'],
+      [() => cache.set('k', 1, { ttl: 1e18 }), 'INVALID_ARGUMENT'],
+      [() => cache.set('k', 1, { ttl: 'soon' }), 'INVALID_ARGUMENT'],
+      [() => cache.set('k', 1, { tags: [''] }), 'INVALID_ARGUMENT'],
+      [() => cache.set('k', 1, { tags: ['x'.repeat(257)] }), 'INVALID_ARGUMENT'],
+      [() => cache.set('k', 1, { tags: Array.from({ length: 65 }, (_, i) => `${i}`) }), 'INVALID_ARGUMENT'],
+      [() => cache.set('k', 1, { durability: 'some' as never }), 'INVALID_ARGUMENT'],
+      [() => cache.set('k', 1, { when: 'maybe' as never }), 'INVALID_ARGUMENT'],
+      [() => cache.set('k', 1, { when: { version: 3 as never } }), 'INVALID_ARGUMENT'],
+      [() => cache.get('k', { read: 'any' as never }), 'INVALID_ARGUMENT'],
+    ]
+    for (const [call, code] of calls) expect(await failure(call())).toMatchObject({ code })
+  })
+
+  it('of the wrong type reject with a CacheError, and nothing is sent', async () => {
+    const { cache, failure, requests } = await open()
+    const calls: (() => Promise<unknown>)[] = []
+    for (const none of [null, undefined, 5, 'text', {}]) {
+      calls.push(
+        () => cache.mget(none as never),
+        () => cache.mdelete(none as never),
+      )
+      if (typeof none !== 'object' || none === null) calls.push(() => cache.mset(none as never))
+    }
+    for (const signal of [5, {}, null]) {
+      calls.push(
+        () => cache.get('k', { signal: signal as never }),
+        () => cache.set('k', 1, { signal: signal as never }),
+        () => cache.mget(['k'], { signal: signal as never }),
+        () => cache.clear({ signal: signal as never }),
+      )
+    }
+    calls.push(
+      () => cache.mset([1] as never),
+      () => cache.increment('k', 'one' as never),
+      () => cache.expire('k', undefined as never),
+      () => cache.set('k', 1, { tags: 5 as never }),
+      () => cache.keys(5 as never),
+    )
+    for (const call of calls) expect(await failure(call())).toMatchObject({ code: 'INVALID_ARGUMENT' })
+    expect(requests).toEqual([])
+  })
+
+  it('are refused if maxStaleness is invalid, or the read mode cannot guarantee it', async () => {
+    const { cache } = await open()
+    const wrong = { maxStaleness: 'soon' as never }
+    await expect(cache.get('a', wrong)).rejects.toThrow(/maxStaleness is "soon"/)
+    await expect(cache.mget(['a'], wrong)).rejects.toThrow(/maxStaleness is "soon"/)
+    const nearest = { maxStaleness: '1s', read: 'nearest' } as const
+    await expect(cache.get('a', nearest)).rejects.toThrow(/read: 'nearest' may return older values/)
+  })
+
+  it('that throw when they are read end SERIALIZATION, with the reason', async () => {
+    const { cache, failure } = await open()
+    const cause = new Error('not today')
+    const value = {
+      get member(): never {
+        throw cause
+      },
+    }
+    expect(await failure(cache.set('k', value))).toMatchObject({ code: 'SERIALIZATION', cause })
+    class Own {
+      toJSON(): never {
+        throw cause
+      }
+    }
+    expect(await failure(cache.set('k', { own: new Own() }))).toMatchObject({ code: 'SERIALIZATION', cause })
+  })
+
+  it('at the limit are accepted', async () => {
+    const { cache, run } = await open({ keyPrefix: 'p:' })
+    await run(cache.set('x'.repeat(1022), 1))
+    expect(await run(cache.get('x'.repeat(1022)))).toBe(1)
+    await run(cache.set('k', 1, { ttl: '36500d' }))
+  })
+})

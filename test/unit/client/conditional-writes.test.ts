@@ -1,0 +1,149 @@
+import { describe, expect, it } from 'vitest'
+import { shareCluster } from '../../support/client-on-cluster.ts'
+
+const open = shareCluster()
+
+describe('a conditional write', () => {
+  it("with 'absent' stores the first value, and shows it to later writers", async () => {
+    const { cache, run } = await open()
+    expect(await run(cache.set('k', 1, { when: 'absent' }))).toMatchObject({ ok: true })
+    expect(await run(cache.set('k', 2, { when: 'absent' }))).toMatchObject({
+      ok: false,
+      current: { value: 1 },
+    })
+    expect(await run(cache.get('k'))).toBe(1)
+  })
+
+  it("with 'present' replaces an entry and creates none", async () => {
+    const { cache, run } = await open()
+    expect(await run(cache.set('k', 1, { when: 'present' }))).toEqual({ ok: false, current: undefined })
+    expect(await run(cache.has('k'))).toBe(false)
+    await run(cache.set('k', 2))
+    expect(await run(cache.set('k', 3, { when: 'present' }))).toMatchObject({ ok: true })
+    expect(await run(cache.get('k'))).toBe(3)
+  })
+
+  it('with a version succeeds for one of two writers that read it', async () => {
+    const { cache, run } = await open()
+    const version = await run(cache.set('k', 1))
+    const results = await run(
+      Promise.all([2, 3].map((value) => cache.set('k', value, { when: { version } }))),
+    )
+    const entry = await run(cache.getEntry('k'))
+    expect(entry?.value).toBe(2)
+    expect(results).toEqual([
+      { ok: true, version: entry?.version },
+      { ok: false, current: entry },
+    ])
+  })
+
+  it('deletes only the version that it names', async () => {
+    const { cache, run } = await open()
+    const older = await run(cache.set('k', 1))
+    const newer = await run(cache.set('k', 2))
+    expect(await run(cache.delete('k', { when: { version: older } }))).toBe(false)
+    expect(await run(cache.get('k'))).toBe(2)
+    expect(await run(cache.delete('k', { when: { version: newer } }))).toBe(true)
+    expect(await run(cache.has('k'))).toBe(false)
+  })
+
+  it('in an mset fails alone', async () => {
+    const { cache, run } = await open()
+    const version = await run(cache.set('a', 1))
+    const outcomes = await run(
+      cache.mset([
+        ['a', 2, { when: { version } }],
+        ['b', 2, { when: 'present' }],
+        ['c', 2],
+      ]),
+    )
+    const stored = { sequence: expect.any(Number) }
+    expect([outcomes.get('a'), outcomes.get('c')]).toMatchObject([stored, stored])
+    expect(outcomes.get('b')).toMatchObject({ code: 'CONDITION_FAILED', retryable: false, outcome: 'none' })
+    expect(await run(cache.mget(['a', 'b', 'c']))).toEqual([2, undefined, 2])
+  })
+})
+
+describe('a conditional write that meets a large entry', () => {
+  const large = Buffer.alloc(100_000, 'x')
+  const uncompressed = { compression: false } as const
+
+  it('returns that entry', async () => {
+    const { cache, run } = await open(uncompressed)
+    const version = await run(cache.set('k', large, { tags: ['t'] }))
+    for (const value of [1, Buffer.alloc(100_000)]) {
+      const refused = await run(cache.set('k', value, { when: 'absent' }))
+      if (refused.ok) throw new Error('the set was not refused')
+      expect(refused.current).toMatchObject({ version, tags: ['t'] })
+      expect(large.equals(refused.current?.value as Buffer)).toBe(true)
+    }
+  })
+
+  it('leaves it alone if it is a delete of another version', async () => {
+    const { cache, run } = await open(uncompressed)
+    const version = await run(cache.set('k', 1))
+    await run(cache.set('k', large))
+    const both = await run(Promise.all([cache.delete('k', { when: { version } }), cache.has('k')]))
+    expect(both).toEqual([false, true])
+  })
+
+  it('does not download it if it is part of an mset', async () => {
+    const { cache, run, cluster } = await open(uncompressed)
+    await run(cache.mset({ a: large, b: large }))
+    let receivedBytes = 0
+    cluster.network.onDelivery = (_from, to, body) => {
+      if (to === 'app') receivedBytes += body.length
+    }
+    const outcomes = await run(
+      cache.mset([
+        ['a', 1, { when: 'absent' }],
+        ['b', large, { when: 'absent' }],
+      ]),
+    )
+    expect([...outcomes.values()]).toMatchObject([{ code: 'CONDITION_FAILED' }, { code: 'CONDITION_FAILED' }])
+    expect(receivedBytes).toBeLessThan(large.length)
+  })
+
+  /** The write is refused after 50 ms. The read of the entry that follows arrives after 100 ms. */
+  async function openSlow(): ReturnType<typeof open> {
+    const opened = await open(uncompressed)
+    const { cache, run, cluster } = opened
+    await run(cache.set('k', large))
+    for (const { nodeId } of cluster.nodes) cluster.network.delay('app', nodeId, 50)
+    return opened
+  }
+
+  it('returns the newer entry if it is replaced before it is read', async () => {
+    const { cache, run, time, connect } = await openSlow()
+    const other = await connect()
+    const refused = cache.set('k', 1, { when: 'absent' })
+    await time.advance(75)
+    await run(other.set('k', 'newer'))
+    expect(await run(refused)).toMatchObject({ ok: false, current: { value: 'newer' } })
+  })
+
+  it('returns no entry if it is deleted before it is read', async () => {
+    const { cache, run, time, connect } = await openSlow()
+    const other = await connect()
+    const refused = cache.set('k', 1, { when: 'absent' })
+    await time.advance(75)
+    await run(other.delete('k'))
+    expect(await run(refused)).toEqual({ ok: false, current: undefined })
+  })
+
+  it('times out during that read, and says that nothing has changed', async () => {
+    const { cache, failure, time } = await openSlow()
+    const startedMs = time.monotonicMs()
+    const late = cache.set('k', 1, { when: 'absent', timeout: 75 })
+    expect(await failure(late)).toMatchObject({ code: 'TIMEOUT', outcome: 'none' })
+    expect(time.monotonicMs() - startedMs).toBeLessThan(100)
+  })
+
+  it('can be aborted during that read, and says that nothing has changed', async () => {
+    const { cache, failure, time } = await openSlow()
+    const controller = new AbortController()
+    time.after(75, () => controller.abort())
+    const aborted = cache.set('k', 1, { when: 'absent', signal: controller.signal })
+    expect(await failure(aborted)).toMatchObject({ code: 'ABORTED', outcome: 'none' })
+  })
+})

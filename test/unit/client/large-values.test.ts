@@ -1,0 +1,116 @@
+import { describe, expect, it } from 'vitest'
+import { Opcode } from '../../../src/wire/operations.ts'
+import { openOwnCluster } from '../../support/client-on-cluster.ts'
+import { openBench } from '../../support/client-on-loopback.ts'
+
+describe('large values', () => {
+  it('travel both ways, alone and among others', async () => {
+    const { cache, run } = await openOwnCluster({ compression: false })
+    const large = Buffer.alloc(3_000_000, 'large')
+    const medium = Buffer.alloc(50_000, 'medium')
+    await run(cache.mset({ large, medium, small: 1 }))
+    expect(((await run(cache.get('large'))) as Buffer).equals(large)).toBe(true)
+    const entry = await run(cache.getEntry('large'))
+    expect(large.equals(entry?.value as Buffer)).toBe(true)
+    const [a, b, c, d] = (await run(cache.mget(['small', 'large', 'missing', 'medium']))) as unknown[]
+    expect([a, c]).toEqual([1, undefined])
+    expect((b as Buffer).equals(large) && (d as Buffer).equals(medium)).toBe(true)
+  })
+
+  it('may have 16 MiB', async () => {
+    const { cache, run } = await openOwnCluster({ compression: false }, { nodes: 1 })
+    const largest = Buffer.alloc(16 * 1024 * 1024, 1)
+    await run(cache.set('k', largest))
+    expect(largest.equals((await run(cache.get('k'))) as Buffer)).toBe(true)
+  })
+
+  it('beyond the limit of the cluster are refused before anything is sent', async () => {
+    const limited = { nodes: 1, node: { valueBytesMax: 100_000 } }
+    const { cache, run, failure, requests } = await openOwnCluster({ compression: false }, limited)
+    expect(await failure(cache.set('k', Buffer.alloc(100_001)))).toMatchObject({ code: 'VALUE_TOO_LARGE' })
+    expect(requests).toEqual([])
+    await run(cache.set('k', Buffer.alloc(100_000)))
+  })
+})
+
+describe('large values, when a node holds answers back or a stream breaks,', () => {
+  it('are uploaded again after the connection was lost, under the same id', async () => {
+    const { cache, run, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
+    const [node] = cluster.nodes
+    if (node === undefined) throw new Error('no node')
+    node.behave = (op) => (op.opcode === Opcode.setUploaded ? 'hold' : undefined)
+    const value = Buffer.alloc(500_000, 3)
+    const write = cache.set('k', value)
+    await time.advance(5)
+    node.behave = undefined
+    for (const stream of node.streams) stream.close(true)
+    await run(write)
+    const ids = node.received.filter((op) => op.opcode === Opcode.setUploaded).map((op) => op.counter)
+    expect(ids.length).toBeGreaterThan(1)
+    expect(new Set(ids).size).toBe(1)
+    expect(((await run(cache.get('k'))) as Buffer).equals(value)).toBe(true)
+  })
+
+  it('are dropped at the node when they are given up before their write is sent', async () => {
+    const { cache, run, failure, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
+    const [node] = cluster.nodes
+    if (node === undefined) throw new Error('no node')
+    await run(cache.set('open', Buffer.alloc(100_000)))
+    // Partly sent: the stream takes a megabyte at a time.
+    const controller = new AbortController()
+    const partly = failure(cache.set('partly', Buffer.alloc(8_000_000), { signal: controller.signal }))
+    await Promise.resolve()
+    controller.abort()
+    expect(await partly).toMatchObject({ code: 'ABORTED' })
+    // Whole, but the write that names it waits behind a frame that is not answered.
+    node.tamper = () => undefined
+    const gate = cache.set('gate', Buffer.alloc(100_000), { timeout: 900 }).catch(() => {})
+    await time.advance(1)
+    const whole = cache.set('whole', Buffer.alloc(100_000), { timeout: 300 })
+    await time.advance(10)
+    expect(node.uploadsHeld).toBe(1)
+    expect(await failure(whole)).toMatchObject({ code: 'TIMEOUT' })
+    await run(gate)
+    expect(node.received.some((op) => op.key === 'whole' || op.key === 'partly')).toBe(false)
+    expect(node.uploadsHeld).toBe(0)
+  })
+
+  it('are asked for once on the stream that follows a lost one', async () => {
+    const { cache, run, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
+    const [node] = cluster.nodes
+    if (node === undefined) throw new Error('no node')
+    const value = Buffer.alloc(100_000, 9)
+    await run(cache.mset({ a: value, b: value }))
+    node.received.length = 0
+    const asked = (key: string): number => node.received.filter((op) => op.key === key).length
+    // The answer on the bulk stream is lost: what is read next stays queued there.
+    node.tamper = (message) => (asked('a') === 2 ? undefined : message)
+    const first = cache.get('a')
+    await time.advance(2)
+    node.tamper = undefined
+    const second = cache.get('b')
+    await time.advance(2)
+    expect([asked('a'), asked('b')]).toEqual([2, 1])
+    for (const stream of node.streams) stream.close(true)
+    for (const read of [first, second]) expect(value.equals((await run(read)) as Buffer)).toBe(true)
+    expect([asked('a'), asked('b')]).toEqual([3, 2])
+  })
+
+  it('can be given up, in each phase', async () => {
+    const { cache, run, failure, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
+    const [node] = cluster.nodes
+    if (node === undefined) throw new Error('no node')
+    await run(cache.set('k', Buffer.alloc(2_000_000)))
+    node.behave = () => 'hold'
+    expect(await failure(cache.set('w', Buffer.alloc(2_000_000), { timeout: 50 }))).toMatchObject({
+      code: 'OUTCOME_UNKNOWN',
+    })
+    const controller = new AbortController()
+    const read = cache.get('k', { signal: controller.signal }).catch((error: unknown) => error)
+    await time.advance(2)
+    controller.abort()
+    expect(await read).toMatchObject({ code: 'ABORTED' })
+    node.behave = undefined
+    expect(((await run(cache.get('k'))) as Buffer).length).toBe(2_000_000)
+  })
+})

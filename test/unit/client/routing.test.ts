@@ -1,0 +1,104 @@
+/** Which nodes a client asks, and how many frames it sends them. */
+
+import { describe, expect, it } from 'vitest'
+import type { CacheClient } from '../../../src/client/cache-client.ts'
+import { CacheError } from '../../../src/kernel/errors.ts'
+import { type ClientOnCluster, openOwnCluster, shareCluster } from '../../support/client-on-cluster.ts'
+
+const open = shareCluster()
+
+const NODES = ['node-1', 'node-2', 'node-3']
+const KEYS = Array.from({ length: 100 }, (_, i) => `key-${i}`)
+
+/** Writes the key `k`, and tells its primary from its backups. */
+async function written(
+  opened: ClientOnCluster,
+): Promise<ClientOnCluster & { primary: string; backups: string[] }> {
+  await opened.run(opened.cache.set('k', 'v', { durability: 'all' }))
+  const [primary = ''] = opened.requests.splice(0)
+  return { ...opened, primary, backups: NODES.filter((node) => node !== primary) }
+}
+
+describe('a client', () => {
+  it('reaches keys on every node through one address', async () => {
+    const { cache, run, requests } = await open({ nodes: ['10.0.0.1:7401'] })
+    await run(cache.mset(KEYS.map((key, i) => [key, i] as const)))
+    expect(await run(cache.mget(KEYS))).toEqual(KEYS.map((_, i) => i))
+    expect(new Set(requests)).toEqual(new Set(NODES))
+  })
+
+  it('sends the calls of one tick as one frame to each node', async () => {
+    const { cache, run, requests } = await open()
+    await run(Promise.all(KEYS.map((key) => cache.get(key))))
+    expect(requests.sort()).toEqual(NODES)
+  })
+})
+
+describe('reads', () => {
+  it.each(['primary', 'majority', 'linearizable'] as const)("with '%s' go to the primary", async (read) => {
+    const { cache, run, requests, primary } = await written(await open())
+    for (let i = 0; i < 3; i++) expect(await run(cache.get('k', { read }))).toBe('v')
+    expect(requests).toEqual([primary, primary, primary])
+  })
+
+  it("with 'replica' go to the backups in turn", async () => {
+    const { cache, run, requests, backups } = await written(await open())
+    for (let i = 0; i < 4; i++) expect(await run(cache.get('k', { read: 'replica' }))).toBe('v')
+    expect(requests.sort()).toEqual([...backups, ...backups].sort())
+  })
+
+  it("with 'nearest' go to the node that answers fastest", async () => {
+    const { cache, run, requests, cluster, backups } = await written(await open())
+    const [near] = backups
+    for (const node of NODES) cluster.network.delay('app', node, node === near ? 1 : 10)
+    for (let i = 0; i < 10; i++) await run(cache.mget(KEYS))
+    requests.length = 0
+    for (let i = 0; i < 3; i++) expect(await run(cache.get('k', { read: 'nearest' }))).toBe('v')
+    expect(requests).toEqual([near, near, near])
+  })
+
+  it("with 'nearest' do not wait for a dead primary to be replaced", async () => {
+    const { cache, run, cluster, time, primary } = await written(await openOwnCluster())
+    for (const node of cluster.nodes) if (node.nodeId === primary) cluster.killNode(node, { what: 'power' })
+    cluster.network.reset('app', primary)
+    await time.advance(1)
+    const startedMs = time.monotonicMs()
+    for (let i = 0; i < 4; i++) expect(await run(cache.get('k', { read: 'nearest' }))).toBe('v')
+    expect(time.monotonicMs()).toBe(startedMs)
+  })
+
+  it('use the mode of connect unless they give their own', async () => {
+    const { cache, run, requests, primary, backups } = await written(await open({ read: 'replica' }))
+    await run(cache.get('k'))
+    await run(cache.mget(['k']))
+    expect(requests.splice(0).sort()).toEqual(backups)
+    await run(cache.get('k', { read: 'primary' }))
+    expect(requests).toEqual([primary])
+  })
+
+  it('can be sent to one named node', async () => {
+    const { cache, run, requests } = await written(await open())
+    const client = cache as CacheClient
+    for (const node of NODES)
+      expect(await run(client.inspect(node).getEntry('k'))).toMatchObject({ value: 'v' })
+    expect(requests).toEqual(NODES)
+    expect(() => client.inspect('nobody')).toThrow(CacheError)
+  })
+})
+
+describe('writes', () => {
+  it('wait for as many backups as the durability of connect asks, unless they give their own', async () => {
+    const { cache, run, cluster, time, primary, backups } = await written(await open({ durability: 'all' }))
+    for (const [i, backup] of backups.entries()) cluster.network.delay(backup, primary, 10 * (i + 1))
+    const tookMs = async (write: Promise<unknown>): Promise<number> => {
+      const startedMs = time.monotonicMs()
+      await run(write)
+      return time.monotonicMs() - startedMs
+    }
+    expect(await tookMs(cache.set('k', 1))).toBe(20)
+    expect(await tookMs(cache.mset({ k: 2 }))).toBe(20)
+    expect(await tookMs(cache.increment('{k}n'))).toBe(20)
+    expect(await tookMs(cache.set('k', 3, { durability: 'quorum' }))).toBe(10)
+    expect(await tookMs(cache.set('k', 4, { durability: 'one' }))).toBe(0)
+  })
+})
