@@ -5,14 +5,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, expect, it } from 'vitest'
+import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
+import { resultOf, runCommand } from '../../scripts/harness/run-command.ts'
 import type { BackupManifest } from '../../src/backup/backup-manifest.ts'
 import type { BackupListing } from '../../src/backup/cluster-backups.ts'
 import type { RestoreReport } from '../../src/backup/restore-run.ts'
 import type { Verification } from '../../src/backup/verify-run.ts'
 import { connect } from '../../src/client/connect.ts'
-import { resultOf, runCommand } from '../../scripts/harness/run-command.ts'
 import { expectVaried, REGIONS, writeVaried } from '../support/backup/varied-data.ts'
-import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT, until } from '../support/patience.ts'
 import { isFull, sized } from '../support/test-size.ts'
@@ -167,10 +167,12 @@ it.runIf(isFull)(
     const create = runCommand([first, second, third], 'snapshot', 'create', 'x', '--rate', '800kb', ...to)
     await until(() => existsSync(join(folder, 'third', 'x', 'parts')))
     await nodes.kill('node1')
-    const [listed] = await resultOf<BackupListing[]>([second], 'snapshot', 'list', ...to)
+    const list = (): Promise<BackupListing[]> => resultOf([second], 'snapshot', 'list', ...to)
+    const [listed] = await list()
     expect(listed).toMatchObject({ name: 'x', state: 'incomplete' })
     nodes.start('node1')
-    await sleep(1000)
+    // The next node has continued the backup once it has written another part.
+    await expect.poll(async () => (await list())[0]?.finishedMs).toBeGreaterThan(listed?.finishedMs ?? 0)
     await nodes.kill('node3')
     nodes.start('node3')
     expect(await create.ended).toMatchObject({ code: 0 })

@@ -88,17 +88,15 @@ it.runIf(isFull)(
     client.on('tokenError', (error) => errors.push(error))
     isDown = true
     await client.set('k', 1)
-    for (;;) {
-      const error = await client.get('k').then(
+    let error: unknown
+    await until(async () => {
+      error = await client.get('k').then(
         () => undefined,
-        (reason: { code: string }) => reason,
+        (reason: unknown) => reason,
       )
-      if (error !== undefined) {
-        expect(error).toMatchObject({ code: 'UNAUTHENTICATED' })
-        break
-      }
-      await sleep(50)
-    }
+      return error !== undefined
+    }, 50)
+    expect(error).toMatchObject({ code: 'UNAUTHENTICATED' })
     expect(errors.length).toBeGreaterThan(0)
     isDown = false
     await expect.poll(() => client.get('k').catch(String)).toBe(1)

@@ -39,8 +39,11 @@ describe('gossip between processes', () => {
   beforeEach(async () => {
     seen = []
     for (const nodeId of ['n1', 'n2', 'n3']) start(nodeId)
-    await until(() => ['n1', 'n2', 'n3'].every((nodeId) => count(nodeId, 'alive') === 2))
-    await sleep(500)
+    // A process that starts late may be suspected at first, so only the latest verdict of each about each other counts.
+    const latest = (): string[] => [
+      ...new Map(seen.map((one) => [`${one.by} ${one.of}`, one.verdict])).values(),
+    ]
+    await until(() => latest().filter((verdict) => verdict === 'alive').length === 6)
     seen = []
   })
 

@@ -2,6 +2,7 @@
 
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2'
 import { connect as connectSocket, type Socket } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { Client, type ClientDuplexStream, credentials, Metadata, type ServiceError } from '@grpc/grpc-js'
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
 import { EXCHANGE_PATHS } from '../../src/adapters/grpc/channel-options.ts'
@@ -142,7 +143,7 @@ describe('a node among hostile clients', () => {
     const served = async (): Promise<number> => {
       expect(written(await honest.set('honest', new Uint8Array(10)))).toBeGreaterThan(0)
       highest = Math.max(highest, process.memoryUsage().arrayBuffers)
-      await pause(20)
+      await sleep(20)
       return highest - before
     }
     await until(async () => (await served()) > 8 * MIB)
@@ -194,7 +195,8 @@ describe('a node among hostile clients', () => {
       }
       sockets.push(socket)
     }
-    await pause(300)
+    // The node has ended those that began with noise, and the others have connected.
+    await until(() => sockets.every((socket, i) => (i % 3 === 0 ? socket.destroyed : !socket.connecting)))
     expect(written(await honest.set('honest', new Uint8Array(3)))).toBeGreaterThan(0)
     for (const socket of sockets) socket.destroy()
   })
@@ -280,8 +282,4 @@ function prefixed(message: Uint8Array): Buffer {
 
 function identity(bytes: Buffer): Buffer {
   return bytes
-}
-
-function pause(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms))
 }

@@ -6,9 +6,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { describe, expect, it } from 'vitest'
+import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { connect } from '../../src/client/connect.ts'
 import type { EndedRunMessage, ListJobsReply } from '../../src/wire/admin-jobs.ts'
-import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT, PATIENT_COMMAND, until } from '../support/patience.ts'
 import { isFull, sized } from '../support/test-size.ts'
@@ -38,6 +38,12 @@ async function ask<T>(addresses: readonly string[], ...words: string[]): Promise
   return JSON.parse(stdout) as T
 }
 
+/** Waits until the cluster can lose a node again. */
+async function untilSafe(addresses: readonly string[], restarted: string): Promise<void> {
+  using observed = new ObservedNode(addresses.find((address) => address !== restarted) as string)
+  await expect.poll(() => observed.admin.clusterSafe({}), { interval: 200 }).toMatchObject({ safe: true })
+}
+
 describe('a job of every second', () => {
   it.runIf(isFull)('is done once at each time, or reported missed, whichever node is killed', async () => {
     await using processes = await startNodeProcesses(9600, 3, OPTIONS)
@@ -64,19 +70,20 @@ describe('a job of every second', () => {
       // Nodes take turns: each is the driver or the owner of some run.
       const victim = nodes[kill % nodes.length]
       if (victim === undefined) throw new Error('three nodes')
+      // The kill comes at another moment of the schedule each time, and the node stays down for some runs.
       await sleep(1500 + 137 * kill)
       await processes.kill(victim.id)
       lastKillMs = Date.now()
       await sleep(2500)
       await look()
       processes.start(victim.id)
-      await sleep(2500)
+      await untilSafe(addresses, victim.address)
       await look()
     }
     const lastStartMs = Date.now()
     await until(async () => {
       await look()
-      return Math.max(...ended.keys()) > lastStartMs
+      return Math.max(...ended.keys()) > Math.max(lastStartMs, Math.min(...ended.keys()) + KILLS * 5000)
     }, 500)
     const { jobs } = await ask<ListJobsReply>(addresses, 'jobs', 'list')
     expect(problems).toEqual([])
@@ -116,11 +123,12 @@ describe('a backup on a schedule', () => {
       const rateless = (await ask<ListJobsReply>(addresses, 'jobs', 'list')).jobs[0]
       expect(rateless?.definition).toMatchObject({ name: 'backup', kind: 'backup', spec: '{"keep":2}' })
       for (const victim of sized([], nodes)) {
+        // The node is up, and then down, for about one period of the schedule.
         await sleep(2900)
         await processes.kill(victim.id)
         await sleep(3000)
         processes.start(victim.id)
-        await sleep(3000)
+        await untilSafe(addresses, victim.address)
       }
       using observed = new ObservedNode(addresses[0] as string)
       const done = async (): Promise<number> =>

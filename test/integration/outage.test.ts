@@ -1,12 +1,12 @@
 /** What an application sees while real node processes are killed, hang, or do not run yet. */
 
-import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
+import { type NodeProcesses, startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import type { ConnectionEvent } from '../../src/client/connection/connection-status.ts'
 import type { CacheError } from '../../src/kernel/errors.ts'
-import { type NodeProcesses, startNodeProcesses } from '../../scripts/harness/node-processes.ts'
+import { until } from '../support/patience.ts'
 
 const FIRST_PORT = 17_670
 const OPTIONS = { replication: { partitions: 64 } }
@@ -105,10 +105,10 @@ describe('once all nodes are away for a whole timeout, calls fail at once, and g
     await cache.set('k', 'value')
     await stop(processes)
     // An application that goes on as after a miss.
-    while (cache.status !== 'disconnected') {
+    await until(async () => {
       await cache.get('k').catch(() => undefined)
-      await sleep(20)
-    }
+      return cache.status === 'disconnected'
+    }, 20)
     for (const [name, call] of Object.entries(CALLS)) {
       expect(await endOf(call(cache)), name).toMatchObject({
         code: 'UNAVAILABLE',

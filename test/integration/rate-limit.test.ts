@@ -1,18 +1,15 @@
 /** Rate limits that eight processes share, while the primary that decides is killed or hangs. */
 
 import { type ChildProcess, spawn } from 'node:child_process'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { expect, it } from 'vitest'
+import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
 import type { LimitedAnswer, LimitedReport, NamedLimit } from '../support/limited-process.ts'
-import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const FIRST_PORT = 18_400
 const PROCESSES = 8
-/** A hang is noticed after about 3 s. */
-const HANG_MS = 5000
 /** How far the clock of a partition may be off. */
 const CLOCK_MS = 20
 
@@ -116,10 +113,9 @@ it('exactly the limit passes per window, from 8 processes, also when the primary
   await exhaust('hung', async (node) => {
     const child = processes.nodes.find(({ id }) => id === node)?.child
     child?.kill('SIGSTOP')
-    await sleep(HANG_MS)
-    // Now it finds what it had not read, and is no longer primary.
+    await expect.poll(primary).not.toBe(node)
+    // The node wakes up to unread requests for keys that another node now serves.
     child?.kill('SIGCONT')
-    await expect.poll(() => primary()).not.toBe(node)
   })
 
   const [fixed, sliding, bucket] = limitsOf('short', 50, '1s') as [NamedLimit, NamedLimit, NamedLimit]

@@ -13,6 +13,7 @@ import { connect } from '../../src/client/connect.ts'
 import type { Version } from '../../src/kernel/ids.ts'
 import { buildRelease, hasCommit } from '../support/earlier-release.ts'
 import { MixedProcesses, THIS_RELEASE } from '../support/mixed-processes.ts'
+import { until } from '../support/patience.ts'
 import { WriteLoad } from '../support/write-load.ts'
 
 /** The last state without feature levels. */
@@ -90,7 +91,7 @@ describe('a cluster of an earlier release', () => {
         processes.start(id, THIS_RELEASE)
         await processes.safe()
       }
-      while (await processes.isHeldBack()) await sleep(500)
+      await until(async () => !(await processes.isHeldBack()), 500)
       await invalidate()
 
       await Promise.all(processes.ids.map((id) => processes.stop(id)))
@@ -125,7 +126,7 @@ describe('a cluster of an earlier release', () => {
       await exchange(processes, earlier)
       await exchange(processes, THIS_RELEASE)
       await processes.command(THIS_RELEASE, 'cluster', 'resume')
-      while (await processes.isHeldBack()) await sleep(500)
+      await until(async () => !(await processes.isHeldBack()), 500)
 
       for (const load of loads) await load.stop()
       expect(loads.map((load) => [...load.failures])).toEqual([[], []])
