@@ -1,18 +1,15 @@
 /** Rate limits that eight processes share, while the primary that decides is killed or hangs. */
 
 import { type ChildProcess, spawn } from 'node:child_process'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { expect, it } from 'vitest'
-import { TopologyWatch } from '../chaos/client/topology-watch.ts'
+import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
+import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
 import type { LimitedAnswer, LimitedReport, NamedLimit } from '../support/limited-process.ts'
-import { startNodeProcesses } from '../support/node-processes.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const FIRST_PORT = 18_400
 const PROCESSES = 8
-/** A hang is noticed after about 3 s. */
-const HANG_MS = 5000
 /** How far the clock of a partition may be off. */
 const CLOCK_MS = 20
 
@@ -85,7 +82,7 @@ function mostWithin(ms: number, passed: readonly LimitedAnswer[]): number {
 it('exactly the limit passes per window, from 8 processes, also when the primary fails', async () => {
   await using processes = await startNodeProcesses(FIRST_PORT, 3, { replication: { partitions: 64 } })
   await using callers = new Callers(processes.addresses)
-  const watch = await TopologyWatch.open(ROOT, processes.addresses)
+  const watch = await TopologyWatch.open(processes.addresses)
   const primary = (): string => watch.owners(['{limits}'])[0] as string
 
   /** One window, with a fault after a quarter of the limit, until calls are refused that were made after it. */
@@ -116,10 +113,9 @@ it('exactly the limit passes per window, from 8 processes, also when the primary
   await exhaust('hung', async (node) => {
     const child = processes.nodes.find(({ id }) => id === node)?.child
     child?.kill('SIGSTOP')
-    await sleep(HANG_MS)
-    // Now it finds what it had not read, and is no longer primary.
+    await expect.poll(primary).not.toBe(node)
+    // The node wakes up to unread requests for keys that another node now serves.
     child?.kill('SIGCONT')
-    await expect.poll(() => primary()).not.toBe(node)
   })
 
   const [fixed, sliding, bucket] = limitsOf('short', 50, '1s') as [NamedLimit, NamedLimit, NamedLimit]
