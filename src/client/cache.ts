@@ -73,6 +73,7 @@ export interface Cache<V = unknown> extends AsyncDisposable {
    */
   peek(key: string): V | undefined
   peek<T>(key: string): T | undefined
+  /** Returns whether there is an entry, without transferring its value. */
   has(key: string, options?: ReadOptions): Promise<boolean>
   /**
    * Returns the remaining time to live in milliseconds: `Infinity` if the entry does not expire, `undefined` if there
@@ -91,7 +92,7 @@ export interface Cache<V = unknown> extends AsyncDisposable {
     load: LoaderOfMany<T>,
     options?: GetOrSetOptions<T>,
   ): Promise<T[]>
-  /** Returns a function that answers from the cache: `wrap(readUser, { key: (id) => `user:${id}` })`. */
+  /** Returns a function that answers from the cache: `wrap(readUser, { key: (id) => 'user:' + id })`. */
   wrap<A extends readonly unknown[], T>(
     load: (...args: A) => T | Promise<T>,
     options: WrapOptions<A, T>,
@@ -123,10 +124,11 @@ export interface Cache<V = unknown> extends AsyncDisposable {
    * counter, and with INVALID_ARGUMENT if the sum would be beyond ±(2^53 − 1), where a counter is not exact.
    */
   increment(key: string, by?: number, options?: IncrementOptions): Promise<number>
+  /** Subtracts `by` (default 1) from a counter, like `increment` with a negative step. */
   decrement(key: string, by?: number, options?: IncrementOptions): Promise<number>
   /**
-   * Adds `by` (default 1) to a counter and returns its value, its remaining time to live, and whether it is new. A step down
-   * can be bound to an existing counter and to a minimum.
+   * Adds `by` (default 1) to a counter and returns its value, its remaining time to live, and whether it is new. The options
+   * can require an existing counter, or stop a negative step at a minimum.
    */
   count(key: string, by?: number, options?: CountOptions & { readonly when?: never }): Promise<Count>
   count(key: string, by: number | undefined, options: CountOptions): Promise<Count | undefined>
@@ -168,8 +170,8 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   /** Returns the keys that match, all at once: for many keys use `scan`. */
   keys(pattern?: string, options?: ScanOptions): Promise<string[]>
   /**
-   * Invalidates the entries of this region that carry one of the tags. Once it has resolved, no read sees an older entry
-   * of them. A call may name any number of tags. A `keyPrefix` makes no difference.
+   * Invalidates the entries of this region that carry one of the tags. Once it has resolved, no read returns an older
+   * entry with one of them. A call may name any number of tags. A `keyPrefix` makes no difference.
    */
   invalidateTags(tags: string | readonly string[], options?: InvalidateTagsOptions): Promise<void>
   /**
@@ -178,19 +180,19 @@ export interface Cache<V = unknown> extends AsyncDisposable {
    */
   invalidate(strategy: 'cascade' | 'pattern', target: string): Promise<void>
   invalidate(strategy: string, ...args: readonly unknown[]): Promise<void>
-  /** Names a strategy for `invalidate`, in all regions of this client. */
+  /** Registers a strategy for `invalidate`, in all regions of this client. */
   registerInvalidationStrategy(name: string, strategy: InvalidationStrategy): void
   /** Deletes every entry of this region, or those under the client's `keyPrefix`. Returns how many; not atomic. */
   clear(options?: WriteOptions): Promise<number>
   /**
-   * Encrypts the stored values of this region with the first of `encryption.keys`, while the application goes on. Expiry, tags
+   * Encrypts the stored values of this region with the first of `encryption.keys`, while the application keeps running. Expiry, tags
    * and `valueVersion` stay. If the result has no `failed` entries, those that this client can see need no other key.
    */
   reencrypt(options?: ReencryptOptions): Promise<ReencryptProgress>
 
   /**
-   * Sends a message to those who have subscribed to the channel now, at most once, and returns how many subscriptions that
-   * are. Messages of one client arrive in the order of the calls. A message takes at most 64 KiB.
+   * Sends a message to the current subscribers of the channel, at most once, and returns the number of
+   * subscriptions. Messages of one client arrive in the order of the calls. A message takes at most 64 KiB.
    */
   publish(channel: string, message: unknown, options?: PublishOptions): Promise<number>
   /**
@@ -204,27 +206,28 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   ): Promise<Subscription<T>>
 
   /**
-   * Tells what changes in the entry of a key, or of all keys that match `{ pattern }`, from now on or from the `cursor` of
+   * Reports the changes of one key, or of all keys that match `{ pattern }`, from now on or from the `cursor` of
    * an earlier change. Read the changes with `for await`.
    */
   watch<T = V>(name: string | KeyPattern, options?: WatchOptions): Promise<Watch<T>>
 
   /**
-   * Waits for the lock of this name, which one client at a time has. Rejects with LOCK_TIMEOUT after `waitTimeout`. Locks are
-   * apart from entries: a lock and an entry may have the same key. `await using lock = await cache.lock('report')`
+   * Waits for the lock of this name, which only one client can hold. Rejects with LOCK_TIMEOUT after `waitTimeout`. Locks are
+   * separate from entries: a lock and an entry may have the same key. `await using lock = await cache.lock('report')`
    * releases it at the end of the block.
    */
   lock(key: string, options?: LockOptions): Promise<Lock>
-  /** Returns the lock, or `undefined` if another client has it. */
+  /** Returns the lock, or `undefined` if another client holds it. */
   tryLock(key: string, options?: TryLockOptions): Promise<Lock | undefined>
   /**
-   * Runs a function that has the lock, extends the lock while it runs, and releases it. Rejects with LOCK_LOST if the lock was
+   * Acquires the lock, extends it while the function runs, and then releases it. Rejects with LOCK_LOST if the lock was
    * lost before the function had ended.
    */
   withLock<T>(key: string, run: (lock: Lock) => T | Promise<T>, options?: WithLockOptions): Promise<T>
 
   /** Returns another region that uses the same connections and `keyPrefix`. */
   region<T = V>(name: string): Cache<T>
+  /** Returns the entries, bytes, hits and misses of this region, summed over the nodes that answer. */
   stats(options?: CallOptions): Promise<Stats>
   /** Whether the cluster can be reached; the same for all regions of a client. */
   readonly status: ConnectionState

@@ -38,7 +38,6 @@ interface Stored {
   codec: number
   value: Uint8Array
   sequence: number
-  expiresAtMs: number
 }
 
 /** An operation as it arrived, for assertions. */
@@ -389,7 +388,7 @@ class FakeSession {
           return
         }
         out.uint8(Status.ok)
-        out.float64(entry.expiresAtMs === 0 ? -1 : entry.expiresAtMs - nowMs)
+        out.float64(-1)
         return
       case Opcode.set:
       case Opcode.setUploaded: {
@@ -408,7 +407,6 @@ class FakeSession {
           codec: op.codec,
           value,
           sequence: ++cluster.sequence,
-          expiresAtMs: op.ttlMs > 0 ? nowMs + op.ttlMs : 0,
         }
         store.set(key, stored)
         writeVersion(out, stored)
@@ -428,19 +426,16 @@ class FakeSession {
           out.uint8(Status.absent)
           return
         }
-        if (op.ttlMs >= 0) entry.expiresAtMs = op.ttlMs === 0 ? 0 : nowMs + op.ttlMs
         out.uint8(Status.ok)
         return
       case Opcode.increment: {
         const before = entry === undefined ? op.initial : Buffer.from(entry.value).readDoubleLE(0)
         const value = Buffer.alloc(8)
         value.writeDoubleLE(before + op.by)
-        const expiresAtMs = entry?.expiresAtMs ?? (op.ttlMs > 0 ? nowMs + op.ttlMs : 0)
         store.set(key, {
           codec: Codec.counter,
           value,
           sequence: ++cluster.sequence,
-          expiresAtMs,
         })
         out.uint8(Status.ok)
         out.float64(before + op.by)
@@ -482,7 +477,7 @@ function writeHead(out: ByteWriter, entry: Stored): void {
     partitionEpoch: 1,
     sequence: entry.sequence,
     createdAtMs: 0,
-    expiresAtMs: entry.expiresAtMs,
+    expiresAtMs: 0,
     staleAtMs: 0,
   })
   out.varint(0) // tags

@@ -12,7 +12,7 @@ import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { fencingToken, type LockToken } from '../../wire/locks.ts'
 import type { CallOptions } from '../options/client-options.ts'
 
-/** An exclusive right of one client, until it releases it or is silent for the lock's `ttl`. */
+/** A lock that this client holds. It ends when the client releases it, or does not extend it within its `ttl`. */
 export interface Lock extends AsyncDisposable {
   readonly key: string
   /**

@@ -170,8 +170,11 @@ export interface ConnectOptions {
    * as their first 200 bytes, `~` and their SHA-256.
    */
   readonly longKeys?: 'refuse' | 'hash'
+  /** The time to live of entries that are written without one. Default: the region's. */
   readonly ttl?: Duration
+  /** How many replicas must hold a write before the call resolves. Default: the region's. */
   readonly durability?: Durability
+  /** Which replicas may answer a read. Default: the region's. */
   readonly read?: ReadKind
   /** Time limit of each call, including retries. Default 2 s, at most 30 s. */
   readonly timeout?: Duration

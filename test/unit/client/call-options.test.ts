@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, type MockInstance, vi } from 'vitest'
 import type { CacheError } from '../../../src/kernel/errors.ts'
+import { shareCluster } from '../../support/client-on-cluster.ts'
 import { type Bench, openBench } from '../../support/client-on-loopback.ts'
 
 let warn: MockInstance<typeof process.emitWarning>
@@ -180,8 +181,10 @@ describe('what does no harm', () => {
 })
 
 describe('a time to live', () => {
+  const connect = shareCluster()
+
   it('can be the one that ttl() returned, with and without an end', async () => {
-    const { cache, run } = await openBench({ ttl: '1h' })
+    const { cache, run } = await connect({ ttl: '1h' })
     await run(cache.set('for ever', 1, { ttl: Number.POSITIVE_INFINITY }))
     await run(cache.set('for a minute', 1, { ttl: '1m' }))
     for (const [from, ttl] of [
@@ -205,7 +208,7 @@ describe('a time to live', () => {
   })
 
   it('of connect can be Infinity, while a timeout cannot', async () => {
-    const { cache, run, failure } = await openBench({ ttl: Number.POSITIVE_INFINITY })
+    const { cache, run, failure } = await connect({ ttl: Number.POSITIVE_INFINITY })
     await run(cache.set('k', 1))
     expect(await run(cache.ttl('k'))).toBe(Number.POSITIVE_INFINITY)
     expect(await failure(cache.get('k', { timeout: Number.POSITIVE_INFINITY }))).toMatchObject({
