@@ -347,7 +347,6 @@ class FakeSession {
     const { cluster } = this.#node
     const store = cluster.store(partition)
     const key = Buffer.from(r.bytes.subarray(op.keyStart, op.keyEnd)).toString()
-    const nowMs = cluster.options.wallMs()
     const entry = store.get(key)
     switch (op.opcode) {
       case Opcode.get:
