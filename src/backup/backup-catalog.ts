@@ -70,7 +70,7 @@ export async function deleteBackup(store: BackupStore, name: string, signal?: Ab
   if (objects.length === 0)
     throw new CacheError(
       'INVALID_ARGUMENT',
-      `there is no backup ${name} in ${store.where}: \`snapshot list\` shows those there are`,
+      `there is no backup ${name} in ${store.where}: \`snapshot list\` shows the existing ones`,
     )
   const manifest = manifestName(name)
   if (objects.includes(manifest)) await store.delete([manifest], callOptions(signal))
@@ -130,7 +130,7 @@ async function describe(
     }
     const begun = await findDescribed<BackupBeginning>(store, beginningName(name), callOptions(signal))
     const { clusterId = '', clusterName = '', startedMs = oldestMs } = begun?.value ?? {}
-    const reason = 'it has no manifest: a run is under way, or ended early'
+    const reason = 'it has no manifest: the backup is still running or was interrupted'
     return { ...base, state: 'incomplete', startedMs, clusterId, clusterName, reason }
   } catch (error) {
     const { code, message } = toCacheError(error)

@@ -41,6 +41,6 @@ export function parsePlace(text: string): Place {
 function invalid(text: string): CacheError {
   return new CacheError(
     'INVALID_ARGUMENT',
-    `${JSON.stringify(text.slice(0, 100))} is no place for backups: name a folder by its full path, or a bucket as s3://bucket/prefix, with ?endpoint=http://host:port and &region=… where they are needed`,
+    `${JSON.stringify(text.slice(0, 100))} is not a valid backup location: use the absolute path of a folder, or s3://bucket/prefix with optional ?endpoint=http://host:port&region=…`,
   )
 }

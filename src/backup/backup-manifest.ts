@@ -111,7 +111,7 @@ export function checkBackupName(name: string): void {
   if (NAME.test(name)) return
   throw new CacheError(
     'INVALID_ARGUMENT',
-    `${JSON.stringify(name.slice(0, 80))} can't be the name of a backup: use 1 to 64 letters, digits, dots, hyphens and underscores, the first a letter or digit`,
+    `${JSON.stringify(name.slice(0, 80))} is not a valid backup name: use 1 to 64 letters, digits, dots, hyphens and underscores, starting with a letter or digit`,
   )
 }
 
@@ -168,15 +168,15 @@ async function readDescribed<T extends Described>(
   if (bytes.length <= CRC_LINE_BYTES || bytes.toString('latin1', 0, CRC_LINE_BYTES) !== `${crcText(crc)}\n`)
     throw damagedObject(store, object, 'its checksum is wrong')
   const value = parseDescription(bytes.toString('utf8', CRC_LINE_BYTES))
-  if (value === undefined) throw damagedObject(store, object, 'it is no description')
+  if (value === undefined) throw damagedObject(store, object, 'it is not a valid manifest')
   if (value.format > FORMAT || value.format < FORMAT_MIN) {
     const advice = value.format > FORMAT ? 'use a newer release of ringcache' : 'use an older release'
     throw new CacheError(
       'VERSION_MISMATCH',
-      `${object} in ${store.where} has format ${value.format}, this release reads ${FORMAT_MIN} to ${FORMAT}: ${advice}`,
+      `${object} in ${store.where} has format ${value.format}, but this release reads ${FORMAT_MIN} to ${FORMAT}: ${advice}`,
     )
   }
-  if (!isDescribed(object, value)) throw damagedObject(store, object, 'it lacks what belongs there')
+  if (!isDescribed(object, value)) throw damagedObject(store, object, 'required fields are missing or invalid')
   return { value: value as T, crc }
 }
 
@@ -235,7 +235,7 @@ export async function findDescribed<T extends Described>(
 export function damagedObject(store: BackupStore, object: string, why: string): CacheError {
   return new CacheError(
     'DATA_LOSS',
-    `${object} in ${store.where} is damaged: ${why}. Use another backup, or leave out what is damaged (--skip-damaged)`,
+    `${object} in ${store.where} is damaged: ${why}. Use another backup, or skip the damaged data with --skip-damaged`,
   )
 }
 

@@ -104,7 +104,7 @@ export class BackupReader {
           throw damagedObject(
             store,
             partDataName(this.manifest.name, part.name),
-            `partition ${partition} is another`,
+            `partition ${partition} does not match the manifest`,
           )
         return found
       }
@@ -135,7 +135,7 @@ export class BackupReader {
     const found = await findDescribed<PartRecord>(store, object, callOptions(signal))
     if (found === undefined) throw damagedObject(store, object, 'it is missing')
     if (found.crc !== part.crc || found.value.name !== part.name)
-      throw damagedObject(store, object, 'it is not the one the manifest was written over')
+      throw damagedObject(store, object, 'its checksum does not match the manifest')
     const data = partDataName(name, part.name)
     const bytes = lengths.get(data)
     if (bytes === undefined) throw damagedObject(store, data, 'it is missing')
@@ -166,8 +166,8 @@ export async function readManifest(
   throw new CacheError(
     'INVALID_ARGUMENT',
     isBegun
-      ? `the backup ${name} in ${store.where} was never finished: go on with it (snapshot create --resume) or delete it`
-      : `there is no backup ${name} in ${store.where}: \`snapshot list\` shows those there are`,
+      ? `the backup ${name} in ${store.where} was never finished: continue it with \`snapshot create --resume\`, or delete it`
+      : `there is no backup ${name} in ${store.where}: \`snapshot list\` shows the existing ones`,
   )
 }
 
@@ -179,7 +179,7 @@ export async function findManifest(
 ): Promise<BackupManifest | undefined> {
   const found = await findDescribed<BackupManifest>(store, manifestName(name), callOptions(signal))
   if (found !== undefined && found.value.name !== name)
-    throw damagedObject(store, manifestName(name), `it is the one of ${found.value.name}`)
+    throw damagedObject(store, manifestName(name), `it belongs to the backup ${found.value.name}`)
   return found?.value
 }
 

@@ -137,7 +137,7 @@ export class BackupRun {
     if (resume && manifest.clusterId === this.#ports.topology().clusterId) return manifest
     throw new CacheError(
       'INVALID_ARGUMENT',
-      `there is a backup ${manifest.name} in ${this.#store.where} already: choose another name, or delete it first`,
+      `the backup ${manifest.name} already exists in ${this.#store.where}: choose another name, or delete it first`,
     )
   }
 
@@ -153,12 +153,12 @@ export class BackupRun {
       if (clusterId !== topology.clusterId)
         throw new CacheError(
           'INVALID_ARGUMENT',
-          `the unfinished backup ${name} in ${this.#store.where} is one of the cluster ${clusterName} (${clusterId}): choose another name`,
+          `the unfinished backup ${name} in ${this.#store.where} belongs to the cluster ${clusterName} (${clusterId}): choose another name`,
         )
       if (resume) return found.value
       throw new CacheError(
         'INVALID_ARGUMENT',
-        `a backup ${name} in ${this.#store.where} was begun and is not finished: go on with it (--resume), or delete it`,
+        `an unfinished backup ${name} exists in ${this.#store.where}: continue it with --resume, or delete it`,
       )
     }
     const { clusterId, clusterName, epoch, partitions } = topology
@@ -184,7 +184,7 @@ export class BackupRun {
       if (clock.monotonicMs() - begunMs > CONFIRM_MS)
         throw new CacheError(
           'UNAVAILABLE',
-          'this node does not reach a majority of the nodes that vote: look at `ringcache status`, or ask another node',
+          'this node cannot reach a majority of the voters: check `ringcache status`, or use another node',
         )
       await new Promise<void>((resolve) => scheduler.after(CONFIRM_CHECK_MS, resolve))
     }
@@ -231,7 +231,7 @@ export class BackupRun {
 
   #checkPartitions(topology: Topology, { clusterId, partitionEpochs }: BackupBeginning): void {
     if (topology.clusterId === clusterId && topology.partitions.length >= partitionEpochs.length) return
-    throw new CacheError('ABORTED', 'the cluster is another one than when the backup began')
+    throw new CacheError('ABORTED', 'the cluster id changed during the backup')
   }
 
   #checkStall(workers: PartWorkers, missing: ReadonlySet<number>): void {
@@ -243,7 +243,7 @@ export class BackupRun {
     const last = workers.lastError
     throw new CacheError(
       last?.code ?? 'UNAVAILABLE',
-      `the backup stands still for ${Math.round(this.#stallMs / 1000)} s with ${missing.size} partitions missing: ${last?.message ?? 'nobody serves them; look at `ringcache cluster check`'}`,
+      `the backup made no progress for ${Math.round(this.#stallMs / 1000)} s with ${missing.size} partitions missing: ${last?.message ?? 'no node serves them; run `ringcache cluster check`'}`,
       last === undefined ? {} : { cause: last },
     )
   }
@@ -294,7 +294,7 @@ export class BackupRun {
       if (bytes !== part.bytes)
         throw new CacheError(
           'DATA_LOSS',
-          `${object} in ${this.#store.where} has ${bytes} bytes, ${part.bytes} were written: delete this backup and make another`,
+          `${object} in ${this.#store.where} has ${bytes} bytes, but ${part.bytes} were written: delete this backup and make another`,
         )
     }
     // Another run of the same name may have finished meanwhile.
@@ -366,6 +366,6 @@ export class BackupRun {
 function notShared(where: string, object: string): CacheError {
   return new CacheError(
     'CONFIGURATION',
-    `${object} was written by another node and is not to be seen in ${where} from here: all nodes must reach one and the same place; use a folder of a file server that each of them mounts there, or a bucket`,
+    `${object} was written by another node, but this node cannot find it in ${where}: all nodes must share the backup location; use a bucket, or a network folder that every node mounts at that path`,
   )
 }

@@ -75,7 +75,7 @@ export class PartAgent {
     }
     if (request.cancel || request.partitions.length === 0) return { ...NOTHING, state: 'unknown' }
     if (task?.state === 'working') {
-      const message = `it is writing its part of the backup ${task.backup}: one at a time`
+      const message = `the node is still writing the backup ${task.backup}, and writes only one at a time`
       return { ...NOTHING, state: 'busy', code: 'OVERLOADED', message }
     }
     return replyOf(this.#begin(request))
@@ -90,7 +90,7 @@ export class PartAgent {
   #begin(request: WritePartsRequest): Task {
     checkBackupName(request.backup)
     if (request.partitions.length > PARTITIONS_MAX)
-      throw new CacheError('INVALID_ARGUMENT', `at most ${PARTITIONS_MAX} partitions are written in one go`)
+      throw new CacheError('INVALID_ARGUMENT', `a part of a backup can have at most ${PARTITIONS_MAX} partitions`)
     const task: Task = {
       id: request.task,
       backup: request.backup,

@@ -156,5 +156,5 @@ function withoutTraces({ invalidations: _, ...rest }: PartitionSummary): Partiti
 }
 
 function writeOnly(): CacheError {
-  return new CacheError('INTERNAL', 'a part of a backup is only ever written from its beginning to its end')
+  return new CacheError('INTERNAL', 'a part of a backup can only be written sequentially')
 }

@@ -65,7 +65,7 @@ export class PartView implements SnapshotStore {
     const begin = this.#byKey.get(from)?.[0]
     const end = this.#byKey.get(to)?.[0]
     if (begin === undefined || end === undefined)
-      throw new CacheError('INTERNAL', `${this.#object} is read in whole partitions only`)
+      throw new CacheError('INTERNAL', `${this.#object} can only be read in whole partitions`)
     yield* this.#records(begin, end)
   }
 
@@ -73,7 +73,7 @@ export class PartView implements SnapshotStore {
     const source = new Bytes(this.#pieces(from, to))
     for (let at = from; at < to; ) {
       const head = await source.take(FRAME_HEAD_BYTES)
-      if (head === undefined) throw this.#damaged(`it ends at ${at}, before ${to}`)
+      if (head === undefined) throw this.#damaged(`it ends at byte ${at} instead of ${to}`)
       const keyBytes = head.readUInt16LE(0)
       const recordBytes = head.readUInt32LE(2)
       if (
@@ -81,9 +81,9 @@ export class PartView implements SnapshotStore {
         recordBytes > RECORD_BYTES_MAX ||
         at + FRAME_HEAD_BYTES + keyBytes + recordBytes > to
       )
-        throw this.#damaged(`what lies at ${at} is no record`)
+        throw this.#damaged(`there is no valid record at byte ${at}`)
       const framed = await source.take(keyBytes + recordBytes)
-      if (framed === undefined) throw this.#damaged(`it ends at ${at}, before ${to}`)
+      if (framed === undefined) throw this.#damaged(`it ends at byte ${at} instead of ${to}`)
       // The record's checksum also covers its key.
       yield [framed.toString('latin1', 0, keyBytes), framed.subarray(keyBytes)]
       at += FRAME_HEAD_BYTES + keyBytes + recordBytes
@@ -199,5 +199,5 @@ class Bytes {
 }
 
 function readOnly(): CacheError {
-  return new CacheError('INTERNAL', 'a part of a backup is never changed')
+  return new CacheError('INTERNAL', 'a part of a backup is read-only')
 }

@@ -85,5 +85,5 @@ function ruleText({ pattern, regions, channels, permissions, roles }: AccessRule
 
 function listed(all: readonly string[], start: string): string[] {
   const lines = all.slice(0, LISTED_MAX).map((one) => `${start} ${one}`)
-  return all.length > LISTED_MAX ? [...lines, `${start} of ${all.length - LISTED_MAX} more`] : lines
+  return all.length > LISTED_MAX ? [...lines, `… and ${all.length - LISTED_MAX} more`] : lines
 }

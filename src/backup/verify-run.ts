@@ -65,7 +65,7 @@ export class VerifyRun {
     if (problemCount === 0 && (partitions !== manifest.partitions || entries !== manifest.entries)) {
       problemCount++
       problems.push(
-        `it says that it has ${manifest.partitions} partitions of ${manifest.entries} entries, and has ${partitions} of ${entries}`,
+        `the manifest lists ${manifest.partitions} partitions with ${manifest.entries} entries, but the backup has ${partitions} with ${entries}`,
       )
     }
     const { name } = manifest

@@ -27,7 +27,7 @@ export class WatchedStore implements BackupStore {
     stallMs: number,
     signal?: AbortSignal,
   ): Promise<BackupStore> {
-    const watch = new Watch(scheduler, stallMs, 'opening the place of backups', signal)
+    const watch = new Watch(scheduler, stallMs, 'opening the backup location', signal)
     watch.begin()
     try {
       return new WatchedStore(await watch.end(opening), scheduler, stallMs)
@@ -150,7 +150,7 @@ class Watch {
       this.#fail(
         new CacheError(
           'UNAVAILABLE',
-          `${this.#what} stands still for ${this.#stallMs} ms: look whether the place of backups is healthy`,
+          `${this.#what} made no progress for ${this.#stallMs} ms: check that the backup location is reachable`,
         ),
       ),
     )
@@ -187,5 +187,5 @@ class Watch {
 function aborted(signal: AbortSignal | undefined): CacheError {
   const { reason } = signal ?? {}
   if (reason instanceof CacheError) return reason
-  return new CacheError('ABORTED', 'the work on a backup was ended before it was done', { cause: reason })
+  return new CacheError('ABORTED', 'the backup operation was aborted', { cause: reason })
 }

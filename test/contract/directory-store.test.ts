@@ -83,7 +83,7 @@ describe('a backup folder', () => {
     writeFileSync(join(folder, 'file'), 'x')
     await expect(DirectoryStore.open({ path: join(folder, 'file') })).rejects.toMatchObject({
       code: 'CONFIGURATION',
-      message: expect.stringContaining('is no folder'),
+      message: expect.stringContaining('is not a folder'),
     })
   })
 

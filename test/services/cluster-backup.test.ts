@@ -143,7 +143,7 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
       const { code, stderr } = await create.ended
       isOver = true
       await load
-      expect([code, stderr]).toEqual([2, expect.stringContaining('stands still for')])
+      expect([code, stderr]).toEqual([2, expect.stringContaining('made no progress for')])
       expect(performance.now() - begunMs).toBeLessThan(170_000)
       expect(longestMs).toBeLessThan(2000)
     } finally {

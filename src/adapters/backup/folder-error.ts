@@ -17,18 +17,18 @@ export function folderError(what: string, error: unknown): CacheError {
       )
     case 'ENOSPC':
     case 'EDQUOT':
-      return new CacheError('OVERLOADED', `${failed}: its disk is full, free some space`, cause)
+      return new CacheError('OVERLOADED', `${failed}: the disk is full; free some space`, cause)
     case 'EACCES':
     case 'EPERM':
     case 'EROFS':
       return new CacheError(
         'PERMISSION_DENIED',
-        `${failed}: it can't be written or read by this user; grant the permission, or name another folder`,
+        `${failed}: permission denied; give the node's user read and write access, or choose another folder`,
         cause,
       )
     case 'ENOTDIR':
     case 'EEXIST':
-      return new CacheError('CONFIGURATION', `${failed}: ${path ?? 'it'} is no folder; name another`, cause)
+      return new CacheError('CONFIGURATION', `${failed}: ${path ?? 'it'} is not a folder; choose another path`, cause)
     default:
       return new CacheError('INTERNAL', `${failed}: ${message}`, cause)
   }

@@ -87,7 +87,7 @@ export class FolderProcess {
     if (FolderProcess.#stuck.size >= STUCK_MAX)
       throw new CacheError(
         'UNAVAILABLE',
-        `the backup folder ${folder} is not opened: ${STUCK_MAX} processes still hang in backup folders and can't be ended; mend the disk or file server, or unmount it`,
+        `the backup folder ${folder} can't be opened: ${STUCK_MAX} processes still hang in backup folders and can't be killed; repair or unmount the disk or file server`,
       )
     const started = FolderProcess.#spawn(folder)
     await started.#answerTo(0, START_MS, `starting the process for the backup folder ${folder}`)
@@ -161,7 +161,7 @@ export class FolderProcess {
     this.#fail(
       new CacheError(
         'UNAVAILABLE',
-        `the backup folder ${this.#folder} did not answer in time, so all that was asked of it ended: try again once its disk or file server is healthy`,
+        `the backup folder ${this.#folder} did not respond in time, so all its pending operations were cancelled: try again once its disk or file server is healthy`,
       ),
     )
   }
@@ -178,7 +178,7 @@ export class FolderProcess {
     this.#fail(
       new CacheError(
         'UNAVAILABLE',
-        `the process for the backup folder ${this.#folder} ${how}: try again, which starts another; when that one ends, too, look whether the machine has memory left`,
+        `the process for the backup folder ${this.#folder} ${how}: try again; if it keeps happening, check whether the machine is out of memory`,
         cause,
       ),
     )
@@ -200,7 +200,7 @@ export class FolderProcess {
 function notStarted(folder: string, cause: unknown): CacheError {
   return new CacheError(
     'UNAVAILABLE',
-    `the process for the backup folder ${folder} can't be started (${(cause as Error).message}): look whether the machine has memory and processes left`,
+    `the process for the backup folder ${folder} can't be started (${(cause as Error).message}): check the machine's free memory and process limit`,
     { cause },
   )
 }

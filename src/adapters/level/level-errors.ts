@@ -21,10 +21,10 @@ export function openError(error: unknown, { what, folder, option, ifDamaged }: P
     )
   if (codes.some((code) => ['EACCES', 'EPERM', 'EROFS'].includes(code)))
     return invalid(
-      `the ${what} ${folder} can't be written: give its user write permission, or name another (${option})`,
+      `the ${what} ${folder} can't be written: give the node's user write permission, or choose another directory (${option})`,
     )
   if (codes.some((code) => ['ENOTDIR', 'EEXIST'].includes(code)))
-    return invalid(`the ${what} ${folder} is no folder: name another (${option})`)
+    return invalid(`the ${what} ${folder} is not a folder: choose another path (${option})`)
   if (codes.includes('ENOSPC')) return invalid(`the disk of the ${what} ${folder} is full: free some space`)
   if (codes.includes('LEVEL_CORRUPTION')) return invalid(`the ${what} ${folder} is damaged: ${ifDamaged}`)
   return invalid(`the ${what} ${folder} can't be opened: ${reasonOf(error)}`)
@@ -42,8 +42,8 @@ export function diskError(code: ErrorCode, error: unknown, doing: string, ifDama
   const isDamaged =
     codes.includes('LEVEL_CORRUPTION') || /\.ldb: (?:invalid argument|no such file)/i.test(reasonOf(error))
   const isAdvised = ifDamaged !== undefined && isDamaged
-  const said = isAdvised ? `${reasonOf(error)}. If it stays so, ${ifDamaged}` : reasonOf(error)
-  const advice = full ? 'the disk is full, free some space' : said
+  const said = isAdvised ? `${reasonOf(error)}. If the error persists, ${ifDamaged}` : reasonOf(error)
+  const advice = full ? 'the disk is full; free some space' : said
   return new CacheError(code, `${doing} failed: ${advice}`, { cause: error })
 }
 

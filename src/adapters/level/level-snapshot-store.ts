@@ -50,7 +50,7 @@ const CACHE_BYTES = 1024 * 1024
 /** Smaller than a summary, so that no summary shares a block with the large records of the next partition. */
 const BLOCK_BYTES = 1024
 const FILE_BYTES = 32 * 1024 * 1024
-const IF_DAMAGED = 'move it away: the snapshots in it are lost, the node takes its data from its peers'
+const IF_DAMAGED = 'move it away; its snapshots are lost, and the node copies its data from the other nodes'
 /** Sorts after all keys. */
 const NOWHERE = '\u{7f}'
 
@@ -163,7 +163,7 @@ export class LevelSnapshotStore implements SnapshotStore {
     const [left, least] = [free, reserved].map((bytes) => (bytes / MIB).toFixed(0))
     throw new CacheError(
       'STORAGE_FAILED',
-      `the disk of the snapshot directory ${this.#folder} has only ${left} MiB left, and snapshots leave the last ${least} MiB alone: free some space`,
+      `the disk of the snapshot directory ${this.#folder} has only ${left} MiB left, and snapshots must leave ${least} MiB free: free some space`,
     )
   }
 

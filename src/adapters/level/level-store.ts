@@ -20,7 +20,7 @@ export interface LevelStoreOptions {
 }
 
 const TIMEOUT_MS = 10_000
-const IF_DAMAGED = 'move it away, and the node joins its cluster as a new one'
+const IF_DAMAGED = 'move it away, and the node will rejoin its cluster as a new member'
 
 export class LevelStore implements DurableStore {
   readonly #store: CheckedStore

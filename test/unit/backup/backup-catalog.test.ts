@@ -89,6 +89,6 @@ describe('a place', () => {
     's3://bucket?endpoint=file:///etc',
     '/a\0b',
   ])('is not %j', (text) => {
-    expect(() => parsePlace(text)).toThrow(/no place for backups/)
+    expect(() => parsePlace(text)).toThrow(/not a valid backup location/)
   })
 })

@@ -147,7 +147,7 @@ describe('a backup of a cluster', () => {
     const begunMs = world.snapshots.host.monotonicMs()
     await expect(world.create()).rejects.toMatchObject({
       code: 'UNAVAILABLE',
-      message: expect.stringContaining('stands still'),
+      message: expect.stringContaining('made no progress'),
     })
     expect(world.snapshots.host.monotonicMs() - begunMs).toBeLessThan(5 * STALL_MS)
     // No node works on it any more.
@@ -171,7 +171,7 @@ describe('a backup of a cluster', () => {
     world.ownStores.set('b', new MemoryStore())
     await expect(world.create()).rejects.toMatchObject({
       code: 'CONFIGURATION',
-      message: expect.stringContaining('all nodes must reach one and the same place'),
+      message: expect.stringContaining('all nodes must share the backup location'),
     })
     expect(await states(world)).toEqual({ one: 'incomplete' })
   })

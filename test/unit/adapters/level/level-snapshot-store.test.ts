@@ -60,7 +60,7 @@ describe('LevelSnapshotStore', () => {
     writeFileSync(join(folder, 'file'), '')
     await expect(LevelSnapshotStore.open(join(folder, 'file'))).rejects.toMatchObject({
       code: 'CONFIGURATION',
-      message: expect.stringContaining('is no folder'),
+      message: expect.stringContaining('is not a folder'),
     })
   })
 
@@ -101,7 +101,7 @@ describe('LevelSnapshotStore', () => {
     }
     await expect(reading()).rejects.toMatchObject({
       code: expect.stringMatching(/CONFIGURATION|DATA_LOSS|STORAGE_FAILED/),
-      message: expect.stringMatching(/snapshot directory .*move it away: /),
+      message: expect.stringMatching(/snapshot directory .*move it away; /),
     })
   })
 
@@ -117,7 +117,7 @@ describe('LevelSnapshotStore', () => {
         await expect(store.checkRoom()).rejects.toMatchObject({
           code: 'STORAGE_FAILED',
           message: expect.stringMatching(
-            /has only 1 MiB left, and snapshots leave the last 8 MiB alone: free some space/,
+            /has only 1 MiB left, and snapshots must leave 8 MiB free: free some space/,
           ),
         })
         await store.close()

@@ -47,7 +47,7 @@ describe('LevelStore', () => {
     writeFileSync(join(folder, 'file'), '')
     await expect(LevelStore.open(join(folder, 'file'))).rejects.toMatchObject({
       code: 'CONFIGURATION',
-      message: expect.stringContaining('is no folder'),
+      message: expect.stringContaining('is not a folder'),
     })
   })
 
