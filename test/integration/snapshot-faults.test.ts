@@ -144,7 +144,7 @@ describe('a node whose snapshot folder', () => {
     try {
       await run(
         () => {},
-        /snapshots can't be written: give its user write permission, or name another/,
+        /snapshots can't be written: give the node's user write permission, or choose another/,
         () => void (isRoot ? mount('-o', 'remount,rw') : chmodSync(snapshots, 0o700)),
       )
     } finally {

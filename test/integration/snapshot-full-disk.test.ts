@@ -50,7 +50,7 @@ it('a disk too small for its snapshots costs those, and neither data nor changes
     rmSync(ballast)
     const failed = () => warnings.filter(({ message }) => message.startsWith('no snapshot can be made'))
     await expect.poll(() => failed().length).toBeGreaterThan(0)
-    expect(failed()[0]?.reason).toMatch(/MiB left, and snapshots leave the last .* free some space/)
+    expect(failed()[0]?.reason).toMatch(/MiB left, and snapshots must leave .* free some space/)
     expect(node.status().snapshots?.failure).toMatch(/free some space/)
     using observed = new ObservedNode(ADDRESS)
     expect(await observed.figure('ringcache_snapshot_last_failed')).toBe(1)
@@ -65,7 +65,7 @@ it('a disk too small for its snapshots costs those, and neither data nor changes
     const [event, ...others] = await observed.events('snapshot')
     expect(others).toEqual([])
     expect(event).toMatchObject({ kind: 'snapshot.failed', severity: 'error', nodeId: 'node1' })
-    expect(event?.message).toMatch(/MiB left, and snapshots leave the last .* free some space/)
+    expect(event?.message).toMatch(/MiB left, and snapshots must leave .* free some space/)
     expect(event?.count).toBeGreaterThan(1)
     // With less to write there is room.
     await cache.mdelete(Array.from({ length: KEYS - KEPT }, (_, at) => `key-${KEPT + at}`))
