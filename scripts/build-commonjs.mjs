@@ -23,10 +23,11 @@ const entries = Object.values(JSON.parse(fs.readFileSync(path.join(root, 'packag
   .map((conditions) => /^\.\/dist\/(.+)\.d\.ts$/.exec(conditions.import?.types ?? '')?.[1])
   .filter((entry) => entry !== undefined && fs.existsSync(path.join(dist, `${entry}.js`)))
 
-/** A module finds other files from its own place in dist, and the programs of threads and processes in dist/lib. */
+/** A module finds other files from its own place in dist. Programs of threads and processes, and the AWS SDK, are in dist/lib. */
 const originalPlaces = {
   name: 'original-places',
-  setup({ onLoad }) {
+  setup({ onLoad, onResolve }) {
+    onResolve({ filter: /\/aws-sdk\.js$/ }, () => ({ path: '../lib/aws-sdk.cjs', external: true }))
     onLoad({ filter: /\.js$/ }, ({ path: file }) => {
       const place = JSON.stringify(path.relative(dist, file).split(path.sep).join('/'))
       const contents = fs

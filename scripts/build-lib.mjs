@@ -2,8 +2,8 @@
  * Makes dist/lib after tsc: the modules of the package and of the `ringcache` command in a few files, which load in half the
  * time and take a third of the space. What only some uses need is in files of its own, as the modules import it on demand.
  *
- * Packages that are no dependency are in these files, too: the one that creates certificates, with its own dependencies.
- * Their licences are beside them.
+ * Two development dependencies are bundled, with their licences: the library that creates certificates, and the AWS SDK.
+ * The SDK is one CommonJS file, so that dist/commonjs can load the same copy.
  */
 
 import fs from 'node:fs'
@@ -45,7 +45,8 @@ for (const name of fs.readdirSync(dist, { recursive: true })) {
 /** Programs are in dist/lib, too. Other files are found from the place of the module in dist. */
 const places = {
   name: 'places',
-  setup({ onLoad }) {
+  setup({ onLoad, onResolve }) {
+    onResolve({ filter: /\/aws-sdk\.js$/ }, () => ({ path: './aws-sdk.cjs', external: true }))
     onLoad({ filter: /\.js$/ }, ({ path: file }) => {
       const place = JSON.stringify(path.relative(target, file).split(path.sep).join('/'))
       const contents = fs
@@ -58,18 +59,24 @@ const places = {
   },
 }
 
-/** Collects the licences of the packages whose files are in the output. */
-function licencesOf({ inputs }) {
-  const folders = Object.keys(inputs).flatMap((file) => {
+/** Collects the licences of the packages that `files` belong to. Packages with the same licence text share one copy. */
+function licencesOf(files) {
+  const folders = files.flatMap((file) => {
     const [folder] = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file) ?? []
     return folder === undefined ? [] : [path.resolve(folder)]
   })
-  return [...new Set(folders)].sort().map((folder) => {
-    const { name, version } = JSON.parse(fs.readFileSync(path.join(folder, 'package.json'), 'utf8'))
+  const packagesByText = new Map()
+  for (const folder of [...new Set(folders)].sort()) {
+    const { name, version, license } = JSON.parse(fs.readFileSync(path.join(folder, 'package.json'), 'utf8'))
     const file = fs.readdirSync(folder).find((one) => /^licen[cs]e/i.test(one))
-    if (file === undefined) throw new Error(`${name} has no licence file`)
-    return `${name} ${version}\n\n${fs.readFileSync(path.join(folder, file), 'utf8').trim()}\n`
-  })
+    // Some packages of the AWS SDK only name their licence. The S3 client has its text.
+    const isLikeS3 = name.startsWith('@aws-sdk/') && license === 'Apache-2.0'
+    if (file === undefined && !isLikeS3) throw new Error(`${name} has no licence file`)
+    const source = file === undefined ? path.join(folder, '../client-s3/LICENSE') : path.join(folder, file)
+    const text = fs.readFileSync(source, 'utf8').trim()
+    packagesByText.set(text, `${packagesByText.get(text) ?? ''}${name} ${version}\n`)
+  }
+  return [...packagesByText].map(([text, names]) => `${names}\n${text}\n`)
 }
 
 fs.rmSync(target, { recursive: true, force: true })
@@ -90,4 +97,19 @@ const settings = {
 const { metafile } = await build({ ...settings, entryPoints: modules, splitting: true })
 // Each is one file: parts that it shared would divide those of all other uses.
 await build({ ...settings, entryPoints: programs })
-fs.writeFileSync(path.join(target, 'LICENCES.txt'), licencesOf(metafile).join(`\n${'-'.repeat(80)}\n\n`))
+const sdk = await build({
+  ...settings,
+  entryPoints: [path.join(dist, 'adapters', 'backup', 's3', 'aws-sdk.js')],
+  format: 'cjs',
+  outExtension: { '.js': '.cjs' },
+  // Only from the SDK's ECMAScript modules can unused code be dropped.
+  mainFields: ['module', 'main'],
+  conditions: ['module'],
+  // Jest has no import() for CommonJS.
+  supported: { 'dynamic-import': false },
+  minifyWhitespace: true,
+  minifySyntax: true,
+  plugins: [],
+})
+const licences = licencesOf(Object.keys({ ...metafile.inputs, ...sdk.metafile.inputs }))
+fs.writeFileSync(path.join(target, 'LICENCES.txt'), licences.join(`\n${'-'.repeat(80)}\n\n`))

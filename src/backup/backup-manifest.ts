@@ -176,7 +176,8 @@ async function readDescribed<T extends Described>(
       `${object} in ${store.where} has format ${value.format}, but this release reads ${FORMAT_MIN} to ${FORMAT}: ${advice}`,
     )
   }
-  if (!isDescribed(object, value)) throw damagedObject(store, object, 'required fields are missing or invalid')
+  if (!isDescribed(object, value))
+    throw damagedObject(store, object, 'required fields are missing or invalid')
   return { value: value as T, crc }
 }
 

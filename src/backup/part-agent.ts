@@ -90,7 +90,10 @@ export class PartAgent {
   #begin(request: WritePartsRequest): Task {
     checkBackupName(request.backup)
     if (request.partitions.length > PARTITIONS_MAX)
-      throw new CacheError('INVALID_ARGUMENT', `a part of a backup can have at most ${PARTITIONS_MAX} partitions`)
+      throw new CacheError(
+        'INVALID_ARGUMENT',
+        `a part of a backup can have at most ${PARTITIONS_MAX} partitions`,
+      )
     const task: Task = {
       id: request.task,
       backup: request.backup,

@@ -1,8 +1,5 @@
 /** Backups in buckets of servers that speak S3's protocol in ways of their own. */
 
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { S3Store, type S3StoreOptions } from '../../src/adapters/backup/s3-store.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
@@ -12,27 +9,17 @@ import { RestoreRun } from '../../src/backup/restore-run.ts'
 import { ValueCodec } from '../../src/client/codecs/value-codec.ts'
 import { immediateCompression } from '../../src/snapshot/compression.ts'
 import { TimeSlicer } from '../../src/snapshot/time-slicer.ts'
+import { isolateAws, routeAwsTo, writeAwsFile } from '../support/aws-environment.ts'
 import { type ManyDeletes, MemoryS3 } from '../support/memory-s3.ts'
 import { readGolden } from '../unit/golden/golden-file.ts'
 import { pieces } from './backup-store.contract.ts'
 
 const MIB = 1024 * 1024
 const closings: (() => Promise<void>)[] = []
-let home: string
 
-beforeEach(() => {
-  home = mkdtempSync(join(tmpdir(), 'ringcache-home-'))
-  vi.stubEnv('HOME', home)
-  vi.stubEnv('AWS_ACCESS_KEY_ID', 'key')
-  vi.stubEnv('AWS_SECRET_ACCESS_KEY', 'secret')
-  vi.stubEnv('AWS_EC2_METADATA_DISABLED', 'true')
-  for (const name of ['AWS_REGION', 'AWS_DEFAULT_REGION', 'AWS_PROFILE', 'AWS_CONFIG_FILE'])
-    vi.stubEnv(name, undefined)
-})
+beforeEach(() => isolateAws('key', 'secret'))
 afterEach(async () => {
   for (const close of closings.splice(0).reverse()) await close()
-  vi.unstubAllEnvs()
-  rmSync(home, { recursive: true })
 })
 
 async function open(
@@ -42,6 +29,7 @@ async function open(
   const server = new MemoryS3(manyDeletes)
   const endpoint = await server.listen()
   closings.push(() => server.close())
+  routeAwsTo(endpoint)
   const store = await S3Store.open({ bucket: 'b', prefix: 'day', endpoint, attempts: 2, ...options })
   closings.push(() => store.close())
   return { server, store }
@@ -139,15 +127,14 @@ region=ap-south-1
 `
 
   it('is the one of the options, then of the environment, then of the profile, then us-east-1', async () => {
-    mkdirSync(join(home, '.aws'))
     const keys = 'aws_access_key_id = key\naws_secret_access_key = secret\n'
-    writeFileSync(join(home, '.aws', 'credentials'), `[other]\n${keys}`)
+    writeAwsFile('credentials', `[other]\n${keys}`)
     expect(await regionFor()).toBe('us-east-1')
-    writeFileSync(join(home, '.aws', 'config'), profiles)
+    writeAwsFile('config', profiles)
     expect(await regionFor()).toBe('eu-west-1')
     vi.stubEnv('AWS_PROFILE', 'other')
     expect(await regionFor()).toBe('ap-south-1')
-    vi.stubEnv('AWS_CONFIG_FILE', join(home, 'elsewhere'))
+    vi.stubEnv('AWS_CONFIG_FILE', writeAwsFile('elsewhere', ''))
     expect(await regionFor()).toBe('us-east-1')
     vi.stubEnv('AWS_DEFAULT_REGION', 'eu-north-1')
     expect(await regionFor()).toBe('eu-north-1')

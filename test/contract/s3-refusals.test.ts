@@ -2,38 +2,24 @@
 
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:http'
+import { createServer, type RequestListener } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { inspect } from 'node:util'
 import { Worker } from 'node:worker_threads'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { HttpSender } from '../../src/adapters/backup/s3/http-sender.ts'
 import { S3Store, type S3StoreOptions } from '../../src/adapters/backup/s3-store.ts'
-import { PATIENT } from '../support/patience.ts'
+import { isolateAws, routeAwsTo, writeAwsFile } from '../support/aws-environment.ts'
 import { type Asked, type Scripted, ScriptedHttp } from '../support/scripted-http.ts'
 import { isFull } from '../support/test-size.ts'
 import { pieces, whole } from './backup-store.contract.ts'
 
 const MIB = 1024 * 1024
 const closings: (() => unknown)[] = []
-let home: string
 
-beforeEach(() => {
-  home = mkdtempSync(join(tmpdir(), 'ringcache-home-'))
-  mkdirSync(join(home, '.aws'))
-  closings.push(() => rmSync(home, { recursive: true }))
-  for (const name of Object.keys(process.env)) if (name.startsWith('AWS_')) vi.stubEnv(name, undefined)
-  vi.stubEnv('HOME', home)
-  vi.stubEnv('AWS_ACCESS_KEY_ID', 'key')
-  vi.stubEnv('AWS_SECRET_ACCESS_KEY', 'hidden')
-  vi.stubEnv('AWS_EC2_METADATA_DISABLED', 'true')
-})
+beforeEach(() => isolateAws('key', 'hidden'))
 afterEach(async () => {
   for (const close of closings.splice(0).reverse()) await close()
-  vi.unstubAllEnvs()
 })
 
 const LISTING = { body: '<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>' }
@@ -53,6 +39,7 @@ async function serve(
 }
 
 async function open(endpoint: string, options: Partial<S3StoreOptions> = {}): Promise<S3Store> {
+  routeAwsTo(endpoint)
   const store = await S3Store.open({ bucket: 'b', endpoint, region: 'here', attempts: 3, ...options })
   closings.push(() => store.close())
   return store
@@ -61,6 +48,27 @@ async function open(endpoint: string, options: Partial<S3StoreOptions> = {}): Pr
 const regionOf = ({ headers }: Asked): string | undefined => headers.authorization?.split('/')[2]
 const userOf = ({ headers }: Asked): string | undefined =>
   /Credential=([^/]+)/.exec(headers.authorization ?? '')?.[1]
+
+/** Accepts a multipart upload, and answers the request that completes it with `end`. */
+const parts = (end: (tries: number) => Scripted, length = 9 * MIB) => {
+  let tries = 0
+  return ({ method, path }: Asked): Scripted | undefined => {
+    if (path.includes('?uploads'))
+      return {
+        body: '<InitiateMultipartUploadResult><UploadId>u</UploadId></InitiateMultipartUploadResult>',
+      }
+    if (method === 'HEAD') return { headers: { 'content-length': String(length) } }
+    if (method === 'POST') return end(++tries)
+    return method === 'PUT' ? { headers: { etag: '"e"' } } : undefined
+  }
+}
+const COMPLETE = {
+  body: '\n <CompleteMultipartUploadResult><ETag>"e-2"</ETag></CompleteMultipartUploadResult>',
+}
+
+async function* zeros(bytes: number): AsyncIterable<Uint8Array> {
+  yield Buffer.alloc(bytes)
+}
 
 describe('a clock that is wrong', () => {
   /** Takes signatures of its own time only, and is ahead by 20 minutes. */
@@ -111,34 +119,44 @@ describe('a bucket in another region', () => {
     )
     await expect(open(endpoint)).rejects.toMatchObject({
       code: 'CONFIGURATION',
-      message: expect.stringContaining('the bucket lies in another region (there); set `region`'),
+      message: expect.stringContaining('the bucket is in another region (there); set `region`'),
     })
     expect(server.asked).toHaveLength(2)
   })
 })
 
-it('sends Content-MD5 to a bucket that asks for it', async () => {
-  const { server, endpoint } = await serve(({ method, headers, body }) => {
-    const md5 = createHash('md5').update(body).digest('base64')
-    if (method !== 'PUT' || headers['content-md5'] === md5) return undefined
+describe('a bucket that requires Content-MD5', () => {
+  const locked = (asked: Asked): Scripted | undefined => {
+    const md5 = createHash('md5').update(asked.body).digest('base64')
+    if (asked.method !== 'PUT' || asked.headers['content-md5'] === md5) return parts(() => COMPLETE)(asked)
     return {
       status: 400,
       body: '<Error><Code>InvalidRequest</Code><Message>Content-MD5 OR x-amz-checksum- HTTP header is required</Message></Error>',
     }
+  }
+
+  it('gets it from the first refusal on', async () => {
+    const { server, endpoint } = await serve(locked)
+    const store = await open(endpoint)
+    await store.put('x', zeros(10))
+    await store.put('y', zeros(10))
+    expect(server.asked.map(({ method }) => method)).toEqual(['GET', 'PUT', 'PUT', 'PUT'])
   })
-  const store = await open(endpoint)
-  await store.put('x', pieces(10))
-  await store.put('y', pieces(10))
-  expect(server.asked.map(({ method }) => method)).toEqual(['GET', 'PUT', 'PUT', 'PUT'])
+
+  it('gets it for each of several requests that it refuses at the same time', async () => {
+    const { server, endpoint } = await serve(locked)
+    const store = await open(endpoint)
+    const sizes = [1, 2, 3, 20 * MIB]
+    expect(await Promise.all(sizes.map((bytes) => store.put(`x${bytes}`, zeros(bytes))))).toEqual(sizes)
+    const refused = server.asked.filter(({ method, headers }) => method === 'PUT' && !headers['content-md5'])
+    expect(refused.length).toBeGreaterThan(1)
+  })
 })
 
 it('takes up credentials that were renewed in the shared files', async () => {
   vi.stubEnv('AWS_ACCESS_KEY_ID', undefined)
   const save = (id: string): void =>
-    writeFileSync(
-      join(home, '.aws/credentials'),
-      `[default]\naws_access_key_id=${id}\naws_secret_access_key=s`,
-    )
+    void writeAwsFile('credentials', `[default]\naws_access_key_id=${id}\naws_secret_access_key=s`)
   save('first')
   let valid = 'first'
   const { server, endpoint } = await serve((asked) =>
@@ -155,47 +173,93 @@ it('takes up credentials that were renewed in the shared files', async () => {
   expect(server.asked.map(userOf)).toEqual(['first', 'first', 'first', 'second'])
 })
 
-it('opens a session for a bucket of S3 Express One Zone', async () => {
-  const session = `<CreateSessionResult><Credentials><SessionToken>of-session</SessionToken><SecretAccessKey>s</SecretAccessKey><AccessKeyId>session</AccessKeyId><Expiration>${new Date(Date.now() + 300_000).toISOString()}</Expiration></Credentials></CreateSessionResult>`
-  const { server, endpoint } = await serve(({ path }) =>
-    path.endsWith('?session') ? { body: session } : undefined,
-  )
-  const store = await open(endpoint, { bucket: 'b--use1-az4--x-s3' })
-  await store.put('x', pieces(1))
-  expect(server.asked.map((asked) => [userOf(asked), asked.headers['x-amz-s3session-token']])).toEqual([
-    ['key', undefined],
-    ['session', 'of-session'],
-    ['session', 'of-session'],
-  ])
-  for (const { headers } of server.asked)
-    expect(headers.authorization).toContain('/here/s3express/aws4_request')
+describe('a bucket of S3 Express One Zone', () => {
+  /** @returns the key and the two kinds of token of each request */
+  const signers = async (): Promise<unknown[]> => {
+    vi.stubEnv('AWS_SESSION_TOKEN', 'of-role')
+    const session = `<CreateSessionResult><Credentials><SessionToken>of-session</SessionToken><SecretAccessKey>s</SecretAccessKey><AccessKeyId>session</AccessKeyId><Expiration>${new Date(Date.now() + 300_000).toISOString()}</Expiration></Credentials></CreateSessionResult>`
+    const { server, endpoint } = await serve(({ path }) =>
+      path.includes('?session') ? { body: session } : undefined,
+    )
+    const store = await open(endpoint, { bucket: 'b--use1-az4--x-s3' })
+    await store.put('x', pieces(1))
+    for (const { headers } of server.asked)
+      expect(headers.authorization).toContain('/here/s3express/aws4_request')
+    return server.asked.map((asked) => [
+      userOf(asked),
+      asked.headers['x-amz-security-token'],
+      asked.headers['x-amz-s3session-token'],
+    ])
+  }
+  const ofRole = ['key', 'of-role', undefined]
+
+  it("is used through a session, which is opened with the role's token", async () => {
+    const ofSession = ['session', undefined, 'of-session']
+    expect(await signers()).toEqual([ofRole, ofSession, ofSession])
+  })
+
+  it("is used with the role's token if sessions are disabled", async () => {
+    vi.stubEnv('AWS_S3_DISABLE_EXPRESS_SESSION_AUTH', 'true')
+    expect(await signers()).toEqual([ofRole, ofRole])
+  })
+})
+
+describe('a multipart upload', () => {
+  const abortOfUpload = { method: 'DELETE', path: expect.stringContaining('/b/x?uploadId=u') }
+
+  it('is aborted when a part is refused, and the refusal is reported', async () => {
+    const { server, endpoint } = await serve((asked) =>
+      /partNumber=2|AbortMultipart/.test(asked.path)
+        ? refusal(403, 'AccessDenied')
+        : parts(() => COMPLETE)(asked),
+    )
+    await expect((await open(endpoint)).put('x', zeros(20 * MIB))).rejects.toMatchObject({
+      code: 'PERMISSION_DENIED',
+    })
+    expect(server.asked).toContainEqual(expect.objectContaining(abortOfUpload))
+  })
+
+  it('is aborted by the signal, even if its content hangs', async () => {
+    const stop = new AbortController()
+    const { server, endpoint } = await serve((asked) => {
+      if (asked.method === 'PUT') stop.abort()
+      return parts(() => COMPLETE)(asked)
+    })
+    const hanging = async function* (): AsyncIterable<Uint8Array> {
+      yield* zeros(9 * MIB)
+      await new Promise(() => {})
+    }
+    await expect((await open(endpoint)).put('x', hanging(), stop)).rejects.toMatchObject({ code: 'ABORTED' })
+    expect(server.asked.at(-1)).toMatchObject(abortOfUpload)
+  })
+
+  it('reads at most two parts ahead of the server', async () => {
+    let [readMib, storedMib, aheadMib] = [0, 0, 0]
+    const { endpoint } = await serve((asked) => {
+      aheadMib = Math.max(aheadMib, readMib - storedMib)
+      if (asked.method === 'PUT') storedMib += 8
+      return parts(() => COMPLETE)(asked)
+    })
+    const content = async function* (): AsyncIterable<Uint8Array> {
+      while (readMib++ < 48) yield* zeros(MIB)
+    }
+    expect(await (await open(endpoint)).put('x', content())).toBe(48 * MIB)
+    // One further piece shows that the second part is not the last.
+    expect(aheadMib).toBeLessThanOrEqual(17)
+  })
 })
 
 describe('the end of an upload in parts', () => {
-  const parts = (end: (tries: number) => Scripted, length = 9 * MIB) => {
-    let tries = 0
-    return ({ method, path }: Asked): Scripted | undefined => {
-      if (path.endsWith('?uploads'))
-        return {
-          body: '<InitiateMultipartUploadResult><UploadId>u</UploadId></InitiateMultipartUploadResult>',
-        }
-      if (method === 'HEAD') return { headers: { 'content-length': String(length) } }
-      if (method === 'POST') return end(++tries)
-      return method === 'PUT' ? { headers: { etag: '"e"' } } : undefined
-    }
-  }
-  const complete = {
-    body: '\n <CompleteMultipartUploadResult><ETag>"e-2"</ETag></CompleteMultipartUploadResult>',
-  }
-
   it.each<[string, Scripted]>([
     ['with an error after its success', { ...refusal(200, 'InternalError') }],
     ['with nothing', {}],
   ])('that is answered %s is tried again', async (_what, first) => {
-    const { server, endpoint } = await serve(parts((tries) => (tries === 1 ? first : complete)))
+    const { server, endpoint } = await serve(parts((tries) => (tries === 1 ? first : COMPLETE)))
     expect(await (await open(endpoint)).put('x', pieces(9 * MIB))).toBe(9 * MIB)
     expect(server.asked.map(({ method }) => method)).toEqual(['GET', 'POST', 'PUT', 'PUT', 'POST', 'POST'])
-    expect(server.asked.at(-1)?.body).toContain('<Part><PartNumber>2</PartNumber><ETag>"e"</ETag></Part>')
+    expect(server.asked.at(-1)?.body).toContain(
+      '<Part><ETag>&quot;e&quot;</ETag><PartNumber>2</PartNumber></Part>',
+    )
   })
 
   it('that succeeded without an answer counts, if the object is there', async () => {
@@ -206,23 +270,26 @@ describe('the end of an upload in parts', () => {
     await expect((await open(endpoint)).put('x', pieces(9 * MIB))).rejects.toMatchObject({
       code: 'UNAVAILABLE',
     })
-    expect(server.asked.at(-1)).toMatchObject({ method: 'DELETE', path: '/b/x?uploadId=u' })
+    expect(server.asked.at(-1)).toMatchObject({
+      method: 'DELETE',
+      path: expect.stringContaining('/b/x?uploadId=u'),
+    })
   })
 })
 
 it('reads a range from a server that sends whole objects, and not their length', async () => {
-  const { endpoint } = await serve(({ path }) => (path === '/b/x' ? { body: 'abcdefgh' } : undefined))
+  const { endpoint } = await serve(({ path }) => (path.startsWith('/b/x') ? { body: 'abcdefgh' } : undefined))
   const store = await open(endpoint)
   const ranges = [{}, { from: 2 }, { from: 2, to: 5 }, { from: 8 }]
   const read = await Promise.all(ranges.map((range) => whole(store.get('x', range))))
   expect(read.map(String)).toEqual(['abcdefgh', 'cdefgh', 'cde', ''])
 })
 
-it('says that the server is none of S3', async () => {
+it('says so when the server does not speak S3', async () => {
   const { endpoint } = await serve(() => ({ body: '<!doctype html><html><body>Welcome!</body></html>' }))
   await expect(open(endpoint)).rejects.toMatchObject({
     code: 'CONFIGURATION',
-    message: expect.stringContaining('the answer is not one of S3; set `endpoint`'),
+    message: expect.stringContaining('does not speak the S3 protocol; check `endpoint`'),
   })
 })
 
@@ -236,97 +303,100 @@ it('tells no secrets and no markup of the server in errors', async () => {
     () => expect.unreachable(),
     (thrown: Error) => thrown,
   )
-  const { message, stack, cause } = error
-  const text = JSON.stringify([message, stack, cause, (cause as Error).message, (cause as Error).stack])
-  expect(text).not.toMatch(/hidden|Signature=|AWS4-HMAC/)
-  expect((cause as Error).message).toBe('a [31mb')
+  expect(inspect(error, { depth: null, showHidden: true })).not.toMatch(/hidden|Signature=|AWS4-HMAC/)
+  expect((error.cause as Error).message).toBe('a [31mb')
+})
+
+it('refuses a region that is not valid', async () => {
+  const { endpoint } = await serve(() => undefined)
+  await expect(open(endpoint, { region: 'no region' })).rejects.toMatchObject({
+    code: 'CONFIGURATION',
+    message: expect.stringContaining('check `region`'),
+  })
 })
 
 describe('a connection', () => {
-  const senderFor = (
-    connectMs: number = PATIENT.timeout,
-    silenceMs: number = PATIENT.timeout,
-  ): HttpSender => {
-    const sender = new HttpSender(connectMs, silenceMs)
-    closings.push(() => sender.close())
-    return sender
-  }
-  const listen = async (server: ReturnType<typeof createServer>): Promise<string> => {
-    server.listen(0, '127.0.0.1')
-    await once(server, 'listening')
+  /** Opens a store on a server that answers listings, and leaves the other requests to `listener`. */
+  const openOn = async (
+    listener: RequestListener,
+    options: Partial<S3StoreOptions> = {},
+  ): Promise<S3Store> => {
+    const server = createServer((incoming, outgoing) =>
+      incoming.url?.includes('list-type') ? outgoing.end(LISTING.body) : listener(incoming, outgoing),
+    )
+    server.on('checkContinue', listener)
+    await once(server.listen(0, '127.0.0.1'), 'listening')
     closings.push(() => {
       server.closeAllConnections()
       server.close()
     })
-    return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+    return open(`http://127.0.0.1:${(server.address() as AddressInfo).port}`, options)
   }
-  const large = (origin: string) =>
-    ({
-      method: 'PUT',
-      origin,
-      path: '/',
-      headers: {},
-      body: [Buffer.alloc(4 * MIB), Buffer.alloc(4 * MIB)],
-    }) as const
 
   it('carries no large body that the server refuses beforehand', async () => {
     let bytes = 0
-    const server = createServer()
-    server.on('checkContinue', (incoming, outgoing) => {
+    const store = await openOn((incoming, outgoing) => {
       incoming.on('data', (piece: Buffer) => {
         bytes += piece.length
       })
       outgoing.writeHead(403).end('no')
     })
-    const answer = await senderFor().send(large(await listen(server)))
-    expect([answer.status, (await whole(answer.body)).toString(), bytes]).toEqual([403, 'no', 0])
+    await expect(store.put('x', zeros(8 * MIB))).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
+    expect(bytes).toBe(0)
   })
 
   it('carries a large body though the server never asks for it', async () => {
-    const server = createServer()
-    server.on('checkContinue', (incoming, outgoing) => {
-      void whole(incoming).then(({ length }) => outgoing.end(String(length)))
+    let bytes = 0
+    const store = await openOn((incoming, outgoing) => {
+      void whole(incoming).then(({ length }) => {
+        bytes = length
+        outgoing.end()
+      })
     })
-    const answer = await senderFor().send(large(await listen(server)))
-    expect((await whole(answer.body)).toString()).toBe(String(8 * MIB))
+    await store.put('x', zeros(8 * MIB))
+    expect(bytes).toBe(8 * MIB)
   })
 
-  it.runIf(isFull)('waits for a slow reader, and not for a silent server', async () => {
-    const server = createServer(({ url }, outgoing) => {
-      outgoing.write(Buffer.alloc(8 * MIB))
-      if (url === '/whole') outgoing.end()
+  it.each<[string, RequestListener]>([
+    ['before the headers', () => {}],
+    ['in the body', (_incoming, outgoing) => outgoing.writeHead(200, { 'content-length': 9 }).flushHeaders()],
+  ])('is given up when the server stalls %s', async (_where, listener) => {
+    const store = await openOn(listener, { attempts: 2, silenceTimeoutMs: 500 })
+    const unavailable = { code: 'UNAVAILABLE', message: expect.stringContaining('after 2 tries') }
+    await Promise.all([
+      expect(whole(store.get('x'))).rejects.toMatchObject(unavailable),
+      expect(store.put('x', zeros(1))).rejects.toMatchObject(unavailable),
+    ])
+  })
+
+  it.runIf(isFull)('waits for a slow reader', async () => {
+    const store = await openOn((_incoming, outgoing) => outgoing.end(Buffer.alloc(8 * MIB)), {
+      silenceTimeoutMs: 500,
     })
-    const origin = await listen(server)
-    const { send } = senderFor(PATIENT.timeout, 500)
-    const readSlowly = async (path: string): Promise<number> => {
-      const { body } = await send({ method: 'GET', origin, path, headers: {} })
-      let bytes = 0
-      for await (const piece of body) {
-        if (bytes === 0) await sleep(1500)
-        bytes += (piece as Buffer).length
-      }
-      return bytes
+    let bytes = 0
+    for await (const piece of store.get('x')) {
+      if (bytes === 0) await sleep(1500)
+      bytes += piece.length
     }
-    expect(await readSlowly('/whole')).toBe(8 * MIB)
-    await expect(readSlowly('/silent')).rejects.toThrow('no answer for 500 ms')
+    expect(bytes).toBe(8 * MIB)
   })
 
   it.runIf(isFull)('survives a stall of the process that is longer than the limit', async () => {
     const stall = new Worker(
       `const { createServer } = require('node:http')
-      const server = createServer((_request, response) => setTimeout(() => response.end('late'), 100))
+      const server = createServer((_request, response) => setTimeout(() => response.end('${LISTING.body}'), 100))
       server.listen(0, '127.0.0.1', () => require('node:worker_threads').parentPort.postMessage(server.address().port))`,
       { eval: true },
     )
     closings.push(() => stall.terminate())
     const port = await new Promise((resolve) => stall.once('message', resolve))
-    const { send } = senderFor(PATIENT.timeout, 500)
-    const answer = send({ method: 'GET', origin: `http://127.0.0.1:${port}`, path: '/', headers: {} })
+    const store = await open(`http://127.0.0.1:${port}`, { silenceTimeoutMs: 500 })
+    const content = whole(store.get('x'))
     await sleep(50)
     // What stalls here is followed by timers, not by what was received.
     await new Promise((resolve) => setImmediate(resolve))
     const untilMs = performance.now() + 700
     while (performance.now() < untilMs) {}
-    expect((await answer).status).toBe(200)
+    expect(String(await content)).toBe(LISTING.body)
   })
 })

@@ -4,12 +4,13 @@ import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { expect, it } from 'vitest'
-import { configure, launch } from '../support/launched-command.ts'
+import { type Configured, configure, launch, runCommand } from '../support/launched-command.ts'
+import { PATIENT_COMMAND } from '../support/patience.ts'
 
 const RECORDER = resolve(import.meta.dirname, '../support/module-list.mjs')
 
-it('loads no module at the start that only ordinary calls, backups or other commands need', async () => {
-  using config = configure(9260, 1)
+/** Starts a node, runs `work`, and stops the node. */
+async function modulesLoadedBy(config: Configured, work?: () => Promise<void>): Promise<string[]> {
   const list = join(config.folder, 'modules')
   const { child, ended } = launch(
     config.start(1),
@@ -18,9 +19,18 @@ it('loads no module at the start that only ordinary calls, backups or other comm
   )
   let said = ''
   while (!said.includes('"topology"')) said += (await once(child.stdout as NodeJS.ReadableStream, 'data'))[0]
-  child.kill('SIGTERM')
+  try {
+    await work?.()
+  } finally {
+    child.kill('SIGTERM')
+  }
   expect(await ended).toEqual({ code: 0, signal: null })
-  const loaded = readFileSync(list, 'utf8').split('\n')
+  return readFileSync(list, 'utf8').split('\n')
+}
+
+it('loads no module at the start that only ordinary calls, backups or other commands need', async () => {
+  using config = configure(9260, 1)
+  const loaded = await modulesLoadedBy(config)
   const among = (part: string): string[] => loaded.filter((module) => module.includes(part))
   expect(among('/dist/lib/cache-node-')).toHaveLength(1)
   // Hundreds of modules take longer to load than all the rest of a start.
@@ -33,8 +43,19 @@ it('loads no module at the start that only ordinary calls, backups or other comm
     '/@grpc/reflection/',
     '/grpc-health-check/',
     '/dist/lib/s3-store-',
+    '/dist/lib/aws-sdk',
     '/dist/lib/snapshot-',
     '/dist/lib/status-',
   ])
     expect(among(part)).toEqual([])
+})
+
+it('does not load the AWS SDK for a backup into a folder', async () => {
+  using config = configure(9260, 1)
+  const loaded = await modulesLoadedBy(config, async () => {
+    const to = ['--to', join(config.folder, 'backups'), '-a', config.addresses.join(), ...PATIENT_COMMAND]
+    expect(await runCommand(['snapshot', 'create', 'monday', ...to])).toMatchObject({ code: 0 })
+  })
+  expect(loaded.filter((module) => module.includes('/dist/lib/directory-store-'))).not.toEqual([])
+  expect(loaded.filter((module) => module.includes('aws-sdk'))).toEqual([])
 })

@@ -1,11 +1,12 @@
 /** Backups of a cluster of real processes in a bucket of a real server, and through one that fails. */
 
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { BackupManifest } from '../../src/backup/backup-manifest.ts'
 import type { BackupListing } from '../../src/backup/cluster-backups.ts'
 import type { RestoreReport } from '../../src/backup/restore-run.ts'
 import type { Verification } from '../../src/backup/verify-run.ts'
 import { connect } from '../../src/client/connect.ts'
+import { isolateAws, routeAwsTo } from '../support/aws-environment.ts'
 import { resultOf, runCommand } from '../support/backup/command.ts'
 import { expectVaried, REGIONS, writeVaried } from '../support/backup/varied-data.ts'
 import { startNodeProcesses } from '../support/node-processes.ts'
@@ -25,28 +26,6 @@ const FAST = {
   replication: { partitions: 24, backlog: '32mb' },
   regions: REGIONS,
 }
-const VARIABLES = {
-  AWS_ACCESS_KEY_ID: S3_KEY,
-  AWS_SECRET_ACCESS_KEY: S3_SECRET,
-  AWS_EC2_METADATA_DISABLED: 'true',
-}
-
-/** Nodes take their credentials from the environment they are started in. */
-async function withEnvironment<T>(
-  variables: Readonly<Record<string, string>>,
-  work: () => Promise<T>,
-): Promise<T> {
-  const before = Object.keys(variables).map((name) => [name, process.env[name]] as const)
-  Object.assign(process.env, variables)
-  try {
-    return await work()
-  } finally {
-    for (const [name, value] of before) {
-      if (value === undefined) delete process.env[name]
-      else process.env[name] = value
-    }
-  }
-}
 
 function storage(endpoint: string, prefix: string): object {
   return { backup: { storage: { type: 's3', bucket: BUCKET, prefix, region: 'us-east-1', endpoint } } }
@@ -57,6 +36,11 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
   beforeAll(async () => {
     server = await S3Server.start()
   })
+  // Nodes inherit the environment.
+  beforeEach(() => {
+    isolateAws(S3_KEY, S3_SECRET)
+    routeAwsTo(server.endpoint)
+  })
   afterAll(() => server?.stop())
 
   it('come back into another cluster, though requests fail now and then', async () => {
@@ -65,9 +49,7 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
     const endpoint = await proxy.listen()
     try {
       const place = storage(endpoint, 'daily/')
-      await using three = await withEnvironment(VARIABLES, () =>
-        startNodeProcesses(PORT, 3, { ...FAST, ...place }),
-      )
+      await using three = await startNodeProcesses(PORT, 3, { ...FAST, ...place })
       await using from = await connect({ nodes: three.addresses, timeout: 20_000 })
       const known = await writeVaried(from, 800)
       const faults: readonly S3Fault[] = ['error-500', 'slow-down-503', 'cut', 'cut-answer']
@@ -79,9 +61,10 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
       expect(proxy.requests).toBeGreaterThan(20)
 
       // The other cluster names the place on the command line.
-      await using two = await withEnvironment(VARIABLES, () =>
-        startNodeProcesses(PORT + 10, 2, { ...FAST, replication: { partitions: 5, backlog: '32mb' } }),
-      )
+      await using two = await startNodeProcesses(PORT + 10, 2, {
+        ...FAST,
+        replication: { partitions: 5, backlog: '32mb' },
+      })
       await using into = await connect({ nodes: two.addresses, timeout: 20_000 })
       const to = ['--to', `s3://${BUCKET}/daily?endpoint=${endpoint}`]
       const report = await resultOf<RestoreReport>(two.addresses, 'snapshot', 'restore', 'monday', ...to)
@@ -122,9 +105,7 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
     const endpoint = await proxy.listen()
     try {
       const place = storage(endpoint, 'hang/')
-      await using nodes = await withEnvironment(VARIABLES, () =>
-        startNodeProcesses(PORT + 20, 1, { ...FAST, ...place }),
-      )
+      await using nodes = await startNodeProcesses(PORT + 20, 1, { ...FAST, ...place })
       await using cache = await connect({ nodes: nodes.addresses, timeout: 5_000 })
       await writeVaried(cache, 100)
       hangs = true
@@ -153,17 +134,13 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
 
   it('say that the credentials are wrong, or missing', async () => {
     const place = storage(server.endpoint, 'wrong/')
-    const wrong = { ...VARIABLES, AWS_SECRET_ACCESS_KEY: 'not-the-secret' }
-    await using nodes = await withEnvironment(wrong, () =>
-      startNodeProcesses(PORT + 30, 1, { ...FAST, ...place }),
-    )
+    vi.stubEnv('AWS_SECRET_ACCESS_KEY', 'not-the-secret')
+    await using nodes = await startNodeProcesses(PORT + 30, 1, { ...FAST, ...place })
     const { code, stderr } = await runCommand(nodes.addresses, 'snapshot', 'create', 'x').ended
     expect([code, stderr]).toEqual([3, expect.stringContaining('the credentials are refused')])
     expect(stderr).not.toContain('not-the-secret')
-    const none = { AWS_EC2_METADATA_DISABLED: 'true', HOME: '/nowhere' }
-    await using bare = await withEnvironment(none, () =>
-      startNodeProcesses(PORT + 35, 1, { ...FAST, ...place }),
-    )
+    for (const name of ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY']) vi.stubEnv(name, undefined)
+    await using bare = await startNodeProcesses(PORT + 35, 1, { ...FAST, ...place })
     const missing = await runCommand(bare.addresses, 'snapshot', 'list').ended
     expect([missing.code, missing.stderr]).toEqual([1, expect.stringContaining('AWS_ACCESS_KEY_ID')])
   }, 60_000)

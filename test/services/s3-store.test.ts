@@ -1,8 +1,9 @@
 /** Backups in a bucket of a real server over HTTP, and through one that fails. */
 
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { S3Store, type S3StoreOptions } from '../../src/adapters/backup/s3-store.ts'
 import { backupStoreContract, pieces, whole } from '../contract/backup-store.contract.ts'
+import { isolateAws, routeAwsTo } from '../support/aws-environment.ts'
 import {
   BUCKET,
   FaultyS3,
@@ -14,21 +15,15 @@ import {
 } from '../support/s3-server.ts'
 
 const MIB = 1024 * 1024
-const CREDENTIALS = ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY', 'AWS_EC2_METADATA_DISABLED'] as const
 
 describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
   let server: S3Server
   let prefixes = 0
   const closings: (() => Promise<void>)[] = []
-  const before = CREDENTIALS.map((name) => process.env[name])
 
   const credentials = (key: string | undefined, secret: string | undefined): void => {
-    const values = [key, secret, 'true']
-    CREDENTIALS.forEach((name, i) => {
-      const value = values[i]
-      if (value === undefined) delete process.env[name]
-      else process.env[name] = value
-    })
+    isolateAws(key, secret)
+    routeAwsTo(server.endpoint)
   }
   const open = async (options: Partial<S3StoreOptions> = {}): Promise<S3Store> => {
     const store = await S3Store.open({
@@ -59,20 +54,12 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
 
   beforeAll(async () => {
     server = await S3Server.start()
-    credentials(S3_KEY, S3_SECRET)
   })
+  beforeEach(() => credentials(S3_KEY, S3_SECRET))
   afterEach(async () => {
-    credentials(S3_KEY, S3_SECRET)
     for (const close of closings.splice(0).reverse()) await close()
   })
-  afterAll(async () => {
-    await server?.stop()
-    CREDENTIALS.forEach((name, i) => {
-      const value = before[i]
-      if (value === undefined) delete process.env[name]
-      else process.env[name] = value
-    })
-  })
+  afterAll(() => server?.stop())
 
   backupStoreContract(() => open())
 
@@ -88,6 +75,17 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
     expect(await list()).toEqual(names)
     await store.delete(names)
     expect(await list()).toEqual([])
+  })
+
+  it('uploads with CRC-32 checksums, as to Amazon, when only the environment names the server', async () => {
+    const store = await S3Store.open({ bucket: BUCKET, prefix: 'crc' })
+    closings.push(() => store.close())
+    for (const bytes of [10, 8 * MIB, 16 * MIB, 17 * MIB]) {
+      expect(await store.put('x', pieces(bytes))).toBe(bytes)
+      expect((await whole(store.get('x'))).equals(await whole(pieces(bytes)))).toBe(true)
+    }
+    await store.delete(['x'])
+    await expect(whole(store.get('x'))).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
   })
 
   it('keeps prefixes apart', async () => {
@@ -166,15 +164,9 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
 
   it('says that there are no credentials', async () => {
     credentials(undefined, undefined)
-    const home = process.env['HOME']
-    process.env['HOME'] = '/nowhere'
-    try {
-      await expect(open()).rejects.toMatchObject({
-        code: 'CONFIGURATION',
-        message: expect.stringContaining('AWS_ACCESS_KEY_ID'),
-      })
-    } finally {
-      process.env['HOME'] = home
-    }
+    await expect(open()).rejects.toMatchObject({
+      code: 'CONFIGURATION',
+      message: expect.stringContaining('AWS_ACCESS_KEY_ID'),
+    })
   })
 })

@@ -2,7 +2,6 @@
 
 import { createServer, type IncomingHttpHeaders } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import type { Send } from '../../src/adapters/backup/s3/http-request.ts'
 
 export interface Asked {
   readonly method: string
@@ -46,13 +45,5 @@ export class ScriptedHttp {
   async close(): Promise<void> {
     this.#server.closeAllConnections()
     await new Promise((settle) => this.#server.close(settle))
-  }
-}
-
-/** Refuses every request that would leave this machine, so that a mistake in a test reaches nobody. */
-export function onlyHere(send: Send): Send {
-  return (request, options) => {
-    if (new URL(request.origin).hostname === '127.0.0.1') return send(request, options)
-    throw new Error(`a test would have asked ${request.origin}`)
   }
 }

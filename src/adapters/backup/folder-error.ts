@@ -28,7 +28,11 @@ export function folderError(what: string, error: unknown): CacheError {
       )
     case 'ENOTDIR':
     case 'EEXIST':
-      return new CacheError('CONFIGURATION', `${failed}: ${path ?? 'it'} is not a folder; choose another path`, cause)
+      return new CacheError(
+        'CONFIGURATION',
+        `${failed}: ${path ?? 'it'} is not a folder; choose another path`,
+        cause,
+      )
     default:
       return new CacheError('INTERNAL', `${failed}: ${message}`, cause)
   }

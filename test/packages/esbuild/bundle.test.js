@@ -1,8 +1,10 @@
 /** The settings are those of docs/install.md. */
 
 import assert from 'node:assert/strict'
-import { execFile } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
+import { createServer } from 'node:http'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { after, before, test } from 'node:test'
@@ -59,3 +61,57 @@ test('a CommonJS module that contains ringcache runs without packages', async ()
   const outfile = path.join(elsewhere, 'cjs', 'application.cjs')
   assert.equal(await outputOf(outfile, { format: 'cjs', loader: { '.node': 'copy' } }), 'Ada\n')
 })
+
+const COMMONJS = { 'ringcache/node': './node_modules/ringcache/dist/commonjs/node/index.js' }
+
+for (const [what, outfile, options, flags = []] of [
+  ['the ECMAScript package', 'out/node.mjs', { format: 'esm', external: ['ringcache'] }],
+  [
+    'the CommonJS package',
+    'out/node.cjs',
+    { format: 'cjs', external: ['ringcache'] },
+    ['--no-experimental-require-module'],
+  ],
+  [
+    'an ECMAScript bundle',
+    path.join(elsewhere, 'esm', 'node.mjs'),
+    { format: 'esm', banner: { js: REQUIRE } },
+  ],
+  ['a CommonJS bundle', path.join(elsewhere, 'cjs', 'node.cjs'), { format: 'cjs', alias: COMMONJS }],
+]) {
+  test(`a node from ${what} lists the backups in a bucket, and prints no warning`, async (t) => {
+    const signatures = []
+    const s3 = createServer(({ headers }, response) => {
+      signatures.push(headers.authorization)
+      response.end('<ListBucketResult></ListBucketResult>')
+    })
+    await once(s3.listen(0, '127.0.0.1'), 'listening')
+    t.after(() => s3.close())
+    const endpoint = `http://127.0.0.1:${s3.address().port}`
+    const env = {
+      HOME: elsewhere,
+      AWS_ACCESS_KEY_ID: 'key',
+      AWS_SECRET_ACCESS_KEY: 'secret',
+      AWS_ENDPOINT_URL: endpoint,
+      AWS_EC2_METADATA_DISABLED: 'true',
+    }
+    const settings = { bundle: true, platform: 'node', loader: { '.node': 'copy' }, logLevel: 'error' }
+    await build({ entryPoints: ['backup-node.ts'], outfile, ...settings, ...options })
+    const child = spawn(process.execPath, [...flags, outfile, '127.0.0.1:21871', endpoint], { env })
+    const closed = once(child, 'close')
+    let errors = ''
+    child.stderr.on('data', (text) => {
+      errors += text
+    })
+    try {
+      await Promise.race([once(child.stdout, 'data'), closed])
+      assert.equal(errors, '')
+      await promisify(execFile)('node_modules/.bin/ringcache', ['snapshot', 'list', '-a', '127.0.0.1:21871'])
+    } finally {
+      child.stdin.end()
+      await closed
+    }
+    assert.match(signatures[0], /^AWS4-HMAC-SHA256 Credential=key\//)
+    assert.equal(errors, '')
+  })
+}

@@ -1,87 +1,50 @@
 /**
- * Reads an object or a range of it. When a connection breaks off, the rest is asked for, of the same version of the
- * object.
+ * Reads an object or a range of it. The SDK does not retry a response that breaks off, so this module requests the
+ * rest, of the same version of the object.
  */
 
-import type { HttpAnswer } from './http-request.ts'
-import { delayMs, pauseFor } from './retries.ts'
-import type { S3Client } from './s3-client.ts'
-import { connectionError, ServiceError } from './service-error.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { S3 } from './aws-sdk.ts'
+import { statusOf } from './store-error.ts'
 
-export interface DownloadOptions {
-  /** The first byte. */
-  readonly from: number
-  /** The end (exclusive); Infinity: that of the object. */
-  readonly to: number
-  /** How many answers in a row may break off, each without a byte. */
-  readonly attempts: number
-  readonly signal?: AbortSignal | undefined
-}
+const RESUME_DELAY_MS = 200
 
-/** @returns fewer bytes if the object is shorter @throws ServiceError, CredentialsError, the reason of the signal */
+/** @param to the end of the range (exclusive), or Infinity @returns fewer bytes if the object is shorter */
 export async function* download(
-  client: S3Client,
-  key: string,
-  { from, to, attempts, signal }: DownloadOptions,
+  client: S3,
+  object: { readonly Bucket: string; readonly Key: string },
+  from: number,
+  to: number,
+  abortSignal: AbortSignal,
 ): AsyncIterable<Uint8Array> {
-  let at = from
-  let etag: string | undefined
-  for (let failures = 0; at < to; ) {
-    const answer = await open(client, key, { from: at, to, etag, signal })
-    if (answer === undefined) return
-    const { headers, body } = answer
-    etag = headers.etag
-    const begun = at
+  const last = to === Number.POSITIVE_INFINITY ? '' : to - 1
+  let IfMatch: string | undefined
+  for (let at = from, failures = 0; at < to; ) {
+    const start = at
+    const Range = at === 0 && last === '' ? undefined : `bytes=${at}-${last}`
+    const response = await client.getObject({ ...object, Range, IfMatch }, { abortSignal }).catch((error) => {
+      // Status 416 means that the object ends before the range begins.
+      if (statusOf(error) !== 416) throw error
+    })
+    if (response === undefined) return
+    IfMatch = response.ETag
     // A server without support for ranges sends the whole object.
-    let skip = headers['content-range'] === undefined ? at : 0
-    const length = Number(headers['content-length'] ?? Number.POSITIVE_INFINITY)
-    const end = Math.min(begun - skip + length, to)
+    let skip = response.ContentRange === undefined ? at : 0
     try {
-      for await (const piece of body as AsyncIterable<Uint8Array>) {
-        const wanted = piece.subarray(skip, skip + end - at)
+      for await (const piece of response.Body as AsyncIterable<Uint8Array>) {
+        const wanted = piece.subarray(skip, skip + to - at)
         skip = Math.max(0, skip - piece.length)
         at += wanted.length
         if (wanted.length > 0) yield wanted
       }
-      signal?.throwIfAborted()
-      if (at >= end || length === Number.POSITIVE_INFINITY) return
-      throw new ServiceError(`it ended after ${at} of ${end} bytes`, { retry: 'soon' })
-    } catch (thrown) {
-      const error = connectionError(thrown)
-      if (!(error instanceof ServiceError)) throw error
-      failures = at > begun ? 1 : failures + 1
-      error.attempts = failures
-      if (failures >= attempts) throw error
-      await pauseFor(delayMs(error), signal)
-    } finally {
-      body.destroy()
+      return abortSignal.throwIfAborted()
+    } catch (error) {
+      failures = at > start ? 1 : failures + 1
+      if (failures >= (await client.config.maxAttempts()))
+        throw Object.assign(error as Error, { $metadata: { attempts: failures } })
+      await sleep(RESUME_DELAY_MS * 2 ** (failures - 1) * (0.5 + Math.random() / 2), null, {
+        signal: abortSignal,
+      })
     }
-  }
-}
-
-interface Rest {
-  readonly from: number
-  readonly to: number
-  /** The version to go on with; undefined: any. */
-  readonly etag: string | undefined
-  readonly signal: AbortSignal | undefined
-}
-
-/** @returns undefined if the object ends before `from` */
-async function open(
-  client: S3Client,
-  key: string,
-  { from, to, etag, signal }: Rest,
-): Promise<HttpAnswer | undefined> {
-  const last = to === Number.POSITIVE_INFINITY ? '' : to - 1
-  const headers = {
-    ...(from === 0 && last === '' ? {} : { range: `bytes=${from}-${last}` }),
-    ...(etag === undefined ? {} : { 'if-match': etag }),
-  }
-  try {
-    return await client.open({ method: 'GET', key, headers }, signal)
-  } catch (error) {
-    if (error instanceof ServiceError && error.status === 416) return undefined
-    throw error
   }
 }

@@ -1,6 +1,5 @@
-/** Waits for work that does not notice a signal. Rejects with the signal's reason as soon as it fires. */
-export function orAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-  if (signal === undefined) return work
+/** Waits for work that ignores `signal`. Rejects with the signal's reason as soon as it fires. */
+export function orAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
   return new Promise((resolve, reject) => {
     const abort = (): void => reject(signal.reason)
     if (signal.aborted) abort()

@@ -1,80 +1,81 @@
-/** Converts failures of S3 requests into errors that say what to do. */
+/**
+ * Converts errors of the AWS SDK into errors that say what to do. The originals are dropped: they hold the request and
+ * the response, and with them signatures and session tokens.
+ */
 
 import { CacheError, type ErrorCode } from '../../../kernel/errors.ts'
-import { CredentialsError } from './credentials/credentials.ts'
-import { ServiceError } from './service-error.ts'
 
-export interface Attempt {
-  /** For messages: `writing s3://bucket/`. */
-  readonly what: string
-  readonly bucket: string
-  /** What the server's clock is ahead of this one. */
-  readonly skewMs: number
+/** `name` is the error code of the service, `code` that of the operating system. */
+export interface SdkError extends NodeJS.ErrnoException {
+  readonly $metadata?: { readonly httpStatusCode?: number; readonly attempts?: number }
+  readonly $response?: { readonly headers: Readonly<Record<string, string>> }
+  readonly Region?: string
 }
 
-const CREDENTIALS_REFUSED: ReadonlySet<string | undefined> = new Set([
-  'ExpiredToken',
-  'ExpiredTokenException',
-  'InvalidAccessKeyId',
-  'InvalidToken',
-  'SignatureDoesNotMatch',
-])
+const WRONG_REGION = /^((Permanent|Temporary)Redirect|AuthorizationHeaderMalformed|IllegalLocationConstraint)/
+const BAD_CREDENTIALS = /^(ExpiredToken|InvalidAccessKeyId|InvalidToken|SignatureDoesNotMatch)/
+const MESSAGE_LENGTH_MAX = 300
 
-export function storeError(attempt: Attempt, error: unknown): CacheError {
+/** @param doing such as `writing s3://bucket/` */
+export function storeError(doing: string, bucket: string, error: SdkError): CacheError {
   if (error instanceof CacheError) return error
-  const [code, why] = described(attempt, error)
-  return new CacheError(code, `${attempt.what} failed: ${why}`, { cause: error })
+  // A syntax error quotes its input, which may be a file of tokens.
+  const plain = error.message
+    .replace(/(SyntaxError|Deserialization error).*/s, '')
+    .replace(/[\p{Cc}\s]+/gu, ' ')
+  const message = plain.trim().slice(0, MESSAGE_LENGTH_MAX) || (error.code ?? error.name)
+  const [code, advice] = explain(error, message, bucket)
+  return new CacheError(code, `${doing} failed: ${advice}`, { cause: new Error(message) })
 }
 
-/** The HTTP status of the response behind an error. */
 export function statusOf(error: unknown): number | undefined {
-  const { cause } = error as { cause?: unknown }
-  return cause instanceof ServiceError ? cause.status : undefined
+  return (error as SdkError).$metadata?.httpStatusCode
 }
 
-function described({ bucket, skewMs }: Attempt, error: unknown): readonly [ErrorCode, string] {
-  if (error instanceof CredentialsError) return ['CONFIGURATION', withoutCredentials(error)]
-  if (!(error instanceof ServiceError)) return ['UNAVAILABLE', (error as Error).message]
-  const { code, message, status, attempts, region } = error
-  if (CREDENTIALS_REFUSED.has(code))
-    return ['PERMISSION_DENIED', `the credentials are refused (${code}); set others`]
-  switch (code) {
+/** The region of the bucket, if the error says that the request went to another one. */
+export function regionIn(error: SdkError): string | undefined {
+  if (!WRONG_REGION.test(error.name) && statusOf(error) !== 301) return undefined
+  return /^[a-z0-9-]{1,63}$/i.exec(error.$response?.headers['x-amz-bucket-region'] ?? error.Region ?? '')?.[0]
+}
+
+function explain(error: SdkError, message: string, bucket: string): readonly [ErrorCode, string] {
+  const { name, code = '', syscall } = error
+  const status = statusOf(error)
+  switch (name) {
     case 'NoSuchKey':
     case 'NotFound':
       return ['INVALID_ARGUMENT', 'there is no such object']
     case 'NoSuchBucket':
-      return ['CONFIGURATION', `there is no bucket ${bucket}; create it, or name another`]
+      return ['CONFIGURATION', `there is no bucket ${bucket}; create it, or choose another`]
     case 'NoSuchUpload':
-      return ['UNAVAILABLE', 'the server has lost the parts of the object; write it again']
+      return ['UNAVAILABLE', 'the server has lost the uploaded parts; try again']
     case 'PreconditionFailed':
-      return ['UNAVAILABLE', 'the object was replaced while it was read; read it again']
+      return ['UNAVAILABLE', 'the object was replaced while it was being read; try again']
     case 'RequestTimeTooSkewed':
+      return ['CONFIGURATION', "the clock of this machine differs from the server's; synchronize it"]
+    case 'CredentialsProviderError':
       return [
         'CONFIGURATION',
-        `the clock of this machine differs from the server's by ${Math.round(Math.abs(skewMs) / 1000)} s; set it`,
-      ]
-    case 'PermanentRedirect':
-    case 'TemporaryRedirect':
-    case 'AuthorizationHeaderMalformed':
-      return ['CONFIGURATION', `the bucket lies in another region (${region ?? message}); set \`region\``]
-    case 'ForeignAnswer':
-      return [
-        'CONFIGURATION',
-        `${message}; set \`endpoint\` to the address of a server that speaks its protocol`,
+        `there are no credentials (${message}); set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or AWS_PROFILE, or give the machine a role`,
       ]
   }
-  if (status === undefined && /CERT|SIGNED|ERR_TLS/.test(code ?? ''))
-    return ['CONFIGURATION', `${message}; make the server's certificate known with NODE_EXTRA_CA_CERTS`]
+  if (BAD_CREDENTIALS.test(name))
+    return ['PERMISSION_DENIED', `the credentials are refused (${name}); replace them`]
+  if (WRONG_REGION.test(name))
+    return [
+      'CONFIGURATION',
+      `the bucket is in another region (${regionIn(error) ?? message}); set \`region\``,
+    ]
+  if (/CERT|SIGNED|ERR_TLS/.test(code))
+    return ['CONFIGURATION', `${message}; add the server's certificate authority to NODE_EXTRA_CA_CERTS`]
   if (status === 401 || status === 403)
-    return ['PERMISSION_DENIED', `access is denied (${code ?? status}); allow it to the credentials in use`]
-  // A retry would not help.
-  if (status !== undefined && status >= 300 && status < 500 && status !== 429)
-    return ['CONFIGURATION', `the server refuses it (${code ?? status}): ${message}`]
-  return ['UNAVAILABLE', `${message}, after ${attempts} tries`]
-}
-
-function withoutCredentials({ message, isFinal }: CredentialsError): string {
-  if (isFinal) return message
-  const reasons = message === '' ? '' : ` (${message})`
-  return `there are no credentials${reasons}; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, AWS_PROFILE, or give the machine a role`
+    return ['PERMISSION_DENIED', `access is denied (${name}); grant the permission to the credentials in use`]
+  const isNetwork =
+    name === 'TimeoutError' || (code !== '' && code !== 'ERR_INVALID_URL' && syscall !== 'open')
+  if (isNetwork || status === 429 || (status ?? 0) >= 500 || /Throttl|SlowDown|RequestTimeout/.test(name))
+    return ['UNAVAILABLE', `${message}, after ${error.$metadata?.attempts ?? 1} tries`]
+  if (status === undefined)
+    return ['CONFIGURATION', `${message}; check \`region\`, \`endpoint\` and the AWS settings`]
+  if (status < 300) return ['CONFIGURATION', 'the server does not speak the S3 protocol; check `endpoint`']
+  return ['CONFIGURATION', `the server refused the request (${name}, status ${status}): ${message}`]
 }

@@ -1,147 +1,89 @@
 /**
- * Uploads an object of unknown length: in one request if it is small, else in parts, some at a time. The object appears
- * only when it is complete. The parts of an upload that fails are removed.
+ * Uploads an object of unknown length: with one request if it is small, otherwise as a multipart upload, which is
+ * aborted if it fails. The SDK's own `Upload` is not used, because it cannot cancel requests in flight.
  */
 
-import { type Part, PartReader } from './part-reader.ts'
-import { RequestBody } from './request-body.ts'
-import type { S3Client } from './s3-client.ts'
-import { ServiceError } from './service-error.ts'
-import { escapeXml } from './xml.ts'
+import type { CompletedPart, S3 } from './aws-sdk.ts'
+import { orAborted } from './or-aborted.ts'
+import type { SdkError } from './store-error.ts'
 
-const PARTS_AT_A_TIME = 2
-const PARTS_MAX = 10_000
-/** How long the removal of parts may delay an error. */
-const REMOVAL_MS_MAX = 5000
+/** All parts but the last have exactly this size, which some servers require. */
+const PART_BYTES = 8 * 1024 * 1024
+const CONCURRENT_PARTS = 2
+/** How long aborting the multipart upload may delay the error. */
+const CLEANUP_MS_MAX = 5000
 
-interface StoredPart {
-  readonly number: number
-  readonly etag: string
-  readonly crc32: string | undefined
-}
-
-/**
- * @param content its errors are thrown unchanged
- * @returns bytes stored
- * @throws ServiceError, CredentialsError
- */
+/** @returns the number of bytes stored */
 export async function upload(
-  client: S3Client,
-  key: string,
+  client: S3,
+  object: { readonly Bucket: string; readonly Key: string },
   content: AsyncIterable<Uint8Array>,
-  signal?: AbortSignal,
+  signal: AbortSignal,
 ): Promise<number> {
-  // Ends everything that belongs to the upload as soon as a part of it fails.
-  const stop = new AbortController()
-  const abort = (): void => stop.abort(signal?.reason)
-  if (signal?.aborted === true) abort()
-  signal?.addEventListener('abort', abort, { once: true })
-  const parts = new PartReader(content, stop.signal)
+  // The first failure cancels everything else, and is the reason of this signal.
+  const failure = new AbortController()
+  const abortSignal = AbortSignal.any([signal, failure.signal])
+  const parts = partsOf(content, abortSignal)
+  const uploads: Promise<CompletedPart>[] = []
+  let UploadId: string | undefined
+  let bytes = 0
   try {
-    const first = await parts.next()
-    if (parts.isOver) {
-      const body = first?.body ?? new RequestBody()
-      await client.ask({ method: 'PUT', key, body, checksum: 'taken' }, stop.signal)
-    } else await uploadParts(client, key, first, parts, stop)
-    return parts.bytes
-  } finally {
-    signal?.removeEventListener('abort', abort)
-    parts.close()
-  }
-}
-
-async function uploadParts(
-  client: S3Client,
-  key: string,
-  first: Part | undefined,
-  parts: PartReader,
-  stop: AbortController,
-): Promise<void> {
-  const [begun] = await client.ask(
-    {
-      method: 'POST',
-      key,
-      query: { uploads: '' },
-      headers: client.sendsCrc32 ? { 'x-amz-checksum-algorithm': 'CRC32' } : {},
-      answer: 'InitiateMultipartUploadResult',
-    },
-    stop.signal,
-  )
-  const uploadId = begun.textOf('InitiateMultipartUploadResult', 'UploadId') ?? ''
-  const stored: StoredPart[] = []
-  const store = async (part: Part | undefined): Promise<void> => {
-    for (let next = part; next !== undefined; next = await parts.next())
-      stored.push(await uploadPart(client, key, uploadId, next, stop.signal))
-  }
-  const others = Array.from({ length: PARTS_AT_A_TIME - 1 }, async () => store(await parts.next()))
-  const workers = [store(first), ...others]
-  try {
-    await Promise.all(workers)
-    await complete(client, key, uploadId, stored, parts.bytes, stop.signal)
-  } catch (error) {
-    stop.abort()
-    await Promise.allSettled(workers)
-    await client
-      .ask({ method: 'DELETE', key, query: { uploadId } }, AbortSignal.timeout(REMOVAL_MS_MAX))
-      .catch(() => {})
-    throw error
-  }
-}
-
-async function uploadPart(
-  client: S3Client,
-  key: string,
-  uploadId: string,
-  { number, body }: Part,
-  signal: AbortSignal,
-): Promise<StoredPart> {
-  if (number > PARTS_MAX)
-    throw new ServiceError(`an object can't have more than ${PARTS_MAX} parts`, { status: 400, retry: 'no' })
-  const query = { partNumber: String(number), uploadId }
-  const [, { headers }] = await client.ask({ method: 'PUT', key, query, body, checksum: 'taken' }, signal)
-  return { number, etag: headers.etag ?? '', crc32: client.sendsCrc32 ? body.crc32() : undefined }
-}
-
-async function complete(
-  client: S3Client,
-  key: string,
-  uploadId: string,
-  parts: readonly StoredPart[],
-  bytes: number,
-  signal: AbortSignal,
-): Promise<void> {
-  const list = [...parts]
-    .sort((a, b) => a.number - b.number)
-    .map(({ number, etag, crc32 }) => {
-      const sum = crc32 === undefined ? '' : `<ChecksumCRC32>${crc32}</ChecksumCRC32>`
-      return `<Part><PartNumber>${number}</PartNumber><ETag>${escapeXml(etag)}</ETag>${sum}</Part>`
+    for (let isLast = false; !isLast; ) {
+      const { done, value: Body } = await orAborted(parts.next(), abortSignal)
+      isLast = done === true
+      bytes += Body.length
+      if (isLast && uploads.length === 0) {
+        await client.putObject({ ...object, Body }, { abortSignal })
+        return bytes
+      }
+      if (uploads.length === 0) {
+        const hasCrc32 = (await client.config.requestChecksumCalculation()) === 'WHEN_SUPPORTED'
+        const request = { ...object, ChecksumAlgorithm: hasCrc32 ? ('CRC32' as const) : undefined }
+        UploadId = (await client.createMultipartUpload(request, { abortSignal })).UploadId
+      }
+      const PartNumber = uploads.length + 1
+      const uploading = client
+        .uploadPart({ ...object, UploadId, PartNumber, Body }, { abortSignal })
+        .then(({ ETag, ChecksumCRC32 }) => ({ PartNumber, ETag, ChecksumCRC32 }))
+      uploading.catch((error) => failure.abort(error))
+      uploads.push(uploading)
+      await uploads.at(-CONCURRENT_PARTS)
+    }
+    const request = { ...object, UploadId, MultipartUpload: { Parts: await Promise.all(uploads) } }
+    await client.completeMultipartUpload(request, { abortSignal }).catch(async (error: SdkError) => {
+      // An earlier attempt may have succeeded although its response was lost.
+      const isRetry = error.name === 'NoSuchUpload' && (error.$metadata?.attempts ?? 1) > 1
+      if (!isRetry || (await client.headObject(object, { abortSignal })).ContentLength !== bytes) throw error
     })
-  const xml = `<CompleteMultipartUpload xmlns="http://s3.amazonaws.com/doc/2006-03-01/">${list.join('')}</CompleteMultipartUpload>`
-  try {
-    await client.ask(
-      {
-        method: 'POST',
-        key,
-        query: { uploadId },
-        headers: { 'content-type': 'application/xml' },
-        body: RequestBody.of(xml),
-        answer: 'CompleteMultipartUploadResult',
-      },
-      signal,
-    )
+    return bytes
   } catch (error) {
-    // An earlier try succeeded, though its answer was lost.
-    const isRepeated = error instanceof ServiceError && error.code === 'NoSuchUpload' && error.attempts > 1
-    if (!isRepeated || !(await hasLength(client, key, bytes, signal))) throw error
+    failure.abort(error)
+    // The content may hang, so nothing waits for it to end.
+    parts.return(Buffer.alloc(0)).catch(() => {})
+    await Promise.allSettled(uploads)
+    if (UploadId !== undefined)
+      await client
+        .abortMultipartUpload({ ...object, UploadId }, { abortSignal: AbortSignal.timeout(CLEANUP_MS_MAX) })
+        .catch(() => {})
+    throw failure.signal.reason
   }
 }
 
-async function hasLength(
-  client: S3Client,
-  key: string,
-  bytes: number,
+/** Yields the full parts, and returns the last part. */
+async function* partsOf(
+  content: AsyncIterable<Uint8Array>,
   signal: AbortSignal,
-): Promise<boolean> {
-  const [, { headers }] = await client.ask({ method: 'HEAD', key }, signal)
-  return Number(headers['content-length']) === bytes
+): AsyncGenerator<Buffer, Buffer> {
+  const pieces: Uint8Array[] = []
+  let room = PART_BYTES
+  for await (let piece of content) {
+    signal.throwIfAborted()
+    for (; piece.length > room; room = PART_BYTES) {
+      yield Buffer.concat([...pieces.splice(0), piece.subarray(0, room)])
+      piece = piece.subarray(room)
+    }
+    pieces.push(piece)
+    room -= piece.length
+  }
+  return Buffer.concat(pieces)
 }

@@ -1,0 +1,155 @@
+/**
+ * Configures the S3 client of the AWS SDK. The SDK finds credentials, signs requests, corrects clock skew and retries
+ * transient failures. The middleware here adds what it lacks for S3-compatible servers and long-running processes.
+ */
+
+import { subtle } from 'node:crypto'
+import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
+import { CacheError } from '../../../kernel/errors.ts'
+import * as sdk from './aws-sdk.ts'
+import { orAborted } from './or-aborted.ts'
+import { regionIn, type SdkError } from './store-error.ts'
+
+export interface ClientOptions {
+  /** Default: AWS_REGION, AWS_DEFAULT_REGION, the region of the profile, or us-east-1. */
+  readonly region?: string
+  /** The URL of a server other than Amazon's. Requests then name the bucket in the path, not in the host name. */
+  readonly endpoint?: string
+  /** Attempts per request. Default 5. */
+  readonly attempts?: number
+  /** Time limits for connecting, and for silence within a request, in milliseconds. Default 5,000 and 30,000. */
+  readonly connectTimeoutMs?: number
+  readonly silenceTimeoutMs?: number
+}
+
+/** What the client has learned from the server's refusals. */
+interface Learned {
+  region: string
+  needsMd5: boolean
+}
+
+/** The first retry waits for up to this long; the limit doubles with each further one. */
+const RETRY_DELAY_MS = 300
+/** One each for the region, the checksum and the credentials. */
+const CORRECTIONS_MAX = 3
+const EXPIRED = /^(ExpiredToken|TokenRefreshRequired)/
+/** Without a logger, the SDK writes its warnings to the console. */
+const logger = { debug() {}, info() {}, warn() {}, error() {} }
+/** Many S3-compatible servers reject the CRC-32 checksums, and none has Amazon's FIPS or dual-stack hosts. */
+const COMPATIBLE = {
+  forcePathStyle: true,
+  requestChecksumCalculation: 'WHEN_REQUIRED',
+  useFipsEndpoint: false,
+  useDualstackEndpoint: false,
+} as const
+
+export async function createClient(options: ClientOptions): Promise<sdk.S3> {
+  const { endpoint, attempts = 5, connectTimeoutMs = 5000, silenceTimeoutMs = 30_000 } = options
+  // The warning is about future versions of the SDK, and users cannot change the bundled one.
+  sdk.nodeVersionCheck.warningEmitted = true
+  // This also refreshes the SDK's cache of the files, which would otherwise last as long as the process.
+  const { configFile } = await sdk.loadSharedConfigFiles({ ignoreCache: true })
+  const { AWS_REGION, AWS_DEFAULT_REGION } = process.env
+  const ambientRegion = AWS_REGION || AWS_DEFAULT_REGION || configFile[sdk.getProfileName({})]?.['region']
+  const learned = { region: options.region || ambientRegion || 'us-east-1', needsMd5: false }
+  const requestHandler = { connectionTimeout: connectTimeoutMs, socketTimeout: silenceTimeoutMs }
+  const client = new sdk.S3({
+    region: async () => learned.region,
+    credentials: sdk.defaultProvider({ ignoreCache: true, logger, clientConfig: { logger, requestHandler } }),
+    maxAttempts: attempts,
+    retryStrategy: new sdk.StandardRetryStrategy({ maxAttempts: attempts, baseDelay: RETRY_DELAY_MS }),
+    // Backups have checksums of their own.
+    responseChecksumValidation: 'WHEN_REQUIRED',
+    requestHandler,
+    logger,
+    ...(endpoint === undefined ? {} : { endpoint, ...COMPATIBLE }),
+  })
+  addCorrections(client, learned, 2 * silenceTimeoutMs)
+  addDigests(client, learned)
+  addListingCheck(client)
+  return client
+}
+
+/** Repeats a request that was refused for its region, for lack of Content-MD5, or for expired credentials. */
+function addCorrections(client: sdk.S3, learned: Learned, credentialsTimeoutMs: number): void {
+  // The SDK would wait forever for a `credential_process`.
+  const accessKeyId = async (forceRefresh: boolean): Promise<string> => {
+    const deadline = AbortSignal.timeout(credentialsTimeoutMs)
+    try {
+      return (await orAborted(client.config.credentials({ forceRefresh }), deadline)).accessKeyId
+    } catch (error) {
+      if (!deadline.aborted) throw error
+      throw new CacheError(
+        'UNAVAILABLE',
+        `no AWS credentials within ${credentialsTimeoutMs} ms: check their source`,
+      )
+    }
+  }
+  client.middlewareStack.add((next) => async (args) => {
+    for (let corrections = 0; ; corrections++) {
+      // A concurrent request may learn the same first, so each compares with what it has used itself.
+      const used = { accessKeyId: await accessKeyId(false), ...learned }
+      try {
+        return await next(args)
+      } catch (thrown) {
+        const error = thrown as SdkError
+        learned.region = regionIn(error) ?? learned.region
+        learned.needsMd5 ||= error.$metadata?.httpStatusCode === 400 && /content-md5/i.test(error.message)
+        const isCorrected =
+          learned.region !== used.region ||
+          learned.needsMd5 !== used.needsMd5 ||
+          (EXPIRED.test(error.name) &&
+            (await accessKeyId(true).catch(() => used.accessKeyId)) !== used.accessKeyId)
+        if (!isCorrected || corrections === CORRECTIONS_MAX) throw error
+      }
+    }
+  })
+}
+
+function addDigests(client: sdk.S3, learned: Learned): void {
+  client.middlewareStack.add(
+    (next, { commandName }) =>
+      async (args) => {
+        if (!sdk.HttpRequest.isInstance(args.request) || args.request.body === undefined) return next(args)
+        const { headers, body } = args.request
+        const bytes = typeof body === 'string' ? Buffer.from(body) : body
+        // The SDK would hash a whole part on the event loop; `subtle` uses the thread pool.
+        headers['x-amz-content-sha256'] = Buffer.from(await subtle.digest('SHA-256', bytes)).toString('hex')
+        // A batch delete requires a checksum, and older servers accept only MD5.
+        const replacesCrc32 = commandName === 'DeleteObjectsCommand' && client.config.forcePathStyle === true
+        if (replacesCrc32) {
+          delete headers['x-amz-checksum-crc32']
+          delete headers['x-amz-sdk-checksum-algorithm']
+        }
+        if (replacesCrc32 || learned.needsMd5) {
+          const md5 = new client.config.md5()
+          md5.update(bytes)
+          headers['content-md5'] = Buffer.from(await md5.digest()).toString('base64')
+        }
+        return next(args)
+      },
+    { step: 'build', priority: 'low' },
+  )
+}
+
+/** The SDK takes any successful response, such as the page of a web server, for the listing of an empty bucket. */
+function addListingCheck(client: sdk.S3): void {
+  client.middlewareStack.add(
+    (next, { commandName }) =>
+      async (args) => {
+        const result = await next(args)
+        const { response } = result
+        const isListing = commandName === 'ListObjectsV2Command' && sdk.HttpResponse.isInstance(response)
+        if (!isListing || response.statusCode !== 200) return result
+        const body = await buffer(response.body)
+        response.body = Readable.from(body)
+        if (body.includes('ListBucketResult') || body.includes('</Error>')) return result
+        // An empty response means that the server gave up halfway, which is worth a retry.
+        throw Object.assign(new Error('the response is not a listing'), {
+          $metadata: { httpStatusCode: body.length === 0 ? 503 : 200 },
+        })
+      },
+    { step: 'deserialize', priority: 'low' },
+  )
+}
