@@ -11,10 +11,18 @@
 
 import { access, constants, link, readdir, readFile, rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { ClassicLevel } from 'classic-level'
+import { Level } from 'level'
 import type { DurableChange, DurableStore } from '../../kernel/durable-store.ts'
 import { makeFolder, syncFolders } from '../files/synced-folder.ts'
 import { changesBehindHole } from './log-salvage.ts'
+
+// On Node.js, `Level` is LevelDB and has these methods. Its types declare only what it also offers in browsers.
+declare module 'level' {
+  interface Level<KDefault, VDefault> {
+    compactRange(start: KDefault, end: KDefault): Promise<void>
+    approximateSize(start: KDefault, end: KDefault): Promise<number>
+  }
+}
 
 /** LevelDB switches its log when it has this much in memory. */
 const WRITE_BUFFER_BYTES = 4 * 1024 * 1024
@@ -28,13 +36,13 @@ const HOLED = '.holed'
 
 export class LevelDatabase implements DurableStore {
   readonly #folder: string
-  readonly #db: ClassicLevel<string, Uint8Array>
+  readonly #db: Level<string, Uint8Array>
   /** Approximate amount of data that LevelDB has in memory. */
   #logBytes = 0
 
   private constructor(folder: string) {
     this.#folder = folder
-    this.#db = new ClassicLevel<string, Uint8Array>(folder, {
+    this.#db = new Level<string, Uint8Array>(folder, {
       keyEncoding: 'utf8',
       valueEncoding: 'view',
       writeBufferSize: WRITE_BUFFER_BYTES,

@@ -13,7 +13,7 @@
  */
 
 import { access, constants, statfs } from 'node:fs/promises'
-import { ClassicLevel } from 'classic-level'
+import { Level } from 'level'
 import type { DurableChange } from '../../kernel/durable-store.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { Reopenable } from '../../kernel/reopenable.ts'
@@ -191,14 +191,14 @@ export class LevelSnapshotStore implements SnapshotStore {
   }
 }
 
-type Database = ClassicLevel<string, Uint8Array>
+type Database = Level<string, Uint8Array>
 
 type Entries = ReturnType<typeof entriesOf>
 
 async function openDatabase(folder: string): Promise<Database> {
   await makeFolder(folder)
   await access(folder, constants.W_OK)
-  const db = new ClassicLevel<string, Uint8Array>(folder, {
+  const db = new Level<string, Uint8Array>(folder, {
     keyEncoding: 'utf8',
     valueEncoding: 'view',
     // Records are already compressed.

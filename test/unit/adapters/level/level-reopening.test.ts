@@ -3,7 +3,7 @@
 import { cpSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { ClassicLevel } from 'classic-level'
+import { Level } from 'level'
 import { afterEach, beforeEach, describe, expect, it, type TestContext } from 'vitest'
 import { LevelSnapshotStore } from '../../../../src/adapters/level/level-snapshot-store.ts'
 import { SmallDisk } from '../../../chaos/cluster/small-disk.ts'
@@ -34,7 +34,7 @@ describe('on a disk that was full', () => {
   async function keysAfterKill(dataDir: string): Promise<Set<string>> {
     const copy = join(folder, 'copy')
     cpSync(dataDir, copy, { recursive: true })
-    const level = new ClassicLevel(copy)
+    const level = new Level(copy)
     const keys = await level.keys().all()
     await level.close()
     return new Set(keys)

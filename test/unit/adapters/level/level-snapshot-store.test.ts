@@ -4,15 +4,10 @@ import { spawnSync } from 'node:child_process'
 import { chmodSync, mkdtempSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { ClassicLevel } from 'classic-level'
+import { Level } from 'level'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { LevelSnapshotStore } from '../../../../src/adapters/level/level-snapshot-store.ts'
 import { isFull } from '../../../support/test-size.ts'
-
-/** What `level` has on Node.js. */
-interface Compacting {
-  compactRange(from: string, to: string): Promise<void>
-}
 
 const value = new Uint8Array(1000).fill(7)
 
@@ -37,7 +32,7 @@ describe('LevelSnapshotStore', () => {
   it.runIf(isFull)(
     'writes nothing of a batch that took too long once what came before it was cleared',
     async () => {
-      const hanging = vi.spyOn(ClassicLevel.prototype as unknown as Compacting, 'compactRange')
+      const hanging = vi.spyOn(Level.prototype, 'compactRange')
       let goOn = (): void => {}
       hanging.mockImplementationOnce(() => new Promise((resolve) => (goOn = resolve)))
       try {

@@ -1,7 +1,7 @@
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { ClassicLevel } from 'classic-level'
+import { Level } from 'level'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { LevelStore } from '../../../../src/adapters/level/level-store.ts'
 import { changesBehindHole } from '../../../../src/adapters/level/log-salvage.ts'
@@ -21,7 +21,7 @@ describe('a log with a hole', () => {
 
   beforeAll(async () => {
     folder = mkdtempSync(join(tmpdir(), 'ringcache-holes-'))
-    const db = new ClassicLevel(join(folder, 'live'))
+    const db = new Level(join(folder, 'live'))
     for (let i = 1; i <= BATCHES; i++)
       await db.batch([
         { type: 'put', key: 'k', value: textOf(i) },
@@ -48,7 +48,7 @@ describe('a log with a hole', () => {
       const copy = withHole(`hole-${i}`, Math.floor((log.length * i) / 10) + i, 100 + 211 * i)
       const alone = `${copy}-alone`
       cpSync(copy, alone, { recursive: true })
-      const level = new ClassicLevel(alone)
+      const level = new Level(alone)
       expect(await level.get('k')).not.toBe(textOf(BATCHES))
       await level.close()
       for (let times = 0; times < 2; times++) {
@@ -65,7 +65,7 @@ describe('a log with a hole', () => {
     const copy = withHole('interrupted', Math.floor(log.length / 2), 500)
     // The log has its second name, LevelDB opened the database, and what it dropped was not written again.
     cpSync(join(copy, logName), join(copy, logName.replace('.log', '.holed')))
-    const level = new ClassicLevel(copy)
+    const level = new Level(copy)
     await level.open()
     await level.close()
     const store = await LevelStore.open(copy)
