@@ -194,9 +194,9 @@ module.exports = {
     {
       name: 'no-dev-packages-in-src',
       comment:
-        'An optional peer is a development package too, for the tests. authority.ts is part of the command, which is built with its package.',
+        'An optional peer is a development package too, for the tests. The build bundles the packages of authority.ts and aws-sdk.ts.',
       severity: 'error',
-      from: { path: '^src/', pathNot: '^src/adapters/tls/authority\\.ts$' },
+      from: { path: '^src/', pathNot: '^src/adapters/(tls/authority|backup/s3/aws-sdk)\\.ts$' },
       to: {
         dependencyTypes: ['npm-dev', 'npm-no-pkg', 'npm-unknown'],
         dependencyTypesNot: ['npm-peer'],
