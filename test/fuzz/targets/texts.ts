@@ -1,8 +1,6 @@
 /** Texts that people, applications and other programs write. */
 
 import { readFileSync } from 'node:fs'
-import { parseSections } from '../../../src/adapters/backup/s3/shared-files.ts'
-import { parseXml } from '../../../src/adapters/backup/s3/xml.ts'
 import { parsePlace } from '../../../src/backup/backup-location.ts'
 import { decodeCursor, encodeCursor } from '../../../src/client/watching/cursor.ts'
 import { parseClusterConfig } from '../../../src/config/load.ts'
@@ -141,25 +139,6 @@ const places = text({
   readText: parsePlace,
 })
 
-const xml = text({
-  name: 'XML of S3',
-  texts: [
-    '<?xml version="1.0"?><ListBucketResult xmlns="x"><Contents><Key>a&amp;b</Key><Size>3</Size></Contents><!-- c --></ListBucketResult>',
-    '<Error><Code>NoSuchKey</Code><Message><![CDATA[<gone>]]></Message></Error>',
-  ],
-  words: ['<', '>', '</', '/>', '&', ';', '&#x', '<!--', '-->', '<![CDATA[', ']]>', '<a>', '</a>'],
-  refusals: [],
-  readText: parseXml,
-})
-
-const sections = text({
-  name: 'shared files of AWS',
-  texts: ['[default]\naws_access_key_id = a\ns3 =\n  region = b\n# c\n[profile x]\nregion=eu\n'],
-  words: ['[', ']', '=', '\n', ' ', '#', ';'],
-  refusals: [],
-  readText: parseSections,
-})
-
 export const textTargets: readonly Target[] = [
   cursor,
   configuration,
@@ -168,7 +147,5 @@ export const textTargets: readonly Target[] = [
   durations,
   sizes,
   places,
-  xml,
-  sections,
   exportedLines,
 ]
