@@ -12,7 +12,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
-import { ClassicLevel } from 'classic-level'
+import { Level } from 'level'
 import { LevelSnapshotStore } from '../src/adapters/level/level-snapshot-store.ts'
 import type { threadedCompression } from '../src/adapters/lz4/lz4-compression.ts'
 import { systemClock } from '../src/adapters/system/clock.ts'
@@ -285,7 +285,7 @@ class Data {
 
   /** Writes the same keys and values, 1000 per batch, and syncs the last one. @returns bytes on disk */
   async writePlain(folder: string): Promise<number> {
-    const db = new ClassicLevel<Uint8Array, Uint8Array>(folder, {
+    const db = new Level<Uint8Array, Uint8Array>(folder, {
       keyEncoding: 'view',
       valueEncoding: 'view',
     })

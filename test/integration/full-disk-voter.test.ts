@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { ClassicLevel } from 'classic-level'
+import { Level } from 'level'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { LevelStore } from '../../src/adapters/level/level-store.ts'
 import { systemRandom } from '../../src/adapters/system/random.ts'
@@ -47,7 +47,7 @@ async function roundAfterKill(dataDir: string): Promise<number | undefined> {
   voter.kill('SIGKILL')
   await ended
   // LevelDB alone reads the log first, and drops what is behind a hole: LevelStore would bring it back.
-  const level = new ClassicLevel(dataDir)
+  const level = new Level(dataDir)
   await level.open()
   await level.close()
   const store = await LevelStore.open(dataDir)

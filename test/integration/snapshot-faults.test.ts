@@ -30,7 +30,7 @@ import { PATIENT, WAIT_MS_MAX } from '../support/patience.ts'
 const ADDRESS = '127.0.0.1:9110'
 const KEYS = 300
 /** Holds the lock of a folder until its process ends. */
-const LOCKER = `const { ClassicLevel } = require('classic-level'); new ClassicLevel(process.argv[1]).open().then(() => console.log('open')); setInterval(() => {}, 1000)`
+const LOCKER = `const { Level } = require('level'); new Level(process.argv[1]).open().then(() => console.log('open')); setInterval(() => {}, 1000)`
 
 let folder = ''
 let snapshots = ''
