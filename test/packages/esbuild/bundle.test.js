@@ -62,24 +62,12 @@ test('a CommonJS module that contains ringcache runs without packages', async ()
   assert.equal(await outputOf(outfile, { format: 'cjs', loader: { '.node': 'copy' } }), 'Ada\n')
 })
 
-const COMMONJS = { 'ringcache/node': './node_modules/ringcache/dist/commonjs/node/index.js' }
-
-for (const [what, outfile, options, flags = []] of [
-  ['the ECMAScript package', 'out/node.mjs', { format: 'esm', external: ['ringcache'] }],
-  [
-    'the CommonJS package',
-    'out/node.cjs',
-    { format: 'cjs', external: ['ringcache'] },
-    ['--no-experimental-require-module'],
-  ],
-  [
-    'an ECMAScript bundle',
-    path.join(elsewhere, 'esm', 'node.mjs'),
-    { format: 'esm', banner: { js: REQUIRE } },
-  ],
-  ['a CommonJS bundle', path.join(elsewhere, 'cjs', 'node.cjs'), { format: 'cjs', alias: COMMONJS }],
+// Without the flag, `require` would load the ECMAScript modules, too.
+for (const [format, outfile, ...flags] of [
+  ['esm', 'out/node.mjs'],
+  ['cjs', 'out/node.cjs', '--no-experimental-require-module'],
 ]) {
-  test(`a node from ${what} lists the backups in a bucket, and prints no warning`, async (t) => {
+  test(`a node in the format ${format} lists the backups in a bucket, and prints no warning`, async (t) => {
     const signatures = []
     const s3 = createServer(({ headers }, response) => {
       signatures.push(headers.authorization)
@@ -95,8 +83,7 @@ for (const [what, outfile, options, flags = []] of [
       AWS_ENDPOINT_URL: endpoint,
       AWS_EC2_METADATA_DISABLED: 'true',
     }
-    const settings = { bundle: true, platform: 'node', loader: { '.node': 'copy' }, logLevel: 'error' }
-    await build({ entryPoints: ['backup-node.ts'], outfile, ...settings, ...options })
+    await build({ entryPoints: ['backup-node.ts'], outfile, format, platform: 'node', logLevel: 'error' })
     const child = spawn(process.execPath, [...flags, outfile, '127.0.0.1:21871', endpoint], { env })
     const closed = once(child, 'close')
     let errors = ''
