@@ -30,7 +30,7 @@ import { PATIENT, WAIT_MS_MAX } from '../support/patience.ts'
 const ADDRESS = '127.0.0.1:9110'
 const KEYS = 300
 /** Holds the lock of a folder until its process ends. */
-const LOCKER = `const { ClassicLevel } = require('classic-level'); new ClassicLevel(process.argv[1]).open().then(() => console.log('open')); setInterval(() => {}, 1000)`
+const LOCKER = `const { Level } = require('level'); new Level(process.argv[1]).open().then(() => console.log('open')); setInterval(() => {}, 1000)`
 
 let folder = ''
 let snapshots = ''
@@ -144,7 +144,7 @@ describe('a node whose snapshot folder', () => {
     try {
       await run(
         () => {},
-        /snapshots can't be written: give its user write permission, or name another/,
+        /snapshots can't be written: give the node's user write permission, or choose another/,
         () => void (isRoot ? mount('-o', 'remount,rw') : chmodSync(snapshots, 0o700)),
       )
     } finally {

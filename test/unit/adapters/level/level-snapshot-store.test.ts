@@ -4,15 +4,10 @@ import { spawnSync } from 'node:child_process'
 import { chmodSync, mkdtempSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { ClassicLevel } from 'classic-level'
+import { Level } from 'level'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { LevelSnapshotStore } from '../../../../src/adapters/level/level-snapshot-store.ts'
 import { isFull } from '../../../support/test-size.ts'
-
-/** What `level` has on Node.js. */
-interface Compacting {
-  compactRange(from: string, to: string): Promise<void>
-}
 
 const value = new Uint8Array(1000).fill(7)
 
@@ -37,7 +32,7 @@ describe('LevelSnapshotStore', () => {
   it.runIf(isFull)(
     'writes nothing of a batch that took too long once what came before it was cleared',
     async () => {
-      const hanging = vi.spyOn(ClassicLevel.prototype as unknown as Compacting, 'compactRange')
+      const hanging = vi.spyOn(Level.prototype, 'compactRange')
       let goOn = (): void => {}
       hanging.mockImplementationOnce(() => new Promise((resolve) => (goOn = resolve)))
       try {
@@ -60,7 +55,7 @@ describe('LevelSnapshotStore', () => {
     writeFileSync(join(folder, 'file'), '')
     await expect(LevelSnapshotStore.open(join(folder, 'file'))).rejects.toMatchObject({
       code: 'CONFIGURATION',
-      message: expect.stringContaining('is no folder'),
+      message: expect.stringContaining('is not a folder'),
     })
   })
 
@@ -101,7 +96,7 @@ describe('LevelSnapshotStore', () => {
     }
     await expect(reading()).rejects.toMatchObject({
       code: expect.stringMatching(/CONFIGURATION|DATA_LOSS|STORAGE_FAILED/),
-      message: expect.stringMatching(/snapshot directory .*move it away: /),
+      message: expect.stringMatching(/snapshot directory .*move it away; /),
     })
   })
 
@@ -117,7 +112,7 @@ describe('LevelSnapshotStore', () => {
         await expect(store.checkRoom()).rejects.toMatchObject({
           code: 'STORAGE_FAILED',
           message: expect.stringMatching(
-            /has only 1 MiB left, and snapshots leave the last 8 MiB alone: free some space/,
+            /has only 1 MiB left, and snapshots must leave 8 MiB free: free some space/,
           ),
         })
         await store.close()
