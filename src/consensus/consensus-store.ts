@@ -23,7 +23,7 @@ import {
   writePartitionChanges,
 } from '../topology/partition-changes.ts'
 import type { Topology } from '../topology/topology.ts'
-import { readBallot, writeBallot } from '../wire/control-frames.ts'
+import { ACCEPTED_VALUE, BALLOT } from '../wire/control-frames.ts'
 import type { AcceptorState } from './acceptor.ts'
 
 const DISK_KEY = 'node/disk'
@@ -181,11 +181,8 @@ function encodeSlot(state: AcceptorState): Uint8Array {
   w.uint8(FORMAT)
   w.varint(state.slot)
   w.uint8((state.promised === undefined ? 0 : 1) + (state.accepted === undefined ? 0 : 2))
-  if (state.promised !== undefined) writeBallot(w, state.promised)
-  if (state.accepted !== undefined) {
-    writeBallot(w, state.accepted.ballot)
-    w.blob(state.accepted.value)
-  }
+  if (state.promised !== undefined) BALLOT.write(w, state.promised)
+  if (state.accepted !== undefined) ACCEPTED_VALUE.write(w, state.accepted)
   return w.toBytes()
 }
 
@@ -194,8 +191,8 @@ function decodeSlot(bytes: Uint8Array): AcceptorState {
   if (r.uint8() !== FORMAT) throw new CacheError('PROTOCOL_ERROR', 'written by another release')
   const slot = r.varint()
   const parts = r.uint8()
-  const promised = (parts & 1) === 0 ? undefined : readBallot(r)
-  const accepted = (parts & 2) === 0 ? undefined : { ballot: readBallot(r), value: r.blob() }
+  const promised = (parts & 1) === 0 ? undefined : BALLOT.read(r)
+  const accepted = (parts & 2) === 0 ? undefined : ACCEPTED_VALUE.read(r)
   if (r.remaining !== 0) throw new CacheError('PROTOCOL_ERROR', 'bytes behind its end')
   return { slot, promised, accepted }
 }

@@ -11,7 +11,7 @@ import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
 import { applyAll, applyChange, isRefused } from '../topology/apply-change.ts'
-import { encodeChanges, readChanges, TRANSFORMS_MAX, writeChanges } from '../topology/change-codec.ts'
+import { CHANGES, encodeChanges, TRANSFORMS_MAX } from '../topology/change-codec.ts'
 import type { TopologyChange } from '../topology/changes.ts'
 import type { Topology } from '../topology/topology.ts'
 import { RecordHasher } from './record-hash.ts'
@@ -53,7 +53,7 @@ export function draftValue(
   const w = new ByteWriter(1024)
   w.uint8(FORMAT)
   w.text(hash(applied.topology))
-  writeChanges(w, good)
+  CHANGES.write(w, good)
   return { value: w.toBytes(), refused }
 }
 
@@ -74,7 +74,7 @@ export function decodeValue(bytes: Uint8Array): DecidedValue {
   const r = new ByteReader(bytes)
   if (r.uint8() !== FORMAT) throw new CacheError('PROTOCOL_ERROR', 'a decided value of another release')
   const hash = r.text(64)
-  const changes = readChanges(r)
+  const changes = CHANGES.read(r)
   if (r.remaining !== 0) throw new CacheError('PROTOCOL_ERROR', 'bytes behind the end of a decided value')
   return { hash, changes }
 }

@@ -6,330 +6,129 @@
  */
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
-import { CacheError } from '../kernel/errors.ts'
-import type { Epoch, PartitionEpoch } from '../kernel/ids.ts'
-import type { NodeAt, PartitionAt, TopologyChange } from './changes.ts'
-import { readJobChange, writeJobChange } from './jobs-codec.ts'
+import type { Epoch } from '../kernel/ids.ts'
 import {
-  check,
+  atEnd,
+  checked,
+  constant,
+  type Fields,
+  flag,
+  id,
+  type Layout,
+  list,
+  struct,
+  text,
+  union,
+  varint,
+} from '../wire/layouts.ts'
+import type { NodeAt, PartitionAt, TopologyChange } from './changes.ts'
+import { JOB_CHANGES } from './jobs-codec.ts'
+import {
+  NODE_FIELDS,
+  NODE_ID,
   NODES_MAX,
   PARTITIONS_MAX,
-  readFlag,
-  readList,
-  readNode,
-  readNodeId,
-  readProcess,
-  readRegion,
-  readRegionId,
-  readRingNodes,
-  readVoter,
-  writeNode,
-  writeProcess,
-  writeRegion,
-  writeRingNodes,
-  writeVoter,
+  PROCESS,
+  REGION,
+  REGION_FIELDS,
+  REGION_ID,
+  RING_NODES,
+  VOTER,
 } from './record-codec.ts'
-import { readSecurityChange, writeSecurityChange } from './security-codec.ts'
-import type { GroupRecord } from './topology.ts'
+import { SECURITY_CHANGES } from './security-codec.ts'
 
 /** Maximum number of changes in one list. */
 export const TRANSFORMS_MAX = 10_000
-/** Maximum number of partitions in one change, counted once per node. */
-const ITEMS_MAX = 4 * PARTITIONS_MAX
 
-/** Numbers on the wire and on disk; never reused. A new one needs a feature level: see features.ts. */
-const KINDS: readonly (
-  | TopologyChange['kind']
-  | 'NodeJoined+level'
-  | 'NodeRestarted+level'
-  | 'RegionCreated+coherent'
-)[] = [
-  'NodeJoined',
-  'NodeRestarted',
-  'NodeFailed',
-  'NodeLeaving',
-  'NodeRemoved',
-  'LearnerAdded',
-  'LearnerDropped',
-  'LearnerPromoted',
-  'InSyncShrunk',
-  'PrimaryMoved',
-  'ReplicaRemoved',
-  'Settled',
-  'VoterAdded',
-  'VoterRemoved',
-  'Recovered',
-  'RingChanged',
-  'RingPaused',
-  'GroupCreated',
-  'RegionCreated',
-  'RegionAltered',
-  'RegionDropped',
-  'JobDefined',
-  'JobAltered',
-  'JobDropped',
-  'JobClaimed',
-  'JobStarted',
-  'JobTaken',
-  'JobCancelled',
-  'JobEnded',
-  'JobMissed',
-  'LevelRaised',
-  'NodeJoined+level',
-  'NodeRestarted+level',
-  'SilentRemoved',
-  'RegionCreated+coherent',
-  'AccessRulesChanged',
-  'CredentialRevoked',
-  'CredentialRestored',
-  'CallerKeyMade',
-]
+type Extended<Kind, Suffix extends string> = Omit<Extract<TopologyChange, { kind: Kind }>, 'kind'> & {
+  readonly kind: `${Kind & string}+${Suffix}`
+}
 
-export function encodeChanges(transforms: readonly TopologyChange[]): Uint8Array {
+/** A change with a field that a later feature level added has a code of its own. */
+type StoredChange =
+  | TopologyChange
+  | Extended<'NodeJoined', 'level'>
+  | Extended<'NodeRestarted', 'level'>
+  | Extended<'RegionCreated', 'coherent'>
+
+const PARTITION_AT: Fields<PartitionAt> = {
+  partition: checked(varint, (n) => n < PARTITIONS_MAX, 'a change names an impossible partition'),
+  partitionEpoch: id(),
+}
+const NODE_AT: Fields<NodeAt> = {
+  ...PARTITION_AT,
+  node: checked(varint, (n) => n < NODES_MAX, 'a change names an impossible node'),
+}
+const NODES_AT = items<NodeAt>(NODE_AT)
+const SESSIONS_AT = items<NodeAt & { readonly session: Epoch }>({ ...NODE_AT, session: id() })
+
+/** The codes are on the wire and on disk, and are never reused. A new one needs a feature level: see features.ts. */
+const STORED_CHANGE = union<StoredChange, 'kind'>('kind', 'kind of topology change', {
+  NodeJoined: [0, { node: struct(NODE_FIELDS) }],
+  NodeRestarted: [1, { old: PROCESS, node: struct(NODE_FIELDS) }],
+  NodeFailed: [2, { process: PROCESS }],
+  NodeLeaving: [3, { process: PROCESS, leaving: flag }],
+  NodeRemoved: [4, { process: PROCESS }],
+  LearnerAdded: [5, { learners: NODES_AT }],
+  LearnerDropped: [6, { learners: SESSIONS_AT }],
+  LearnerPromoted: [7, { learners: SESSIONS_AT }],
+  InSyncShrunk: [8, { members: NODES_AT }],
+  PrimaryMoved: [9, { moves: NODES_AT }],
+  ReplicaRemoved: [10, { replicas: NODES_AT }],
+  Settled: [11, { partitions: items<PartitionAt>(PARTITION_AT) }],
+  VoterAdded: [12, { voter: VOTER }],
+  VoterRemoved: [13, { nodeId: NODE_ID, diskId: text(64) }],
+  Recovered: [14, { partitions: NODES_AT }],
+  RingChanged: [15, { expected: RING_NODES, nodes: RING_NODES }],
+  RingPaused: [16, { paused: flag }],
+  GroupCreated: [
+    17,
+    { group: struct({ name: text(256), replicationFactor: varint, partitionCount: varint }) },
+  ],
+  RegionCreated: [18, { region: struct(REGION_FIELDS) }],
+  RegionAltered: [19, { region: REGION }],
+  RegionDropped: [20, { regionId: REGION_ID }],
+  ...JOB_CHANGES,
+  LevelRaised: [30, { from: varint, to: varint, members: list(PROCESS, 'members', NODES_MAX) }],
+  'NodeJoined+level': [31, { levelMax: varint, node: struct(NODE_FIELDS) }],
+  'NodeRestarted+level': [32, { levelMax: varint, old: PROCESS, node: struct(NODE_FIELDS) }],
+  SilentRemoved: [33, { members: NODES_AT }],
+  'RegionCreated+coherent': [34, { region: struct({ ...REGION_FIELDS, coherent: constant<boolean>(true) }) }],
+  ...SECURITY_CHANGES,
+})
+
+const CHANGE: Layout<TopologyChange> = {
+  write: (w, change) => STORED_CHANGE.write(w, stored(change)),
+  read(r) {
+    const change = STORED_CHANGE.read(r)
+    return { ...change, kind: change.kind.split('+')[0] } as TopologyChange
+  },
+}
+
+export const CHANGES: Layout<readonly TopologyChange[]> = list(CHANGE, 'changes', TRANSFORMS_MAX)
+
+export function encodeChanges(changes: readonly TopologyChange[]): Uint8Array {
   const w = new ByteWriter(256)
-  writeChanges(w, transforms)
+  CHANGES.write(w, changes)
   return w.toBytes()
 }
 
 /** @throws CacheError PROTOCOL_ERROR if the bytes are not exactly one list of changes */
-export function decodeChanges(bytes: Uint8Array): TopologyChange[] {
+export function decodeChanges(bytes: Uint8Array): readonly TopologyChange[] {
   const r = new ByteReader(bytes)
-  const transforms = readChanges(r)
-  check(r.remaining === 0, 'bytes follow a list of changes')
-  return transforms
+  return atEnd(r, CHANGES.read(r))
 }
 
-export function writeChanges(w: ByteWriter, transforms: readonly TopologyChange[]): void {
-  w.varint(transforms.length)
-  for (const transform of transforms) writeTransform(w, transform)
+function stored(change: TopologyChange): StoredChange {
+  if (change.kind === 'NodeJoined' && change.levelMax !== undefined)
+    return { ...change, kind: 'NodeJoined+level' }
+  if (change.kind === 'NodeRestarted' && change.levelMax !== undefined)
+    return { ...change, kind: 'NodeRestarted+level' }
+  const isCoherent = change.kind === 'RegionCreated' && change.region.coherent === true
+  return isCoherent ? { ...change, kind: 'RegionCreated+coherent' } : change
 }
 
-/** @throws CacheError PROTOCOL_ERROR if no list of changes follows */
-export function readChanges(r: ByteReader): TopologyChange[] {
-  return readList(r, TRANSFORMS_MAX, 'changes', readTransform)
-}
-
-function writeTransform(w: ByteWriter, transform: TopologyChange): void {
-  switch (transform.kind) {
-    case 'NodeJoined':
-    case 'NodeRestarted': {
-      const { kind, levelMax, node } = transform
-      w.uint8(KINDS.indexOf(levelMax === undefined ? kind : `${kind}+level`))
-      if (levelMax !== undefined) w.varint(levelMax)
-      if (kind === 'NodeRestarted') writeProcess(w, transform.old)
-      writeNode(w, node)
-      return
-    }
-    case 'RegionCreated':
-      w.uint8(KINDS.indexOf(transform.region.coherent === true ? 'RegionCreated+coherent' : 'RegionCreated'))
-      writeRegion(w, transform.region)
-      return
-    default:
-      w.uint8(KINDS.indexOf(transform.kind))
-      writeBody(w, transform)
-  }
-}
-
-function writeBody(
-  w: ByteWriter,
-  transform: Exclude<TopologyChange, { kind: 'NodeJoined' | 'NodeRestarted' | 'RegionCreated' }>,
-): void {
-  switch (transform.kind) {
-    case 'NodeFailed':
-    case 'NodeRemoved':
-      writeProcess(w, transform.process)
-      return
-    case 'NodeLeaving':
-      writeProcess(w, transform.process)
-      w.uint8(transform.leaving ? 1 : 0)
-      return
-    case 'LearnerAdded':
-      writeList(w, transform.learners, writeNodeAt)
-      return
-    case 'LearnerDropped':
-    case 'LearnerPromoted':
-      writeList(w, transform.learners, writeSessionAt)
-      return
-    case 'InSyncShrunk':
-    case 'SilentRemoved':
-      writeList(w, transform.members, writeNodeAt)
-      return
-    case 'PrimaryMoved':
-      writeList(w, transform.moves, writeNodeAt)
-      return
-    case 'ReplicaRemoved':
-      writeList(w, transform.replicas, writeNodeAt)
-      return
-    case 'Settled':
-      writeList(w, transform.partitions, writePartitionAt)
-      return
-    case 'Recovered':
-      writeList(w, transform.partitions, writeNodeAt)
-      return
-    case 'VoterAdded':
-      writeVoter(w, transform.voter)
-      return
-    case 'VoterRemoved':
-      w.text(transform.nodeId)
-      w.text(transform.diskId)
-      return
-    case 'RingChanged':
-      writeRingNodes(w, transform.expected)
-      writeRingNodes(w, transform.nodes)
-      return
-    case 'RingPaused':
-      w.uint8(transform.paused ? 1 : 0)
-      return
-    case 'LevelRaised':
-      w.varint(transform.from)
-      w.varint(transform.to)
-      writeList(w, transform.members, writeProcess)
-      return
-    case 'GroupCreated':
-      w.text(transform.group.name)
-      w.varint(transform.group.replicationFactor)
-      w.varint(transform.group.partitionCount)
-      return
-    case 'RegionAltered':
-      w.varint(transform.region.regionId)
-      writeRegion(w, transform.region)
-      return
-    case 'RegionDropped':
-      w.varint(transform.regionId)
-      return
-    case 'AccessRulesChanged':
-    case 'CredentialRevoked':
-    case 'CredentialRestored':
-    case 'CallerKeyMade':
-      writeSecurityChange(w, transform)
-      return
-    default:
-      writeJobChange(w, transform)
-  }
-}
-
-function readTransform(r: ByteReader): TopologyChange {
-  const number = r.uint8()
-  const kind = KINDS[number]
-  switch (kind) {
-    case 'NodeJoined':
-      return { kind, node: readNode(r) }
-    case 'NodeJoined+level':
-      return { kind: 'NodeJoined', levelMax: r.varint(), node: readNode(r) }
-    case 'NodeRestarted':
-      return { kind, old: readProcess(r), node: readNode(r) }
-    case 'NodeRestarted+level':
-      return { kind: 'NodeRestarted', levelMax: r.varint(), old: readProcess(r), node: readNode(r) }
-    case 'NodeFailed':
-    case 'NodeRemoved':
-      return { kind, process: readProcess(r) }
-    case 'NodeLeaving':
-      return { kind, process: readProcess(r), leaving: readFlag(r) }
-    case 'LearnerAdded':
-      return { kind, learners: readItems(r, readNodeAt) }
-    case 'LearnerDropped':
-    case 'LearnerPromoted':
-      return { kind, learners: readItems(r, readSessionAt) }
-    case 'InSyncShrunk':
-    case 'SilentRemoved':
-      return { kind, members: readItems(r, readNodeAt) }
-    case 'PrimaryMoved':
-      return { kind, moves: readItems(r, readNodeAt) }
-    case 'ReplicaRemoved':
-      return { kind, replicas: readItems(r, readNodeAt) }
-    case 'Settled':
-      return { kind, partitions: readItems(r, readPartitionAt) }
-    case 'Recovered':
-      return { kind, partitions: readItems(r, readNodeAt) }
-    case 'VoterAdded':
-      return { kind, voter: readVoter(r) }
-    case 'VoterRemoved':
-      return { kind, nodeId: readNodeId(r), diskId: r.text(64) }
-    case 'RingChanged':
-      return { kind, expected: readRingNodes(r), nodes: readRingNodes(r) }
-    case 'RingPaused':
-      return { kind, paused: readFlag(r) }
-    case 'LevelRaised':
-      return {
-        kind,
-        from: r.varint(),
-        to: r.varint(),
-        members: readList(r, NODES_MAX, 'members', readProcess),
-      }
-    case 'GroupCreated':
-      return { kind, group: readGroup(r) }
-    case 'RegionCreated':
-      return { kind, region: readRegion(r) }
-    case 'RegionCreated+coherent':
-      return { kind: 'RegionCreated', region: { ...readRegion(r), coherent: true } }
-    case 'RegionAltered':
-      return { kind, region: { regionId: readRegionId(r), ...readRegion(r) } }
-    case 'RegionDropped':
-      return { kind, regionId: readRegionId(r) }
-    case 'JobDefined':
-    case 'JobAltered':
-    case 'JobDropped':
-    case 'JobClaimed':
-    case 'JobStarted':
-    case 'JobTaken':
-    case 'JobCancelled':
-    case 'JobEnded':
-    case 'JobMissed':
-      return readJobChange(r, kind)
-    case 'AccessRulesChanged':
-    case 'CredentialRevoked':
-    case 'CredentialRestored':
-    case 'CallerKeyMade':
-      return readSecurityChange(r, kind)
-    default:
-      throw new CacheError(
-        'PROTOCOL_ERROR',
-        `a change of the topology of the unknown kind ${number}: if a newer release sent it, upgrade this node`,
-      )
-  }
-}
-
-function readGroup(r: ByteReader): Omit<GroupRecord, 'firstPartition'> {
-  return { name: r.text(256), replicationFactor: r.varint(), partitionCount: r.varint() }
-}
-
-function writePartitionAt(w: ByteWriter, at: PartitionAt): void {
-  w.varint(at.partition)
-  w.varint(at.partitionEpoch)
-}
-
-function readPartitionAt(r: ByteReader): PartitionAt {
-  const partition = r.varint()
-  check(partition < PARTITIONS_MAX, `a change names partition ${partition}`)
-  return { partition, partitionEpoch: r.varint() as PartitionEpoch }
-}
-
-function writeNodeAt(w: ByteWriter, at: NodeAt): void {
-  writePartitionAt(w, at)
-  w.varint(at.node)
-}
-
-function readNodeAt(r: ByteReader): NodeAt {
-  const at = readPartitionAt(r)
-  const node = r.varint()
-  check(node < NODES_MAX, `a change names node ${node}`)
-  return { ...at, node }
-}
-
-function writeSessionAt(w: ByteWriter, at: NodeAt & { readonly session: Epoch }): void {
-  writeNodeAt(w, at)
-  w.varint(at.session)
-}
-
-function readSessionAt(r: ByteReader): NodeAt & { readonly session: Epoch } {
-  return { ...readNodeAt(r), session: r.varint() as Epoch }
-}
-
-function writeList<T>(w: ByteWriter, items: readonly T[], writeOne: (w: ByteWriter, item: T) => void): void {
-  w.varint(items.length)
-  for (const item of items) writeOne(w, item)
-}
-
-function readItems<T>(r: ByteReader, readOne: (r: ByteReader) => T): T[] {
-  return readList(r, ITEMS_MAX, 'partitions in a change', readOne)
+/** The partitions of one change, counted once per node. */
+function items<T>(fields: Fields<T>): Layout<readonly T[]> {
+  return list(struct<T>(fields), 'partitions in a change', 4 * PARTITIONS_MAX)
 }

@@ -9,34 +9,24 @@ import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { ClusterId, Epoch, PartitionEpoch } from '../kernel/ids.ts'
 import { requireLevel, SUPPORTED_LEVELS } from '../wire/feature-levels.ts'
+import { checked, choice, constant, flag, list, readList, struct, text, varint } from '../wire/layouts.ts'
 import { isInLevel, isSupported, levelOf } from './feature-levels/features.ts'
 import { NOTE_TO_OLDER_RELEASES, startOfRecord } from './feature-levels/older-releases.ts'
-import { readJobs, writeJobs } from './jobs-codec.ts'
+import { JOBS } from './jobs-codec.ts'
 import {
   check,
   GROUPS_MAX,
+  NODE_FIELDS,
   NODES_MAX,
   PARTITIONS_MAX,
+  REGION,
   REGIONS_MAX,
-  readFlag,
-  readIncarnation,
-  readList,
-  readNode,
-  readNodeId,
-  readRegion,
-  readRegionId,
-  readRingNodes,
-  readState,
-  readVoter,
+  RING_NODES,
   UNSETTLED_MAX,
+  VOTER,
   VOTERS_MAX,
-  writeNode,
-  writeRegion,
-  writeRingNodes,
-  writeState,
-  writeVoter,
 } from './record-codec.ts'
-import { readSecurity, writeSecurity } from './security-codec.ts'
+import { SECURITY } from './security-codec.ts'
 import { isEmpty, NO_SECURITY } from './security-record.ts'
 import {
   type GroupRecord,
@@ -54,6 +44,25 @@ export { PARTITIONS_MAX } from './record-codec.ts'
 const FORMAT = 2
 /** Format of the record of nodes from feature level 2 on. The level follows the format. */
 const LEVELLED_FORMAT = 3
+
+const STATE = choice<NodeRecord['state']>(['active', 'leaving', 'failed', 'gone'], 'state of a node')
+const NODES = list(struct<NodeRecord>({ state: STATE, ...NODE_FIELDS }), 'nodes', NODES_MAX)
+const CLIENT_NODE = struct<NodeRecord>({
+  state: STATE,
+  ...NODE_FIELDS,
+  diskId: constant(''),
+  weight: constant(1),
+})
+const CLIENT_NODES = list(CLIENT_NODE, 'nodes', NODES_MAX)
+const VOTERS = list(VOTER, 'voters', VOTERS_MAX)
+const POSITIVE = checked(varint, (n) => n > 0, 'a group is empty')
+const GROUP = struct<GroupRecord>({
+  name: text(256),
+  replicationFactor: POSITIVE,
+  firstPartition: varint,
+  partitionCount: POSITIVE,
+})
+const GROUPS = list(GROUP, 'groups', GROUPS_MAX)
 
 /** Nodes get the whole record, clients the part they need. */
 export type Audience = 'node' | 'client'
@@ -89,7 +98,8 @@ export function writeHead(w: ByteWriter, topology: Topology, audience: Audience,
     if (ring === undefined) writeRing(w, topology.ring)
     else w.raw(ring)
   }
-  writeNodes(w, topology.nodes, whole)
+  const nodes = whole ? NODES : CLIENT_NODES
+  nodes.write(w, topology.nodes)
   writeHeadPart(w, 'groups', topology)
   writeRegions(w, topology, whole)
   w.varint(topology.partitions.length)
@@ -115,23 +125,16 @@ export type HeadPart = 'voters' | 'ring' | 'nodes' | 'groups' | 'regions' | 'job
 export function writeHeadPart(w: ByteWriter, part: HeadPart, topology: Topology): void {
   switch (part) {
     case 'voters':
-      w.varint(topology.voters.length)
-      for (const voter of topology.voters) writeVoter(w, voter)
+      VOTERS.write(w, topology.voters)
       return
     case 'ring':
       writeRing(w, topology.ring)
       return
     case 'nodes':
-      writeNodes(w, topology.nodes, true)
+      NODES.write(w, topology.nodes)
       return
     case 'groups':
-      w.varint(topology.groups.length)
-      for (const group of topology.groups) {
-        w.text(group.name)
-        w.varint(group.replicationFactor)
-        w.varint(group.firstPartition)
-        w.varint(group.partitionCount)
-      }
+      GROUPS.write(w, topology.groups)
       return
     case 'regions':
       writeRegions(w, topology, true)
@@ -140,7 +143,7 @@ export function writeHeadPart(w: ByteWriter, part: HeadPart, topology: Topology)
       writeJobsPart(w, topology)
       return
     case 'security':
-      writeSecurity(w, topology.security ?? NO_SECURITY)
+      SECURITY.write(w, topology.security ?? NO_SECURITY)
   }
 }
 
@@ -149,24 +152,8 @@ function writeRegions(w: ByteWriter, topology: Topology, whole: boolean): void {
   const hasFlags = whole && isSupported(topology, 'coherentRegions')
   w.varint(topology.regions.length)
   for (const region of topology.regions) {
-    w.varint(region.regionId)
-    writeRegion(w, region)
+    REGION.write(w, region)
     if (hasFlags) w.uint8(region.coherent === true ? 1 : 0)
-  }
-}
-
-function writeNodes(w: ByteWriter, nodes: readonly NodeRecord[], whole: boolean): void {
-  w.varint(nodes.length)
-  for (const node of nodes) {
-    writeState(w, node.state)
-    if (whole) {
-      writeNode(w, node)
-      continue
-    }
-    w.text(node.nodeId)
-    w.text(node.incarnation)
-    w.text(node.address)
-    w.text(node.zone)
   }
 }
 
@@ -176,19 +163,19 @@ function writeNodes(w: ByteWriter, nodes: readonly NodeRecord[], whole: boolean)
  */
 export function writeTail(w: ByteWriter, topology: Topology): void {
   writeJobsPart(w, topology)
-  if (isSupported(topology, 'security')) writeSecurity(w, topology.security ?? NO_SECURITY)
+  if (isSupported(topology, 'security')) SECURITY.write(w, topology.security ?? NO_SECURITY)
 }
 
 function writeJobsPart(w: ByteWriter, topology: Topology): void {
   const { jobs } = topology
   if (isSupported(topology, 'levelInRecord')) w.uint8(jobs === undefined ? 0 : 1)
-  if (jobs !== undefined) writeJobs(w, jobs)
+  if (jobs !== undefined) JOBS.write(w, jobs)
 }
 
 function readTail(r: ByteReader, level: number): Pick<Topology, 'jobs' | 'security' | 'featureLevel'> {
-  const hasJobs = level > 1 ? readFlag(r) : r.remaining > 0
-  const jobs = hasJobs ? { jobs: readJobs(r) } : {}
-  const security = isInLevel(level, 'security') ? readSecurity(r) : NO_SECURITY
+  const hasJobs = level > 1 ? flag.read(r) : r.remaining > 0
+  const jobs = hasJobs ? { jobs: JOBS.read(r) } : {}
+  const security = isInLevel(level, 'security') ? SECURITY.read(r) : NO_SECURITY
   check(r.remaining === 0, 'bytes follow its end')
   return {
     ...jobs,
@@ -198,9 +185,9 @@ function readTail(r: ByteReader, level: number): Pick<Topology, 'jobs' | 'securi
 }
 
 export function writeRing(w: ByteWriter, ring: RingRecord): void {
-  writeRingNodes(w, ring.nodes)
+  RING_NODES.write(w, ring.nodes)
   writePlacement(w, ring.placement)
-  writeRingNodes(w, ring.previous)
+  RING_NODES.write(w, ring.previous)
   writePlacement(w, ring.previousPlacement)
   w.uint8(ring.paused ? 1 : 0)
 }
@@ -217,22 +204,21 @@ export function decodeTopology(bytes: Uint8Array, before?: Topology): Topology {
   const clusterId = r.text(64) as ClusterId
   const clusterName = r.text(256)
   const epoch = r.varint() as Epoch
-  const whole = readFlag(r)
+  const whole = flag.read(r)
   const inner = whole
     ? {
         hashKey: { low: r.uint32(), high: r.uint32() },
         nextRegionId: r.varint(),
-        voters: readList(r, VOTERS_MAX, 'voters', readVoter),
+        voters: VOTERS.read(r),
         ring: readRing(r),
       }
     : { hashKey: undefined, nextRegionId: 0, voters: [], ring: NO_RING }
-  const nodes = readList(r, NODES_MAX, 'nodes', whole ? readWholeNode : readClientNode)
-  const groups = readList(r, GROUPS_MAX, 'groups', readGroup)
+  const nodes = (whole ? NODES : CLIENT_NODES).read(r)
+  const groups = GROUPS.read(r)
   const hasFlags = whole && isInLevel(level, 'coherentRegions')
   const regions = readList(r, REGIONS_MAX, 'regions', (reader) => ({
-    regionId: readRegionId(reader),
-    ...readRegion(reader),
-    ...(hasFlags && readFlag(reader) ? { coherent: true } : {}),
+    ...REGION.read(reader),
+    ...(hasFlags && flag.read(reader) ? { coherent: true } : {}),
   }))
   let at = 0
   const partitions = readList(r, PARTITIONS_MAX, 'partitions', (reader) =>
@@ -287,28 +273,6 @@ function checkWhole(topology: Topology, whole: boolean): void {
     check(!whole || placement.length === partitions.length, 'the ring does not place every partition')
   }
   check(new Set(voters.map((voter) => voter.nodeId)).size === voters.length, 'a node votes twice')
-}
-
-function readWholeNode(r: ByteReader): NodeRecord {
-  const state = readState(r)
-  return { ...readNode(r), state }
-}
-
-function readClientNode(r: ByteReader): NodeRecord {
-  const state = readState(r)
-  const named = { nodeId: readNodeId(r), incarnation: readIncarnation(r) }
-  return { ...named, diskId: '', address: r.text(512), zone: r.text(256), weight: 1, state }
-}
-
-function readGroup(r: ByteReader): GroupRecord {
-  const group = {
-    name: r.text(256),
-    replicationFactor: r.varint(),
-    firstPartition: r.varint(),
-    partitionCount: r.varint(),
-  }
-  check(group.partitionCount > 0 && group.replicationFactor > 0, `group ${group.name} is empty`)
-  return group
 }
 
 export function writePartition(w: ByteWriter, partition: PartitionRecord, whole: boolean): void {
@@ -375,15 +339,15 @@ function writePlacement(w: ByteWriter, placement: RingRecord['placement']): void
 }
 
 function readRing(r: ByteReader): RingRecord {
-  const nodes = readRingNodes(r)
+  const nodes = RING_NODES.read(r)
   const placement = readPlacement(r, nodes.length)
-  const previous = readRingNodes(r)
+  const previous = RING_NODES.read(r)
   return {
     nodes,
     placement,
     previous,
     previousPlacement: readPlacement(r, previous.length),
-    paused: readFlag(r),
+    paused: flag.read(r),
   }
 }
 

@@ -13,6 +13,7 @@ import type { HashKey } from '../kernel/hash.ts'
 import type { ClusterId, Epoch, Incarnation, NodeId, PartitionEpoch, RegionId } from '../kernel/ids.ts'
 import { partitionOf } from '../kernel/key.ts'
 import type { JobsRecord } from './jobs.ts'
+import type { RegionSettings } from './region-settings.ts'
 import type { SecurityRecord } from './security-record.ts'
 
 /** Index of a node in `Topology.nodes`. */
@@ -86,30 +87,13 @@ export const NO_RING: RingRecord = {
   paused: false,
 }
 
-export type Durability = 'one' | 'quorum' | 'all'
-export type ReadKind = 'primary' | 'replica' | 'nearest' | 'majority' | 'linearizable'
-export type EvictionPolicyName = 'lru' | 'fifo'
+export type { Durability, EvictionPolicyName, ReadKind } from './region-settings.ts'
 
-export interface RegionRecord {
+export interface RegionRecord extends RegionSettings {
   readonly regionId: RegionId
   readonly name: string
   /** The placement group of the region. */
   readonly group: string
-  /**
-   * Maximum bytes in the whole cluster (keys, values and bookkeeping), each entry counted once. 0: no limit of its own.
-   */
-  readonly sizeBytes: number
-  /** Maximum number of entries in the whole cluster, each counted once. 0: no limit of its own. */
-  readonly maxEntries: number
-  /** Default time to live of entries, in milliseconds. 0: they do not expire. */
-  readonly ttlMs: number
-  readonly policy: EvictionPolicyName
-  readonly durability: Durability
-  readonly read: ReadKind
-  /** Quorum writes are refused while fewer replicas than this are in sync. */
-  readonly minInSync: number
-  /** Whether near caches of clients never differ from the cluster. Fixed when the region is created. */
-  readonly coherent?: boolean
 }
 
 /** An earlier in-sync set that may have acknowledged writes; see docs/internals/replication.md, R28. */

@@ -7,9 +7,9 @@
  * ```
  */
 
-import { type ByteReader, ByteWriter } from '../kernel/bytes.ts'
-import { readMessage, writeMessage } from './fields.ts'
-import { beginFrame, FrameType, finishFrame } from './frames.ts'
+import type { ByteReader } from '../kernel/bytes.ts'
+import { FrameType } from './frames.ts'
+import { atEnd, encodeFrame, struct, varint } from './layouts.ts'
 
 export interface Allowance {
   /** How many partitions of the primary the sender holds. The bytes are for all of them together. */
@@ -29,16 +29,12 @@ export const UNLIMITED: Allowance = {
   budgetedBytes: UNLIMITED_BYTES,
 }
 
-const FIELDS = { partitions: 'varint', unbudgetedBytes: 'varint', budgetedBytes: 'varint' } as const
+const ALLOWANCE = struct<Allowance>({ partitions: varint, unbudgetedBytes: varint, budgetedBytes: varint })
 
 export function encodeAllowance(allowance: Allowance): Uint8Array {
-  const w = new ByteWriter(32)
-  beginFrame(w, FrameType.allowance)
-  writeMessage(w, FIELDS, allowance)
-  return finishFrame(w)
+  return encodeFrame(FrameType.allowance, ALLOWANCE, allowance)
 }
 
-/** @throws CacheError PROTOCOL_ERROR */
 export function decodeAllowance(r: ByteReader): Allowance {
-  return readMessage(r, FIELDS)
+  return atEnd(r, ALLOWANCE.read(r))
 }

@@ -28,10 +28,22 @@
  * Values are opaque here (consensus/decided-value.ts).
  */
 
-import { type ByteReader, ByteWriter } from '../kernel/bytes.ts'
-import { CacheError } from '../kernel/errors.ts'
-import { type MessageOf, readFlag, readMessage, writeMessage } from './fields.ts'
-import { beginFrame, FrameType, finishFrame, unexpectedFrame } from './frames.ts'
+import type { ByteReader } from '../kernel/bytes.ts'
+import { FrameType, unexpectedFrame } from './frames.ts'
+import {
+  atEnd,
+  blob,
+  encodeFrame,
+  flag,
+  type Layout,
+  list,
+  optional,
+  struct,
+  text,
+  uint48,
+  union,
+  varint,
+} from './layouts.ts'
 
 /** Orders proposals for one slot. Proposers have unique names, and none uses a round twice. */
 export interface Ballot {
@@ -80,8 +92,6 @@ export type Vote =
       readonly epoch: number
     }
 
-const VOTE_KINDS: readonly Vote['kind'][] = ['promised', 'accepted', 'refused', 'decided', 'behind']
-
 export interface Contacted {
   readonly round: number
   /** Name of the answering voter. */
@@ -92,26 +102,12 @@ export interface Contacted {
   readonly accepted: number
 }
 
-/** Messages by their fields (fields.ts), named as in `FrameType`. Add new messages of the lane here. */
-const DESCRIBED = {
-  // The largest number of partitions in a cluster.
-  loadedPositions: {
-    partitions: { list: { partition: 'varint', epoch: 'varint', sequence: 'uint48' }, max: 65_536 },
-  },
-  call: { call: 'varint', topic: { text: 256 }, timeoutMs: 'varint', request: 'blob' },
-  called: { call: 'varint', ok: 'flag', reply: 'blob' },
-} as const
-
-type DescribedKind = keyof typeof DESCRIBED
-const DESCRIBED_KINDS: ReadonlyMap<number, DescribedKind> = new Map(
-  (Object.keys(DESCRIBED) as DescribedKind[]).map((kind) => [FrameType[kind], kind]),
-)
-type DescribedMessage = {
-  readonly [Kind in DescribedKind]: { readonly kind: Kind } & MessageOf<(typeof DESCRIBED)[Kind]>
-}[DescribedKind]
-
 /** Position of a partition loaded from a snapshot: the end of its log when the snapshot was made. */
-export type LoadedPosition = MessageOf<(typeof DESCRIBED)['loadedPositions']>['partitions'][number]
+export interface LoadedPosition {
+  readonly partition: number
+  readonly epoch: number
+  readonly sequence: number
+}
 
 /** A frame of the lane, decoded. */
 export type ControlMessage =
@@ -130,193 +126,72 @@ export type ControlMessage =
   | { readonly kind: 'vote'; readonly vote: Vote }
   | { readonly kind: 'contacted'; readonly contacted: Contacted }
   | { readonly kind: 'founded'; readonly clusterId: string }
-  | DescribedMessage
+  | { readonly kind: 'loadedPositions'; readonly partitions: readonly LoadedPosition[] }
+  | {
+      readonly kind: 'call'
+      readonly call: number
+      readonly topic: string
+      readonly timeoutMs: number
+      readonly request: Uint8Array
+    }
+  | { readonly kind: 'called'; readonly call: number; readonly ok: boolean; readonly reply: Uint8Array }
 
-const NAME_BYTES_MAX = 1024
+const NAME = text(1024)
+export const BALLOT: Layout<Ballot> = struct({ round: varint, proposer: NAME })
+export const ACCEPTED_VALUE: Layout<AcceptedValue> = struct({ ballot: BALLOT, value: blob })
+const VOTED = { slot: varint, ballot: BALLOT, voter: NAME }
+
+const VOTE = union<Vote, 'kind'>('kind', 'kind of vote', {
+  promised: [0, { ...VOTED, accepted: optional(ACCEPTED_VALUE) }],
+  accepted: [1, VOTED],
+  refused: [2, { ...VOTED, promised: BALLOT }],
+  decided: [3, { ...VOTED, epoch: varint }],
+  behind: [4, { ...VOTED, epoch: varint }],
+})
+
+/** At most as many as a cluster has partitions. */
+const POSITIONS = list(
+  struct<LoadedPosition>({ partition: varint, epoch: varint, sequence: uint48 }),
+  'positions',
+  65_536,
+)
+
+/**
+ * A new message also needs a case in `ControlDispatcher`, a feature level in control/links/message-level.ts, a line in
+ * docs/internals/replication.md and golden bytes. The tests name what is missing.
+ */
+const MESSAGE = union<ControlMessage, 'kind'>('kind', 'control frame', {
+  prepare: [FrameType.prepare, { slot: varint, ballot: BALLOT }],
+  accept: [FrameType.acceptValue, { slot: varint, ballot: BALLOT, value: blob }],
+  contact: [FrameType.contact, { round: varint, epoch: varint }],
+  propose: [FrameType.propose, { change: blob }],
+  decided: [FrameType.decided, { slot: varint, value: blob }],
+  fetch: [FrameType.fetch, { epoch: varint }],
+  record: [FrameType.record, { topology: blob }],
+  found: [FrameType.found, { topology: blob }],
+  loadedPositions: [FrameType.loadedPositions, { partitions: POSITIONS }],
+  call: [FrameType.call, { call: varint, topic: text(256), timeoutMs: varint, request: blob }],
+  vote: [FrameType.vote, { vote: VOTE }],
+  contacted: [
+    FrameType.contacted,
+    { contacted: struct({ round: varint, voter: NAME, epoch: varint, accepted: varint }) },
+  ],
+  fetched: [FrameType.fetched, { slot: varint, value: blob }],
+  fetchedRecord: [FrameType.fetchedRecord, { topology: blob }],
+  founded: [FrameType.founded, { clusterId: text(64) }],
+  called: [FrameType.called, { call: varint, ok: flag, reply: blob }],
+})
 
 export function encodeControl(message: ControlMessage): Uint8Array {
-  const w = new ByteWriter(sizeHint(message))
-  switch (message.kind) {
-    case 'prepare':
-      beginFrame(w, FrameType.prepare)
-      w.varint(message.slot)
-      writeBallot(w, message.ballot)
-      break
-    case 'accept':
-      beginFrame(w, FrameType.acceptValue)
-      w.varint(message.slot)
-      writeBallot(w, message.ballot)
-      w.blob(message.value)
-      break
-    case 'contact':
-      beginFrame(w, FrameType.contact)
-      w.varint(message.round)
-      w.varint(message.epoch)
-      break
-    case 'propose':
-      beginFrame(w, FrameType.propose)
-      w.blob(message.change)
-      break
-    case 'decided':
-    case 'fetched':
-      beginFrame(w, message.kind === 'decided' ? FrameType.decided : FrameType.fetched)
-      w.varint(message.slot)
-      w.blob(message.value)
-      break
-    case 'fetch':
-      beginFrame(w, FrameType.fetch)
-      w.varint(message.epoch)
-      break
-    case 'record':
-    case 'fetchedRecord':
-    case 'found':
-      beginFrame(w, RECORD_TYPES[message.kind])
-      w.blob(message.topology)
-      break
-    case 'vote':
-      beginFrame(w, FrameType.vote)
-      writeVote(w, message.vote)
-      break
-    case 'contacted': {
-      const { round, voter, epoch, accepted } = message.contacted
-      beginFrame(w, FrameType.contacted)
-      w.varint(round)
-      w.text(voter)
-      w.varint(epoch)
-      w.varint(accepted)
-      break
-    }
-    case 'founded':
-      beginFrame(w, FrameType.founded)
-      w.text(message.clusterId)
-      break
-    default:
-      beginFrame(w, FrameType[message.kind])
-      writeMessage(w, DESCRIBED[message.kind], message)
-      break
-  }
-  return finishFrame(w)
+  return encodeFrame(MESSAGE.codeOf(message) as FrameType, { write: MESSAGE.writeFields }, message)
 }
-
-const RECORD_TYPES = {
-  record: FrameType.record,
-  fetchedRecord: FrameType.fetchedRecord,
-  found: FrameType.found,
-} as const
 
 /**
  * @param r positioned after the type byte
  * @throws CacheError PROTOCOL_ERROR when the type is not of this lane, or the frame is not exactly one message
  */
 export function decodeControl(type: number, r: ByteReader): ControlMessage {
-  const message = readControl(type, r)
-  if (r.remaining !== 0) throw new CacheError('PROTOCOL_ERROR', 'bytes behind the end of a control frame')
-  return message
-}
-
-function readControl(type: number, r: ByteReader): ControlMessage {
-  switch (type) {
-    case FrameType.prepare:
-      return { kind: 'prepare', slot: r.varint(), ballot: readBallot(r) }
-    case FrameType.acceptValue:
-      return { kind: 'accept', slot: r.varint(), ballot: readBallot(r), value: r.blob() }
-    case FrameType.contact:
-      return { kind: 'contact', round: r.varint(), epoch: r.varint() }
-    case FrameType.propose:
-      return { kind: 'propose', change: r.blob() }
-    case FrameType.decided:
-      return { kind: 'decided', slot: r.varint(), value: r.blob() }
-    case FrameType.fetched:
-      return { kind: 'fetched', slot: r.varint(), value: r.blob() }
-    case FrameType.fetch:
-      return { kind: 'fetch', epoch: r.varint() }
-    case FrameType.record:
-      return { kind: 'record', topology: r.blob() }
-    case FrameType.fetchedRecord:
-      return { kind: 'fetchedRecord', topology: r.blob() }
-    case FrameType.found:
-      return { kind: 'found', topology: r.blob() }
-    case FrameType.vote:
-      return { kind: 'vote', vote: readVote(r) }
-    case FrameType.contacted: {
-      const round = r.varint()
-      return {
-        kind: 'contacted',
-        contacted: { round, voter: r.text(NAME_BYTES_MAX), epoch: r.varint(), accepted: r.varint() },
-      }
-    }
-    case FrameType.founded:
-      return { kind: 'founded', clusterId: r.text(64) }
-    default: {
-      const kind = DESCRIBED_KINDS.get(type)
-      if (kind === undefined) throw unexpectedFrame(type, 'on the lane control')
-      return { kind, ...readMessage(r, DESCRIBED[kind]) } as DescribedMessage
-    }
-  }
-}
-
-export function writeBallot(w: ByteWriter, ballot: Ballot): void {
-  w.varint(ballot.round)
-  w.text(ballot.proposer)
-}
-
-export function readBallot(r: ByteReader): Ballot {
-  return { round: r.varint(), proposer: r.text(NAME_BYTES_MAX) }
-}
-
-function writeVote(w: ByteWriter, vote: Vote): void {
-  w.uint8(VOTE_KINDS.indexOf(vote.kind))
-  w.varint(vote.slot)
-  writeBallot(w, vote.ballot)
-  w.text(vote.voter)
-  switch (vote.kind) {
-    case 'promised':
-      w.uint8(vote.accepted === undefined ? 0 : 1)
-      if (vote.accepted !== undefined) {
-        writeBallot(w, vote.accepted.ballot)
-        w.blob(vote.accepted.value)
-      }
-      return
-    case 'refused':
-      writeBallot(w, vote.promised)
-      return
-    case 'decided':
-    case 'behind':
-      w.varint(vote.epoch)
-      return
-    case 'accepted':
-  }
-}
-
-function readVote(r: ByteReader): Vote {
-  const kind = VOTE_KINDS[r.uint8()]
-  if (kind === undefined) throw new CacheError('PROTOCOL_ERROR', 'a vote of an unknown kind')
-  const slot = r.varint()
-  const ballot = readBallot(r)
-  const voter = r.text(NAME_BYTES_MAX)
-  switch (kind) {
-    case 'promised':
-      return { kind, slot, ballot, voter, accepted: readAccepted(r) }
-    case 'accepted':
-      return { kind, slot, ballot, voter }
-    case 'refused':
-      return { kind, slot, ballot, voter, promised: readBallot(r) }
-    case 'decided':
-    case 'behind':
-      return { kind, slot, ballot, voter, epoch: r.varint() }
-  }
-}
-
-function readAccepted(r: ByteReader): AcceptedValue | undefined {
-  return readFlag(r) ? { ballot: readBallot(r), value: r.blob() } : undefined
-}
-
-function sizeHint(message: ControlMessage): number {
-  if ('value' in message) return 256 + message.value.length
-  if ('topology' in message) return 64 + message.topology.length
-  if ('request' in message) return 320 + message.request.length
-  if ('reply' in message) return 64 + message.reply.length
-  if ('change' in message) return 64 + message.change.length
-  if ('partitions' in message) return 64 + 16 * message.partitions.length
-  return 256
+  const message = MESSAGE.readFields(r, type)
+  if (message === undefined) throw unexpectedFrame(type, 'on the lane control')
+  return atEnd(r, message)
 }

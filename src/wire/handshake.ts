@@ -7,6 +7,7 @@
 import { type ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError, ERROR_KINDS, type ErrorCode, errorCodeFromWire } from '../kernel/errors.ts'
 import { beginFrame, FrameType, finishFrame, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from './frames.ts'
+import { blob, encodeFrame, hex, type Layout, rounded, struct, text, uint16, varint } from './layouts.ts'
 
 /** "RC" as a little-endian 16-bit integer. Distinguishes a foreign client from an old one. */
 const MAGIC = 0x4352
@@ -46,19 +47,40 @@ export interface Welcome {
   readonly topology: Uint8Array
 }
 
+/** The id of a session. */
+export const SESSION: Layout<string> = hex(8)
+
+/** What follows the versions. Any lane but 1 is read as `operations`. */
+const HELLO = struct<Omit<Hello, 'versionMin' | 'versionMax'>>({
+  lane: {
+    write: (w, lane) => w.uint8(lane === 'bulk' ? 1 : 0),
+    read: (r) => (r.uint8() === 1 ? 'bulk' : 'operations'),
+  },
+  session: SESSION,
+  streamNumber: varint,
+  clusterId: text(64),
+  clientName: text(128),
+  token: text(TOKEN_BYTES_MAX),
+  timeoutMs: rounded(Math.ceil),
+})
+
+const WELCOME = struct<Welcome>({
+  version: uint16,
+  clusterId: text(64),
+  nodeId: text(256),
+  incarnation: text(64),
+  keyBytesMax: varint,
+  valueBytesMax: varint,
+  creditBytes: varint,
+  operationsMax: varint,
+  topology: blob,
+})
+
 export function encodeHello(hello: Hello): Uint8Array {
   const w = new ByteWriter(256)
   beginFrame(w, FrameType.hello)
-  w.uint16(MAGIC)
-  w.uint16(hello.versionMin)
-  w.uint16(hello.versionMax)
-  w.uint8(hello.lane === 'bulk' ? 1 : 0)
-  writeHex(w, hello.session, 8)
-  w.varint(hello.streamNumber)
-  w.text(hello.clusterId)
-  w.text(hello.clientName)
-  w.text(hello.token)
-  w.varint(Math.ceil(hello.timeoutMs))
+  for (const word of [MAGIC, hello.versionMin, hello.versionMax]) w.uint16(word)
+  HELLO.write(w, hello)
   return finishFrame(w)
 }
 
@@ -71,19 +93,7 @@ export function decodeHello(r: ByteReader): Hello {
   const versionMin = r.uint16()
   const versionMax = r.uint16()
   negotiate(versionMin, versionMax)
-  const lane = r.uint8() === 1 ? 'bulk' : 'operations'
-  const session = readHex(r, 8)
-  return {
-    versionMin,
-    versionMax,
-    lane,
-    session,
-    streamNumber: r.varint(),
-    clusterId: r.text(64),
-    clientName: r.text(128),
-    token: r.text(TOKEN_BYTES_MAX),
-    timeoutMs: r.varint(),
-  }
+  return { versionMin, versionMax, ...HELLO.read(r) }
 }
 
 /** The highest version that both sides support. @throws CacheError VERSION_MISMATCH when there is none */
@@ -100,41 +110,16 @@ export function negotiate(versionMin: number, versionMax: number): number {
 }
 
 export function encodeWelcome(welcome: Welcome): Uint8Array {
-  const w = new ByteWriter(256 + welcome.topology.length)
-  beginFrame(w, FrameType.welcome)
-  w.uint16(welcome.version)
-  w.text(welcome.clusterId)
-  w.text(welcome.nodeId)
-  w.text(welcome.incarnation)
-  w.varint(welcome.keyBytesMax)
-  w.varint(welcome.valueBytesMax)
-  w.varint(welcome.creditBytes)
-  w.varint(welcome.operationsMax)
-  w.blob(welcome.topology)
-  return finishFrame(w)
+  return encodeFrame(FrameType.welcome, WELCOME, welcome)
 }
 
-/** @param r positioned after the type byte */
 export function decodeWelcome(r: ByteReader): Welcome {
-  return {
-    version: r.uint16(),
-    clusterId: r.text(64),
-    nodeId: r.text(256),
-    incarnation: r.text(64),
-    keyBytesMax: r.varint(),
-    valueBytesMax: r.varint(),
-    creditBytes: r.varint(),
-    operationsMax: r.varint(),
-    topology: r.blob(),
-  }
+  return WELCOME.read(r)
 }
 
 /** A TOKEN frame: replaces the token of HELLO before it expires. */
 export function encodeToken(token: string): Uint8Array {
-  const w = new ByteWriter(64 + token.length)
-  beginFrame(w, FrameType.token)
-  w.text(token)
-  return finishFrame(w)
+  return encodeFrame(FrameType.token, text(TOKEN_BYTES_MAX), token)
 }
 
 /** @param r positioned after the type byte */
@@ -155,14 +140,4 @@ export function encodeError(code: ErrorCode, message: string): Uint8Array {
 export function decodeError(r: ByteReader): CacheError {
   const code = errorCodeFromWire(r.uint8())
   return new CacheError(code, r.text())
-}
-
-export function writeHex(w: ByteWriter, hex: string, bytes: number): void {
-  for (let i = 0; i < bytes; i++) w.uint8(Number.parseInt(hex.slice(2 * i, 2 * i + 2), 16) || 0)
-}
-
-export function readHex(r: ByteReader, bytes: number): string {
-  let hex = ''
-  for (let i = 0; i < bytes; i++) hex += r.uint8().toString(16).padStart(2, '0')
-  return hex
 }

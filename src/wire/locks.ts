@@ -4,7 +4,7 @@
  */
 
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
-import { readHex, writeHex } from './handshake.ts'
+import { SESSION } from './handshake.ts'
 
 /** Longest time for which a lock is granted, in milliseconds. Also how long none is granted after a partition was lost. */
 export const LOCK_TTL_MS_MAX: number = 30_000
@@ -33,7 +33,7 @@ export function isSameToken(a: LockToken, b: LockToken): boolean {
 }
 
 export function writeAttempt(w: ByteWriter, { client, number }: Attempt): void {
-  writeHex(w, client, 8)
+  SESSION.write(w, client)
   w.varint(number)
 }
 
@@ -69,7 +69,7 @@ export function readListedLock(r: ByteReader): ListedLock {
   return {
     key: r.text(),
     token: readToken(r),
-    holder: { client: readHex(r, 8), number: r.varint() },
+    holder: { client: SESSION.read(r), number: r.varint() },
     leftMs: r.varint(),
     waiting: r.varint(),
   }

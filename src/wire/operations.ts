@@ -17,7 +17,7 @@ import { CacheError } from '../kernel/errors.ts'
 import { KEY_BYTES_MAX } from '../kernel/key.ts'
 import { ROLE_TAG, type RoleTags } from '../kernel/role-tags.ts'
 import { beginFrame, FrameType } from './frames.ts'
-import { readHex, writeHex } from './handshake.ts'
+import { SESSION } from './handshake.ts'
 
 /** operation-specs.ts has a row for each. */
 export const Opcode = {
@@ -314,7 +314,7 @@ export function writeTarget(
 
 /** Writes the id of a write. `session` only with `Flag.session`. */
 export function writeOperationId(w: ByteWriter, counter: number, session?: string): void {
-  if (session !== undefined) writeHex(w, session, 8)
+  if (session !== undefined) SESSION.write(w, session)
   w.varint(counter)
 }
 
@@ -418,7 +418,7 @@ export function readOperation(r: ByteReader, op: Operation): void {
       op.regionId = r.varint()
       op.partitionEpoch = r.varint()
       op.partition = r.varint()
-      op.session = op.flags & Flag.session ? readHex(r, 8) : ''
+      op.session = op.flags & Flag.session ? SESSION.read(r) : ''
       op.counter = r.varint()
       readPattern(r, op)
       return
@@ -426,7 +426,7 @@ export function readOperation(r: ByteReader, op: Operation): void {
       op.regionId = r.varint()
       op.partitionEpoch = r.varint()
       op.partition = r.varint()
-      op.session = op.flags & Flag.session ? readHex(r, 8) : ''
+      op.session = op.flags & Flag.session ? SESSION.read(r) : ''
       op.counter = r.varint()
       op.graceMs = r.varint()
       readTags(r, op)
@@ -507,7 +507,7 @@ function readKey(r: ByteReader, op: Operation): void {
 
 function readWrite(r: ByteReader, op: Operation): void {
   readTarget(r, op)
-  op.session = op.flags & Flag.session ? readHex(r, 8) : ''
+  op.session = op.flags & Flag.session ? SESSION.read(r) : ''
   op.counter = r.varint()
   op.ttlMs = op.flags & Flag.ttl ? r.varint() : -1
 }
@@ -559,7 +559,7 @@ export function* tagViews(op: Operation, body: Uint8Array): Generator<Uint8Array
 /** Who wants or has a lock, and what is asked for. */
 function readLock(r: ByteReader, op: Operation): void {
   if (op.opcode !== Opcode.extendLock) {
-    op.session = readHex(r, 8)
+    op.session = SESSION.read(r)
     op.counter = r.varint()
   }
   if (op.opcode === Opcode.lock) {

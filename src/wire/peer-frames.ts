@@ -14,10 +14,10 @@
  */
 
 import { type ByteReader, ByteWriter } from '../kernel/bytes.ts'
-import { CacheError } from '../kernel/errors.ts'
 import { type LevelRange, readLevels, writeLevels } from './feature-levels.ts'
 import { beginFrame, FRAME_HEADROOM, FrameType, finishFrame } from './frames.ts'
 import { negotiate } from './handshake.ts'
+import { choice, encodeFrame, list, struct, text, uint8, uint16, uint48, varint } from './layouts.ts'
 import { readProof } from './peer-proof.ts'
 import type { Lane } from './transport.ts'
 
@@ -60,21 +60,35 @@ export interface PeerWelcome {
   readonly levels?: LevelRange
 }
 
+/** What stands between the versions and the feature levels. */
+const PEER_HELLO = struct<Omit<PeerHello, 'versionMin' | 'versionMax'>>({
+  clusterName: text(256),
+  clusterId: text(64),
+  nodeId: text(256),
+  incarnation: text(64),
+  diskId: text(64),
+  address: text(512),
+  targetNodeId: text(256),
+  targetIncarnation: text(64),
+  streamNumber: varint,
+  lane: choice(LANES, 'lane'),
+})
+
+const PEER_WELCOME = struct<PeerWelcome>({
+  version: uint16,
+  nodeId: text(256),
+  incarnation: text(64),
+  diskId: text(64),
+  clusterId: text(64),
+  epoch: varint,
+})
+
 export function encodePeerHello(hello: PeerHello): Uint8Array {
   const w = new ByteWriter(512)
   beginFrame(w, FrameType.peerHello)
   w.uint16(hello.versionMin)
   w.uint16(hello.versionMax)
-  w.text(hello.clusterName)
-  w.text(hello.clusterId)
-  w.text(hello.nodeId)
-  w.text(hello.incarnation)
-  w.text(hello.diskId)
-  w.text(hello.address)
-  w.text(hello.targetNodeId)
-  w.text(hello.targetIncarnation)
-  w.varint(hello.streamNumber)
-  w.uint8(LANES.indexOf(hello.lane))
+  PEER_HELLO.write(w, hello)
   writeLevels(w, hello.levels)
   if (hello.nonce !== undefined) w.blob(hello.nonce)
   return finishFrame(w)
@@ -89,32 +103,7 @@ export function decodePeerHello(r: ByteReader): PeerHello & { readonly levels: L
   const versionMin = r.uint16()
   const versionMax = r.uint16()
   negotiate(versionMin, versionMax)
-  return {
-    versionMin,
-    versionMax,
-    clusterName: r.text(256),
-    clusterId: r.text(64),
-    nodeId: r.text(256),
-    incarnation: r.text(64),
-    diskId: r.text(64),
-    address: r.text(512),
-    targetNodeId: r.text(256),
-    targetIncarnation: r.text(64),
-    streamNumber: r.varint(),
-    lane: readLane(r),
-    levels: readLevels(r),
-    nonce: readProof(r),
-  }
-}
-
-function readLane(r: ByteReader): Lane {
-  const lane = LANES[r.uint8()]
-  if (lane === undefined)
-    throw new CacheError(
-      'PROTOCOL_ERROR',
-      'PEER_HELLO names an unknown lane: if a newer release sent it, upgrade this node',
-    )
-  return lane
+  return { versionMin, versionMax, ...PEER_HELLO.read(r), levels: readLevels(r), nonce: readProof(r) }
 }
 
 /** Computes a proof over the body of a frame so far. */
@@ -124,12 +113,7 @@ export type Prove = (body: Uint8Array) => Uint8Array
 export function encodePeerWelcome(welcome: PeerWelcome, prove?: Prove): Uint8Array {
   const w = new ByteWriter(256)
   beginFrame(w, FrameType.peerWelcome)
-  w.uint16(welcome.version)
-  w.text(welcome.nodeId)
-  w.text(welcome.incarnation)
-  w.text(welcome.diskId)
-  w.text(welcome.clusterId)
-  w.varint(welcome.epoch)
+  PEER_WELCOME.write(w, welcome)
   writeLevels(w, welcome.levels)
   if (prove !== undefined) w.blob(prove(w.bytes.slice(FRAME_HEADROOM, w.length)))
   return finishFrame(w)
@@ -137,15 +121,7 @@ export function encodePeerWelcome(welcome: PeerWelcome, prove?: Prove): Uint8Arr
 
 /** @param r positioned after the type byte; afterwards at the proof, if there is one */
 export function decodePeerWelcome(r: ByteReader): PeerWelcome & { readonly levels: LevelRange } {
-  return {
-    version: r.uint16(),
-    nodeId: r.text(256),
-    incarnation: r.text(64),
-    diskId: r.text(64),
-    clusterId: r.text(64),
-    epoch: r.varint(),
-    levels: readLevels(r),
-  }
+  return { ...PEER_WELCOME.read(r), levels: readLevels(r) }
 }
 
 /** Position of a replica in the log of one partition, sent when a stream starts. */
@@ -155,24 +131,17 @@ export interface ReplicaPosition {
   readonly lastSequence: number
 }
 
+const RESUME = list(
+  struct<ReplicaPosition>({ partition: varint, partitionEpoch: varint, lastSequence: uint48 }),
+  'positions',
+)
+
 export function encodeResume(positions: readonly ReplicaPosition[]): Uint8Array {
-  const w = new ByteWriter(64 + positions.length * 12)
-  beginFrame(w, FrameType.resume)
-  w.varint(positions.length)
-  for (const position of positions) {
-    w.varint(position.partition)
-    w.varint(position.partitionEpoch)
-    w.uint48(position.lastSequence)
-  }
-  return finishFrame(w)
+  return encodeFrame(FrameType.resume, RESUME, positions)
 }
 
-export function decodeResume(r: ByteReader): ReplicaPosition[] {
-  const positions: ReplicaPosition[] = []
-  for (let count = r.varint(); count > 0; count--) {
-    positions.push({ partition: r.varint(), partitionEpoch: r.varint(), lastSequence: r.uint48() })
-  }
-  return positions
+export function decodeResume(r: ByteReader): readonly ReplicaPosition[] {
+  return RESUME.read(r)
 }
 
 /** Why a replica did not apply a record. */
@@ -198,17 +167,21 @@ export interface RejectedPartition {
   readonly lastSequence: number
 }
 
+const REJECTED = list(
+  struct<RejectedPartition>({
+    partition: varint,
+    reason: uint8,
+    partitionEpoch: varint,
+    lastSequence: uint48,
+  }),
+  'rejections',
+)
+
 export function encodeAck(frameNumber: number, rejected: readonly RejectedPartition[]): Uint8Array {
   const w = new ByteWriter(32 + rejected.length * 16)
   beginFrame(w, FrameType.ack)
   w.uint32(frameNumber)
-  w.varint(rejected.length)
-  for (const one of rejected) {
-    w.varint(one.partition)
-    w.uint8(one.reason)
-    w.varint(one.partitionEpoch)
-    w.uint48(one.lastSequence)
-  }
+  REJECTED.write(w, rejected)
   return finishFrame(w)
 }
 
@@ -217,22 +190,8 @@ export interface Ack {
   readonly rejected: readonly RejectedPartition[]
 }
 
-const NONE_REJECTED: readonly RejectedPartition[] = []
-
 export function decodeAck(r: ByteReader): Ack {
-  const frameNumber = r.uint32()
-  let count = r.varint()
-  if (count === 0) return { frameNumber, rejected: NONE_REJECTED }
-  const rejected: RejectedPartition[] = []
-  for (; count > 0; count--) {
-    rejected.push({
-      partition: r.varint(),
-      reason: r.uint8(),
-      partitionEpoch: r.varint(),
-      lastSequence: r.uint48(),
-    })
-  }
-  return { frameNumber, rejected }
+  return { frameNumber: r.uint32(), rejected: REJECTED.read(r) }
 }
 
 /** STAGE: one chunk of a large value for a replica. Chunks of a stage arrive in order. Its `bytes` follow. */

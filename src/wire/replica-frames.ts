@@ -30,11 +30,27 @@
 
 import { type ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { beginFrame, FrameType, finishFrame } from './frames.ts'
+import {
+  encodeFrame,
+  type Fields,
+  float64,
+  type Layout,
+  list,
+  rest,
+  rounded,
+  struct,
+  uint8,
+  uint32,
+  uint48,
+  varint,
+} from './layouts.ts'
 
 /** Most partitions in one ASK frame. */
 export const ASKS_PER_FRAME = 4096
 /** 64 buckets of two words. */
 const DIGEST_WORDS = 128
+/** The fields that every message here begins with. */
+const AT = { partition: varint, partitionEpoch: varint }
 
 export interface Ask {
   readonly partition: number
@@ -43,24 +59,14 @@ export interface Ask {
   readonly session: number
 }
 
+const ASKS = list(struct<Ask>({ ...AT, session: varint }), 'asks')
+
 export function encodeAsk(asks: readonly Ask[]): Uint8Array {
-  const w = new ByteWriter(64 + asks.length * 8)
-  beginFrame(w, FrameType.ask)
-  w.varint(asks.length)
-  for (const one of asks) {
-    w.varint(one.partition)
-    w.varint(one.partitionEpoch)
-    w.varint(one.session)
-  }
-  return finishFrame(w)
+  return encodeFrame(FrameType.ask, ASKS, asks)
 }
 
-export function decodeAsk(r: ByteReader): Ask[] {
-  const asks: Ask[] = []
-  for (let count = r.varint(); count > 0; count--) {
-    asks.push({ partition: r.varint(), partitionEpoch: r.varint(), session: r.varint() })
-  }
-  return asks
+export function decodeAsk(r: ByteReader): readonly Ask[] {
+  return ASKS.read(r)
 }
 
 export const PositionStatus = {
@@ -87,40 +93,24 @@ export interface Position {
   readonly leaseMs: number
 }
 
+const POSITION = struct<Position>({
+  ...AT,
+  status: uint8,
+  heldEpoch: varint,
+  lastEpoch: varint,
+  lastSequence: uint48,
+  digestLow: uint32,
+  digestHigh: uint32,
+  leaseMs: rounded(Math.ceil),
+})
+const POSITIONS = list(POSITION, 'positions')
+
 export function encodePositions(positions: readonly Position[]): Uint8Array {
-  const w = new ByteWriter(64 + positions.length * 32)
-  beginFrame(w, FrameType.positions)
-  w.varint(positions.length)
-  for (const one of positions) {
-    w.varint(one.partition)
-    w.varint(one.partitionEpoch)
-    w.uint8(one.status)
-    w.varint(one.heldEpoch)
-    w.varint(one.lastEpoch)
-    w.uint48(one.lastSequence)
-    w.uint32(one.digestLow)
-    w.uint32(one.digestHigh)
-    w.varint(Math.ceil(one.leaseMs))
-  }
-  return finishFrame(w)
+  return encodeFrame(FrameType.positions, POSITIONS, positions)
 }
 
-export function decodePositions(r: ByteReader): Position[] {
-  const positions: Position[] = []
-  for (let count = r.varint(); count > 0; count--) {
-    positions.push({
-      partition: r.varint(),
-      partitionEpoch: r.varint(),
-      status: r.uint8(),
-      heldEpoch: r.varint(),
-      lastEpoch: r.varint(),
-      lastSequence: r.uint48(),
-      digestLow: r.uint32(),
-      digestHigh: r.uint32(),
-      leaseMs: r.varint(),
-    })
-  }
-  return positions
+export function decodePositions(r: ByteReader): readonly Position[] {
+  return POSITIONS.read(r)
 }
 
 export interface FetchTail {
@@ -131,23 +121,14 @@ export interface FetchTail {
   readonly fromSequence: number
 }
 
+const FETCH_TAIL = struct<FetchTail>({ ...AT, lastEpoch: varint, fromSequence: uint48 })
+
 export function encodeFetchTail(fetch: FetchTail): Uint8Array {
-  const w = new ByteWriter(64)
-  beginFrame(w, FrameType.fetchTail)
-  w.varint(fetch.partition)
-  w.varint(fetch.partitionEpoch)
-  w.varint(fetch.lastEpoch)
-  w.uint48(fetch.fromSequence)
-  return finishFrame(w)
+  return encodeFrame(FrameType.fetchTail, FETCH_TAIL, fetch)
 }
 
 export function decodeFetchTail(r: ByteReader): FetchTail {
-  return {
-    partition: r.varint(),
-    partitionEpoch: r.varint(),
-    lastEpoch: r.varint(),
-    fromSequence: r.uint48(),
-  }
+  return FETCH_TAIL.read(r)
 }
 
 export const TailStatus = {
@@ -166,17 +147,16 @@ export interface TailHead {
   readonly clockMs: number
 }
 
+const TAIL_HEAD = struct<TailHead>({ ...AT, status: uint8, clockMs: float64 })
+
 /** Begins a TAIL in `w`; `writeTailEntry` adds the entries. */
 export function beginTail(w: ByteWriter, head: TailHead): void {
   beginFrame(w, FrameType.tail)
-  w.varint(head.partition)
-  w.varint(head.partitionEpoch)
-  w.uint8(head.status)
-  w.float64(head.clockMs)
+  TAIL_HEAD.write(w, head)
 }
 
 export function decodeTailHead(r: ByteReader): TailHead {
-  return { partition: r.varint(), partitionEpoch: r.varint(), status: r.uint8(), clockMs: r.float64() }
+  return TAIL_HEAD.read(r)
 }
 
 /** The first fields of each frame of a sync session. */
@@ -194,30 +174,27 @@ export type SyncFrameType =
   | typeof FrameType.syncEnd
   | typeof FrameType.syncHeld
 
+const SYNC_FIELDS: Fields<SyncName> = { ...AT, session: varint, attempt: varint }
+const SYNC_NAME = struct<SyncName>(SYNC_FIELDS)
+
 export function beginSyncFrame(w: ByteWriter, type: SyncFrameType, name: SyncName): void {
   beginFrame(w, type)
-  writeSyncName(w, name)
-}
-
-function writeSyncName(w: ByteWriter, name: SyncName): void {
-  w.varint(name.partition)
-  w.varint(name.partitionEpoch)
-  w.varint(name.session)
-  w.varint(name.attempt)
+  SYNC_NAME.write(w, name)
 }
 
 export function readSyncName(r: ByteReader): SyncName {
-  return { partition: r.varint(), partitionEpoch: r.varint(), session: r.varint(), attempt: r.varint() }
+  return SYNC_NAME.read(r)
 }
 
-function writeDigests(w: ByteWriter, digests: Uint32Array): void {
-  for (let i = 0; i < DIGEST_WORDS; i++) w.uint32(digests[i] as number)
-}
-
-function readDigests(r: ByteReader): Uint32Array {
-  const digests = new Uint32Array(DIGEST_WORDS)
-  for (let i = 0; i < DIGEST_WORDS; i++) digests[i] = r.uint32()
-  return digests
+const DIGESTS: Layout<Uint32Array> = {
+  write(w, digests) {
+    for (let i = 0; i < DIGEST_WORDS; i++) w.uint32(digests[i] as number)
+  },
+  read(r) {
+    const digests = new Uint32Array(DIGEST_WORDS)
+    for (let i = 0; i < DIGEST_WORDS; i++) digests[i] = r.uint32()
+    return digests
+  },
 }
 
 export interface SyncBegin {
@@ -231,6 +208,15 @@ export interface SyncBegin {
   readonly digests: Uint32Array
 }
 
+const SYNC_BEGIN = struct<SyncBegin>({
+  lastEpoch: varint,
+  lastSequence: uint48,
+  termEpoch: varint,
+  termSequence: uint48,
+  clockMs: float64,
+  digests: DIGESTS,
+})
+
 /** @param writeInvalidations writes the partition's invalidated tags, if any (feature `tagInvalidations`) */
 export function encodeSyncBegin(
   name: SyncName,
@@ -239,26 +225,14 @@ export function encodeSyncBegin(
 ): Uint8Array {
   const w = new ByteWriter(700)
   beginSyncFrame(w, FrameType.syncBegin, name)
-  w.varint(begin.lastEpoch)
-  w.uint48(begin.lastSequence)
-  w.varint(begin.termEpoch)
-  w.uint48(begin.termSequence)
-  w.float64(begin.clockMs)
-  writeDigests(w, begin.digests)
+  SYNC_BEGIN.write(w, begin)
   writeInvalidations?.(w)
   return finishFrame(w)
 }
 
 /** Leaves the reader at the invalidated tags, or at the end if there are none. */
 export function decodeSyncBegin(r: ByteReader): SyncBegin {
-  return {
-    lastEpoch: r.varint(),
-    lastSequence: r.uint48(),
-    termEpoch: r.varint(),
-    termSequence: r.uint48(),
-    clockMs: r.float64(),
-    digests: readDigests(r),
-  }
+  return SYNC_BEGIN.read(r)
 }
 
 /** Form of an entry in a SYNC_RANGE. */
@@ -310,17 +284,14 @@ export interface SyncState extends SyncName {
   readonly high: number
 }
 
-export function encodeSyncState(state: SyncState, w: ByteWriter = new ByteWriter(64)): Uint8Array {
-  beginFrame(w, FrameType.syncState)
-  writeSyncName(w, state)
-  w.uint8(state.status)
-  w.uint32(state.low)
-  w.uint32(state.high)
-  return finishFrame(w)
+const SYNC_STATE = struct<SyncState>({ ...SYNC_FIELDS, status: uint8, low: uint32, high: uint32 })
+
+export function encodeSyncState(state: SyncState): Uint8Array {
+  return encodeFrame(FrameType.syncState, SYNC_STATE, state)
 }
 
 export function decodeSyncState(r: ByteReader): SyncState {
-  return { ...readSyncName(r), status: r.uint8(), low: r.uint32(), high: r.uint32() }
+  return SYNC_STATE.read(r)
 }
 
 export interface Compare {
@@ -333,29 +304,14 @@ export interface Compare {
 /** Most comparisons in one frame. */
 export const COMPARES_PER_FRAME = 64
 
+const COMPARES = rest(struct<Compare>({ ...AT, lastSequence: uint48, digests: DIGESTS }))
+
 export function encodeCompare(compares: readonly Compare[]): Uint8Array {
-  const w = new ByteWriter(64 + 640 * compares.length)
-  beginFrame(w, FrameType.compare)
-  for (const compare of compares) {
-    w.varint(compare.partition)
-    w.varint(compare.partitionEpoch)
-    w.uint48(compare.lastSequence)
-    writeDigests(w, compare.digests)
-  }
-  return finishFrame(w)
+  return encodeFrame(FrameType.compare, COMPARES, compares)
 }
 
-export function decodeCompare(r: ByteReader): Compare[] {
-  const compares: Compare[] = []
-  while (r.remaining > 0) {
-    compares.push({
-      partition: r.varint(),
-      partitionEpoch: r.varint(),
-      lastSequence: r.uint48(),
-      digests: readDigests(r),
-    })
-  }
-  return compares
+export function decodeCompare(r: ByteReader): readonly Compare[] {
+  return COMPARES.read(r)
 }
 
 export const CompareStatus = { equal: 0, differs: 1, elsewhere: 2 } as const
@@ -370,31 +326,14 @@ export interface Compared {
   readonly high: number
 }
 
+const COMPARED = rest(
+  struct<Compared>({ ...AT, lastSequence: uint48, status: uint8, low: uint32, high: uint32 }),
+)
+
 export function encodeCompared(all: readonly Compared[]): Uint8Array {
-  const w = new ByteWriter(64 + 32 * all.length)
-  beginFrame(w, FrameType.compared)
-  for (const compared of all) {
-    w.varint(compared.partition)
-    w.varint(compared.partitionEpoch)
-    w.uint48(compared.lastSequence)
-    w.uint8(compared.status)
-    w.uint32(compared.low)
-    w.uint32(compared.high)
-  }
-  return finishFrame(w)
+  return encodeFrame(FrameType.compared, COMPARED, all)
 }
 
-export function decodeCompared(r: ByteReader): Compared[] {
-  const all: Compared[] = []
-  while (r.remaining > 0) {
-    all.push({
-      partition: r.varint(),
-      partitionEpoch: r.varint(),
-      lastSequence: r.uint48(),
-      status: r.uint8(),
-      low: r.uint32(),
-      high: r.uint32(),
-    })
-  }
-  return all
+export function decodeCompared(r: ByteReader): readonly Compared[] {
+  return COMPARED.read(r)
 }

@@ -8,8 +8,9 @@
  * ```
  */
 
-import { type ByteReader, ByteWriter } from '../kernel/bytes.ts'
-import { beginFrame, type FrameType, finishFrame } from './frames.ts'
+import type { ByteReader } from '../kernel/bytes.ts'
+import type { FrameType } from './frames.ts'
+import { encodeFrame, list, struct, text, varint } from './layouts.ts'
 
 export interface Silence {
   /** Number of the question. */
@@ -17,23 +18,15 @@ export interface Silence {
   readonly incarnations: readonly string[]
 }
 
-const INCARNATION_BYTES_MAX = 64
+const SILENCE = struct<Silence>({ round: varint, incarnations: list(text(64), 'incarnations') })
 
 export function encodeSilence(
   type: typeof FrameType.silence | typeof FrameType.silent,
-  { round, incarnations }: Silence,
+  silence: Silence,
 ): Uint8Array {
-  const w = new ByteWriter(32 + 20 * incarnations.length)
-  beginFrame(w, type)
-  w.varint(round)
-  w.varint(incarnations.length)
-  for (const incarnation of incarnations) w.text(incarnation)
-  return finishFrame(w)
+  return encodeFrame(type, SILENCE, silence)
 }
 
 export function decodeSilence(r: ByteReader): Silence {
-  const round = r.varint()
-  const incarnations: string[] = []
-  for (let count = r.varint(); count > 0; count--) incarnations.push(r.text(INCARNATION_BYTES_MAX))
-  return { round, incarnations }
+  return SILENCE.read(r)
 }

@@ -59,7 +59,6 @@ export class SyncTarget {
   readonly #keepsByVersion: boolean
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #w: ByteWriter = new ByteWriter(4096)
-  readonly #state: ByteWriter = new ByteWriter(64)
   readonly #listed: ListedEntry = { hash: 0, versionEpoch: 0, sequence: 0 }
 
   constructor(parts: SyncTargetParts) {
@@ -321,7 +320,7 @@ export class SyncTarget {
   }
 
   #answer(node: NodeIndex, name: SyncName, status: number, low = 0, high = 0): void {
-    this.#send(node, encodeSyncState({ ...name, status, low, high }, this.#state))
+    this.#send(node, encodeSyncState({ ...name, status, low, high }))
   }
 }
 

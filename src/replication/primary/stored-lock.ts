@@ -2,7 +2,7 @@
 
 import type { Engine, EntryIndex } from '../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { readHex } from '../../wire/handshake.ts'
+import { SESSION } from '../../wire/handshake.ts'
 import type { Attempt } from '../../wire/locks.ts'
 
 export function attemptOf(
@@ -12,5 +12,5 @@ export function attemptOf(
   const value = new ByteWriter(32)
   engine.copyValue(entry, value)
   const r = new ByteReader(value.bytes, 0, value.length)
-  return { attempt: { client: readHex(r, 8), number: r.varint() }, ttlMs: r.varint() }
+  return { attempt: { client: SESSION.read(r), number: r.varint() }, ttlMs: r.varint() }
 }

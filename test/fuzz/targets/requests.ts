@@ -8,7 +8,7 @@ import { SeededRandom } from '../../../src/kernel/random.ts'
 import { RequestQueue } from '../../../src/server/request-queue.ts'
 import { readAtomicMember } from '../../../src/wire/atomic.ts'
 import { FRAME_HEADROOM } from '../../../src/wire/frames.ts'
-import { writeHex } from '../../../src/wire/handshake.ts'
+import { SESSION } from '../../../src/wire/handshake.ts'
 import { beginRequest, ConditionCode, Flag, Opcode, Operation } from '../../../src/wire/operations.ts'
 import { RequestMaker } from '../../support/valid-requests.ts'
 import { type Target, target } from '../target.ts'
@@ -123,7 +123,7 @@ function writePart(w: ByteWriter, part: Part, op: Operation, body: Uint8Array): 
       w.blob(body.subarray(op.keyStart, op.keyEnd))
       return
     case 'id':
-      if (op.flags & Flag.session) writeHex(w, op.session, 8)
+      if (op.flags & Flag.session) SESSION.write(w, op.session)
       w.varint(op.counter)
       return
     case 'ttl':
@@ -150,7 +150,7 @@ function writePart(w: ByteWriter, part: Part, op: Operation, body: Uint8Array): 
       return
     case 'lock':
       if (op.opcode !== Opcode.extendLock) {
-        writeHex(w, op.session, 8)
+        SESSION.write(w, op.session)
         w.varint(op.counter)
       }
       w.varint(op.opcode === Opcode.lock ? op.ttlMs : op.conditionEpoch)

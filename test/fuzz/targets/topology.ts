@@ -2,7 +2,7 @@
 
 import { decodeValue } from '../../../src/consensus/decided-value.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
-import { decodeChanges, encodeChanges, writeChanges } from '../../../src/topology/change-codec.ts'
+import { CHANGES, decodeChanges, encodeChanges } from '../../../src/topology/change-codec.ts'
 import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts'
 import {
   changedPartitions,
@@ -42,7 +42,7 @@ const decided = target({
     const w = new ByteWriter(256)
     w.uint8(1)
     w.text(hash)
-    writeChanges(w, list)
+    CHANGES.write(w, list)
     return w.toBytes()
   },
 })
