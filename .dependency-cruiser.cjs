@@ -60,25 +60,18 @@ const LAYERS = {
     'node',
     'config',
   ],
-  // Adapters implement ports. Of the upper layers they see types alone (the rule `adapters-see-types`).
-  adapters: [
-    'kernel',
-    'wire',
-    'topology',
-    'security',
-    'client',
-    'node',
-    'replication',
-    'snapshot',
-    'observability',
-  ],
+  // Adapters implement ports. Of replication, snapshot and observability they see only types (the rule `adapters-see-types`).
+  adapters: ['kernel', 'wire', 'topology', 'security', 'replication', 'snapshot', 'observability'],
 }
 
 /** Folders of src/replication: each may import those before it. */
 const REPLICATION = ['state', 'large-values', 'log', 'followers', 'primary', 'catch-up', 'failover']
 
+/** The files of src/node that only a node with a port runs. */
+const NODE_PROCESS = '^src/node/(cache-node\\.ts$|process/|[^/]+/process-module\\.ts$)'
+
 /** Where ports meet their adapters. They may import any layer below cli. */
-const COMPOSITION_ROOTS = '^src/(node/cache-node\\.ts|client/connect\\.ts|cli/)'
+const COMPOSITION_ROOTS = `${NODE_PROCESS}|^src/(client/connect\\.ts|cli/)`
 
 /** Packages that a layer uses itself, because they compute and touch nothing outside the process. */
 const PACKAGES = {
@@ -140,9 +133,17 @@ module.exports = {
       severity: 'error',
       from: { path: '^src/adapters/' },
       to: {
-        path: '^src/(client|node|replication|snapshot|observability)/',
+        path: '^src/(replication|snapshot|observability)/',
         dependencyTypesNot: ['type-only'],
       },
+    },
+    {
+      name: 'node-core-without-process',
+      comment:
+        'The core of a node also runs on virtual time, so it must not reach adapters through these files.',
+      severity: 'error',
+      from: { path: '^src/(node|testing)/', pathNot: [NODE_PROCESS, '^src/node/index\\.ts$'] },
+      to: { path: NODE_PROCESS },
     },
     {
       name: 'composition-roots-below-cli',

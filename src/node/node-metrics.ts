@@ -1,11 +1,11 @@
 /** Collects the metrics of a node on request (src/observability/metrics.ts defines each). */
 
 import { MEMORY_PURPOSES, type MemoryAccount } from '../kernel/memory-account.ts'
-import { type Counters, FamilyBuilder, type MetricFamily } from '../observability/metric-families.ts'
+import type { Counters, FamilyBuilder } from '../observability/metric-families.ts'
 import type { CounterName } from '../observability/metrics.ts'
 import type { RoleName } from '../replication/state/replicas/role.ts'
 import type { DataPlane } from '../server/data-plane.ts'
-import type { SnapshotStatus } from './snapshots/snapshot-keeper.ts'
+import type { NodeStatus } from './node-status.ts'
 
 const COUNTED: readonly CounterName[] = [
   'ringcache_snapshots_total',
@@ -24,26 +24,18 @@ const COUNTED: readonly CounterName[] = [
   'ringcache_log_lines_dropped_total',
 ]
 
-/** The part of the node's status that metrics use. */
-interface StatusFigures {
-  readonly state: string
-  readonly epoch: number
-  readonly entries: number
-  readonly laggingReplicas: number
-  readonly sessions: number
-  readonly snapshots: SnapshotStatus | undefined
-}
-
 export interface MetricSources {
-  readonly status: StatusFigures
+  readonly status: NodeStatus
   readonly memory: MemoryAccount
   readonly counters: Counters
   /** Undefined: no topology is known yet. */
   readonly plane: DataPlane | undefined
 }
 
-export function nodeMetrics({ status, memory, counters, plane }: MetricSources): readonly MetricFamily[] {
-  const families = new FamilyBuilder()
+export function addNodeMetrics(
+  families: FamilyBuilder,
+  { status, memory, counters, plane }: MetricSources,
+): void {
   families.set('ringcache_node_serving', status.state === 'serving' ? 1 : 0)
   families.set('ringcache_topology_epoch', status.epoch)
   families.set('ringcache_entries', status.entries)
@@ -54,9 +46,7 @@ export function nodeMetrics({ status, memory, counters, plane }: MetricSources):
   families.set('ringcache_memory_limit_bytes', memory.limitBytes)
   addPartitions(families, plane)
   addRegions(families, plane)
-  if (status.snapshots !== undefined) addSnapshots(families, status.snapshots)
   families.addAll(counters, COUNTED)
-  return families.families()
 }
 
 function addPartitions(families: FamilyBuilder, plane: DataPlane | undefined): void {
@@ -79,15 +69,4 @@ function addRegions(families: FamilyBuilder, plane: DataPlane | undefined): void
     families.set('ringcache_region_evictions_total', evictions, { region })
     families.set('ringcache_region_expirations_total', expirations, { region })
   }
-}
-
-function addSnapshots(families: FamilyBuilder, snapshots: SnapshotStatus): void {
-  const { lastMs, durationMs, storedBytes, entries, isWriting, failure } = snapshots
-  families.set('ringcache_snapshot_last_failed', failure === undefined ? 0 : 1)
-  families.set('ringcache_snapshot_writing', isWriting ? 1 : 0)
-  if (lastMs === undefined) return
-  families.set('ringcache_snapshot_last_timestamp_seconds', lastMs / 1000)
-  families.set('ringcache_snapshot_last_duration_seconds', durationMs / 1000)
-  families.set('ringcache_snapshot_last_bytes', storedBytes)
-  families.set('ringcache_snapshot_last_entries', entries)
 }

@@ -12,14 +12,12 @@
 
 import type { Clock } from '../kernel/clock.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
+import type { SnapshotKeeper } from './snapshots/snapshot-keeper.ts'
 
 export interface Stoppable {
   /** @returns whether all pending operations are answered */
   drain(): boolean
-  /** Writes the node's data to disk, before it drains. Resolves when that is done, or the time is over. */
-  readonly save?: (() => Promise<void>) | undefined
-  /** Writes the later changes, once the node accepts no new work. Clients wait meanwhile. */
-  readonly saveRest?: (() => Promise<void>) | undefined
+  readonly snapshots?: Pick<SnapshotKeeper, 'save' | 'saveRest'> | undefined
   /** Resolves once other nodes have taken over. */
   leave(): Promise<void>
 }
@@ -35,10 +33,10 @@ export async function stopInOrder(
   scheduler: Scheduler,
   limitMs: number = DRAIN_MS,
 ): Promise<void> {
-  if (node.save !== undefined) await node.save()
+  if (node.snapshots !== undefined) await node.snapshots.save()
   const untilMs = clock.monotonicMs() + Math.min(limitMs, DRAIN_MS)
   while (!node.drain() && clock.monotonicMs() < untilMs)
     await new Promise<void>((resolve) => scheduler.after(DRAIN_CHECK_MS, resolve))
-  if (node.saveRest !== undefined) await node.saveRest()
+  if (node.snapshots !== undefined) await node.snapshots.saveRest()
   await node.leave()
 }

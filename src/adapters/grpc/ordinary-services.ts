@@ -6,14 +6,15 @@
 import type { EventEmitter } from 'node:events'
 import type { PackageDefinition } from '@grpc/proto-loader'
 import { toCacheError } from '../../kernel/errors.ts'
-import type { CacheCalls } from '../../node/gateway/cache-service.ts'
 import type { CalledAdmin } from '../../security/audited-admin.ts'
+import type { Identity } from '../../security/identity.ts'
+import type { CacheCalls } from '../../wire/cache-service.ts'
 import { type CalledBy, type CallPorts, callerOf } from './call-caller.ts'
 import type { GrpcService, LateService } from './server.ts'
 import { adminService, statusOf, unaryService } from './unary-service.ts'
 
 export function ordinaryServices(
-  cache: CacheCalls,
+  cache: CacheCalls<Identity>,
   admin: CalledAdmin,
   ports: CallPorts,
 ): readonly LateService[] {

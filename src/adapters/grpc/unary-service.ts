@@ -12,9 +12,10 @@ import {
 } from '@grpc/grpc-js'
 import type { ServiceDefinition } from '@grpc/proto-loader'
 import { CacheError, ERROR_KINDS, toCacheError } from '../../kernel/errors.ts'
-import type { CacheCalls, CacheService, CallContext } from '../../node/gateway/cache-service.ts'
 import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
+import type { Identity } from '../../security/identity.ts'
 import { ADMIN_METHODS } from '../../wire/admin.ts'
+import type { CacheCalls, CacheService, CallContext } from '../../wire/cache-service.ts'
 import { type CallPorts, callerOf } from './call-caller.ts'
 import { CODE_TRAILER } from './http2-server.ts'
 import type { GrpcService } from './server.ts'
@@ -40,7 +41,7 @@ type UnaryCall = ServerUnaryCall<object, object>
 /** @param definition of `ringcache.v1.Cache`; GrpcServer itself serves its Exchange method. */
 export function unaryService(
   definition: ServiceDefinition,
-  calls: CacheCalls,
+  calls: CacheCalls<Identity>,
   ports: CallPorts,
 ): GrpcService {
   const { Exchange: _, ...methods } = definition

@@ -1,7 +1,6 @@
 /** The token of a client or command, from its environment. Never from a command line, which others can read. */
 
 import { readFile } from 'node:fs/promises'
-import type { TokenSource } from '../../client/connection/credentials.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { textOfFile, unreadable } from '../../kernel/secret-places.ts'
 
@@ -11,7 +10,7 @@ import { textOfFile, unreadable } from '../../kernel/secret-places.ts'
  */
 export function environmentToken(
   variables: Readonly<Record<string, string | undefined>>,
-): TokenSource | undefined {
+): string | (() => Promise<string>) | undefined {
   const { RINGCACHE_TOKEN: token = '', RINGCACHE_TOKEN_FILE: path = '' } = variables
   if (token !== '') return token.trim()
   return path === '' ? undefined : () => tokenIn(path)

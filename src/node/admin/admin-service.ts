@@ -1,10 +1,4 @@
-/**
- * Serves the admin API on any node. It reads the newest topology this node knows and commits changes through the
- * control plane.
- *
- * A change is recomputed on each newer record until the record shows it, so concurrent changes take effect in one of
- * the two orders.
- */
+/** Serves the admin calls for the cluster, its nodes and its regions, from the newest topology that this node knows. */
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
 import { DEFAULT_REGION } from '../../control/node-options.ts'
@@ -19,7 +13,6 @@ import { cancelledRing, drainedRing, fullRing, ringChange } from '../../control/
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { every, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
-import { applyAll } from '../../topology/apply-change.ts'
 import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import {
@@ -32,13 +25,10 @@ import {
 } from '../../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
 import type * as api from '../../wire/admin.ts'
-import type * as access from '../../wire/admin-access.ts'
-import type * as credentials from '../../wire/admin-credentials.ts'
-import type * as jobs from '../../wire/admin-jobs.ts'
-import type * as observability from '../../wire/admin-observability.ts'
 import { checkMemory } from './memory-check.ts'
 import type { MemoryReport } from './memory-reports.ts'
 import { withSettings } from './region-settings.ts'
+import { commitChanges, requireTopology } from './topology-changes.ts'
 import {
   copiesToBuild,
   levelFindings,
@@ -54,33 +44,24 @@ export interface AdminPorts {
   readonly nodeId: string
   readonly clock: Clock
   readonly scheduler: Scheduler
-  readonly jobs: jobs.JobsApi
-  readonly observability: observability.ObservabilityApi
-  readonly access: access.AccessApi
-  readonly credentials: credentials.CredentialsApi
-  /** Undefined: this node makes no backups. */
-  readonly backups?: BackupCalls
   /** Undefined: memory is not checked. */
   readonly memoryReports?: (topology: Topology) => Promise<ReadonlyMap<NodeIndex, MemoryReport>>
 }
 
-/** Backup calls of operators and other nodes. Each throws a CacheError. */
-export interface BackupCalls {
-  start(request: api.StartBackupRunRequest): api.BackupRunMessage
-  look(request: api.BackupRunRequest): api.BackupRunMessage
-  writeParts(request: api.WritePartsRequest): api.WritePartsReply
-}
-
-const ATTEMPTS_MAX = 5
 const PACE_MS = 1000
 
-export class AdminService implements api.AdminApi {
+export class AdminService implements Partial<api.AdminApi> {
   readonly #ports: AdminPorts
   readonly #eta = new EtaEstimator()
-  readonly #timer: Timer
+  #timer: Timer | undefined
 
   constructor(ports: AdminPorts) {
     this.#ports = ports
+  }
+
+  /** Samples the progress of rebalances, to estimate when they end. */
+  start(): void {
+    const ports = this.#ports
     this.#timer = every(ports.scheduler, PACE_MS, () => {
       const topology = ports.control.topology()
       if (topology !== undefined)
@@ -89,7 +70,7 @@ export class AdminService implements api.AdminApi {
   }
 
   close(): void {
-    this.#timer.cancel()
+    this.#timer?.cancel()
   }
 
   async status(): Promise<api.StatusReply> {
@@ -286,80 +267,6 @@ export class AdminService implements api.AdminApi {
     return {}
   }
 
-  async startBackupRun(request: api.StartBackupRunRequest): Promise<api.BackupRunMessage> {
-    return this.#backups.start(request)
-  }
-
-  async getBackupRun(request: api.BackupRunRequest): Promise<api.BackupRunMessage> {
-    return this.#backups.look(request)
-  }
-
-  async writeParts(request: api.WritePartsRequest): Promise<api.WritePartsReply> {
-    return this.#backups.writeParts(request)
-  }
-
-  get #backups(): BackupCalls {
-    const { backups } = this.#ports
-    if (backups === undefined) throw new CacheError('UNSUPPORTED', 'this node makes no backups')
-    return backups
-  }
-
-  listJobs(request: api.Nothing): Promise<jobs.ListJobsReply> {
-    return this.#ports.jobs.listJobs(request)
-  }
-
-  runJob(request: jobs.RunJobRequest): Promise<jobs.RunJobReply> {
-    return this.#ports.jobs.runJob(request)
-  }
-
-  cancelJob(request: jobs.JobRequest): Promise<api.Nothing> {
-    return this.#ports.jobs.cancelJob(request)
-  }
-
-  jobHistory(request: jobs.JobHistoryRequest): Promise<jobs.JobHistoryReply> {
-    return this.#ports.jobs.jobHistory(request)
-  }
-
-  setJob(request: jobs.SetJobRequest): Promise<api.Nothing> {
-    return this.#ports.jobs.setJob(request)
-  }
-
-  dropJob(request: jobs.JobRequest): Promise<api.Nothing> {
-    return this.#ports.jobs.dropJob(request)
-  }
-
-  listEvents(request: observability.ListEventsRequest): Promise<observability.ListEventsReply> {
-    return this.#ports.observability.listEvents(request)
-  }
-
-  getMetrics(request: api.Nothing): Promise<observability.GetMetricsReply> {
-    return this.#ports.observability.getMetrics(request)
-  }
-
-  listAccess(request: api.Nothing): Promise<access.ListAccessReply> {
-    return this.#ports.access.listAccess(request)
-  }
-
-  changeAccess(request: access.ChangeAccessRequest): Promise<access.ListAccessReply> {
-    return this.#ports.access.changeAccess(request)
-  }
-
-  testAccess(request: access.TestAccessRequest): Promise<access.TestAccessReply> {
-    return this.#ports.access.testAccess(request)
-  }
-
-  listRevoked(request: api.Nothing): Promise<credentials.RevokedReply> {
-    return this.#ports.credentials.listRevoked(request)
-  }
-
-  revokeCredential(request: credentials.RevocationMessage): Promise<credentials.RevokedReply> {
-    return this.#ports.credentials.revokeCredential(request)
-  }
-
-  restoreCredential(request: { readonly id: string }): Promise<credentials.RevokedReply> {
-    return this.#ports.credentials.restoreCredential(request)
-  }
-
   /** Stops the running rebalance and moves the copies back. */
   async #cancel(): Promise<void> {
     const start = this.#topology()
@@ -376,29 +283,12 @@ export class AdminService implements api.AdminApi {
     })
   }
 
-  /**
-   * Commits changes until none are left.
-   * @throws CacheError INVALID_ARGUMENT when the record refuses one, UNAVAILABLE when concurrent changes keep winning
-   */
-  async #change(changesFor: (topology: Topology) => (TopologyChange | undefined)[]): Promise<void> {
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-      const topology = this.#topology()
-      const changes = changesFor(topology).filter((change) => change !== undefined)
-      if (changes.length === 0) return
-      const reason = applyAll(topology, changes).refused.find((one) => one !== undefined)
-      if (reason !== undefined) throw new CacheError('INVALID_ARGUMENT', reason)
-      await this.#ports.control.propose(changes)
-    }
-    const topology = this.#topology()
-    if (changesFor(topology).every((change) => change === undefined)) return
-    throw new CacheError('UNAVAILABLE', 'the cluster changed meanwhile, again and again: try once more')
+  #change(changesFor: (topology: Topology) => (TopologyChange | undefined)[]): Promise<void> {
+    return commitChanges(this.#ports.control, changesFor)
   }
 
   #topology(): Topology {
-    const topology = this.#ports.control.topology()
-    if (topology === undefined)
-      throw new CacheError('NOT_READY', 'the cluster is still starting: no topology is agreed on yet')
-    return topology
+    return requireTopology(this.#ports.control)
   }
 
   #findings(topology: Topology): Finding[] {

@@ -4,13 +4,12 @@ import type { ClusterControl } from '../../control/cluster-control.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { isSecret } from '../../security/tokens.ts'
-import { applyAll } from '../../topology/apply-change.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { CREDENTIAL_ID_BYTES_MAX, type SecurityChange } from '../../topology/security-record.ts'
 import type { Topology } from '../../topology/topology.ts'
 import type * as api from '../../wire/admin-credentials.ts'
+import { commitChanges, requireTopology } from './topology-changes.ts'
 
-const ATTEMPTS_MAX = 5
 /** SHA-256 as openssl and browsers show it, with or without colons. */
 const FINGERPRINT = /^[0-9a-f]{2}(:?[0-9a-f]{2}){31}$/i
 
@@ -23,8 +22,11 @@ export class CredentialsAdmin implements api.CredentialsApi {
     this.#clock = clock
   }
 
+  /** Leaves out revocations that have expired. */
   async listRevoked(): Promise<api.RevokedReply> {
-    return { revoked: this.#revoked(this.#topology()) }
+    const revoked = requireTopology(this.#control).security?.revoked ?? []
+    const nowMs = this.#clock.wallMs()
+    return { revoked: revoked.filter(({ untilMs }) => untilMs === 0 || untilMs > nowMs) }
   }
 
   async revokeCredential({ id: given, untilMs }: api.RevocationMessage): Promise<api.RevokedReply> {
@@ -47,34 +49,15 @@ export class CredentialsAdmin implements api.CredentialsApi {
   }
 
   async #change(change: SecurityChange, isDone: (topology: Topology) => boolean): Promise<api.RevokedReply> {
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-      const topology = this.#topology()
+    await commitChanges(this.#control, (topology) => {
       if (!isSupported(topology, 'security'))
         throw new CacheError(
           'UNSUPPORTED',
           'credentials can be revoked once every node runs a release that knows this: finish the upgrade',
         )
-      if (isDone(topology)) return { revoked: this.#revoked(topology) }
-      const [refused] = applyAll(topology, [change]).refused
-      if (refused !== undefined) throw new CacheError('INVALID_ARGUMENT', refused)
-      await this.#control.propose([change])
-    }
-    const topology = this.#topology()
-    if (isDone(topology)) return { revoked: this.#revoked(topology) }
-    throw new CacheError('UNAVAILABLE', 'the cluster changed meanwhile, again and again: try once more')
-  }
-
-  /** Those that still matter. */
-  #revoked({ security }: Topology): api.RevocationMessage[] {
-    const nowMs = this.#clock.wallMs()
-    return (security?.revoked ?? []).filter(({ untilMs }) => untilMs === 0 || untilMs > nowMs)
-  }
-
-  #topology(): Topology {
-    const topology = this.#control.topology()
-    if (topology === undefined)
-      throw new CacheError('NOT_READY', 'the cluster is still starting: no topology is agreed on yet')
-    return topology
+      return isDone(topology) ? [] : [change]
+    })
+    return this.listRevoked()
   }
 }
 

@@ -1,13 +1,14 @@
 /** Asks the nodes how much memory they have for entries and how much they use, for `cluster check`. */
 
-import type { CallHandler, NodeCalls } from '../../control/node-calls.ts'
+import type { NodeCalls } from '../../control/node-calls.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import type { DataPlane } from '../../server/data-plane.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { isUp, type NodeIndex, type Topology } from '../../topology/topology.ts'
+import type { NodeContext } from '../node-context.ts'
+import type { NodeModule } from '../node-module.ts'
 
 /** The topic of the call. */
-export const MEMORY = 'memory'
+const MEMORY = 'memory'
 
 /** Bytes of entries, counted as for budgets. */
 export interface MemoryReport {
@@ -20,18 +21,19 @@ export interface MemoryReport {
 
 const TIMEOUT_MS = 1000
 
-export function reportMemory(plane: () => DataPlane | undefined): CallHandler {
-  return async (): Promise<MemoryReport> => {
-    const { engine, replicator } = plane() ?? {}
-    if (engine === undefined || replicator === undefined)
-      throw new CacheError('NOT_READY', 'the node is still starting')
-    const { heldBytes, roomBytes } = replicator.room.measure(replicator.backlog.bytesMax)
-    const primaryBytes = replicator.primaries.reduce(
-      (sum, one) => sum + engine.partitionBytes(one.partition),
-      0,
-    )
-    return { roomBytes, heldBytes, primaryBytes }
-  }
+export function memoryReportsModule(node: NodeContext): NodeModule {
+  return { start: () => node.control.calls.serve(MEMORY, async () => reportOf(node)) }
+}
+
+function reportOf({ dataPlane }: NodeContext): MemoryReport {
+  if (dataPlane === undefined) throw new CacheError('NOT_READY', 'the node is still starting')
+  const { engine, replicator } = dataPlane
+  const { heldBytes, roomBytes } = replicator.room.measure(replicator.backlog.bytesMax)
+  const primaryBytes = replicator.primaries.reduce(
+    (sum, one) => sum + engine.partitionBytes(one.partition),
+    0,
+  )
+  return { roomBytes, heldBytes, primaryBytes }
 }
 
 /** The reports of the nodes that answer in time. Other findings name those that do not. */

@@ -1,29 +1,26 @@
 /** Serves events and metrics of this node to operators. */
 
-import type { Clock } from '../../kernel/clock.ts'
 import type { NodeEvent } from '../../observability/event-log.ts'
 import type * as api from '../../wire/admin-observability.ts'
-import type { NodeCore } from '../node-core.ts'
+import type { NodeContext } from '../node-context.ts'
 
 export class ObservabilityAdmin implements api.ObservabilityApi {
-  readonly #core: NodeCore
-  readonly #clock: Clock
+  readonly #node: NodeContext
 
-  constructor(core: NodeCore, clock: Clock) {
-    this.#core = core
-    this.#clock = clock
+  constructor(node: NodeContext) {
+    this.#node = node
   }
 
   async listEvents({ afterId, withinMs, kinds }: api.ListEventsRequest): Promise<api.ListEventsReply> {
-    const { observer, options, incarnation } = this.#core
-    const sinceMs = withinMs > 0 ? this.#clock.wallMs() - withinMs : 0
-    const events = observer.events.list({ afterId, sinceMs, kinds }).map(eventView)
+    const { ports, options, incarnation } = this.#node
+    const sinceMs = withinMs > 0 ? ports.clock.wallMs() - withinMs : 0
+    const events = ports.observer.events.list({ afterId, sinceMs, kinds }).map(eventView)
     return { nodeId: options.nodeId, incarnation, events }
   }
 
   async getMetrics(): Promise<api.GetMetricsReply> {
-    const { options, incarnation } = this.#core
-    return { nodeId: options.nodeId, incarnation, families: this.#core.metrics() }
+    const { options, incarnation } = this.#node
+    return { nodeId: options.nodeId, incarnation, families: this.#node.metrics() }
   }
 }
 

@@ -1,42 +1,33 @@
 /** Gives the cluster the rules of access and the revocations of a backup. */
 
 import type { SavedSecurity, SecurityTarget } from '../../backup/restore-security.ts'
-import type { ClusterControl } from '../../control/cluster-control.ts'
-import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { mistakeIn, mistakeInAll } from '../../security/access-rules.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
-import type { AccessRule, SecurityChange } from '../../topology/security-record.ts'
-
-export interface SecurityTargetPorts {
-  readonly control: Pick<ClusterControl, 'topology' | 'propose'>
-  readonly clock: Clock
-  /** Those that hold on this node. */
-  rules(): readonly AccessRule[]
-  areCallersProven(): boolean
-}
+import type { SecurityChange } from '../../topology/security-record.ts'
+import type { NodeContext } from '../node-context.ts'
 
 const ATTEMPTS_MAX = 5
 /** Changes in one proposal. */
 const CHANGES_MAX = 256
 
 export class ClusterSecurity implements SecurityTarget {
-  readonly #ports: SecurityTargetPorts
+  readonly #node: NodeContext
 
-  constructor(ports: SecurityTargetPorts) {
-    this.#ports = ports
+  constructor(node: NodeContext) {
+    this.#node = node
   }
 
   security(): SavedSecurity & { readonly clusterId: string } {
-    const { clusterId = '', security } = this.#ports.control.topology() ?? {}
-    return { clusterId, rules: this.#ports.rules(), revoked: security?.revoked ?? [] }
+    const { clusterId = '', security } = this.#node.admin.topology() ?? {}
+    return { clusterId, rules: this.#node.dataPlane?.access.rules ?? [], revoked: security?.revoked ?? [] }
   }
 
   obstacle(): string | undefined {
-    const topology = this.#ports.control.topology()
+    const topology = this.#node.admin.topology()
     if (topology !== undefined && !isSupported(topology, 'security'))
       return 'the upgrade of this cluster is not finished'
-    return this.#ports.areCallersProven() ? undefined : 'this cluster does not ask who its callers are'
+    return this.#node.callers.areProven ? undefined : 'this cluster does not ask who its callers are'
   }
 
   async secure(saved: SavedSecurity): Promise<void> {
@@ -46,7 +37,7 @@ export class ClusterSecurity implements SecurityTarget {
     let changes = this.#missing(saved)
     for (let attempt = 0; changes.length > 0 && attempt < ATTEMPTS_MAX; attempt++) {
       for (let at = 0; at < changes.length; at += CHANGES_MAX)
-        await this.#ports.control.propose(changes.slice(at, at + CHANGES_MAX))
+        await this.#node.admin.propose(changes.slice(at, at + CHANGES_MAX))
       changes = this.#missing(saved)
     }
     if (changes.length === 0) return
@@ -57,8 +48,8 @@ export class ClusterSecurity implements SecurityTarget {
   }
 
   #missing({ rules, revoked }: SavedSecurity): SecurityChange[] {
-    const now = this.#ports.control.topology()?.security
-    const nowMs = Math.floor(this.#ports.clock.wallMs())
+    const now = this.#node.admin.topology()?.security
+    const nowMs = Math.floor(this.#node.ports.clock.wallMs())
     const ends = new Map(now?.revoked.map(({ id, untilMs }) => [id, untilMs]))
     const changes = revoked
       .filter(({ id, untilMs }) => ends.get(id) !== untilMs && (untilMs === 0 || untilMs > nowMs))

@@ -9,7 +9,7 @@
 import { CacheError } from '../../kernel/errors.ts'
 import type { Callers } from '../../security/callers.ts'
 import type { Identity } from '../../security/identity.ts'
-import type { CacheCalls, CallContext } from './cache-service.ts'
+import type { CacheCalls, CallContext } from '../../wire/cache-service.ts'
 import { Gateway } from './gateway.ts'
 import type { GatewayClient } from './gateway-client.ts'
 
@@ -45,7 +45,7 @@ export class CallerGateways {
     return this.#gateways.size
   }
 
-  readonly call: CacheCalls = async (method, request, context, caller) => {
+  readonly call: CacheCalls<Identity> = async (method, request, context, caller) => {
     await this.#ports.callers.ready(READY_MS)
     const used = this.#gatewayOf(caller)
     used.calls++

@@ -11,7 +11,7 @@ import type { Entry } from '../../client/operations/entry.ts'
 import type { SetOptions, WriteOptions } from '../../client/options/client-options.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Durability, ReadKind } from '../../topology/topology.ts'
-import type * as api from './cache-service.ts'
+import type * as api from '../../wire/cache-service.ts'
 import { rawValueOf, valueMessage } from './value-message.ts'
 
 /** The client of a region, limited to keys that begin with `prefix`. '' is the default region. */

@@ -7,8 +7,8 @@ import { decompress } from '../../client/codecs/compression.ts'
 import { RawValue } from '../../client/codecs/raw-value.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import type { EncodingName, ValueMessage } from '../../wire/cache-service.ts'
 import { Codec } from '../../wire/operations.ts'
-import type { EncodingName, ValueMessage } from './cache-service.ts'
 
 const NAMES: Readonly<Record<number, EncodingName>> = {
   [Codec.bytes]: 'BYTES',

@@ -23,6 +23,7 @@ import {
 } from '../../topology/jobs.ts'
 import type { ProcessName } from '../../topology/process-name.ts'
 import { isUp, type Topology } from '../../topology/topology.ts'
+import type { NodeModule } from '../node-module.ts'
 import { JobDriver } from './job-driver.ts'
 import { JobReports } from './job-reports.ts'
 import { JobRunner } from './job-runner.ts'
@@ -63,7 +64,7 @@ const ATTEMPTS = 5
 const PROGRESS = 'progress'
 const PROGRESS_TIMEOUT_MS = 1000
 
-export class NodeJobs {
+export class NodeJobs implements NodeModule {
   readonly #ports: NodeJobsPorts
   readonly #driver: JobDriver
   readonly #runner: JobRunner
@@ -100,7 +101,7 @@ export class NodeJobs {
   }
 
   /** Lets other nodes query the progress of runs on this one. */
-  serve(): void {
+  start(): void {
     this.calls.serve(PROGRESS, async (request) => {
       const progress = this.#runner.progress(String((request as { job?: unknown }).job))
       return progress === undefined ? {} : { progress }
@@ -131,8 +132,7 @@ export class NodeJobs {
     }
   }
 
-  /** A newer record was adopted. */
-  adopted(): void {
+  onTopology(): void {
     if (this.#closed) return
     const { jobs } = this.#ports.control.topology ?? {}
     if (jobs !== this.#seen) {
@@ -239,7 +239,7 @@ export class NodeJobs {
   }
 
   /** The node stops: it starts no more runs, and other nodes continue its own. */
-  stop(): void {
+  drain(): void {
     this.#closed = true
     this.#timer?.cancel()
     this.#runner.stop()

@@ -5,12 +5,14 @@
  * A process is a node id with an incarnation. A restarted node is another process, with another link.
  */
 
+import type { ControlPlane } from '../../control/control-plane.ts'
 import type { NodeOptions } from '../../control/node-options.ts'
 import type { PeerIdentity, PeerStreamPorts } from '../../membership/peer-stream.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import type { Topology } from '../../topology/topology.ts'
 import type { Ack, ReplicaPosition } from '../../wire/peer-frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
+import type { PeerStatus } from '../node-status.ts'
 import { PeerLink, type PeerLinkHandler } from './peer-link.ts'
 
 export interface PeerLinksPorts extends PeerStreamPorts {
@@ -31,23 +33,30 @@ export class PeerLinks implements PeerLinkHandler {
     this.#ports = ports
   }
 
-  /** The link to that process. */
-  to(process: ProcessName): PeerLink | undefined {
-    return this.#links.get(processName(process))
-  }
-
   /** The process has opened a stream to this one, of any lane. */
   listens(process: ProcessName): void {
-    this.to(process)?.listens()
+    this.#links.get(processName(process))?.listens()
   }
 
-  /** Whether that process acknowledges this node's log. */
-  isFollowing(process: ProcessName): boolean {
-    const link = this.to(process)
-    return (
-      link !== undefined &&
-      this.#ports.dataPlane()?.replicator.shipping.isAvailable(this.#indexOf(link)) === true
-    )
+  /** Until there is a topology, this describes the control streams to the configured nodes. */
+  status(control: ControlPlane): PeerStatus[] {
+    const { topology } = control
+    const shipping = this.#ports.dataPlane()?.replicator.shipping
+    const nodes = topology?.nodes.filter((node) => node.state !== 'gone') ?? this.#options.nodes
+    return nodes
+      .filter((node) => node.nodeId !== this.#options.nodeId)
+      .map((node) => {
+        const link = this.#links.get(processName(node))
+        const controlLink = control.linkTo(node.nodeId)
+        const linked = topology === undefined ? controlLink.linked : link?.isLinked === true
+        return {
+          nodeId: node.nodeId,
+          address: node.address,
+          linked,
+          following: link !== undefined && shipping?.isAvailable(this.#indexOf(link)) === true,
+          reason: linked ? undefined : (link?.lastError?.message ?? controlLink.reason),
+        }
+      })
   }
 
   /** Closes links to processes that left the cluster. Call it before the topology is adopted. */

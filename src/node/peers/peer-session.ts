@@ -8,7 +8,7 @@ import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
-import { LogReceiver, type LogReceiverParts } from '../../replication/followers/log-receiver.ts'
+import { LogReceiver } from '../../replication/followers/log-receiver.ts'
 import type { Audit } from '../../security/audit.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import { levelOf } from '../../topology/feature-levels/features.ts'
@@ -35,9 +35,8 @@ export interface PeerSessionPorts extends PeerAdmissionPorts {
   /** The other end did not prove that it is a node of this cluster. */
   unproven(): void
   dataPlane(): DataPlane | undefined
-  receiverParts(plane: DataPlane): LogReceiverParts
   /** The peer has identified itself: older streams of its lane are closed. */
-  admitted(session: PeerSession): void
+  admitted(session: PeerSession, hello: PeerHello): void
   ended(session: PeerSession): void
   /** Id of this node's disk; undefined until it is opened. */
   diskId(): string | undefined
@@ -45,10 +44,8 @@ export interface PeerSessionPorts extends PeerAdmissionPorts {
   epoch(): number
   /** Takes over a stream of the lane `control` after PEER_WELCOME. */
   control(stream: FrameStream, hello: PeerHello): FrameHandler
-  /**
-   * Takes over a stream of the lane `gossip` after its PEER_HELLO was accepted. Without it, such streams are refused.
-   */
-  gossip?(stream: FrameStream, hello: PeerHello, prove: Prove | undefined): FrameHandler
+  /** Takes over a stream of the lane `gossip` after its PEER_HELLO was accepted. */
+  gossip(stream: FrameStream, hello: PeerHello, prove: Prove | undefined): FrameHandler
 }
 
 const HELLO_TIMEOUT_MS = 5000
@@ -120,7 +117,7 @@ export class PeerSession implements FrameHandler {
       return
     }
     if (node < 0 || plane.replicator.self < 0) return
-    this.#receiver = new LogReceiver(node, this.#stream, this.#ports.receiverParts(plane))
+    this.#receiver = new LogReceiver(node, this.#stream, plane.replicator.receiverParts())
     this.#stream.send(encodeResume(this.#receiver.positions(plane.replicator.replicas())))
   }
 
@@ -188,16 +185,13 @@ export class PeerSession implements FrameHandler {
       )
     }
     if (plane !== undefined) requireLevel(levelOf(plane.topology), hello.levels ?? FIRST_LEVEL, hello.nodeId)
-    if (hello.lane === 'gossip' && this.#ports.gossip === undefined) {
-      throw new CacheError('UNSUPPORTED', 'this node does not gossip yet')
-    }
     const diskId = this.#ports.diskId()
     if (diskId === undefined) throw new CacheError('NOT_READY', `${options.nodeId} is still opening its data`)
     this.hello = hello
     this.#timer?.cancel()
-    this.#ports.admitted(this)
+    this.#ports.admitted(this, hello)
     if (hello.lane === 'gossip') {
-      this.#handler = this.#ports.gossip?.(this.#stream, hello, prove)
+      this.#handler = this.#ports.gossip(this.#stream, hello, prove)
       return
     }
     this.#stream.send(

@@ -20,6 +20,7 @@ import type { Log } from '../../kernel/log.ts'
 import type { Random } from '../../kernel/random.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import type { Observer } from '../../observability/observer.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import type { Compression } from '../../snapshot/compression.ts'
@@ -27,7 +28,9 @@ import type { SnapshotManifest, SnapshotPosition } from '../../snapshot/manifest
 import { SnapshotLibrary } from '../../snapshot/snapshot-library.ts'
 import type { SnapshotStore } from '../../snapshot/snapshot-store.ts'
 import type { SnapshotSource } from '../../snapshot/snapshot-writer.ts'
+import type { NodeIndex, Topology } from '../../topology/topology.ts'
 import type { LoadedPosition } from '../../wire/control-frames.ts'
+import type { NodeModule } from '../node-module.ts'
 import { untilTurnMs } from './snapshot-turns.ts'
 import { warmStart } from './warm-start.ts'
 
@@ -79,12 +82,13 @@ const LOOK_MS = 5000
 const SAVE_MS = 2500
 /** Limit for the rest, while clients wait. */
 const SAVE_REST_MS = 500
+const CLOSE_MS = 1000
 /** Most events about single unusable snapshots; the newest are reported. */
 const UNUSABLE_MAX = 20
 /** How often the other nodes are notified that less of the loaded data is left. */
 const TELL_MS = 5000
 
-export class SnapshotKeeper {
+export class SnapshotKeeper implements NodeModule {
   readonly #options: SnapshotOptions
   readonly #ports: SnapshotKeeperPorts
   #library: SnapshotLibrary | undefined
@@ -129,11 +133,22 @@ export class SnapshotKeeper {
     }
   }
 
-  /** The node knows a topology. @param hasRole it already has a role, so nothing is loaded */
-  start(hasRole: boolean): void {
+  metrics(families: FamilyBuilder): void {
+    const { lastMs, durationMs, storedBytes, entries, isWriting, failure } = this.status
+    families.set('ringcache_snapshot_last_failed', failure === undefined ? 0 : 1)
+    families.set('ringcache_snapshot_writing', isWriting ? 1 : 0)
+    if (lastMs === undefined) return
+    families.set('ringcache_snapshot_last_timestamp_seconds', lastMs / 1000)
+    families.set('ringcache_snapshot_last_duration_seconds', durationMs / 1000)
+    families.set('ringcache_snapshot_last_bytes', storedBytes)
+    families.set('ringcache_snapshot_last_entries', entries)
+  }
+
+  /** The first topology says what to load. A node that already has a role loads nothing. */
+  onTopology(_: Topology, self: NodeIndex): void {
     if (this.#isStarted) return
     this.#isStarted = true
-    this.#begin(hasRole).catch((error: unknown) => this.#failed(error))
+    this.#begin(self >= 0).catch((error: unknown) => this.#failed(error))
   }
 
   /** Before a stop, while the node serves. */
@@ -148,14 +163,14 @@ export class SnapshotKeeper {
     await this.#within(SAVE_REST_MS)
   }
 
-  /** @returns once another process, or this one, may open the store */
+  /** Resolves once another process may open the store, or after `CLOSE_MS` if the disk hangs. */
   async close(): Promise<void> {
     if (this.#state === 'closed') return
     this.#state = 'closed'
     this.#timer?.cancel()
     this.#tellTimer?.cancel()
     this.#abort.abort()
-    await this.#library?.close().catch(() => {})
+    if (this.#library !== undefined) await this.#endsWithin(CLOSE_MS, this.#library.close())
   }
 
   async #begin(hasRole: boolean): Promise<void> {
@@ -189,16 +204,16 @@ export class SnapshotKeeper {
     this.#opening ??= this.#open().finally(() => {
       this.#opening = undefined
     })
-    let timer: Timer | undefined
-    const isOver = new Promise<never>((_, reject) => {
-      const error = new CacheError('STORAGE_FAILED', 'the snapshots can not be opened: does their disk hang?')
-      timer = this.#ports.scheduler.after(OPEN_MS, () => reject(error))
+    if (!(await this.#endsWithin(OPEN_MS, this.#opening)))
+      throw new CacheError('STORAGE_FAILED', 'the snapshots can not be opened: does their disk hang?')
+  }
+
+  /** Waits for `work`, but not for a disk that hangs. @returns false if the time ran out */
+  #endsWithin(limitMs: number, work: Promise<unknown>): Promise<boolean> {
+    return new Promise((resolve, reject) => {
+      const timer = this.#ports.scheduler.after(limitMs, () => resolve(false))
+      work.finally(() => timer.cancel()).then(() => resolve(true), reject)
     })
-    try {
-      await Promise.race([this.#opening, isOver])
-    } finally {
-      timer?.cancel()
-    }
   }
 
   async #open(): Promise<void> {
@@ -278,24 +293,15 @@ export class SnapshotKeeper {
 
   /** Writes without a rate limit, for at most `limitMs`, including `before`. */
   async #within(limitMs: number, before: () => Promise<void> = async () => {}): Promise<void> {
-    const { scheduler, log } = this.#ports
     let isOver = false
-    let timer: Timer | undefined
-    const over = new Promise<void>((resolve) => {
-      timer = scheduler.after(limitMs, () => {
-        isOver = true
-        resolve()
-      })
-    })
     const work = async (): Promise<void> => {
       await before()
       if (!isOver) await this.#write(0, true)
     }
-    await Promise.race([work(), over])
-    timer?.cancel()
-    if (!isOver) return
+    if (await this.#endsWithin(limitMs, work())) return
+    isOver = true
     this.#abort.abort()
-    log.warn('the last snapshot before the stop takes too long and is left out', { limitMs })
+    this.#ports.log.warn('the last snapshot before the stop takes too long and is left out', { limitMs })
   }
 
   /**

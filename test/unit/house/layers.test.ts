@@ -33,8 +33,23 @@ const WRONG: readonly (readonly [file: string, text: string, violation: RegExp])
   ],
   [
     'src/adapters/canary.ts',
-    "import '../node/canary-port.ts'",
-    /adapters-see-types: src\/adapters\/canary\.ts → src\/node\/canary-port\.ts/,
+    "import '../snapshot/canary-port.ts'",
+    /adapters-see-types: src\/adapters\/canary\.ts → src\/snapshot\/canary-port\.ts/,
+  ],
+  [
+    'src/adapters/canary-node.ts',
+    "import type {} from '../node/canary-port.ts'",
+    /layer-adapters: src\/adapters\/canary-node\.ts → src\/node\/canary-port\.ts/,
+  ],
+  [
+    'src/adapters/canary-client.ts',
+    "import type {} from '../client/canary.ts'",
+    /layer-adapters: src\/adapters\/canary-client\.ts → src\/client\/canary\.ts/,
+  ],
+  [
+    'src/node/feature/canary.ts',
+    "import './process-module.ts'",
+    /node-core-without-process: src\/node\/feature\/canary\.ts → src\/node\/feature\/process-module\.ts/,
   ],
   ['src/topology/canary.ts', "import 'node:fs'", /outside-world: src\/topology\/canary\.ts → /],
   [
@@ -60,8 +75,10 @@ const RIGHT: readonly (readonly [file: string, text: string])[] = [
   ['src/node/canary-port.ts', "import '../kernel/clock.ts'"],
   [
     'src/adapters/canary-right.ts',
-    "import type {} from '../node/canary-port.ts'\nimport 'node:net'\nimport '@grpc/grpc-js'",
+    "import type {} from '../snapshot/canary-port.ts'\nimport 'node:net'\nimport '@grpc/grpc-js'",
   ],
+  ['src/snapshot/canary-port.ts', "import '../kernel/clock.ts'"],
+  ['src/node/feature/process-module.ts', "import '../../adapters/canary-right.ts'"],
   ['src/cli/canary.ts', "import '../adapters/canary-right.ts'"],
   ['src/wire/canary-pure.ts', "import 'node:buffer'\nimport '../kernel/clock.ts'"],
 ]

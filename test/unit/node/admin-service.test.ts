@@ -3,6 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import { chooseRecoveryPrimary } from '../../../src/control/coordinator-tasks.ts'
 import { SnapshotPositions } from '../../../src/control/snapshot-positions.ts'
+import { AdminRouter } from '../../../src/node/admin/admin-router.ts'
 import { AdminService } from '../../../src/node/admin/admin-service.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
@@ -21,7 +22,7 @@ class Desk {
   constructor(nodes: number, partitions = 60) {
     this.cluster = new RebalanceCluster({ nodes, partitions })
     const time = new VirtualTime()
-    this.service = new AdminService({
+    const service = new AdminService({
       control: {
         topology: () => this.cluster.topology,
         propose: async (transforms: readonly TopologyChange[]) => {
@@ -40,11 +41,10 @@ class Desk {
       nodeId: 'n0',
       clock: time,
       scheduler: time,
-      jobs: undefined as never,
-      access: {} as never,
-      observability: undefined as never,
-      credentials: undefined as never,
     })
+    const router = new AdminRouter()
+    router.register(service)
+    this.service = router.api
   }
 
   rebalance(action: RebalanceAction, includeDrained = false): Promise<RebalanceReply> {
@@ -59,6 +59,10 @@ class Desk {
 const leave = (nodeId: string, more: { undo?: boolean; force?: boolean } = {}) => {
   return { nodeId, undo: false, force: false, ...more }
 }
+
+it('a call that no module has registered fails as unsupported', async () => {
+  await expect(new Desk(1).service.listJobs({})).rejects.toMatchObject({ code: 'UNSUPPORTED' })
+})
 
 describe('a cluster', () => {
   it('is safe when it stands, and not while a node is away or is being brought up', async () => {

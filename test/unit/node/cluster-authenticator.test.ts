@@ -2,7 +2,7 @@
 
 import { describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { ClusterAuthenticator, identifyForOthers } from '../../../src/node/cluster-authenticator.ts'
+import { ClusterAuthenticator, identifyForOthers } from '../../../src/node/security/cluster-authenticator.ts'
 import type { Authenticator } from '../../../src/security/authenticator.ts'
 import { ANYONE, type Identity } from '../../../src/security/identity.ts'
 import type { Topology } from '../../../src/topology/topology.ts'

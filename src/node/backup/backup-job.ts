@@ -5,43 +5,21 @@
  * other names and are never removed.
  */
 
+import type { ClusterBackups } from '../../backup/cluster-backups.ts'
 import type { JobContext, JobKind, JobSpec } from '../../jobs/job-kind.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { type Audit, NO_AUDIT } from '../../security/audit.ts'
 
 const BACKUP = 'backup'
 
-/** The backup calls that the job needs. */
-interface BackupWork {
-  create(
-    spec: {
-      readonly name: string
-      readonly place: string
-      readonly bytesPerSecond: number
-      readonly resume: boolean
-    },
-    options: {
-      readonly signal: AbortSignal
-      readonly onProgress: (progress: BackupWorkProgress) => void
-    },
-  ): Promise<object>
-  prune(
-    place: string,
-    retention: { readonly keep?: number; readonly keepForMs?: number; readonly prefix: string },
-    options: { readonly signal: AbortSignal },
-  ): Promise<readonly string[]>
-}
-
-interface BackupWorkProgress {
-  readonly partitionsDone: number
-  readonly partitions: number
-  readonly entries: number
-}
-
 /** The configured place. */
 const CONFIGURED = ''
 
-export function backupJob(backups: BackupWork, bytesPerSecond: number, audit: Audit = NO_AUDIT): JobKind {
+export function backupJob(
+  backups: Pick<ClusterBackups, 'create' | 'prune'>,
+  bytesPerSecond: number,
+  audit: Audit = NO_AUDIT,
+): JobKind {
   return {
     kind: BACKUP,
     async run(context: JobContext): Promise<string> {

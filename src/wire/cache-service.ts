@@ -3,8 +3,6 @@
  * adapter serves them. Field names are those of the proto file in camel case; enum values are their names.
  */
 
-import type { Identity } from '../../security/identity.ts'
-
 export type EncodingName = 'BYTES' | 'MSGPACK' | 'JSON' | 'TEXT' | 'COUNTER' | 'CUSTOM' | 'ENCRYPTED'
 export type ReadName = 'READ_DEFAULT' | 'READ_PRIMARY' | 'READ_REPLICA' | 'READ_NEAREST'
 export type DurabilityName = 'DURABILITY_DEFAULT' | 'DURABILITY_ONE' | 'DURABILITY_QUORUM' | 'DURABILITY_ALL'
@@ -175,9 +173,9 @@ export interface CacheService {
 }
 
 /** Makes one of these calls for its caller. */
-export type CacheCalls = (
+export type CacheCalls<Caller> = (
   method: keyof CacheService,
   request: object,
   call: CallContext,
-  caller: Identity,
+  caller: Caller,
 ) => Promise<object>

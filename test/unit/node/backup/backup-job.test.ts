@@ -1,9 +1,11 @@
 /** The scheduled backup: named by its time, gone on with by its next owner, and followed by what retention removes. */
 
 import { describe, expect, it } from 'vitest'
+import type { BackupManifest } from '../../../../src/backup/backup-manifest.ts'
+import type { BackupProgress, RunOptions } from '../../../../src/backup/cluster-backups.ts'
 import type { JobContext } from '../../../../src/jobs/job-kind.ts'
 import { CacheError } from '../../../../src/kernel/errors.ts'
-import { backupJob } from '../../../../src/node/jobs/backup-job.ts'
+import { backupJob } from '../../../../src/node/backup/backup-job.ts'
 
 type Backups = Parameters<typeof backupJob>[0]
 
@@ -13,11 +15,11 @@ class Recorded implements Backups {
   readonly calls: unknown[][] = []
   fails: CacheError | undefined
 
-  async create(spec: object, { onProgress }: Parameters<Backups['create']>[1]): Promise<object> {
+  async create(spec: object, options?: RunOptions<BackupProgress>): Promise<BackupManifest> {
     this.calls.push(['create', spec])
-    onProgress({ partitionsDone: 3, partitions: 8, entries: 70 })
+    options?.onProgress?.({ partitionsDone: 3, partitions: 8, entries: 70 } as BackupProgress)
     if (this.fails !== undefined) throw this.fails
-    return {}
+    return {} as BackupManifest
   }
 
   async prune(place: string, rules: object): Promise<readonly string[]> {

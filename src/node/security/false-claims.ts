@@ -1,9 +1,9 @@
 /** Tells operators that another node of the cluster sent something that can't be true. */
 
-import type { Clock } from '../kernel/clock.ts'
-import type { Log } from '../kernel/log.ts'
-import type { Observer } from '../observability/observer.ts'
-import type { Audit } from '../security/audit.ts'
+import type { Clock } from '../../kernel/clock.ts'
+import type { Log } from '../../kernel/log.ts'
+import type { Observer } from '../../observability/observer.ts'
+import type { Audit } from '../../security/audit.ts'
 
 interface FalseClaimPorts {
   readonly clock: Clock

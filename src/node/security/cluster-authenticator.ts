@@ -11,13 +11,13 @@
  */
 
 import { createHash } from 'node:crypto'
-import type { CallHandler, CallOptions } from '../control/node-calls.ts'
-import type { Clock } from '../kernel/clock.ts'
-import { CacheError, toCacheError } from '../kernel/errors.ts'
-import type { Authenticator } from '../security/authenticator.ts'
-import { ANYONE, type Identity } from '../security/identity.ts'
-import { isUp, type Topology } from '../topology/topology.ts'
-import type { Remote } from '../wire/transport.ts'
+import type { CallHandler, CallOptions } from '../../control/node-calls.ts'
+import type { Clock } from '../../kernel/clock.ts'
+import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import type { Authenticator } from '../../security/authenticator.ts'
+import { ANYONE, type Identity } from '../../security/identity.ts'
+import { isUp, type Topology } from '../../topology/topology.ts'
+import type { Remote } from '../../wire/transport.ts'
 
 export interface ClusterAuthenticatorPorts {
   readonly clock: Clock

@@ -1,0 +1,33 @@
+/** Registers the admin calls for the cluster, jobs, events and metrics, access rules and credentials. */
+
+import type { NodeContext } from '../node-context.ts'
+import type { NodeModule } from '../node-module.ts'
+import type { ProcessContext } from '../process/process-context.ts'
+import { AccessAdmin } from './access-admin.ts'
+import { AdminService } from './admin-service.ts'
+import { CredentialsAdmin } from './credentials-admin.ts'
+import { JobsAdmin } from './jobs-admin.ts'
+import { gatherMemoryReports } from './memory-reports.ts'
+import { ObservabilityAdmin } from './observability-admin.ts'
+
+export function adminModule(node: NodeContext, { admin }: ProcessContext): NodeModule {
+  const { admin: control, ports } = node
+  const cluster = new AdminService({
+    ...ports,
+    control,
+    nodeId: node.options.nodeId,
+    memoryReports: (topology) => gatherMemoryReports(node.control.calls, topology),
+  })
+  const table = () => node.dataPlane?.access
+  return {
+    start: () => {
+      admin.register(cluster)
+      admin.register(new JobsAdmin(node.jobs, ports.clock))
+      admin.register(new ObservabilityAdmin(node))
+      admin.register(new AccessAdmin({ control, table, areCallersProven: () => node.callers.areProven }))
+      admin.register(new CredentialsAdmin(control, ports.clock))
+      cluster.start()
+    },
+    close: () => cluster.close(),
+  }
+}

@@ -1,0 +1,156 @@
+/** Connects a node to the cluster's backups: the parts that it writes itself, and the runs that it coordinates. */
+
+import { FolderWorker } from '../../adapters/backup/folder-worker.ts'
+import { AdminChannel } from '../../adapters/grpc/admin-channel.ts'
+import { parsePlace } from '../../backup/backup-location.ts'
+import { PartAgent } from '../../backup/part-agent.ts'
+import { WatchedStore } from '../../backup/watched-store.ts'
+import type { ClusterConfig } from '../../config/cluster-config.ts'
+import { ownAddress } from '../../control/node-options.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import type { BackupStore } from '../../snapshot/backup-store.ts'
+import type { AdminApi, WritePartsReply, WritePartsRequest } from '../../wire/admin.ts'
+import { requireTopology } from '../admin/topology-changes.ts'
+import type { GatewayClient } from '../gateway/gateway-client.ts'
+import type { NodeContext } from '../node-context.ts'
+import type { NodeModule } from '../node-module.ts'
+import type { ProcessContext } from '../process/process-context.ts'
+import { BackupControl } from './backup-control.ts'
+import { backupJob } from './backup-job.ts'
+import { partSourceOf } from './part-source.ts'
+import { ClusterTarget } from './restore-target.ts'
+import { ClusterSecurity } from './security-target.ts'
+
+const PARTS_TIMEOUT_MS = 5000
+const RESTORE_TIMEOUT_MS = 30_000
+/** The longest time without a response from a backup store. */
+const STALL_MS = 60_000
+/** Leaves room for nodes that join. */
+const SPARE_CHANNELS = 16
+
+export function backupModule(node: NodeContext, host: ProcessContext): NodeModule {
+  const { options, ports } = node
+  const { storage, bytesPerSecond = 0 } = host.config.backup ?? {}
+  const folder =
+    storage?.type === 'directory'
+      ? new FolderWorker(storage.path, { idleMs: Number.POSITIVE_INFINITY })
+      : undefined
+  const open = (place: string, signal: AbortSignal | undefined): Promise<BackupStore> =>
+    WatchedStore.open(openPlace(host.config, place, folder), ports.scheduler, STALL_MS, signal)
+  const shared = { ...ports, compression: host.compression, open }
+  const client = host.openClient({ name: 'restore', token: host.tokens, timeoutMs: RESTORE_TIMEOUT_MS })
+  const peers = new PeerChannels(host)
+  const agent = new PartAgent({
+    ...shared,
+    nodeId: options.nodeId,
+    source: (partitions) => partSourceOf(node.dataPlane, partitions),
+  })
+  const control = new BackupControl({
+    ...shared,
+    bytesPerSecond,
+    target: restoreTarget(node, host.admin.api, client),
+    parts: {
+      writeParts: async (address, request) =>
+        address === ownAddress(options) ? agent.ask(request) : peers.writeParts(address, request),
+    },
+    topology: () => requireTopology(node.admin),
+    confirmedMs: () => node.control.voterContactMs(),
+  })
+  return {
+    start: () => {
+      node.jobs.register(backupJob(control, bytesPerSecond, ports.audit))
+      host.admin.register({
+        startBackupRun: async (request) => control.start(request),
+        getBackupRun: async (request) => control.look(request),
+        writeParts: async (request) => agent.ask(request),
+      })
+      // Forking blocks a large process, so the worker starts now. The calls that need it report a failure.
+      folder?.start().catch(() => {})
+    },
+    drain: () => {
+      control.close()
+      agent.close()
+    },
+    close: async () => {
+      peers.close()
+      await folder?.close()
+      await client.close()
+    },
+  }
+}
+
+/** Connections to the admin API of the other nodes, by address. */
+class PeerChannels {
+  readonly #host: ProcessContext
+  readonly #channels = new Map<string, AdminChannel>()
+  #service: ConstructorParameters<typeof AdminChannel>[1] | undefined
+
+  constructor(host: ProcessContext) {
+    this.#host = host
+  }
+
+  /** @throws CacheError UNAVAILABLE, TIMEOUT, or the error that the node returns */
+  async writeParts(address: string, request: WritePartsRequest): Promise<WritePartsReply> {
+    const { config, tls, tokens } = this.#host
+    const { adminServiceOf, loadProtos } = await import('../../adapters/grpc/proto.ts')
+    this.#service ??= adminServiceOf(loadProtos())
+    // With this many channels, some lead to nodes that are gone.
+    if (this.#channels.size > 2 * config.nodes.length + SPARE_CHANNELS) this.close()
+    const channel =
+      this.#channels.get(address) ??
+      new AdminChannel(address, this.#service, tls?.connector, () => tokens().token)
+    this.#channels.set(address, channel)
+    return (await channel.call('writeParts', request, PARTS_TIMEOUT_MS)) as WritePartsReply
+  }
+
+  close(): void {
+    for (const channel of this.#channels.values()) channel.close()
+    this.#channels.clear()
+  }
+}
+
+function restoreTarget(node: NodeContext, admin: AdminApi, client: GatewayClient): ClusterTarget {
+  const { control, ports } = node
+  return new ClusterTarget({
+    ...ports,
+    security: new ClusterSecurity(node),
+    regions: () => control.topology?.regions ?? [],
+    createRegion: async (region) => {
+      // A region whose group this cluster lacks goes into the default group.
+      const group = control.topology?.groups.find(({ name }) => name === region.group)?.name ?? ''
+      await admin.createRegion({ name: region.name, group, settings: region })
+    },
+    client: (region) => client.region(region),
+  })
+}
+
+/** @param place '': the configured place. @throws CacheError when there is none, or it can't be used */
+async function openPlace(
+  { backup }: ClusterConfig,
+  place: string,
+  worker: FolderWorker | undefined,
+): Promise<BackupStore> {
+  const [{ DirectoryStore }, { S3Store }] = await Promise.all([
+    import('../../adapters/backup/directory-store.ts'),
+    import('../../adapters/backup/s3-store.ts'),
+  ])
+  const storage = backup?.storage
+  if (place === '') {
+    if (storage === undefined)
+      throw new CacheError(
+        'CONFIGURATION',
+        'no place for backups is configured: write a section `backup` with `storage` into cluster.yaml, or name one with --to',
+      )
+    if (storage.type === 'directory') return DirectoryStore.open({ path: storage.path, worker })
+    return S3Store.open(storage)
+  }
+  const found = parsePlace(place)
+  if (found.kind === 'directory') return DirectoryStore.open({ path: found.path, worker })
+  const { bucket, prefix, region, endpoint = storage?.type === 's3' ? storage.endpoint : undefined } = found
+  return S3Store.open({
+    bucket,
+    prefix,
+    ...(region === undefined ? {} : { region }),
+    ...(endpoint === undefined ? {} : { endpoint }),
+  })
+}

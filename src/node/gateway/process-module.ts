@@ -1,0 +1,24 @@
+/** Serves the unary gRPC calls: those of proto/cache.proto through clients inside the node, and the admin API. */
+
+import { ordinaryServices } from '../../adapters/grpc/ordinary-services.ts'
+import { protoFolder } from '../../adapters/grpc/proto-folder.ts'
+import type { NodeContext } from '../node-context.ts'
+import type { NodeModule } from '../node-module.ts'
+import type { ProcessContext } from '../process/process-context.ts'
+import { CallerGateways } from './caller-gateways.ts'
+
+export function gatewayModule({ callers, options, ports }: NodeContext, host: ProcessContext): NodeModule {
+  const gateways = new CallerGateways({
+    callers,
+    open: (identity) => host.openClient({ token: callers.tokensOf(identity) }),
+    valueBytesMax: options.valueBytesMax,
+  })
+  return {
+    start: () => {
+      // The proto files are loaded later, but a missing folder should fail the start.
+      protoFolder()
+      host.serveGrpc(ordinaryServices(gateways.call, host.guardedAdmin, { callers, audit: ports.audit }))
+    },
+    close: () => gateways.close(),
+  }
+}

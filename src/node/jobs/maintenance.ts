@@ -1,0 +1,24 @@
+/** Registers the maintenance jobs: cleanup, compaction and rebalancing. */
+
+import type { NodeContext } from '../node-context.ts'
+import type { NodeModule } from '../node-module.ts'
+import { CLEANUP, cleanupJob, cleanupShare } from './cleanup.ts'
+import { COMPACT, compactJob, compactShare } from './compact.ts'
+import { rebalanceJob } from './rebalance-job.ts'
+
+export function maintenanceModule(node: NodeContext): NodeModule {
+  const { control, jobs } = node
+  const { calls } = control
+  const { clock, scheduler } = node.ports
+  const topology = () => control.topology
+  const plane = () => node.dataPlane
+  return {
+    start: () => {
+      calls.serve(CLEANUP, cleanupShare({ clock, scheduler, plane }))
+      calls.serve(COMPACT, compactShare(clock, scheduler, plane))
+      jobs.register(cleanupJob({ calls, scheduler, topology }, clock))
+      jobs.register(compactJob({ calls, scheduler, topology }))
+      jobs.register(rebalanceJob({ topology, submit: (change) => control.submit(change) }))
+    },
+  }
+}

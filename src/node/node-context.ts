@@ -1,0 +1,37 @@
+/** What every node offers to its modules (node-module.ts). `NodeCore` implements it. */
+
+import type { ClusterControl } from '../control/cluster-control.ts'
+import type { ControlPlane } from '../control/control-plane.ts'
+import type { NodeOptions } from '../control/node-options.ts'
+import type { Clock } from '../kernel/clock.ts'
+import type { Log } from '../kernel/log.ts'
+import type { Random } from '../kernel/random.ts'
+import type { Scheduler } from '../kernel/scheduler.ts'
+import type { MetricFamily } from '../observability/metric-families.ts'
+import type { NodeObserver } from '../observability/observer.ts'
+import type { Audit } from '../security/audit.ts'
+import type { Callers } from '../security/callers.ts'
+import type { DataPlane } from '../server/data-plane.ts'
+import type { NodeJobs } from './jobs/node-jobs.ts'
+
+export interface NodeContext {
+  readonly options: NodeOptions
+  readonly incarnation: string
+  readonly ports: {
+    readonly clock: Clock
+    readonly scheduler: Scheduler
+    readonly random: Random
+    readonly log: Log
+    readonly observer: NodeObserver
+    readonly audit: Audit
+  }
+  /** The topology, proposals to change it, and calls to other nodes. */
+  readonly control: ControlPlane
+  /** The control plane as administrative calls use it. */
+  readonly admin: ClusterControl
+  readonly callers: Callers
+  readonly jobs: NodeJobs
+  /** The entries and logs of this node. Undefined until the first topology. */
+  readonly dataPlane: DataPlane | undefined
+  metrics(): readonly MetricFamily[]
+}

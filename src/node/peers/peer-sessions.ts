@@ -1,0 +1,57 @@
+/** The streams that other nodes have opened to this one. Keeps one stream per node and lane. */
+
+import type { Gossip } from '../../membership/gossip.ts'
+import type { PeerAccess } from '../../membership/peer-access.ts'
+import type { FrameStream, Remote } from '../../wire/transport.ts'
+import type { NodeContext } from '../node-context.ts'
+import type { PeerLinks } from './peer-links.ts'
+import { PeerSession, type PeerSessionPorts } from './peer-session.ts'
+
+export class PeerSessions {
+  readonly #ports: PeerSessionPorts
+  readonly #sessions = new Set<PeerSession>()
+
+  constructor(node: NodeContext, gossip: Gossip, links: PeerLinks, access: PeerAccess) {
+    const { options, incarnation, ports, control } = node
+    this.#ports = {
+      ...ports,
+      options,
+      incarnation,
+      access,
+      dataPlane: () => node.dataPlane,
+      diskId: () => (control.diskId === '' ? undefined : control.diskId),
+      epoch: () => control.epoch,
+      control: (stream, hello) => control.accept(stream, hello),
+      gossip: (stream, hello, prove) => gossip.adopt(stream, hello, prove),
+      addressesOf: (nodeId) => addressesOf(node, nodeId),
+      unproven: () => ports.observer.count('ringcache_node_streams_refused_total'),
+      admitted: (session, hello) => {
+        control.listens(hello.address)
+        gossip.listens(hello.nodeId)
+        links.listens(hello)
+        for (const other of this.all())
+          if (other !== session && other.hello?.nodeId === hello.nodeId && other.hello.lane === hello.lane)
+            other.close()
+      },
+      ended: (session) => this.#sessions.delete(session),
+    }
+  }
+
+  /** A copy, so that the caller may close sessions while it iterates. */
+  all(): PeerSession[] {
+    return [...this.#sessions]
+  }
+
+  accept(stream: FrameStream, remote: Remote): PeerSession {
+    const session = new PeerSession(stream, remote, this.#ports)
+    this.#sessions.add(session)
+    return session
+  }
+}
+
+/** The addresses in the topology, or those in the configuration if the topology does not name the node. */
+function addressesOf({ control, options }: NodeContext, nodeId: string): readonly string[] {
+  const isIt = (node: { readonly nodeId: string }): boolean => node.nodeId === nodeId
+  const recorded = control.topology?.nodes.filter((node) => isIt(node) && node.state !== 'gone') ?? []
+  return (recorded.length > 0 ? recorded : options.nodes.filter(isIt)).map(({ address }) => address)
+}

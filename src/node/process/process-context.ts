@@ -1,0 +1,27 @@
+/** What a node that listens on a port offers to its modules, in addition to `NodeContext`. */
+
+import type { LateService } from '../../adapters/grpc/server.ts'
+import type { NodeTls } from '../../adapters/tls/node-tls.ts'
+import type { ClusterConfig } from '../../config/cluster-config.ts'
+import type { CalledAdmin } from '../../security/audited-admin.ts'
+import type { VouchedToken } from '../../security/callers.ts'
+import type { Compression } from '../../snapshot/compression.ts'
+import type { AdminRouter } from '../admin/admin-router.ts'
+import type { GatewayClient, GatewayClientOptions } from '../gateway/gateway-client.ts'
+
+export interface ProcessContext {
+  readonly config: ClusterConfig
+  readonly tls: NodeTls | undefined
+  /** Compresses the records of snapshots and backups, and encrypts them if the configuration has keys. */
+  readonly compression: Compression
+  /** Modules register their calls of the admin API here. */
+  readonly admin: AdminRouter
+  /** The admin API for transports: it checks the caller's permissions and writes the audit log. */
+  readonly guardedAdmin: CalledAdmin
+  /** Tokens for calls that the node makes in its own name. */
+  readonly tokens: () => VouchedToken
+  /** Adds services to the node's gRPC port. Call it in `start`. */
+  serveGrpc(services: readonly LateService[]): void
+  /** Creates a client that reaches this node without a socket. The caller closes it. */
+  openClient(options: GatewayClientOptions): GatewayClient
+}

@@ -1,0 +1,44 @@
+/**
+ * Proposes the initial security settings of a cluster: the key with which nodes vouch for callers, and the access rules of
+ * the configuration as long as the topology has none. Another node may be first.
+ */
+
+import { randomHex } from '../../kernel/random.ts'
+import type { TopologyChange } from '../../topology/changes.ts'
+import { isSupported } from '../../topology/feature-levels/features.ts'
+import type { Topology } from '../../topology/topology.ts'
+import type { NodeContext } from '../node-context.ts'
+import type { NodeModule } from '../node-module.ts'
+
+const KEY_DIGITS = 64
+
+export function securityFounderModule(node: NodeContext): NodeModule {
+  let isProposing = false
+  let newest: Topology
+  const onTopology = (topology: Topology): void => {
+    newest = topology
+    const change = isProposing ? undefined : missingChange(node, topology)
+    if (change === undefined) return
+    isProposing = true
+    void node.control.submit(change).finally(() => {
+      isProposing = false
+      // The topology with this change may have arrived already, and still lack the next one.
+      if (newest !== topology) onTopology(newest)
+    })
+  }
+  return { onTopology }
+}
+
+function missingChange(
+  { callers, options, ports }: NodeContext,
+  topology: Topology,
+): TopologyChange | undefined {
+  // Without authenticated callers, rules would lock everybody out.
+  if (!callers.areProven || !isSupported(topology, 'security')) return undefined
+  if (topology.security?.callerKey === undefined)
+    return { kind: 'CallerKeyMade', key: randomHex(ports.random, KEY_DIGITS) }
+  const { access: rules = [] } = options
+  if (rules.length > 0 && topology.security.rules.length === 0)
+    return { kind: 'AccessRulesChanged', expected: [], rules }
+  return undefined
+}

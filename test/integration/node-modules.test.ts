@@ -1,0 +1,57 @@
+import type { ChildProcess } from 'node:child_process'
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import { once } from 'node:events'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { createServer } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, it, onTestFinished } from 'vitest'
+import { toCacheError } from '../../src/kernel/errors.ts'
+import { silentLog } from '../../src/kernel/log.ts'
+import { CacheNode } from '../../src/node/cache-node.ts'
+import { ADMIN_METHODS } from '../../src/wire/admin.ts'
+import { ObservedNode } from '../support/observed-node.ts'
+import { WAIT_MS_MAX } from '../support/patience.ts'
+
+const PORT = 7897
+const ADDRESS = `127.0.0.1:${PORT}`
+
+function startNode(): Promise<CacheNode> {
+  const folder = mkdtempSync(join(tmpdir(), 'ringcache-modules-'))
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
+  const config = {
+    name: 'modules',
+    nodes: [{ id: 'node1', address: ADDRESS, dataDir: 'none' }],
+    backup: { storage: { type: 'directory', path: folder } },
+  }
+  return CacheNode.start({ config, nodeId: 'node1', log: silentLog })
+}
+
+it('a node that cannot listen leaves no process of its modules behind', async () => {
+  const other = createServer().listen(PORT, '127.0.0.1')
+  onTestFinished(() => new Promise<void>((resolve) => other.close(() => resolve())))
+  await once(other, 'listening')
+  const children: ChildProcess[] = []
+  const spawned = (message: unknown): void =>
+    void children.push((message as { process: ChildProcess }).process)
+  subscribe('child_process', spawned)
+  onTestFinished(() => void unsubscribe('child_process', spawned))
+  await expect(startNode()).rejects.toMatchObject({ code: 'CONFIGURATION' })
+  // The backup module starts a worker process for its folder.
+  expect(children).toHaveLength(1)
+  await expect.poll(() => children[0]?.exitCode ?? children[0]?.signalCode).not.toBeNull()
+})
+
+it('the modules of a node implement every call of the admin API', async () => {
+  await using node = await startNode()
+  await node.whenServing(WAIT_MS_MAX)
+  using observed = new ObservedNode(ADDRESS)
+  for (const method of ADMIN_METHODS) {
+    // Many calls refuse an empty request, but only a missing one does so with UNSUPPORTED.
+    const outcome = await observed.admin[method]({} as never).then(
+      () => 'done',
+      (error: unknown) => toCacheError(error).code,
+    )
+    expect(outcome, method).toMatch(/^(done|INVALID_ARGUMENT|UNKNOWN_REGION)$/)
+  }
+})
