@@ -78,9 +78,7 @@ export async function withEveryNode(
 
 async function tokenOfCommand(): Promise<string> {
   const source = environmentToken(process.env) ?? ''
-  if (typeof source === 'string') return source
-  const given = await source()
-  return typeof given === 'string' ? given : given.token
+  return typeof source === 'string' ? source : source()
 }
 
 export function pause(delayMs: number): Promise<void> {
