@@ -170,7 +170,7 @@ function readable<T>(what: string, read: () => T): T {
     const reason = cause instanceof Error ? cause.message : String(cause)
     throw new CacheError(
       'CONFIGURATION',
-      `the ${what} kept in the data directory can't be read (${reason}): move the directory away, and the node joins its cluster as a new one`,
+      `the ${what} stored in the data directory can't be read (${reason}): move the directory away, and the node joins its cluster as a new one`,
       { cause },
     )
   }
@@ -196,6 +196,6 @@ function decodeSlot(bytes: Uint8Array): AcceptorState {
   const parts = r.uint8()
   const promised = (parts & 1) === 0 ? undefined : readBallot(r)
   const accepted = (parts & 2) === 0 ? undefined : { ballot: readBallot(r), value: r.blob() }
-  if (r.remaining !== 0) throw new CacheError('PROTOCOL_ERROR', 'bytes behind its end')
+  if (r.remaining !== 0) throw new CacheError('PROTOCOL_ERROR', 'trailing bytes')
   return { slot, promised, accepted }
 }

@@ -72,10 +72,11 @@ function isRefusedAlone(
 /** @throws CacheError PROTOCOL_ERROR if it is malformed. */
 export function decodeValue(bytes: Uint8Array): DecidedValue {
   const r = new ByteReader(bytes)
-  if (r.uint8() !== FORMAT) throw new CacheError('PROTOCOL_ERROR', 'a decided value of another release')
+  if (r.uint8() !== FORMAT)
+    throw new CacheError('PROTOCOL_ERROR', 'a decided value has the format of another release')
   const hash = r.text(64)
   const changes = readChanges(r)
-  if (r.remaining !== 0) throw new CacheError('PROTOCOL_ERROR', 'bytes behind the end of a decided value')
+  if (r.remaining !== 0) throw new CacheError('PROTOCOL_ERROR', 'a decided value has trailing bytes')
   return { hash, changes }
 }
 

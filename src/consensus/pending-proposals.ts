@@ -107,7 +107,7 @@ export class PendingProposals {
   /** Withdraws the proposals that are no longer wanted. */
   drop(isUnwanted: (transform: TopologyChange) => boolean): void {
     for (const [key, { transform }] of this.#pending) {
-      if (isUnwanted(transform)) this.#end(key, { kind: 'refused', reason: 'it is not wanted any more' })
+      if (isUnwanted(transform)) this.#end(key, { kind: 'refused', reason: 'the proposal was withdrawn' })
     }
   }
 

@@ -294,7 +294,7 @@ export class TopologyConsensus {
       (error: unknown) => {
         if (!this.#diskFailed && !this.#closed) {
           this.#diskFailed = true
-          log.error('the data directory can not be written: this node does not vote until it can', {
+          log.error('the data directory cannot be written: this node does not vote until it can', {
             reason: error instanceof Error ? error.message : String(error),
           })
         }

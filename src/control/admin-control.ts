@@ -28,12 +28,12 @@ export class AdminControl implements ClusterControl {
     if (this.#control.topology === undefined)
       throw new CacheError('NOT_READY', 'the cluster is still starting: try again')
     if (this.#control.coordinator === undefined)
-      throw new CacheError('UNAVAILABLE', 'no node that votes can be reached: look at `ringcache status`')
+      throw new CacheError('UNAVAILABLE', 'no voter can be reached: see `ringcache status`')
     const ends = await Promise.all(transforms.map((transform) => this.#control.submit(transform)))
     if (ends.some((end) => end.kind === 'expired'))
       throw new CacheError(
         'OUTCOME_UNKNOWN',
-        'no majority of the nodes that vote answered in time: the change may still be made',
+        'no majority of the voters answered in time: the change may still be made',
       )
   }
 

@@ -87,7 +87,7 @@ export class ControlDispatcher {
         calls.answered(message, link)
         return
       default:
-        throw new CacheError('PROTOCOL_ERROR', `${message.kind} is no answer`)
+        throw new CacheError('PROTOCOL_ERROR', `expected a reply, got ${message.kind}`)
     }
   }
 
@@ -144,7 +144,7 @@ export class ControlDispatcher {
         return
       }
       default:
-        throw new CacheError('PROTOCOL_ERROR', `${message.kind} is no question`)
+        throw new CacheError('PROTOCOL_ERROR', `expected a request, got ${message.kind}`)
     }
   }
 }

@@ -443,7 +443,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       this.#links.update(this.#topologyLog.topology, this.self >= 0)
       this.#perform(this.#bootstrap.start())
     } else {
-      ports.log.info('goes on from the topology that was kept', {
+      ports.log.info('resuming from the stored topology', {
         clusterId: kept.clusterId,
         epoch: kept.epoch,
       })
@@ -484,12 +484,12 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     if (!isKept) {
       const encode = (): Uint8Array => this.#topologyLog.encoded
       this.#store?.saveRecord(topology, encode, { sync: false }).catch((error: unknown) => {
-        log.error('the topology could not be kept', { reason: toCacheError(error).message })
+        log.error('the topology could not be stored', { reason: toCacheError(error).message })
       })
     }
     this.#adoptedMs = this.#ports.clock.monotonicMs()
     const { self } = this
-    if (this.#joins.adopted(self)) log.error('this process is no member of the cluster any more')
+    if (this.#joins.adopted(self)) log.error('this process was removed from the cluster')
     const { clusterId, epoch } = topology
     const details = { clusterId, epoch, changes: last?.changes.map((change) => change.kind) }
     // While data moves, there are several commits per second.
@@ -504,7 +504,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       this.#ports.adopted(topology, self)
     } catch (error) {
       // An error while applying the topology must not keep the cluster from agreeing on the next one.
-      log.error('the topology could not be taken up', {
+      log.error('the topology could not be applied', {
         epoch: topology.epoch,
         reason: String(error),
         stack: stackOf(error),

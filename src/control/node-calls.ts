@@ -64,7 +64,7 @@ export class NodeCalls {
    */
   async call(nodeId: string, topic: string, request: object, options: CallOptions): Promise<object> {
     const { timeoutMs, signal } = options
-    if (signal?.aborted === true) throw new CacheError('ABORTED', 'the call was given up')
+    if (signal?.aborted === true) throw new CacheError('ABORTED', 'the call was aborted')
     if (nodeId === this.#nodeId)
       return this.#timed(timeoutMs, (limit) => this.#handle(topic, request, limit), signal)
     const link = this.#ports.linkTo(nodeId)
@@ -135,11 +135,14 @@ export class NodeCalls {
   async #handle(topic: string, request: object, signal: AbortSignal): Promise<object> {
     const handler = this.#handlers.get(topic)
     if (handler === undefined)
-      throw new CacheError('UNSUPPORTED', `${this.#nodeId} does not know how to do ${topic}: is it older?`)
+      throw new CacheError(
+        'UNSUPPORTED',
+        `${this.#nodeId} does not support the call ${topic}: it may run an older release`,
+      )
     if (this.#serving >= SERVING_MAX)
       throw new CacheError(
         'OVERLOADED',
-        `${this.#nodeId} answers ${SERVING_MAX} calls of other nodes already`,
+        `${this.#nodeId} is already serving ${SERVING_MAX} calls from other nodes`,
       )
     this.#serving++
     try {
@@ -166,7 +169,7 @@ export class NodeCalls {
     const timer: Timer = this.#ports.scheduler.after(timeoutMs, () =>
       giveUp?.(new CacheError('TIMEOUT', `no answer within ${Math.round(timeoutMs)} ms`)),
     )
-    const aborted = (): void => giveUp?.(new CacheError('ABORTED', 'the call was given up'))
+    const aborted = (): void => giveUp?.(new CacheError('ABORTED', 'the call was aborted'))
     signal?.addEventListener('abort', aborted, { once: true })
     try {
       return await Promise.race([work(limit.signal), over])
@@ -192,7 +195,7 @@ function decode(bytes: Uint8Array): object {
   } catch {
     // Malformed JSON is reported below.
   }
-  throw new CacheError('PROTOCOL_ERROR', 'a call between nodes holds no object')
+  throw new CacheError('PROTOCOL_ERROR', 'a call between nodes is not a JSON object')
 }
 
 function errorOf(reply: object): CacheError {

@@ -88,7 +88,7 @@ export class TopologyFeed {
         return
       case 'contradiction': {
         const { epoch } = chain
-        log.error('a decided change makes another topology here than where it was proposed', { slot, epoch })
+        log.error('a committed change yields a different topology here than on its proposer', { slot, epoch })
         this.#fetchWhole()
         return
       }
@@ -208,7 +208,7 @@ export class TopologyFeed {
     if (topology.clusterName !== clusterName)
       throw new CacheError(
         'WRONG_CLUSTER',
-        `a topology of cluster ${topology.clusterName}, not ${clusterName}`,
+        `received a topology of cluster ${topology.clusterName}, not ${clusterName}`,
       )
     if (known !== undefined && topology.clusterId !== known) {
       throw new CacheError(
@@ -218,7 +218,7 @@ export class TopologyFeed {
     }
     requireLevel(levelOf(topology), ownLevels(this.#options), nodeId)
     if (topology.hashKey === undefined)
-      throw new CacheError('PROTOCOL_ERROR', 'a topology without the hash key, as clients get it')
+      throw new CacheError('PROTOCOL_ERROR', 'received a client topology, which lacks the hash key')
   }
 }
 

@@ -107,7 +107,7 @@ export class Gossip implements GossipLinkHandler {
   }
 
   start(): void {
-    if (this.#state !== 'new') throw new CacheError('INTERNAL', 'gossip starts once')
+    if (this.#state !== 'new') throw new CacheError('INTERNAL', 'gossip can be started only once')
     this.#state = 'running'
     this.#tendLinks()
     this.#arm()
@@ -163,7 +163,7 @@ export class Gossip implements GossipLinkHandler {
     const { nodeId, incarnation } = hello
     const older = this.#accepted.get(nodeId)
     if (older?.hello.incarnation === incarnation && older.hello.streamNumber > hello.streamNumber)
-      throw new CacheError('CLOSED', 'a newer gossip stream of this process stands already')
+      throw new CacheError('CLOSED', 'this process already has a newer gossip stream')
     const mine: Accepted = { stream, hello }
     this.#accepted.set(nodeId, mine)
     older?.stream.close()

@@ -71,7 +71,7 @@ export function resolveMembershipOptions(given: Partial<MembershipOptions> = {})
   if (options.probeTimeoutMs >= options.probeIntervalMs) {
     throw new CacheError(
       'CONFIGURATION',
-      'membership.probeTimeoutMs must be below probeIntervalMs: the rest is for asking others',
+      'membership.probeTimeoutMs must be below probeIntervalMs: indirect probes need the remaining time',
     )
   }
   return options

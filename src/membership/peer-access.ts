@@ -102,12 +102,12 @@ export class OpeningProof {
   check(welcome: Uint8Array, r: ByteReader): void {
     if (this.#challenge === undefined) {
       if (this.#isOptional) return
-      throw new CacheError('UNAUTHENTICATED', 'it asks for no secret: set auth.secret there, too')
+      throw new CacheError('UNAUTHENTICATED', 'the other node requires no secret: set auth.secret there, too')
     }
     const parts = [this.#hello, this.#challenge, welcome.subarray(0, r.at)]
     const found = readProof(r)
     if (found === undefined || !this.#keys.some((key) => isSame(proof(key, 'accepting', parts), found)))
-      throw new CacheError('UNAUTHENTICATED', 'it does not prove that it knows the secret of this cluster')
+      throw new CacheError('UNAUTHENTICATED', 'the other node did not prove that it knows the cluster secret')
   }
 }
 
@@ -138,8 +138,7 @@ export class AcceptingProof {
       return proofs.some((one) => isSame(expected, one))
     })
     const [key] = known
-    if (key === undefined)
-      throw new CacheError('UNAUTHENTICATED', 'the secret of this cluster is another one')
+    if (key === undefined) throw new CacheError('UNAUTHENTICATED', 'the cluster secret does not match')
     return (welcome) => proof(key, 'accepting', [...parts, welcome])
   }
 }

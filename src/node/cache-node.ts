@@ -205,7 +205,7 @@ export class CacheNode implements AsyncDisposable {
             .filter((peer) => !peer.linked)
             .map((peer) => `${peer.nodeId} (${peer.address})`)
           const why =
-            missing.length > 0 ? `it has not met ${missing.join(', ')}` : 'no topology was agreed on'
+            missing.length > 0 ? `it has no connection to ${missing.join(', ')}` : 'no topology was agreed on'
           reject(new CacheError('NOT_READY', `${this.nodeId} does not serve after ${timeoutMs} ms: ${why}`))
         }
       })

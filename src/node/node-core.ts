@@ -148,7 +148,7 @@ export class NodeCore implements NodeContext {
 
   /** Connects to the other nodes. Returns at once; `status` and `whenServing` show when the cluster is ready. */
   start(): void {
-    if (this.#state !== 'new') throw new CacheError('INTERNAL', 'a node starts once')
+    if (this.#state !== 'new') throw new CacheError('INTERNAL', 'a node can be started only once')
     this.#state = 'running'
     const { nodeId } = this.options
     const details = { address: ownAddress(this.options), incarnation: this.incarnation }
@@ -388,7 +388,7 @@ export class NodeCore implements NodeContext {
 
   #failed(error: CacheError): void {
     this.#failure = error
-    this.ports.log.error('the node can not go on', { code: error.code, reason: error.message })
+    this.ports.log.error('the node cannot continue', { code: error.code, reason: error.message })
   }
 
   #stateName(): NodeStatus['state'] {

@@ -38,14 +38,14 @@ export const EVENT_KINDS: Readonly<Record<EventKind, EventKindFacts>> = {
   'node.disbelieved': {
     severity: 'error',
     meaning:
-      "another node of the cluster sent a topology, an epoch or a ballot that can't be true. It was ignored",
+      'another node of the cluster sent a topology, an epoch or a ballot that is invalid. It was ignored',
     advice:
       'stop the node that the message names, move its data directory away, and start it again. If somebody else may have its certificate or the secret, replace these',
   },
   'snapshot.failed': {
     severity: 'error',
     meaning:
-      'the node could not open its snapshots or write one. The disk is full or hangs, the folder is not writable or another process uses it, or a file is damaged. The node serves on and tries again each interval. Until then a restart loads an older state',
+      'the node could not open its snapshots or write one. The disk is full or hangs, the folder is not writable or another process uses it, or a file is damaged. The node keeps serving and tries again each interval. Until then a restart loads an older state',
     advice:
       'follow the message: free some space, make the folder writable, stop the other process, or replace the disk',
   },
@@ -92,25 +92,25 @@ export const EVENT_KINDS: Readonly<Record<EventKind, EventKindFacts>> = {
   },
   'certificate.replaced': {
     severity: 'info',
-    meaning: 'the node uses new certificates. Open connections go on with the former ones',
+    meaning: 'the node uses new certificates. Open connections keep the previous ones',
     advice: 'nothing',
   },
   'certificate.unusable': {
     severity: 'error',
     meaning:
-      "the files with the certificates have changed, but can't be used: one is missing or damaged, or the key does not belong to the certificate. The node uses the former certificates",
-    advice: 'follow the message. The node looks at the files again every two seconds',
+      "the files with the certificates have changed, but can't be used: one is missing or damaged, or the key does not belong to the certificate. The node keeps the previous certificates",
+    advice: 'follow the message. The node checks the files again every two seconds',
   },
   'certificate.ends': {
     severity: 'warning',
     meaning:
-      'a certificate of the node, or of an authority that it trusts, ends within two weeks or has ended. After its end new connections fail',
+      'a certificate of the node, or of an authority that it trusts, expires within two weeks or has expired. New connections fail once it has expired',
     advice: 'replace it: see [TLS](operation.md#tls)',
   },
   'audit.failed': {
     severity: 'error',
     meaning:
-      'the node can not write its audit log. The disk is full or hangs, or the folder is not writable. The node serves on, keeps the next entries in memory and counts those that it has to drop',
+      'the node cannot write its audit log. The disk is full or hangs, or the folder is not writable. The node keeps serving, keeps the next entries in memory and counts those that it has to drop',
     advice: 'follow the message: free some space, make the folder writable, or replace the disk',
   },
   'audit.recovered': {

@@ -77,7 +77,7 @@ const catalogue = {
   ringcache_region_misses_total: {
     type: 'counter',
     unit: 'reads',
-    help: 'Reads that found none.',
+    help: 'Reads that found no entry.',
     labels: { region: [] },
   },
   ringcache_region_sets_total: {
@@ -191,7 +191,7 @@ const catalogue = {
   ringcache_node_streams_refused_total: {
     type: 'counter',
     unit: 'streams',
-    help: 'Streams for nodes that were refused, since the other end did not prove that it is a node of the cluster.',
+    help: 'Node-to-node streams that were refused because the other end did not prove that it is a node of the cluster.',
     labels: {},
   },
   ringcache_connections_total: {

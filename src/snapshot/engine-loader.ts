@@ -37,7 +37,10 @@ export class EngineLoader implements EntrySink {
   async large(entry: StoredEntry, pieces: AsyncIterable<Uint8Array>): Promise<void> {
     const bytes = entry.largeBytes ?? 0
     if (bytes <= INLINE_VALUE_BYTES_MAX)
-      throw new CacheError('PROTOCOL_ERROR', `a large value of ${bytes} bytes`)
+      throw new CacheError(
+        'PROTOCOL_ERROR',
+        `a value of ${bytes} bytes is too small to be stored as a large value`,
+      )
     if (!this.#engine.hasRegion(entry.set.regionId)) {
       this.ofUnknownRegions++
       return

@@ -96,7 +96,7 @@ export function readStoredEntry(r: ByteReader, entry: StoredEntry): void {
   entry.versionSequence = r.uint48()
   readEffect(r, entry.set)
   if (entry.set.kind !== EffectKind.set || entry.set.hasId)
-    throw new CacheError('PROTOCOL_ERROR', 'an entry that is none')
+    throw new CacheError('PROTOCOL_ERROR', 'a snapshot entry is not a plain set')
 }
 
 /** Number of records that contain a large value. */

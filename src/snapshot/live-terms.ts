@@ -97,7 +97,8 @@ function writeSection(w: ByteWriter, bucket: number, words: readonly number[], d
 export function readTerms(r: ByteReader, visit: (bucket: number, low: number, high: number) => void): void {
   while (r.remaining > 0) {
     const bucket = r.uint8()
-    if (bucket >= DIGEST_BUCKETS) throw new CacheError('PROTOCOL_ERROR', `the digest bucket ${bucket}`)
+    if (bucket >= DIGEST_BUCKETS)
+      throw new CacheError('PROTOCOL_ERROR', `digest bucket ${bucket} is out of range`)
     for (let left = r.varint(); left > 0; left--) visit(bucket, r.uint32(), r.uint32())
   }
 }

@@ -129,7 +129,8 @@ export function decodeManifest(id: string, body: Uint8Array): SnapshotManifest {
   }
   if (!isManifest(manifest)) throw new CacheError('DATA_LOSS', `the manifest of snapshot ${id} is damaged`)
   const read = manifest as SnapshotManifest
-  if (read.id !== id) throw new CacheError('DATA_LOSS', `the manifest of snapshot ${id} is another's`)
+  if (read.id !== id)
+    throw new CacheError('DATA_LOSS', `the manifest of snapshot ${id} belongs to another snapshot`)
   return read
 }
 

@@ -104,7 +104,7 @@ export class PartitionReader {
       }
     }
     if (live.size > 0)
-      throw damaged(partitionKey(id, this.#partition), `${live.size} of its entries are nowhere to be found`)
+      throw damaged(partitionKey(id, this.#partition), `${live.size} of its entries are missing`)
     return {
       summary,
       aheadMs: this.#aheadMs,
@@ -131,7 +131,7 @@ export class PartitionReader {
       for (let record = await next(); record !== undefined; record = await next()) {
         if (pace.over || pace.owes) await pace.turn()
         if (record.kind === RecordKind.terms && everything) continue
-        if (record.kind !== RecordKind.entries) throw damaged(record.key, 'it is of another kind')
+        if (record.kind !== RecordKind.entries) throw damaged(record.key, 'it has the wrong record type')
         try {
           await this.#readRecord(record, live, next)
         } catch (error) {
@@ -143,7 +143,7 @@ export class PartitionReader {
       await records.return(undefined)
     }
     if (everything && crc !== summary.crc)
-      throw damaged(partitionKey(id, this.#partition), 'its records are not those that were written')
+      throw damaged(partitionKey(id, this.#partition), 'its records differ from those that were written')
   }
 
   #readEntry(reader: ByteReader): void {
@@ -220,7 +220,7 @@ async function* piecesIn(
     const record = await next()
     const length = Math.min(PIECE_BYTES, bytes - piece * PIECE_BYTES)
     if (record?.kind !== RecordKind.piece || record.raw.length !== length)
-      throw damaged(record?.key ?? 'behind the last', 'a piece of a large value should be here')
+      throw damaged(record?.key ?? 'after the last one', 'a piece of a large value is missing')
     if (pace.over) await pace.turn()
     yield record.raw
   }

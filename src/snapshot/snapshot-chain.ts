@@ -72,7 +72,7 @@ export class SnapshotChain {
       for (let bucket = 0; bucket < DIGEST_BUCKETS; bucket++) if (owns[bucket] === 1) open[bucket] = 0
       if (!open.includes(1)) return layers
     }
-    throw damaged(partitionKey(this.newest.id, partition), 'it refers to a snapshot that is not there')
+    throw damaged(partitionKey(this.newest.id, partition), 'it refers to a missing snapshot')
   }
 
   /** Older layers, after the `from` ones that describe the partition. Unchanged entries may still be in them. */
@@ -90,7 +90,7 @@ export class SnapshotChain {
     const bytes = await this.#store.get(key)
     if (bytes === undefined) throw damaged(key, 'it is missing')
     const record = unsealed(key, openRecord(key, bytes), await this.#openerOf(id))
-    if (record.kind !== RecordKind.partition) throw damaged(key, 'it is of another kind')
+    if (record.kind !== RecordKind.partition) throw damaged(key, 'it has the wrong record type')
     return decodeSummary(record.body)
   }
 
@@ -105,7 +105,7 @@ export class SnapshotChain {
     const reader = new ByteReader(new Uint8Array(0))
     for (const { id, summary, owns } of layers) {
       for await (const { key, kind, raw } of this.records(id, summary, summary.termsFrom, summary.records)) {
-        if (kind !== RecordKind.terms) throw damaged(key, 'it is of another kind')
+        if (kind !== RecordKind.terms) throw damaged(key, 'it has the wrong record type')
         readTerms(reader.reset(raw, 0, raw.length), (bucket, low, high) => {
           if (owns[bucket] !== 1) return
           live.add(low, high)
@@ -116,10 +116,13 @@ export class SnapshotChain {
     const { id, summary } = layers[0] as PartitionLayer
     const key = partitionKey(id, partition)
     if (live.size !== summary.entries) {
-      throw damaged(key, `it tells of ${summary.entries} entries, its terms of ${live.size}`)
+      throw damaged(
+        key,
+        `its summary counts ${summary.entries} entries, but its digest terms count ${live.size}`,
+      )
     }
     if (summary.digest.some((word, at) => digest[at] !== word))
-      throw damaged(key, 'its terms do not give its digest')
+      throw damaged(key, 'its digest does not match its terms')
     return live
   }
 
@@ -159,7 +162,7 @@ export class SnapshotChain {
       const bytes = await this.#store.get(key)
       if (bytes === undefined) throw damaged(key, 'it is missing')
       const record = await this.#open(id, key, bytes)
-      if (record.kind !== RecordKind.marks) throw damaged(key, 'it is of another kind')
+      if (record.kind !== RecordKind.marks) throw damaged(key, 'it has the wrong record type')
       yield record
     }
   }
@@ -183,17 +186,17 @@ export class SnapshotChain {
 
   async #unpack(key: string, { packed, rawBytes, body }: StoredRecord): Promise<Uint8Array> {
     if (!packed) {
-      if (body.length !== rawBytes) throw damaged(key, 'it has another length than it says')
+      if (body.length !== rawBytes) throw damaged(key, 'its length does not match its header')
       return body
     }
     // The decompressor trusts the length before the body, so it is checked first.
     const says = new DataView(body.buffer, body.byteOffset, body.byteLength)
     if (body.length < 4 || says.getUint32(0, true) !== rawBytes)
-      throw damaged(key, 'it has another length than it says')
+      throw damaged(key, 'its length does not match its header')
     try {
       return await this.#compression.unpack(body)
     } catch (cause) {
-      throw damaged(key, 'it can not be unpacked', cause)
+      throw damaged(key, 'it cannot be decompressed', cause)
     }
   }
 }

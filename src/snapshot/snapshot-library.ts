@@ -138,7 +138,7 @@ export class SnapshotLibrary {
     if (manifest !== undefined) return manifest
     throw (
       this.#unusable.get(id) ??
-      new CacheError('INVALID_ARGUMENT', `there is no snapshot ${id}: list shows those there are`)
+      new CacheError('INVALID_ARGUMENT', `there is no snapshot ${id}: list the snapshots to see their ids`)
     )
   }
 
@@ -354,7 +354,7 @@ export class SnapshotLibrary {
       const error = isSnapshotId(id) ? await this.#readManifest(id) : undefined
       if (error === undefined) continue
       this.#unusable.set(id, error)
-      log.warn('a snapshot can not be used', { snapshot: id, why: error.message })
+      log.warn('a snapshot cannot be used', { snapshot: id, why: error.message })
     }
     // Oldest first, so that a missing base also makes all snapshots unusable that build on it indirectly.
     for (const { id, base } of this.list()) {
@@ -362,10 +362,10 @@ export class SnapshotLibrary {
       this.#manifests.delete(id)
       const error = new CacheError(
         'DATA_LOSS',
-        `snapshot ${id} builds on ${base}, which is not there: delete it`,
+        `snapshot ${id} builds on ${base}, which is missing: delete it`,
       )
       this.#unusable.set(id, error)
-      log.warn('a snapshot can not be used', { snapshot: id, why: error.message })
+      log.warn('a snapshot cannot be used', { snapshot: id, why: error.message })
     }
   }
 
@@ -376,14 +376,14 @@ export class SnapshotLibrary {
     try {
       const bytes = await store.get(key)
       if (bytes === undefined) {
-        log.info('a snapshot that was never finished is removed', { snapshot: id })
+        log.info('removing an unfinished snapshot', { snapshot: id })
         this.#leftovers.add(id)
         this.#unfinished.push(id)
         await this.#tidy()
         return undefined
       }
       const { kind, body } = openRecord(key, bytes)
-      if (kind !== RecordKind.manifest) return damaged(key, 'it is of another kind')
+      if (kind !== RecordKind.manifest) return damaged(key, 'it has the wrong record type')
       const manifest = decodeManifest(id, body)
       await openerFor(this.#ports.compression.keys, `snapshot ${id}`, manifest.sealedWith)
       this.#manifests.set(id, manifest)
@@ -406,7 +406,7 @@ export class SnapshotLibrary {
       if (bytes === undefined) throw damaged(key, 'it is missing')
       chain = chainCrc(chain, openRecord(key, bytes).crc)
     }
-    if (chain !== crc) throw damaged(manifestKey(id), 'the partitions are not those it was written over')
+    if (chain !== crc) throw damaged(manifestKey(id), 'its checksum of the partitions does not match')
   }
 
   /** The chain on which a new snapshot can build. With another master key, or the first one, a chain begins. */
@@ -448,7 +448,7 @@ export class SnapshotLibrary {
 
   async #change<T>(what: string, work: () => Promise<T>): Promise<T> {
     if (this.#changing !== undefined)
-      throw new CacheError('OVERLOADED', `${this.#changing} is under way: ask for ${what} when it is done`)
+      throw new CacheError('OVERLOADED', `${this.#changing} is in progress: retry ${what} when it is done`)
     this.#changing = what
     try {
       return await work()
@@ -477,7 +477,7 @@ export class SnapshotLibrary {
         this.#leftovers.delete(id)
       } catch (cause) {
         const why = toCacheError(cause).message
-        this.#ports.log.warn('what is left of a failed snapshot can not be removed yet', {
+        this.#ports.log.warn('the remains of a failed snapshot cannot be removed yet', {
           snapshot: id,
           why,
         })

@@ -343,7 +343,7 @@ export class SnapshotWriter {
     // The terms must give the engine's digest. This is the only check that no change was missed.
     const same = sameBuckets(digest, seal.digest)
     if (described.some((walked, bucket) => walked === 1 && same[bucket] !== 1))
-      return 'what was read of it does not give its digest; please report this'
+      return 'the entries read do not match its digest; please report this'
     const { next: records, writtenEntries } = numbers
     const summary = (): PartitionSummary => ({
       partition,
@@ -436,7 +436,7 @@ export class SnapshotWriter {
     } catch (error) {
       if (!(error instanceof CacheError) || error.code !== 'DATA_LOSS') throw error
       const { log, id } = this.#options
-      log.warn('a partition is written whole, because the snapshot before is damaged', {
+      log.warn('a partition is written in full because the previous snapshot is damaged', {
         snapshot: id,
         partition,
         why: error.message,

@@ -70,14 +70,14 @@ export function frameRecord(
 
 /** @throws CacheError DATA_LOSS if the bytes are not those that were written under this key */
 export function openRecord(key: string, bytes: Uint8Array): StoredRecord {
-  if (bytes.length < HEAD_BYTES) throw damaged(key, 'it is cut off')
+  if (bytes.length < HEAD_BYTES) throw damaged(key, 'it is truncated')
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const crc = view.getUint32(0, true)
   if (crc32(bytes.subarray(4), crc32(key)) !== crc) throw damaged(key, 'its checksum is wrong')
   const rawBytes = view.getUint32(6, true)
   const packing = view.getUint8(5)
   if ((packing & ~Packing.sealed) > Packing.lz4 || rawBytes > RAW_BYTES_MAX)
-    throw damaged(key, 'it is of no known form')
+    throw damaged(key, 'its format is unknown')
   return {
     kind: view.getUint8(4),
     packed: (packing & Packing.lz4) !== 0,
@@ -97,7 +97,7 @@ export function sealName(key: string, kind: number, packed: boolean, rawBytes: n
 export function unsealed(key: string, record: StoredRecord, opener: Opener | undefined): StoredRecord {
   const { kind, packed, rawBytes, sealed, body } = record
   if (opener === undefined && !sealed) return record
-  if (opener === undefined || !sealed) throw damaged(key, 'its encryption is not that of the snapshot')
+  if (opener === undefined || !sealed) throw damaged(key, 'its encryption does not match the snapshot')
   try {
     return { ...record, sealed: false, body: opener.open(sealName(key, kind, packed, rawBytes), body) }
   } catch (cause) {

@@ -74,8 +74,7 @@ export class TimeSlicer {
 
   /** Begins a new slice in this event-loop turn, after other waiting. @throws CacheError ABORTED */
   begin(): void {
-    if (this.#signal?.aborted === true)
-      throw new CacheError('ABORTED', 'the snapshot work was ended by its signal')
+    if (this.#signal?.aborted === true) throw new CacheError('ABORTED', 'the snapshot operation was aborted')
     this.#sliceEndsMs = this.#clock.monotonicMs() + this.#sliceMs
   }
 }

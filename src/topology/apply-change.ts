@@ -101,7 +101,7 @@ export function applyAll(
     const changesVoters = transform.kind === 'VoterAdded' || transform.kind === 'VoterRemoved'
     const outcome: Topology | Refused =
       changesVoters && votersChanged
-        ? refuse('voters change one at a time, an epoch each')
+        ? refuse('only one voter can change per epoch')
         : applyChange(
             at,
             transform.kind === 'Recovered' ? lackingIn(topology, transform, broken) : transform,

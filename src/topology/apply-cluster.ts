@@ -47,7 +47,7 @@ export function applyToCluster(topology: Topology, transform: ClusterChange): Ch
         ({ nodeId, diskId }) => nodeId !== transform.nodeId || diskId !== transform.diskId,
       )
       if (others.length === voters.length) return refuse(`${transform.nodeId} does not vote with that disk`)
-      return others.length === 0 ? refuse('nobody would vote') : { ...topology, voters: others }
+      return others.length === 0 ? refuse('no voter would be left') : { ...topology, voters: others }
     }
     case 'RingChanged':
       return changeRing(topology, transform.expected, transform.nodes)
@@ -85,8 +85,9 @@ function addVoter(topology: Topology, voter: VoterRecord): ChangeOutcome {
   const { nodes, voters } = topology
   const node = nodes.find(({ nodeId, state }) => nodeId === voter.nodeId && state === 'active')
   if (node === undefined || node.diskId !== voter.diskId || voter.diskId === '')
-    return refuse(`${voter.nodeId} is no active node with that disk`)
-  if (voters.some(({ nodeId }) => nodeId === voter.nodeId)) return refuse(`${voter.nodeId} votes already`)
+    return refuse(`${voter.nodeId} is not an active node with that disk`)
+  if (voters.some(({ nodeId }) => nodeId === voter.nodeId))
+    return refuse(`${voter.nodeId} is already a voter`)
   if (voters.length >= VOTERS_MAX) return refuse(`there are ${VOTERS_MAX} voters, no more are allowed`)
   return { ...topology, voters: [...voters, voter] }
 }
@@ -97,11 +98,11 @@ function changeRing(
   nodes: readonly RingNode[],
 ): ChangeOutcome {
   const { ring } = topology
-  if (!isSameRing(ring.nodes, expected)) return refuse('the ring has changed since')
-  if (isSameRing(ring.nodes, nodes)) return refuse('the ring is so already')
+  if (!isSameRing(ring.nodes, expected)) return refuse('the ring was changed concurrently')
+  if (isSameRing(ring.nodes, nodes)) return refuse('the change would leave the ring as it is')
   const names = new Set(topology.nodes.filter(({ state }) => state !== 'gone').map(({ nodeId }) => nodeId))
   const unknown = nodes.find(({ nodeId }) => !names.has(nodeId))
-  if (unknown !== undefined) return refuse(`${unknown.nodeId} is no member`)
+  if (unknown !== undefined) return refuse(`${unknown.nodeId} is not a member`)
   if (new Set(nodes.map(({ nodeId }) => nodeId)).size < nodes.length)
     return refuse('the ring names a node twice')
   if (nodes.some(({ weight }) => weight !== 0 && !isWeight(weight))) return refuse('a weight is out of range')
@@ -138,7 +139,7 @@ function createRegion(topology: Topology, created: Omit<RegionRecord, 'regionId'
     return refuse(`the region ${created.name} exists already`)
   if (!groups.some(({ name }) => name === created.group)) return refuse(`there is no group ${created.group}`)
   if (regions.length >= REGIONS_MAX) return refuse(`there are ${REGIONS_MAX} regions, no more are allowed`)
-  if (nextRegionId >= REGION_ID_END) return refuse('all numbers of regions have been given')
+  if (nextRegionId >= REGION_ID_END) return refuse('all region ids are used up')
   const region: RegionRecord = { ...created, regionId: nextRegionId as RegionId }
   return { ...topology, regions: [...regions, region], nextRegionId: nextRegionId + 1 }
 }

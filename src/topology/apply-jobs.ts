@@ -70,7 +70,8 @@ function apply(topology: Topology, record: JobsRecord, transform: JobChange): Jo
       return take(topology, record, transform)
     case 'JobCancelled': {
       const open = openRun(record, transform.run)
-      if (open === undefined || open.isCancelled) return refuse(`${transform.run.job} has no such run to end`)
+      if (open === undefined || open.isCancelled)
+        return refuse(`${transform.run.job} has no matching open run`)
       return withRun(record, { ...open, isCancelled: true })
     }
     case 'JobEnded':
@@ -97,7 +98,8 @@ function alter(record: JobsRecord, job: JobDefinition, sinceMs: number): JobOutc
   if (known === undefined || !isCount(sinceMs)) return refuse(`there is no job ${job.name}`)
   const isAhead = known.accountedMs > sinceMs + CLOCK_ERROR_MS
   const isOther = known.schedule !== job.schedule || known.timeZone !== job.timeZone
-  if (!isAhead && isSameDefinition(known, job)) return refuse(`the job ${job.name} is so already`)
+  if (!isAhead && isSameDefinition(known, job))
+    return refuse(`the job ${job.name} already has these settings`)
   const accountedMs = isAhead ? sinceMs : isOther ? Math.max(sinceMs, known.accountedMs) : known.accountedMs
   return withJob(record, { ...known, ...definitionOf(job), accountedMs })
 }
@@ -109,7 +111,8 @@ function claim(
 ): JobOutcome {
   const job = record.jobs.find((one) => one.name === name)
   if (job === undefined || job.schedule === '') return refuse(`${name} has no schedule`)
-  if (job.accountedMs !== after || atMs <= after) return refuse(`${name} is accounted for otherwise`)
+  if (job.accountedMs !== after || atMs <= after)
+    return refuse(`that scheduled time of ${name} was already handled`)
   const { kind, spec, timeLimitMs } = job
   const at = { job: name, atMs, isManual: false, isDryRun: false, isCancelled: false }
   const run: OpenRun = { ...at, kind, spec, timeLimitMs, owner, attempt: 1, startedMs }
@@ -123,7 +126,7 @@ function start(topology: Topology, record: JobsRecord, run: OpenRun): JobOutcome
   if (wrong !== undefined) return refuse(wrong)
   if (![timeLimitMs, atMs, startedMs].every(isCount)) return refuse('no time')
   if (record.runs.some((one) => one.job === job)) return refuse(`${job} is running already`)
-  if (record.history.some((one) => isSameRun(one, run))) return refuse(`${job} has had that run`)
+  if (record.history.some((one) => isSameRun(one, run))) return refuse(`that run of ${job} has already ended`)
   if (record.runs.length >= RUNS_MAX) return refuse(`${RUNS_MAX} runs are open, no more are allowed`)
   if (!isProcessUp(topology, run.owner)) return refuse(`${run.owner.nodeId} is not up`)
   return { ...record, runs: [...record.runs, run] }
@@ -135,7 +138,8 @@ function take(
   { run, attempt, owner, startedMs }: Extract<JobChange, { kind: 'JobTaken' }>,
 ): JobOutcome {
   const open = openRun(record, run)
-  if (open === undefined || open.attempt + 1 !== attempt) return refuse(`${run.job} has no such run to take`)
+  if (open === undefined || open.attempt + 1 !== attempt)
+    return refuse(`${run.job} has no matching run to take over`)
   if (attempt > ATTEMPTS_MAX) return refuse(`${run.job} was tried ${ATTEMPTS_MAX} times`)
   const isOwn = open.owner.nodeId === owner.nodeId && open.owner.incarnation === owner.incarnation
   if (!isOwn && isProcessUp(topology, open.owner)) return refuse(`${open.owner.nodeId} runs ${run.job}`)
@@ -148,8 +152,9 @@ function end(
   { run, attempt, outcome, result, endedMs }: Extract<JobChange, { kind: 'JobEnded' }>,
 ): JobOutcome {
   const open = openRun(record, run)
-  if (open === undefined || open.attempt !== attempt) return refuse(`${run.job} has no such run to end`)
-  if (!isCount(endedMs) || result.length > RESULT_LENGTH_MAX) return refuse('no such end')
+  if (open === undefined || open.attempt !== attempt) return refuse(`${run.job} has no matching open run`)
+  if (!isCount(endedMs) || result.length > RESULT_LENGTH_MAX)
+    return refuse('the end time or result of the run is invalid')
   const { job: name, atMs, isManual, kind, isDryRun, startedMs, owner } = open
   const at = { job: name, atMs, isManual, kind, isDryRun, startedMs, attempt }
   const ended: EndedRun = { ...at, nodeId: owner.nodeId, outcome, endedMs, count: 1, result }
@@ -169,10 +174,11 @@ function miss(
   { job: name, after, fromMs, toMs, count, reason }: Extract<JobChange, { kind: 'JobMissed' }>,
 ): JobOutcome {
   const job = record.jobs.find((one) => one.name === name)
-  if (job === undefined || job.accountedMs !== after) return refuse(`${name} is accounted for otherwise`)
+  if (job === undefined || job.accountedMs !== after)
+    return refuse(`that scheduled time of ${name} was already handled`)
   if (![fromMs, toMs, count].every(isCount) || fromMs <= after || toMs < fromMs || count < 1)
-    return refuse('no such times')
-  if (reason.length > RESULT_LENGTH_MAX) return refuse('no such reason')
+    return refuse('the range of missed times is invalid')
+  if (reason.length > RESULT_LENGTH_MAX) return refuse('the reason is too long')
   if (record.runs.some((one) => one.job === name)) return refuse(`${name} is running`)
   const { history } = record
   const last = history.findLast((one) => one.job === name)
@@ -242,14 +248,15 @@ function isSameDefinition(a: JobDefinition, b: JobDefinition): boolean {
 }
 
 function wrongIn(job: JobDefinition): string | undefined {
-  if (![job.timeLimitMs, job.startWithinMs].every(isCount)) return `the job ${job.name} has no times`
+  if (![job.timeLimitMs, job.startWithinMs].every(isCount))
+    return `the job ${job.name} has an invalid time limit or start window`
   if (job.schedule.length > 4 * JOB_NAME_MAX || job.timeZone.length > JOB_NAME_MAX)
     return `the schedule of ${job.name} is too long`
   return wrongName(job.name) ?? wrongName(job.kind) ?? wrongSpec(job.spec)
 }
 
 function wrongName(name: string): string | undefined {
-  return name.length >= 1 && name.length <= JOB_NAME_MAX ? undefined : `"${name}" is no name for a job`
+  return name.length >= 1 && name.length <= JOB_NAME_MAX ? undefined : `"${name}" is not a valid job name`
 }
 
 function wrongSpec(spec: string): string | undefined {

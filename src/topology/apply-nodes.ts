@@ -70,7 +70,8 @@ function join(
   const { nodes } = topology
   const known = nodes.find((one) => one.nodeId === node.nodeId && one.state !== 'gone')
   if (known === undefined) return place(topology, node, 'active')
-  if (known.incarnation !== node.incarnation) return refuse(`${node.nodeId} is another process: it restarted`)
+  if (known.incarnation !== node.incarnation)
+    return refuse(`${node.nodeId} has restarted with a new incarnation`)
   if (known.state !== 'failed') return refuse(`${node.nodeId} is a member already`)
   return withState(topology, nodes.indexOf(known), 'active', broken)
 }
@@ -82,9 +83,9 @@ function restart(
   broken: BrokenRules | undefined,
 ): ChangeOutcome {
   const at = positionOf(topology, old)
-  if (at < 0) return refuse(`${old.nodeId} is no member under incarnation ${old.incarnation}`)
+  if (at < 0) return refuse(`${old.nodeId} is not a member under incarnation ${old.incarnation}`)
   if (node.nodeId !== old.nodeId || node.incarnation === old.incarnation)
-    return refuse(`${node.nodeId} is no later process of ${old.nodeId}`)
+    return refuse(`${node.nodeId} is not a new incarnation of ${old.nodeId}`)
   const leaving = topology.nodes[at]?.state === 'leaving'
   return place(withState(topology, at, 'gone', broken), node, leaving ? 'leaving' : 'active')
 }
@@ -106,8 +107,8 @@ function leave(topology: Topology, process: ProcessName, leaving: boolean): Chan
 function remove(topology: Topology, process: ProcessName, broken: BrokenRules | undefined): ChangeOutcome {
   const at = positionOf(topology, process)
   const node = topology.nodes[at]
-  if (node === undefined) return refuse(`${process.nodeId} is no member under that incarnation`)
-  if (node.state === 'active') return refuse(`${node.nodeId} has to leave, or to fail, first`)
+  if (node === undefined) return refuse(`${process.nodeId} is not a member under that incarnation`)
+  if (node.state === 'active') return refuse(`${node.nodeId} must leave or fail first`)
   if (node.state === 'leaving') {
     if (isNamed(topology.partitions, at)) return refuse(`${node.nodeId} still holds data`)
     if (topology.voters.some((voter) => voter.nodeId === node.nodeId))

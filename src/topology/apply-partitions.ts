@@ -165,7 +165,7 @@ function each<Item extends PartitionAt>(
     partitions[p] = next
     applied++
   }
-  if (applied === 0) return refuse('no partition is as the change expects it')
+  if (applied === 0) return refuse('no partition is in the state that the change expects')
   return { ...topology, partitions }
 }
 

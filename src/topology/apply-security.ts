@@ -17,13 +17,14 @@ export function applyToSecurity(topology: Topology, change: SecurityChange): Cha
   const { rules, revoked } = former
   switch (change.kind) {
     case 'AccessRulesChanged':
-      if (!isSameRules(rules, change.expected)) return refuse('the rules of access have changed since')
-      if (isSameRules(rules, change.rules)) return refuse('the rules of access are so already')
+      if (!isSameRules(rules, change.expected)) return refuse('the access rules were changed concurrently')
+      if (isSameRules(rules, change.rules))
+        return refuse('the change would leave the access rules as they are')
       if (change.rules.length > RULES_MAX) return refuse(`at most ${RULES_MAX} rules are allowed`)
       return withSecurity(topology, { ...former, rules: change.rules })
     case 'CredentialRevoked': {
       const { revocation, nowMs } = change
-      if (revocation.id === '') return refuse('a credential without an id')
+      if (revocation.id === '') return refuse('the credential has no id')
       const others = revoked.filter(
         ({ id, untilMs }) => id !== revocation.id && (untilMs === 0 || untilMs > nowMs),
       )
@@ -37,7 +38,7 @@ export function applyToSecurity(topology: Topology, change: SecurityChange): Cha
       return withSecurity(topology, { ...former, revoked: others })
     }
     case 'CallerKeyMade':
-      if (former.callerKey !== undefined) return refuse('there is a key for callers already')
+      if (former.callerKey !== undefined) return refuse('the cluster already has a caller key')
       return withSecurity(topology, { ...former, callerKey: change.key })
   }
 }

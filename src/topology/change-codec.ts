@@ -95,7 +95,7 @@ export function encodeChanges(transforms: readonly TopologyChange[]): Uint8Array
 export function decodeChanges(bytes: Uint8Array): TopologyChange[] {
   const r = new ByteReader(bytes)
   const transforms = readChanges(r)
-  check(r.remaining === 0, 'bytes follow a list of changes')
+  check(r.remaining === 0, 'a list of changes has trailing bytes')
   return transforms
 }
 
@@ -284,7 +284,7 @@ function readTransform(r: ByteReader): TopologyChange {
     default:
       throw new CacheError(
         'PROTOCOL_ERROR',
-        `a change of the topology of the unknown kind ${number}: if a newer release sent it, upgrade this node`,
+        `unknown kind of topology change ${number}: if a newer release sent it, upgrade this node`,
       )
   }
 }

@@ -189,7 +189,7 @@ function readTail(r: ByteReader, level: number): Pick<Topology, 'jobs' | 'securi
   const hasJobs = level > 1 ? readFlag(r) : r.remaining > 0
   const jobs = hasJobs ? { jobs: readJobs(r) } : {}
   const security = isInLevel(level, 'security') ? readSecurity(r) : NO_SECURITY
-  check(r.remaining === 0, 'bytes follow its end')
+  check(r.remaining === 0, 'it has trailing bytes')
   return {
     ...jobs,
     ...(isEmpty(security) ? {} : { security }),
@@ -256,7 +256,7 @@ function readLevel(r: ByteReader): number {
     )
   }
   const level = r.varint()
-  check(level > 1, `feature level ${level} in a record that has one from level 2 on`)
+  check(level > 1, `feature level ${level} in a format that requires level 2 or higher`)
   requireLevel(level, SUPPORTED_LEVELS, 'this node')
   return level
 }
@@ -272,21 +272,21 @@ function checkWhole(topology: Topology, whole: boolean): void {
   }
   check(
     new Set(regions.map((region) => region.regionId)).size === regions.length,
-    'two regions have the same number',
+    'two regions have the same id',
   )
   for (const region of regions) {
     check(
       groups.some((group) => group.name === region.group),
       `region ${region.name} names an unknown group`,
     )
-    check(!whole || region.regionId < nextRegionId, `region ${region.name} has a number not yet given`)
+    check(!whole || region.regionId < nextRegionId, `region ${region.name} has an id that was never assigned`)
   }
   const present = nodes.filter((node) => node.state !== 'gone').map((node) => node.nodeId)
   check(new Set(present).size === present.length, 'two nodes have the same name')
   for (const placement of [ring.placement, ring.previousPlacement]) {
     check(!whole || placement.length === partitions.length, 'the ring does not place every partition')
   }
-  check(new Set(voters.map((voter) => voter.nodeId)).size === voters.length, 'a node votes twice')
+  check(new Set(voters.map((voter) => voter.nodeId)).size === voters.length, 'a voter is listed twice')
 }
 
 function readWholeNode(r: ByteReader): NodeRecord {
@@ -365,7 +365,7 @@ export function readPartition(r: ByteReader, nodeCount: number): PartitionRecord
     return { primary: readIndex(reader, nodeCount), members: readIndexes(reader, nodeCount) }
   })
   const recoveredAt = r.varint()
-  check(recoveredAt <= partitionEpoch, 'a partition started over in an epoch to come')
+  check(recoveredAt <= partitionEpoch, 'a partition was reset in a future epoch')
   return { partitionEpoch, primary, inSync, learners, unsettled, recoveredAt }
 }
 

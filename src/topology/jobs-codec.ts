@@ -113,7 +113,7 @@ export function readJobChange(r: ByteReader, kind: JobChange['kind']): JobChange
       }
     case 'JobStarted': {
       const { isManual, attempt, isCancelled, ...run } = readOpenRun(r)
-      check(isManual && attempt === 1 && !isCancelled, 'a run that somebody asked for is another')
+      check(isManual && attempt === 1 && !isCancelled, 'a started run is not a new manual run')
       return { kind, run }
     }
     case 'JobTaken':
@@ -282,6 +282,6 @@ function readName(r: ByteReader): string {
 
 function readText(r: ByteReader, lettersMax: number): string {
   const text = r.text(lettersMax * BYTES_PER_LETTER)
-  check(text.length <= lettersMax, `a string of a job has ${text.length} letters`)
+  check(text.length <= lettersMax, `a string of a job has ${text.length} characters`)
   return text
 }

@@ -87,7 +87,7 @@ export function readPartitionChanges(r: ByteReader, topology: Topology, audience
     partitions[p] =
       audience === 'node' ? readPartition(r, nodeCount) : readClientPartition(r, nodeCount, partitions[p])
   }
-  check(r.remaining === 0, 'bytes follow its end')
+  check(r.remaining === 0, 'it has trailing bytes')
   return { ...topology, epoch, partitions }
 }
 

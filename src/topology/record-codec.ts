@@ -162,13 +162,13 @@ export function readList<T>(r: ByteReader, max: number, what: string, readOne: (
 
 export function readFlag(r: ByteReader): boolean {
   const flag = r.uint8()
-  check(flag <= 1, `a flag of ${flag}`)
+  check(flag <= 1, `a flag has the value ${flag}`)
   return flag === 1
 }
 
 export function readChoice<T>(r: ByteReader, choices: readonly T[]): T {
   const choice = choices[r.uint8()]
-  if (choice === undefined) throw new CacheError('PROTOCOL_ERROR', 'a topology holds an unknown choice')
+  if (choice === undefined) throw new CacheError('PROTOCOL_ERROR', 'a topology holds an unknown enum value')
   return choice
 }
 

@@ -69,7 +69,7 @@ export function readSecurityChange(r: ByteReader, kind: SecurityChange['kind']):
 }
 
 function checkKey(key: string): string {
-  check(/^[0-9a-f]{64}$/.test(key), 'the key for callers is no 64 hexadecimal digits')
+  check(/^[0-9a-f]{64}$/.test(key), 'the caller key is not 64 hexadecimal digits')
   return key
 }
 

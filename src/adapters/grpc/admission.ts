@@ -49,9 +49,9 @@ export class Admission {
     const caller = callerOf(`${socket.remoteAddress}:${socket.remotePort}`)
     const own = this.#connections.of(caller)
     if (own >= (this.#options.connectionsPerAddressMax ?? Number.POSITIVE_INFINITY))
-      return `this node has ${own} connections from ${caller}, as many as are allowed: close some clients, or raise limits.connectionsPerAddress`
+      return `this node has ${own} connections from ${caller}, which is the limit: close some clients, or raise limits.connectionsPerAddress`
     if (!this.#connections.take(caller))
-      return `this node has ${this.#connections.used} connections, as many as are allowed: close some clients, or add nodes`
+      return `this node has ${this.#connections.used} connections, which is the limit: close some clients, or add nodes`
     socket.once('close', () => this.#connections.add(caller, -1))
     return undefined
   }
@@ -60,11 +60,11 @@ export class Admission {
   refusal(service: StreamService, connection: string): string | undefined {
     const onConnection = this.#streamsByConnection.get(connection) ?? 0
     if (onConnection >= (this.#options.streamsPerConnectionMax ?? STREAMS_PER_CONNECTION_MAX)) {
-      return `this connection has ${onConnection} streams open, as many as are allowed: use one stream per client and lane`
+      return `this connection has ${onConnection} streams open, which is the limit: use one stream per client and lane`
     }
     const streams = this.#streams[service]
     if (streams.allows(callerOf(connection))) return undefined
-    return `this node has ${streams.used} streams open, as many as are allowed: close some clients, raise limits.streams, or add nodes`
+    return `this node has ${streams.used} streams open, which is the limit: close some clients, raise limits.streams, or add nodes`
   }
 
   opened(service: StreamService, connection: string): void {

@@ -48,7 +48,7 @@ function tokenOf({ metadata }: CalledBy): string {
   if (token !== undefined) return token
   throw new CacheError(
     'UNAUTHENTICATED',
-    'the metadata `authorization` is not understood: write `Bearer` and the token',
+    'the `authorization` metadata is malformed: send `Bearer` followed by the token',
   )
 }
 

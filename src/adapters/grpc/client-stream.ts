@@ -124,7 +124,7 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     if (parsed === undefined) {
       this.failure = new CacheError(
         'INVALID_ARGUMENT',
-        `${this.#address} is no address to connect to; write host:port`,
+        `${this.#address} is not a valid address; use host:port`,
       )
       process.nextTick(() => {
         this.state = 'closed'

@@ -17,21 +17,21 @@ interface Meaning {
 
 const AWAY: Meaning = {
   code: 'UNAVAILABLE',
-  advice: 'a proxy that does not reach its node? Check that the node runs',
+  advice: 'a proxy may be unable to reach the node; check that the node is running',
 }
 const MEANINGS: Readonly<Record<number, Meaning>> = {
-  400: { code: 'PROTOCOL_ERROR', advice: 'a proxy in front of a node has to pass gRPC on' },
+  400: { code: 'PROTOCOL_ERROR', advice: 'a proxy in front of a node must forward gRPC' },
   401: {
     code: 'UNAUTHENTICATED',
-    advice: 'a proxy in front of the node asks who is calling: let it pass this client',
+    advice: 'a proxy in front of the node requires authentication: allow this client there',
   },
   403: {
     code: 'PERMISSION_DENIED',
-    advice: 'a proxy in front of the node refuses the call: let it pass this client',
+    advice: 'a proxy in front of the node refuses the call: allow this client there',
   },
   404: {
     code: 'UNSUPPORTED',
-    advice: 'correct the address, or let the proxy there pass the paths /ringcache.v1.* on',
+    advice: 'correct the address, or let the proxy there forward the paths /ringcache.v1.*',
   },
   429: { code: 'UNAVAILABLE', advice: 'a proxy in front of the node limits calls: raise its limit' },
   502: AWAY,
@@ -40,7 +40,7 @@ const MEANINGS: Readonly<Record<number, Meaning>> = {
 }
 const OTHER: Meaning = {
   code: 'PROTOCOL_ERROR',
-  advice: 'correct the address, or let the proxy there pass gRPC on',
+  advice: 'correct the address, or let the proxy there forward gRPC',
 }
 
 /** @param type the `content-type` of the response; '' if there was none */

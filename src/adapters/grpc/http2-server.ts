@@ -30,7 +30,7 @@ export function takeStreams(
   if (servers.length === 0) {
     throw new CacheError(
       'INTERNAL',
-      'this release of @grpc/grpc-js keeps its HTTP/2 servers elsewhere: use the pinned one',
+      'this version of @grpc/grpc-js is not supported, because its HTTP/2 servers cannot be found: use the pinned version',
     )
   }
   const opened = new WeakMap<Http2Session, number>()

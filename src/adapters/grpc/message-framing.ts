@@ -168,7 +168,10 @@ export class MessageReader {
   #length(): number {
     const prefix = this.#prefix
     if (prefix[0] !== 0)
-      throw new CacheError('PROTOCOL_ERROR', 'a compressed gRPC message: send it uncompressed')
+      throw new CacheError(
+        'PROTOCOL_ERROR',
+        'compressed gRPC messages are not supported: send them uncompressed',
+      )
     const length =
       (prefix[1] as number) * 2 ** 24 +
       (((prefix[2] as number) << 16) | ((prefix[3] as number) << 8) | (prefix[4] as number))

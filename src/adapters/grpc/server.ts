@@ -116,7 +116,7 @@ export class GrpcServer {
     if (parsed === undefined) {
       throw new CacheError(
         'CONFIGURATION',
-        `"${address}" is no address; write host:port, such as 127.0.0.1:7401`,
+        `"${address}" is not a valid address; use host:port, such as 127.0.0.1:7401`,
       )
     }
     const { host, port } = parsed
@@ -287,7 +287,7 @@ function listenError(cause: NodeJS.ErrnoException, address: string, port: number
   const messages: Readonly<Record<string, string>> = {
     EADDRINUSE: `port ${port} is already in use on this machine: stop the process that listens on ${address}, or give this node another port in cluster.yaml`,
     EACCES: `this user may not listen on port ${port}: choose one above 1023 in cluster.yaml`,
-    EADDRNOTAVAIL: `${address} is no address of this machine: correct the node's address in cluster.yaml`,
+    EADDRNOTAVAIL: `${address} is not an address of this machine: correct the node's address in cluster.yaml`,
     ENOTFOUND: `the host name in ${address} is unknown: correct the node's address in cluster.yaml`,
   }
   const message = messages[cause.code ?? ''] ?? `cannot listen on ${address}: ${cause.message}`

@@ -17,7 +17,7 @@ export function errorOfStatus(status: Pick<StatusObject, 'code' | 'details'>, ad
   const code = CODE_OF_STATUS[status.code] ?? 'UNAVAILABLE'
   const details = statusText(status.details)
   if (code === 'UNSUPPORTED') {
-    return new CacheError(code, `${address} answers gRPC but is no ringcache node: ${details}`, {
+    return new CacheError(code, `${address} answers gRPC but is not a ringcache node: ${details}`, {
       node: address,
     })
   }

@@ -80,7 +80,7 @@ function serveMethods<Method extends string>(
           statusOf(
             new CacheError(
               'OVERLOADED',
-              `this node has ${calls} unary calls under way, as many as are allowed`,
+              `this node has ${calls} unary calls in progress, which is the limit`,
             ),
           ),
         )

@@ -140,7 +140,7 @@ export class JwtVerifier implements TokenVerifier {
     const { name: nameClaim, roles: rolesClaim, leewayMs } = this.#options
     const name = claimAt(payload, nameClaim)
     if (typeof name !== 'string' || name === '' || name.length > TEXT_LENGTH_MAX)
-      throw refused(`its claim ${nameClaim.join('.')} is no name of 1 to ${TEXT_LENGTH_MAX} characters`)
+      throw refused(`its claim ${nameClaim.join('.')} is not a string of 1 to ${TEXT_LENGTH_MAX} characters`)
     const { exp = 0, jti } = payload
     return {
       name,

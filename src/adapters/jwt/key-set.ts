@@ -38,7 +38,7 @@ export class KeySet {
   async open(): Promise<void> {
     const source = this.#source
     if (source.type !== 'jwksUrl' && (await readKeys(source)).length === 0)
-      throw new CacheError('CONFIGURATION', 'auth.jwt.jwks is no JSON Web Key Set with a key for signatures')
+      throw new CacheError('CONFIGURATION', 'auth.jwt.jwks is not a JSON Web Key Set with a signing key')
     await this.#refresh()
   }
 
@@ -101,7 +101,7 @@ export class KeySet {
     const source = this.#source
     if (source.type !== 'jwksUrl') return readKeys(source)
     const keys = keysOfSet(await download(source.url), false)
-    if (keys === undefined) throw new Error('the answer is no JSON Web Key Set with a key')
+    if (keys === undefined) throw new Error('the answer is not a JSON Web Key Set with a key')
     return keys
   }
 }

@@ -33,7 +33,7 @@ export async function readKeys(source: Exclude<TokenKeys, { type: 'jwksUrl' }>):
       return publicKeys(path, text)
     case 'jwksFile': {
       const keys = keysOfSet(text, true)
-      if (keys === undefined) throw unusable(path, 'is no JSON Web Key Set with a key for signatures')
+      if (keys === undefined) throw unusable(path, 'is not a JSON Web Key Set with a signing key')
       return keys
     }
   }
@@ -93,15 +93,15 @@ function publicKeys(path: string, text: string): JWK[] {
     try {
       return createPublicKey(block.text)
     } catch {
-      throw unusable(path, 'is no public key or certificate in PEM')
+      throw unusable(path, 'is not a public key or certificate in PEM format')
     }
   })
-  if (all.length === 0) throw unusable(path, 'is no public key or certificate in PEM')
+  if (all.length === 0) throw unusable(path, 'is not a public key or certificate in PEM format')
   const keys = all.filter((key, i) => isForSignatures(key) && !issuesAnother(blocks, i))
   if (keys.length > 0) return keys.map((key) => key.export({ format: 'jwk' }) as JWK)
   throw unusable(
     path,
-    `has a key of the kind ${all[0]?.asymmetricKeyType}; allowed: RSA from ${RSA_BITS_MIN} bits on, P-256, P-384, P-521 and Ed25519`,
+    `has a key of the kind ${all[0]?.asymmetricKeyType}; allowed: RSA with at least ${RSA_BITS_MIN} bits, P-256, P-384, P-521 and Ed25519`,
   )
 }
 

@@ -48,7 +48,7 @@ export class PackThread {
     this.#worker.unref()
     this.#worker.on('message', (result: PackResult) => this.#done(result))
     this.#worker.on('error', (error) => this.#failed(error))
-    this.#worker.on('exit', () => this.#failed(new Error('the thread that packs snapshots has ended')))
+    this.#worker.on('exit', () => this.#failed(new Error('the snapshot compression thread has exited')))
   }
 
   get hasEnded(): boolean {

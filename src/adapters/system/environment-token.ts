@@ -20,7 +20,7 @@ async function tokenIn(path: string): Promise<string> {
   const bytes = await readFile(path).catch((cause: unknown) => {
     throw new CacheError(
       'CONFIGURATION',
-      `RINGCACHE_TOKEN_FILE: ${unreadable(path, cause)}. A token itself belongs into RINGCACHE_TOKEN`,
+      `RINGCACHE_TOKEN_FILE: ${unreadable(path, cause)}. To pass the token itself, use RINGCACHE_TOKEN`,
     )
   })
   return textOfFile(bytes).trim()

@@ -26,7 +26,7 @@ export function flawsOf(
     flaws.usage = `is not valid for clients (extended key usage clientAuth), which it needs to connect to nodes. Ask its issuer for that usage, or ${ANOTHER}. Nodes with auth.secret and \`clients: optional\` need none`
   if (authorities !== undefined && !isTrusted(own, intermediate, authorities))
     flaws.trust =
-      'leads to no root authority in `ca`: put intermediate certificates after it in its file, and their root into `ca`. If other nodes need not trust it, restart the node'
+      'does not chain to a root authority in `ca`: put intermediate certificates after it in its file, and their root into `ca`. If other nodes need not trust it, restart the node'
   return flaws
 }
 

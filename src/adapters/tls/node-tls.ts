@@ -101,7 +101,7 @@ export class NodeTls {
     if (problem === undefined) observer.settle('certificate.unusable')
     // Files that are being written may not fit together yet: the second look decides.
     else if (this.#looks === 2) {
-      const message = `new certificates can't be used, and the former ones stay: ${problem}`
+      const message = `new certificates can't be used, so the previous ones stay in use: ${problem}`
       log.warn(message)
       observer.raise('certificate.unusable', { message })
     }
@@ -119,7 +119,7 @@ export class NodeTls {
       const name = subject.replaceAll('\n', ', ')
       if (leftMs > SOON_MS) observer.settle('certificate.ends', name)
       else {
-        const message = `the certificate of ${name} ${leftMs > 0 ? 'ends' : 'ended'} on ${validTo}`
+        const message = `the certificate of ${name} ${leftMs > 0 ? 'expires' : 'expired'} on ${validTo}`
         log.warn(message)
         observer.raise('certificate.ends', { message, subject: name })
       }

@@ -93,7 +93,7 @@ function settled<S extends Socket>(socket: S, event: string, signal: AbortSignal
   return new Promise((resolve, reject) => {
     const abort = (): void => {
       socket.destroy()
-      reject(new Error('the attempt was ended'))
+      reject(new Error('the connection attempt was aborted'))
     }
     const end = (): void => {
       signal.removeEventListener('abort', abort)

@@ -22,17 +22,17 @@ const MEANINGS: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: `its certificate has expired: ${EXPIRED}. Or the clock of this machine is wrong`,
   CERT_NOT_YET_VALID: 'its certificate is not valid yet: is the clock of this machine right?',
   CERT_REVOKED: 'its certificate is revoked',
-  INVALID_PURPOSE: 'its certificate may not be used by servers: give the node one that may',
+  INVALID_PURPOSE: 'its certificate may not be used by servers: give the node a server certificate',
   ERR_SSL_TLSV1_ALERT_UNKNOWN_CA:
     'it does not trust the authority that signed the certificate of this process: use one of an authority in its `ca`',
   ERR_SSL_SSLV3_ALERT_CERTIFICATE_EXPIRED: `the certificate of this process has expired: ${EXPIRED}`,
   ERR_SSL_SSLV3_ALERT_BAD_CERTIFICATE: 'it refuses the certificate of this process',
   ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED:
-    'it wants a certificate of this process: give `cert` and `key` (RINGCACHE_CERT, RINGCACHE_KEY)',
+    'it requires a client certificate: give `cert` and `key` (RINGCACHE_CERT, RINGCACHE_KEY)',
   ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL:
-    'what answers there is TLS, but not HTTP/2: correct the address, or let the proxy there speak HTTP/2',
-  ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION: 'it speaks no version of TLS from 1.2',
-  ERR_SSL_UNSUPPORTED_PROTOCOL: 'it speaks no version of TLS from 1.2',
+    'it speaks TLS, but not HTTP/2: correct the address, or let the proxy there speak HTTP/2',
+  ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION: 'it does not support TLS 1.2 or later',
+  ERR_SSL_UNSUPPORTED_PROTOCOL: 'it does not support TLS 1.2 or later',
 }
 
 export function isOtherProtocol(error: unknown): boolean {
@@ -61,7 +61,7 @@ export function tlsError(error: unknown, address: string): CacheError | undefine
     )
   }
   if (meaning !== undefined)
-    return new CacheError('UNAUTHENTICATED', `no safe connection to ${address}: ${meaning}`, node)
+    return new CacheError('UNAUTHENTICATED', `no secure connection to ${address}: ${meaning}`, node)
   if (!code.startsWith('ERR_SSL_') && !code.startsWith('ERR_TLS_')) return undefined
   return new CacheError('UNAVAILABLE', `no TLS connection to ${address}: ${messageOf(error)}`, node)
 }

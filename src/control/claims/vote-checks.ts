@@ -86,7 +86,7 @@ export class VoteChecks {
 
   #canBeOutbid(from: Claimant, round: number): boolean {
     if (!this.#limitsRounds || round <= Math.max(ROUND_LIMIT_MIN, this.#ports.clock.wallMs())) return true
-    return this.#refuse(from, 'a ballot that nobody could outbid')
+    return this.#refuse(from, 'a ballot too high to be superseded')
   }
 
   #yieldsRecord(from: Claimant, value: Uint8Array): boolean {

@@ -67,7 +67,7 @@ export function checkCluster(topology: Topology, liveness: Liveness): Finding[] 
     true,
     'partitions-lost',
     lost,
-    `${of(lost)} lack the copies to go on: start the failed nodes again, or run \`ringcache cluster recover\` and lose what only they held`,
+    `${of(lost)} have too few copies to serve: start the failed nodes again, or run \`ringcache cluster recover\` and lose the data that only they held`,
   )
   add('critical', true, 'partitions-blocked', blocked - lost, `${of(blocked - lost)} wait for a primary`)
   add(
@@ -143,7 +143,7 @@ function checkVoters(topology: Topology, add: Add): void {
     'voters-tight',
     tight ? 1 : 0,
     voters.length < 3
-      ? `${voters.length === 1 ? 'a cluster of one node' : 'two nodes'} can not fail over by itself: run three or more`
+      ? `${voters.length === 1 ? 'a cluster of one node' : 'two nodes'} cannot fail over automatically: run three or more`
       : `${alive.length} of ${voters.length} voters are up: one more failure and nothing can be changed`,
   )
 }

@@ -36,14 +36,14 @@ export class AccessAdmin implements api.AccessApi {
     if (action === 'ALLOW' && !this.#ports.areCallersProven())
       throw new CacheError(
         'INVALID_ARGUMENT',
-        'a rule would lock everybody out, because this cluster does not ask who its callers are: write `tls` or `auth` into cluster.yaml first',
+        'a rule would lock everybody out, because this cluster does not authenticate callers: add `tls` or `auth` to cluster.yaml first',
       )
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const topology = this.#ports.control.topology()
       if (topology !== undefined && !isSupported(topology, 'security'))
         throw new CacheError(
           'UNSUPPORTED',
-          'rules of access can be changed once every node runs a release that knows them: finish the upgrade',
+          'access rules can be changed once every node runs a release that supports them: finish the upgrade',
         )
       // Those of cluster.yaml hold until the record has some.
       const before = this.#rules()
@@ -56,7 +56,7 @@ export class AccessAdmin implements api.AccessApi {
       const changed = this.#ports.control.topology()?.security ?? NO_SECURITY
       if (JSON.stringify(changed.rules) === JSON.stringify(after)) return { rules: after }
     }
-    throw new CacheError('UNAVAILABLE', 'others change the rules of access, again and again: try once more')
+    throw new CacheError('UNAVAILABLE', 'the access rules keep being changed concurrently: try again')
   }
 
   async testAccess(request: api.TestAccessRequest): Promise<api.TestAccessReply> {
@@ -86,12 +86,12 @@ function denied(rules: readonly AccessRule[], given: AccessRule, open: boolean):
   if (left.length === rules.length && left.every((one, i) => one === rules[i]))
     throw new CacheError(
       'INVALID_ARGUMENT',
-      'no rule gives this to these roles: name its pattern, regions and channels as `ringcache access list` shows them',
+      'no rule grants this to these roles: give the pattern, regions and channels as `ringcache access list` shows them',
     )
   if (left.length > 0 || open) return left
   throw new CacheError(
     'INVALID_ARGUMENT',
-    'this is the last rule, and without rules every caller may do everything: allow something else first, or give --open if you mean it',
+    'this is the last rule, and without rules every caller may do everything: add another rule first, or pass --open to confirm',
   )
 }
 

@@ -138,7 +138,7 @@ export class AdminService implements Partial<api.AdminApi> {
         await this.#cancel()
         break
       default:
-        throw new CacheError('INVALID_ARGUMENT', `there is no action ${String(action)} of a rebalance`)
+        throw new CacheError('INVALID_ARGUMENT', `unknown rebalance action ${String(action)}`)
     }
     const topology = this.#topology()
     return { progress: this.#progress(topology), copiesToMove: 0, loads: loadsView(topology, topology.ring) }
@@ -184,7 +184,7 @@ export class AdminService implements Partial<api.AdminApi> {
       if (state === 'failed')
         throw new CacheError(
           'INVALID_ARGUMENT',
-          `${nodeId} has failed: start it again first, or give it up with \`ringcache node remove ${nodeId}\``,
+          `${nodeId} has failed: restart it first, or remove it with \`ringcache node remove ${nodeId}\``,
         )
       const leaving = state === 'leaving'
       if (!undo && !force && !leaving) requireEnough(topology, nodeId)
@@ -229,7 +229,7 @@ export class AdminService implements Partial<api.AdminApi> {
     if (region.coherent === true && !isSupported(this.#topology(), 'coherentRegions'))
       throw new CacheError(
         'UNSUPPORTED',
-        'a coherent region can be created once every node runs a release that knows it: finish the upgrade',
+        'a coherent region can be created once every node runs a release that supports it: finish the upgrade',
       )
     await this.#change((topology) =>
       topology.regions.some((one) => one.name === name) ? [] : [{ kind: 'RegionCreated', region }],
@@ -256,7 +256,7 @@ export class AdminService implements Partial<api.AdminApi> {
     if (name === 'default')
       throw new CacheError(
         'INVALID_ARGUMENT',
-        'the region default is always there; `region alter` changes it',
+        'the default region cannot be dropped; `region alter` changes it',
       )
     const { regionId } = findRegion(this.#topology(), name)
     await this.#change((topology) =>
@@ -330,7 +330,7 @@ function requireEnough(topology: Topology, nodeId: string): void {
   if (left.length === takers.length || left.length >= copies) return
   throw new CacheError(
     'INVALID_ARGUMENT',
-    `without ${nodeId} there are ${left.length} nodes for ${copies} copies of each partition: add a node first, or use --force to go on with fewer copies`,
+    `without ${nodeId} there are ${left.length} nodes for ${copies} copies of each partition: add a node first, or use --force to continue with fewer copies`,
   )
 }
 

@@ -32,7 +32,7 @@ export class CredentialsAdmin implements api.CredentialsApi {
   async revokeCredential({ id: given, untilMs }: api.RevocationMessage): Promise<api.RevokedReply> {
     const nowMs = Math.floor(this.#clock.wallMs())
     if (untilMs !== 0 && !(Number.isSafeInteger(untilMs) && untilMs > nowMs))
-      throw new CacheError('INVALID_ARGUMENT', 'the time until which a credential is revoked is over already')
+      throw new CacheError('INVALID_ARGUMENT', 'the end of the revocation is in the past')
     const id = readId(given)
     return this.#change(
       { kind: 'CredentialRevoked', revocation: { id, untilMs }, nowMs },
@@ -53,7 +53,7 @@ export class CredentialsAdmin implements api.CredentialsApi {
       if (!isSupported(topology, 'security'))
         throw new CacheError(
           'UNSUPPORTED',
-          'credentials can be revoked once every node runs a release that knows this: finish the upgrade',
+          'credentials can be revoked once every node runs a release that supports revocation: finish the upgrade',
         )
       return isDone(topology) ? [] : [change]
     })
@@ -67,7 +67,7 @@ function readId(given: string): string {
   if (id === '' || Buffer.byteLength(id) > CREDENTIAL_ID_BYTES_MAX || isSecret(id))
     throw new CacheError(
       'INVALID_ARGUMENT',
-      'a credential is named by the name of its caller, the id of the token (its claim `jti`), the hash of a static token, or the SHA-256 of a certificate, never by the token itself',
+      'identify a credential by the name of its caller, the id of the token (its claim `jti`), the hash of a static token, or the SHA-256 of a certificate, never by the token itself',
     )
   return FINGERPRINT.test(id) ? id.replaceAll(':', '').toLowerCase() : id
 }

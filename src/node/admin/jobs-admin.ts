@@ -49,14 +49,14 @@ export class JobsAdmin implements api.JobsApi {
     if (definition === null || !NAME.test(definition.name))
       throw new CacheError(
         'INVALID_ARGUMENT',
-        'a job has a name of 1 to 64 letters, digits, dots, hyphens and underscores, the first a letter or digit',
+        'a job name must have 1 to 64 letters, digits, dots, hyphens or underscores, and begin with a letter or digit',
       )
     const { name, kind, schedule, timeZone, timeLimitMs, startWithinMs, spec } = definition
     if (schedule !== '') parseSchedule(schedule, timeZone)
     if (!(timeLimitMs >= 1000 && timeLimitMs <= TIME_LIMIT_MAX_MS))
       throw new CacheError('INVALID_ARGUMENT', `the time limit of ${name} is ${timeLimitMs} ms; use 1s to 7d`)
     if (!isObject(spec))
-      throw new CacheError('INVALID_ARGUMENT', `the settings of ${name} are no object of JSON`)
+      throw new CacheError('INVALID_ARGUMENT', `the settings of ${name} are not a JSON object`)
     await this.#jobs.define({ name, kind, schedule, timeZone, timeLimitMs, startWithinMs, spec })
     return {}
   }

@@ -15,7 +15,7 @@ const READS: readonly ReadKind[] = ['primary', 'replica', 'nearest', 'majority',
 export function withSettings(region: Settings, given: RegionSettingsMessage | null): Settings {
   const { name, group } = region
   if (!/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name))
-    throw invalid(`the name of a region has 1 to 64 letters, digits, ., _ or -; "${name}" has others`)
+    throw invalid(`invalid region name "${name}": use 1 to 64 letters, digits, ., _ or -`)
   const settings = given ?? {}
   const { coherent = region.coherent === true } = settings
   return {

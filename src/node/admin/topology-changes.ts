@@ -30,7 +30,7 @@ export async function commitChanges(
     const changes = changesFor(topology).filter((change) => change !== undefined)
     if (changes.length === 0) return
     if (attempt === ATTEMPTS_MAX)
-      throw new CacheError('UNAVAILABLE', 'the cluster changed meanwhile, again and again: try once more')
+      throw new CacheError('UNAVAILABLE', 'the topology keeps being changed concurrently: try again')
     const reason = applyAll(topology, changes).refused.find((one) => one !== undefined)
     if (reason !== undefined) throw new CacheError('INVALID_ARGUMENT', reason)
     await control.propose(changes)

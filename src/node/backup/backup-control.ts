@@ -149,7 +149,10 @@ export class BackupControl implements ClusterBackups {
     let running = 0
     for (const { state } of this.#runs.values()) if (state === 'running') running++
     if (running >= RUNNING_MAX)
-      throw new CacheError('OVERLOADED', `this node sees to ${running} runs of backups: wait, or ask another`)
+      throw new CacheError(
+        'OVERLOADED',
+        `this node is already running ${running} backup operations: wait, or use another node`,
+      )
     const run: Run = {
       id: randomHex(this.#ports.random, 16),
       action: request.action,
@@ -164,13 +167,13 @@ export class BackupControl implements ClusterBackups {
       (result) => {
         run.state = 'done'
         run.result = result
-        this.#ports.log.info('work on a backup is done', { action: run.action, backup: request.name })
+        this.#ports.log.info('backup operation finished', { action: run.action, backup: request.name })
       },
       (error: unknown) => {
         run.state = 'failed'
         run.error = toCacheError(error)
         const { code, message } = run.error
-        this.#ports.log.warn('work on a backup failed', {
+        this.#ports.log.warn('backup operation failed', {
           action: run.action,
           backup: request.name,
           code,
@@ -185,10 +188,7 @@ export class BackupControl implements ClusterBackups {
   look({ runId, cancel }: api.BackupRunRequest): api.BackupRunMessage {
     const run = this.#runs.get(runId)
     if (run === undefined)
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `this node knows no run ${runId}: it may have started again since`,
-      )
+      throw new CacheError('INVALID_ARGUMENT', `unknown backup run ${runId}: this node may have restarted`)
     if (cancel) run.abort.abort()
     return viewOf(run)
   }
@@ -268,7 +268,7 @@ export class BackupControl implements ClusterBackups {
         await this.delete(place, name, { signal: run.abort.signal })
         return { name, deleted: true }
       default:
-        throw new CacheError('INVALID_ARGUMENT', `there is no action ${String(action)} of backups`)
+        throw new CacheError('INVALID_ARGUMENT', `unknown backup action ${String(action)}`)
     }
   }
 
@@ -306,7 +306,7 @@ export class BackupControl implements ClusterBackups {
 function modeOf(text: string): RestoreSpec['mode'] {
   if (text === '' || text === 'absent') return 'absent'
   if (text === 'newer' || text === 'overwrite') return text
-  throw new CacheError('INVALID_ARGUMENT', `"${text}" is no way to restore: use absent, newer or overwrite`)
+  throw new CacheError('INVALID_ARGUMENT', `"${text}" is not a restore mode: use absent, newer or overwrite`)
 }
 
 function viewOf({ id, action, state, progress, error, result }: Run): api.BackupRunMessage {

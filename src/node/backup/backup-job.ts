@@ -63,7 +63,7 @@ function backupNameOf(job: string, atMs: number): string {
 function rulesOf({ keep, retentionMs }: JobSpec): { keep?: number; retentionMs?: number } {
   for (const rule of [keep, retentionMs]) {
     if (rule !== undefined && !(typeof rule === 'number' && rule > 0))
-      throw new CacheError('CONFIGURATION', 'keep and retention of a backup are numbers above 0')
+      throw new CacheError('CONFIGURATION', 'keep and retention of a backup must be numbers above 0')
   }
   return {
     ...(typeof keep === 'number' ? { keep } : {}),

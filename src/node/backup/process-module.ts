@@ -139,7 +139,7 @@ async function openPlace(
     if (storage === undefined)
       throw new CacheError(
         'CONFIGURATION',
-        'no place for backups is configured: write a section `backup` with `storage` into cluster.yaml, or name one with --to',
+        'no backup location is configured: set `backup.storage` in cluster.yaml, or name one with --to',
       )
     if (storage.type === 'directory') return DirectoryStore.open({ path: storage.path, worker })
     return S3Store.open(storage)

@@ -101,7 +101,11 @@ export class ClusterTarget implements RestoreTarget {
         when = { version: current.version }
       }
     }
-    throw new CacheError('UNAVAILABLE', `${key} is changed by others all the time`, { key })
+    throw new CacheError(
+      'UNAVAILABLE',
+      `${key} could not be restored because other clients keep changing it`,
+      { key },
+    )
   }
 
   async #foresee(

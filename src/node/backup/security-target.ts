@@ -27,13 +27,13 @@ export class ClusterSecurity implements SecurityTarget {
     const topology = this.#node.admin.topology()
     if (topology !== undefined && !isSupported(topology, 'security'))
       return 'the upgrade of this cluster is not finished'
-    return this.#node.callers.areProven ? undefined : 'this cluster does not ask who its callers are'
+    return this.#node.callers.areProven ? undefined : 'this cluster does not authenticate callers'
   }
 
   async secure(saved: SavedSecurity): Promise<void> {
     const mistake = mistakeInAll(saved.rules) ?? saved.rules.map(mistakeIn).find((one) => one !== undefined)
     if (mistake !== undefined)
-      throw new CacheError('DATA_LOSS', `the rules of access in the backup are damaged: ${mistake}`)
+      throw new CacheError('DATA_LOSS', `the access rules in the backup are damaged: ${mistake}`)
     let changes = this.#missing(saved)
     for (let attempt = 0; changes.length > 0 && attempt < ATTEMPTS_MAX; attempt++) {
       for (let at = 0; at < changes.length; at += CHANGES_MAX)
@@ -43,7 +43,7 @@ export class ClusterSecurity implements SecurityTarget {
     if (changes.length === 0) return
     throw new CacheError(
       'UNAVAILABLE',
-      'the cluster did not take the rules and revocations of the backup, so no entry was restored: see `ringcache auth revoked`, and restore again',
+      'the cluster did not accept the rules and revocations of the backup, so no entry was restored: see `ringcache auth revoked`, and restore again',
     )
   }
 

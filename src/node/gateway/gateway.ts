@@ -106,7 +106,7 @@ export class Gateway implements api.CacheService {
     if (operations.length > OPERATIONS_MAX) {
       throw new CacheError(
         'INVALID_ARGUMENT',
-        `a batch of ${operations.length} operations; at most ${OPERATIONS_MAX} are allowed`,
+        `the batch has ${operations.length} operations; at most ${OPERATIONS_MAX} are allowed`,
       )
     }
     const results = await Promise.all(

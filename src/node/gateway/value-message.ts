@@ -47,6 +47,9 @@ export function rawValueOf(message: ValueMessage | null | undefined): RawValue {
     )
   }
   if (message.lz4 && codec === Codec.encrypted)
-    throw new CacheError('INVALID_ARGUMENT', 'an encrypted value is compressed inside: leave out lz4')
+    throw new CacheError(
+      'INVALID_ARGUMENT',
+      'an encrypted value is compressed before encryption: do not set lz4',
+    )
   return new RawValue(message.lz4 ? codec | Codec.lz4 : codec, message.data)
 }

@@ -133,7 +133,7 @@ export class JobDriver {
     if (isProcessUp(topology, owner)) {
       this.#sinceMs.delete(`gone/${runKey(run)}`)
       return openMs > timeLimitMs + OVERDUE_MS
-        ? ended('failed', `${owner.nodeId} did not end it within its time limit`)
+        ? ended('failed', `${owner.nodeId} did not finish the run within its time limit`)
         : undefined
     }
     const goneMs = nowMs - this.#since(`gone/${runKey(run)}`, nowMs)

@@ -151,7 +151,7 @@ export class JobRunner {
     if (known === undefined)
       throw new CacheError(
         'UNSUPPORTED',
-        `this node knows no work of the kind ${kind}: is it older than the others?`,
+        `this node does not support jobs of kind ${kind}: it may run an older release`,
       )
     context.check()
     return known.run(context)
@@ -219,13 +219,13 @@ export class JobRunner {
 function reasonOf(why: Stop, { job, timeLimitMs }: OpenRun): string {
   switch (why) {
     case 'lost':
-      return `${job} goes on elsewhere`
+      return `${job} continues on another node`
     case 'uncertain':
-      return `${job} was given up: this node is cut off from the nodes that vote`
+      return `${job} was aborted: this node cannot reach the voters`
     case 'cancelled':
       return 'cancelled'
     case 'late':
-      return `it took longer than its time limit of ${timeLimitMs} ms: raise timeLimit, or look at what it was doing`
+      return `it took longer than its time limit of ${timeLimitMs} ms: raise timeLimit, or check why it was slow`
     case 'stopping':
       return 'the node is stopping'
   }

@@ -84,7 +84,7 @@ export class NodeJobs implements NodeModule {
       isAlive: ports.isAlive,
       isProvenDead: (topology, process) => isProvenDead(control, topology, process),
       unreadable: ({ name }, error) =>
-        log.error('the schedule of a job can not be read', {
+        log.error('the schedule of a job cannot be parsed', {
           job: name,
           reason: toCacheError(error).message,
         }),
@@ -160,7 +160,7 @@ export class NodeJobs implements NodeModule {
       if (open !== undefined)
         throw new CacheError(
           'INVALID_ARGUMENT',
-          `${job} is running on ${open.owner.nodeId} since ${new Date(open.startedMs).toISOString()}: wait for it, or end it with \`ringcache jobs cancel ${job}\``,
+          `${job} is running on ${open.owner.nodeId} since ${new Date(open.startedMs).toISOString()}: wait for it, or cancel it with \`ringcache jobs cancel ${job}\``,
         )
       const name = { job, atMs, isManual: true }
       if (this.record.history.some((run) => isSameRun(run, name))) continue
@@ -193,8 +193,7 @@ export class NodeJobs implements NodeModule {
         if (ended === undefined && runs.some((run) => isSameRun(run, name))) return
         leave()
         if (ended !== undefined) resolve(ended)
-        else
-          reject(new CacheError('INVALID_ARGUMENT', `nothing is known of that run of ${name.job} any more`))
+        else reject(new CacheError('INVALID_ARGUMENT', `that run of ${name.job} is not in the job history`))
       }
       this.#ended.add(look)
       signal?.addEventListener('abort', giveUp, { once: true })
@@ -254,7 +253,7 @@ export class NodeJobs implements NodeModule {
     const { topology, coordinator: driver } = this.#ports.control
     if (topology === undefined) throw new CacheError('NOT_READY', 'the cluster is still starting: try again')
     if (driver === undefined)
-      throw new CacheError('UNAVAILABLE', 'no node that votes can be reached: look at `ringcache status`')
+      throw new CacheError('UNAVAILABLE', 'no voter can be reached: see `ringcache status`')
     return this.#ports.control.submit(change)
   }
 
@@ -285,10 +284,7 @@ function definitionOf(
   work: RunRequest['work'],
 ): { kind: string; spec: string; timeLimitMs: number } {
   if (work === undefined)
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      `there is no job ${job}; \`ringcache jobs list\` names those there are`,
-    )
+    throw new CacheError('INVALID_ARGUMENT', `there is no job ${job}; \`ringcache jobs list\` shows all jobs`)
   return { kind: work.kind, spec: JSON.stringify(work.spec), timeLimitMs: Math.ceil(work.timeLimitMs) }
 }
 
@@ -303,6 +299,6 @@ function isProvenDead(control: JobControl, topology: Topology, process: ProcessN
 function unknownOutcome(): CacheError {
   return new CacheError(
     'OUTCOME_UNKNOWN',
-    'no majority of the nodes that vote answered in time: it may still happen; look at `ringcache jobs list`',
+    'no majority of the voters answered in time: the change may still be made; see `ringcache jobs list`',
   )
 }

@@ -34,7 +34,7 @@ export function rebalanceJob({ topology, submit }: RebalanceJobPorts): JobKind {
       if (excess <= threshold) return `${found}: nothing to do`
       const target = fullRing(now, 'keep')
       const change = ringChange(now, target)
-      if (change === undefined) return `${found}, as the ring wants it: nothing to do`
+      if (change === undefined) return `${found}, which matches the ring: nothing to do`
       const copies = copiesToBuild(now, plannedPlacement(now, target))
       if (isDryRun) return `${found}; would copy ${copies} partitions`
       check()
@@ -42,7 +42,7 @@ export function rebalanceJob({ topology, submit }: RebalanceJobPorts): JobKind {
       if (end.kind === 'committed') return `${found}; a rebalance was started: ${copies} partitions to copy`
       throw new CacheError(
         end.kind === 'expired' ? 'OUTCOME_UNKNOWN' : 'UNAVAILABLE',
-        `a rebalance could not be started: ${end.kind === 'refused' ? end.reason : 'no majority of the nodes that vote answered'}`,
+        `a rebalance could not be started: ${end.kind === 'refused' ? end.reason : 'no majority of the voters answered'}`,
       )
     },
   }

@@ -65,7 +65,7 @@ export class PeerAdmission {
       if (access.isOptional) return { hello, prove: undefined }
       throw new CacheError(
         'UNAUTHENTICATED',
-        'nodes prove here that they know the secret of the cluster: set auth.secret',
+        'this node requires other nodes to prove the cluster secret: set auth.secret',
       )
     }
     this.#proof = access.accepting(body, random)
@@ -81,7 +81,7 @@ export class PeerAdmission {
     const { certificate } = tls
     if (certificate === undefined) {
       if (access.hasSecret || access.isOptional) return
-      throw new CacheError('UNAUTHENTICATED', 'nodes prove here who they are by a certificate')
+      throw new CacheError('UNAUTHENTICATED', 'this node requires a certificate from other nodes')
     }
     if (!certificate.isServer)
       throw new CacheError('UNAUTHENTICATED', 'the certificate is that of a client, not of a node')

@@ -130,7 +130,8 @@ export class PeerSession implements FrameHandler {
     const r = new ByteReader(body, 1)
     switch (body[0]) {
       case FrameType.replicate:
-        if (this.#receiver === undefined) throw new CacheError('PROTOCOL_ERROR', 'a log before RESUME')
+        if (this.#receiver === undefined)
+          throw new CacheError('PROTOCOL_ERROR', 'log records arrived before RESUME')
         this.#receiver.replicate(body)
         this.#ports.dataPlane()?.replicator.room.check()
         return
@@ -143,7 +144,8 @@ export class PeerSession implements FrameHandler {
       case FrameType.compare:
       case FrameType.silence:
       case FrameType.marks:
-        if (this.#receiver === undefined) throw new CacheError('PROTOCOL_ERROR', 'a question before RESUME')
+        if (this.#receiver === undefined)
+          throw new CacheError('PROTOCOL_ERROR', 'a request arrived before RESUME')
         this.#ports.dataPlane()?.replicator.peerAsked(this.#receiver, body)
         return
       case FrameType.stage:

@@ -35,7 +35,7 @@ export function findNode(config: ClusterConfig, nodeId: string): NodeConfig {
 export async function compressionOf({ encryption }: ClusterConfig, log: Log): Promise<Compression> {
   if (encryption === undefined) return threadedCompression
   const failed = ({ message }: CacheError): void =>
-    log.warn('the encryption keys were not read anew, and stay as they are', { why: message })
+    log.warn('the encryption keys could not be reloaded; the current keys stay in use', { why: message })
   const ports = { clock: systemClock, scheduler: systemScheduler, failed }
   const provider = keysFrom(encryption)
   const ring = await KeyRing.open({ provider, timeoutMs: KEYS_TIMEOUT_MS, refreshMs: KEYS_TIMEOUT_MS }, ports)

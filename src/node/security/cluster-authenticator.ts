@@ -110,7 +110,7 @@ export class ClusterAuthenticator implements Authenticator {
     if (isOpen) return ANYONE
     throw new CacheError(
       'UNAVAILABLE',
-      'no other node says who this caller is: try again, or give this node the section `auth` of the cluster (`embedded.auth`)',
+      'no other node could authenticate this caller: try again, or give this node the `auth` section of the cluster (`embedded.auth`)',
     )
   }
 
@@ -127,11 +127,12 @@ export class ClusterAuthenticator implements Authenticator {
 /** Answers the question of another node. @param own how this node knows its callers */
 export function identifyForOthers(own: Authenticator | undefined): CallHandler {
   return async (request) => {
-    if (own === undefined) throw new CacheError('UNSUPPORTED', 'this node asks nobody for credentials')
+    if (own === undefined) throw new CacheError('UNSUPPORTED', 'this node does not authenticate callers')
     if (own instanceof ClusterAuthenticator)
-      throw new CacheError('UNAVAILABLE', 'this node asks others who its callers are')
+      throw new CacheError('UNAVAILABLE', 'this node delegates authentication to other nodes')
     const { token } = request as { readonly token?: unknown }
-    if (typeof token !== 'string') throw new CacheError('PROTOCOL_ERROR', 'a question without a token')
+    if (typeof token !== 'string')
+      throw new CacheError('PROTOCOL_ERROR', 'the authentication request has no token')
     return own.identify({ address: '' }, token)
   }
 }
@@ -146,7 +147,7 @@ function readIdentity(reply: object): Identity {
     (proof === 'open' || proof === 'token') &&
     (expiresAtMs === undefined || Number.isFinite(expiresAtMs)) &&
     (credential === undefined || typeof credential === 'string')
-  if (!isValid) throw new CacheError('PROTOCOL_ERROR', 'the other node names no caller')
+  if (!isValid) throw new CacheError('PROTOCOL_ERROR', 'the authentication reply has no valid identity')
   return {
     name,
     roles,

@@ -23,7 +23,7 @@ export function falseClaimReporter(ports: FalseClaimPorts): (node: string, reaso
     audit.record({ action: 'node.claimed', outcome: 'refused', details: { node, reason } })
     if (clock.monotonicMs() - loggedMs < LOG_PAUSE_MS) return
     loggedMs = clock.monotonicMs()
-    log.warn('another node sent something that can not be true: see `ringcache events tail`', {
+    log.warn('another node sent invalid cluster state: see `ringcache events tail`', {
       node,
       reason,
     })

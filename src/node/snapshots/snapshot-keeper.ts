@@ -205,7 +205,7 @@ export class SnapshotKeeper implements NodeModule {
       this.#opening = undefined
     })
     if (!(await this.#endsWithin(OPEN_MS, this.#opening)))
-      throw new CacheError('STORAGE_FAILED', 'the snapshots can not be opened: does their disk hang?')
+      throw new CacheError('STORAGE_FAILED', 'opening the snapshot store timed out: check its disk')
   }
 
   /** Waits for `work`, but not for a disk that hangs. @returns false if the time ran out */
@@ -301,7 +301,7 @@ export class SnapshotKeeper implements NodeModule {
     if (await this.#endsWithin(limitMs, work())) return
     isOver = true
     this.#abort.abort()
-    this.#ports.log.warn('the last snapshot before the stop takes too long and is left out', { limitMs })
+    this.#ports.log.warn('the shutdown snapshot timed out and was skipped', { limitMs })
   }
 
   /**
@@ -354,9 +354,7 @@ export class SnapshotKeeper implements NodeModule {
     const partitions = replicator.roles.loaded.size
     const isHeldBack = partitions > 0
     if (isHeldBack && !this.#isHeldBack)
-      this.#ports.log.info('no snapshot while the node has no role yet in what it brought back', {
-        partitions,
-      })
+      this.#ports.log.info('snapshots are paused until the loaded partitions are confirmed', { partitions })
     this.#isHeldBack = isHeldBack
     return isHeldBack
   }
@@ -364,9 +362,9 @@ export class SnapshotKeeper implements NodeModule {
   #recovered(): true {
     const { log, observer } = this.#ports
     if (this.#failure !== undefined) {
-      log.info('snapshots are made again')
+      log.info('snapshots succeed again')
       observer.settle('snapshot.failed')
-      observer.raise('snapshot.recovered', { message: 'snapshots are made again' })
+      observer.raise('snapshot.recovered', { message: 'snapshots succeed again' })
     }
     this.#failure = undefined
     return true

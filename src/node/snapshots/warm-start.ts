@@ -57,7 +57,7 @@ export async function warmStart(
     const others = library.list().length
     const unusable = library.unusable().length
     if (others + unusable > 0)
-      log.warn('no snapshot of this cluster can be used: the node comes back empty', {
+      log.warn('no snapshot of this cluster can be used: the node starts empty', {
         clusterId: topology.clusterId,
         ofOtherClusters: others,
         unusable,
@@ -119,7 +119,7 @@ class Loader {
     this.#signal = signal
     this.#records = ports.library.readAhead()
     this.#aborted = new Promise((_, reject) => {
-      const abort = (): void => reject(new CacheError('ABORTED', 'it takes too long'))
+      const abort = (): void => reject(new CacheError('ABORTED', 'loading timed out'))
       if (signal.aborted) abort()
       else signal.addEventListener('abort', abort, { once: true })
     })
@@ -136,7 +136,7 @@ class Loader {
     for (const [snapshot, { partition, error, count }] of this.#damage) {
       observer.count('ringcache_snapshot_partitions_unusable_total', {}, count)
       observer.raise('snapshot.unusable', {
-        message: `${count} partitions can not be loaded from snapshot ${snapshot}, partition ${partition} first: ${error.message}`,
+        message: `${count} partitions cannot be loaded from snapshot ${snapshot}; the first is partition ${partition}: ${error.message}`,
         subject: snapshot,
         details: { snapshot, partitions: count, partition, code: error.code },
       })
@@ -149,7 +149,7 @@ class Loader {
     const found = this.#snapshots.filter(({ partitions }) => partitions.has(partition))
     for (const { id } of found) {
       if (this.#signal.aborted || memory.level !== 'normal') {
-        const why = this.#signal.aborted ? 'it takes too long' : 'the memory is full'
+        const why = this.#signal.aborted ? 'loading timed out' : 'the memory is full'
         log.warn('loading from snapshots ended early', { partition, why })
         return false
       }
@@ -160,7 +160,7 @@ class Loader {
       damage.count++
       this.#damage.set(id, damage)
       if (this.failed < WARNINGS_MAX)
-        log.warn('a partition can not be loaded from a snapshot', {
+        log.warn('a partition cannot be loaded from a snapshot', {
           partition,
           snapshot: id,
           why: error.message,

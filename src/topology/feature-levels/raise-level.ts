@@ -15,7 +15,7 @@ export function raiseLevel(
 ): ChangeOutcome {
   const level = levelOf(topology)
   if (level !== from || to <= from) return refuse(`the feature level is ${level}`)
-  if (topology.ring.paused) return refuse('the rebalance is paused, and the feature level stays with it')
+  if (topology.ring.paused) return refuse('the feature level does not rise while the rebalance is paused')
   const present = topology.nodes.filter(({ state }) => state !== 'gone')
   const silent = present.find(
     ({ nodeId, incarnation, state }) =>
@@ -25,6 +25,6 @@ export function raiseLevel(
   const voter = topology.voters.find(
     ({ nodeId, diskId }) => !present.some((node) => node.nodeId === nodeId && node.diskId === diskId),
   )
-  if (voter !== undefined) return refuse(`the voter ${voter.nodeId} is away`)
+  if (voter !== undefined) return refuse(`the voter ${voter.nodeId} is down`)
   return { ...topology, featureLevel: to }
 }

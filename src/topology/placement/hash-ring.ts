@@ -56,7 +56,7 @@ export class ConsistentHashRing implements Circle {
     demand(loadFactor >= 1.01 && loadFactor <= 2, `loadFactor is ${loadFactor}; use 1.01 to 2`)
     demand(
       Array.isArray(members),
-      "the members of a ring are a list: new ConsistentHashRing(['a', 'b'], { virtualNodes: 200 })",
+      "the members of a ring must be an array: new ConsistentHashRing(['a', 'b'], { virtualNodes: 200 })",
     )
     this.loadFactor = loadFactor
     this.#virtualNodes = virtualNodes
@@ -199,7 +199,7 @@ function memberOf(node: RingMember | string, weight?: number): RingMember {
   const member = typeof node === 'string' ? { id: node } : node
   demand(
     typeof member?.id === 'string' && member.id !== '',
-    "a node of a ring is its id, such as 'cache-1:7401', or an object with id, weight and zone",
+    "a node of a ring must be an id, such as 'cache-1:7401', or an object with id, weight and zone",
   )
   return weight === undefined ? member : { ...member, weight }
 }

@@ -97,8 +97,8 @@ describe('a cluster', () => {
   })
 
   it.each([
-    [1, 'a cluster of one node can not fail over'],
-    [2, 'two nodes can not fail over'],
+    [1, 'a cluster of one node cannot fail over'],
+    [2, 'two nodes cannot fail over'],
   ])('of %i nodes is never safe', async (nodes, said) => {
     expect((await new Desk(nodes).reasons()).join()).toContain(said)
   })
@@ -219,7 +219,7 @@ describe('a region', () => {
     ['a setting', (s) => s.createRegion({ name: 'a', group: '', settings: { read: 'x' } }), 'use primary'],
     ['a figure', (s) => s.createRegion({ name: 'a', group: '', settings: { ttlMs: -1 } }), 'ttlMs is -1'],
     ['an unknown one', (s) => s.alterRegion({ name: 'a', settings: null }), 'no region a'],
-    ['default', (s) => s.dropRegion({ name: 'default' }), 'is always there'],
+    ['default', (s) => s.dropRegion({ name: 'default' }), 'cannot be dropped'],
   ])('is refused for %s that is wrong', async (_, call, said) => {
     await expect(call(new Desk(3).service)).rejects.toThrow(said)
   })
@@ -247,6 +247,6 @@ describe('a change', () => {
       const changed = nodes.map((node) => (node.nodeId === 'n0' ? { ...node, weight: flip ? 2 : 1 } : node))
       desk.cluster.commit({ kind: 'RingChanged', expected: nodes, nodes: changed })
     }
-    await expect(desk.service.drainNode(leave('n3'))).rejects.toThrow('try once more')
+    await expect(desk.service.drainNode(leave('n3'))).rejects.toThrow('changed concurrently: try again')
   })
 })
