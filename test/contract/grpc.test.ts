@@ -124,7 +124,7 @@ describe('gRPC transport', () => {
     for (const stream of refused) {
       expect(errorIn(stream)).toMatchObject({
         code: 'OVERLOADED',
-        message: expect.stringContaining('as many as are allowed'),
+        message: expect.stringContaining('which is the limit'),
       })
       expect(stream.ends).toEqual([undefined])
     }

@@ -157,7 +157,7 @@ describe('TLS', () => {
     await listen({})
     const plain = (await dial(undefined)) as CacheError
     expect(plain.code).toBe('UNAUTHENTICATED')
-    expect(plain.message).toMatch(/encrypted connections only: connect with `tls`/)
+    expect(plain.message).toMatch(/only encrypted connections: connect with `tls`/)
     await server?.close(0)
     await listen()
     const encrypted = (await dial(await trusting())) as CacheError

@@ -76,7 +76,7 @@ describe('an open cluster', () => {
     expect(await after.lost(secure)).toEqual([])
     await expect(connect({ ...PATIENT, nodes })).rejects.toMatchObject({
       code: 'UNAUTHENTICATED',
-      message: expect.stringContaining('takes encrypted connections only'),
+      message: expect.stringContaining('accepts only encrypted connections'),
     })
   })
 })

@@ -42,7 +42,7 @@ it('uses memory again only once it was released', async () => {
 it('tells those who wait when it ends, and takes nothing more', async () => {
   const other = new PackThread(PROGRAM)
   const packing = other.pack(text(400_000, 3))
-  const heard = expect(packing).rejects.toThrow('ended')
+  const heard = expect(packing).rejects.toThrow('has exited')
   await other.end()
   await heard
   expect(other.pack(text(5000, 3))).toBeUndefined()

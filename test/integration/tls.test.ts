@@ -95,10 +95,10 @@ describe('a cluster with TLS', () => {
       const nodes = cluster.addresses
       expect(await refused(nodes)).toMatchObject({
         code: 'UNAUTHENTICATED',
-        message: expect.stringMatching(/encrypted connections only/),
+        message: expect.stringMatching(/only encrypted connections/),
       })
       expect(await refused(nodes, { ca: tls.ca })).toMatchObject({
-        message: expect.stringMatching(/wants a certificate of its clients/),
+        message: expect.stringMatching(/requires a client certificate/),
       })
       const other = await TestAuthority.create()
       expect(await refused(nodes, { ca: other.ca })).toMatchObject({

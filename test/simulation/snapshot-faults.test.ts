@@ -117,7 +117,7 @@ describe('a disk that hangs', () => {
     await cluster.waitFor(() => isServing(at(2)), 20_000)
     expect(said('no snapshot can be made; the node serves on').map(({ node }) => node)).toEqual(['node-3'])
     expect(eventsOf(at(2), 'snapshot')).toMatchObject([
-      { kind: 'snapshot.failed', message: expect.stringContaining('does their disk hang?') },
+      { kind: 'snapshot.failed', message: expect.stringContaining('timed out: check its disk') },
     ])
     expect(figure(at(2), 'ringcache_snapshot_last_failed')).toBe(1)
     await heldAll('a')

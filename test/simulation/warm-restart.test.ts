@@ -243,7 +243,7 @@ describe('a cluster all of whose processes were killed', () => {
           return value
         })
     await startAll()
-    expect(new Set(logged('no snapshot of this cluster can be used: the node comes back empty')).size).toBe(3)
+    expect(new Set(logged('no snapshot of this cluster can be used: the node starts empty')).size).toBe(3)
     expect(await cluster.run(cache.get('key-1'))).toBeUndefined()
     await fill(cache, 50)
     await expectAll(cache, 50)

@@ -37,7 +37,7 @@ export async function auditSnapshots(dataDir: string, scratch: string): Promise<
       log: {
         ...silentLog,
         info: (message) => {
-          if (message.includes('never finished')) unfinished++
+          if (message.includes('unfinished snapshot')) unfinished++
         },
       },
     })

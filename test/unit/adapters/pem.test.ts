@@ -87,8 +87,8 @@ it.each<[string, () => Promise<Partial<KeyPair> & { ca?: string }>]>([
   ['clientAuth', async () => ({ cert: await foreign(['1.3.6.1.5.5.7.3.1']) })],
   ['expired on', () => authority.node(validity(-3, -1))],
   ['valid from', () => authority.node(validity(1, 3))],
-  ['no root authority', () => other.node()],
-  ['no root authority', async () => ({ ca: other.ca })],
+  ['not chain to a root authority', () => other.node()],
+  ['not chain to a root authority', async () => ({ ca: other.ca })],
   ['is incomplete', async () => ({ ca: other.ca + authority.ca.slice(0, 200) })],
 ])('new files that would lock a node out are not used: %s', async (said, next) => {
   folder.write({ ca: authority.ca, ...node })

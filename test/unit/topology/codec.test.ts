@@ -270,7 +270,7 @@ describe('a topology', () => {
     [
       'a restart in an epoch to come',
       { partitions: [{ ...SAMPLE.partitions[0], recoveredAt: 2 }] },
-      'epoch to come',
+      'future epoch',
     ],
     ['two nodes of one name', { nodes: Array(3).fill(SAMPLE.nodes[0]) }, 'two nodes have the same name'],
     [
@@ -278,8 +278,8 @@ describe('a topology', () => {
       { ring: { ...SAMPLE.ring, placement: [[0]] } },
       'place every partition',
     ],
-    ['a node that votes twice', { voters: Array(2).fill(SAMPLE.voters[0]) }, 'votes twice'],
-    ['a region of a number not given yet', { nextRegionId: 1 }, 'not yet given'],
+    ['a node that votes twice', { voters: Array(2).fill(SAMPLE.voters[0]) }, 'voter is listed twice'],
+    ['a region of a number not given yet', { nextRegionId: 1 }, 'never assigned'],
     [
       'a weight out of range',
       { nodes: SAMPLE.nodes.map((node) => ({ ...node, weight: 101 })) },

@@ -182,6 +182,8 @@ describe('between nodes', () => {
   })
 
   it('a change of an unknown kind says that this node is to be upgraded', () => {
-    expect(() => decodeChanges(Uint8Array.of(1, 250))).toThrow(/unknown kind 250: .* upgrade this node/)
+    expect(() => decodeChanges(Uint8Array.of(1, 250))).toThrow(
+      /unknown kind of topology change 250: .* upgrade this node/,
+    )
   })
 })

@@ -152,12 +152,15 @@ describe('nodes that come and go', () => {
   it.each([
     [(ring: ConsistentHashRing) => ring.addNode('a:7401', 2), 'a:7401 is on the ring already'],
     [(ring: ConsistentHashRing) => ring.addNode('e', 0), 'the weight of e is 0; use a number above 0'],
-    [(ring: ConsistentHashRing) => ring.addNode(''), 'a node of a ring is its id'],
+    [(ring: ConsistentHashRing) => ring.addNode(''), 'a node of a ring must be an id'],
     [
       (ring: ConsistentHashRing) => ring.addNode(undefined as unknown as string),
-      'a node of a ring is its id',
+      'a node of a ring must be an id',
     ],
-    [() => new ConsistentHashRing({ nodes: ids } as unknown as string[]), 'the members of a ring are a list'],
+    [
+      () => new ConsistentHashRing({ nodes: ids } as unknown as string[]),
+      'the members of a ring must be an array',
+    ],
   ])('refuses mistakes and stays as it was: %#', (change, said) => {
     const ring = new ConsistentHashRing(ids)
     const before = placed(ring)

@@ -72,7 +72,7 @@ it('rules replace those that the change expects, and no others', () => {
   const change: TopologyChange = { kind: 'AccessRulesChanged', expected: [], rules: [RULE] }
   const ruled = applied(FOUNDED, change)
   expect(ruled.security).toEqual({ rules: [RULE], revoked: [] })
-  expect(() => applied(ruled, change)).toThrow('have changed since')
+  expect(() => applied(ruled, change)).toThrow('changed concurrently')
   expect(applied(ruled, { kind: 'AccessRulesChanged', expected: [RULE], rules: [] })).toEqual(FOUNDED)
 })
 

@@ -299,7 +299,7 @@ describe('the cluster', () => {
       { kind: 'VoterAdded', voter },
       { kind: 'VoterRemoved', nodeId: 'n0' as never, diskId: 'disk-n0' },
     ])
-    expect(refused).toEqual([undefined, expect.stringContaining('one at a time')])
+    expect(refused).toEqual([undefined, expect.stringContaining('only one voter')])
     expect(topology.voters).toHaveLength(4)
   })
 

@@ -123,7 +123,7 @@ describe('a token', () => {
       ['no claim aud', sign(rsa.privateKey, 'RS256', { iss: right.iss })],
       ['not signed with a key', sign(p256.privateKey, 'ES256', right)],
       ['signed with "HS256"', sign(shared(), 'HS256', right)],
-      ['no name', sign(rsa.privateKey, 'RS256', { ...right, sub: '' })],
+      ['sub is not a string', sign(rsa.privateKey, 'RS256', { ...right, sub: '' })],
     ]
     for (const [said, token] of wrong) {
       const text = await refusal(verifier, await token)
@@ -278,9 +278,9 @@ it.each<[string, TokenKeys]>([
       path: file('private', rsa.privateKey.export({ type: 'pkcs8', format: 'pem' }).toString()),
     },
   ],
-  ['is no public key', { type: 'publicKey', path: file('text', 'hello') }],
+  ['is not a public key', { type: 'publicKey', path: file('text', 'hello') }],
   ['needs 32 at least', { type: 'secretFile', path: file('short', 'short\n') }],
-  ['is no JSON Web Key Set', { type: 'jwksFile', path: file('empty.json', '{}') }],
+  ['is not a JSON Web Key Set', { type: 'jwksFile', path: file('empty.json', '{}') }],
 ])('a file that %s is reported at the start', async (said, keys) => {
   await expect(open(keys)).rejects.toMatchObject({
     code: 'CONFIGURATION',
