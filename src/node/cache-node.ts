@@ -138,15 +138,8 @@ export class CacheNode implements AsyncDisposable {
         ? await loadClusterConfig(options.config)
         : resolveClusterConfig(options.config)
     const node = findNode(config, nodeId)
-    let logFlushed = async (): Promise<void> => {}
     const observer = new NodeObserver(nodeId, systemClock)
-    const log = new GuardedLog((dropped) => {
-      if (options.log !== undefined) return options.log
-      const lines = createSystemLog({ level: config.log.level, fields: { node: nodeId }, dropped })
-      logFlushed = () => lines.flushed(RELEASE_MS)
-      return lines
-    })
-    log.countWith((lines) => observer.count('ringcache_log_lines_dropped_total', {}, lines))
+    const { log, logFlushed } = openLog(config, options, observer)
     for (const warning of config.warnings) log.warn(warning)
     const store = node.dataDir === undefined ? new MemoryStore() : await LevelStore.open(node.dataDir)
     try {
@@ -256,6 +249,13 @@ export class CacheNode implements AsyncDisposable {
     const delayMs = state === 'starting' ? START_CHECK_MS : STATE_CHECK_MS
     this.#stateCheck = systemScheduler.after(delayMs, () => this.#report())
   }
+}
+
+function openLog(config: ClusterConfig, { log, nodeId }: CacheNodeOptions, observer: NodeObserver) {
+  const dropped = (lines: number): void => observer.count('ringcache_log_lines_dropped_total', {}, lines)
+  if (log !== undefined) return { log: new GuardedLog(log, dropped), logFlushed: async () => {} }
+  const output = createSystemLog({ level: config.log.level, fields: { node: nodeId }, dropped })
+  return { log: new GuardedLog(output, dropped), logFlushed: () => output.flushed(RELEASE_MS) }
 }
 
 async function createParts(

@@ -1,7 +1,4 @@
-/**
- * Prevents a failing log from ending the node: errors that it throws, or rejects with, are dropped. Lost lines are
- * counted; those lost before a counter is set are reported to it later.
- */
+/** Prevents a failing log from ending the node: a line for which it throws or rejects is counted as dropped. */
 
 import type { Log } from '../kernel/log.ts'
 
@@ -9,12 +6,11 @@ type Line = Parameters<Log['info']>
 
 export class GuardedLog implements Log {
   readonly #log: Log
-  #count: ((lines: number) => void) | undefined
-  #uncounted = 0
+  readonly #dropped: (lines: number) => void
 
-  /** @param open creates the log; it receives a callback for lines that the log drops itself */
-  constructor(open: (dropped: (lines: number) => void) => Log) {
-    this.#log = open((lines) => this.#dropped(lines))
+  constructor(log: Log, dropped: (lines: number) => void) {
+    this.#log = log
+    this.#dropped = dropped
   }
 
   debug(...line: Line): void {
@@ -33,13 +29,6 @@ export class GuardedLog implements Log {
     this.#write('error', line)
   }
 
-  /** Reports all dropped lines to `count`, including earlier ones. */
-  countWith(count: (lines: number) => void): void {
-    this.#count = count
-    if (this.#uncounted > 0) count(this.#uncounted)
-    this.#uncounted = 0
-  }
-
   #write(level: keyof Log, line: Line): void {
     try {
       const result: unknown = this.#log[level](...line)
@@ -48,10 +37,5 @@ export class GuardedLog implements Log {
     } catch {
       this.#dropped(1)
     }
-  }
-
-  #dropped(lines: number): void {
-    if (this.#count === undefined) this.#uncounted += lines
-    else this.#count(lines)
   }
 }

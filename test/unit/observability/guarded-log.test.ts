@@ -19,29 +19,22 @@ class Broken implements Log {
 
 it('passes lines on as they are', () => {
   const own = new Broken()
-  const log = new GuardedLog(() => own)
+  const log = new GuardedLog(own, () => {})
   log.info('one')
   log.warn('two', { why: 'x' })
   expect(own.said).toEqual([['one'], ['two', { why: 'x' }]])
 })
 
-it('counts what the log throws or rejects with, and what it drops itself', async () => {
+it('counts what the log throws or rejects with', async () => {
   const own = new Broken()
-  let drop = (_lines: number): void => {}
-  const log = new GuardedLog((dropped) => {
-    drop = dropped
-    return own
-  })
+  const counted: number[] = []
+  const log = new GuardedLog(own, (lines) => counted.push(lines))
   own.fail = () => {
     throw new Error('the collector is away')
   }
   log.error('one')
-  drop(3)
-  const counted: number[] = []
-  log.countWith((lines) => counted.push(lines))
   own.fail = () => Promise.reject(new Error('still away'))
   log.debug('two')
   await turn()
-  drop(2)
-  expect(counted).toEqual([4, 1, 2])
+  expect(counted).toEqual([1, 1])
 })
