@@ -210,7 +210,7 @@ export function encodeFrame<T>(type: FrameType, layout: Pick<Layout<T>, 'write'>
 
 /** Returns the value that was just read, unless bytes are left. */
 export function atEnd<T>(r: ByteReader, value: T): T {
-  return r.remaining === 0 ? value : refuse('bytes behind the end of a message')
+  return r.remaining === 0 ? value : refuse('a message has trailing bytes')
 }
 
 function refuseUnknown(what: string, code: number): never {

@@ -7,8 +7,8 @@ import { decompress } from '../../client/codecs/compression.ts'
 import { RawValue } from '../../client/codecs/raw-value.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import type { EncodingName, ValueMessage } from '../../wire/cache-service.ts'
 import { Codec } from '../../wire/operations.ts'
-import type { EncodingName, ValueMessage } from './cache-service.ts'
 
 const NAMES: Readonly<Record<number, EncodingName>> = {
   [Codec.bytes]: 'BYTES',
@@ -47,6 +47,9 @@ export function rawValueOf(message: ValueMessage | null | undefined): RawValue {
     )
   }
   if (message.lz4 && codec === Codec.encrypted)
-    throw new CacheError('INVALID_ARGUMENT', 'an encrypted value is compressed inside: leave out lz4')
+    throw new CacheError(
+      'INVALID_ARGUMENT',
+      'an encrypted value is compressed before encryption: do not set lz4',
+    )
   return new RawValue(message.lz4 ? codec | Codec.lz4 : codec, message.data)
 }

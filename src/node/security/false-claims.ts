@@ -1,9 +1,9 @@
 /** Tells operators that another node of the cluster sent something that can't be true. */
 
-import type { Clock } from '../kernel/clock.ts'
-import type { Log } from '../kernel/log.ts'
-import type { Observer } from '../observability/observer.ts'
-import type { Audit } from '../security/audit.ts'
+import type { Clock } from '../../kernel/clock.ts'
+import type { Log } from '../../kernel/log.ts'
+import type { Observer } from '../../observability/observer.ts'
+import type { Audit } from '../../security/audit.ts'
 
 interface FalseClaimPorts {
   readonly clock: Clock
@@ -23,7 +23,7 @@ export function falseClaimReporter(ports: FalseClaimPorts): (node: string, reaso
     audit.record({ action: 'node.claimed', outcome: 'refused', details: { node, reason } })
     if (clock.monotonicMs() - loggedMs < LOG_PAUSE_MS) return
     loggedMs = clock.monotonicMs()
-    log.warn('another node sent something that can not be true: see `ringcache events tail`', {
+    log.warn('another node sent invalid cluster state: see `ringcache events tail`', {
       node,
       reason,
     })
