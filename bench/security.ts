@@ -26,7 +26,7 @@ const MEASURES: Readonly<Record<string, Measure>> = {
     measure: async (load) => 100 * (await measureTls(load)),
   },
   rules: {
-    what: 'share of the throughput of YCSB-B at concurrency 256 that rules of access cost',
+    what: 'share of the throughput of YCSB-B at concurrency 256 that access rules cost',
     limit: 5,
     unit: '%',
     measure: async (load) => 100 * (await measureRules(load)),

@@ -1,4 +1,4 @@
-/** The cost of rules of access: the same clients with the same credentials, with and without rules. */
+/** The cost of access rules: the same clients with the same credentials, with and without rules. */
 
 import { SeededRandom } from '../../src/kernel/random.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'

@@ -1,7 +1,7 @@
 /** The documents generated from code. */
 
-import { commandsDoc } from './commands.ts'
 import { apiDoc } from './api.ts'
+import { commandsDoc } from './commands.ts'
 import { configurationDoc } from './configuration.ts'
 import { observabilityDoc } from './observability.ts'
 import { securityDoc } from './security.ts'

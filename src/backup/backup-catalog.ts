@@ -3,7 +3,7 @@
  */
 
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError, toCacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import type { BackupStore } from '../snapshot/backup-store.ts'
 import { expendable } from '../snapshot/retention.ts'
 import {
@@ -68,8 +68,7 @@ export async function deleteBackup(store: BackupStore, name: string, signal?: Ab
   for await (const { name: object } of store.list(`${name}/`, callOptions(signal)))
     if (isOurs(object.slice(name.length + 1))) objects.push(object)
   if (objects.length === 0)
-    throw new CacheError(
-      'INVALID_ARGUMENT',
+    throw invalidArgument(
       `there is no backup ${name} in ${store.where}: \`snapshot list\` shows the existing ones`,
     )
   const manifest = manifestName(name)

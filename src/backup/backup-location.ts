@@ -3,7 +3,7 @@
  * `?endpoint=…&region=…`. It contains no credentials.
  */
 
-import { CacheError } from '../kernel/errors.ts'
+import { type CacheError, invalidArgument } from '../kernel/errors.ts'
 
 export type Place =
   | { readonly kind: 'directory'; readonly path: string }
@@ -39,8 +39,7 @@ export function parsePlace(text: string): Place {
 }
 
 function invalid(text: string): CacheError {
-  return new CacheError(
-    'INVALID_ARGUMENT',
+  return invalidArgument(
     `${JSON.stringify(text.slice(0, 100))} is not a valid backup location: use the absolute path of a folder, or s3://bucket/prefix with optional ?endpoint=http://host:port&region=…`,
   )
 }

@@ -17,7 +17,7 @@
  */
 
 import { crc32 } from 'node:zlib'
-import { CacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import type { SealedWith } from '../security/sealer.ts'
 import { type BackupCallOptions, type BackupStore, readWhole } from '../snapshot/backup-store.ts'
 import { isCount, isListOf, isNumber, isRecordOf, isText, parseDescription } from '../snapshot/described.ts'
@@ -54,7 +54,7 @@ export interface BackupManifest {
   /** Nodes that wrote its parts. */
   readonly nodes: readonly string[]
   readonly regions: readonly RegionRecord[]
-  /** Missing: the cluster had neither rules of access nor revocations, or its release did not save them. */
+  /** Missing: the cluster had neither access rules nor revocations, or its release did not save them. */
   readonly security?: Pick<SecurityRecord, 'rules' | 'revoked'>
   readonly parts: readonly BackupPart[]
   readonly entries: number
@@ -109,8 +109,7 @@ const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 /** @throws CacheError INVALID_ARGUMENT */
 export function checkBackupName(name: string): void {
   if (NAME.test(name)) return
-  throw new CacheError(
-    'INVALID_ARGUMENT',
+  throw invalidArgument(
     `${JSON.stringify(name.slice(0, 80))} is not a valid backup name: use 1 to 64 letters, digits, dots, hyphens and underscores, starting with a letter or digit`,
   )
 }

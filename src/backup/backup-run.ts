@@ -15,10 +15,11 @@
  */
 
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError, throwIfAborted } from '../kernel/errors.ts'
+import { CacheError, invalidArgument, throwIfAborted } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
+import { sleep } from '../kernel/sleep.ts'
 import type { SealedWith } from '../security/sealer.ts'
 import type { BackupStore } from '../snapshot/backup-store.ts'
 import type { Topology } from '../topology/topology.ts'
@@ -125,7 +126,7 @@ export class BackupRun {
         await this.#readNamed(beginning)
         this.#report(workers, beginning, begunMs)
         this.#checkStall(workers, missing)
-        await new Promise<void>((resolve) => scheduler.after(TURN_MS, resolve))
+        await sleep(scheduler, TURN_MS)
       }
     } finally {
       await workers.cancel()
@@ -135,8 +136,7 @@ export class BackupRun {
 
   #unlessOther(manifest: BackupManifest, resume: boolean): BackupManifest {
     if (resume && manifest.clusterId === this.#ports.topology().clusterId) return manifest
-    throw new CacheError(
-      'INVALID_ARGUMENT',
+    throw invalidArgument(
       `the backup ${manifest.name} already exists in ${this.#store.where}: choose another name, or delete it first`,
     )
   }
@@ -151,13 +151,11 @@ export class BackupRun {
     if (found !== undefined) {
       const { clusterId, clusterName } = found.value
       if (clusterId !== topology.clusterId)
-        throw new CacheError(
-          'INVALID_ARGUMENT',
+        throw invalidArgument(
           `the unfinished backup ${name} in ${this.#store.where} belongs to the cluster ${clusterName} (${clusterId}): choose another name`,
         )
       if (resume) return found.value
-      throw new CacheError(
-        'INVALID_ARGUMENT',
+      throw invalidArgument(
         `an unfinished backup ${name} exists in ${this.#store.where}: continue it with --resume, or delete it`,
       )
     }
@@ -186,7 +184,7 @@ export class BackupRun {
           'UNAVAILABLE',
           'this node cannot reach a majority of the voters: check `ringcache status`, or use another node',
         )
-      await new Promise<void>((resolve) => scheduler.after(CONFIRM_CHECK_MS, resolve))
+      await sleep(scheduler, CONFIRM_CHECK_MS)
     }
   }
 

@@ -7,7 +7,7 @@
  */
 
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError, toCacheError } from '../kernel/errors.ts'
+import { type CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
@@ -90,10 +90,7 @@ export class PartAgent {
   #begin(request: WritePartsRequest): Task {
     checkBackupName(request.backup)
     if (request.partitions.length > PARTITIONS_MAX)
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `a part of a backup can have at most ${PARTITIONS_MAX} partitions`,
-      )
+      throw invalidArgument(`a part of a backup can have at most ${PARTITIONS_MAX} partitions`)
     const task: Task = {
       id: request.task,
       backup: request.backup,

@@ -14,6 +14,7 @@ import type { Clock } from '../kernel/clock.ts'
 import { CacheError, throwIfAborted, toCacheError } from '../kernel/errors.ts'
 import type { StoredEntry } from '../snapshot/entry-record.ts'
 import type { EntrySink } from '../snapshot/partition-reader.ts'
+import { REGION_SETTINGS } from '../topology/region-settings.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 import { readRoleList, readTagList } from '../wire/results.ts'
 import type { BackupPartition, BackupProblem, BackupReader } from './backup-reader.ts'
@@ -95,9 +96,9 @@ export interface RestoreReport extends Omit<RestoreProgress, 'etaMs'> {
     readonly kept: number
     readonly created: boolean
   }[]
-  /** The rules of access and the revocations that the cluster got. Missing: none. */
+  /** The access rules and the revocations that the cluster got. Missing: none. */
   readonly applied?: readonly string[]
-  /** Differences from the backup in the settings of regions, in rules of access and in revocations. What the cluster has stays. */
+  /** Differences from the backup in the settings of regions, in access rules and in revocations. What the cluster has stays. */
   readonly differences: readonly string[]
   /** Damaged data that was omitted. */
   readonly damaged: readonly string[]
@@ -109,17 +110,6 @@ const IN_FLIGHT_MAX = 4096
 const IN_FLIGHT_BYTES_MAX = 16 * 1024 * 1024
 const REFUSALS_MAX = 10
 const PROGRESS_MS = 250
-
-const SETTINGS = [
-  'sizeBytes',
-  'maxEntries',
-  'ttlMs',
-  'policy',
-  'durability',
-  'read',
-  'minInSync',
-  'coherent',
-] as const satisfies readonly (keyof RegionRecord)[]
 
 export class RestoreRun {
   readonly #spec: RestoreSpec
@@ -209,7 +199,7 @@ export class RestoreRun {
         if (!dryRun) await this.#target.createRegion(region)
         continue
       }
-      for (const setting of SETTINGS)
+      for (const setting of REGION_SETTINGS)
         if (there[setting] !== region[setting])
           this.#differences.push(
             `region ${name}: ${setting} is ${there[setting]} here, ${region[setting]} in the backup`,

@@ -1,5 +1,5 @@
 /**
- * The rules of access and the revocations of a backup, at a restore. They come before the entries, which they protect.
+ * The access rules and the revocations of a backup, at a restore. They come before the entries, which they protect.
  *
  * - A cluster without rules gets both.
  * - Another cluster with the same rules, such as one that was founded anew from cluster.yaml, gets the revocations.
@@ -43,7 +43,7 @@ export async function restoreSecurity(
   const mayApply = before.rules.length === 0 || (isAlike && before.clusterId !== backup.clusterId)
   const wanted = { rules: before.rules.length === 0 ? saved.rules : [], revoked: missing(before) }
   const counts = [
-    ...(wanted.rules.length === 0 ? [] : [`rules of access: ${wanted.rules.length}`]),
+    ...(wanted.rules.length === 0 ? [] : [`access rules: ${wanted.rules.length}`]),
     ...(wanted.revoked.length === 0 ? [] : [`revoked credentials: ${wanted.revoked.length}`]),
   ]
   if (mayApply && counts.length > 0) {

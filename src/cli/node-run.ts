@@ -5,6 +5,7 @@
 
 import type { CacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
+import { sleep } from '../kernel/sleep.ts'
 import { EXIT } from './exit-codes.ts'
 
 /** Delay before a restart, in milliseconds. */
@@ -54,7 +55,7 @@ export class NodeRun {
       await node.close()
       if (this.#stopping) return
       this.#node = undefined
-      await new Promise<void>((resolve) => scheduler.after(AGAIN_AFTER_MS, resolve))
+      await sleep(scheduler, AGAIN_AFTER_MS)
     }
   }
 

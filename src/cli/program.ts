@@ -1,7 +1,7 @@
 /** All commands of `ringcache`, and the exit codes of failed ones (exit-codes.ts). */
 
 import { readFileSync } from 'node:fs'
-import { CacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { Command } from './command.ts'
 import { exitCodeOf } from './exit-codes.ts'
 import { report } from './terminal/output.ts'
@@ -70,8 +70,7 @@ function refuseSecrets(command: string, options: readonly string[]): void {
     .slice(0, end < 0 ? undefined : end)
     .find((one) => /^--(token|password)(=|$)/.test(one))
   if (found === undefined || command === 'lock') return
-  throw new CacheError(
-    'INVALID_ARGUMENT',
+  throw invalidArgument(
     'do not pass a token on the command line, where other users can read it: set RINGCACHE_TOKEN, or set RINGCACHE_TOKEN_FILE to the path of a file that contains it',
   )
 }

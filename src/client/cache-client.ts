@@ -1,6 +1,6 @@
 /** Implements Cache: each method names the module that carries it out. Calls enter through calls/region-calls.ts. */
 
-import { CacheError } from '../kernel/errors.ts'
+import { type CacheError, invalidArgument } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import type { Duration } from '../kernel/units.ts'
 import type { KeyRing } from '../security/key-ring.ts'
@@ -96,7 +96,7 @@ export class CacheClient<V = unknown> implements Cache<V> {
   get(key: string, options?: GetOptions<V>): Promise<V | undefined>
   get<T>(key: string, options?: GetOptions<T>): Promise<T | undefined>
   get(key: string, options?: GetOptions<unknown>): Promise<unknown> {
-    if ((options === undefined || options === null) && this.#core.ports.observer === undefined)
+    if ((options === undefined || options === null) && this.#core.ports.callObserver === undefined)
       return getAtOnce(this.#calls, key)
     const value = read(this.#calls, 'get', key, options)
     return options?.fallback === undefined ? value : withFallback(value, options.fallback)
@@ -350,8 +350,7 @@ export class CacheClient<V = unknown> implements Cache<V> {
   /** For tests and tools: reads from one node by name, whether or not it is the primary. */
   inspect(nodeId: string): NodeInspector<V> {
     const link = this.#core.router.link(nodeId)
-    if (link === undefined)
-      throw new CacheError('INVALID_ARGUMENT', `there is no node ${JSON.stringify(nodeId)}`)
+    if (link === undefined) throw invalidArgument(`there is no node ${JSON.stringify(nodeId)}`)
     const readThere = (method: 'get' | 'getEntry', key: string, options?: ReadOptions): Promise<unknown> =>
       read(this.#calls, method, key, { read: 'replica', ...options }, link)
     return {

@@ -1,7 +1,7 @@
 /** The state shared by all regions of one client: connections, codec, settings, and the features that are in use. */
 
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import type { ProcessHold } from '../kernel/process-hold.ts'
 import type { Random } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
@@ -67,7 +67,7 @@ export interface ClientPorts {
   readonly keysFrom?: KeysFrom
   /** Finds calls that would wait for themselves. */
   readonly waitGraph?: WaitGraph
-  readonly observer?: CallObserver
+  readonly callObserver?: CallObserver
   /** Rules that a test breaks. */
   readonly brokenRules?: BrokenRules | undefined
 }
@@ -264,8 +264,7 @@ export class ClientCore implements CallServices {
     const { clock, scheduler, processHold } = this.ports
     const untilMs = clock.monotonicMs() + parseDurationMs(timeout, 'timeout')
     if (this.ownWaits.isWithinCall)
-      throw new CacheError(
-        'INVALID_ARGUMENT',
+      throw invalidArgument(
         'close({ drain: true }) would wait for itself: call it outside of loaders and withLock',
       )
     this.features.drain()

@@ -15,7 +15,7 @@ import { backgroundScheduler, systemScheduler } from '../adapters/system/schedul
 import { CertificateFiles } from '../adapters/tls/certificate-files.ts'
 import { TlsConnector } from '../adapters/tls/tls-connector.ts'
 import { ByteReader } from '../kernel/bytes.ts'
-import { CacheError } from '../kernel/errors.ts'
+import { invalidArgument } from '../kernel/errors.ts'
 import { silentLog } from '../kernel/log.ts'
 import type { KeyRing } from '../security/key-ring.ts'
 import { LoopbackNetwork } from '../wire/loopback.ts'
@@ -64,16 +64,15 @@ export interface PlaceOptions {
  */
 export async function connect<V = unknown>(options: ConnectOptions & PlaceOptions): Promise<Cache<V>> {
   if (typeof options !== 'object' || options === null)
-    throw new CacheError('INVALID_ARGUMENT', "connect needs options, such as { nodes: ['127.0.0.1:7401'] }")
+    throw invalidArgument("connect needs options, such as { nodes: ['127.0.0.1:7401'] }")
   refuseUnknown(options, [...CONNECT_OPTIONS, 'embedded', 'lazy'], 'connect')
   const { embedded, lazy = false, ...rest } = options
-  if (typeof lazy !== 'boolean') throw new CacheError('INVALID_ARGUMENT', 'lazy must be true or false')
+  if (typeof lazy !== 'boolean') throw invalidArgument('lazy must be true or false')
   if (embedded === undefined || embedded === false) {
     const token = environmentToken(process.env)
     const settings = resolveSettings({ ...(token === undefined ? {} : { auth: { token } }), ...rest })
     if (settings.nodes.length === 0) {
-      throw new CacheError(
-        'INVALID_ARGUMENT',
+      throw invalidArgument(
         "connect needs the address of a node, such as { nodes: ['127.0.0.1:7401'] }, or { embedded: true }",
       )
     }
@@ -84,20 +83,14 @@ export async function connect<V = unknown>(options: ConnectOptions & PlaceOption
     return openLazyClient<V>(ports, settings, undefined, await keysOf(settings))
   }
   if (rest.nodes !== undefined) {
-    throw new CacheError('INVALID_ARGUMENT', 'give either nodes or embedded, not both')
+    throw invalidArgument('give either nodes or embedded, not both')
   }
   if (embedded !== true && (typeof embedded !== 'object' || embedded === null))
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      "embedded must be true or an object of options, such as { memory: '256mb' }",
-    )
+    throw invalidArgument("embedded must be true or an object of options, such as { memory: '256mb' }")
   const details = embedded === true ? {} : embedded
   const member = resolveMember(details, details.join && resolveTls(rest.tls, process.env))
   if (member === undefined && rest.tls !== undefined && rest.tls !== false)
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      'tls is for connections to nodes: leave it out, or give embedded.join',
-    )
+    throw invalidArgument('tls is for connections to nodes: leave it out, or give embedded.join')
   return member === undefined ? startEmbedded<V>(rest, details) : joinCluster<V>(rest, member, lazy)
 }
 

@@ -4,8 +4,8 @@
 
 import { FAILURE_TIMES, type NetworkKind } from '../kernel/failure-times.ts'
 import type { JobDefinition } from '../topology/jobs.ts'
+import type { Durability, ReadKind, RegionSettings } from '../topology/region-settings.ts'
 import type { AccessRule } from '../topology/security-record.ts'
-import type { Durability, EvictionPolicyName, ReadKind } from '../topology/topology.ts'
 import { rulesOf } from './access.ts'
 import { type AuditConfig, auditOf } from './audit.ts'
 import { type AuthConfig, authOf, needsTokens } from './auth.ts'
@@ -62,19 +62,8 @@ export interface LimitsConfig {
   readonly timeoutMaxMs: number
 }
 
-export interface RegionConfig {
+export interface RegionConfig extends RegionSettings {
   readonly name: string
-  /** For the whole cluster, without replicas. 0: no limit of its own. */
-  readonly sizeBytes: number
-  /** For the whole cluster, without replicas. 0: no limit of its own. */
-  readonly maxEntries: number
-  /** 0: entries do not expire by default. */
-  readonly ttlMs: number
-  readonly policy: EvictionPolicyName
-  readonly durability: Durability
-  readonly read: ReadKind
-  readonly minInSync: number
-  readonly coherent?: boolean
 }
 
 export interface ClusterConfig {

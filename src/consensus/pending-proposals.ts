@@ -7,6 +7,7 @@
  * Bounded: proposals beyond the limit are refused.
  */
 
+import { type Backoff, backoffMs } from '../kernel/backoff.ts'
 import type { Random } from '../kernel/random.ts'
 import { uniform } from '../kernel/random.ts'
 import type { TopologyChange } from '../topology/changes.ts'
@@ -32,8 +33,7 @@ interface Proposal {
 
 const PROPOSALS_MAX = 4096
 const LIFE_MS = 15_000
-const RESEND_MIN_MS = 150
-const RESEND_MAX_MS = 1_000
+const RESEND: Backoff = { firstMs: 150, maxMs: 1_000 }
 
 export class PendingProposals {
   readonly #random: Random
@@ -80,7 +80,7 @@ export class PendingProposals {
       const list = byAttempt.get(proposal.attempts)
       if (list === undefined) byAttempt.set(proposal.attempts, [proposal.transform])
       else list.push(proposal.transform)
-      const pauseMs = Math.min(RESEND_MAX_MS, RESEND_MIN_MS * 2 ** Math.min(8, proposal.attempts++))
+      const pauseMs = backoffMs(RESEND, proposal.attempts++)
       proposal.dueMs = nowMs + proposal.patienceMs + pauseMs * (1 + uniform(this.#random))
     }
     return byAttempt

@@ -5,8 +5,8 @@
 import { FAILURE_TIMES, type FailureTimes, type NetworkKind } from '../kernel/failure-times.ts'
 import type { MembershipOptions } from '../membership/options.ts'
 import type { JobDefinition } from '../topology/jobs.ts'
+import type { RegionSettings } from '../topology/region-settings.ts'
 import type { AccessRule } from '../topology/security-record.ts'
-import type { Durability, EvictionPolicyName, ReadKind } from '../topology/topology.ts'
 import { type LevelRange, SUPPORTED_LEVELS } from '../wire/feature-levels.ts'
 import type { RebalanceOptions } from './rebalance/rebalance-driver.ts'
 
@@ -19,16 +19,8 @@ export interface BootstrapNode {
   readonly weight?: number
 }
 
-export interface BootstrapRegion {
+export interface BootstrapRegion extends RegionSettings {
   readonly name: string
-  readonly sizeBytes: number
-  readonly maxEntries: number
-  readonly ttlMs: number
-  readonly policy: EvictionPolicyName
-  readonly durability: Durability
-  readonly read: ReadKind
-  readonly minInSync: number
-  readonly coherent?: boolean
 }
 
 /** When and how a node writes snapshots of its data. */
@@ -44,7 +36,7 @@ export interface SnapshotOptions {
 }
 
 export interface NodeOptions {
-  /** Rules of access that hold while the cluster has none of its own. Default: none. */
+  /** Access rules that hold while the cluster has none of its own. Default: none. */
   readonly access?: readonly AccessRule[]
   readonly clusterName: string
   /** This node's name. */

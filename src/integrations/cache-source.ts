@@ -10,7 +10,7 @@ import { inSharedContext } from '../adapters/system/async-context.ts'
 import type { Cache } from '../client/cache.ts'
 import type { PlaceOptions } from '../client/connect.ts'
 import type { ConnectOptions } from '../client/options/client-options.ts'
-import { CacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
 
 /** An open cache, or the options of `connect`. */
 export type CacheOrOptions = Cache | (ConnectOptions & PlaceOptions)
@@ -28,13 +28,9 @@ export class CacheSource {
    */
   constructor(from: CacheOrOptions, user: string, onOpen: (cache: Cache) => void = () => {}) {
     const wanted = "a cache, or the options of connect, such as { nodes: ['127.0.0.1:7401'] }"
-    if (typeof from !== 'object' || from === null)
-      throw new CacheError('INVALID_ARGUMENT', `${user} needs ${wanted}`)
+    if (typeof from !== 'object' || from === null) throw invalidArgument(`${user} needs ${wanted}`)
     if ('then' in from)
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `${user} needs ${wanted}, not a promise: write await connect(…)`,
-      )
+      throw invalidArgument(`${user} needs ${wanted}, not a promise: write await connect(…)`)
     this.#from = from
     this.#onOpen = onOpen
     if (isCache(from)) onOpen(from)
@@ -76,8 +72,7 @@ export class CacheSource {
 export function checkCacheOption(options: unknown, user: string): void {
   if (typeof options === 'object' && options !== null && 'cache' in options && options.cache !== undefined)
     return
-  throw new CacheError(
-    'INVALID_ARGUMENT',
+  throw invalidArgument(
     `${user} needs the option cache, which is a cache or the options of connect, such as { cache: { nodes: ['127.0.0.1:7401'] } }`,
   )
 }

@@ -16,7 +16,7 @@ import { systemClock } from '../adapters/system/clock.ts'
 import type { Cache } from '../client/cache.ts'
 import type { Entry } from '../client/operations/entry.ts'
 import { parseTtlMs, refuseUnknown } from '../client/options/client-options.ts'
-import { CacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import type { Duration } from '../kernel/units.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
@@ -85,7 +85,7 @@ export class RingcacheStore extends Store {
     const { cache, prefix = 'sess:', ttl = '1d', whenDisconnected = 'fail' } = options
     parseTtlMs(ttl)
     if (whenDisconnected !== 'fail' && whenDisconnected !== 'skip')
-      throw new CacheError('INVALID_ARGUMENT', "whenDisconnected must be 'fail' or 'skip'")
+      throw invalidArgument("whenDisconnected must be 'fail' or 'skip'")
     this.#prefix = prefix
     this.#ttl = ttl
     this.#source = new CacheSource(cache, 'RingcacheStore', (opened) => {

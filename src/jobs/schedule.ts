@@ -8,7 +8,7 @@
  */
 
 import { Cron } from 'croner'
-import { CacheError } from '../kernel/errors.ts'
+import { type CacheError, invalidArgument } from '../kernel/errors.ts'
 
 export interface Schedule {
   /**
@@ -34,7 +34,7 @@ const NICKNAMES = /^@(yearly|annually|monthly|weekly|daily|midnight|hourly)$/i
 export function parseSchedule(expression: string, timeZone = 'UTC'): Schedule {
   const text = expression.trim()
   if (!isTimeZone(timeZone))
-    throw new CacheError('INVALID_ARGUMENT', `"${timeZone}" is not a time zone; use ${TIME_ZONE_ALLOWED}`)
+    throw invalidArgument(`"${timeZone}" is not a time zone; use ${TIME_ZONE_ALLOWED}`)
   if (text.length > EXPRESSION_LENGTH_MAX) throw wrong(text, 'it is too long')
   // croner would also accept a date, a year, and "?" for the current moment.
   if (!NICKNAMES.test(text) && ![5, 6].includes(text.split(/\s+/).length))
@@ -75,8 +75,5 @@ export function isTimeZone(name: string): boolean {
 }
 
 function wrong(text: string, reason: string): CacheError {
-  return new CacheError(
-    'INVALID_ARGUMENT',
-    `"${text}" is not a valid schedule (${reason}); use ${SCHEDULE_ALLOWED}`,
-  )
+  return invalidArgument(`"${text}" is not a valid schedule (${reason}); use ${SCHEDULE_ALLOWED}`)
 }

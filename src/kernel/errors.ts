@@ -194,6 +194,10 @@ export function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted === true) throw abortedError(signal)
 }
 
+export function invalidArgument(message: string): CacheError {
+  return new CacheError('INVALID_ARGUMENT', message)
+}
+
 export function abortedError(signal: AbortSignal | undefined): CacheError {
   return new CacheError('ABORTED', 'the call was aborted before it finished', { cause: signal?.reason })
 }

@@ -1,6 +1,6 @@
 /** Parses durations and sizes. A number is milliseconds or bytes; a string has a unit. */
 
-import { CacheError } from './errors.ts'
+import { invalidArgument } from './errors.ts'
 
 /** Milliseconds, or a string with a unit: `ms`, `s`, `m`, `h`, `d` (`'250ms'`, `'1.5h'`). */
 export type Duration = number | string
@@ -20,8 +20,7 @@ const BYTES_PER_UNIT: Readonly<Record<string, number>> = { b: 1, kb: 1024, mb: 1
 export function parseDurationMs(value: Duration, what = 'duration'): number {
   const ms = typeof value === 'number' ? value : parseWithUnit(value, MS_PER_UNIT)
   if (ms === undefined || !Number.isFinite(ms) || ms < 0) {
-    throw new CacheError(
-      'INVALID_ARGUMENT',
+    throw invalidArgument(
       `${what} is ${shown(value)}; give milliseconds as a number, or a string such as '250ms', '30s', '5m', '1h', '7d'`,
     )
   }
@@ -32,8 +31,7 @@ export function parseDurationMs(value: Duration, what = 'duration'): number {
 export function parseBytes(value: Bytes, what = 'size'): number {
   const bytes = typeof value === 'number' ? value : parseWithUnit(String(value).toLowerCase(), BYTES_PER_UNIT)
   if (bytes === undefined || !Number.isSafeInteger(Math.round(bytes)) || bytes < 0) {
-    throw new CacheError(
-      'INVALID_ARGUMENT',
+    throw invalidArgument(
       `${what} is ${shown(value)}; give bytes as a number, or a string such as '512kb', '64mb', '2gb'`,
     )
   }

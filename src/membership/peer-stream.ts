@@ -9,10 +9,11 @@
  * All lanes share this class. The handler decides what a loss says about the other node.
  */
 
+import { type Backoff, backoffMs } from '../kernel/backoff.ts'
 import { ByteReader } from '../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
-import { type Random, uniform } from '../kernel/random.ts'
+import type { Random } from '../kernel/random.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
 import type { LevelRange } from '../wire/feature-levels.ts'
 import { FrameType, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from '../wire/frames.ts'
@@ -82,8 +83,7 @@ export interface PeerStreamHandler {
   lost(error: CacheError | undefined, peer: PeerWelcome | undefined): void
 }
 
-const RETRY_MIN_MS = 50
-const RETRY_MAX_MS = 1000
+const RETRY: Backoff = { firstMs: 50, maxMs: 1000 }
 const CONNECT_TIMEOUT_MS = 1000
 const WELCOME_TIMEOUT_MS = 2000
 
@@ -296,8 +296,8 @@ export class PeerStream {
 
   #backoffMs(): number {
     const doublings = this.#failures++ - (this.#policy.reconnectsAtOnce === true ? 1 : 0)
-    const ceilingMs = doublings < 0 ? 0 : Math.min(RETRY_MAX_MS, RETRY_MIN_MS * 2 ** doublings)
-    return ceilingMs * (0.5 + uniform(this.#ports.random) / 2)
+    const delayMs = backoffMs(RETRY, doublings, this.#ports.random)
+    return doublings < 0 ? 0 : delayMs
   }
 
   /** Logs a failure. A peer that is away or starting is no error, and a repeated refusal is logged once. */

@@ -17,6 +17,7 @@ import { MemoryStore } from '../kernel/memory-store.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
 import { every, type Scheduler, type Timer } from '../kernel/scheduler.ts'
+import { sleep } from '../kernel/sleep.ts'
 import { Gossip } from '../membership/gossip.ts'
 import { GossipLiveness } from '../membership/gossip-liveness.ts'
 import { PeerAccess } from '../membership/peer-access.ts'
@@ -241,7 +242,7 @@ export class NodeCore implements NodeContext {
       const isSending = this.#clients.all().some((session) => session.isSending)
       return (isLed || isSending) && clock.monotonicMs() < untilMs
     }
-    while (isAwaited()) await new Promise<void>((resolve) => scheduler.after(LEAVE_CHECK_MS, resolve))
+    while (isAwaited()) await sleep(scheduler, LEAVE_CHECK_MS)
   }
 
   /** Does not wait for modules that close asynchronously. To wait for them, await `modules.close()` first. */

@@ -12,6 +12,7 @@
 
 import type { Clock } from '../kernel/clock.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
+import { sleep } from '../kernel/sleep.ts'
 import type { SnapshotKeeper } from './snapshots/snapshot-keeper.ts'
 
 export interface Stoppable {
@@ -35,8 +36,7 @@ export async function stopInOrder(
 ): Promise<void> {
   if (node.snapshots !== undefined) await node.snapshots.save()
   const untilMs = clock.monotonicMs() + Math.min(limitMs, DRAIN_MS)
-  while (!node.drain() && clock.monotonicMs() < untilMs)
-    await new Promise<void>((resolve) => scheduler.after(DRAIN_CHECK_MS, resolve))
+  while (!node.drain() && clock.monotonicMs() < untilMs) await sleep(scheduler, DRAIN_CHECK_MS)
   if (node.snapshots !== undefined) await node.snapshots.saveRest()
   await node.leave()
 }

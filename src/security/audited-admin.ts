@@ -6,6 +6,7 @@
  */
 
 import { toCacheError } from '../kernel/errors.ts'
+import { settingsIn } from '../topology/region-settings.ts'
 import { ADMIN_METHODS, type AdminApi, type BackupAction, type RebalanceAction } from '../wire/admin.ts'
 import type { Audit, AuditEntry } from './audit.ts'
 import type { Identity } from './identity.ts'
@@ -70,9 +71,12 @@ const ACTIONS: Actions = {
   listRegions: nothing,
   createRegion: ({ name, group, settings }) => ({
     action: 'region.created',
-    details: { region: name, group, settings },
+    details: { region: name, group, settings: settings && settingsIn(settings) },
   }),
-  alterRegion: ({ name, settings }) => ({ action: 'region.altered', details: { region: name, settings } }),
+  alterRegion: ({ name, settings }) => ({
+    action: 'region.altered',
+    details: { region: name, settings: settings && settingsIn(settings) },
+  }),
   dropRegion: ({ name }) => ({ action: 'region.dropped', details: { region: name } }),
   startBackupRun: ({ action, name, place, regions, prefix, mode, dryRun }) => {
     const recorded = dryRun ? undefined : BACKUPS[action]

@@ -50,6 +50,6 @@ export async function openerFor(
 function missingKey(what: string, id: string): CacheError {
   return new CacheError(
     'CONFIGURATION',
-    `${what} is encrypted with the key ${id}, which is missing: add it to the encryption keys (docs/encryption.md)`,
+    `${what} is encrypted with the key ${id}, which is missing: add it to the encryption keys (docs/guide/security.md)`,
   )
 }

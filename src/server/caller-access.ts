@@ -7,7 +7,7 @@
 
 import { ByteReader } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { type RoleTags, roleTag } from '../kernel/role-tags.ts'
 import { type Access, type AccessTable, type Grants, May, type NameKind } from '../security/access.ts'
 import type { Audit } from '../security/audit.ts'
@@ -84,9 +84,8 @@ export class CallerAccess {
   /** An entry can be reserved for roles only where callers have proved theirs, and every node respects it. */
   #checkReservation(op: Operation, body: Uint8Array): void {
     if (!this.#ports.areProven || this.#identity?.proof === 'open')
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        'accessControl has no effect, because this cluster does not ask who its callers are: configure `auth` first',
+      throw invalidArgument(
+        'accessControl has no effect, because this cluster does not authenticate its callers: configure `auth` first',
       )
     if (this.#table?.hasReservations !== true)
       throw new CacheError(
@@ -207,5 +206,5 @@ function checkReserved({ opcode, codec }: Operation): void {
   const stores = specOf(opcode).result === 'version'
   // A counter loses its tags when it is incremented.
   if (stores && codec !== Codec.counter) return
-  throw new CacheError('INVALID_ARGUMENT', 'only entries that are stored as values can be reserved for roles')
+  throw invalidArgument('only entries that are stored as values can be reserved for roles')
 }

@@ -11,7 +11,7 @@
 import type { NodeOptions } from '../control/node-options.ts'
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError, toCacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
 import { callerOf } from '../kernel/shares.ts'
@@ -584,8 +584,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
   #checkForeign(session: string): void {
     if (this.#foreign.has(session)) return
     if (this.#foreign.size >= FOREIGN_SESSIONS_MAX) {
-      throw new CacheError(
-        'INVALID_ARGUMENT',
+      throw invalidArgument(
         `ids of more than ${FOREIGN_SESSIONS_MAX} other sessions on one stream; use the stream's own`,
       )
     }

@@ -6,7 +6,7 @@
 import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../engine/engine.ts'
 import type { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import { writeCurrent, writeEntryHead, writeEntryValue } from '../replication/primary/entry-result.ts'
 import type { Assurance } from '../replication/primary/linearizable-reads.ts'
@@ -182,8 +182,7 @@ export class Dispatcher {
       return
     }
     const outcome = waiting()
-    outcome.applied = false
-    outcome.waitSequence = replica.lastSequence
+    outcome.shows(replica.lastSequence)
     outcome.status = status
     outcome.payload = result.toBytes()
     replicator.reads.admit(replica, outcome, assurance ?? 'lease')
@@ -431,8 +430,7 @@ export class Dispatcher {
     const isHeld = isCoherent && replicator.unacknowledged.isShownWhenTold
     const shown = isHeld ? new ToldSink(sink, replicator.unacknowledged, replica.partition, hash) : sink
     const outcome = new Outcome(shown, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
-    outcome.applied = false
-    outcome.waitSequence = replica.lastSequence
+    outcome.shows(replica.lastSequence)
     const w = this.#scan
     w.clear()
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
@@ -503,10 +501,7 @@ export class Dispatcher {
     const { engine, replicator, clock } = this.#ports
     this.#access.checkPartition(op)
     if (op.bucket >= BUCKETS) {
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `bucket ${op.bucket}; a partition has buckets 0 to ${BUCKETS - 1}`,
-      )
+      throw invalidArgument(`bucket ${op.bucket}; a partition has buckets 0 to ${BUCKETS - 1}`)
     }
     const replica = this.#access.scannable(op)
     if (replicator.region(op.regionId) === undefined) throw unknownRegion(op.regionId)
@@ -554,8 +549,7 @@ export class Dispatcher {
       ? new ToldSink(sink, replicator.unacknowledged, replica.partition, undefined)
       : sink
     const outcome = new Outcome(told, requestId, op.opcode, begunMs + timeoutMs)
-    outcome.applied = false
-    outcome.waitSequence = replica.lastSequence
+    outcome.shows(replica.lastSequence)
     outcome.payload = w.bytes.slice(start, w.length)
     w.length = start
     replicator.reads.admit(replica, outcome)

@@ -28,19 +28,7 @@ const NO_CHARACTER = 0x11_0000
 const STEPS_PER_BYTE = 4
 const STEPS_MIN = 64
 
-/** Whether `key[start..end)` matches `pattern[from..to)`. An empty pattern matches everything. */
-export function matchesGlob(
-  pattern: Uint8Array,
-  from: number,
-  to: number,
-  key: Uint8Array,
-  start: number,
-  end: number,
-): boolean {
-  return new Glob(pattern, from, to).matches(key, start, end)
-}
-
-/** A pattern for many keys. Its bytes must not change. */
+/** A pattern for many keys. Its bytes must not change. An empty pattern matches everything. */
 export class Glob {
   readonly #pattern: Uint8Array
   readonly #from: number

@@ -1,7 +1,7 @@
 /** LOCK, UNLOCK, EXTEND_LOCK and LOCKS: checks them, finds the replica, and passes them to its locks. */
 
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import type { LockName } from '../replication/primary/lock-queue.ts'
 import { checkKey } from '../replication/primary/write-limits.ts'
 import type { Replicator } from '../replication/replicator.ts'
@@ -71,8 +71,7 @@ export class LockRequests {
     }
     const { ttlMs, leaseMs } = op
     if (ttlMs < 1 || ttlMs > LOCK_TTL_MS_MAX)
-      throw new CacheError(
-        'INVALID_ARGUMENT',
+      throw invalidArgument(
         `a lock is granted for 1 to ${LOCK_TTL_MS_MAX} ms, not ${ttlMs}: extend it while you need it`,
       )
     if (leaseMs > 0 && !canWait)

@@ -3,7 +3,7 @@
  * that the client knows, and the node's contact with its cluster.
  */
 
-import { CacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import type { Replicator } from '../replication/replicator.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import type { ReadKind } from '../topology/topology.ts'
@@ -34,10 +34,7 @@ export class ReplicaAccess {
   checkPartition({ partition }: Operation): void {
     const count = this.#replicator.topology?.partitions.length ?? 0
     if (partition < count) return
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      `partition ${partition}; this cluster has partitions 0 to ${count - 1}`,
-    )
+    throw invalidArgument(`partition ${partition}; this cluster has partitions 0 to ${count - 1}`)
   }
 
   /** The replica of the partition that the operation names. @throws CacheError when this node is not its primary */

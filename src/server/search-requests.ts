@@ -6,7 +6,7 @@
 import { type Engine, type EntryIndex, Freshness } from '../engine/engine.ts'
 import { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import type { SearchRequest } from '../replication/primary/coverage.ts'
 import type { Visit } from '../replication/primary/searches.ts'
@@ -62,7 +62,7 @@ export class SearchRequests {
     }
     if (!isSupported(topology, 'tagMarks') && this.#needsLevel)
       throw new CacheError('UNSUPPORTED', 'not every node knows this operation yet: use INVALIDATE')
-    if (op.tagCount === 0) throw new CacheError('INVALID_ARGUMENT', 'no tag to invalidate')
+    if (op.tagCount === 0) throw invalidArgument('no tag to invalidate')
     this.#replicator.tagInvalidator.invalidate({
       ...request,
       tags: Array.from(tagViews(op, body), (tag) => new Uint8Array(tag)),

@@ -11,7 +11,7 @@
 import type { LargeValue } from '../engine/engine.ts'
 import type { ByteReader } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError, toCacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
 import type { BulkSteps } from '../replication/large-values/bulk-pace.ts'
 import type { StagedValue } from '../replication/large-values/large-value-sender.ts'
@@ -90,7 +90,7 @@ export class UploadedWrites {
   set(plane: DataPlane, op: Operation, body: Uint8Array, requestId: number): void {
     const upload = this.#uploads?.take(op.uploadId)
     if (upload === undefined) {
-      throw new CacheError('INVALID_ARGUMENT', `there is no upload ${op.uploadId} on this stream`)
+      throw invalidArgument(`there is no upload ${op.uploadId} on this stream`)
     }
     if (upload instanceof Uint8Array) {
       // Small enough for an ordinary set: joins key and value.
@@ -129,10 +129,7 @@ export class UploadedWrites {
   /** Copies the value to the replicas. The operation is ordered once enough of them hold it. */
   #stage(plane: DataPlane, op: Operation, body: Uint8Array, requestId: number, value: LargeValue): void {
     if (this.#staging.has(requestId)) {
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `request ${requestId} is still pending: use a new number for each request`,
-      )
+      throw invalidArgument(`request ${requestId} is still pending: use a new number for each request`)
     }
     const replica = plane.dispatcher.writable(op, body)
     const { stages } = plane.replicator

@@ -7,7 +7,7 @@
 
 import { type Engine, INLINE_VALUE_BYTES_MAX, type LargeValue } from '../engine/engine.ts'
 import type { ByteReader } from '../kernel/bytes.ts'
-import { CacheError, toCacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 
 const UPLOADS_MAX = 256
 
@@ -92,8 +92,7 @@ export class Uploads {
    */
   take(uploadId: number): LargeValue | Uint8Array {
     const upload = this.#uploads.get(uploadId)
-    if (upload === undefined)
-      throw new CacheError('INVALID_ARGUMENT', `there is no upload ${uploadId} on this stream`)
+    if (upload === undefined) throw invalidArgument(`there is no upload ${uploadId} on this stream`)
     const { target } = upload
     if (upload.refusal === undefined && target !== undefined && upload.receivedBytes === upload.totalBytes) {
       this.#uploads.delete(uploadId)
@@ -101,7 +100,7 @@ export class Uploads {
       return target
     }
     this.drop(uploadId)
-    throw upload.refusal ?? new CacheError('INVALID_ARGUMENT', `upload ${uploadId} is not complete`)
+    throw upload.refusal ?? invalidArgument(`upload ${uploadId} is not complete`)
   }
 
   drop(uploadId: number): void {

@@ -10,7 +10,7 @@ import type { Engine } from '../engine/engine.ts'
 import { admits } from '../engine/entry-tags.ts'
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../kernel/scheduler.ts'
 import { Effect, EffectKind, isRewrite, readEffect } from '../replication/log/effects.ts'
 import { LogReader } from '../replication/log/log-reader.ts'
@@ -397,8 +397,7 @@ function placesOf(op: Operation, body: Uint8Array): Map<number, Known> {
   const places = new Map<number, Known>()
   for (let left = op.count; left > 0; left--) {
     const { partition, epoch, next, record } = readPosition(r)
-    if (places.has(partition))
-      throw new CacheError('INVALID_ARGUMENT', `partition ${partition} has two positions`)
+    if (places.has(partition)) throw invalidArgument(`partition ${partition} has two positions`)
     const isNew = next === 0
     places.set(partition, {
       partition,

@@ -5,7 +5,7 @@
  * manifest, which is written last. Objects are never changed, only replaced and removed.
  */
 
-import { CacheError } from '../kernel/errors.ts'
+import { invalidArgument } from '../kernel/errors.ts'
 
 export interface StoredObject {
   readonly name: string
@@ -60,8 +60,7 @@ export async function readWhole(
   let bytes = 0
   for await (const part of store.get(name, options)) {
     bytes += part.length
-    if (bytes > maxBytes)
-      throw new CacheError('INVALID_ARGUMENT', `${name} in ${store.where} has over ${maxBytes} bytes`)
+    if (bytes > maxBytes) throw invalidArgument(`${name} in ${store.where} has over ${maxBytes} bytes`)
     parts.push(part)
   }
   const whole = new Uint8Array(bytes)

@@ -12,7 +12,7 @@
 import type { Engine, TagMarks } from '../engine/engine.ts'
 import { ByteReader } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError, toCacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
@@ -138,7 +138,7 @@ export class SnapshotLibrary {
     if (manifest !== undefined) return manifest
     throw (
       this.#unusable.get(id) ??
-      new CacheError('INVALID_ARGUMENT', `there is no snapshot ${id}: list the snapshots to see their ids`)
+      invalidArgument(`there is no snapshot ${id}: list the snapshots to see their ids`)
     )
   }
 
@@ -305,8 +305,7 @@ export class SnapshotLibrary {
       // Oldest first, so that a snapshot comes after its base.
       for (const { id: other, base } of this.list()) if (base !== null && ids.includes(base)) ids.push(other)
       if (ids.length > 1 && options.cascade !== true) {
-        throw new CacheError(
-          'INVALID_ARGUMENT',
+        throw invalidArgument(
           `snapshots build on ${id}: ${ids.slice(1).join(', ')}. Delete them first, or all together (cascade)`,
         )
       }

@@ -6,6 +6,8 @@
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
+import { nextTurn, sleep } from '../kernel/sleep.ts'
+import { Throttle } from '../kernel/throttle.ts'
 
 export interface TimeSlicerOptions {
   /** Length of a slice in milliseconds. Default 2, at most 5. */
@@ -27,18 +29,16 @@ export class TimeSlicer {
   readonly #clock: Clock
   readonly #scheduler: Scheduler
   readonly #sliceMs: number
-  readonly #bytesPerSecond: number
+  readonly #throttle: Throttle
   readonly #signal: AbortSignal | undefined
   #sliceEndsMs = 0
-  /** Monotonic time up to which the moved bytes use the rate. */
-  #paidMs = 0
 
   constructor(clock: Clock, scheduler: Scheduler, options: TimeSlicerOptions = {}) {
     this.#clock = clock
     this.#scheduler = scheduler
     this.#sliceMs = Math.min(SLICE_MS_MAX, options.sliceMs ?? SLICE_MS)
     this.sliceBytes = options.sliceBytes ?? 256 * 1024
-    this.#bytesPerSecond = options.bytesPerSecond ?? 0
+    this.#throttle = new Throttle(options.bytesPerSecond ?? 0)
     this.#signal = options.signal
     this.#sliceEndsMs = clock.monotonicMs() + this.#sliceMs
   }
@@ -50,26 +50,22 @@ export class TimeSlicer {
 
   /** Whether more bytes were moved than the rate permits by now. */
   get owes(): boolean {
-    return this.#paidMs > this.#clock.monotonicMs()
+    return this.#throttle.waitMs(this.#clock.monotonicMs()) > 0
   }
 
   /** Counts moved bytes. A later `turn` waits for them. */
   moved(bytes: number): void {
-    if (this.#bytesPerSecond <= 0) return
-    this.#paidMs = Math.max(this.#paidMs, this.#clock.monotonicMs()) + (1000 * bytes) / this.#bytesPerSecond
+    this.#throttle.spend(bytes, this.#clock.monotonicMs())
   }
 
   /** Waits for a later event-loop turn and begins a new slice. @throws CacheError ABORTED */
   async turn(options: { readonly hurry?: boolean } = {}): Promise<void> {
     do {
-      const owedMs = options.hurry === true ? 0 : this.#paidMs - this.#clock.monotonicMs()
-      await new Promise<void>((resolve) => {
-        // In steps, so that the signal is checked in between.
-        if (owedMs > 0) this.#scheduler.after(Math.min(owedMs, WAIT_MS_MAX), resolve)
-        else this.#scheduler.nextTurn(resolve)
-      })
+      const owedMs = options.hurry === true ? 0 : this.#throttle.waitMs(this.#clock.monotonicMs())
+      // In steps, so that the signal is checked in between.
+      await (owedMs > 0 ? sleep(this.#scheduler, Math.min(owedMs, WAIT_MS_MAX)) : nextTurn(this.#scheduler))
       this.begin()
-    } while (options.hurry !== true && this.#paidMs > this.#clock.monotonicMs())
+    } while (options.hurry !== true && this.owes)
   }
 
   /** Begins a new slice in this event-loop turn, after other waiting. @throws CacheError ABORTED */

@@ -1,4 +1,4 @@
-/** Changes of the rules of access and of the credentials in the record. */
+/** Changes of the access rules and of the credentials in the record. */
 
 import { type ChangeOutcome, refuse } from './outcome.ts'
 import {

@@ -176,7 +176,7 @@ function readTail(r: ByteReader, level: number): Pick<Topology, 'jobs' | 'securi
   const hasJobs = level > 1 ? flag.read(r) : r.remaining > 0
   const jobs = hasJobs ? { jobs: JOBS.read(r) } : {}
   const security = isInLevel(level, 'security') ? SECURITY.read(r) : NO_SECURITY
-  check(r.remaining === 0, 'bytes follow its end')
+  check(r.remaining === 0, 'it has trailing bytes')
   return {
     ...jobs,
     ...(isEmpty(security) ? {} : { security }),

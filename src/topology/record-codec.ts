@@ -39,7 +39,7 @@ export const REGION_ID: Layout<number> = checked(
   'the number of a region is too large',
 )
 
-export const PROCESS_FIELDS: Fields<ProcessName> = { nodeId: NODE_ID, incarnation: text<Incarnation>(64) }
+const PROCESS_FIELDS: Fields<ProcessName> = { nodeId: NODE_ID, incarnation: text<Incarnation>(64) }
 export const PROCESS: Layout<ProcessName> = struct(PROCESS_FIELDS)
 
 export const NODE_FIELDS: Fields<Omit<NodeRecord, 'state'>> = {
@@ -86,7 +86,7 @@ export const REGION_FIELDS: Fields<Omit<RegionRecord, 'regionId' | 'coherent'>> 
 }
 
 export const REGION: Layout<RegionRecord> = struct({
-  regionId: REGION_ID as Layout<number> & Layout<RegionId>,
+  regionId: { write: REGION_ID.write, read: (r) => REGION_ID.read(r) as RegionId },
   ...REGION_FIELDS,
 })
 

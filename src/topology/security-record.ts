@@ -1,5 +1,5 @@
 /**
- * What the topology record holds for security: the rules of access, and the credentials that were revoked. Every node
+ * What the topology record holds for security: the access rules, and the credentials that were revoked. Every node
  * learns both with the topology, so they take effect everywhere without a restart. Clients never receive them.
  *
  * A record without rules and revocations has no such part.

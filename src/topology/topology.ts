@@ -138,7 +138,7 @@ export interface Topology {
   readonly partitions: readonly PartitionRecord[]
   /** Undefined: the cluster has never had jobs. Not sent to clients. */
   readonly jobs?: JobsRecord
-  /** Undefined: no rules of access, and nothing is revoked. Not sent to clients. */
+  /** Undefined: no access rules, and nothing is revoked. Not sent to clients. */
   readonly security?: SecurityRecord
   /**
    * The level of the messages and stored data of its nodes (features.ts). It never falls. Undefined: 1. Not sent to

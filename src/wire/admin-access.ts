@@ -1,4 +1,4 @@
-/** The calls of proto/admin.proto for the rules of access. */
+/** The calls of proto/admin.proto for the access rules. */
 
 export interface AccessRuleMessage {
   /** Of keys; empty: none. */

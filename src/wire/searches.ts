@@ -10,7 +10,7 @@
  */
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
-import { CacheError } from '../kernel/errors.ts'
+import { invalidArgument } from '../kernel/errors.ts'
 import type { Operation } from './operations.ts'
 
 export interface AskedPartition {
@@ -45,15 +45,12 @@ export function readAsked(op: Operation, body: Uint8Array, partitionCount: numbe
   for (let next = 0; asked.length < op.count; ) {
     const partition = next + r.varint()
     if (partition >= partitionCount) {
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `partition ${partition}; this cluster has partitions 0 to ${partitionCount - 1}`,
-      )
+      throw invalidArgument(`partition ${partition}; this cluster has partitions 0 to ${partitionCount - 1}`)
     }
     asked.push({ partition, partitionEpoch: r.varint() })
     next = partition + 1
   }
-  if (asked.length === 0) throw new CacheError('INVALID_ARGUMENT', 'no partition to search')
+  if (asked.length === 0) throw invalidArgument('no partition to search')
   return asked
 }
 

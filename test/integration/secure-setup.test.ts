@@ -54,7 +54,7 @@ it('cert init and token create lead to a client that works, and a restore brings
   {
     await using _ = await start()
     const { stdout } = await command('snapshot', 'restore', 'one')
-    expect(stdout).toContain('applied: rules of access: 1\napplied: revoked credentials: 1')
+    expect(stdout).toContain('applied: access rules: 1\napplied: revoked credentials: 1')
     await using shop = await client()
     expect(await shop.get('cart:1')).toBe('tea')
     await expect(shop.clear()).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })

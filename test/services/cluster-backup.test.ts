@@ -1,8 +1,8 @@
 /** Backups of a cluster of real processes in a bucket of a real server, and through one that fails. */
 
+import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
 import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { resultOf, runCommand } from '../../scripts/harness/run-command.ts'
-import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { BackupManifest } from '../../src/backup/backup-manifest.ts'
 import type { BackupListing } from '../../src/backup/cluster-backups.ts'
 import type { RestoreReport } from '../../src/backup/restore-run.ts'

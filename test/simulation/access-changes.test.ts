@@ -1,4 +1,4 @@
-/** Operators change the rules of access of a running cluster. */
+/** Operators change the access rules of a running cluster. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { AccessAdmin } from '../../src/node/admin/access-admin.ts'
@@ -31,7 +31,7 @@ function change(
   return run(adminOf(node).changeAccess({ action, rule: whole, open })).then(({ rules }) => rules)
 }
 
-describe('rules of access', () => {
+describe('access rules', () => {
   it('are given and taken on any node, and hold on all', async () => {
     guarded = await GuardedCluster.open({ seed: 31 })
     await change('ALLOW', { pattern: 'a*', roles: ['web', 'shop'] })

@@ -112,7 +112,7 @@ it('watches and near caches tell nothing of them', async () => {
   await run(watched)
 })
 
-it('there are none in a cluster that does not ask who its callers are', async () => {
+it('there are none in a cluster that does not authenticate its callers', async () => {
   const cluster = await createTestCluster({ seed: 24 })
   try {
     await cluster.waitFor(

@@ -1,4 +1,4 @@
-/** A cluster on virtual time that asks its clients who they are, and has rules of access. */
+/** A cluster on virtual time that asks its clients who they are, and has access rules. */
 
 import type { Cache } from '../../src/client/cache.ts'
 import type { ConnectOptions } from '../../src/client/options/client-options.ts'

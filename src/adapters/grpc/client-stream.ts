@@ -14,7 +14,7 @@ import {
 import { connect as connectSocket, type Socket } from 'node:net'
 import { status as Status } from '@grpc/grpc-js'
 import { type Address, parseAddress } from '../../kernel/address.ts'
-import { CacheError, type ConnectionFailure } from '../../kernel/errors.ts'
+import { CacheError, type ConnectionFailure, invalidArgument } from '../../kernel/errors.ts'
 import type { DialOptions, FrameHandler } from '../../wire/transport.ts'
 import type { TlsConnector } from '../tls/tls-connector.ts'
 import {
@@ -122,10 +122,7 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     const timeoutMs = options.connectTimeoutMs ?? CONNECT_TIMEOUT_MS
     const parsed = parseAddress(this.#address)
     if (parsed === undefined) {
-      this.failure = new CacheError(
-        'INVALID_ARGUMENT',
-        `${this.#address} is not a valid address; use host:port`,
-      )
+      this.failure = invalidArgument(`${this.#address} is not a valid address; use host:port`)
       process.nextTick(() => {
         this.state = 'closed'
         this.released()

@@ -11,9 +11,10 @@
 import type { Cache } from '../../client/cache.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { Entry } from '../../client/operations/entry.ts'
+import { throwIfAborted } from '../../kernel/errors.ts'
 import type { RegionMessage } from '../../wire/admin.ts'
 import { EntryLines, endLine, headLine } from './entry-line.ts'
-import { checkAborted, RateLimiter, type TimePorts } from './rate-limiter.ts'
+import { RateLimiter, type TimePorts } from './rate-limiter.ts'
 
 const WIDTH_FIRST = 4
 const WIDTH_MAX = 128
@@ -97,7 +98,7 @@ export class Exporter {
     )
     let bytes = 0
     for (const [i, entry] of entries.entries()) {
-      checkAborted(signal)
+      throwIfAborted(signal)
       if (entry === undefined) {
         this.counts.gone++
         continue

@@ -7,12 +7,12 @@
 
 import type { Cache } from '../../client/cache.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
-import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, type ErrorCode, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
 import type { RegionMessage } from '../../wire/admin.ts'
 import { type EntryLine, EntryLines, type HeadLine } from './entry-line.ts'
 import type { LargeIntegers } from './exact-json.ts'
 import { readLines, type TextLine } from './line-reader.ts'
-import { checkAborted, RateLimiter, type TimePorts } from './rate-limiter.ts'
+import { RateLimiter, type TimePorts } from './rate-limiter.ts'
 
 const WRITES_MAX = 256
 const WRITE_BYTES_MAX = 32 * 1024 * 1024
@@ -137,7 +137,7 @@ export class Importer {
   async run(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     try {
       for await (const line of readLines(chunks, this.#options.source)) {
-        checkAborted(this.#options.signal)
+        throwIfAborted(this.#options.signal)
         if (this.#failure !== undefined) throw this.#failure
         this.counts.lines++
         await this.#take(line)

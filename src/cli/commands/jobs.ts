@@ -1,7 +1,7 @@
 /** `ringcache jobs`: the cluster's scheduled jobs and their results. */
 
 import { loadClusterConfig } from '../../config/load.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { AdminApi } from '../../wire/admin.ts'
 import type {
   EndedRunMessage,
@@ -195,8 +195,7 @@ async function find(api: AdminApi, name: string): Promise<JobMessage> {
   const job = jobs.find(({ definition }) => definition.name === name)
   if (job !== undefined) return job
   const known = jobs.map(({ definition }) => definition.name).join(', ')
-  throw new CacheError(
-    'INVALID_ARGUMENT',
+  throw invalidArgument(
     `there is no job ${name}; ${known === '' ? 'define jobs in the `maintenance` or `backup` section of cluster.yaml' : `use one of ${known}`}`,
   )
 }

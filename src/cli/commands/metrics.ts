@@ -2,7 +2,7 @@
 
 import { prometheusText } from '../../adapters/prometheus/exposition.ts'
 import { mergedMetrics } from '../../admin/merged-metrics.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import type { MetricFamily } from '../../observability/metric-families.ts'
 import { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions, withEveryNode } from '../connection/connection.ts'
@@ -29,8 +29,7 @@ function showCommand(): Command {
         const known = await nodes.find()
         const { node } = options
         if (node !== undefined && !known.some(({ nodeId }) => nodeId === node))
-          throw new CacheError(
-            'INVALID_ARGUMENT',
+          throw invalidArgument(
             `there is no node ${node}; use one of ${known.map(({ nodeId, address }) => nodeId || address).join(', ')}`,
           )
         const { answers, missing } = await nodes.ask('getMetrics', ({ nodeId }) =>

@@ -3,6 +3,7 @@
 import { InvalidArgumentError } from 'commander'
 import { type RegionContents, regionContents } from '../../admin/region-contents.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import { settingsIn } from '../../topology/region-settings.ts'
 import type { NodeViewMessage, RegionMessage, RegionSettingsMessage } from '../../wire/admin.ts'
 import { roundedSize, size, timeToLive, typedDuration, typedSize } from '../arguments/quantities.ts'
 import { Command } from '../command.ts'
@@ -155,17 +156,7 @@ function settingsCommand(name: string): ClusterCommand {
 }
 
 function settingsOf(options: SettingOptions): RegionSettingsMessage {
-  const { size, entries, ttl, policy, durability, read, minInSync, coherent } = options
-  return {
-    ...(size === undefined ? {} : { sizeBytes: size }),
-    ...(entries === undefined ? {} : { maxEntries: entries }),
-    ...(ttl === undefined ? {} : { ttlMs: ttl }),
-    ...(policy === undefined ? {} : { policy }),
-    ...(durability === undefined ? {} : { durability }),
-    ...(read === undefined ? {} : { read }),
-    ...(minInSync === undefined ? {} : { minInSync }),
-    ...(coherent === undefined ? {} : { coherent }),
-  }
+  return settingsIn({ ...options, sizeBytes: options.size, maxEntries: options.entries, ttlMs: options.ttl })
 }
 
 function integer(text: string): number {

@@ -1,6 +1,6 @@
 /** `ringcache tag`: invalidates the entries that carry a tag. */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import { duration } from '../arguments/quantities.ts'
 import { Command } from '../command.ts'
 import { print } from '../terminal/output.ts'
@@ -25,7 +25,7 @@ function invalidateCommand(): Command {
     .action(async (given: readonly string[], options: InvalidateOptions) => {
       const { region, stale, expireAfter } = options
       if (expireAfter !== undefined && stale !== true)
-        throw new CacheError('INVALID_ARGUMENT', '--expire-after requires --stale')
+        throw invalidArgument('--expire-after requires --stale')
       const tags = [...new Set(given)]
       const mode = stale === true ? 'stale' : 'delete'
       await withRegion(options, ({ client }) =>

@@ -2,7 +2,7 @@
 
 import { systemRandom } from '../../adapters/system/random.ts'
 import { name as nameKind } from '../../config/kinds.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import { hashOfToken, newToken } from '../../security/tokens.ts'
 import { listed } from '../arguments/listed.ts'
 import { Command } from '../command.ts'
@@ -29,10 +29,7 @@ export function tokenCommand(): Command {
 function create(name: string, { role = [] }: CreateOptions): void {
   for (const one of [name, ...role]) {
     if (nameKind.parse(one) === undefined)
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `${JSON.stringify(one)} is not a valid name; allowed: ${nameKind.allowed}`,
-      )
+      throw invalidArgument(`${JSON.stringify(one)} is not a valid name; allowed: ${nameKind.allowed}`)
   }
   const token = newToken(systemRandom)
   // Without quotes, some names are numbers or booleans in YAML.

@@ -10,6 +10,7 @@ import { adminClient } from '../../admin/admin-client.ts'
 import { EveryNode } from '../../admin/every-node.ts'
 import { loadClusterConfig } from '../../config/load.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import { sleep } from '../../kernel/sleep.ts'
 import type { AdminApi } from '../../wire/admin.ts'
 import { listed } from '../arguments/listed.ts'
 import { duration } from '../arguments/quantities.ts'
@@ -92,7 +93,7 @@ async function tokenOfCommand(): Promise<string> {
 }
 
 export function pause(delayMs: number): Promise<void> {
-  return new Promise((resolve) => systemScheduler.after(delayMs, () => resolve()))
+  return sleep(systemScheduler, delayMs)
 }
 
 export async function addressesOf({ address, config }: SharedOptions): Promise<readonly string[]> {

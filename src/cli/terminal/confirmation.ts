@@ -1,7 +1,7 @@
 /** Asks before a command deletes more than the entries that it names. */
 
 import { createInterface } from 'node:readline/promises'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 
 /**
  * Resolves when the operator agrees, or has agreed with `--yes`.
@@ -11,8 +11,7 @@ import { CacheError } from '../../kernel/errors.ts'
 export async function confirm(what: string, isAgreed: boolean): Promise<void> {
   if (isAgreed) return
   if (!process.stdin.isTTY || !process.stderr.isTTY)
-    throw new CacheError(
-      'INVALID_ARGUMENT',
+    throw invalidArgument(
       `this would ${what}. There is no terminal to ask for confirmation: add --yes to proceed`,
     )
   if (!(await asked(`This will ${what}. Continue? [y/N] `)))

@@ -4,7 +4,7 @@
  */
 
 import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { type CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { specOf } from '../../wire/operation-specs.ts'
 import {
@@ -80,7 +80,7 @@ export class Mutation {
       const version: unknown = isOfValue ? when.valueVersion : (when as { version?: unknown }).version
       if (!isVersion(version)) {
         const name = isOfValue ? 'valueVersion' : 'version'
-        throw new CacheError('INVALID_ARGUMENT', `when.${name} must be a version that a call returned`)
+        throw invalidArgument(`when.${name} must be a version that a call returned`)
       }
       this.conditionEpoch = version.partitionEpoch + (isOfValue ? OF_VALUE : 0)
       this.conditionSequence = version.sequence
@@ -88,10 +88,7 @@ export class Mutation {
     } else if (when === 'absent' || when === 'present') {
       this.flags |= ConditionCode[when] << 4
     } else {
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        "when must be 'absent', 'present', { version } or { valueVersion }",
-      )
+      throw invalidArgument("when must be 'absent', 'present', { version } or { valueVersion }")
     }
   }
 
@@ -166,10 +163,7 @@ export function encodeTags(
   if (tags.length + roles.length === 0) return undefined
   const unique = new Set(tags)
   if (unique.size + roles.length > TAGS_MAX)
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      `${unique.size + roles.length} tags; at most ${TAGS_MAX} are allowed`,
-    )
+    throw invalidArgument(`${unique.size + roles.length} tags; at most ${TAGS_MAX} are allowed`)
   const w = new ByteWriter(64)
   w.varint(unique.size + roles.length)
   for (const role of roles) w.blob(role)
@@ -184,14 +178,14 @@ export function encodeTags(
 export function listOfTags(given: string | readonly string[]): readonly string[] {
   if (typeof given === 'string') return [given]
   if (Array.isArray(given)) return given
-  throw new CacheError('INVALID_ARGUMENT', 'tags must be a string or an array of strings')
+  throw invalidArgument('tags must be a string or an array of strings')
 }
 
 /** @throws CacheError INVALID_ARGUMENT */
 export function checkTag(tag: unknown): void {
   const bytes = typeof tag === 'string' ? Buffer.byteLength(tag) : 0
   if (bytes === 0 || bytes > TAG_BYTES_MAX)
-    throw new CacheError('INVALID_ARGUMENT', `a tag must be a string of 1 to ${TAG_BYTES_MAX} bytes`)
+    throw invalidArgument(`a tag must be a string of 1 to ${TAG_BYTES_MAX} bytes`)
 }
 
 function isVersion(version: unknown): version is { partitionEpoch: number; sequence: number } {

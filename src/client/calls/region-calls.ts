@@ -55,7 +55,7 @@ export class RegionCalls {
     given: O | null | undefined,
     run: Run<T, O>,
   ): Promise<T> {
-    const { observer } = this.core.ports
+    const observer = this.core.ports.callObserver
     if (observer === undefined) return this.#run(method, key, given, run)
     return observer({ method, region: this.region.name, key }, () => this.#run(method, key, given, run))
   }

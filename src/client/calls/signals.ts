@@ -3,7 +3,7 @@
  * the last of them has finished.
  */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 
 /** Aborts a call. `reason` is the signal's. */
 export type Abort = (reason: unknown) => void
@@ -50,5 +50,5 @@ export class Signals {
 /** @throws CacheError INVALID_ARGUMENT. */
 export function checkSignal(signal: unknown): void {
   if (signal === undefined || signal instanceof AbortSignal) return
-  throw new CacheError('INVALID_ARGUMENT', 'signal must be an AbortSignal')
+  throw invalidArgument('signal must be an AbortSignal')
 }

@@ -4,7 +4,7 @@
  */
 
 import { createHash } from 'node:crypto'
-import { CacheError, quoteKey } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
 import { encodeKey, KEY_BYTES_MAX } from '../../kernel/key.ts'
 import {
   type GroupRecord,
@@ -40,10 +40,7 @@ export class RegionHandle {
     const bytes = new Uint8Array(prefix.length * 3)
     const length = prefix.length > KEY_BYTES_MAX ? KEY_BYTES_MAX : encodeKey(prefix, bytes, 0)
     if (length < 0 || length >= KEY_BYTES_MAX) {
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `keyPrefix must be a well-formed string of fewer than ${KEY_BYTES_MAX} bytes`,
-      )
+      throw invalidArgument(`keyPrefix must be a well-formed string of fewer than ${KEY_BYTES_MAX} bytes`)
     }
     this.prefixBytes = bytes.subarray(0, length)
   }
@@ -141,10 +138,7 @@ export function checkKey(region: RegionHandle, key: string): void {
 /** Writes prefix and key. @returns the number of bytes. @throws CacheError INVALID_ARGUMENT or KEY_TOO_LARGE. */
 function encodeStoredKey(region: RegionHandle, key: string, target: Uint8Array, at = 0): number {
   if (typeof key !== 'string' || key.length === 0) {
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      `a key must be a string of at least one character, not ${describe(key)}`,
-    )
+    throw invalidArgument(`a key must be a string of at least one character, not ${describe(key)}`)
   }
   const { prefixBytes } = region
   const prefixEnd = at + prefixBytes.length

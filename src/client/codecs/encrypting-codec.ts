@@ -8,7 +8,7 @@
  */
 
 import { createCipheriv, createDecipheriv } from 'node:crypto'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import {
   type DataKey,
@@ -104,11 +104,10 @@ export class EncryptingCodec extends ValueCodec {
   override encrypts(choice: boolean | undefined): boolean {
     const { isDefault, isRequired } = this.#settings
     if (choice !== undefined && typeof choice !== 'boolean')
-      throw new CacheError('INVALID_ARGUMENT', 'encryption of a call must be true or false')
+      throw invalidArgument('encryption of a call must be true or false')
     const isEncrypted = choice ?? isDefault
     if (!isEncrypted && isRequired)
-      throw new CacheError(
-        'INVALID_ARGUMENT',
+      throw invalidArgument(
         'this client requires encryption (encryption.required): it could not read an unencrypted value',
       )
     return isEncrypted
@@ -129,10 +128,7 @@ export class EncryptingCodec extends ValueCodec {
 
   override encodeToCompare(value: unknown): void {
     if (this.#settings.isDefault)
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        'encrypted values cannot be compared: expect { version } or { valueVersion }',
-      )
+      throw invalidArgument('encrypted values cannot be compared: expect { version } or { valueVersion }')
     super.encodeToCompare(value)
   }
 

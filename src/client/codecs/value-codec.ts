@@ -9,7 +9,7 @@
 
 import { types } from 'node:util'
 import { ByteReader } from '../../kernel/bytes.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { Codec } from '../../wire/operations.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { asBuffer, compress, decompress, readRawBytes } from './compression.ts'
@@ -82,10 +82,7 @@ export class ValueCodec implements ByteRange {
    */
   encrypts(choice: boolean | undefined): boolean {
     if (choice !== true) return false
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      'encryption: true needs a client with keys: connect({ encryption: { keys } })',
-    )
+    throw invalidArgument('encryption: true needs a client with keys: connect({ encryption: { keys } })')
   }
 
   /**

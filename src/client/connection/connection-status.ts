@@ -5,7 +5,7 @@
  * exception of a listener is uncaught, as with EventTarget: the other listeners and the client are not affected.
  */
 
-import { CacheError, quoteKey } from '../../kernel/errors.ts'
+import { invalidArgument, quoteKey } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import type { Invalidation } from '../near/near-caches.ts'
 
@@ -90,12 +90,9 @@ export class ConnectionStatus {
   /** Returns a function that removes the listener. @throws CacheError INVALID_ARGUMENT. */
   on<E extends keyof EventDetails>(event: E, listener: (detail: EventDetails[E]) => void): () => void {
     if (!EVENTS.includes(event))
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `there is no event ${JSON.stringify(event)}; there are: ${EVENTS.join(', ')}`,
-      )
+      throw invalidArgument(`there is no event ${JSON.stringify(event)}; there are: ${EVENTS.join(', ')}`)
     if (typeof listener !== 'function')
-      throw new CacheError('INVALID_ARGUMENT', `cache.on('${event}', listener) needs a function as listener`)
+      throw invalidArgument(`cache.on('${event}', listener) needs a function as listener`)
     const listeners = this.#listeners.get(event) ?? new Set()
     this.#listeners.set(event, listeners)
     const registration = { listener: listener as Registration['listener'], removed: false }

@@ -3,7 +3,7 @@
  * whether it is missing, or after a short time: a key that another caller loads may take long.
  */
 
-import { CacheError, quoteKey } from '../../kernel/errors.ts'
+import { type CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { Breaker } from './breaker.ts'
@@ -137,5 +137,5 @@ function arrayReader(loaded: unknown, keys: readonly string[], given: readonly s
 }
 
 function wrong(what: string): CacheError {
-  return new CacheError('INVALID_ARGUMENT', `the loader of getOrSetMany returned ${what}`)
+  return invalidArgument(`the loader of getOrSetMany returned ${what}`)
 }

@@ -1,6 +1,6 @@
 /** The options of `getOrSet`, and what its loader gets. */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import { type Duration, parseDurationMs } from '../../kernel/units.ts'
 import type { Entry } from '../operations/entry.ts'
 import { parseGraceMs, parseTtlMs, type SetOptions } from '../options/client-options.ts'
@@ -95,7 +95,7 @@ function settingsOf(given: GetOrSetOptions, timeoutMs: number): LoadSettings {
   checkShare(given.refreshAhead, 'refreshAhead')
   const beta: unknown = given.earlyExpiration
   if (beta !== undefined && !(typeof beta === 'number' && beta >= 0 && beta < Number.POSITIVE_INFINITY))
-    throw invalid(`earlyExpiration is ${String(beta)}; give a number of at least 0, such as 1`)
+    throw invalidArgument(`earlyExpiration is ${String(beta)}; give a number of at least 0, such as 1`)
   // Wrong options are reported at once, not after the load.
   if (given.ttl !== undefined) parseTtlMs(given.ttl)
   if (given.negativeTtl !== undefined) parseTtlMs(given.negativeTtl)
@@ -127,16 +127,12 @@ export function isRefreshDue(
 
 function checkShare(value: unknown, name: string): void {
   if (value !== undefined && !(typeof value === 'number' && value >= 0 && value <= 1))
-    throw invalid(`${name} is ${String(value)}; give a fraction from 0 to 1`)
+    throw invalidArgument(`${name} is ${String(value)}; give a fraction from 0 to 1`)
 }
 
 function positiveMs(value: Duration | undefined, name: string, otherwise: number): number {
   if (value === undefined || value === Number.POSITIVE_INFINITY) return value ?? otherwise
   const ms = parseDurationMs(value, name)
-  if (!(ms >= 1)) throw invalid(`${name} is ${JSON.stringify(value)}; give at least 1 millisecond`)
+  if (!(ms >= 1)) throw invalidArgument(`${name} is ${JSON.stringify(value)}; give at least 1 millisecond`)
   return ms
-}
-
-function invalid(message: string): CacheError {
-  return new CacheError('INVALID_ARGUMENT', message)
 }

@@ -1,6 +1,6 @@
 /** `getOrSet` and `getOrSetMany` of a region. */
 
-import { CacheError, throwIfAborted } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument, throwIfAborted } from '../../kernel/errors.ts'
 import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { Signals } from '../calls/signals.ts'
@@ -46,10 +46,7 @@ export function getOrSet(
 ): Promise<unknown> {
   return calls.enter('getOrSet', key, given, (options) => {
     if (typeof load !== 'function')
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        'getOrSet needs a function that loads the value: getOrSet(key, load)',
-      )
+      throw invalidArgument('getOrSet needs a function that loads the value: getOrSet(key, load)')
     return getOrLoad(calls, key, load, options, false)
   })
 }
@@ -64,10 +61,7 @@ export function getOrSetMany(
     const values: unknown[] = []
     try {
       if (typeof load !== 'function')
-        throw new CacheError(
-          'INVALID_ARGUMENT',
-          'getOrSetMany needs a function that loads values: (keys) => values',
-        )
+        throw invalidArgument('getOrSetMany needs a function that loads values: (keys) => values')
       const all = [...listOf(keys, 'getOrSetMany')]
       const { breaker } = calls.core.features.get(loading)
       for (let from = 0; from < all.length; from += PORTION) {

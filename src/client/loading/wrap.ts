@@ -1,6 +1,6 @@
 /** `wrap`: a function that answers from the cache. It refuses calls whose key would stand for other arguments, too. */
 
-import { CacheError, quoteKey } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
 import { isImmutable } from '../near/shared-values.ts'
 import type { GetOrSetOptions, Loader, WrapOptions } from './load-options.ts'
 
@@ -13,10 +13,7 @@ export function wrap<A extends readonly unknown[], T>(
 ): (...args: A) => Promise<T> {
   const { key, ...own } = options ?? {}
   if (typeof load !== 'function' || (typeof key !== 'string' && typeof key !== 'function'))
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      'wrap needs a function and its key: wrap(load, { key: (id) => String(id) })',
-    )
+    throw invalidArgument('wrap needs a function and its key: wrap(load, { key: (id) => String(id) })')
   const keyOf = typeof key === 'string' ? fixedKey<A>(key, load.length) : key
   return function (this: unknown, ...args: A): Promise<T> {
     try {

@@ -1,6 +1,6 @@
 /** `lock`, `tryLock` and `withLock` of a region. */
 
-import { CacheError, quoteKey, throwIfAborted } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument, quoteKey, throwIfAborted } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { parseDurationMs } from '../../kernel/units.ts'
 import { LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
@@ -53,7 +53,7 @@ export function withLock<T>(
 ): Promise<T> {
   return calls.enter('withLock', key, given, (options) => {
     if (typeof run !== 'function')
-      throw new CacheError('INVALID_ARGUMENT', 'withLock needs a function: withLock(key, (lock) => …)')
+      throw invalidArgument('withLock needs a function: withLock(key, (lock) => …)')
     return runLocked(calls, key, run, options)
   })
 }
@@ -132,8 +132,7 @@ async function acquire(
 function settingsOf(core: ClientCore, options: LockOptions | undefined): LockSettings {
   const ttlMs = options?.ttl === undefined ? TTL_MS : Math.round(parseDurationMs(options.ttl, 'ttl'))
   if (ttlMs < 1 || ttlMs > LOCK_TTL_MS_MAX)
-    throw new CacheError(
-      'INVALID_ARGUMENT',
+    throw invalidArgument(
       `the ttl of a lock is 1 ms to ${LOCK_TTL_MS_MAX / 1000} s, not ${ttlMs} ms: extend() holds it for longer, and withLock does so by itself`,
     )
   throwIfAborted(options?.signal)

@@ -1,6 +1,6 @@
 /** `publish` and `subscribe` of a region. */
 
-import { CacheError, throwIfAborted } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument, throwIfAborted } from '../../kernel/errors.ts'
 import { watchSignal } from '../calls/call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { ClientCore } from '../client-core.ts'
@@ -85,18 +85,13 @@ function nameOf(
 /** A channel can't be taken for a pattern, or the other way round: neither call would ever tell. */
 function checkChannel(channel: unknown): void {
   if (typeof channel !== 'string' || channel === '')
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      "a channel is a string of at least one character, such as 'orders'",
-    )
+    throw invalidArgument("a channel is a string of at least one character, such as 'orders'")
   if (channel.includes('*'))
-    throw new CacheError(
-      'INVALID_ARGUMENT',
+    throw invalidArgument(
       `the name of a channel has no "*": to subscribe to several, use subscribe({ pattern: ${JSON.stringify(channel)} })`,
     )
 }
 
 function checkFunction(given: unknown, what: string): void {
-  if (given !== undefined && typeof given !== 'function')
-    throw new CacheError('INVALID_ARGUMENT', `${what} must be a function`)
+  if (given !== undefined && typeof given !== 'function') throw invalidArgument(`${what} must be a function`)
 }

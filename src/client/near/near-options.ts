@@ -1,6 +1,6 @@
 /** The option `nearCache` of `connect`. */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import { type Bytes, type Duration, parseBytes, parseDurationMs } from '../../kernel/units.ts'
 
 export interface NearCacheOptions {
@@ -52,21 +52,25 @@ export function resolveNearCache(given: boolean | NearCacheOptions | undefined):
   if (given === undefined || given === false) return undefined
   const options: unknown = given === true ? {} : given
   if (typeof options !== 'object' || options === null || Array.isArray(options))
-    throw invalid("nearCache must be true, false or options, such as { maxStaleness: '1s' }")
+    throw invalidArgument("nearCache must be true, false or options, such as { maxStaleness: '1s' }")
   for (const [name, value] of Object.entries(options)) {
     if (value !== undefined && !(OPTIONS as readonly string[]).includes(name))
-      throw invalid(`nearCache has no option ${JSON.stringify(name)}; there are: ${OPTIONS.join(', ')}`)
+      throw invalidArgument(
+        `nearCache has no option ${JSON.stringify(name)}; there are: ${OPTIONS.join(', ')}`,
+      )
   }
   const { maxEntries = ENTRIES_DEFAULT, maxBytes, mode, values = 'copy' } = options as NearCacheOptions
   if (!Number.isSafeInteger(maxEntries) || maxEntries < 1 || maxEntries > 10_000_000)
-    throw invalid(`nearCache.maxEntries is ${maxEntries}; give a count from 1 to 10,000,000`)
+    throw invalidArgument(`nearCache.maxEntries is ${maxEntries}; give a count from 1 to 10,000,000`)
   if (mode !== undefined && mode !== 'invalidate' && mode !== 'update')
-    throw invalid(`nearCache.mode is ${JSON.stringify(mode)}; give 'invalidate' or 'update'`)
+    throw invalidArgument(`nearCache.mode is ${JSON.stringify(mode)}; give 'invalidate' or 'update'`)
   if (values !== 'copy' && values !== 'frozen' && values !== 'shared')
-    throw invalid(`nearCache.values is ${JSON.stringify(values)}; give 'copy', 'frozen' or 'shared'`)
+    throw invalidArgument(`nearCache.values is ${JSON.stringify(values)}; give 'copy', 'frozen' or 'shared'`)
   const bytesMax = maxBytes === undefined ? BYTES_DEFAULT : parseBytes(maxBytes, 'nearCache.maxBytes')
   if (bytesMax === 0)
-    throw invalid("nearCache.maxBytes is 0; give a size such as '64mb', or leave out nearCache for none")
+    throw invalidArgument(
+      "nearCache.maxBytes is 0; give a size such as '64mb', or leave out nearCache for none",
+    )
   return {
     entriesMax: maxEntries,
     bytesMax,
@@ -80,12 +84,8 @@ function parseStalenessMs(given: Duration | undefined, what: string): number {
   if (given === undefined) return STALENESS_DEFAULT_MS
   const ms = parseDurationMs(given, what)
   if (ms < STALENESS_MIN_MS || ms > STALENESS_MAX_MS)
-    throw invalid(`${what} is ${JSON.stringify(given)}; give '10ms' to '24h'`)
+    throw invalidArgument(`${what} is ${JSON.stringify(given)}; give '10ms' to '24h'`)
   return ms
-}
-
-function invalid(message: string): CacheError {
-  return new CacheError('INVALID_ARGUMENT', message)
 }
 
 let isWarned = false

@@ -1,6 +1,6 @@
 /** One read of a key whose answer the near cache may keep. */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import { parseDurationMs } from '../../kernel/units.ts'
 import { Flag } from '../../wire/operations.ts'
 import type { Kept } from '../../wire/results.ts'
@@ -33,8 +33,7 @@ export function stalenessOf(options: ReadOptions | undefined): number | undefine
   if (given === undefined) return undefined
   const ms = parseDurationMs(given, 'maxStaleness')
   if (options?.read === 'replica' || options?.read === 'nearest')
-    throw new CacheError(
-      'INVALID_ARGUMENT',
+    throw invalidArgument(
       `maxStaleness is for near caches, and read: '${options.read}' may return older values: leave one of them out`,
     )
   return ms

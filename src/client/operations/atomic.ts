@@ -4,7 +4,7 @@
  */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { ATOMIC_MEMBERS_MAX, type AtomicCheck, writeAtomicCheck } from '../../wire/atomic.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
@@ -220,10 +220,7 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
         return { kind: 'value', codec: values.codec, value }
       }
     }
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      "a check expects 'absent', 'present', { version }, { valueVersion } or { value }",
-    )
+    throw invalidArgument("a check expects 'absent', 'present', { version }, { valueVersion } or { value }")
   }
 }
 
@@ -266,13 +263,9 @@ class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
   locate(_slot: number, target: Target): void {
     const members = [...this.#checks, ...this.#writes]
     const first = members[0]
-    if (first === undefined)
-      throw new CacheError('INVALID_ARGUMENT', 'an atomic group needs at least one check or write')
+    if (first === undefined) throw invalidArgument('an atomic group needs at least one check or write')
     if (members.length > ATOMIC_MEMBERS_MAX) {
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `an atomic group holds at most ${ATOMIC_MEMBERS_MAX} checks and writes`,
-      )
+      throw invalidArgument(`an atomic group holds at most ${ATOMIC_MEMBERS_MAX} checks and writes`)
     }
     this.#member.topology = target.topology
     target.setKey(this.#region, first.key)

@@ -1,7 +1,7 @@
 /** INCREMENT and COUNT. */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import { Opcode } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { Answer, Mutation, type WriteDefaults } from '../calls/mutation.ts'
@@ -61,7 +61,7 @@ export class CountMutation extends Mutation {
     this.#floor = min === undefined ? Number.NEGATIVE_INFINITY : checkCounterStep(min)
     this.#restartsTtl = restartTtl === true
     if (when !== undefined && when !== 'present')
-      throw new CacheError('INVALID_ARGUMENT', "when must be 'present': count() creates what is absent")
+      throw invalidArgument("when must be 'present': count() creates what is absent")
     this.setCondition(when)
     this.setTtl(ttl === undefined ? defaults.ttlMs : parseTtlMs(ttl))
   }

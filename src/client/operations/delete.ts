@@ -1,7 +1,7 @@
 /** DELETE. Its outcome is whether there was an entry. */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import { Flag, Opcode } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import type { CallServices } from '../calls/call.ts'
@@ -23,7 +23,7 @@ export class DeleteMutation extends Mutation {
 
   setMode(mode: DeleteOptions['mode']): void {
     if (mode !== undefined && mode !== 'delete' && mode !== 'stale')
-      throw new CacheError('INVALID_ARGUMENT', `mode is ${String(mode)}; give 'delete' or 'stale'`)
+      throw invalidArgument(`mode is ${String(mode)}; give 'delete' or 'stale'`)
     if (mode === 'stale') this.flags |= Flag.stale
   }
 

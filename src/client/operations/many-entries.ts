@@ -1,6 +1,6 @@
 /** mset: writes entries in portions. Each entry has an outcome of its own. */
 
-import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, type ErrorCode, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { nextTurn } from '../../kernel/sleep.ts'
 import { addCallers, errorOfCall } from '../calls/call-error.ts'
@@ -177,13 +177,13 @@ function* pairsOf(entries: Readonly<Record<string, unknown>>): Iterable<Pair> {
 
 function listOf(entries: Readonly<Record<string, unknown>> | Iterable<Pair>): Iterable<Pair> {
   if (typeof entries !== 'object' || entries === null)
-    throw new CacheError('INVALID_ARGUMENT', 'mset takes { key: value } or [[key, value, options], …]')
+    throw invalidArgument('mset takes { key: value } or [[key, value, options], …]')
   return Symbol.iterator in entries ? (entries as Iterable<Pair>) : pairsOf(entries)
 }
 
 function checkPair(pair: Pair): void {
   if (Array.isArray(pair)) return
-  throw new CacheError('INVALID_ARGUMENT', 'each entry of mset must be [key, value] or [key, value, options]')
+  throw invalidArgument('each entry of mset must be [key, value] or [key, value, options]')
 }
 
 /** The version from a set's outcome, or CONDITION_FAILED when the entry's own condition did not hold. */

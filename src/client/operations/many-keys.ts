@@ -1,6 +1,6 @@
 /** mget and mdelete. A short list of keys to read is one call; other lists are sent in portions. */
 
-import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { Flag } from '../../wire/operations.ts'
 import { errorOfCall } from '../calls/call-error.ts'
 import { ManyReads } from '../calls/many-reads.ts'
@@ -146,8 +146,5 @@ export function listOf<T extends Iterable<string> | AsyncIterable<string>>(keys:
     keys !== null &&
     (Symbol.iterator in keys || (method === 'mdelete' && Symbol.asyncIterator in keys))
   if (isList) return keys
-  throw new CacheError(
-    'INVALID_ARGUMENT',
-    `keys must be an array or another iterable of strings: ${method}(['a', 'b'])`,
-  )
+  throw invalidArgument(`keys must be an array or another iterable of strings: ${method}(['a', 'b'])`)
 }

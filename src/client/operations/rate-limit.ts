@@ -1,7 +1,7 @@
 /** rateLimit: one operation, which the primary of the key decides. */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import { type CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { LimitAlgorithm, Opcode } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import type { CallServices } from '../calls/call.ts'
@@ -85,16 +85,17 @@ export class LimitMutation extends Mutation {
   /** @throws CacheError INVALID_ARGUMENT */
   constructor(options: RateLimitOptions | undefined, defaults: WriteDefaults) {
     super(Opcode.rateLimit, options, defaults)
-    if (options === undefined) throw invalid("rateLimit needs options such as { limit: 100, window: '1m' }")
+    if (options === undefined)
+      throw invalidArgument("rateLimit needs options such as { limit: 100, window: '1m' }")
     const { limit, cost = 1, algorithm = 'fixed', whenUnavailable } = options
     if (!Number.isSafeInteger(limit) || limit < 1)
-      throw invalid(`limit is ${String(limit)}; give an integer of at least 1`)
+      throw invalidArgument(`limit is ${String(limit)}; give an integer of at least 1`)
     if (!Number.isSafeInteger(cost) || cost < 0 || cost > limit)
-      throw invalid(`cost is ${String(cost)}; give an integer from 0 to the limit, ${limit}`)
+      throw invalidArgument(`cost is ${String(cost)}; give an integer from 0 to the limit, ${limit}`)
     if (!Object.hasOwn(ALGORITHMS, algorithm))
-      throw invalid(`algorithm is ${String(algorithm)}; give 'fixed', 'sliding' or 'token-bucket'`)
+      throw invalidArgument(`algorithm is ${String(algorithm)}; give 'fixed', 'sliding' or 'token-bucket'`)
     if (whenUnavailable !== undefined && !['allow', 'deny', 'throw'].includes(whenUnavailable))
-      throw invalid(`whenUnavailable is ${String(whenUnavailable)}; give 'allow', 'deny' or 'throw'`)
+      throw invalidArgument(`whenUnavailable is ${String(whenUnavailable)}; give 'allow', 'deny' or 'throw'`)
     this.#algorithm = ALGORITHMS[algorithm]
     this.#limit = limit
     this.#windowMs = parseSpanMs(options.window, 'window')
@@ -116,8 +117,4 @@ export class LimitMutation extends Mutation {
     w.uint8(this.#algorithm)
     for (const part of [this.#limit, this.#windowMs, this.#cost, this.#blockMs]) w.varint(part)
   }
-}
-
-function invalid(message: string): CacheError {
-  return new CacheError('INVALID_ARGUMENT', message)
 }

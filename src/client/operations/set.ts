@@ -1,7 +1,7 @@
 /** SET, FILL and REWRITE: the writes that store a value. */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { roleTag } from '../../kernel/role-tags.ts'
 import { Codec, Flag, Opcode, TAG_BYTES_MAX } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
@@ -162,9 +162,6 @@ function rolesOf(given: AccessControl): readonly Uint8Array[] {
     roles.length <= ENTRY_ROLES_MAX &&
     roles.every((role) => typeof role === 'string' && role !== '' && Buffer.byteLength(role) < TAG_BYTES_MAX)
   if (!isValid)
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      `accessControl is { roles: [...] } with 1 to ${ENTRY_ROLES_MAX} names of roles`,
-    )
+    throw invalidArgument(`accessControl is { roles: [...] } with 1 to ${ENTRY_ROLES_MAX} names of roles`)
   return [...new Set(roles as readonly string[])].map(roleTag)
 }

@@ -8,7 +8,7 @@
  * A call without options pays nothing; one with options pays a look-up for each member.
  */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { type CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { checkSignal } from '../calls/signals.ts'
 import {
   display,
@@ -123,7 +123,7 @@ function unprotected(method: Method, name: string): CacheError {
   const use = OPTIONS[method].has(own)
     ? `use ${own === 'encryption' ? 'encryption: true' : 'accessControl: { roles }'}`
     : `${own} is an option of each set() and getOrSet(); access rules protect the rest`
-  return invalid(`${method} has no option ${display(name)}, and would not protect anything: ${use}`)
+  return invalidArgument(`${method} has no option ${display(name)}, and would not protect anything: ${use}`)
 }
 
 /** Joins options that may be missing; of two values the later one counts. Members that are `undefined` do not. */
@@ -147,7 +147,7 @@ function refuseMembers(method: Method, wrong: string, members: Readonly<Record<s
     const instead = insteadOf(method, name, value)
     if (instead !== undefined) use.add(instead)
   }
-  throw invalid(`${method} has no option ${display(wrong)}: use ${[...use].join(', ')}`)
+  throw invalidArgument(`${method} has no option ${display(wrong)}: use ${[...use].join(', ')}`)
 }
 
 /** What to write in place of an unknown member; undefined if the member was not meant for a cache. */
@@ -176,7 +176,7 @@ function withoutOption(method: Method, option: string): string {
 export function refuseArguments(method: Method, all: readonly unknown[]): never {
   const given = all.slice(0, all.findLastIndex((one) => one !== undefined) + 1)
   const use = insteadOfArguments(method, given)
-  throw invalid(
+  throw invalidArgument(
     `${method} takes its options as one object, not ${given.map(display).join(', ')}${use === '' ? '' : `: use ${use}`}`,
   )
 }
@@ -214,8 +214,4 @@ function isSlipOf(typed: string, name: string): boolean {
 /** Whether the object can be meant as options: a Date, an array or an AbortSignal can't. */
 function isPlain(options: object): boolean {
   return Object.prototype.toString.call(options) === '[object Object]'
-}
-
-function invalid(message: string): CacheError {
-  return new CacheError('INVALID_ARGUMENT', message)
 }

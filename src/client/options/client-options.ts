@@ -5,7 +5,7 @@
  * ms; `'never'` or `Infinity` stores an entry that does not expire, regardless of the region's default.
  */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { type Bytes, type Duration, parseBytes, parseDurationMs } from '../../kernel/units.ts'
 import type { Durability, ReadKind } from '../../topology/topology.ts'
@@ -272,25 +272,26 @@ export const CONNECT_OPTIONS: readonly (keyof ConnectOptions)[] = [
 export function resolveSettings(options: ConnectOptions): ClientSettings {
   refuseUnknown(options, CONNECT_OPTIONS, 'connect')
   const nodes = options.nodes ?? []
-  if (!Array.isArray(nodes)) throw invalid("nodes must be an array of addresses, such as ['127.0.0.1:7401']")
+  if (!Array.isArray(nodes))
+    throw invalidArgument("nodes must be an array of addresses, such as ['127.0.0.1:7401']")
   for (const option of ['region', 'keyPrefix', 'name'] as const) {
     const value: unknown = options[option]
-    if (value !== undefined && typeof value !== 'string') throw invalid(`${option} must be a string`)
+    if (value !== undefined && typeof value !== 'string') throw invalidArgument(`${option} must be a string`)
   }
   if (options.retry !== undefined && typeof options.retry !== 'function')
-    throw invalid('retry must be a function (attempt, error) => delay in milliseconds, or false')
+    throw invalidArgument('retry must be a function (attempt, error) => delay in milliseconds, or false')
   checkSerializer(options.serializer)
   for (const address of nodes) {
     if (typeof address !== 'string' || !/^.+:\d{1,5}$/.test(address)) {
-      throw invalid(`nodes holds ${JSON.stringify(address)}; give addresses as 'host:port'`)
+      throw invalidArgument(`nodes holds ${JSON.stringify(address)}; give addresses as 'host:port'`)
     }
   }
   const longKeys: unknown = options.longKeys ?? 'refuse'
   if (longKeys !== 'refuse' && longKeys !== 'hash')
-    throw invalid(`longKeys is ${JSON.stringify(longKeys)}; give 'refuse' or 'hash'`)
+    throw invalidArgument(`longKeys is ${JSON.stringify(longKeys)}; give 'refuse' or 'hash'`)
   const maxPending = options.maxPending ?? PENDING_DEFAULT
   if (!Number.isInteger(maxPending) || maxPending < 1 || maxPending > PENDING_LIMIT) {
-    throw invalid(`maxPending is ${maxPending}; give an integer from 1 to ${PENDING_LIMIT}`)
+    throw invalidArgument(`maxPending is ${maxPending}; give an integer from 1 to ${PENDING_LIMIT}`)
   }
   return {
     nodes,
@@ -321,7 +322,7 @@ export function resolveSettings(options: ConnectOptions): ClientSettings {
 export function refuseUnknown(options: object, known: readonly string[], what: string): void {
   for (const [name, value] of Object.entries(options)) {
     if (value !== undefined && !known.includes(name))
-      throw invalid(`${what} has no option ${JSON.stringify(name)}; there are: ${known.join(', ')}`)
+      throw invalidArgument(`${what} has no option ${JSON.stringify(name)}; there are: ${known.join(', ')}`)
   }
 }
 
@@ -330,29 +331,32 @@ export function parseTtlMs(ttl: Duration): number {
   // `ttl()` returns Infinity for an entry without expiry.
   if (ttl === 'never' || ttl === Number.POSITIVE_INFINITY) return 0
   const ms = parseDurationMs(checkDuration(ttl, 'ttl'), 'ttl')
-  if (ms < 1) throw invalid(`ttl is ${JSON.stringify(ttl)}; give at least 1 millisecond, or 'never'`)
-  if (ms > TTL_MS_MAX) throw invalid(`ttl is ${JSON.stringify(ttl)}; give at most 100 years, or 'never'`)
+  if (ms < 1) throw invalidArgument(`ttl is ${JSON.stringify(ttl)}; give at least 1 millisecond, or 'never'`)
+  if (ms > TTL_MS_MAX)
+    throw invalidArgument(`ttl is ${JSON.stringify(ttl)}; give at most 100 years, or 'never'`)
   return Math.round(ms)
 }
 
 /** @throws CacheError INVALID_ARGUMENT. */
 export function parseGraceMs(grace: Duration): number {
   const ms = parseDurationMs(checkDuration(grace, 'grace'), 'grace')
-  if (ms < 0 || ms > TTL_MS_MAX) throw invalid(`grace is ${JSON.stringify(grace)}; give 0 to 100 years`)
+  if (ms < 0 || ms > TTL_MS_MAX)
+    throw invalidArgument(`grace is ${JSON.stringify(grace)}; give 0 to 100 years`)
   return Math.round(ms)
 }
 
 /** Returns a period of at least 1 and at most 100 years, in whole milliseconds. @throws CacheError INVALID_ARGUMENT. */
 export function parseSpanMs(span: Duration, what: string): number {
   const ms = Math.ceil(positive(span, what))
-  if (ms > TTL_MS_MAX) throw invalid(`${what} is ${JSON.stringify(span)}; give at most 100 years`)
+  if (ms > TTL_MS_MAX) throw invalidArgument(`${what} is ${JSON.stringify(span)}; give at most 100 years`)
   return ms
 }
 
 /** @throws CacheError INVALID_ARGUMENT. */
 export function parseTimeoutMs(timeout: Duration): number {
   const ms = positive(timeout, 'timeout')
-  if (ms > TIMEOUT_MAX_MS) throw invalid(`timeout is ${JSON.stringify(timeout)}; give at most 30 seconds`)
+  if (ms > TIMEOUT_MAX_MS)
+    throw invalidArgument(`timeout is ${JSON.stringify(timeout)}; give at most 30 seconds`)
   return ms
 }
 
@@ -360,7 +364,7 @@ export function durabilityCode(durability: Durability | undefined): number {
   if (durability === undefined) return DurabilityCode.region
   const code = Object.hasOwn(DurabilityCode, durability) ? DurabilityCode[durability] : undefined
   if (code === undefined)
-    throw invalid(`durability is ${JSON.stringify(durability)}; give 'one', 'quorum' or 'all'`)
+    throw invalidArgument(`durability is ${JSON.stringify(durability)}; give 'one', 'quorum' or 'all'`)
   return code
 }
 
@@ -368,7 +372,7 @@ export function readCode(read: ReadKind | undefined): number {
   if (read === undefined) return ReadCode.region
   const code = Object.hasOwn(ReadCode, read) ? ReadCode[read] : undefined
   if (code === undefined) {
-    throw invalid(
+    throw invalidArgument(
       `read is ${JSON.stringify(read)}; give 'primary', 'replica', 'nearest', 'majority' or 'linearizable'`,
     )
   }
@@ -384,7 +388,9 @@ function checkSerializer(serializer: ConnectOptions['serializer']): void {
     typeof serializer.decode === 'function'
   )
     return
-  throw invalid("serializer must be 'msgpack', 'json', or an object with encode(value) and decode(bytes)")
+  throw invalidArgument(
+    "serializer must be 'msgpack', 'json', or an object with encode(value) and decode(bytes)",
+  )
 }
 
 function tokenSource(auth: ConnectOptions['auth']): TokenSource {
@@ -394,7 +400,7 @@ function tokenSource(auth: ConnectOptions['auth']): TokenSource {
   try {
     checkToken(source, 'auth.token')
   } catch (error) {
-    throw invalid(`${(error as Error).message}: give a token, or a function that returns one`)
+    throw invalidArgument(`${(error as Error).message}: give a token, or a function that returns one`)
   }
   return source
 }
@@ -402,7 +408,7 @@ function tokenSource(auth: ConnectOptions['auth']): TokenSource {
 function nearSettings({ nearCache, read }: ConnectOptions): NearSettings | undefined {
   const near = resolveNearCache(nearCache)
   if (near !== undefined && (read === 'linearizable' || read === 'majority'))
-    throw invalid(
+    throw invalidArgument(
       `a near cache may answer with older values, which read: '${read}' forbids: leave one of them out, or give \`read\` for the calls that need it`,
     )
   return near
@@ -412,7 +418,7 @@ function breakerSettings(breaker: ConnectOptions['circuitBreaker']): ClientSetti
   if (breaker === undefined) return undefined
   const failures: unknown = breaker?.failures
   if (!Number.isSafeInteger(failures) || (failures as number) < 1)
-    throw invalid(
+    throw invalidArgument(
       "circuitBreaker must be { failures, retryAfter }, such as { failures: 20, retryAfter: '1s' }",
     )
   return {
@@ -425,9 +431,9 @@ function compressionThreshold(compression: ConnectOptions['compression']): numbe
   if (compression === false) return Number.POSITIVE_INFINITY
   if (compression === undefined) return COMPRESSION_THRESHOLD_BYTES
   if (typeof compression !== 'object' || compression === null)
-    throw invalid("compression must be false or { algorithm: 'lz4', threshold }")
+    throw invalidArgument("compression must be false or { algorithm: 'lz4', threshold }")
   if (compression.algorithm !== 'lz4') {
-    throw invalid(
+    throw invalidArgument(
       `compression.algorithm is ${JSON.stringify(compression.algorithm)}; only 'lz4' is supported`,
     )
   }
@@ -440,31 +446,28 @@ function compressionThreshold(compression: ConnectOptions['compression']): numbe
  */
 export function checkCounterStep(step: number): number {
   if (typeof step !== 'number' || !Number.isFinite(step))
-    throw invalid(
+    throw invalidArgument(
       typeof step === 'object' && step !== null
         ? 'a counter changes by a number; options follow it: increment(key, 1, { … })'
         : 'a counter starts from and changes by finite numbers only',
     )
   if (Number.isInteger(step) && !Number.isSafeInteger(step))
-    throw invalid(`a counter is exact up to ${Number.MAX_SAFE_INTEGER}; ${step} is beyond`)
+    throw invalidArgument(`a counter is exact up to ${Number.MAX_SAFE_INTEGER}; ${step} is beyond`)
   return step
 }
 
 /** Refuses what no message can show, such as a BigInt. */
 function checkDuration(value: Duration, what: string): Duration {
   if (value === null || typeof value === 'number' || typeof value === 'string') return value
-  throw invalid(
+  throw invalidArgument(
     `${what} is of type ${typeof value}; give milliseconds as a number, or a string such as '30s'`,
   )
 }
 
 function positive(value: Duration, what: string): number {
-  if (value === Number.POSITIVE_INFINITY) throw invalid(`${what} is Infinity; give a limit, such as '10s'`)
+  if (value === Number.POSITIVE_INFINITY)
+    throw invalidArgument(`${what} is Infinity; give a limit, such as '10s'`)
   const ms = parseDurationMs(checkDuration(value, what), what)
-  if (ms < 1) throw invalid(`${what} is ${JSON.stringify(value)}; give at least 1 millisecond`)
+  if (ms < 1) throw invalidArgument(`${what} is ${JSON.stringify(value)}; give at least 1 millisecond`)
   return ms
-}
-
-function invalid(message: string): CacheError {
-  return new CacheError('INVALID_ARGUMENT', message)
 }

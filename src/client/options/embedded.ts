@@ -1,7 +1,7 @@
 /** The options of an embedded node and their validation. Names and units are those of cluster.yaml. */
 
 import { parseAddress } from '../../kernel/address.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import { type Bytes, type Duration, parseBytes } from '../../kernel/units.ts'
 import type { EvictionPolicyName } from '../../topology/topology.ts'
 import { parseTtlMs, refuseUnknown } from './client-options.ts'
@@ -96,14 +96,14 @@ export function resolveRegions(embedded: EmbeddedOptions): EmbeddedRegionSetting
   refuseUnknown(embedded, EMBEDDED_OPTIONS, 'embedded')
   const foreign = MEMBER_OPTIONS.find((name) => embedded[name] !== undefined)
   if (foreign !== undefined)
-    throw invalid(`embedded.${foreign} is for a node that joins a cluster: give embedded.join, too`)
+    throw invalidArgument(`embedded.${foreign} is for a node that joins a cluster: give embedded.join, too`)
   const given: unknown = embedded.regions ?? []
   if (!Array.isArray(given) || given.some((region) => typeof region !== 'object' || region === null))
-    throw invalid("embedded.regions must be an array, such as [{ name: 'sessions', size: '64mb' }]")
+    throw invalidArgument("embedded.regions must be an array, such as [{ name: 'sessions', size: '64mb' }]")
   const regions = (given as readonly EmbeddedRegion[]).map(resolveRegion)
   const names = regions.map((region) => region.name)
   const twice = names.find((name, i) => names.indexOf(name) !== i)
-  if (twice !== undefined) throw invalid(`two embedded regions are named ${JSON.stringify(twice)}`)
+  if (twice !== undefined) throw invalidArgument(`two embedded regions are named ${JSON.stringify(twice)}`)
   return names.includes('default') ? regions : [resolveRegion({ name: 'default' }), ...regions]
 }
 
@@ -120,17 +120,17 @@ export function resolveMember(embedded: EmbeddedOptions, tls?: TlsSources): Memb
     join.length === 0 ||
     join.some((one) => parseAddress(String(one)) === undefined)
   )
-    throw invalid("embedded.join needs addresses of nodes of the cluster, such as ['127.0.0.1:7401']")
+    throw invalidArgument("embedded.join needs addresses of nodes of the cluster, such as ['127.0.0.1:7401']")
   if (typeof address !== 'string' || parseAddress(address) === undefined)
-    throw invalid(
+    throw invalidArgument(
       "a node that joins needs embedded.address, where the others reach it, such as '127.0.0.1:7405'",
     )
   if (embedded.regions !== undefined)
-    throw invalid('a node that joins has the regions of its cluster: leave embedded.regions out')
+    throw invalidArgument('a node that joins has the regions of its cluster: leave embedded.regions out')
   if (tls !== undefined && (tls.ca === undefined || tls.cert === undefined))
-    throw invalid('a node that joins a cluster with TLS needs tls.ca, tls.cert and tls.key')
+    throw invalidArgument('a node that joins a cluster with TLS needs tls.ca, tls.cert and tls.key')
   if (tls === undefined && embedded.clients !== undefined)
-    throw invalid('embedded.clients sets whether clients need certificates: give the option tls, too')
+    throw invalidArgument('embedded.clients sets whether clients need certificates: give the option tls, too')
   const nodeId = embedded.nodeId ?? address.replaceAll(/[^A-Za-z0-9]+/g, '-').replaceAll(/^-+|-+$/g, '')
   return {
     nodeId,
@@ -153,20 +153,22 @@ export function resolveMemoryBytes(embedded: EmbeddedOptions): number | undefine
   if (embedded.memory === undefined) return undefined
   const bytes = parseBytes(embedded.memory, 'memory')
   if (bytes < MEMORY_BYTES_MIN)
-    throw invalid(`memory is ${JSON.stringify(embedded.memory)}; give at least '16mb'`)
+    throw invalidArgument(`memory is ${JSON.stringify(embedded.memory)}; give at least '16mb'`)
   return bytes
 }
 
 function resolveRegion(region: EmbeddedRegion): EmbeddedRegionSettings {
   const { name, size, maxEntries = 0, ttl, policy = 'lru' } = region
   if (typeof name !== 'string' || name === '' || name.length > 64)
-    throw invalid(`an embedded region needs a name of 1 to 64 characters, not ${JSON.stringify(name)}`)
+    throw invalidArgument(
+      `an embedded region needs a name of 1 to 64 characters, not ${JSON.stringify(name)}`,
+    )
   const what = `region ${name}`
   refuseUnknown(region, ['name', 'size', 'maxEntries', 'ttl', 'policy'], what)
   if (!Number.isSafeInteger(maxEntries) || maxEntries < 0)
-    throw invalid(`maxEntries of ${what} is ${maxEntries}; give a count, or 0 for no limit`)
+    throw invalidArgument(`maxEntries of ${what} is ${maxEntries}; give a count, or 0 for no limit`)
   if (!POLICIES.includes(policy))
-    throw invalid(`policy of ${what} is ${JSON.stringify(policy)}; give 'lru' or 'fifo'`)
+    throw invalidArgument(`policy of ${what} is ${JSON.stringify(policy)}; give 'lru' or 'fifo'`)
   return {
     name,
     sizeBytes: size === undefined ? 0 : parseBytes(size, `size of ${what}`),
@@ -174,8 +176,4 @@ function resolveRegion(region: EmbeddedRegion): EmbeddedRegionSettings {
     ttlMs: ttl === undefined ? 0 : parseTtlMs(ttl),
     policy,
   }
-}
-
-function invalid(message: string): CacheError {
-  return new CacheError('INVALID_ARGUMENT', message)
 }

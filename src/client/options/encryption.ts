@@ -1,7 +1,7 @@
 /** The option `encryption` of `connect`. */
 
 import type { Clock } from '../../kernel/clock.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { type CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { type Duration, parseDurationMs } from '../../kernel/units.ts'
 import type { GivenKeys, KeyProvider } from '../../security/encryption-keys.ts'
@@ -63,10 +63,12 @@ export function resolveEncryption(
   if (given === undefined || given === false) return undefined
   const options: unknown = given === true ? {} : given
   if (typeof options !== 'object' || options === null || Array.isArray(options))
-    throw invalid("encryption must be true, false or options, such as { keys: { file: 'keys.txt' } }")
+    throw invalidArgument("encryption must be true, false or options, such as { keys: { file: 'keys.txt' } }")
   for (const [name, value] of Object.entries(options)) {
     if (value !== undefined && !(OPTIONS as readonly string[]).includes(name))
-      throw invalid(`encryption has no option ${JSON.stringify(name)}; there are: ${OPTIONS.join(', ')}`)
+      throw invalidArgument(
+        `encryption has no option ${JSON.stringify(name)}; there are: ${OPTIONS.join(', ')}`,
+      )
   }
   const {
     keys = { env: KEYS_VARIABLE },
@@ -75,11 +77,13 @@ export function resolveEncryption(
     required = false,
   } = options as EncryptionOptions
   if (algorithm !== undefined && String(algorithm).toUpperCase() !== 'AES-256-GCM')
-    throw invalid(`encryption.algorithm is ${JSON.stringify(algorithm)}; only 'AES-256-GCM' is supported`)
+    throw invalidArgument(
+      `encryption.algorithm is ${JSON.stringify(algorithm)}; only 'AES-256-GCM' is supported`,
+    )
   for (const [name, value] of Object.entries({ enabled, required }))
-    if (typeof value !== 'boolean') throw invalid(`encryption.${name} must be true or false`)
+    if (typeof value !== 'boolean') throw invalidArgument(`encryption.${name} must be true or false`)
   if (required && !enabled)
-    throw invalid('encryption.required refuses unencrypted values: leave out `enabled: false`')
+    throw invalidArgument('encryption.required refuses unencrypted values: leave out `enabled: false`')
   const { keyRotationInterval, refreshInterval } = options as EncryptionOptions
   return {
     keys: checkKeys(keys),
@@ -104,7 +108,8 @@ export function openKeys(
 function providerOf(keys: ClientEncryption['keys'], keysFrom: KeysFrom | undefined): KeyProvider {
   if (typeof keys === 'function') return keys
   if (typeof keys === 'string' || Array.isArray(keys)) return () => keys
-  if (keysFrom === undefined) throw invalid('here, encryption.keys are a string, an array or a function')
+  if (keysFrom === undefined)
+    throw invalidArgument('here, encryption.keys are a string, an array or a function')
   return keysFrom(keys as KeyPlace)
 }
 
@@ -126,7 +131,7 @@ function checkKeys(keys: unknown): ClientEncryption['keys'] {
   const [[name, value] = []] = entries
   if (entries.length === 1 && (name === 'file' || name === 'env') && typeof value === 'string')
     return keys as KeyPlace
-  throw invalid(
+  throw invalidArgument(
     "encryption.keys must be 'id:key', an array of { id, key }, { file }, { env } or a function that returns keys",
   )
 }
@@ -135,9 +140,5 @@ function interval(given: Duration | undefined, name: string, otherwise: number):
   if (given === undefined) return otherwise
   const ms = parseDurationMs(given, `encryption.${name}`)
   if (ms >= 1000 && Number.isFinite(ms)) return ms
-  throw invalid(`encryption.${name} is ${JSON.stringify(given)}; give at least '1s'`)
-}
-
-function invalid(message: string): CacheError {
-  return new CacheError('INVALID_ARGUMENT', message)
+  throw invalidArgument(`encryption.${name} is ${JSON.stringify(given)}; give at least '1s'`)
 }

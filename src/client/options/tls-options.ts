@@ -1,6 +1,6 @@
 /** The option `tls` of `connect`, and the environment variables that stand for it. */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import { textOfFile } from '../../kernel/secret-places.ts'
 
 /** Paths of files in PEM, or their contents. Files are read again when they change. */
@@ -39,10 +39,10 @@ export function resolveTls(
     return option === true || Object.keys(sources).length > 0 ? sources : undefined
   }
   if (typeof option !== 'object' || option === null)
-    throw invalid("tls must be true or an object of files, such as { ca: 'certs/ca.crt' }")
+    throw invalidArgument("tls must be true or an object of files, such as { ca: 'certs/ca.crt' }")
   const unknown = Object.keys(option).find((name) => !NAMES.some((known) => known === name))
   if (unknown !== undefined)
-    throw invalid(`tls has no option ${JSON.stringify(unknown)}; there are: ${NAMES.join(', ')}`)
+    throw invalidArgument(`tls has no option ${JSON.stringify(unknown)}; there are: ${NAMES.join(', ')}`)
   const given = NAMES.filter((name) => option[name] !== undefined)
   return Object.fromEntries(given.map((name) => [name, textOf(option[name], name)]))
 }
@@ -50,9 +50,5 @@ export function resolveTls(
 function textOf(value: unknown, name: string): string {
   if (typeof value === 'string' && value !== '') return value
   if (value instanceof Uint8Array) return textOfFile(value)
-  throw invalid(`tls.${name} must be the path of a file in PEM, or its contents`)
-}
-
-function invalid(message: string): CacheError {
-  return new CacheError('INVALID_ARGUMENT', message)
+  throw invalidArgument(`tls.${name} must be the path of a file in PEM, or its contents`)
 }

@@ -1,6 +1,6 @@
 /** `reencrypt`: goes through the entries of a region, a few at a time, so that old master keys can be removed. */
 
-import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
+import { type ErrorCode, invalidArgument } from '../../kernel/errors.ts'
 import { Throttle } from '../../kernel/throttle.ts'
 import { REWRITE_VERSION } from '../calls/protocol-version.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
@@ -26,7 +26,7 @@ export async function reencrypt(
 ): Promise<ReencryptProgress> {
   const { values } = calls.core
   if (!(values instanceof EncryptingCodec))
-    throw invalid('this client has no keys: connect with the option `encryption`')
+    throw invalidArgument('this client has no keys: connect with the option `encryption`')
   const run = new Reencryption(calls, values, options)
   await values.readKeys()
   return await run.finish()
@@ -49,10 +49,11 @@ class Reencryption {
 
   constructor(calls: RegionCalls, codec: EncryptingCodec, options: ReencryptOptions) {
     const { pattern = '*', encryptPlain = false, rate = RATE_DEFAULT, onProgress } = options
-    if (typeof rate !== 'number' || !(rate >= 1)) throw invalid('rate must be at least 1 entry per second')
-    if (typeof encryptPlain !== 'boolean') throw invalid('encryptPlain must be true or false')
+    if (typeof rate !== 'number' || !(rate >= 1))
+      throw invalidArgument('rate must be at least 1 entry per second')
+    if (typeof encryptPlain !== 'boolean') throw invalidArgument('encryptPlain must be true or false')
     if (onProgress !== undefined && typeof onProgress !== 'function')
-      throw invalid('onProgress must be a function')
+      throw invalidArgument('onProgress must be a function')
     this.#calls = calls
     this.#stepSize = Math.min(AT_ONCE, Math.ceil(rate / STEPS_PER_SECOND_MIN))
     this.#throttle = new Throttle(rate)
@@ -122,8 +123,4 @@ class Reencryption {
       cursor,
     }
   }
-}
-
-function invalid(message: string): CacheError {
-  return new CacheError('INVALID_ARGUMENT', message)
 }

@@ -1,6 +1,6 @@
 /** `invalidate`: deletes what a named strategy chooses. */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import { DeleteMutation } from '../operations/delete.ts'
@@ -66,10 +66,7 @@ export function invalidate(calls: RegionCalls, strategy: string, args: readonly 
     const builtIn = BUILT_IN.get(strategy)
     if (builtIn === undefined) {
       const names = [...BUILT_IN.keys(), ...own.keys()].join(', ')
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `there is no strategy ${JSON.stringify(strategy)}; there are: ${names}`,
-      )
+      throw invalidArgument(`there is no strategy ${JSON.stringify(strategy)}; there are: ${names}`)
     }
     if (!calls.core.router.hasTopology) await calls.locate('invalidate', undefined)
     await builtIn(calls, args)
@@ -78,14 +75,12 @@ export function invalidate(calls: RegionCalls, strategy: string, args: readonly 
 
 /** @throws CacheError INVALID_ARGUMENT */
 export function registerStrategy({ core }: RegionCalls, name: string, strategy: InvalidationStrategy): void {
-  if (typeof strategy !== 'function')
-    throw new CacheError('INVALID_ARGUMENT', 'an invalidation strategy must be a function')
-  if (BUILT_IN.has(name))
-    throw new CacheError('INVALID_ARGUMENT', `the strategy ${name} is built in: choose another name`)
+  if (typeof strategy !== 'function') throw invalidArgument('an invalidation strategy must be a function')
+  if (BUILT_IN.has(name)) throw invalidArgument(`the strategy ${name} is built in: choose another name`)
   core.features.get(ownStrategies).set(name, strategy)
 }
 
 function nonEmpty(given: unknown, what: string): string {
   if (typeof given === 'string' && given !== '') return given
-  throw new CacheError('INVALID_ARGUMENT', `invalidate needs ${what}`)
+  throw invalidArgument(`invalidate needs ${what}`)
 }

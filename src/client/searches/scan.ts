@@ -6,7 +6,7 @@
  * the keys of the page in which the cursor was taken.
  */
 
-import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { KEY_BYTES_MAX } from '../../kernel/key.ts'
 import type { GroupRecord } from '../../topology/topology.ts'
 import { rejectWithCallers, withStackAbove } from '../calls/call-error.ts'
@@ -101,7 +101,7 @@ export class Scan implements AsyncIterable<string> {
     this.#pattern = encodePattern(region.prefix, pattern)
     const batchSize = options?.batchSize ?? BATCH_DEFAULT
     if (!Number.isInteger(batchSize) || batchSize < 1 || batchSize > 10_000) {
-      throw new CacheError('INVALID_ARGUMENT', `batchSize is ${batchSize}; give an integer from 1 to 10000`)
+      throw invalidArgument(`batchSize is ${batchSize}; give an integer from 1 to 10000`)
     }
     this.#bytesMax = batchSize * KEY_BYTES_GUESS
     if (options?.cursor !== undefined) this.#setCursor(options.cursor)
@@ -171,19 +171,16 @@ export class Scan implements AsyncIterable<string> {
 /** The pattern for stored keys: the escaped prefix, then the caller's pattern. */
 export function encodePattern(prefix: string, pattern: string): Uint8Array {
   if (typeof pattern !== 'string' || pattern === '') {
-    throw new CacheError('INVALID_ARGUMENT', "a pattern must be a string such as 'user:*'")
+    throw invalidArgument("a pattern must be a string such as 'user:*'")
   }
   const full = prefix.replace(/[*?[\]\\]/g, '\\$&') + pattern
   const bytes = Buffer.from(full, 'utf8')
   if (bytes.length > KEY_BYTES_MAX) {
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      `the pattern takes more than ${KEY_BYTES_MAX} bytes, prefix included`,
-    )
+    throw invalidArgument(`the pattern takes more than ${KEY_BYTES_MAX} bytes, prefix included`)
   }
   return bytes
 }
 
 function wrongCursor(): CacheError {
-  return new CacheError('INVALID_ARGUMENT', 'cursor is not one that a scan of this region returned')
+  return invalidArgument('cursor is not one that a scan of this region returned')
 }

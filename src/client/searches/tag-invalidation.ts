@@ -3,7 +3,7 @@
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
-import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import { invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { Flag, INVALIDATED_TAGS_MAX, Opcode, TAGS_MAX, TTL_MS_MAX } from '../../wire/operations.ts'
 import { checkTag, listOfTags } from '../calls/mutation.ts'
 import { InvalidateCall } from '../calls/partition-calls.ts'
@@ -126,10 +126,10 @@ function staleMsOf(options: InvalidateTagsOptions | undefined): number {
   const mode: unknown = options?.mode ?? 'delete'
   const expireAfter = options?.expireAfter
   if (mode !== 'delete' && mode !== 'stale')
-    throw new CacheError('INVALID_ARGUMENT', `mode is ${String(mode)}; give 'delete' or 'stale'`)
+    throw invalidArgument(`mode is ${String(mode)}; give 'delete' or 'stale'`)
   if (mode === 'delete') {
     if (expireAfter === undefined) return 0
-    throw new CacheError('INVALID_ARGUMENT', "expireAfter needs mode: 'stale'")
+    throw invalidArgument("expireAfter needs mode: 'stale'")
   }
   return expireAfter === undefined ? TTL_MS_MAX : parseTtlMs(expireAfter) || TTL_MS_MAX
 }

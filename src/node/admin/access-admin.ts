@@ -1,7 +1,7 @@
-/** Serves the calls of the admin API for the rules of access, on any node. */
+/** Serves the calls of the admin API for the access rules, on any node. */
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { type AccessTable, PERMISSIONS, ruleFor } from '../../security/access.ts'
 import { mistakeIn, mistakeInAll, withoutRule, withRule } from '../../security/access-rules.ts'
 import { ADMIN_ROLE } from '../../security/identity.ts'
@@ -34,8 +34,7 @@ export class AccessAdmin implements api.AccessApi {
     const given = readRule(rule, action === 'ALLOW')
     // Nobody could prove a role, not even to take the rule back.
     if (action === 'ALLOW' && !this.#ports.areCallersProven())
-      throw new CacheError(
-        'INVALID_ARGUMENT',
+      throw invalidArgument(
         'a rule would lock everybody out, because this cluster does not authenticate callers: add `tls` or `auth` to cluster.yaml first',
       )
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
@@ -84,13 +83,11 @@ export class AccessAdmin implements api.AccessApi {
 function denied(rules: readonly AccessRule[], given: AccessRule, open: boolean): readonly AccessRule[] {
   const left = withoutRule(rules, given)
   if (left.length === rules.length && left.every((one, i) => one === rules[i]))
-    throw new CacheError(
-      'INVALID_ARGUMENT',
+    throw invalidArgument(
       'no rule grants this to these roles: give the pattern, regions and channels as `ringcache access list` shows them',
     )
   if (left.length > 0 || open) return left
-  throw new CacheError(
-    'INVALID_ARGUMENT',
+  throw invalidArgument(
     'this is the last rule, and without rules every caller may do everything: add another rule first, or pass --open to confirm',
   )
 }
@@ -109,8 +106,5 @@ function readRule(given: api.AccessRuleMessage | null, isNew: boolean): AccessRu
 function readPermission(name: string): Permission {
   const permission = PERMISSIONS.find((one) => one === name)
   if (permission !== undefined) return permission
-  throw new CacheError(
-    'INVALID_ARGUMENT',
-    `there is no permission ${JSON.stringify(name)}; there are ${PERMISSIONS.join(', ')}`,
-  )
+  throw invalidArgument(`there is no permission ${JSON.stringify(name)}; there are ${PERMISSIONS.join(', ')}`)
 }

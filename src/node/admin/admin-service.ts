@@ -11,7 +11,7 @@ import {
 import { EtaEstimator, progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
 import { cancelledRing, drainedRing, fullRing, ringChange } from '../../control/rebalance/ring-change.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { every, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
@@ -138,7 +138,7 @@ export class AdminService implements Partial<api.AdminApi> {
         await this.#cancel()
         break
       default:
-        throw new CacheError('INVALID_ARGUMENT', `unknown rebalance action ${String(action)}`)
+        throw invalidArgument(`unknown rebalance action ${String(action)}`)
     }
     const topology = this.#topology()
     return { progress: this.#progress(topology), copiesToMove: 0, loads: loadsView(topology, topology.ring) }
@@ -182,8 +182,7 @@ export class AdminService implements Partial<api.AdminApi> {
       const node = find(topology, nodeId)
       const { state, incarnation } = node
       if (state === 'failed')
-        throw new CacheError(
-          'INVALID_ARGUMENT',
+        throw invalidArgument(
           `${nodeId} has failed: restart it first, or remove it with \`ringcache node remove ${nodeId}\``,
         )
       const leaving = state === 'leaving'
@@ -206,8 +205,7 @@ export class AdminService implements Partial<api.AdminApi> {
       const node = topology.nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
       if (node === undefined) return []
       if (node.state === 'active')
-        throw new CacheError(
-          'INVALID_ARGUMENT',
+        throw invalidArgument(
           `${nodeId} is up: use \`ringcache node decommission ${nodeId}\`, which moves its data away first`,
         )
       return [{ kind: 'NodeRemoved', process: { nodeId: node.nodeId, incarnation: node.incarnation } }]
@@ -221,10 +219,7 @@ export class AdminService implements Partial<api.AdminApi> {
 
   async createRegion({ name, group, settings }: api.CreateRegionRequest): Promise<api.RegionReply> {
     if (this.#topology().regions.some((region) => region.name === name))
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `the region ${name} exists already; \`region alter\` changes it`,
-      )
+      throw invalidArgument(`the region ${name} exists already; \`region alter\` changes it`)
     const region = withSettings({ ...DEFAULT_REGION, name, group: group || 'default' }, settings)
     if (region.coherent === true && !isSupported(this.#topology(), 'coherentRegions'))
       throw new CacheError(
@@ -241,8 +236,7 @@ export class AdminService implements Partial<api.AdminApi> {
     await this.#change((topology) => {
       const known = findRegion(topology, name)
       if (settings?.coherent !== undefined && settings.coherent !== (known.coherent === true))
-        throw new CacheError(
-          'INVALID_ARGUMENT',
+        throw invalidArgument(
           `whether a region is coherent is fixed when it is created: create another region, and drop ${name}`,
         )
       const altered = withSettings(known, settings)
@@ -254,10 +248,7 @@ export class AdminService implements Partial<api.AdminApi> {
 
   async dropRegion({ name }: api.DropRegionRequest): Promise<api.Nothing> {
     if (name === 'default')
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        'the default region cannot be dropped; `region alter` changes it',
-      )
+      throw invalidArgument('the default region cannot be dropped; `region alter` changes it')
     const { regionId } = findRegion(this.#topology(), name)
     await this.#change((topology) =>
       topology.regions.some((region) => region.regionId === regionId)
@@ -270,8 +261,7 @@ export class AdminService implements Partial<api.AdminApi> {
   /** Stops the running rebalance and moves the copies back. */
   async #cancel(): Promise<void> {
     const start = this.#topology()
-    if (progressOf(start).copiesTotal === 0)
-      throw new CacheError('INVALID_ARGUMENT', 'there is no rebalance to cancel')
+    if (progressOf(start).copiesTotal === 0) throw invalidArgument('there is no rebalance to cancel')
     const target = cancelledRing(start)
     await this.#change((topology) => {
       // Do not revert a change that another operator made since.
@@ -328,8 +318,7 @@ function requireEnough(topology: Topology, nodeId: string): void {
   const takers = topology.ring.nodes.filter(({ weight }) => weight > 0)
   const left = takers.filter((node) => node.nodeId !== nodeId)
   if (left.length === takers.length || left.length >= copies) return
-  throw new CacheError(
-    'INVALID_ARGUMENT',
+  throw invalidArgument(
     `without ${nodeId} there are ${left.length} nodes for ${copies} copies of each partition: add a node first, or use --force to continue with fewer copies`,
   )
 }
@@ -342,7 +331,7 @@ function find(topology: Topology, nodeId: string): NodeRecord {
   const node = topology.nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
   if (node !== undefined) return node
   const known = topology.nodes.filter(({ state }) => state !== 'gone').map((one) => one.nodeId)
-  throw new CacheError('INVALID_ARGUMENT', `there is no node ${nodeId}; there are ${known.join(', ')}`)
+  throw invalidArgument(`there is no node ${nodeId}; there are ${known.join(', ')}`)
 }
 
 function findRegion(topology: Topology, name: string): RegionRecord {

@@ -2,7 +2,7 @@
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { isSecret } from '../../security/tokens.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { CREDENTIAL_ID_BYTES_MAX, type SecurityChange } from '../../topology/security-record.ts'
@@ -32,7 +32,7 @@ export class CredentialsAdmin implements api.CredentialsApi {
   async revokeCredential({ id: given, untilMs }: api.RevocationMessage): Promise<api.RevokedReply> {
     const nowMs = Math.floor(this.#clock.wallMs())
     if (untilMs !== 0 && !(Number.isSafeInteger(untilMs) && untilMs > nowMs))
-      throw new CacheError('INVALID_ARGUMENT', 'the end of the revocation is in the past')
+      throw invalidArgument('the end of the revocation is in the past')
     const id = readId(given)
     return this.#change(
       { kind: 'CredentialRevoked', revocation: { id, untilMs }, nowMs },
@@ -65,8 +65,7 @@ export class CredentialsAdmin implements api.CredentialsApi {
 function readId(given: string): string {
   const id = given.trim()
   if (id === '' || Buffer.byteLength(id) > CREDENTIAL_ID_BYTES_MAX || isSecret(id))
-    throw new CacheError(
-      'INVALID_ARGUMENT',
+    throw invalidArgument(
       'identify a credential by the name of its caller, the id of the token (its claim `jti`), the hash of a static token, or the SHA-256 of a certificate, never by the token itself',
     )
   return FINGERPRINT.test(id) ? id.replaceAll(':', '').toLowerCase() : id

@@ -2,7 +2,7 @@
 
 import { parseSchedule } from '../../jobs/schedule.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import type { EndedRun, JobRecord, OpenRun } from '../../topology/jobs.ts'
 import type * as api from '../../wire/admin-jobs.ts'
 import type { NodeJobs } from '../jobs/node-jobs.ts'
@@ -47,16 +47,14 @@ export class JobsAdmin implements api.JobsApi {
 
   async setJob({ definition }: api.SetJobRequest): Promise<Nothing> {
     if (definition === null || !NAME.test(definition.name))
-      throw new CacheError(
-        'INVALID_ARGUMENT',
+      throw invalidArgument(
         'a job name must have 1 to 64 letters, digits, dots, hyphens or underscores, and begin with a letter or digit',
       )
     const { name, kind, schedule, timeZone, timeLimitMs, startWithinMs, spec } = definition
     if (schedule !== '') parseSchedule(schedule, timeZone)
     if (!(timeLimitMs >= 1000 && timeLimitMs <= TIME_LIMIT_MAX_MS))
-      throw new CacheError('INVALID_ARGUMENT', `the time limit of ${name} is ${timeLimitMs} ms; use 1s to 7d`)
-    if (!isObject(spec))
-      throw new CacheError('INVALID_ARGUMENT', `the settings of ${name} are not a JSON object`)
+      throw invalidArgument(`the time limit of ${name} is ${timeLimitMs} ms; use 1s to 7d`)
+    if (!isObject(spec)) throw invalidArgument(`the settings of ${name} are not a JSON object`)
     await this.#jobs.define({ name, kind, schedule, timeZone, timeLimitMs, startWithinMs, spec })
     return {}
   }

@@ -1,21 +1,18 @@
 /** Applies an operator's settings to a region. Omitted settings keep their value. */
 
-import { CacheError } from '../../kernel/errors.ts'
-import type { Durability, EvictionPolicyName, ReadKind, RegionRecord } from '../../topology/topology.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
+import { DURABILITIES, POLICIES, READ_KINDS } from '../../topology/region-settings.ts'
+import type { RegionRecord } from '../../topology/topology.ts'
 import type { RegionSettingsMessage } from '../../wire/admin.ts'
 import { TTL_MS_MAX } from '../../wire/operations.ts'
 
 type Settings = Omit<RegionRecord, 'regionId'>
 
-const POLICIES: readonly EvictionPolicyName[] = ['lru', 'fifo']
-const DURABILITIES: readonly Durability[] = ['one', 'quorum', 'all']
-const READS: readonly ReadKind[] = ['primary', 'replica', 'nearest', 'majority', 'linearizable']
-
 /** @throws CacheError INVALID_ARGUMENT when a setting or the name is out of range */
 export function withSettings(region: Settings, given: RegionSettingsMessage | null): Settings {
   const { name, group } = region
   if (!/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name))
-    throw invalid(`invalid region name "${name}": use 1 to 64 letters, digits, ., _ or -`)
+    throw invalidArgument(`invalid region name "${name}": use 1 to 64 letters, digits, ., _ or -`)
   const settings = given ?? {}
   const { coherent = region.coherent === true } = settings
   return {
@@ -27,7 +24,7 @@ export function withSettings(region: Settings, given: RegionSettingsMessage | nu
     ttlMs: count('ttlMs', settings.ttlMs, region.ttlMs, TTL_MS_MAX),
     policy: choice('policy', settings.policy, region.policy, POLICIES),
     durability: choice('durability', settings.durability, region.durability, DURABILITIES),
-    read: choice('read', settings.read, region.read, READS),
+    read: choice('read', settings.read, region.read, READ_KINDS),
     minInSync: count('minInSync', settings.minInSync, region.minInSync, 7),
   }
 }
@@ -35,7 +32,7 @@ export function withSettings(region: Settings, given: RegionSettingsMessage | nu
 function count(name: string, given: number | undefined, known: number, max: number): number {
   if (given === undefined) return known
   if (!Number.isSafeInteger(given) || given < 0 || given > max)
-    throw invalid(`${name} is ${given}; use an integer from 0 to ${max}`)
+    throw invalidArgument(`${name} is ${given}; use an integer from 0 to ${max}`)
   return given
 }
 
@@ -47,10 +44,6 @@ function choice<T extends string>(
 ): T {
   if (given === undefined) return known
   const chosen = choices.find((one) => one === given)
-  if (chosen === undefined) throw invalid(`${name} is "${given}"; use ${choices.join(', ')}`)
+  if (chosen === undefined) throw invalidArgument(`${name} is "${given}"; use ${choices.join(', ')}`)
   return chosen
-}
-
-function invalid(message: string): CacheError {
-  return new CacheError('INVALID_ARGUMENT', message)
 }

@@ -27,7 +27,7 @@ import {
 } from '../../backup/restore-run.ts'
 import { type Verification, VerifyRun } from '../../backup/verify-run.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, type ErrorCode, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
 import { type Random, randomHex } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
@@ -187,8 +187,7 @@ export class BackupControl implements ClusterBackups {
   /** @throws CacheError INVALID_ARGUMENT when this node does not know the run */
   look({ runId, cancel }: api.BackupRunRequest): api.BackupRunMessage {
     const run = this.#runs.get(runId)
-    if (run === undefined)
-      throw new CacheError('INVALID_ARGUMENT', `unknown backup run ${runId}: this node may have restarted`)
+    if (run === undefined) throw invalidArgument(`unknown backup run ${runId}: this node may have restarted`)
     if (cancel) run.abort.abort()
     return viewOf(run)
   }
@@ -268,7 +267,7 @@ export class BackupControl implements ClusterBackups {
         await this.delete(place, name, { signal: run.abort.signal })
         return { name, deleted: true }
       default:
-        throw new CacheError('INVALID_ARGUMENT', `unknown backup action ${String(action)}`)
+        throw invalidArgument(`unknown backup action ${String(action)}`)
     }
   }
 
@@ -306,7 +305,7 @@ export class BackupControl implements ClusterBackups {
 function modeOf(text: string): RestoreSpec['mode'] {
   if (text === '' || text === 'absent') return 'absent'
   if (text === 'newer' || text === 'overwrite') return text
-  throw new CacheError('INVALID_ARGUMENT', `"${text}" is not a restore mode: use absent, newer or overwrite`)
+  throw invalidArgument(`"${text}" is not a restore mode: use absent, newer or overwrite`)
 }
 
 function viewOf({ id, action, state, progress, error, result }: Run): api.BackupRunMessage {

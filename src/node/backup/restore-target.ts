@@ -12,11 +12,13 @@ import type { SetResult } from '../../client/calls/shown-entry.ts'
 import { RawValue } from '../../client/codecs/raw-value.ts'
 import type { Entry } from '../../client/operations/entry.ts'
 import type { SetOptions } from '../../client/options/client-options.ts'
+import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
-import { type Random, uniform } from '../../kernel/random.ts'
+import type { Random } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
+import { sleep } from '../../kernel/sleep.ts'
 import type { RegionRecord } from '../../topology/topology.ts'
 
 export interface RestoreTargetPorts {
@@ -32,8 +34,7 @@ export interface RestoreTargetPorts {
 
 const PATIENCE_MS = 120_000
 const NEW_REGION_MS = 10_000
-const WAIT_MS = 50
-const WAIT_MS_MAX = 2000
+const RETRY: Backoff = { firstMs: 50, maxMs: 2000 }
 /** Most lost races with other writers over one key. */
 const RACES_MAX = 20
 
@@ -64,15 +65,14 @@ export class ClusterTarget implements RestoreTarget {
   async write(region: string, entry: RestoredEntry, options: WriteOptions): Promise<WriteResult> {
     const { clock, scheduler, random } = this.#ports
     const begunMs = clock.monotonicMs()
-    for (let waitMs = WAIT_MS; ; waitMs = Math.min(WAIT_MS_MAX, 2 * waitMs)) {
+    for (let retries = 0; ; retries++) {
       throwIfAborted(options.signal)
       try {
         return await this.#attempt(region, entry, options)
       } catch (error) {
         const failure = toCacheError(error)
         if (clock.monotonicMs() - begunMs > patienceMs(failure)) throw failure
-        const delayMs = waitMs * (0.5 + uniform(random) / 2)
-        await new Promise<void>((resolve) => scheduler.after(delayMs, resolve))
+        await sleep(scheduler, backoffMs(RETRY, retries, random))
       }
     }
   }

@@ -1,4 +1,4 @@
-/** Gives the cluster the rules of access and the revocations of a backup. */
+/** Gives the cluster the access rules and the revocations of a backup. */
 
 import type { SavedSecurity, SecurityTarget } from '../../backup/restore-security.ts'
 import { CacheError } from '../../kernel/errors.ts'

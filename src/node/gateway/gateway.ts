@@ -9,7 +9,7 @@ import type { CacheClient } from '../../client/cache-client.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { Entry } from '../../client/operations/entry.ts'
 import type { SetOptions, WriteOptions } from '../../client/options/client-options.ts'
-import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import { invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import type { Durability, ReadKind } from '../../topology/topology.ts'
 import type * as api from '../../wire/cache-service.ts'
 import { rawValueOf, valueMessage } from './value-message.ts'
@@ -104,8 +104,7 @@ export class Gateway implements api.CacheService {
   async batch(request: api.BatchRequest, call: api.CallContext): Promise<api.BatchReply> {
     const { operations, region } = request
     if (operations.length > OPERATIONS_MAX) {
-      throw new CacheError(
-        'INVALID_ARGUMENT',
+      throw invalidArgument(
         `the batch has ${operations.length} operations; at most ${OPERATIONS_MAX} are allowed`,
       )
     }
@@ -161,7 +160,7 @@ export class Gateway implements api.CacheService {
     if (operation.has) return { has: await this.has(within(operation.has), call) }
     if (operation.expire) return { expire: await this.expire(within(operation.expire), call) }
     if (operation.increment) return { increment: await this.increment(within(operation.increment), call) }
-    throw new CacheError('INVALID_ARGUMENT', 'an operation of the batch is empty, or unknown to this release')
+    throw invalidArgument('an operation of the batch is empty, or unknown to this release')
   }
 
   #entry(entry: Entry<RawValue>, acceptLz4: boolean): api.EntryMessage {

@@ -6,7 +6,7 @@
 import { decompress } from '../../client/codecs/compression.ts'
 import { RawValue } from '../../client/codecs/raw-value.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { EncodingName, ValueMessage } from '../../wire/cache-service.ts'
 import { Codec } from '../../wire/operations.ts'
 
@@ -37,19 +37,14 @@ export function valueMessage(value: RawValue, acceptLz4: boolean, rawBytesMax: n
 
 /** @throws CacheError INVALID_ARGUMENT when the message is not a value that can be stored */
 export function rawValueOf(message: ValueMessage | null | undefined): RawValue {
-  if (message === null || message === undefined)
-    throw new CacheError('INVALID_ARGUMENT', 'a set needs a value')
+  if (message === null || message === undefined) throw invalidArgument('a set needs a value')
   const codec = CODECS.get(message.encoding)
   if (codec === undefined || codec === Codec.counter) {
-    throw new CacheError(
-      'INVALID_ARGUMENT',
+    throw invalidArgument(
       `a value cannot be set with the encoding ${message.encoding}; give BYTES, MSGPACK, JSON, TEXT, CUSTOM or ENCRYPTED (counters are created by Increment)`,
     )
   }
   if (message.lz4 && codec === Codec.encrypted)
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      'an encrypted value is compressed before encryption: do not set lz4',
-    )
+    throw invalidArgument('an encrypted value is compressed before encryption: do not set lz4')
   return new RawValue(message.lz4 ? codec | Codec.lz4 : codec, message.data)
 }

@@ -9,6 +9,7 @@ import type { JobContext, JobKind, JobSpec } from '../../jobs/job-kind.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
+import { nextTurn } from '../../kernel/sleep.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import { SHARE_MS, type Share, type SharedWorkPorts, shareOut } from './fan-out.ts'
 
@@ -67,7 +68,7 @@ export function compactShare(
     const untilMs = clock.monotonicMs() + SHARE_MS
     while (!isDone && clock.monotonicMs() < untilMs && !signal.aborted) {
       isDone = engine.compact(BYTES_PER_TURN) === 0 || dead() <= threshold * GOAL
-      await new Promise<void>((resolve) => scheduler.nextTurn(resolve))
+      await nextTurn(scheduler)
     }
     const { deadBytes } = engine
     const { logBytes } = engine.stats

@@ -12,6 +12,7 @@ import type { NodeCalls } from '../../control/node-calls.ts'
 import type { JobContext } from '../../jobs/job-kind.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
+import { sleep } from '../../kernel/sleep.ts'
 import { isUp, type Topology } from '../../topology/topology.ts'
 
 /** A node's reply. */
@@ -71,7 +72,7 @@ export async function shareOut<State extends object>(
       }
     }
     if (isAnyLost && round < ROUNDS_MAX) {
-      await pause(ports, TAKEOVER_MS)
+      await sleep(ports.scheduler, TAKEOVER_MS)
       continue
     }
     if (cause === undefined) return states
@@ -104,13 +105,9 @@ async function askNode<State extends object>(
       const failure = toCacheError(error)
       if (signal.aborted || !failure.retryable || ++tries >= TRIES || !nodesUp(ports).includes(nodeId))
         throw failure
-      await pause(ports, PAUSE_MS)
+      await sleep(ports.scheduler, PAUSE_MS)
     }
   }
-}
-
-function pause({ scheduler }: SharedWorkPorts, ms: number): Promise<void> {
-  return new Promise((resolve) => void scheduler.after(ms, resolve))
 }
 
 function nodesUp({ topology }: SharedWorkPorts): string[] {

@@ -7,7 +7,7 @@ import type { ProposalEnd } from '../../consensus/pending-proposals.ts'
 import type { NodeCalls } from '../../control/node-calls.ts'
 import type { JobKind, RunProgress } from '../../jobs/job-kind.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import type { Observer } from '../../observability/observer.ts'
@@ -158,8 +158,7 @@ export class NodeJobs implements NodeModule {
     for (let attempt = 0; attempt < ATTEMPTS; attempt++, atMs++) {
       const open = this.record.runs.find((run) => run.job === job)
       if (open !== undefined)
-        throw new CacheError(
-          'INVALID_ARGUMENT',
+        throw invalidArgument(
           `${job} is running on ${open.owner.nodeId} since ${new Date(open.startedMs).toISOString()}: wait for it, or cancel it with \`ringcache jobs cancel ${job}\``,
         )
       const name = { job, atMs, isManual: true }
@@ -204,7 +203,7 @@ export class NodeJobs implements NodeModule {
   /** @throws CacheError INVALID_ARGUMENT when it does not run; otherwise as `run` */
   async cancel(job: string): Promise<void> {
     const open = this.record.runs.find((run) => run.job === job)
-    if (open === undefined) throw new CacheError('INVALID_ARGUMENT', `${job} is not running`)
+    if (open === undefined) throw invalidArgument(`${job} is not running`)
     const { atMs, isManual, isCancelled } = open
     if (isCancelled) return
     const end = await this.#submit({ kind: 'JobCancelled', run: { job, atMs, isManual } })
@@ -231,10 +230,7 @@ export class NodeJobs implements NodeModule {
     const end = await this.#submit({ kind: 'JobDropped', name })
     if (end.kind === 'expired') throw unknownOutcome()
     if (end.kind === 'refused' && this.record.jobs.some((job) => job.name === name))
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `${name} is running: wait, or \`ringcache jobs cancel ${name}\` first`,
-      )
+      throw invalidArgument(`${name} is running: wait, or \`ringcache jobs cancel ${name}\` first`)
   }
 
   /** The node stops: it starts no more runs, and other nodes continue its own. */
@@ -284,7 +280,7 @@ function definitionOf(
   work: RunRequest['work'],
 ): { kind: string; spec: string; timeLimitMs: number } {
   if (work === undefined)
-    throw new CacheError('INVALID_ARGUMENT', `there is no job ${job}; \`ringcache jobs list\` shows all jobs`)
+    throw invalidArgument(`there is no job ${job}; \`ringcache jobs list\` shows all jobs`)
   return { kind: work.kind, spec: JSON.stringify(work.spec), timeLimitMs: Math.ceil(work.timeLimitMs) }
 }
 

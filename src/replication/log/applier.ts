@@ -149,7 +149,7 @@ export class Applier {
     const effect = this.#effect
     readEffect(this.#reader.reset(bytes, start, end), effect)
     if (effect.kind !== EffectKind.set || effect.hasId) {
-      throw new CacheError('PROTOCOL_ERROR', 'an entry that is none')
+      throw new CacheError('PROTOCOL_ERROR', 'an effect in place of an entry does not store one')
     }
     this.#checkRegion()
     const engine = this.#engine

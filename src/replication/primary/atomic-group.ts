@@ -11,7 +11,7 @@
 
 import { type EntryIndex, Freshness, NO_ENTRY } from '../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { ATOMIC_MEMBERS_MAX, isCheck, readAtomicMember } from '../../wire/atomic.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import { specOf } from '../../wire/operation-specs.ts'
@@ -96,10 +96,7 @@ export class AtomicGroup {
     nowMs: number,
   ): number {
     if (group.count > ATOMIC_MEMBERS_MAX) {
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `${group.count} members; an atomic group has at most ${ATOMIC_MEMBERS_MAX}`,
-      )
+      throw invalidArgument(`${group.count} members; an atomic group has at most ${ATOMIC_MEMBERS_MAX}`)
     }
     this.#changes.clear()
     this.effects.clear()
@@ -118,8 +115,7 @@ export class AtomicGroup {
         throw new CacheError('UNKNOWN_REGION', `there is no region ${member.regionId}`)
       }
       if (this.#parts.regions.locate(member.regionId, body, member.keyStart, member.keyEnd) !== partition) {
-        throw new CacheError(
-          'INVALID_ARGUMENT',
+        throw invalidArgument(
           'the keys of an atomic group are in several partitions: give them a common {hashtag}',
         )
       }
@@ -177,10 +173,7 @@ export class AtomicGroup {
     const name = this.#name(op, body)
     if (this.#changes.has(name)) {
       // A refusal is stored with what the key held before the group.
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        'the atomic group changes a key before its rateLimit(): limit it once, and first',
-      )
+      throw invalidArgument('the atomic group changes a key before its rateLimit(): limit it once, and first')
     }
     this.#limitResult = results.length
     this.#limitEffect = this.effects.length

@@ -7,7 +7,7 @@
  */
 
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import { LIMIT_MARK } from '../../wire/operations.ts'
 import { type LimitedCall, LimitState, notLimit, type Verdict } from './rate-limit.ts'
 
@@ -56,8 +56,7 @@ export class KeyLimits {
     const own = this.#limits.find((one) => one.windowMs === windowMs && one.state.algorithm === algorithm)
     const others = this.#limits.filter((one) => one !== own && endOf(one) > nowMs)
     if (others.length >= LIMITS_MAX)
-      throw new CacheError(
-        'INVALID_ARGUMENT',
+      throw invalidArgument(
         `the key has ${LIMITS_MAX} rate limits with other windows or algorithms: give each limit a key of its own`,
       )
     const limit = own ?? { windowMs, state: new LimitState() }

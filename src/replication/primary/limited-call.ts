@@ -2,7 +2,7 @@
 
 import { NO_ENTRY } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { Codec, LimitAlgorithm, type Operation, TTL_MS_MAX } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
@@ -80,8 +80,7 @@ function checkCall({ mode, limit, windowMs, cost, blockMs }: Operation): void {
     windowMs <= TTL_MS_MAX &&
     blockMs <= TTL_MS_MAX
   if (isValid) return
-  throw new CacheError(
-    'INVALID_ARGUMENT',
+  throw invalidArgument(
     `a rate limit of ${limit} in ${windowMs} ms with a cost of ${cost} and a block of ${blockMs} ms, by algorithm ${mode}`,
   )
 }

@@ -166,8 +166,7 @@ export class Locks {
       return
     }
     outcome.status = Status.absent
-    outcome.applied = false
-    outcome.waitSequence = replica.lastSequence
+    outcome.shows(replica.lastSequence)
     this.#parts.reads.admit(replica, outcome, 'lease')
   }
 

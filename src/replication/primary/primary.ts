@@ -10,7 +10,7 @@
 
 import { type EntryIndex, Freshness, NO_ENTRY } from '../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import type { Durability, RegionRecord } from '../../topology/topology.ts'
@@ -181,7 +181,7 @@ export class Primary {
   #repeat(replica: Replica, session: SessionOutcomes, outcome: Outcome, durability: Durability): void {
     this.answeredFromTable++
     if (session.foundPartition !== replica.partition) {
-      throw new CacheError('INVALID_ARGUMENT', 'an operation id was used for two keys')
+      throw invalidArgument('an operation id was used for two keys')
     }
     outcome.partitionEpoch = session.foundEpoch
     outcome.sequence = session.foundSequence
@@ -294,15 +294,13 @@ export class Primary {
     writeCurrent(this.#parts.engine, entry, w, op.clientVersion)
     outcome.status = Status.conditionFailed
     outcome.payload = w.toBytes()
-    outcome.applied = false
-    outcome.waitSequence = replica.lastSequence
+    outcome.shows(replica.lastSequence)
   }
 
   /** There is no such entry. This too is answered only once the state that shows it is committed. */
   #nothing(replica: Replica, outcome: Outcome): void {
     outcome.status = Status.absent
-    outcome.applied = false
-    outcome.waitSequence = replica.lastSequence
+    outcome.shows(replica.lastSequence)
   }
 
   #set(
@@ -437,7 +435,7 @@ export class Primary {
     const { engine } = this.#parts
     let ttlMs = op.ttlMs
     if (ttlMs < 0) {
-      if (op.opcode === Opcode.expire) throw new CacheError('INVALID_ARGUMENT', 'expire needs a time to live')
+      if (op.opcode === Opcode.expire) throw invalidArgument('expire needs a time to live')
       // A touch without a time to live renews the expiry: by the region's time to live, or by the entry's original one.
       const endMs = engine.expiresAtMs(entry)
       const lifeMs = endMs > 0 ? endMs - engine.graceMs(entry) - engine.createdAtMs(entry) : 0
@@ -510,8 +508,7 @@ export class Primary {
     const { engine, applier, fillLeases } = this.#parts
     if (engine.entries(replica.partition) === 0) {
       fillLeases.cleared(replica.partition, op.regionId)
-      outcome.applied = false
-      outcome.waitSequence = replica.lastSequence
+      outcome.shows(replica.lastSequence)
       return
     }
     if (!engine.admitsAll(replica.partition, op.regionId, body, op.patternStart, op.patternEnd, op.roles))
@@ -534,7 +531,7 @@ export class Primary {
     nowMs: number,
   ): void {
     const { engine, tagSweeps } = this.#parts
-    if (op.tagCount === 0) throw new CacheError('INVALID_ARGUMENT', 'no tag to invalidate')
+    if (op.tagCount === 0) throw invalidArgument('no tag to invalidate')
     for (const { start, end } of tagRanges(op, body)) {
       if (!engine.admitsTagged(replica.partition, op.regionId, body.subarray(start, end), op.roles))
         throw reservedForOthers('some of the entries with these tags are')
@@ -571,15 +568,27 @@ export class Primary {
     atomic.decideOne(partition, partitionEpoch, replica.lastSequence + 1, op, body, nowMs)
     const result = atomic.results.toBytes()
     answer(outcome, result)
+    this.#logGroup(replica, op, id, outcome, id === undefined ? NO_RESULTS : result, nowMs)
+  }
+
+  /** Logs what `atomic` has decided as one batch, with the results that a retry gets. */
+  #logGroup(
+    replica: Replica,
+    op: Operation,
+    id: OperationId | undefined,
+    outcome: Outcome,
+    results: Uint8Array,
+    nowMs: number,
+  ): void {
+    const { atomic } = this.#parts
     if (atomic.effectCount === 0) {
-      outcome.applied = false
-      outcome.waitSequence = replica.lastSequence
+      outcome.shows(replica.lastSequence)
       return
     }
     const w = this.#log.effect
     w.clear()
     writeEffectStart(w, EffectKind.batch, id, NO_NUMBER)
-    w.blob(id === undefined ? NO_RESULTS : result)
+    w.blob(results)
     w.varint(atomic.effectCount)
     w.raw(atomic.effects.bytes, 0, atomic.effects.length)
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
@@ -613,30 +622,22 @@ export class Primary {
       w.varint(failed)
       outcome.status = Status.conditionFailed
       outcome.payload = w.toBytes()
-      outcome.applied = false
-      outcome.waitSequence = replica.lastSequence
+      outcome.shows(replica.lastSequence)
       return
     }
     outcome.payload = atomic.results.toBytes()
-    if (atomic.effectCount === 0) {
-      outcome.applied = false
-      outcome.waitSequence = replica.lastSequence
-      return
-    }
     // A batch must not fail halfway, so there must be memory for all of it first.
     const { memory } = this.#parts
-    if (memory.limitBytes - memory.totalBytes < 2 * atomic.effects.length + ATOMIC_SLACK_BYTES) {
+    if (
+      atomic.effectCount > 0 &&
+      memory.limitBytes - memory.totalBytes < 2 * atomic.effects.length + ATOMIC_SLACK_BYTES
+    ) {
       throw new CacheError(
         'OVERLOADED',
         'the memory of this node has no room for an atomic group: raise memory.limit',
       )
     }
-    writeEffectStart(w, EffectKind.batch, id, NO_NUMBER)
-    w.blob(outcome.payload)
-    w.varint(atomic.effectCount)
-    w.raw(atomic.effects.bytes, 0, atomic.effects.length)
-    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
-    this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
+    this.#logGroup(replica, op, id, outcome, outcome.payload, nowMs)
   }
 }
 

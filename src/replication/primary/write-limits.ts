@@ -3,7 +3,7 @@
  * that they cannot hold.
  */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import { hasInlineValue, Opcode, type Operation, TTL_MS_MAX } from '../../wire/operations.ts'
 
@@ -15,7 +15,7 @@ export interface WriteLimits {
 /** @throws CacheError INVALID_ARGUMENT, KEY_TOO_LARGE */
 export function checkKey(op: Operation, keyBytesMax: number): void {
   const bytes = op.keyEnd - op.keyStart
-  if (bytes === 0) throw new CacheError('INVALID_ARGUMENT', 'the key is empty; give at least one character')
+  if (bytes === 0) throw invalidArgument('the key is empty; give at least one character')
   if (bytes > keyBytesMax) {
     throw new CacheError('KEY_TOO_LARGE', `the key has ${bytes} bytes; at most ${keyBytesMax} are allowed`)
   }
@@ -27,8 +27,7 @@ export function checkKey(op: Operation, keyBytesMax: number): void {
  */
 export function checkSum(sum: number): void {
   if (Number.isSafeInteger(sum) || (Number.isFinite(sum) && !Number.isInteger(sum))) return
-  throw new CacheError(
-    'INVALID_ARGUMENT',
+  throw invalidArgument(
     `the sum is beyond ±${Number.MAX_SAFE_INTEGER}, where a counter is not exact; the counter was left as it was`,
   )
 }
@@ -40,17 +39,13 @@ export function checkSum(sum: number): void {
 export function checkWrite(op: Operation, limits: WriteLimits): void {
   checkKey(op, limits.keyBytesMax)
   if (op.ttlMs > TTL_MS_MAX) {
-    throw new CacheError(
-      'INVALID_ARGUMENT',
+    throw invalidArgument(
       `a time to live of ${op.ttlMs} ms; at most ${TTL_MS_MAX} (100 years) is allowed, 0 stands for no expiry`,
     )
   }
   const isFill = op.opcode === Opcode.fill || op.opcode === Opcode.fillUploaded
   if (isFill && op.graceMs > TTL_MS_MAX) {
-    throw new CacheError(
-      'INVALID_ARGUMENT',
-      `a grace period of ${op.graceMs} ms; at most ${TTL_MS_MAX} (100 years) is allowed`,
-    )
+    throw invalidArgument(`a grace period of ${op.graceMs} ms; at most ${TTL_MS_MAX} (100 years) is allowed`)
   }
   if (!hasInlineValue(op.opcode)) return
   const bytes = op.valueEnd - op.valueStart
@@ -61,8 +56,7 @@ export function checkWrite(op: Operation, limits: WriteLimits): void {
     )
   }
   if (bytes > INLINE_VALUE_BYTES_MAX) {
-    throw new CacheError(
-      'INVALID_ARGUMENT',
+    throw invalidArgument(
       `a value of ${bytes} bytes inside a request; send those above ${INLINE_VALUE_BYTES_MAX} in chunks on a bulk stream`,
     )
   }

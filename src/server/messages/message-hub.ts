@@ -10,7 +10,7 @@
 
 import { ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import { Shares } from '../../kernel/shares.ts'
 import type { Replicator } from '../../replication/replicator.ts'
@@ -138,10 +138,7 @@ export class MessageHub {
     const replica = this.#ports.led(op, body)
     const isPattern = op.mode === NameKind.pattern
     if (!isPattern && op.mode !== NameKind.channel)
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `a subscription is to a channel (0) or a pattern (1), not ${op.mode}`,
-      )
+      throw invalidArgument(`a subscription is to a channel (0) or a pattern (1), not ${op.mode}`)
     if (this.#ports.replicator.region(op.regionId) === undefined)
       throw new CacheError('UNKNOWN_REGION', `there is no region ${op.regionId}`)
     // A copy, which does not keep the frame in memory.

@@ -41,7 +41,7 @@ const LEVEL_OF = {
   valueVersions: 5,
   /** Locks are entries of hidden regions (replication/state/regions/lock-regions.ts). */
   locks: 5,
-  /** The record has rules of access and revoked credentials (security-record.ts). */
+  /** The record has access rules and revoked credentials (security-record.ts). */
   security: 6,
   /** Nodes tell primaries how much of their memory these may fill (frame ALLOWANCE). */
   allowances: 7,

@@ -1,4 +1,4 @@
-/** What a restore does with the rules of access and the revocations of a backup. */
+/** What a restore does with the access rules and the revocations of a backup. */
 
 import { expect, it } from 'vitest'
 import { restoreSecurity, type SavedSecurity } from '../../../src/backup/restore-security.ts'
@@ -32,7 +32,7 @@ it('a cluster without rules gets both, unless it is a dry run or nobody could pr
   expect(await restore([], { dryRun: true })).toMatchObject({ given: undefined, applied: { length: 2 } })
   const open = await restore([], { obstacle: 'it is open' })
   expect(open).toMatchObject({ given: undefined, applied: [] })
-  expect(open.differences[0]).toBe('not applied, because it is open: rules of access: 1')
+  expect(open.differences[0]).toBe('not applied, because it is open: access rules: 1')
 })
 
 it('a new cluster with the same rules gets the revocations, but not the cluster that has taken one back', async () => {

@@ -27,7 +27,7 @@ function open(options: ConnectOptions = {}): { core: ClientCore; cache: CacheCli
       scheduler: host,
       random: cluster.random,
       dialer: cluster.network.dialer(host),
-      observer: ({ method, region, key }, run) => {
+      callObserver: ({ method, region, key }, run) => {
         const note = (outcome: string) => seen.push(`${method} ${region} ${key ?? '-'}: ${outcome}`)
         const result = run()
         result.then(

@@ -7,7 +7,7 @@ access: [{ pattern: 'a*', permissions: [read], roles: [web] }]
 `
 const SURROUNDINGS = { variables: {}, home: '/people/me', memoryBytes: 2 ** 40 }
 
-it('rules of access need callers with credentials', () => {
+it('access rules need callers with credentials', () => {
   expect(() => parseClusterConfig(RULES, 'c.yaml', SURROUNDINGS)).toThrow('would deny all callers')
   const config = parseClusterConfig(`${RULES}tls: {}\n`, 'c.yaml', SURROUNDINGS)
   expect(config.access).toHaveLength(1)

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { elementsOf, Glob, matchesGlob } from '../../../src/server/glob.ts'
+import { elementsOf, Glob } from '../../../src/server/glob.ts'
 import { GlobAutomaton } from '../../../src/server/glob-automaton.ts'
 import { sized } from '../../support/test-size.ts'
 
@@ -9,7 +9,7 @@ const encoder = new TextEncoder()
 function matches(pattern: string, key: string): boolean {
   const p = encoder.encode(`<${pattern}>`)
   const k = encoder.encode(`(${key})`)
-  return matchesGlob(p, 1, p.length - 1, k, 1, k.length - 1)
+  return new Glob(p, 1, p.length - 1).matches(k, 1, k.length - 1)
 }
 
 /** The same by recursion on characters, with the rules of Redis, except for `-` before the end of a set. */
@@ -125,7 +125,7 @@ describe('a glob pattern', () => {
     const key = Uint8Array.of(0xff, 0xc3, 0x61)
     const is = (pattern: string): boolean => {
       const bytes = encoder.encode(pattern)
-      return matchesGlob(bytes, 0, bytes.length, key, 0, key.length)
+      return new Glob(bytes, 0, bytes.length).matches(key, 0, key.length)
     }
     expect([is('??a'), is('[^x][^x]a'), is('???'), is('?a'), is('[ÿ]*')]).toEqual([
       true,

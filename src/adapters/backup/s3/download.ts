@@ -3,11 +3,14 @@
  * rest, of the same version of the object.
  */
 
-import { setTimeout as sleep } from 'node:timers/promises'
+import { type Backoff, backoffMs } from '../../../kernel/backoff.ts'
+import { sleep } from '../../../kernel/sleep.ts'
+import { systemRandom } from '../../system/random.ts'
+import { systemScheduler } from '../../system/scheduler.ts'
 import type { S3 } from './aws-sdk.ts'
 import { statusOf } from './store-error.ts'
 
-const RESUME_DELAY_MS = 200
+const RESUME: Backoff = { firstMs: 200, maxMs: 5000 }
 
 /** @param to the end of the range (exclusive), or Infinity @returns fewer bytes if the object is shorter */
 export async function* download(
@@ -42,9 +45,7 @@ export async function* download(
       failures = at > start ? 1 : failures + 1
       if (failures >= (await client.config.maxAttempts()))
         throw Object.assign(error as Error, { $metadata: { attempts: failures } })
-      await sleep(RESUME_DELAY_MS * 2 ** (failures - 1) * (0.5 + Math.random() / 2), null, {
-        signal: abortSignal,
-      })
+      await sleep(systemScheduler, backoffMs(RESUME, failures - 1, systemRandom), abortSignal)
     }
   }
 }

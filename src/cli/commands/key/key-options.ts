@@ -1,6 +1,6 @@
 /** Shared code of the commands that work in one region: `key`, `tag`, `lock` and `message`. */
 
-import { CacheError } from '../../../kernel/errors.ts'
+import { invalidArgument } from '../../../kernel/errors.ts'
 import { type CacheAccess, withCache } from '../../connection/cache-access.ts'
 import { ClusterCommand, type SharedOptions } from '../../connection/connection.ts'
 import { EXIT } from '../../exit-codes.ts'
@@ -37,8 +37,7 @@ export function withRegion(options: KeyOptions, run: (access: CacheAccess) => Pr
 }
 
 export function timeoutOf({ timeout }: SharedOptions): number {
-  if (timeout > TIMEOUT_MAX_MS)
-    throw new CacheError('INVALID_ARGUMENT', '--timeout must be at most 30s for this command')
+  if (timeout > TIMEOUT_MAX_MS) throw invalidArgument('--timeout must be at most 30s for this command')
   return timeout
 }
 

@@ -2,7 +2,7 @@
 
 import { once } from 'node:events'
 import type { Cache } from '../../../client/cache.ts'
-import { CacheError } from '../../../kernel/errors.ts'
+import { invalidArgument } from '../../../kernel/errors.ts'
 import { wholeNumber } from '../../arguments/whole-number.ts'
 import type { Command } from '../../command.ts'
 import { confirm } from '../../terminal/confirmation.ts'
@@ -47,7 +47,7 @@ export function deleteCommand(): Command {
     .option('--yes', 'do not ask for confirmation')
     .action(async (keys: readonly string[], options: DeleteOptions) => {
       if (keys.length > 0 === (options.match !== undefined))
-        throw new CacheError('INVALID_ARGUMENT', 'pass either keys or --match')
+        throw invalidArgument('pass either keys or --match')
       await withRegion(options, async ({ client }) => {
         if (options.match === undefined) await deleteNamed(client, keys, options)
         else await deleteMatching(client, options.match, options)

@@ -7,7 +7,7 @@ import type { Cache } from '../../../client/cache.ts'
 import { keyIdOf } from '../../../client/codecs/encrypted-value.ts'
 import type { RawValue } from '../../../client/codecs/raw-value.ts'
 import type { SetOptions } from '../../../client/options/client-options.ts'
-import { CacheError } from '../../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../../kernel/errors.ts'
 import { Codec } from '../../../wire/operations.ts'
 import { listed } from '../../arguments/listed.ts'
 import { entryTimeToLive } from '../../arguments/quantities.ts'
@@ -83,7 +83,7 @@ export function setCommand(): Command {
     .action(async (key: string, given: string, options: SetCommandOptions) => {
       const value = await readValue(given, options.text)
       if (options.counter === true && typeof value !== 'number')
-        throw new CacheError('INVALID_ARGUMENT', 'the value of a counter must be a number')
+        throw invalidArgument('the value of a counter must be a number')
       await withRegion(options, ({ client }) => store(client, key, value, options))
     })
 }

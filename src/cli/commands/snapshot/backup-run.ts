@@ -5,6 +5,7 @@
 
 import { isAbsolute, resolve } from 'node:path'
 import { systemClock } from '../../../adapters/system/clock.ts'
+import { backoffMs } from '../../../kernel/backoff.ts'
 import { CacheError, type ErrorCode } from '../../../kernel/errors.ts'
 import { onOneLine } from '../../../kernel/one-line.ts'
 import type { AdminApi, BackupRunMessage, StartBackupRunRequest } from '../../../wire/admin.ts'
@@ -82,11 +83,11 @@ async function attempt(
   try {
     const begun = await api.startBackupRun(request)
     runId = begun.runId
-    for (let delayMs = 10; ; delayMs = Math.min(POLL_MS, delayMs * 2)) {
+    for (let polls = 0; ; polls++) {
       const run = await api.getBackupRun({ runId, cancel: stop.signal.aborted })
       if (run.state !== 'running') return run
       progress(run)
-      await pause(delayMs)
+      await pause(backoffMs({ firstMs: 10, maxMs: POLL_MS }, polls))
     }
   } catch (error) {
     // If the first attempt fails, nothing is lost, so its error is reported.

@@ -5,7 +5,7 @@ import type { BackupManifest } from '../../../backup/backup-manifest.ts'
 import type { BackupListing } from '../../../backup/cluster-backups.ts'
 import type { RestoreReport } from '../../../backup/restore-run.ts'
 import type { Verification } from '../../../backup/verify-run.ts'
-import { CacheError } from '../../../kernel/errors.ts'
+import { invalidArgument } from '../../../kernel/errors.ts'
 import type { BackupRunMessage } from '../../../wire/admin.ts'
 import { listed } from '../../arguments/listed.ts'
 import { size } from '../../arguments/quantities.ts'
@@ -129,7 +129,7 @@ function restoreCommand(): Command {
     .option('--rate <bytes>', 'maximum bytes to read per second, such as 50mb', size)
     .action(async (name: string, options: RestoreOptions) => {
       if (options.ifNewer === true && options.overwrite === true)
-        throw new CacheError('INVALID_ARGUMENT', 'use either --if-newer or --overwrite, not both')
+        throw invalidArgument('use either --if-newer or --overwrite, not both')
       const mode = options.overwrite === true ? 'overwrite' : options.ifNewer === true ? 'newer' : 'absent'
       await withRun<RestoreReport>(
         options,

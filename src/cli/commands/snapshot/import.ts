@@ -5,6 +5,7 @@ import { decryptedExport } from '../../../admin/export/encrypted-export.ts'
 import type { LargeIntegers } from '../../../admin/export/exact-json.ts'
 import { Importer, type RequireRegion } from '../../../admin/export/importer.ts'
 import { CacheError, toCacheError } from '../../../kernel/errors.ts'
+import { settingsIn } from '../../../topology/region-settings.ts'
 import type { AdminApi, RegionMessage, RegionSettingsMessage } from '../../../wire/admin.ts'
 import { wholeNumber } from '../../arguments/whole-number.ts'
 import type { Command } from '../../command.ts'
@@ -177,12 +178,6 @@ async function untilKnown(ask: () => Promise<void>): Promise<void> {
 /** Takes over only settings of the right type; the node validates the rest. */
 function settingsOf(exported: RegionMessage | undefined): RegionSettingsMessage | null {
   if (exported === undefined) return null
-  const { sizeBytes, maxEntries, ttlMs, policy, durability, read, minInSync, coherent } = exported
-  return Object.fromEntries([
-    ...Object.entries({ sizeBytes, maxEntries, ttlMs, minInSync }).filter(
-      ([, value]) => typeof value === 'number',
-    ),
-    ...Object.entries({ policy, durability, read }).filter(([, value]) => typeof value === 'string'),
-    ...(coherent === true ? [['coherent', true] as const] : []),
-  ])
+  const { coherent, ...settings } = settingsIn(exported)
+  return coherent === true ? { ...settings, coherent } : settings
 }

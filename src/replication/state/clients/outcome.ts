@@ -48,6 +48,12 @@ export class Outcome {
     this.deadlineMs = deadlineMs
   }
 
+  /** The operation changed nothing. Its answer shows the state at this sequence, so it waits until that is committed. */
+  shows(sequence: number): void {
+    this.applied = false
+    this.waitSequence = sequence
+  }
+
   wait(): void {
     if (this.settled || this.waits) return
     this.waits = true

@@ -5,9 +5,11 @@ import { afterEach, describe, expect, it } from 'vitest'
 import { Exporter, type ExportOptions } from '../../../../src/admin/export/exporter.ts'
 import { Importer, type ImportOptions, type RequireRegion } from '../../../../src/admin/export/importer.ts'
 import type { Cache } from '../../../../src/client/cache.ts'
+import { CacheClient } from '../../../../src/client/cache-client.ts'
+import { RegionHandle } from '../../../../src/client/calls/target.ts'
 import type { RawValue } from '../../../../src/client/codecs/raw-value.ts'
 import { resolveSettings } from '../../../../src/client/options/client-options.ts'
-import { openRawClient } from '../../../../src/client/raw-client.ts'
+import { RawClientCore } from '../../../../src/client/raw-client.ts'
 import { CacheError } from '../../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster } from '../../../../src/testing/test-cluster.ts'
@@ -27,7 +29,10 @@ async function rawClient(): Promise<Cache<RawValue>> {
     dialer: cluster.network.dialer(host),
   }
   const nodes = cluster.nodes.map((node) => node.address)
-  return cluster.run(openRawClient(ports, resolveSettings({ nodes, read: 'primary', timeout: '30s' })))
+  const core = new RawClientCore(ports, resolveSettings({ nodes, read: 'primary', timeout: '30s' }))
+  return cluster
+    .run(core.contact())
+    .then(() => new CacheClient<RawValue>(core, new RegionHandle('default', '')))
 }
 
 function exporterOf(client: Cache<RawValue>, pieces: string[], more: Partial<ExportOptions> = {}): Exporter {
