@@ -52,12 +52,20 @@ type StoredChange =
   | Extended<'RegionCreated', 'coherent'>
 
 const PARTITION_AT: Fields<PartitionAt> = {
-  partition: checked(varint, (n) => n < PARTITIONS_MAX, 'a change names an impossible partition'),
+  partition: checked(
+    varint,
+    (n) => n < PARTITIONS_MAX,
+    (n) => `a change names partition ${n}`,
+  ),
   partitionEpoch: id(),
 }
 const NODE_AT: Fields<NodeAt> = {
   ...PARTITION_AT,
-  node: checked(varint, (n) => n < NODES_MAX, 'a change names an impossible node'),
+  node: checked(
+    varint,
+    (n) => n < NODES_MAX,
+    (n) => `a change names node ${n}`,
+  ),
 }
 const NODES_AT = items<NodeAt>(NODE_AT)
 const SESSIONS_AT = items<NodeAt & { readonly session: Epoch }>({ ...NODE_AT, session: id() })

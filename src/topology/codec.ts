@@ -55,14 +55,21 @@ const CLIENT_NODE = struct<NodeRecord>({
 })
 const CLIENT_NODES = list(CLIENT_NODE, 'nodes', NODES_MAX)
 const VOTERS = list(VOTER, 'voters', VOTERS_MAX)
-const POSITIVE = checked(varint, (n) => n > 0, 'a group is empty')
 const GROUP = struct<GroupRecord>({
   name: text(256),
-  replicationFactor: POSITIVE,
+  replicationFactor: varint,
   firstPartition: varint,
-  partitionCount: POSITIVE,
+  partitionCount: varint,
 })
-const GROUPS = list(GROUP, 'groups', GROUPS_MAX)
+const GROUPS = list(
+  checked(
+    GROUP,
+    (group) => group.partitionCount > 0 && group.replicationFactor > 0,
+    ({ name }) => `group ${name} is empty`,
+  ),
+  'groups',
+  GROUPS_MAX,
+)
 
 /** Nodes get the whole record, clients the part they need. */
 export type Audience = 'node' | 'client'

@@ -38,7 +38,11 @@ const ENDS = ['done', 'failed', 'cancelled'] as const
 const NAME = characters(JOB_NAME_MAX)
 const SPEC = characters(SPEC_LENGTH_MAX)
 const RESULT = characters(RESULT_LENGTH_MAX)
-const ATTEMPT = checked(varint, (n) => n >= 1 && n <= ATTEMPTS_MAX, 'a run has an invalid attempt')
+const ATTEMPT = checked(
+  varint,
+  (n) => n >= 1 && n <= ATTEMPTS_MAX,
+  (n) => `attempt ${n} of a run`,
+)
 
 const DEFINITION: Fields<JobDefinition> = {
   name: NAME,
@@ -117,5 +121,9 @@ export const JOB_CHANGES: Variants<JobChange, 'kind'> = {
 
 /** UTF-8 needs at most four bytes per character. */
 function characters(max: number): Layout<string> {
-  return checked(text(4 * max), ({ length }) => length <= max, `a string of a job has over ${max} characters`)
+  return checked(
+    text(4 * max),
+    ({ length }) => length <= max,
+    () => `a string of a job has over ${max} characters`,
+  )
 }

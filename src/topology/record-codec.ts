@@ -36,7 +36,7 @@ export const NODE_ID: Layout<NodeId> = text(256)
 export const REGION_ID: Layout<number> = checked(
   varint,
   (n) => n < REGION_ID_END,
-  'the number of a region is too large',
+  (n) => `a region has the number ${n}`,
 )
 
 const PROCESS_FIELDS: Fields<ProcessName> = { nodeId: NODE_ID, incarnation: text<Incarnation>(64) }
@@ -47,7 +47,7 @@ export const NODE_FIELDS: Fields<Omit<NodeRecord, 'state'>> = {
   diskId: text(64),
   address: text(512),
   zone: text(256),
-  weight: checked(float64, isWeight, 'a node has an invalid weight'),
+  weight: checked(float64, isWeight, (weight) => `a node has the weight ${weight}`),
 }
 
 export const VOTER: Layout<VoterRecord> = struct({ nodeId: NODE_ID, diskId: text(64), address: text(512) })
@@ -57,7 +57,7 @@ const RING_NODE = struct<RingNode>({
   weight: checked(
     float64,
     (weight) => weight === 0 || isWeight(weight),
-    'a node has an invalid weight on the ring',
+    (weight) => `a node has the weight ${weight} on the ring`,
   ),
   zone: text(256),
 })
@@ -77,7 +77,7 @@ export const REGION_FIELDS: Fields<Omit<RegionRecord, 'regionId' | 'coherent'>> 
   ttlMs: checked(
     rounded(Math.round),
     (ms) => ms <= TTL_MS_MAX,
-    'a region has a time to live of over 100 years',
+    (ms) => `a region has a time to live of ${ms} ms`,
   ),
   policy: choice(POLICIES, 'eviction policy'),
   durability: choice(DURABILITIES, 'durability'),
@@ -96,7 +96,11 @@ export function distinct<T>(
   name: keyof T,
   problem: string,
 ): Layout<readonly T[]> {
-  return checked(items, (all) => new Set(all.map((one) => one[name])).size === all.length, problem)
+  return checked(
+    items,
+    (all) => new Set(all.map((one) => one[name])).size === all.length,
+    () => problem,
+  )
 }
 
 /** @throws CacheError PROTOCOL_ERROR unless the condition is true */

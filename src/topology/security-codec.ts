@@ -27,7 +27,7 @@ const RULE = struct<AccessRule>({
 })
 const RULES = list(RULE, 'access rules', RULES_MAX)
 const REVOCATION = struct<Revocation>({ id: text(CREDENTIAL_ID_BYTES_MAX), untilMs: varint })
-const KEY_PROBLEM = 'the key for callers does not have 64 hexadecimal digits'
+const keyProblem = (): string => 'the key for callers does not have 64 hexadecimal digits'
 
 const RECORD = struct<Required<SecurityRecord>>({
   rules: RULES,
@@ -36,7 +36,7 @@ const RECORD = struct<Required<SecurityRecord>>({
     'id',
     'a credential is revoked twice',
   ),
-  callerKey: checked(text(64), (key) => key === '' || isKey(key), KEY_PROBLEM),
+  callerKey: checked(text(64), (key) => key === '' || isKey(key), keyProblem),
 })
 
 /** An empty string stands for a missing key. */
@@ -52,7 +52,7 @@ export const SECURITY_CHANGES: Variants<SecurityChange, 'kind'> = {
   AccessRulesChanged: [35, { expected: RULES, rules: RULES }],
   CredentialRevoked: [36, { revocation: REVOCATION, nowMs: varint }],
   CredentialRestored: [37, { id: text(CREDENTIAL_ID_BYTES_MAX) }],
-  CallerKeyMade: [38, { key: checked(text(64), isKey, KEY_PROBLEM) }],
+  CallerKeyMade: [38, { key: checked(text(64), isKey, keyProblem) }],
 }
 
 function isKey(key: string): boolean {

@@ -107,7 +107,11 @@ const STATES: readonly Pick<MemberRecord, 'status' | 'proven'>[] = [
   { status: 'left', proven: true },
 ]
 
-const NODE_ID = checked(text(256), (name) => name !== '', 'a node in a gossip frame has no name')
+const NODE_ID = checked(
+  text(256),
+  (name) => name !== '',
+  () => 'a node has no name',
+)
 const PROCESS = { nodeId: NODE_ID, incarnation: hex(8) }
 const NAMED = struct<Omit<MemberRecord, 'status' | 'proven'>>({
   ...PROCESS,
@@ -134,7 +138,7 @@ const members = list(MEMBER, 'members', GOSSIP_MEMBERS_MAX)
 const lagMs = checked(
   rounded((ms) => Math.min(Math.round(ms), LAG_MS_MAX)),
   (ms) => ms <= LAG_MS_MAX,
-  'a lag is longer than any process runs',
+  () => 'a lag is longer than any process runs',
 )
 
 const MESSAGE = union<GossipMessage, 'type'>('type', 'gossip frame', {

@@ -141,12 +141,16 @@ export function struct<T>(fields: Fields<NoInfer<T>>): Layout<T> {
 }
 
 /** Refuses what it has read unless it is valid. */
-export function checked<T>(layout: Layout<T>, isValid: (value: T) => boolean, problem: string): Layout<T> {
+export function checked<T>(
+  layout: Layout<T>,
+  isValid: (value: T) => boolean,
+  problem: (value: T) => string,
+): Layout<T> {
   return {
     write: layout.write,
     read(r) {
       const value = layout.read(r)
-      return isValid(value) ? value : refuse(problem)
+      return isValid(value) ? value : refuse(problem(value))
     },
   }
 }

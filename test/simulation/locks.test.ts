@@ -164,10 +164,10 @@ it('who waits at a node of an earlier release asks again, and keeps its place', 
   const { locks } = primary().core?.dataPlane ?? {}
   if (locks === undefined) throw new Error('no locks')
   const execute = locks.execute.bind(locks)
-  const asked = vi.spyOn(locks, 'execute').mockImplementation((op, ...more) => {
+  const asked = vi.spyOn(locks, 'execute').mockImplementation((context) => {
     // Operations last for half a minute at most there, also those that wait for a lock.
-    op.timeoutMs = Math.min(op.timeoutMs, 30_000)
-    return execute(op, ...more)
+    context.op.timeoutMs = Math.min(context.op.timeoutMs, 30_000)
+    return execute(context)
   })
   const order: string[] = []
   const waiting = [other.withLock('k', () => order.push('other'), { waitTimeout: '1h' })]

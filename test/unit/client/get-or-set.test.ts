@@ -325,7 +325,7 @@ it('refuses wrong options before it loads', async () => {
   const bench = await openBench()
   const source = new Source(bench)
   const wrong: [object, string][] = [
-    [{ ttlJitter: 2 }, 'ttlJitter is 2; give a share from 0 to 1'],
+    [{ ttlJitter: 2 }, 'ttlJitter is 2; give a fraction from 0 to 1'],
     [{ softTimeout: 0 }, 'softTimeout is 0; give at least 1 millisecond'],
     [{ EX: 60 }, "use ttl: '60s'"],
     [{ ttl: 'soon' }, 'soon'],

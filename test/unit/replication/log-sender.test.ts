@@ -383,7 +383,7 @@ describe('the log to a peer', () => {
     bench = new Bench(200)
     bench.append(0, 100)
     bench.start([10, 0])
-    expect(bench.laggards).toEqual(['the backlog no longer has what it lacks'])
+    expect(bench.laggards).toEqual(['the records that it lacks have left the backlog'])
     const near = new Bench(200)
     near.append(0, 100)
     near.start([near.backlog.sequence(near.backlog.first) - 1, 0])
@@ -402,7 +402,7 @@ describe('the log to a peer', () => {
     expect(bench.member(0).state).toBe('catching-up')
     bench.append(0, 180, 1000)
     for (const { number } of bench.frames()) bench.ack({ frameNumber: number, rejected: [] })
-    expect(bench.laggards).toEqual(['the backlog overran what it lacks'])
+    expect(bench.laggards).toEqual(['the records that it lacks have left the backlog'])
   })
 
   it('keeps within its window, and goes on as acknowledgements come', () => {

@@ -57,7 +57,7 @@ describe('frames of the control lane', () => {
         expect(() => decode(body.subarray(0, length))).toThrow(
           expect.objectContaining({ code: 'PROTOCOL_ERROR' }),
         )
-      expect(() => decode(Uint8Array.from([...body, 0]))).toThrow(/behind the end/)
+      expect(() => decode(Uint8Array.from([...body, 0]))).toThrow(/trailing bytes/)
     }
     expect(() => decode(Uint8Array.from([0x22, 0]))).toThrow(/lane control/)
   })
@@ -69,7 +69,7 @@ describe('frames of the control lane', () => {
       sequence: 1,
     }))
     expect(() => decode(bodyOf({ kind: 'loadedPositions', partitions }))).toThrow(
-      /a list of 65537 exceeds the 65536/,
+      /65537 positions; at most 65536/,
     )
   })
 

@@ -106,11 +106,13 @@ describe('gossip frames', () => {
     for (const fits of [said(GOSSIP_UPDATES_MAX), all(GOSSIP_MEMBERS_MAX)])
       expect(decodeGossip(openFrame(encodeGossip(NOWHERE, fits))).message).toEqual(fits)
     for (const tooMuch of [said(GOSSIP_UPDATES_MAX + 1), all(GOSSIP_MEMBERS_MAX + 1)])
-      expect(() => decodeGossip(openFrame(encodeGossip(NOWHERE, tooMuch)))).toThrow(/of at most/)
+      expect(() => decodeGossip(openFrame(encodeGossip(NOWHERE, tooMuch)))).toThrow(
+        /; at most \d+ are allowed/,
+      )
   })
 
   it.each([
-    ['a trailing byte', (body: Uint8Array) => Uint8Array.from([...body, 0]), /follow behind/],
+    ['a trailing byte', (body: Uint8Array) => Uint8Array.from([...body, 0]), /trailing bytes/],
     [
       'another type',
       (body: Uint8Array) => Uint8Array.from([FrameType.ack, ...body.subarray(1)]),

@@ -26,7 +26,11 @@ const message = {
 }
 
 const MESSAGE = struct<typeof message>({
-  count: checked(varint, (count) => count > 0, 'the count is 0'),
+  count: checked(
+    varint,
+    (count) => count > 0,
+    () => 'the count is 0',
+  ),
   position: uint48,
   isLast: flag,
   name: text(4),
