@@ -10,7 +10,7 @@ import { isFull, sized } from '../support/test-size.ts'
 
 const SEEDS = Array.from({ length: sized(3, 24) }, (_, i) => i + 1)
 
-/** Rules whose breaking a few runs show; test/unit/replication/broken-rules.simulated.test.ts has schedules for others. */
+/** Rules whose breaking a few runs show; broken-rules.test.ts has schedules for others. */
 const SHOWN: readonly Rule[] = [
   'takeover-longest-log',
   'takeover-waits-for-leases',
