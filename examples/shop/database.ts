@@ -66,6 +66,11 @@ export class Database {
       throw new Error(`another process has the lock of product ${id}`)
   }
 
+  /** Fencing tokens of different caches cannot be compared, so a new cache needs a fresh start. */
+  async forgetTokens(): Promise<void> {
+    this.#query("UPDATE products SET token = '' WHERE token <> ''").run()
+  }
+
   close(): void {
     this.#sqlite.close()
   }
@@ -78,7 +83,7 @@ export class Database {
   }
 }
 
-/** Fencing tokens can have more bits than the integers of SQLite. Texts of one length compare like their numbers. */
+/** Fencing tokens can have more bits than the integers of SQLite. Strings of one length compare like their numbers. */
 function sortable(token: bigint): string {
   return token.toString().padStart(40, '0')
 }

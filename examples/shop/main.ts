@@ -27,6 +27,7 @@ const database = await attempt(async () => {
   mkdirSync(dirname(SHOP_DATABASE), { recursive: true })
   return new Database(SHOP_DATABASE, PRODUCTS)
 }, `Set SHOP_DATABASE to another file than ${SHOP_DATABASE}.`)
+if (nodes.length === 0) await database.forgetTokens()
 const server = await attempt(async () => {
   const starting = createShop(database, cache).listen(Number(PORT), '127.0.0.1')
   await once(starting, 'listening')

@@ -17,12 +17,14 @@ const env = { ...process.env, PORT: '0', SHOP_DATABASE: join(folder, 'shop.db') 
 let shop: ChildProcess
 let url: URL
 
-beforeAll(async () => {
+async function startShop(): Promise<void> {
   const child = spawn(process.execPath, MAIN, { cwd, env, stdio: ['ignore', 'pipe', 'inherit'] })
   shop = child
   const [line] = await once(child.stdout, 'data')
   url = new URL(/http:\S+/.exec(String(line))?.[0] ?? '')
-})
+}
+
+beforeAll(startShop)
 
 afterAll(() => {
   shop.kill('SIGKILL')
@@ -96,7 +98,11 @@ it('a second shop on the same port says what to do', async () => {
   await expect(second).rejects.toMatchObject({ code: 1, stderr: expect.stringContaining('Set PORT') })
 })
 
-it('the shop ends on SIGTERM', async () => {
+it('the shop ends on SIGTERM, and sells again when it is started with a new cache', async () => {
   shop.kill('SIGTERM')
   expect(await once(shop, 'exit')).toEqual([0, null])
+  await startShop()
+  const visit = browser('10.0.0.5')
+  await visit('/cart', 'product=5')
+  expect((await visit('/checkout', '')).html).toContain('Sold out')
 })
