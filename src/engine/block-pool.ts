@@ -3,6 +3,8 @@
  *
  * Blocks come from the first slab that has a free one, so that later slabs drain and return to their source. A pool is
  * itself a source of buffers: 8 KiB blocks are cut from 64 KiB blocks, those from segments.
+ *
+ * The blocks in use would fit into the first slabs. A block in a later one is surplus: moving it fills a hole.
  */
 
 export interface Buffered {
@@ -18,7 +20,7 @@ export interface BufferSource<B extends Buffered> {
 interface Slab<B extends Buffered> {
   readonly buffer: B
   readonly free: Block<B>[]
-  /** Position in the pool's list. */
+  /** Position in the pool's list; Infinity once it is retired. */
   at: number
 }
 
@@ -32,6 +34,7 @@ export class BlockPool<B extends Buffered> implements BufferSource<Block<B>> {
   readonly #slabs: Slab<B>[] = []
   /** No slab before this one has a free block. */
   #firstFree = 0
+  #usedBytes = 0
 
   constructor(source: BufferSource<B>, blockBytes: number) {
     this.#source = source
@@ -42,14 +45,41 @@ export class BlockPool<B extends Buffered> implements BufferSource<Block<B>> {
     while (this.#firstFree < this.#slabs.length && this.#slabs[this.#firstFree]?.free.length === 0)
       this.#firstFree++
     const slab = this.#slabs[this.#firstFree] ?? this.#addSlab()
+    if (slab !== undefined) this.#usedBytes += this.blockBytes
     return slab?.free.pop()
   }
 
   give(block: Block<B>): void {
     const { slab } = block
     slab.free.push(block)
-    if (slab.free.length * this.blockBytes === slab.buffer.bytes.length) this.#dropSlab(slab)
-    else if (slab.at < this.#firstFree) this.#firstFree = slab.at
+    this.#usedBytes -= this.blockBytes
+    this.#firstFree = Math.min(this.#firstFree, slab.at)
+    if (slab.free.length * this.blockBytes < slab.buffer.bytes.length) return
+    this.retire(slab)
+    this.#source.give(slab.buffer)
+  }
+
+  isSurplus({ slab }: Block<B>): boolean {
+    return slab.at * slab.buffer.bytes.length >= this.#usedBytes
+  }
+
+  /** Copies a block into the first hole, and frees it. @returns the copy, or the block itself if there is no memory */
+  move(block: Block<B>): Block<B> {
+    const copy = this.take()
+    if (copy === undefined) return block
+    copy.bytes.set(block.bytes)
+    this.give(block)
+    return copy
+  }
+
+  /** Takes no more blocks from the slab, and makes those in use surplus. */
+  retire(slab: Slab<B>): void {
+    if (slab.at === Number.POSITIVE_INFINITY) return
+    const last = this.#slabs.pop() as Slab<B>
+    if (last !== slab) this.#slabs[slab.at] = last
+    last.at = slab.at
+    this.#firstFree = Math.min(this.#firstFree, slab.at)
+    slab.at = Number.POSITIVE_INFINITY
   }
 
   #addSlab(): Slab<B> | undefined {
@@ -61,15 +91,5 @@ export class BlockPool<B extends Buffered> implements BufferSource<Block<B>> {
     }
     this.#slabs.push(slab)
     return slab
-  }
-
-  #dropSlab(slab: Slab<B>): void {
-    const last = this.#slabs.pop() as Slab<B>
-    if (last !== slab) {
-      last.at = slab.at
-      this.#slabs[slab.at] = last
-      this.#firstFree = Math.min(this.#firstFree, slab.at)
-    }
-    this.#source.give(slab.buffer)
   }
 }

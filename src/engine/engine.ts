@@ -890,7 +890,9 @@ export class Engine {
 
   /** Does one slice of compaction, which copies about `bytesMax`. @returns whether there is more to do */
   maintain(bytesMax: number): boolean {
-    return this.log.needsCompaction && this.log.compact(bytesMax >>> 2) > 0 && this.log.needsCompaction
+    const hasMore =
+      this.log.needsCompaction && this.log.compact(bytesMax >>> 2) > 0 && this.log.needsCompaction
+    return this.#largeValues.compact(this.#large, bytesMax) || hasMore
   }
 
   /** Bytes of the log that compaction would free. */

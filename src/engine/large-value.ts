@@ -5,10 +5,11 @@
  *
  * References are counted: one for the creator, one for each entry, one for each reader that retains the value. The
  * blocks are freed with the last one, so a download continues while the entry is overwritten or removed.
+ * Compaction moves only the blocks of values whose one reference is that of their entry, so no view sees them move.
  */
 
 import type { ByteWriter } from '../kernel/bytes.ts'
-import { type Block, BlockPool } from './block-pool.ts'
+import { type Block, BlockPool, type Buffered } from './block-pool.ts'
 import { invariant } from './invariant.ts'
 import { memoryFull, type Segment, type SegmentPool } from './segment-pool.ts'
 
@@ -19,7 +20,10 @@ const BLOCK_SHIFT = 16
 const BLOCK_BYTES = 1 << BLOCK_SHIFT
 const TAIL_SHIFT = 13
 const TAIL_BYTES = 1 << TAIL_SHIFT
-const REUSABLE_SHARE_MAX = 1 / 32
+/** Compaction begins when free blocks exceed this share of the memory limit. */
+const FREE_SHARE_MAX = 1 / 32
+/** What a look at one block counts for in a slice of compaction. */
+const VISIT_BYTES = 64
 
 type FullBlock = Block<Segment>
 type TailBlock = Block<FullBlock>
@@ -31,6 +35,8 @@ export class LargeValues {
   readonly #tails: BlockPool<FullBlock>
   #heldBytes = 0
   #segments = 0
+  /** The next value that compaction visits; 0: it is not under way. */
+  #cursor = 0
 
   constructor(pool: SegmentPool) {
     this.#pool = pool
@@ -54,13 +60,24 @@ export class LargeValues {
     return this.#heldBytes
   }
 
-  /**
-   * Bytes of free blocks, up to a share of the memory limit. Only large values can use them, and nothing compacts them,
-   * so more than that is memory in use.
-   */
+  /** Bytes of free blocks. */
   get reusableBytes(): number {
+    return this.#segments * this.#pool.segmentBytes - this.#heldBytes
+  }
+
+  /**
+   * Does one slice of compaction, so that segments return to the pool. A pass copies about as many bytes as are free.
+   * @param stored the values of all entries
+   * @returns whether there is more to do
+   */
+  compact(stored: readonly (LargeValue | undefined)[], bytesMax: number): boolean {
     const { segmentBytes, memory } = this.#pool
-    return Math.min(this.#segments * segmentBytes - this.#heldBytes, memory.limitBytes * REUSABLE_SHARE_MAX)
+    const freeBytesMax = Math.max(2 * segmentBytes, memory.limitBytes * FREE_SHARE_MAX)
+    if (this.#cursor === 0 && this.reusableBytes <= freeBytesMax) return false
+    for (let done = 0; done < bytesMax && this.#cursor < stored.length; )
+      done += stored[this.#cursor++]?.compact(this.#full, this.#tails) ?? VISIT_BYTES
+    if (this.#cursor >= stored.length) this.#cursor = 0
+    return this.#cursor > 0
   }
 
   /** @throws CacheError OVERLOADED if there is no memory for that many bytes: nothing is held */
@@ -105,13 +122,13 @@ export class LargeValue {
   readonly totalBytes: number
   /** Allocated bytes, including the unused end of the last block. */
   readonly heldBytes: number
-  readonly #full: readonly FullBlock[]
-  readonly #tail: readonly TailBlock[]
+  readonly #full: FullBlock[]
+  readonly #tail: TailBlock[]
   readonly #free: () => void
   #length = 0
   #references = 1
 
-  constructor(totalBytes: number, full: readonly FullBlock[], tail: readonly TailBlock[], free: () => void) {
+  constructor(totalBytes: number, full: FullBlock[], tail: TailBlock[], free: () => void) {
     this.totalBytes = totalBytes
     const rest = totalBytes & (BLOCK_BYTES - 1)
     this.heldBytes = totalBytes - rest + ((rest + TAIL_BYTES - 1) & ~(TAIL_BYTES - 1))
@@ -139,6 +156,13 @@ export class LargeValue {
       this.#length += count
       at += count
     }
+  }
+
+  /** Moves its surplus blocks, unless it has other references than one. @returns the work done, in bytes */
+  compact(full: BlockPool<Segment>, tails: BlockPool<FullBlock>): number {
+    if (this.#references > 1) return VISIT_BYTES
+    for (const { slab } of this.#tail) if (full.isSurplus(slab.buffer)) tails.retire(slab)
+    return moveSurplus(this.#full, full) + moveSurplus(this.#tail, tails)
   }
 
   /** Adds a reference, to be returned with `release`. */
@@ -228,4 +252,14 @@ export class LargeValue {
     const at = offset & (block.bytes.length - 1)
     return block.bytes.subarray(at, at + count)
   }
+}
+
+function moveSurplus<B extends Buffered>(blocks: Block<B>[], pool: BlockPool<B>): number {
+  let bytes = VISIT_BYTES * blocks.length
+  for (const [i, block] of blocks.entries()) {
+    if (!pool.isSurplus(block)) continue
+    blocks[i] = pool.move(block)
+    bytes += pool.blockBytes
+  }
+  return bytes
 }

@@ -167,3 +167,17 @@ describe('keys with one hash tag', () => {
     expect(await findings()).toEqual(['holdings-uneven'])
   })
 })
+
+it('the holes that evicted large values leave cost a region within its size nothing', async () => {
+  const regions = [{}, { name: 'kept', sizeBytes: 8 * MIB }, { name: 'sessions', sizeBytes: 8 * MIB }]
+  await start({ nodes: 1, node: { ...SMALL, memoryLimitBytes: 32 * MIB }, regions })
+  const large = Buffer.alloc(100_000, 'abcdefg')
+  const kept = Array.from({ length: 30 }, (_, i) => `kept-${i}`)
+  for (const key of kept) {
+    await cluster.run(cache.region('kept').set(key, large))
+    for (let i = 0; i < 7; i++) await cluster.run(cache.set(`${key}-${i}`, large))
+  }
+  await write(1500)
+  await expectKept(500)
+  expect(await cluster.run(cache.region('kept').mget(kept))).toEqual(kept.map(() => large))
+})
