@@ -198,6 +198,10 @@ export function invalidArgument(message: string): CacheError {
   return new CacheError('INVALID_ARGUMENT', message)
 }
 
+export function serializationError(message: string): CacheError {
+  return new CacheError('SERIALIZATION', message)
+}
+
 export function abortedError(signal: AbortSignal | undefined): CacheError {
   return new CacheError('ABORTED', 'the call was aborted before it finished', { cause: signal?.reason })
 }

@@ -23,3 +23,16 @@ export function sleep(scheduler: Scheduler, delayMs: number, signal?: AbortSigna
 export function nextTurn(scheduler: Scheduler): Promise<void> {
   return new Promise((resolve) => scheduler.nextTurn(resolve))
 }
+
+/** Settles as `work` does, or as `late` does once the time is up. `work` is not stopped. */
+export function within<T>(
+  scheduler: Scheduler,
+  limitMs: number,
+  work: Promise<T>,
+  late: () => T | Promise<T>,
+): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = scheduler.after(limitMs, () => resolve(late()))
+    work.then(resolve, reject).finally(() => timer.cancel())
+  })
+}

@@ -222,6 +222,8 @@ export class CacheNode implements AsyncDisposable {
     log.info('stopping')
     this.#stateCheck?.cancel()
     health.stop()
+    // Running backups and jobs must not delay the last snapshot.
+    core.modules.drain()
     await stopInOrder(core, systemClock, systemScheduler, timeoutMs)
     await core.modules.close()
     core.close()

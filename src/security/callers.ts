@@ -168,11 +168,9 @@ export class Callers {
     const delayMs = error.code === 'UNAUTHENTICATED' ? delays.failed(remote.address) : 0
     if (delayMs === 0) throw error
     delays.waiting++
-    return new Promise((_, reject) => {
-      this.#ports.scheduler.after(delayMs, () => {
-        delays.waiting--
-        reject(error)
-      })
+    return sleep(this.#ports.scheduler, delayMs).then(() => {
+      delays.waiting--
+      throw error
     })
   }
 }

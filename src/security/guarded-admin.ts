@@ -76,6 +76,9 @@ function check<Method extends keyof AdminApi>(
 ): void {
   if (identity.proof === 'node' || identity.roles.includes(ADMIN_ROLE)) return
   if (table === undefined)
-    throw new CacheError('NOT_READY', 'this node does not know the access rules yet: try again')
+    throw new CacheError(
+      'NOT_READY',
+      'this node does not know the access rules yet: a new cluster waits for all nodes of its cluster.yaml',
+    )
   table.requireOnCluster(identity, NEEDS[method](request), `the call ${method}`)
 }

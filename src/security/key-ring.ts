@@ -10,7 +10,7 @@
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import { sleep } from '../kernel/sleep.ts'
+import { sleep, within } from '../kernel/sleep.ts'
 import { type KeyProvider, type MasterKey, readKeys } from './encryption-keys.ts'
 
 export interface KeyRingPorts {
@@ -150,26 +150,13 @@ export class KeyRing {
 
   #given(): Promise<unknown> {
     const { provider, timeoutMs } = this.#options
-    return new Promise((resolve, reject) => {
-      const timer = this.#ports.scheduler.after(timeoutMs, () =>
-        reject(new CacheError('TIMEOUT', `the encryption keys were not available within ${timeoutMs} ms`)),
-      )
-      const settle = async (): Promise<void> => {
-        try {
-          resolve(await provider())
-        } catch (cause) {
-          reject(
-            cause instanceof CacheError
-              ? cause
-              : new CacheError('CONFIGURATION', `the encryption keys can't be read: ${String(cause)}`, {
-                  cause,
-                }),
-          )
-        } finally {
-          timer.cancel()
-        }
-      }
-      void settle()
+    const given = (async () => provider())().catch((cause: unknown) => {
+      if (cause instanceof CacheError) throw cause
+      throw new CacheError('CONFIGURATION', `the encryption keys can't be read: ${String(cause)}`, { cause })
     })
+    const message = `the encryption keys were not available within ${timeoutMs} ms`
+    return within(this.#ports.scheduler, timeoutMs, given, () =>
+      Promise.reject(new CacheError('TIMEOUT', message)),
+    )
   }
 }

@@ -202,9 +202,7 @@ export class CallerAccess {
 
 /** @throws CacheError INVALID_ARGUMENT */
 function checkReserved({ opcode, codec }: Operation): void {
-  // These are SET, FILL and their uploaded forms.
-  const stores = specOf(opcode).result === 'version'
   // A counter loses its tags when it is incremented.
-  if (stores && codec !== Codec.counter) return
+  if (specOf(opcode).setsTags && codec !== Codec.counter) return
   throw invalidArgument('only entries that are stored as values can be reserved for roles')
 }

@@ -18,6 +18,7 @@ import type { DurableStore } from '../kernel/durable-store.ts'
 import { type Log, silentLog } from '../kernel/log.ts'
 import { SeededRandom } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
+import { sleep } from '../kernel/sleep.ts'
 import type { PeerAccess } from '../membership/peer-access.ts'
 import { NodeCore } from '../node/node-core.ts'
 import { stopInOrder } from '../node/orderly-stop.ts'
@@ -213,7 +214,7 @@ export class TestCluster {
     await stopInOrder(core, host, host)
     core.close()
     // Lets the last frames arrive.
-    await new Promise<void>((resolve) => host.after(LAST_FRAMES_MS, resolve))
+    await sleep(host, LAST_FRAMES_MS)
     if (node.core === core) this.killNode(node)
   }
 

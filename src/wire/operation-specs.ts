@@ -55,6 +55,8 @@ export interface OperationSpec {
   readonly creates: boolean
   /** Whether it may have a condition. It needs `read` then, because a failed condition returns the entry. */
   readonly isConditional: boolean
+  /** Whether its tags become those of the entry. They may then reserve it for roles. */
+  readonly setsTags: boolean
   /** Whether it may be one of the writes of an atomic group. */
   readonly isGroupable: boolean
   /** Whether its time depends on what is stored, or on what others have subscribed to. */
@@ -71,6 +73,7 @@ function row(kind: OperationKind, rest: Partial<OperationSpec>): OperationSpec {
     statistic: undefined,
     creates: false,
     isConditional: false,
+    setsTags: false,
     isGroupable: false,
     isSlow: false,
     ...rest,
@@ -78,7 +81,7 @@ function row(kind: OperationKind, rest: Partial<OperationSpec>): OperationSpec {
 }
 
 const WRITE = { needs: ['write'], statistic: 'sets' } as const
-const SET = { ...WRITE, result: 'version', creates: true, isConditional: true } as const
+const SET = { ...WRITE, result: 'version', creates: true, isConditional: true, setsTags: true } as const
 const UPDATE = { needs: ['read', 'write'], statistic: 'sets', creates: true } as const
 const DELETE = { needs: ['delete'], statistic: 'deletes', isConditional: true, isGroupable: true } as const
 const ANSWER = { since: 4, result: 'answer', isGroupable: true } as const

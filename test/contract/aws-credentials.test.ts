@@ -102,3 +102,23 @@ it('gives up on a credential_process that hangs', async () => {
     message: expect.stringContaining('no AWS credentials within 200 ms'),
   })
 })
+
+it('keeps credentials that are about to expire while their source fails', async () => {
+  const calls = writeAwsFile('calls', '')
+  const Expiration = new Date(Date.now() + 280_000).toISOString()
+  const granted = JSON.stringify({ Version: 1, AccessKeyId: 'brief', SecretAccessKey: 'hidden', Expiration })
+  const script = writeAwsFile(
+    'once.sh',
+    `if [ -s "${calls}" ]; then exit 3; fi\necho x > "${calls}"\necho '${granted}'`,
+  )
+  writeAwsFile('config', `[default]\ncredential_process = sh "${script}"\n`)
+  expect(await signers()).toEqual([['brief', undefined]])
+})
+
+it.each(['eu_1', 'my.region', 'eu-1'])('signs for the region %s of another server', async (region) => {
+  writeAwsFile('credentials', `[default]\n${keys('default')}`)
+  const server = new ScriptedHttp(() => ({ body: '<ListBucketResult></ListBucketResult>' }))
+  onTestFinished(() => server.close())
+  await (await S3Store.open({ bucket: 'b', endpoint: await server.listen(), region })).close()
+  expect(server.asked[0]?.headers.authorization).toContain(`/${region}/s3/aws4_request`)
+})

@@ -106,7 +106,7 @@ export class TlsPort {
         : 'this node accepts only encrypted connections: connect with `tls` and the certificate of its authority (RINGCACHE_CA)'
     }
     if (clients === 'optional' || remote.certificate !== undefined) return undefined
-    return `this node requires a client certificate, but ${remote.refused ?? 'none was presented'}: give \`cert\` and \`key\` of one that its authority signed (RINGCACHE_CERT, RINGCACHE_KEY). For a token alone, its cluster.yaml needs \`clients: certificate-or-token\` in the section \`tls\``
+    return `this node requires a client certificate, but ${remote.refused ?? 'none was presented'}: give \`cert\` and \`key\` of one that its authority signed (RINGCACHE_CERT, RINGCACHE_KEY). For a token alone, its cluster.yaml needs \`clients: certificate-or-token\` in the section \`tls\` and at least one token in \`auth\`, and the node must be restarted`
   }
 
   /** New certificates count for new connections. With them, sessions can't be resumed, so that clients are checked again. */

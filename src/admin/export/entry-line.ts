@@ -13,7 +13,7 @@
 
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { AccessControl, Entry } from '../../client/operations/entry.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, serializationError } from '../../kernel/errors.ts'
 import type { RegionMessage } from '../../wire/admin.ts'
 import { type LargeIntegers, type ParsedJson, parseExactJson } from './exact-json.ts'
 import { ReadableValues, type WrittenValue } from './readable-value.ts'
@@ -99,18 +99,19 @@ export class EntryLines {
     if (line['ringcache'] !== undefined) return readFrame(line)
     const unknown = Object.keys(line).find((name) => !MEMBERS.includes(name))
     if (unknown !== undefined)
-      throw wrong(
+      throw serializationError(
         `${JSON.stringify(unknown)} is not a property of an entry; use one of ${MEMBERS.join(', ')}`,
       )
     const { region, key, tags, roles } = line
-    if (typeof key !== 'string' || key === '') throw wrong('"key" must be a non-empty string')
-    if (region !== undefined && typeof region !== 'string') throw wrong('"region" must be a string')
+    if (typeof key !== 'string' || key === '') throw serializationError('"key" must be a non-empty string')
+    if (region !== undefined && typeof region !== 'string')
+      throw serializationError('"region" must be a string')
     if (tags !== undefined && !(Array.isArray(tags) && tags.every((tag) => typeof tag === 'string')))
-      throw wrong('"tags" must be an array of strings')
+      throw serializationError('"tags" must be an array of strings')
     if (roles !== undefined && !(Array.isArray(roles) && roles.every((role) => typeof role === 'string')))
-      throw wrong('"roles" must be an array of strings')
+      throw serializationError('"roles" must be an array of strings')
     if (isConverted && line['form'] === 'json' && this.#largeIntegers === 'bigint')
-      throw wrong(
+      throw serializationError(
         'the line has an integer beyond 2^53, but "form":"json" does not support BigInt: remove "form"',
       )
     const { ms: expiresAtMs, warning } = readExpiry(line, nowMs)
@@ -156,9 +157,11 @@ function parse(
   }
   const { value: line, isConverted } = parsed
   if (Array.isArray(line))
-    throw wrong("the line is an array, not a JSON object; `jq -c '.[]'` writes each item on its own line")
+    throw serializationError(
+      "the line is an array, not a JSON object; `jq -c '.[]'` writes each item on its own line",
+    )
   if (typeof line !== 'object' || line === null)
-    throw wrong('the line must be a JSON object, such as {"key":"user:1","value":1}')
+    throw serializationError('the line must be a JSON object, such as {"key":"user:1","value":1}')
   return { line: line as Record<string, unknown>, isConverted }
 }
 
@@ -166,10 +169,10 @@ function readFrame(line: Record<string, unknown>): HeadLine | EndLine {
   if (line['ringcache'] === 'end') {
     const { entries } = line
     if (typeof entries !== 'number')
-      throw wrong('the closing line of an export must have the number of "entries"')
+      throw serializationError('the closing line of an export must have the number of "entries"')
     return { kind: 'end', entries }
   }
-  if (line['ringcache'] !== 'export') throw wrong('"ringcache" must be "export" or "end"')
+  if (line['ringcache'] !== 'export') throw serializationError('"ringcache" must be "export" or "end"')
   const { format, regions } = line
   if (typeof format !== 'number' || format > FORMAT)
     throw new CacheError(
@@ -183,27 +186,24 @@ function readFrame(line: Record<string, unknown>): HeadLine | EndLine {
 function readValue(line: Record<string, unknown>): WrittenValue {
   const { value, form, stored } = line
   if ((value === undefined) === (stored === undefined))
-    throw wrong('an entry must have either "value" or "stored"')
+    throw serializationError('an entry must have either "value" or "stored"')
   if (stored !== undefined) {
-    if (typeof stored !== 'object' || stored === null) throw wrong('"stored" must be {"codec":…,"base64":…}')
+    if (typeof stored !== 'object' || stored === null)
+      throw serializationError('"stored" must be {"codec":…,"base64":…}')
     return { stored: stored as { codec: number; base64: string } }
   }
   if (form === undefined) return { value }
-  if (form !== 'json' && form !== 'counter') throw wrong('"form" must be "json" or "counter"')
+  if (form !== 'json' && form !== 'counter') throw serializationError('"form" must be "json" or "counter"')
   return { value, form }
 }
 
 function readExpiry({ expiresAt, ttl }: Record<string, unknown>, nowMs: number): ReadTtl {
   if (expiresAt !== undefined && ttl !== undefined)
-    throw wrong('an entry cannot have both "expiresAt" and "ttl"')
+    throw serializationError('an entry cannot have both "expiresAt" and "ttl"')
   if (ttl !== undefined) {
     const { ms, warning } = parseTtl(ttl, nowMs)
     return { ms: ms === undefined ? undefined : nowMs + ms, warning }
   }
   const isGiven = expiresAt !== undefined && expiresAt !== null
   return { ms: isGiven ? parseExpiryMs(expiresAt) : undefined, warning: undefined }
-}
-
-function wrong(message: string): CacheError {
-  return new CacheError('SERIALIZATION', message)
 }

@@ -18,7 +18,8 @@
  * write their stored bytes instead.
  */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { TYPED_ARRAYS } from '../../client/codecs/value-form.ts'
+import { serializationError } from '../../kernel/errors.ts'
 import { parseTimeMs } from './times.ts'
 
 /** What `toTaggedJson` returns for a value without a form here. */
@@ -31,19 +32,11 @@ const READ_DEPTH_MAX = 4 * DEPTH_MAX
 type ViewClass = new (buffer: ArrayBuffer) => ArrayBufferView
 
 /** All views except Uint8Array and Buffer, which have short names. */
-const VIEWS: Readonly<Record<string, ViewClass>> = {
-  Int8Array,
-  Uint8ClampedArray,
-  Int16Array,
-  Uint16Array,
-  Int32Array,
-  Uint32Array,
-  Float32Array,
-  Float64Array,
-  BigInt64Array,
-  BigUint64Array,
-  DataView,
-}
+const VIEWS: Readonly<Record<string, ViewClass>> = Object.fromEntries(
+  [...TYPED_ARRAYS, DataView]
+    .filter((view) => view !== Uint8Array)
+    .map((view) => [view.name, view as ViewClass]),
+)
 const VIEW_NAMES: ReadonlyMap<object, string> = new Map(
   Object.entries(VIEWS).map(([name, view]) => [view.prototype as object, name]),
 )
@@ -141,7 +134,8 @@ function writeBytes(value: object, prototype: object): object {
 
 function read(json: unknown, depth: number): unknown {
   if (typeof json !== 'object' || json === null) return json
-  if (depth > READ_DEPTH_MAX) throw wrong(`the value is nested deeper than ${READ_DEPTH_MAX} levels`)
+  if (depth > READ_DEPTH_MAX)
+    throw serializationError(`the value is nested deeper than ${READ_DEPTH_MAX} levels`)
   if (Array.isArray(json)) return json.map((item) => read(item, depth + 1))
   const record = json as Record<string, unknown>
   const keys = Object.keys(record)
@@ -159,21 +153,22 @@ function readTagged(tag: string, content: unknown, depth: number): unknown {
       return undefined
     case '$number': {
       const special = ['NaN', 'Infinity', '-Infinity', '-0'].find((name) => name === content)
-      if (special === undefined) throw wrong('$number must be "NaN", "Infinity", "-Infinity" or "-0"')
+      if (special === undefined)
+        throw serializationError('$number must be "NaN", "Infinity", "-Infinity" or "-0"')
       return Number(special)
     }
     case '$bigint':
       if (typeof content !== 'string' || !/^-?\d+$/.test(content))
-        throw wrong('$bigint must be a string of digits')
+        throw serializationError('$bigint must be a string of digits')
       return BigInt(content)
     case '$date':
       return new Date(content === null ? Number.NaN : parseTimeMs(content, '$date'))
     case '$map':
       if (!Array.isArray(content) || !content.every((pair) => Array.isArray(pair) && pair.length === 2))
-        throw wrong('$map must be an array of [key, value] pairs')
+        throw serializationError('$map must be an array of [key, value] pairs')
       return new Map(content.map(([key, item]) => [read(key, depth + 2), read(item, depth + 2)]))
     case '$set':
-      if (!Array.isArray(content)) throw wrong('$set must be an array')
+      if (!Array.isArray(content)) throw serializationError('$set must be an array')
       return new Set(content.map((item) => read(item, depth + 1)))
     default:
       return readBytes(tag, content)
@@ -184,7 +179,7 @@ function readBytes(tag: string, content: unknown): unknown {
   const name = tag.slice(1)
   const view = Object.hasOwn(VIEWS, name) ? VIEWS[name] : undefined
   if (view === undefined && !['$buffer', '$bytes', '$ArrayBuffer'].includes(tag)) {
-    throw wrong(
+    throw serializationError(
       `${JSON.stringify(tag)} is not a known type tag; write an object with this single property as {${JSON.stringify(`$${tag}`)}: …}`,
     )
   }
@@ -197,22 +192,19 @@ function readBytes(tag: string, content: unknown): unknown {
   try {
     return new view(copy.buffer)
   } catch {
-    throw wrong(`${copy.length} bytes are not a multiple of the element size of ${tag}`)
+    throw serializationError(`${copy.length} bytes are not a multiple of the element size of ${tag}`)
   }
 }
 
 /** @throws CacheError SERIALIZATION unless the text is complete, canonical base64 */
 export function bytesOf(base64: unknown, what: string): Buffer {
   const bytes = typeof base64 === 'string' ? Buffer.from(base64, 'base64') : undefined
-  if (bytes === undefined || bytes.toString('base64') !== base64) throw wrong(`${what} is not valid base64`)
+  if (bytes === undefined || bytes.toString('base64') !== base64)
+    throw serializationError(`${what} is not valid base64`)
   return bytes
 }
 
 /** Defines an own member, including `__proto__`. */
 function define(target: object, key: string, value: unknown): void {
   Object.defineProperty(target, key, { value, enumerable: true, writable: true, configurable: true })
-}
-
-function wrong(message: string): CacheError {
-  return new CacheError('SERIALIZATION', message)
 }

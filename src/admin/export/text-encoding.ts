@@ -4,7 +4,7 @@
  */
 
 import { TextDecoder } from 'node:util'
-import { CacheError } from '../../kernel/errors.ts'
+import { serializationError } from '../../kernel/errors.ts'
 
 const DETECT_BYTES = 4
 
@@ -41,11 +41,15 @@ export async function* toUtf8(chunks: AsyncIterable<Uint8Array>, source: string)
 function decoderOf(bytes: Uint8Array, source: string): TextDecoder | undefined {
   for (const [name, command, start] of COMPRESSED) {
     if (start.every((byte, i) => bytes[i] === byte))
-      throw wrong(`${source} is compressed (${name}): pipe the output of \`${command} FILE\` to stdin`)
+      throw serializationError(
+        `${source} is compressed (${name}): pipe the output of \`${command} FILE\` to stdin`,
+      )
   }
   const [a, b, c, d] = bytes
   if ((a === 0xff && b === 0xfe && c === 0 && d === 0) || (a === 0 && b === 0))
-    throw wrong(`${source} is not UTF-8; if it is UTF-32, convert it with \`iconv -f UTF-32 -t UTF-8 FILE\``)
+    throw serializationError(
+      `${source} is not UTF-8; if it is UTF-32, convert it with \`iconv -f UTF-32 -t UTF-8 FILE\``,
+    )
   const isLittle = (a === 0xff && b === 0xfe) || (a !== 0 && b === 0 && d === 0)
   const isBig = (a === 0xfe && b === 0xff) || (a === 0 && b !== 0 && c === 0)
   if (!isLittle && !isBig) return undefined
@@ -57,12 +61,8 @@ function decoded(decoder: TextDecoder, bytes: Uint8Array | undefined, source: st
   try {
     return Buffer.from(decoder.decode(bytes, { stream: bytes !== undefined }), 'utf8')
   } catch {
-    throw wrong(
+    throw serializationError(
       `${source} begins in UTF-16 but continues in another encoding: convert its parts to UTF-8 before you join them`,
     )
   }
-}
-
-function wrong(message: string): CacheError {
-  return new CacheError('SERIALIZATION', message)
 }

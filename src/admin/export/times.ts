@@ -3,7 +3,7 @@
  * every machine, and a number in the wrong unit is an error instead of an entry that expired in 1970.
  */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { serializationError } from '../../kernel/errors.ts'
 import { parseDurationMs } from '../../kernel/units.ts'
 
 /** ISO 8601, with a space allowed for the T. The groups are date, day, hours and minutes, seconds, fraction, zone. */
@@ -27,17 +27,22 @@ export function parseTimeMs(text: unknown, what: string): number {
   const shown = JSON.stringify(text)
   const match = typeof text === 'string' ? ISO_TIME.exec(text.trim()) : null
   if (match === null)
-    throw wrong(`${what} is ${shown}; write a time in ISO 8601 with its time zone, such as ${EXAMPLE}`)
+    throw serializationError(
+      `${what} is ${shown}; write a time in ISO 8601 with its time zone, such as ${EXAMPLE}`,
+    )
   const [, date = '', day, minutes, seconds = '00', fraction = '', zone] = match
   const midnight = new Date(`${date}T00:00:00Z`)
   // JavaScript takes 30 February for 2 March.
-  if (midnight.getUTCDate() !== Number(day)) throw wrong(`${what} is ${shown}, a day that does not exist`)
+  if (midnight.getUTCDate() !== Number(day))
+    throw serializationError(`${what} is ${shown}, a day that does not exist`)
   if (minutes === undefined) return midnight.getTime()
   const local = `${date}T${minutes}:${seconds}${fraction.replace(',', '.')}`
   if (zone === undefined)
-    throw wrong(`${what} is ${shown}, without a time zone; write "${local}Z" for UTC, or "${local}+01:00"`)
+    throw serializationError(
+      `${what} is ${shown}, without a time zone; write "${local}Z" for UTC, or "${local}+01:00"`,
+    )
   const ms = Date.parse(`${local}${offset(zone)}`)
-  if (Number.isNaN(ms)) throw wrong(`${what} is ${shown}, a time that does not exist`)
+  if (Number.isNaN(ms)) throw serializationError(`${what} is ${shown}, a time that does not exist`)
   return ms
 }
 
@@ -45,16 +50,16 @@ export function parseTimeMs(text: unknown, what: string): number {
 export function parseExpiryMs(value: unknown): number {
   const ms = typeof value === 'number' ? value : parseTimeMs(value, '"expiresAt"')
   const shown = `"expiresAt" is ${JSON.stringify(value)}`
-  if (ms <= 0) throw wrong(`${shown}; omit it for an entry that does not expire`)
+  if (ms <= 0) throw serializationError(`${shown}; omit it for an entry that does not expire`)
   if (ms < PLAUSIBLE_MS_MIN) {
     const meant = `${new Date(ms * 1000).toISOString()}, or ${ms * 1000}`
-    throw wrong(
+    throw serializationError(
       `${shown}, which is in 1970: it seems to be in seconds instead of milliseconds; write ${meant}`,
     )
   }
   if (typeof value === 'number' && ms >= PLAUSIBLE_MS_MAX) {
     const unit = ms >= NANOSECONDS_MIN ? 'nanoseconds' : 'microseconds'
-    throw wrong(
+    throw serializationError(
       `${shown}; it seems to be ${unit} since 1970: write milliseconds, or a time such as ${EXAMPLE}`,
     )
   }
@@ -72,12 +77,14 @@ export interface ReadTtl {
 export function parseTtl(value: unknown, nowMs: number): ReadTtl {
   if (value === 'never') return { ms: undefined, warning: undefined }
   if (typeof value !== 'number') return { ms: parseDurationMs(value as string, '"ttl"'), warning: undefined }
-  if (value <= 0) throw wrong(`"ttl" is ${value}; omit it for an entry that does not expire`)
+  if (value <= 0) throw serializationError(`"ttl" is ${value}; omit it for an entry that does not expire`)
   const seconds = `"ttl" is ${value}, which is ${value / 1000} s: a number is milliseconds. For seconds write "${value}s"`
-  if (value < 1000) throw wrong(`${seconds}, for milliseconds "${value}ms"`)
+  if (value < 1000) throw serializationError(`${seconds}, for milliseconds "${value}ms"`)
   const yearMs = 365 * 86_400_000
   if (value > nowMs - yearMs && value < nowMs + 5 * yearMs)
-    throw wrong(`"ttl" is ${value}, which seems to be a timestamp instead of a duration; use "expiresAt"`)
+    throw serializationError(
+      `"ttl" is ${value}, which seems to be a timestamp instead of a duration; use "expiresAt"`,
+    )
   return { ms: parseDurationMs(value, '"ttl"'), warning: value < SHORT_TTL_MS ? seconds : undefined }
 }
 
@@ -86,8 +93,4 @@ function offset(zone: string): string {
   if (zone.length === 1) return 'Z'
   const digits = zone.slice(1).replace(':', '').padEnd(4, '0')
   return `${zone.charAt(0)}${digits.slice(0, 2)}:${digits.slice(2)}`
-}
-
-function wrong(message: string): CacheError {
-  return new CacheError('SERIALIZATION', message)
 }

@@ -2,6 +2,7 @@
 
 import type { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import { ReadCode } from '../../wire/operations.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
 import type { Router } from '../connection/router.ts'
 import type { TurnClock } from '../connection/turn-clock.ts'
@@ -110,6 +111,13 @@ export abstract class OneCall<T> {
     else reject(withStackAbove(own, this.reject))
     this.onSettled?.()
   }
+}
+
+/** A call of one small operation that the primary answers. */
+export abstract class PrimaryCall<T> extends OneCall<T> {
+  readonly lane = 'operations'
+  readonly slots = 1
+  readonly readKind: number = ReadCode.primary
 }
 
 /** A call that can be aborted. */

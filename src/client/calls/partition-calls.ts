@@ -4,7 +4,7 @@ import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { Flag, Opcode, writeOperationId, writeOperationStart } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { type Deadline, OneCall } from './call.ts'
+import { type Deadline, OneCall, PrimaryCall } from './call.ts'
 import type { OperationIds } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
 import { needOperation, needVersion } from './protocol-version.ts'
@@ -94,11 +94,8 @@ export class ScanCall extends OneCall<ScanPage> implements Call {
 }
 
 /** A write in one partition, with an operation id of its own. */
-abstract class PartitionWrite<T> extends OneCall<T> implements Call {
+abstract class PartitionWrite<T> extends PrimaryCall<T> implements Call {
   readonly isWrite = true
-  readonly lane = 'operations'
-  readonly slots = 1
-  readonly readKind = 1
   readonly #region: RegionHandle
   readonly #partition: number
   readonly #timeoutMs: number
@@ -207,12 +204,9 @@ export class InvalidateCall extends PartitionWrite<void> {
 }
 
 /** Reads one node's statistics for a region, as JSON text. */
-export class StatsCall extends OneCall<string> implements Call {
+export class StatsCall extends PrimaryCall<string> implements Call {
   readonly isWrite = false
-  readonly lane = 'operations'
-  readonly slots = 1
   readonly operation = 'stats'
-  readonly readKind = 1
   readonly #region: RegionHandle
   readonly #timeoutMs: number
 

@@ -10,8 +10,8 @@ import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { ClientCore } from '../client-core.ts'
 import type { NearCache } from '../near/near-cache.ts'
 import type { CallOptions } from '../options/client-options.ts'
-import { type Method, NEEDS_TOPOLOGY } from '../options/methods.ts'
-import { OneCall, watchSignal } from './call.ts'
+import { COUNTS_PROGRESS, type Method, NEEDS_TOPOLOGY } from '../options/methods.ts'
+import { type OneCall, PrimaryCall, watchSignal } from './call.ts'
 import { errorOfCall, rejectWithCallers, withStackAbove } from './call-error.ts'
 import type { WriteDefaults } from './mutation.ts'
 import type { Call } from './pending.ts'
@@ -114,7 +114,10 @@ export class RegionCalls {
       if (this.core.router.hasTopology || !NEEDS_TOPOLOGY.has(method)) return run(options)
       return this.#runLocated(method, key, options, run)
     } catch (error) {
-      return Promise.reject(withStackAbove(this.failure(error, method, key), this.#run))
+      const done = COUNTS_PROGRESS.has(method) ? 0 : undefined
+      return Promise.reject(
+        withStackAbove(errorOfCall(toCacheError(error), { operation: method, key, done }), this.#run),
+      )
     }
   }
 
@@ -134,11 +137,8 @@ export class RegionCalls {
 }
 
 /** A step that is complete as soon as it has a target. The router retries and refuses it like any other. */
-class LocateCall extends OneCall<void> implements Call {
+class LocateCall extends PrimaryCall<void> implements Call {
   readonly isWrite = false
-  readonly lane = 'operations'
-  readonly readKind = 1
-  readonly slots = 1
   readonly operation: string
   readonly #region: RegionHandle
 

@@ -4,7 +4,7 @@ import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { type Opcode, writeOperationStart } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { type CoveredPartition, readCovered, writeAsked } from '../../wire/searches.ts'
-import { type Deadline, OneCall } from './call.ts'
+import { type Deadline, PrimaryCall } from './call.ts'
 import type { Call, Link } from './pending.ts'
 import { needOperation } from './protocol-version.ts'
 import { expectStatus } from './read-call.ts'
@@ -19,11 +19,8 @@ export interface SearchOperation {
 }
 
 /** It goes where its first partition goes, and asks for those of its partitions that this node leads. */
-export class SearchCall extends OneCall<readonly CoveredPartition[]> implements Call {
+export class SearchCall extends PrimaryCall<readonly CoveredPartition[]> implements Call {
   readonly isWrite: boolean
-  readonly lane = 'operations'
-  readonly slots = 1
-  readonly readKind = 1
   readonly operation: string
   readonly #region: RegionHandle
   readonly #partitions: readonly number[]

@@ -26,7 +26,7 @@ export type Form =
 
 type TypedArrayClass = new (buffer: ArrayBufferLike, byteOffset: number, length: number) => NodeJS.TypedArray
 
-const TYPED_ARRAYS: readonly TypedArrayClass[] = [
+export const TYPED_ARRAYS: readonly TypedArrayClass[] = [
   Int8Array,
   Uint8Array,
   Uint8ClampedArray,

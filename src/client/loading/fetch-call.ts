@@ -7,16 +7,9 @@
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
-import {
-  type FetchMode,
-  Flag,
-  Opcode,
-  ReadCode,
-  writeOperationStart,
-  writeTarget,
-} from '../../wire/operations.ts'
+import { type FetchMode, Flag, Opcode, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { type CallServices, OneCall } from '../calls/call.ts'
+import { type CallServices, PrimaryCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
 import { needOperation } from '../calls/protocol-version.ts'
 import { expectStatus, LargeRead, readValue, type ValueReceiver } from '../calls/read-call.ts'
@@ -47,11 +40,8 @@ export interface FetchRequest {
 
 const AGAIN: Fetched = { kind: 'again', entry: undefined, token: 0 }
 
-export class FetchCall extends OneCall<Fetched> implements Call, ValueReceiver {
+export class FetchCall extends PrimaryCall<Fetched> implements Call, ValueReceiver {
   readonly isWrite = false
-  readonly lane = 'operations'
-  readonly slots = 1
-  readonly readKind: number = ReadCode.primary
   readonly operation = 'getOrSet'
   readonly #services: CallServices
   readonly #region: RegionHandle

@@ -11,7 +11,7 @@
 
 import { CacheError, type ErrorCode, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { sleep, within } from '../../kernel/sleep.ts'
 import { FetchMode } from '../../wire/operations.ts'
 import { MISS, type NearCache } from '../near/near-cache.ts'
 import { NearRead } from '../near/near-read.ts'
@@ -222,11 +222,12 @@ export class GetOrSet {
   #endBefore(end: Promise<LoadEnd>, limitMs: number): Promise<LoadEnd | undefined> {
     if (limitMs === Number.POSITIVE_INFINITY) return end
     const { clock, scheduler } = this.#services
-    const isLate = new Promise<undefined>((resolve) => {
-      const timer = scheduler.after(Math.max(0, limitMs - clock.monotonicMs()), () => resolve(undefined))
-      void end.then(() => timer.cancel())
-    })
-    return Promise.race([end, isLate])
+    return within(
+      scheduler,
+      Math.max(0, limitMs - clock.monotonicMs()),
+      end,
+      (): LoadEnd | undefined => undefined,
+    )
   }
 
   #start(call: LoadCall, token: number, previous: Entry<unknown> | undefined): LoadRun {

@@ -1,19 +1,16 @@
 /** LEASE: renews the lease to load an entry, or ends it. Resolves to whether the client had it. */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { Flag, Opcode, ReadCode, writeOperationStart, writeTarget } from '../../wire/operations.ts'
+import { Flag, Opcode, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { OneCall } from '../calls/call.ts'
+import { PrimaryCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
 import { needOperation, REWRITE_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
-export class LeaseCall extends OneCall<boolean> implements Call {
+export class LeaseCall extends PrimaryCall<boolean> implements Call {
   readonly isWrite = false
-  readonly lane = 'operations'
-  readonly slots = 1
-  readonly readKind: number = ReadCode.primary
   readonly operation = 'getOrSet'
   readonly #region: RegionHandle
   readonly #key: string

@@ -14,7 +14,7 @@ import {
 } from '../../wire/locks.ts'
 import { Opcode, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { OneCall } from '../calls/call.ts'
+import { PrimaryCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
 import { needOperation } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
@@ -26,12 +26,9 @@ export interface LockPlace {
   readonly key: string
 }
 
-abstract class LockOperation<T> extends OneCall<T> implements Call {
+abstract class LockOperation<T> extends PrimaryCall<T> implements Call {
   readonly isWrite = false
-  readonly lane = 'operations'
-  readonly slots = 1
   /** The primary answers. */
-  readonly readKind = 1
   readonly operation: string
   protected readonly place: LockPlace
   protected readonly clock: Clock
@@ -204,11 +201,8 @@ export interface LockPage {
 }
 
 /** Lists the locks of one partition. */
-export class ListLocksCall extends OneCall<LockPage> implements Call {
+export class ListLocksCall extends PrimaryCall<LockPage> implements Call {
   readonly isWrite = false
-  readonly lane = 'operations'
-  readonly slots = 1
-  readonly readKind = 1
   readonly operation = 'locks'
   readonly #region: RegionHandle
   readonly #partition: number

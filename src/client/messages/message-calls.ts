@@ -5,19 +5,16 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { NameKind, Opcode, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { type Deadline, OneCall } from '../calls/call.ts'
+import { type Deadline, PrimaryCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
 import { needOperation } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
 /** What all of them have in common. */
-abstract class MessageCall<T> extends OneCall<T> {
+abstract class MessageCall<T> extends PrimaryCall<T> {
   readonly isWrite = false
-  readonly lane = 'operations'
-  readonly slots = 1
   /** The primary answers. */
-  readonly readKind = 1
 }
 
 /** A message, encoded. */

@@ -10,7 +10,7 @@ import { ATOMIC_MEMBERS_MAX, type AtomicCheck, writeAtomicCheck } from '../../wi
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import { Flag, Opcode, writeOperationId, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { type CallServices, type Deadline, OneCall } from '../calls/call.ts'
+import { type CallServices, type Deadline, PrimaryCall } from '../calls/call.ts'
 import { withStackAbove } from '../calls/call-error.ts'
 import { Answer, epochFor, type Mutation, type WriteDefaults } from '../calls/mutation.ts'
 import type { OperationIds } from '../calls/operation-ids.ts'
@@ -224,12 +224,9 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
   }
 }
 
-class AtomicCall extends OneCall<AtomicResult<unknown>> implements Call {
+class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
   readonly isWrite = true
   readonly operation = 'atomic.execute'
-  readonly lane = 'operations'
-  readonly readKind = 1
-  readonly slots = 1
   readonly #services: CallServices
   readonly #region: RegionHandle
   readonly #checks: readonly Check[]

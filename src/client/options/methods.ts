@@ -245,6 +245,9 @@ export const NEEDS_TOPOLOGY: ReadonlySet<Method> = new Set([
   'watch',
 ])
 
+/** Methods whose errors say how much was `done`. */
+export const COUNTS_PROGRESS: ReadonlySet<Method> = new Set(['mdelete', 'clear', 'getOrSetMany'])
+
 /** Methods whose first argument is a key, so that they may be passed to `keys.map`. */
 export const OF_A_KEY: ReadonlySet<Method> = new Set([
   'get',

@@ -4,7 +4,7 @@ import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { NameKind, Opcode, writeOperationStart } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { ChangeKind, type LogPosition, writePosition } from '../../wire/watching.ts'
-import { type Deadline, OneCall } from '../calls/call.ts'
+import { type Deadline, PrimaryCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
 import { needOperation } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
@@ -45,12 +45,9 @@ interface ReadValue {
   isUnreadable: boolean
 }
 
-export class WatchCall extends OneCall<readonly Section[]> implements Call {
+export class WatchCall extends PrimaryCall<readonly Section[]> implements Call {
   readonly isWrite = false
-  readonly lane = 'operations'
-  readonly slots = 1
   /** The primary answers. */
-  readonly readKind = 1
   readonly operation = 'watch'
   readonly #watched: WatchedName
   readonly #positions: readonly LogPosition[]

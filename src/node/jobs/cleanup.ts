@@ -9,6 +9,7 @@ import type { JobContext, JobKind, JobSpec } from '../../jobs/job-kind.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
+import { nextTurn, sleep } from '../../kernel/sleep.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import { SHARE_MS, type Share, type SharedWorkPorts, shareOut } from './fan-out.ts'
 
@@ -114,10 +115,7 @@ export function cleanupShare({ clock, scheduler, plane }: CleanupPorts): CallHan
           removals += page.removed
         }
         removed += removals
-        await new Promise<void>((resolve) => {
-          if (removals > 0 && !isDryRun) scheduler.after(PAUSE_MS, resolve)
-          else scheduler.nextTurn(resolve)
-        })
+        await (removals > 0 && !isDryRun ? sleep(scheduler, PAUSE_MS) : nextTurn(scheduler))
         // The engine may have dropped the partition.
         if (!engine.hasPartition(partition)) break
       }

@@ -20,6 +20,7 @@ import type { Log } from '../../kernel/log.ts'
 import type { Random } from '../../kernel/random.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import { within } from '../../kernel/sleep.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import type { Observer } from '../../observability/observer.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
@@ -210,10 +211,8 @@ export class SnapshotKeeper implements NodeModule {
 
   /** Waits for `work`, but not for a disk that hangs. @returns false if the time ran out */
   #endsWithin(limitMs: number, work: Promise<unknown>): Promise<boolean> {
-    return new Promise((resolve, reject) => {
-      const timer = this.#ports.scheduler.after(limitMs, () => resolve(false))
-      work.finally(() => timer.cancel()).then(() => resolve(true), reject)
-    })
+    const ended = work.then(() => true)
+    return within(this.#ports.scheduler, limitMs, ended, () => false)
   }
 
   async #open(): Promise<void> {

@@ -75,6 +75,16 @@ export interface WriteRequest {
   readonly staged: StagedValue | undefined
 }
 
+/** A write that was admitted and is being decided. */
+interface Write extends Pick<WriteRequest, 'op' | 'body' | 'staged'> {
+  readonly replica: Replica
+  readonly region: RegionRecord
+  readonly id: OperationId | undefined
+  readonly outcome: Outcome
+  /** The time of the partition. */
+  readonly nowMs: number
+}
+
 /** Memory for segments and columns that an atomic group may begin. */
 const ATOMIC_SLACK_BYTES = 4 * 1024 * 1024
 /** Result of a delete that removed a stale entry only: to its caller there was none. */
@@ -134,7 +144,8 @@ export class Primary {
       session === undefined
         ? undefined
         : { sessionLow: session.low, sessionHigh: session.high, counter: op.counter }
-    this.#decide(replica, region, request, id, outcome)
+    const { body, staged } = request
+    this.#decide({ replica, region, op, body, staged, id, outcome, nowMs: this.#log.timeMs(replica) })
     outcome.partitionEpoch = replica.partitionEpoch
     if (durability === 'one' && outcome.status !== Status.conditionFailed) {
       outcome.complete()
@@ -198,22 +209,15 @@ export class Primary {
     this.#parts.outcomes.add(replica, outcome, durability)
   }
 
-  #decide(
-    replica: Replica,
-    region: RegionRecord,
-    request: WriteRequest,
-    id: OperationId | undefined,
-    outcome: Outcome,
-  ): void {
-    const { op, body } = request
+  #decide(write: Write): void {
+    const { replica, op, body, outcome, nowMs } = write
     const { engine } = this.#parts
-    const nowMs = this.#log.timeMs(replica)
     if (op.opcode === Opcode.clear) {
-      this.#clear(replica, op, body, id, outcome, nowMs)
+      this.#clear(write)
       return
     }
     if (op.opcode === Opcode.invalidate) {
-      this.#invalidate(replica, op, body, id, outcome, nowMs)
+      this.#invalidate(write)
       return
     }
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
@@ -235,20 +239,19 @@ export class Primary {
           !this.#parts.fillLeases.mayFill(replica.partition, hash, op.token, tagViews(op, body))
         )
           this.#nothing(replica, outcome)
-        else if (op.token > 0 && op.opcode === Opcode.fill && op.codec === Codec.none)
-          this.#notFound(replica, op, body, id, outcome, nowMs)
+        else if (op.token > 0 && op.opcode === Opcode.fill && op.codec === Codec.none) this.#notFound(write)
         else if (!this.#holds(op, entry)) this.#showFailed(replica, op, entry, outcome)
-        else this.#set(replica, region, request, id, outcome, nowMs)
+        else this.#set(write)
         return
       case Opcode.set:
       case Opcode.setUploaded:
         if (!this.#holds(op, entry)) this.#showFailed(replica, op, entry, outcome)
-        else this.#set(replica, region, request, id, outcome, nowMs)
+        else this.#set(write)
         return
       case Opcode.rewrite:
       case Opcode.rewriteUploaded:
         if (freshness === Freshness.gone || !this.#holds(op, found)) this.#nothing(replica, outcome)
-        else this.#store(replica, region, request, id, outcome, this.#rewritten(found, op.codec), nowMs)
+        else this.#store(write, this.#rewritten(found, op.codec))
         return
       case Opcode.delete:
         if (!this.#holds(op, entry)) {
@@ -258,23 +261,23 @@ export class Primary {
         // Even if nothing is stored: what a client loads now may be older than this delete (R49).
         this.#parts.fillLeases.written(replica.partition, hash)
         if (freshness === Freshness.gone) this.#nothing(replica, outcome)
-        else this.#delete(replica, op, body, id, outcome, found, freshness, nowMs)
+        else this.#delete(write, found, freshness)
         return
       case Opcode.expire:
       case Opcode.touch:
         if (entry === undefined) this.#nothing(replica, outcome)
-        else this.#expiry(replica, region, request, id, outcome, entry, nowMs)
+        else this.#expiry(write, entry)
         return
       case Opcode.increment:
-        this.#increment(replica, region, request, id, outcome, entry, nowMs)
+        this.#increment(write, entry)
         return
       case Opcode.atomic:
-        this.#atomic(replica, request, id, outcome, nowMs)
+        this.#atomic(write)
         return
       default:
         if (specOf(op.opcode).result !== 'answer')
           throw new CacheError('UNSUPPORTED', `operation 0x${op.opcode.toString(16)} is not a write`)
-        this.#answer(replica, request, id, outcome, nowMs)
+        this.#answer(write)
     }
   }
 
@@ -303,15 +306,8 @@ export class Primary {
     outcome.shows(replica.lastSequence)
   }
 
-  #set(
-    replica: Replica,
-    region: RegionRecord,
-    request: WriteRequest,
-    id: OperationId | undefined,
-    outcome: Outcome,
-    nowMs: number,
-  ): void {
-    const { op, body } = request
+  #set(write: Write): void {
+    const { replica, region, op, body, nowMs } = write
     const fields = this.#fields
     const { engine, fillLeases } = this.#parts
     const load =
@@ -332,20 +328,11 @@ export class Primary {
     fields.tags = body
     fields.tagsStart = op.tagsStart
     fields.tagsEnd = op.tagsEnd
-    this.#store(replica, region, request, id, outcome, fields, nowMs)
+    this.#store(write, fields)
   }
 
   /** Logs a set of the request's value. */
-  #store(
-    replica: Replica,
-    region: RegionRecord,
-    request: WriteRequest,
-    id: OperationId | undefined,
-    outcome: Outcome,
-    fields: SetFields,
-    nowMs: number,
-  ): void {
-    const { op, body, staged } = request
+  #store({ replica, region, op, body, staged, id, outcome, nowMs }: Write, fields: SetFields): void {
     const valueBytes = staged === undefined ? op.valueEnd - op.valueStart : staged.value.totalBytes
     const budgetBytes = this.#parts.regions.budgetBytes(op.regionId)
     if (budgetBytes > 0 && valueBytes > budgetBytes) {
@@ -369,16 +356,7 @@ export class Primary {
     this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
   }
 
-  #delete(
-    replica: Replica,
-    op: Operation,
-    body: Uint8Array,
-    id: OperationId | undefined,
-    outcome: Outcome,
-    found: EntryIndex,
-    freshness: Freshness,
-    nowMs: number,
-  ): void {
+  #delete({ replica, op, body, id, outcome, nowMs }: Write, found: EntryIndex, freshness: Freshness): void {
     const { engine } = this.#parts
     const graceMs = op.flags & Flag.stale ? engine.graceMs(found) : 0
     const isStale = freshness === Freshness.stale
@@ -407,14 +385,7 @@ export class Primary {
   }
 
   /** A load found nothing: what is stored is outdated, and must not serve as a stale entry (R132). */
-  #notFound(
-    replica: Replica,
-    op: Operation,
-    body: Uint8Array,
-    id: OperationId | undefined,
-    outcome: Outcome,
-    nowMs: number,
-  ): void {
+  #notFound({ replica, op, body, id, outcome, nowMs }: Write): void {
     const w = this.#log.effect
     w.clear()
     writeEffectStart(w, EffectKind.deleted, id, NO_NUMBER)
@@ -422,16 +393,7 @@ export class Primary {
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
   }
 
-  #expiry(
-    replica: Replica,
-    region: RegionRecord,
-    request: WriteRequest,
-    id: OperationId | undefined,
-    outcome: Outcome,
-    entry: EntryIndex,
-    nowMs: number,
-  ): void {
-    const { op, body } = request
+  #expiry({ replica, region, op, body, id, outcome, nowMs }: Write, entry: EntryIndex): void {
     const { engine } = this.#parts
     let ttlMs = op.ttlMs
     if (ttlMs < 0) {
@@ -450,16 +412,7 @@ export class Primary {
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
   }
 
-  #increment(
-    replica: Replica,
-    region: RegionRecord,
-    request: WriteRequest,
-    id: OperationId | undefined,
-    outcome: Outcome,
-    entry: EntryIndex | undefined,
-    nowMs: number,
-  ): void {
-    const { op, body } = request
+  #increment({ replica, region, op, body, id, outcome, nowMs }: Write, entry: EntryIndex | undefined): void {
     const { engine } = this.#parts
     let sum = op.initial + op.by
     const fields = this.#fields
@@ -497,14 +450,7 @@ export class Primary {
     this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
   }
 
-  #clear(
-    replica: Replica,
-    op: Operation,
-    body: Uint8Array,
-    id: OperationId | undefined,
-    outcome: Outcome,
-    nowMs: number,
-  ): void {
+  #clear({ replica, op, body, id, outcome, nowMs }: Write): void {
     const { engine, applier, fillLeases } = this.#parts
     if (engine.entries(replica.partition) === 0) {
       fillLeases.cleared(replica.partition, op.regionId)
@@ -522,14 +468,7 @@ export class Primary {
   }
 
   /** INVALIDATE: hides the entries that carry one of the tags, and removes them later (R52). */
-  #invalidate(
-    replica: Replica,
-    op: Operation,
-    body: Uint8Array,
-    id: OperationId | undefined,
-    outcome: Outcome,
-    nowMs: number,
-  ): void {
+  #invalidate({ replica, op, body, id, outcome, nowMs }: Write): void {
     const { engine, tagSweeps } = this.#parts
     if (op.tagCount === 0) throw invalidArgument('no tag to invalidate')
     for (const { start, end } of tagRanges(op, body)) {
@@ -555,31 +494,18 @@ export class Primary {
   }
 
   /** Decides a write that returns more than a number. */
-  #answer(
-    replica: Replica,
-    request: WriteRequest,
-    id: OperationId | undefined,
-    outcome: Outcome,
-    nowMs: number,
-  ): void {
-    const { op, body } = request
+  #answer(write: Write): void {
+    const { replica, op, body, id, outcome, nowMs } = write
     const { atomic } = this.#parts
     const { partition, partitionEpoch } = replica
     atomic.decideOne(partition, partitionEpoch, replica.lastSequence + 1, op, body, nowMs)
     const result = atomic.results.toBytes()
     answer(outcome, result)
-    this.#logGroup(replica, op, id, outcome, id === undefined ? NO_RESULTS : result, nowMs)
+    this.#logGroup(write, id === undefined ? NO_RESULTS : result)
   }
 
   /** Logs what `atomic` has decided as one batch, with the results that a retry gets. */
-  #logGroup(
-    replica: Replica,
-    op: Operation,
-    id: OperationId | undefined,
-    outcome: Outcome,
-    results: Uint8Array,
-    nowMs: number,
-  ): void {
+  #logGroup({ replica, op, id, outcome, nowMs }: Write, results: Uint8Array): void {
     const { atomic } = this.#parts
     if (atomic.effectCount === 0) {
       outcome.shows(replica.lastSequence)
@@ -595,14 +521,8 @@ export class Primary {
     this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
   }
 
-  #atomic(
-    replica: Replica,
-    request: WriteRequest,
-    id: OperationId | undefined,
-    outcome: Outcome,
-    nowMs: number,
-  ): void {
-    const { op, body } = request
+  #atomic(write: Write): void {
+    const { replica, op, body, outcome, nowMs } = write
     const { atomic } = this.#parts
     const { partition, partitionEpoch } = replica
     const sequence = replica.lastSequence + 1
@@ -637,7 +557,7 @@ export class Primary {
         'the memory of this node has no room for an atomic group: raise memory.limit',
       )
     }
-    this.#logGroup(replica, op, id, outcome, outcome.payload, nowMs)
+    this.#logGroup(write, outcome.payload)
   }
 }
 

@@ -2,7 +2,7 @@ import { getEventListeners } from 'node:events'
 import { describe, expect, it } from 'vitest'
 import { backoffMs } from '../../../src/kernel/backoff.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep, within } from '../../../src/kernel/sleep.ts'
 import { Throttle } from '../../../src/kernel/throttle.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
@@ -38,6 +38,18 @@ describe('sleep', () => {
     for (const one of [sleeping, sleep(time, 300, abort.signal)])
       await expect(one).rejects.toMatchObject({ code: 'ABORTED', cause: 'enough' })
   })
+})
+
+it('within gives the result of work that is in time, and otherwise the substitute', async () => {
+  const time = new VirtualTime()
+  const after = (ms: number) =>
+    within(
+      time,
+      100,
+      sleep(time, ms).then(() => 'work'),
+      () => 'late',
+    )
+  expect(await time.until(Promise.all([after(99), after(101)]), 1000)).toEqual(['work', 'late'])
 })
 
 describe('a throttle', () => {

@@ -173,7 +173,7 @@ describe('an in-sync set', () => {
     engine?.remove(entries[0] as number)
     await cluster.time.advance(31_000)
     expect(replicator(0).counters.repairs).toBe(1)
-    expect(said.some((line) => line.includes('has diverged'))).toBe(true)
+    expect(said.some((line) => line.includes('holds something else'))).toBe(true)
     await cluster.waitFor(() => inSync().length === 2)
     await cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
     cluster.commit({

@@ -33,6 +33,8 @@ interface Learned {
 const RETRY_DELAY_MS = 300
 /** One each for the region, the checksum and the credentials. */
 const CORRECTIONS_MAX = 3
+const HOST_LABEL = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/i
+const RENEWAL_PAUSE_MS = 10_000
 const EXPIRED = /^(ExpiredToken|TokenRefreshRequired)/
 /** Without a logger, the SDK writes its warnings to the console. */
 const logger = { debug() {}, info() {}, warn() {}, error() {} }
@@ -54,9 +56,13 @@ export async function createClient(options: ClientOptions): Promise<sdk.S3> {
   const ambientRegion = AWS_REGION || AWS_DEFAULT_REGION || configFile[sdk.getProfileName({})]?.['region']
   const learned = { region: options.region || ambientRegion || 'us-east-1', needsMd5: false }
   const requestHandler = { connectionTimeout: connectTimeoutMs, socketTimeout: silenceTimeoutMs }
+  // Other servers may have regions such as `eu_1`. The SDK refuses what is not a host label, but signs with any name.
+  const hasOwnRegionName = (): boolean => endpoint !== undefined && !HOST_LABEL.test(learned.region)
   const client = new sdk.S3({
-    region: async () => learned.region,
-    credentials: sdk.defaultProvider({ ignoreCache: true, logger, clientConfig: { logger, requestHandler } }),
+    region: async () => (hasOwnRegionName() ? 'us-east-1' : learned.region),
+    credentials: withPause(
+      sdk.defaultProvider({ ignoreCache: true, logger, clientConfig: { logger, requestHandler } }),
+    ),
     maxAttempts: attempts,
     retryStrategy: new sdk.StandardRetryStrategy({ maxAttempts: attempts, baseDelay: RETRY_DELAY_MS }),
     // Backups have checksums of their own.
@@ -65,10 +71,34 @@ export async function createClient(options: ClientOptions): Promise<sdk.S3> {
     logger,
     ...(endpoint === undefined ? {} : { endpoint, ...COMPATIBLE }),
   })
+  const { signer } = client.config
+  client.config.signer = async (scheme) => {
+    const inner = await signer(scheme)
+    return hasOwnRegionName()
+      ? { sign: (request, how) => inner.sign(request, { ...how, signingRegion: learned.region }) }
+      : inner
+  }
   addCorrections(client, learned, 2 * silenceTimeoutMs)
   addDigests(client, learned)
   addListingCheck(client)
   return client
+}
+
+type CredentialSource = ReturnType<typeof sdk.defaultProvider>
+
+/** The SDK asks the source for each request in the last minutes of its credentials, and fails if the source does. */
+function withPause(source: CredentialSource): CredentialSource {
+  let last: Awaited<ReturnType<CredentialSource>> | undefined
+  let askedMs = 0
+  return async (options) => {
+    const isUsable = options?.forceRefresh !== true && (last?.expiration?.getTime() ?? 0) > Date.now()
+    const usable = isUsable ? last : undefined
+    if (usable !== undefined && Date.now() - askedMs < RENEWAL_PAUSE_MS) return usable
+    askedMs = Date.now()
+    const given = await source(options).catch((error) => usable ?? Promise.reject<never>(error))
+    last = given
+    return given
+  }
 }
 
 /** Repeats a request that was refused for its region, for lack of Content-MD5, or for expired credentials. */

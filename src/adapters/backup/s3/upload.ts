@@ -3,6 +3,7 @@
  * aborted if it fails. The SDK's own `Upload` is not used, because it cannot cancel requests in flight.
  */
 
+import { CacheError } from '../../../kernel/errors.ts'
 import type { CompletedPart, S3 } from './aws-sdk.ts'
 import { orAborted } from './or-aborted.ts'
 import type { SdkError } from './store-error.ts'
@@ -29,7 +30,7 @@ export async function upload(
   let bytes = 0
   try {
     for (let isLast = false; !isLast; ) {
-      const { done, value: Body } = await orAborted(parts.next(), abortSignal)
+      const { done, value: Body } = await orAborted(parts.next().catch(unreadable), abortSignal)
       isLast = done === true
       bytes += Body.length
       if (isLast && uploads.length === 0) {
@@ -67,6 +68,12 @@ export async function upload(
         .catch(() => {})
     throw failure.signal.reason
   }
+}
+
+function unreadable(error: unknown): never {
+  throw error instanceof CacheError
+    ? error
+    : new CacheError('UNAVAILABLE', `the data to upload could not be read: ${String(error)}`)
 }
 
 /** Yields the full parts, and returns the last part. */

@@ -1,5 +1,6 @@
 /**
- * Counts and logs faults of replicas, and handles followers that can no longer follow.
+ * Counts and logs faults of replicas, and handles followers that can no longer follow. Operators set alerts on the
+ * wording of these messages (docs/reference/observability.md).
  *
  * A member that cannot follow is excluded, and failover.ts proposes an in-sync set without it. A learner starts its
  * session again. Logs that contradict each other and replicas that differ from their primary indicate a bug, or a peer
@@ -46,7 +47,7 @@ export class ReplicaFaults {
     }
     follower.state = 'needs-sync'
     this.counters.lagging++
-    this.#log.warn('a lagging replica is excluded until it has caught up', {
+    this.#log.warn('a replica lags and is left out until it is brought up again', {
       node: this.#topology.nodeId(follower.node),
       partition: replica.partition,
       why,
@@ -73,7 +74,7 @@ export class ReplicaFaults {
   /** Excludes the member, so that its differing buckets are copied again. */
   differs(replica: Replica, member: FollowerProgress, buckets: number): void {
     this.counters.repairs++
-    this.#log.error('a replica has diverged from its primary: please report it', {
+    this.#log.error('a replica holds something else than its primary: please report it', {
       partition: replica.partition,
       node: this.#topology.nodeId(member.node),
       buckets,
