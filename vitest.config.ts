@@ -45,6 +45,8 @@ const config: ViteUserConfig = defineConfig({
         include: [`test/${name}/**/*.test.ts`, `bench/test/${name}/**/*.test.ts`],
         exclude: isFull ? [] : FULL_ONLY_FILES.map((file) => posix.join('test', file)),
         environment: 'node',
+        // Also between tests, when a look-up of the AWS SDK may still be running.
+        env: { AWS_EC2_METADATA_DISABLED: 'true' },
         setupFiles: ['test/support/property-seed.ts', 'test/support/byte-equality.ts'],
         pool: 'forks',
         // Node.js loads the modules itself, which takes less time than Vite. `vi.mock` is not available.

@@ -94,8 +94,9 @@ it('keeps the command line and the output of a failing credential_process out of
 
 it('gives up on a credential_process that hangs', async () => {
   const config = writeAwsFile('config', '')
-  // The process ends when the test removes its home directory.
-  const script = writeAwsFile('hang.sh', `while [ -e "${config}" ]; do sleep 0.1; done`)
+  // The process ends when the test removes its home directory. It then succeeds, so that the SDK tries no other source.
+  const late = JSON.stringify({ Version: 1, AccessKeyId: 'late', SecretAccessKey: 'hidden' })
+  const script = writeAwsFile('hang.sh', `while [ -e "${config}" ]; do sleep 0.1; done; echo '${late}'`)
   writeAwsFile('config', `[default]\ncredential_process = sh "${script}"\n`)
   await expect(signers({ silenceTimeoutMs: 100 })).rejects.toMatchObject({
     code: 'UNAVAILABLE',
@@ -107,9 +108,10 @@ it('keeps credentials that are about to expire while their source fails', async 
   const calls = writeAwsFile('calls', '')
   const Expiration = new Date(Date.now() + 280_000).toISOString()
   const granted = JSON.stringify({ Version: 1, AccessKeyId: 'brief', SecretAccessKey: 'hidden', Expiration })
+  // The SDK runs the process twice for credentials this brief. Every later run fails.
   const script = writeAwsFile(
-    'once.sh',
-    `if [ -s "${calls}" ]; then exit 3; fi\necho x > "${calls}"\necho '${granted}'`,
+    'twice.sh',
+    `echo x >> "${calls}"\nif [ "$(wc -l < "${calls}")" -gt 2 ]; then exit 3; fi\necho '${granted}'`,
   )
   writeAwsFile('config', `[default]\ncredential_process = sh "${script}"\n`)
   expect(await signers()).toEqual([['brief', undefined]])

@@ -57,7 +57,8 @@ export async function createClient(options: ClientOptions): Promise<sdk.S3> {
   const learned = { region: options.region || ambientRegion || 'us-east-1', needsMd5: false }
   const requestHandler = { connectionTimeout: connectTimeoutMs, socketTimeout: silenceTimeoutMs }
   // Other servers may have regions such as `eu_1`. The SDK refuses what is not a host label, but signs with any name.
-  const hasOwnRegionName = (): boolean => endpoint !== undefined && !HOST_LABEL.test(learned.region)
+  const hasOwnRegionName = (): boolean =>
+    endpoint !== undefined && /^[\w.-]+$/.test(learned.region) && !HOST_LABEL.test(learned.region)
   const client = new sdk.S3({
     region: async () => (hasOwnRegionName() ? 'us-east-1' : learned.region),
     credentials: withPause(
@@ -90,15 +91,16 @@ type CredentialSource = ReturnType<typeof sdk.defaultProvider>
 function withPause(source: CredentialSource): CredentialSource {
   let last: Awaited<ReturnType<CredentialSource>> | undefined
   let askedMs = 0
-  return async (options) => {
+  const paused = async (options: Parameters<CredentialSource>[0]): ReturnType<CredentialSource> => {
     const isUsable = options?.forceRefresh !== true && (last?.expiration?.getTime() ?? 0) > Date.now()
     const usable = isUsable ? last : undefined
     if (usable !== undefined && Date.now() - askedMs < RENEWAL_PAUSE_MS) return usable
     askedMs = Date.now()
-    const given = await source(options).catch((error) => usable ?? Promise.reject<never>(error))
-    last = given
-    return given
+    last = await source(options).catch((error) => usable ?? Promise.reject<never>(error))
+    return last
   }
+  // Otherwise the SDK adds a second cache, which would hide the source's own renewals.
+  return Object.assign(paused, { memoized: true } as const)
 }
 
 /** Repeats a request that was refused for its region, for lack of Content-MD5, or for expired credentials. */
