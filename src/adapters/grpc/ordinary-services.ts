@@ -74,11 +74,13 @@ function forCallers(server: Parameters<GrpcService>[0], ports: CallPorts): Param
         method,
         (call, ...rest) => {
           callerOf(call, 'client.called', ports).then(
+            // Every kind of handler takes the call first, and gets its arguments unchanged.
             () => (handle as unknown as Handler)(call, ...rest),
             (error: unknown) => call.emit('error', statusOf(toCacheError(error))),
           )
         },
       ])
+      // The methods and their arguments are those of `implementation`.
       server.addService(definition, Object.fromEntries(asking) as unknown as Implementation)
     },
   }

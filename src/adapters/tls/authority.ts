@@ -86,6 +86,7 @@ export async function issueCertificate(authority: KeyPair, request: CertificateR
 
 /** The library asks for a polyfill of decorator metadata when it is loaded, and does without afterwards. */
 async function library(): Promise<typeof import('@peculiar/x509')> {
+  // The type of Reflect lacks the functions that the polyfill adds.
   const reflect = Reflect as unknown as Record<string, unknown>
   for (const name of ['getMetadata', 'getOwnMetadata', 'defineMetadata']) reflect[name] ??= () => undefined
   return import('@peculiar/x509')

@@ -8,6 +8,7 @@ export class AdminRouter {
   /** Checks no permissions. A call that no part implements fails with UNSUPPORTED. */
   readonly api: AdminApi = Object.fromEntries(
     ADMIN_METHODS.map((method) => [method, (request: never) => this.#call(method, request)]),
+    // `fromEntries` loses the names, which are those of AdminApi.
   ) as unknown as AdminApi
 
   register(part: Partial<AdminApi>): void {
