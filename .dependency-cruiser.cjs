@@ -42,6 +42,7 @@ const LAYERS = {
   admin: ['kernel', 'wire', 'topology', 'security', 'observability', 'client', 'config'],
   // Entry points of the package: they choose the real clock themselves.
   integrations: ['kernel', 'client', 'adapters'],
+  warming: ['kernel', 'client', 'adapters', 'jobs'],
   testing: [
     'kernel',
     'wire',
@@ -80,7 +81,7 @@ const PACKAGES = {
   jobs: ['croner'],
   config: ['yaml'],
   cli: ['commander'],
-  integrations: ['express-session'],
+  integrations: ['express-session', 'pg', 'cassandra-driver', 'avsc'],
 }
 
 /** Modules of Node.js that compute only, so that any layer may use them. */

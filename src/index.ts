@@ -61,6 +61,7 @@ export type {
 export type { TlsOptions } from './client/options/tls-options.ts'
 export type { InvalidationStrategy } from './client/searches/invalidation.ts'
 export type { Scan } from './client/searches/scan.ts'
+export { type DataStore, StoreRefusal, type StoreRow } from './client/stores/data-store.ts'
 export type { Change, KeyPattern, Watch } from './client/watching/watch.ts'
 export { CacheError, type ErrorCode } from './kernel/errors.ts'
 export { compareVersions, type Version } from './kernel/ids.ts'
