@@ -8,6 +8,7 @@ export {
   parseHistory,
 } from './history.ts'
 export { checkLinearizability, describeViolation, type LinearizabilityReport } from './linearizability.ts'
+export { type MemoryDataStore, memoryStore } from './memory-data-store.ts'
 export type { NetworkOptions } from './simulated-network.ts'
 export { createTestCluster, TestCluster, type TestClusterOptions, type TestNode } from './test-cluster.ts'
 export { VirtualTime } from './virtual-time.ts'
