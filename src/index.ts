@@ -58,6 +58,7 @@ export type {
   WatchOptions,
   WithLockOptions,
 } from './client/options/methods.ts'
+export type { RegionOptions } from './client/options/region-options.ts'
 export type { TlsOptions } from './client/options/tls-options.ts'
 export type { InvalidationStrategy } from './client/searches/invalidation.ts'
 export type { Scan } from './client/searches/scan.ts'

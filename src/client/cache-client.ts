@@ -75,6 +75,7 @@ import type {
   WatchOptions,
   WithLockOptions,
 } from './options/methods.ts'
+import { checkRegionOptions, type RegionOptions } from './options/region-options.ts'
 import { reencrypt } from './reencryption/reencryption.ts'
 import { type InvalidationStrategy, invalidate, registerStrategy } from './searches/invalidation.ts'
 import { allKeys, type Scan, scan } from './searches/scan.ts'
@@ -313,7 +314,8 @@ export class CacheClient<V = unknown> implements Cache<V> {
     return withLock(this.#calls, key, run, options)
   }
 
-  region<T = V>(name: string): Cache<T> {
+  region<T = V>(name: string, options: RegionOptions = {}): Cache<T> {
+    checkRegionOptions(options)
     return new CacheClient<T>(this.#core, this.#calls.region.sibling(name))
   }
 

@@ -49,6 +49,7 @@ import type {
   WatchOptions,
   WithLockOptions,
 } from './options/methods.ts'
+import type { RegionOptions } from './options/region-options.ts'
 import type { InvalidationStrategy } from './searches/invalidation.ts'
 import type { Scan } from './searches/scan.ts'
 import type { KeyPattern, Watch } from './watching/watch.ts'
@@ -226,7 +227,7 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   withLock<T>(key: string, run: (lock: Lock) => T | Promise<T>, options?: WithLockOptions): Promise<T>
 
   /** Returns another region that uses the same connections and `keyPrefix`. */
-  region<T = V>(name: string): Cache<T>
+  region<T = V>(name: string, options?: RegionOptions): Cache<T>
   /** Returns the entries, bytes, hits and misses of this region, summed over the nodes that answer. */
   stats(options?: CallOptions): Promise<Stats>
   /** Whether the cluster can be reached; the same for all regions of a client. */
