@@ -4,7 +4,12 @@
 
 import { FAILURE_TIMES, type NetworkKind } from '../kernel/failure-times.ts'
 import type { JobDefinition } from '../topology/jobs.ts'
-import type { Durability, ReadKind, RegionSettings } from '../topology/region-settings.ts'
+import {
+  type Durability,
+  type ReadKind,
+  type RegionSettings,
+  storeDefaults,
+} from '../topology/region-settings.ts'
 import type { AccessRule } from '../topology/security-record.ts'
 import { rulesOf } from './access.ts'
 import { type AuditConfig, auditOf } from './audit.ts'
@@ -210,16 +215,18 @@ function regionsOf(file: ClusterFile): RegionConfig[] {
   return [DEFAULT_REGION, ...others].map((region) => {
     const { replication } = file
     const own = file.regions[region]
+    const store = own?.write === undefined ? undefined : storeDefaults(own.write, factorOf(file))
     return {
       name: region,
       sizeBytes: own?.size ?? 0,
       maxEntries: own?.maxEntries ?? own?.policy.maxItems ?? 0,
-      ttlMs: own?.ttl ?? 0,
+      ttlMs: own?.ttl || (store?.ttlMs ?? 0),
       policy: own?.policy.type ?? 'lru',
       durability: own?.durability ?? replication.durability,
       read: own?.read ?? replication.read,
-      minInSync: own?.minInSync ?? replication.minInSync,
+      minInSync: own?.minInSync ?? Math.max(replication.minInSync, store?.minInSync ?? 0),
       ...(own?.coherent === true ? { coherent: true } : {}),
+      ...(store && { write: store.write, maxPendingBytes: own?.maxPendingBytes ?? store.maxPendingBytes }),
     }
   })
 }

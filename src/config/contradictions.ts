@@ -127,6 +127,10 @@ function regionContradictions(file: ClusterFile): Problem[] {
   }
   for (const [name, region] of Object.entries(file.regions)) {
     const path = ['regions', name]
+    if (region.maxPendingBytes !== undefined && region.write === undefined) {
+      const reason = 'the region writes to no database; add `write: behind`, or remove this option'
+      problems.push(conflict([...path, 'maxPendingBytes'], region.maxPendingBytes, reason))
+    }
     if (nameKind.parse(name) === undefined) {
       problems.push({
         path,

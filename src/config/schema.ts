@@ -5,7 +5,7 @@
 
 import type { NetworkKind } from '../kernel/failure-times.ts'
 import { PARTITIONS_MAX } from '../topology/codec.ts'
-import type { Durability, EvictionPolicyName } from '../topology/topology.ts'
+import type { Durability, EvictionPolicyName, WriteMode } from '../topology/region-settings.ts'
 import { type AccessSection, access } from './access.ts'
 import { type AuditOptions, auditSchema } from './audit.ts'
 import { type AuthSection, auth } from './auth.ts'
@@ -117,6 +117,8 @@ interface RegionOptions {
   read?: Read | undefined
   minInSync?: number | undefined
   coherent: boolean
+  write?: WriteMode | undefined
+  maxPendingBytes?: number | undefined
 }
 
 type Read = 'primary' | 'replica' | 'nearest'
@@ -296,6 +298,16 @@ const region = section({
     description:
       'Whether near caches always agree with the cluster. A write to a coherent region waits for the clients that have cached the old value. The setting is fixed when the region is created.',
     default: false,
+  }),
+  write: inherited(choice('through', 'behind'), {
+    description:
+      'How writes reach the database behind the region: `through` before they are acknowledged, or `behind`, in batches. The setting is fixed when the region is created. With it, `ttl` defaults to 1h, and with `behind`, `minInSync` defaults to 2.',
+    otherwise: 'none',
+  }),
+  maxPendingBytes: inherited(size('64kb', '1048576gb'), {
+    description:
+      'With `write`: the cluster-wide limit on writes that the database does not have yet. Above the limit, writes wait and then fail.',
+    otherwise: '64mb',
   }),
 })
 

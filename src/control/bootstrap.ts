@@ -160,9 +160,10 @@ export class Bootstrap {
       voters: firstVoters(nodes),
       ring,
       groups: [group],
-      regions: options.regions.map(({ coherent, ...region }, i): RegionRecord => {
+      regions: options.regions.map(({ coherent, write, maxPendingBytes = 0, ...region }, i): RegionRecord => {
         const isCoherent = coherent === true && isInLevel(level, 'coherentRegions')
-        const record = { ...region, regionId: i as RegionId, group: group.name }
+        const writes = write !== undefined && isInLevel(level, 'stores') ? { write, maxPendingBytes } : {}
+        const record = { ...region, ...writes, regionId: i as RegionId, group: group.name }
         return isCoherent ? { ...record, coherent: true } : record
       }),
       nextRegionId: options.regions.length,

@@ -248,6 +248,28 @@ export const RULES = [
   'invalidation-within-grants',
   /** Its marks concern only keys that it may delete (R131). */
   'mark-within-grants',
+  /** In a write-behind region, a read that finds no entry is answered from the pending record (R135). */
+  'read-sees-record',
+  /** No loaded value is cached while its key has a pending record (R135). */
+  'record-bars-loads',
+  /** In a write-behind region, a client loads nothing without the cluster (R135). */
+  'behind-needs-cluster',
+  /** Clients get only records that a quorum holds (R136). */
+  'flush-committed',
+  /** The stamps of a region that was created again exceed those of the one before (R138). */
+  'stamp-has-generation',
+  /** SETTLE changes only the record that it names (R139). */
+  'settle-names-version',
+  /** Removing a record ends the loads of its key (R139). */
+  'settle-ends-loads',
+  /** A SETTLE that finds no record drops the entry (R139). */
+  'late-settle-drops',
+  /** In a write-through region, a second writer waits for the first (R140). */
+  'through-waits',
+  /** A client adopts the write-through of another before it finishes it (R140). */
+  'adopt-first',
+  /** A partition that starts over drops its cached copies of rows (R143). */
+  'clear-after-loss',
 ] as const
 
 export type Rule = (typeof RULES)[number]

@@ -49,6 +49,7 @@ import { KeptWatch } from './primary/kept-watch.ts'
 import { LinearizableReads } from './primary/linearizable-reads.ts'
 import { Locks } from './primary/locks.ts'
 import { PendingOutcomes } from './primary/pending-outcomes.ts'
+import { PendingWrites } from './primary/pending-writes.ts'
 import { Primary } from './primary/primary.ts'
 import { Searches } from './primary/searches.ts'
 import { TagInvalidator } from './primary/tag-invalidator.ts'
@@ -266,7 +267,8 @@ export class Replicator {
     this.kept = kept
     this.unacknowledged = unacknowledged
     this.keptWatch = new KeptWatch({ ...state, reads })
-    this.primary = new Primary({ ...state, applier, ...written })
+    const pendingWrites = new PendingWrites({ ...state, ...written, largeValues: largeValuesOut })
+    this.primary = new Primary({ ...state, applier, ...written, pendingWrites })
     const locks = new Locks({ ...state, ...written, expireSoon: () => this.#sweep.wake() })
     this.locks = locks
 

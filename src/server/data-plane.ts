@@ -27,6 +27,7 @@ import { beginFrame, FrameType, finishFrame } from '../wire/frames.ts'
 import { Dispatcher } from './dispatcher.ts'
 import { LockRequests } from './lock-requests.ts'
 import { MessageHub } from './messages/message-hub.ts'
+import { PendingRequests } from './pending-requests.ts'
 import { RegionCounters } from './region-counters.ts'
 import { SearchRequests } from './search-requests.ts'
 import { UploadRoom } from './uploads.ts'
@@ -67,6 +68,7 @@ export class DataPlane {
   readonly watches: Watches
   readonly locks: LockRequests
   readonly searches: SearchRequests
+  readonly pending: PendingRequests
   /** Who may do what. */
   readonly access: AccessTable = new AccessTable()
   readonly counters: RegionCounters = new RegionCounters()
@@ -148,6 +150,13 @@ export class DataPlane {
     })
     this.locks = new LockRequests({ replicator: this.replicator, clock, options })
     this.searches = new SearchRequests(this.engine, this.replicator, clock, ports.brokenRules)
+    this.pending = new PendingRequests({
+      engine: this.engine,
+      replicator: this.replicator,
+      clock,
+      nodeId: options.nodeId,
+      brokenRules: ports.brokenRules,
+    })
     this.#foreseenRing = new ForeseenRing(scheduler)
     this.#handovers = new Handovers({
       clock,

@@ -15,18 +15,21 @@ import { ToldSink } from '../replication/primary/told-sink.ts'
 import { checkKey, checkWrite, type WriteLimits } from '../replication/primary/write-limits.ts'
 import type { Replicator } from '../replication/replicator.ts'
 import { Outcome } from '../replication/state/clients/outcome.ts'
+import { findRecord } from '../replication/state/regions/pending-records.ts'
 import { isReservedForOthers, reservedForOthers } from '../replication/state/regions/reserved-entries.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { May } from '../security/access.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../wire/frames.ts'
 import {
+  Codec,
   FetchMode,
   Flag,
   NameKind,
   Opcode,
   type Operation,
   ReadCode,
+  STORES_VERSION,
   tagRanges,
   tagViews,
 } from '../wire/operations.ts'
@@ -64,6 +67,7 @@ export class Dispatcher {
   readonly #checksMarks: boolean
   readonly #confirmsMarks: boolean
   readonly #confirmsPages: boolean
+  readonly #seesRecords: boolean
 
   constructor(ports: DispatcherPorts, scratch: ByteWriter) {
     this.#ports = ports
@@ -72,6 +76,7 @@ export class Dispatcher {
     this.#checksMarks = keeps(ports.brokenRules, 'read-checks-marks')
     this.#confirmsMarks = keeps(ports.brokenRules, 'marked-read-confirmed')
     this.#confirmsPages = keeps(ports.brokenRules, 'scan-page-confirmed')
+    this.#seesRecords = keeps(ports.brokenRules, 'read-sees-record')
   }
 
   /**
@@ -223,6 +228,12 @@ export class Dispatcher {
     } else {
       counters.miss(op.regionId)
     }
+    // The row may be older than the record, so nobody may load it (R135).
+    if (this.#unflushed(replica, op, body) !== NO_ENTRY) {
+      if (fresh !== NO_ENTRY) return this.#writeFetched(fresh, w, op.clientVersion)
+      if (op.clientVersion >= STORES_VERSION) return Status.absent
+      throw new CacheError('UNSUPPORTED', 'the key was deleted by a write-behind: upgrade this client')
+    }
     const token = replicator.fillLeases.grant(
       replica.partition,
       replica.partitionEpoch,
@@ -299,7 +310,8 @@ export class Dispatcher {
     if (this.#access.readKind(op) !== 'primary') return
     let freshMs = 0
     if (entry !== NO_ENTRY) {
-      if (engine.valueBytes(entry) > INLINE_VALUE_BYTES_MAX) return
+      // A pending record has no expiry, and nobody is told when it ends.
+      if (engine.valueBytes(entry) > INLINE_VALUE_BYTES_MAX || engine.regionId(entry) !== op.regionId) return
       const expiresAtMs = engine.expiresAtMs(entry)
       // Less than a millisecond is none.
       if (expiresAtMs !== 0) freshMs = Math.floor(expiresAtMs - engine.graceMs(entry) - nowMs)
@@ -308,7 +320,7 @@ export class Dispatcher {
     near.keep(replica, hash, requestId, entry, freshMs, isCoherent)
   }
 
-  /** The entry of the operation's key, if the operation may see it. */
+  /** What the operation finds: the entry of its key, or else the value of a write that is not flushed yet. */
   #visible(
     replica: Replica,
     op: Operation,
@@ -319,12 +331,36 @@ export class Dispatcher {
   ): EntryIndex {
     const { engine } = this.#ports
     op.isMarked = false
+    op.isStaleByTag = false
+    if (op.readKind === ReadCode.record) return findRecord(engine, replica.partition, op, body)
+    const entry = this.#cached(replica, op, body, hash, nowMs, isStaleAccepted)
+    if (entry !== NO_ENTRY) return entry
+    const record = this.#unflushed(replica, op, body)
+    return record === NO_ENTRY || engine.codec(record) === Codec.none ? NO_ENTRY : record
+  }
+
+  /** The pending record of the operation's key in a write-behind region. */
+  #unflushed({ partition }: Replica, op: Operation, body: Uint8Array): EntryIndex {
+    const { engine, replicator } = this.#ports
+    const isBehind = replicator.region(op.regionId)?.write === 'behind' && this.#seesRecords
+    return isBehind ? findRecord(engine, partition, op, body) : NO_ENTRY
+  }
+
+  /** The entry of the operation's key, if the operation may see it. */
+  #cached(
+    replica: Replica,
+    op: Operation,
+    body: Uint8Array,
+    hash: number,
+    nowMs: number,
+    isStaleAccepted: boolean,
+  ): EntryIndex {
+    const { engine } = this.#ports
     const entry = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
     if (entry === NO_ENTRY) return NO_ENTRY
     const freshness = engine.freshness(entry, nowMs)
     if (freshness === Freshness.gone || (freshness === Freshness.stale && !isStaleAccepted)) return NO_ENTRY
     if (!engine.admits(entry, op.roles)) return NO_ENTRY
-    op.isStaleByTag = false
     if (op.tagCount === 0) return entry
     for (const { start, end } of tagRanges(op, body)) {
       const marked = this.#marked(entry, op, body, start, end)

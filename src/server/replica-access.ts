@@ -16,6 +16,8 @@ const READ_KINDS: readonly (ReadKind | undefined)[] = [
   'nearest',
   'majority',
   'linearizable',
+  // ReadCode.record
+  'majority',
 ]
 
 /** Why a replica must not answer a read. */

@@ -63,7 +63,8 @@ export class ResponseWriter {
       w.varint(outcome.partitionEpoch)
       w.varint(outcome.sequence)
     }
-    if (result === 'count' || result === 'grant') w.varint(outcome.number)
+    // The number is NaN for a retry if the log does not hold it.
+    if (result === 'count' || result === 'grant') w.varint(outcome.number || 0)
     if (result === 'float') w.float64(outcome.number)
   }
 

@@ -30,6 +30,7 @@ const ROUTES: Readonly<Record<OperationKind, Route>> = {
   unsubscribe: (plane, context) => plane.messages.unsubscribe(context),
   watch: (plane, context) => plane.watches.watch(context),
   lock: (plane, context) => plane.locks.execute(context),
+  pending: (plane, context) => plane.pending.execute(context),
   none: (_, { op }) => {
     throw new CacheError('UNSUPPORTED', `there is no operation 0x${op.opcode.toString(16)}`)
   },

@@ -24,6 +24,7 @@ import { NodeCore } from '../node/node-core.ts'
 import { stopInOrder } from '../node/orderly-stop.ts'
 import type { Authenticator } from '../security/authenticator.ts'
 import { immediateCompression } from '../snapshot/compression.ts'
+import { storeDefaults } from '../topology/region-settings.ts'
 import { SimulatedDisk } from './simulated-disk.ts'
 import { SimulatedHost } from './simulated-host.ts'
 import { type NetworkOptions, SimulatedNetwork } from './simulated-network.ts'
@@ -270,6 +271,7 @@ export class TestCluster {
 
   #nodeOptions(node: TestNode): NodeOptions {
     const regions = this.#options.regions ?? [{}]
+    const replicationFactor = this.#options.node?.replicationFactor ?? Math.min(3, this.#bootstrapCount)
     const founders = this.#nodes.slice(0, this.#bootstrapCount)
     return {
       ...SINGLE_NODE,
@@ -278,9 +280,13 @@ export class TestCluster {
       address: node.address,
       nodes: founders.map(({ nodeId, address }) => ({ nodeId, address, zone: '' })),
       ...(founders.includes(node) ? {} : { join: founders.map(({ address }) => address) }),
-      regions: regions.map((region) => ({ ...DEFAULT_REGION, ...region })),
+      regions: regions.map((region) => ({
+        ...DEFAULT_REGION,
+        ...(region.write && storeDefaults(region.write, replicationFactor)),
+        ...region,
+      })),
       partitionCount: 8,
-      replicationFactor: Math.min(3, this.#bootstrapCount),
+      replicationFactor,
       ...this.#options.node,
       ...this.#options.eachNode?.(node.nodeId),
     }

@@ -76,9 +76,14 @@ export function applyToCluster(topology: Topology, transform: ClusterChange): Ch
   }
 }
 
-/** Whether a region is coherent never changes: clients rely on it. */
-function altered({ coherent: _, ...region }: RegionRecord, known: RegionRecord): RegionRecord {
-  return known.coherent === true ? { ...region, coherent: true } : region
+/** Whether a region is coherent and how it writes never change: clients rely on both. */
+function altered(given: RegionRecord, known: RegionRecord): RegionRecord {
+  const { coherent: _, write: __, maxPendingBytes = known.maxPendingBytes ?? 0, ...region } = given
+  return {
+    ...region,
+    ...(known.coherent === true ? { coherent: true } : {}),
+    ...(known.write === undefined ? {} : { write: known.write, maxPendingBytes }),
+  }
 }
 
 function addVoter(topology: Topology, voter: VoterRecord): ChangeOutcome {

@@ -24,6 +24,8 @@ import {
 import type { NodeAt, PartitionAt, TopologyChange } from './changes.ts'
 import { JOB_CHANGES } from './jobs-codec.ts'
 import {
+  LATER_SETTINGS,
+  type LaterSettings,
   NODE_FIELDS,
   NODE_ID,
   NODES_MAX,
@@ -50,6 +52,8 @@ type StoredChange =
   | Extended<'NodeJoined', 'level'>
   | Extended<'NodeRestarted', 'level'>
   | Extended<'RegionCreated', 'coherent'>
+  | Extended<'RegionCreated', 'settings'>
+  | Extended<'RegionAltered', 'settings'>
 
 const PARTITION_AT: Fields<PartitionAt> = {
   partition: checked(
@@ -103,6 +107,8 @@ const STORED_CHANGE = union<StoredChange, 'kind'>('kind', 'kind of topology chan
   SilentRemoved: [33, { members: NODES_AT }],
   'RegionCreated+coherent': [34, { region: struct({ ...REGION_FIELDS, coherent: constant<boolean>(true) }) }],
   ...SECURITY_CHANGES,
+  'RegionCreated+settings': [39, { region: withLaterSettings(struct(REGION_FIELDS)) }],
+  'RegionAltered+settings': [40, { region: withLaterSettings(REGION) }],
 })
 
 const CHANGE: Layout<TopologyChange> = {
@@ -132,8 +138,22 @@ function stored(change: TopologyChange): StoredChange {
     return { ...change, kind: 'NodeJoined+level' }
   if (change.kind === 'NodeRestarted' && change.levelMax !== undefined)
     return { ...change, kind: 'NodeRestarted+level' }
+  if (change.kind === 'RegionCreated' && change.region.write !== undefined)
+    return { ...change, kind: 'RegionCreated+settings' }
+  if (change.kind === 'RegionAltered' && change.region.write !== undefined)
+    return { ...change, kind: 'RegionAltered+settings' }
   const isCoherent = change.kind === 'RegionCreated' && change.region.coherent === true
   return isCoherent ? { ...change, kind: 'RegionCreated+coherent' } : change
+}
+
+function withLaterSettings<T extends LaterSettings>(region: Layout<T>): Layout<T> {
+  return {
+    write(w, value) {
+      region.write(w, value)
+      LATER_SETTINGS.write(w, value)
+    },
+    read: (r) => ({ ...region.read(r), ...LATER_SETTINGS.read(r) }),
+  }
 }
 
 /** The partitions of one change, counted once per node. */

@@ -16,6 +16,7 @@ import { JOBS } from './jobs-codec.ts'
 import {
   check,
   GROUPS_MAX,
+  LATER_SETTINGS,
   NODE_FIELDS,
   NODES_MAX,
   PARTITIONS_MAX,
@@ -81,6 +82,7 @@ export function encodeTopology(topology: Topology, audience: Audience): Uint8Arr
   const whole = isWhole(topology, audience)
   for (const partition of topology.partitions) writePartition(w, partition, whole)
   if (whole) writeTail(w, topology)
+  else writeClientTail(w, topology)
   return w.toBytes()
 }
 
@@ -160,7 +162,7 @@ function writeRegions(w: ByteWriter, topology: Topology, whole: boolean): void {
   w.varint(topology.regions.length)
   for (const region of topology.regions) {
     REGION.write(w, region)
-    if (hasFlags) w.uint8(region.coherent === true ? 1 : 0)
+    if (hasFlags) LATER_SETTINGS.write(w, region)
   }
 }
 
@@ -171,6 +173,16 @@ function writeRegions(w: ByteWriter, topology: Topology, whole: boolean): void {
 export function writeTail(w: ByteWriter, topology: Topology): void {
   writeJobsPart(w, topology)
   if (isSupported(topology, 'security')) SECURITY.write(w, topology.security ?? NO_SECURITY)
+}
+
+/** Writes the later settings of all regions, if one has a write mode. Clients of earlier releases ignore them. */
+export function writeClientTail(w: ByteWriter, { regions }: Topology): void {
+  if (regions.some(({ write }) => write !== undefined))
+    for (const region of regions) LATER_SETTINGS.write(w, region)
+}
+
+function readClientTail(r: ByteReader, regions: Topology['regions']): Partial<Topology> {
+  return r.remaining === 0 ? {} : { regions: regions.map((one) => ({ ...one, ...LATER_SETTINGS.read(r) })) }
 }
 
 function writeJobsPart(w: ByteWriter, topology: Topology): void {
@@ -225,7 +237,7 @@ export function decodeTopology(bytes: Uint8Array, before?: Topology): Topology {
   const hasFlags = whole && isInLevel(level, 'coherentRegions')
   const regions = readList(r, REGIONS_MAX, 'regions', (reader) => ({
     ...REGION.read(reader),
-    ...(hasFlags && flag.read(reader) ? { coherent: true } : {}),
+    ...(hasFlags ? LATER_SETTINGS.read(reader) : {}),
   }))
   let at = 0
   const partitions = readList(r, PARTITIONS_MAX, 'partitions', (reader) =>
@@ -233,7 +245,7 @@ export function decodeTopology(bytes: Uint8Array, before?: Topology): Topology {
       ? readPartition(reader, nodes.length)
       : readClientPartition(reader, nodes.length, before?.partitions[at++]),
   )
-  const tail = whole ? readTail(r, level) : {}
+  const tail = whole ? readTail(r, level) : readClientTail(r, regions)
   const topology = { clusterId, clusterName, epoch, ...inner, nodes, groups, regions, partitions, ...tail }
   checkWhole(topology, whole)
   return topology

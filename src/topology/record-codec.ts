@@ -16,7 +16,7 @@ import {
 } from '../wire/layouts.ts'
 import { TTL_MS_MAX } from '../wire/operations.ts'
 import type { ProcessName } from './process-name.ts'
-import { DURABILITIES, POLICIES, READ_KINDS } from './region-settings.ts'
+import { DURABILITIES, POLICIES, READ_KINDS, WRITE_MODES } from './region-settings.ts'
 import type { NodeRecord, RegionRecord, RingNode, VoterRecord } from './topology.ts'
 
 /** Maximum length of `Topology.nodes`, including gone nodes. */
@@ -68,8 +68,28 @@ export const RING_NODES: Layout<readonly RingNode[]> = distinct(
   'the ring names a node twice',
 )
 
-/** A region without its number, and without `coherent`, which only later feature levels have. */
-export const REGION_FIELDS: Fields<Omit<RegionRecord, 'regionId' | 'coherent'>> = {
+/** The settings of a region that later feature levels have added. */
+export type LaterSettings = Pick<RegionRecord, 'coherent' | 'write' | 'maxPendingBytes'>
+
+/** A byte, with `coherent` in bit 0 and the write mode above it; with a write mode, `maxPendingBytes`. */
+export const LATER_SETTINGS: Layout<LaterSettings> = {
+  write(w, { coherent, write, maxPendingBytes = 0 }) {
+    w.uint8((coherent === true ? 1 : 0) | ((write === undefined ? 0 : WRITE_MODES.indexOf(write) + 1) << 1))
+    if (write !== undefined) w.varint(maxPendingBytes)
+  },
+  read(r) {
+    const flags = r.uint8()
+    const write = WRITE_MODES[(flags >> 1) - 1]
+    check(flags < 2 || write !== undefined, `a region has the unknown flags ${flags}`)
+    return {
+      ...(flags & 1 ? { coherent: true } : {}),
+      ...(write === undefined ? {} : { write, maxPendingBytes: r.varint() }),
+    }
+  },
+}
+
+/** A region without its number and its later settings. */
+export const REGION_FIELDS: Fields<Omit<RegionRecord, 'regionId' | keyof LaterSettings>> = {
   name: text(256),
   group: text(256),
   sizeBytes: varint,

@@ -8,7 +8,15 @@
  */
 
 import { ByteWriter } from '../kernel/bytes.ts'
-import { type Audience, isWhole, writeHead, writePartition, writeRing, writeTail } from './codec.ts'
+import {
+  type Audience,
+  isWhole,
+  writeClientTail,
+  writeHead,
+  writePartition,
+  writeRing,
+  writeTail,
+} from './codec.ts'
 import type { JobsRecord } from './jobs.ts'
 import type { SecurityRecord } from './security-record.ts'
 import type { PartitionRecord, RingRecord, Topology } from './topology.ts'
@@ -42,6 +50,7 @@ export class RecordEncoder {
     writeHead(w, topology, this.#audience, whole ? this.#ringOf(topology.ring) : undefined)
     this.#writePartitions(w, topology.partitions)
     if (whole) w.raw(this.#tailOf(topology))
+    else writeClientTail(w, topology)
     this.#bytes = w.toBytes()
     w.clear()
     return this.#bytes

@@ -3,11 +3,16 @@
 export type Durability = 'one' | 'quorum' | 'all'
 export type ReadKind = 'primary' | 'replica' | 'nearest' | 'majority' | 'linearizable'
 export type EvictionPolicyName = 'lru' | 'fifo'
+export type WriteMode = 'through' | 'behind'
 
 /** The positions in these lists are stored in the topology. A new value needs a feature level. */
 export const DURABILITIES: readonly Durability[] = ['one', 'quorum', 'all']
 export const READ_KINDS: readonly ReadKind[] = ['primary', 'replica', 'nearest', 'majority', 'linearizable']
 export const POLICIES: readonly EvictionPolicyName[] = ['lru', 'fifo']
+export const WRITE_MODES: readonly WriteMode[] = ['through', 'behind']
+
+const STORE_TTL_MS = 3_600_000
+const PENDING_BYTES_MAX = 64 * 1024 * 1024
 
 export interface RegionSettings {
   /** Maximum bytes in the whole cluster (keys, values and bookkeeping), each entry counted once. 0: no limit. */
@@ -23,6 +28,22 @@ export interface RegionSettings {
   readonly minInSync: number
   /** Whether near caches of clients never differ from the cluster. Fixed when the region is created. */
   readonly coherent?: boolean
+  /** How writes reach the database behind the region. Missing: there is none. Fixed when the region is created. */
+  readonly write?: WriteMode
+  /** With `write`: maximum bytes of writes that the database does not have yet, in the whole cluster. */
+  readonly maxPendingBytes?: number
+}
+
+/**
+ * What a region with `write` has unless it says otherwise. Its entries must expire. A write-behind that one node alone
+ * acknowledges would die with that node.
+ */
+export function storeDefaults(
+  write: WriteMode,
+  replicationFactor: number,
+): Required<Pick<RegionSettings, 'write' | 'ttlMs' | 'minInSync' | 'maxPendingBytes'>> {
+  const minInSync = write === 'behind' ? Math.min(2, replicationFactor) : 1
+  return { write, ttlMs: STORE_TTL_MS, minInSync, maxPendingBytes: PENDING_BYTES_MAX }
 }
 
 /** The type of each setting. The compiler refuses a missing one. */
@@ -35,6 +56,8 @@ const TYPES: Readonly<Record<keyof RegionSettings, string>> = {
   read: 'string',
   minInSync: 'number',
   coherent: 'boolean',
+  write: 'string',
+  maxPendingBytes: 'number',
 }
 
 export const REGION_SETTINGS: readonly (keyof RegionSettings)[] = Object.keys(

@@ -118,6 +118,8 @@ export interface RegionMessage {
   readonly read: string
   readonly minInSync: number
   readonly coherent?: boolean
+  readonly write?: string
+  readonly maxPendingBytes?: number
 }
 export type RegionSettingsMessage = Partial<Omit<RegionMessage, 'regionId' | 'name' | 'group'>>
 export interface ListRegionsReply {
@@ -137,6 +139,7 @@ export interface RegionReply {
 }
 export interface DropRegionRequest {
   readonly name: string
+  readonly force?: boolean
 }
 
 /** Parts of a backup that a node must write to the place. Without partitions: queries the progress. */

@@ -20,6 +20,7 @@ export type OperationKind =
   | 'unsubscribe'
   | 'watch'
   | 'lock'
+  | 'pending'
   | 'none'
 
 /**
@@ -61,6 +62,8 @@ export interface OperationSpec {
   readonly isGroupable: boolean
   /** Whether its time depends on what is stored, or on what others have subscribed to. */
   readonly isSlow: boolean
+  /** Whether a region with `write` takes it, if it is a write. */
+  readonly withStore: 'allowed' | 'with-lease' | 'refused'
 }
 
 function row(kind: OperationKind, rest: Partial<OperationSpec>): OperationSpec {
@@ -76,6 +79,7 @@ function row(kind: OperationKind, rest: Partial<OperationSpec>): OperationSpec {
     setsTags: false,
     isGroupable: false,
     isSlow: false,
+    withStore: 'refused',
     ...rest,
   }
 }
@@ -87,6 +91,10 @@ const DELETE = { needs: ['delete'], statistic: 'deletes', isConditional: true, i
 const ANSWER = { since: 4, result: 'answer', isGroupable: true } as const
 const SEARCH = { subject: 'some-keys', result: 'bytes', isSlow: true } as const
 const CHANNEL = { since: 4, subject: 'channel', isSlow: true } as const
+const ALLOWED = { withStore: 'allowed' } as const
+const FILL = { ...SET, since: 2, withStore: 'with-lease' } as const
+const REWRITE = { ...UPDATE, ...ALLOWED, since: 6, isConditional: true } as const
+const STORE = { ...SET, ...ALLOWED, since: 7, result: 'grant', setsTags: false } as const
 const LOCK = { since: 4, needs: ['write'], isSlow: true } as const
 
 const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
@@ -99,11 +107,11 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   lease: row('lease', { since: 2, needs: ['write'] }),
   set: row('write', { ...SET, isGroupable: true }),
   setUploaded: row('uploaded-write', SET),
-  fill: row('write', { ...SET, since: 2 }),
-  fillUploaded: row('uploaded-write', { ...SET, since: 2 }),
-  rewrite: row('write', { ...UPDATE, since: 6, isConditional: true }),
-  rewriteUploaded: row('uploaded-write', { ...UPDATE, since: 6, isConditional: true }),
-  delete: row('write', DELETE),
+  fill: row('write', FILL),
+  fillUploaded: row('uploaded-write', FILL),
+  rewrite: row('write', REWRITE),
+  rewriteUploaded: row('uploaded-write', REWRITE),
+  delete: row('write', { ...DELETE, ...ALLOWED }),
   expire: row('write', WRITE),
   touch: row('write', WRITE),
   increment: row('write', { ...UPDATE, result: 'float', isGroupable: true }),
@@ -112,9 +120,9 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   count: row('write', { ...UPDATE, ...ANSWER, isConditional: true }),
   rateLimit: row('write', { ...UPDATE, ...ANSWER }),
   atomic: row('write', { ...UPDATE, subject: 'members', needs: [], result: 'bytes', isSlow: true }),
-  clear: row('write', { subject: 'prefix', needs: ['delete'], result: 'count', isSlow: true }),
+  clear: row('write', { ...ALLOWED, subject: 'prefix', needs: ['delete'], result: 'count', isSlow: true }),
   // Any entry may carry the tag.
-  invalidate: row('write', { since: 2, subject: 'region', needs: ['delete'], isSlow: true }),
+  invalidate: row('write', { ...ALLOWED, since: 2, subject: 'region', needs: ['delete'], isSlow: true }),
   // The search refuses a tag that is also on entries which the caller may not delete.
   invalidateTags: row('search', { ...SEARCH, since: 7, needs: ['delete'] }),
   findPattern: row('search', { ...SEARCH, since: 7 }),
@@ -129,6 +137,12 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   unlock: row('lock', LOCK),
   extendLock: row('lock', LOCK),
   locks: row('lock', { ...LOCK, subject: 'some-keys', needs: ['read'] }),
+  store: row('write', STORE),
+  storeUploaded: row('uploaded-write', STORE),
+  storeDeletion: row('write', { ...STORE, needs: ['delete'], statistic: 'deletes' }),
+  settle: row('write', { ...ALLOWED, since: 7, needs: ['read', 'write'], result: 'version' }),
+  pending: row('pending', { ...SEARCH, since: 7 }),
+  findPending: row('pending', { ...SEARCH, since: 7 }),
   none: row('none', { subject: 'nothing', needs: [] }),
 }
 

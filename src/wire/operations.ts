@@ -76,6 +76,18 @@ export const Opcode = {
   count: 0x32,
   /** Decides whether a call passes a rate limit. */
   rateLimit: 0x33,
+  /** Changes an entry, and leaves a pending record for its database (wire/pending.ts). */
+  store: 0x34,
+  /** A store whose value was uploaded on a bulk stream. */
+  storeUploaded: 0x35,
+  /** A store of a deletion. */
+  storeDeletion: 0x36,
+  /** Changes or removes a pending record. */
+  settle: 0x37,
+  /** Lists pending records of one partition. */
+  pending: 0x38,
+  /** Tells which partitions have pending records. */
+  findPending: 0x39,
   /** An operation that was cancelled before it was sent. No result is returned. */
   none: 0x7f,
 } as const
@@ -83,7 +95,21 @@ export type Opcode = (typeof Opcode)[keyof typeof Opcode]
 
 /** Whether the operation stores a value that it contains. */
 export function hasInlineValue(opcode: number): boolean {
-  return opcode === Opcode.set || opcode === Opcode.fill || opcode === Opcode.rewrite
+  return (
+    opcode === Opcode.set || opcode === Opcode.fill || opcode === Opcode.rewrite || opcode === Opcode.store
+  )
+}
+
+/** Whether the operation gives its entry a grace period. */
+export function hasGrace(opcode: number): boolean {
+  const { fill, fillUploaded, store, storeUploaded, settle } = Opcode
+  return (
+    opcode === fill ||
+    opcode === fillUploaded ||
+    opcode === store ||
+    opcode === storeUploaded ||
+    opcode === settle
+  )
 }
 
 /** Bits of `flags`. Each names the operations it applies to. */
@@ -141,6 +167,8 @@ export const ReadCode = {
   nearest: 3,
   majority: 4,
   linearizable: 5,
+  /** As `majority`, but reads the pending record of the key instead of its entry. Protocol version 7. */
+  record: 6,
 } as const
 
 /**
@@ -156,7 +184,7 @@ export const Codec = {
   custom: 5,
   /** Encrypted by the client (client/codecs/encrypted-value.ts), with the codec of the value inside. */
   encrypted: 6,
-  /** No value, in a FILL with a token: the load found nothing. Protocol version 7. */
+  /** No value, in a FILL with a token (the load found nothing) or a pending record (a deletion). Protocol version 7. */
   none: 7,
   lz4: 0x08,
   mask: 0x07,
@@ -171,6 +199,8 @@ export const OF_VALUE = 0x1_0000_0000
 export const VALUES_VERSION = 4
 /** The protocol version from which on clients know roles among the tags of an entry. */
 export const ROLES_VERSION = 5
+/** The protocol version from which on clients know pending records. */
+export const STORES_VERSION = 7
 
 /** Longest time to live, in milliseconds: 100 years. */
 export const TTL_MS_MAX: number = 100 * 365.25 * 86_400_000
@@ -226,13 +256,14 @@ export class Operation {
   token = 0
   /**
    * Fetch: a FetchMode. Subscribe, watch: a NameKind. Count: 1 restarts the time to live. Rate limit: a LimitAlgorithm.
+   * Settle: a SettleMode. Pending: the state of the records.
    */
   mode = 0
   /** Subscribe, unsubscribe: the subscription's number on its stream. */
   subscription = 0
   /**
    * Fetch: the longest time that loading may take. Lease: 0 ends it. Watch: how long to wait for a change. Lock: for the
-   * lock.
+   * lock. Pending: the least age of the records.
    */
   leaseMs = 0
   /** Increment, count. */
@@ -249,7 +280,7 @@ export class Operation {
   blockMs = 0
   /** Scan and clear: the partition's number in the cluster. */
   partition = 0
-  /** Scan: the first of the 64 buckets to return. */
+  /** Scan: the first of the 64 buckets to return. Pending: the first hash. */
   bucket = 0
   /** Scan: stop after the bucket that exceeds this many bytes of keys. */
   bytesMax = 0
@@ -371,7 +402,32 @@ export function readOperation(r: ByteReader, op: Operation): void {
       if (op.opcode === Opcode.fill) readValue(r, op)
       else op.uploadId = r.uint32()
       return
+    case Opcode.store:
+    case Opcode.storeUploaded:
+    case Opcode.settle:
+      readWrite(r, op)
+      readCondition(r, op)
+      readTags(r, op)
+      op.graceMs = r.varint()
+      if (op.opcode === Opcode.settle) op.mode = r.uint8()
+      else op.codec = r.uint8()
+      if (op.opcode === Opcode.store) readValue(r, op)
+      else if (op.opcode === Opcode.storeUploaded) op.uploadId = r.uint32()
+      return
+    case Opcode.pending:
+    case Opcode.findPending:
+      op.regionId = r.varint()
+      if (op.opcode === Opcode.findPending) readNumbers(r, op, 2)
+      else {
+        op.partitionEpoch = r.varint()
+        op.partition = r.varint()
+        op.bucket = r.varint()
+      }
+      op.mode = r.uint8()
+      op.leaseMs = r.varint()
+      return
     case Opcode.delete:
+    case Opcode.storeDeletion:
     case Opcode.getAndDelete:
     case Opcode.getAndTouch:
       readWrite(r, op)

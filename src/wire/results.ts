@@ -15,6 +15,9 @@
  * | has, delete, expire, touch | none; `absent` when there was no such entry |
  * | ttl | f64: milliseconds left, −1 for an entry that does not expire |
  * | set, setUploaded | version: two varints |
+ * | store, storeUploaded, storeDeletion | version, varint: 1 if the pending records fill half of their limit |
+ * | settle | version; `absent` when there was no such record |
+ * | pending | see server/pending-requests.ts |
  * | increment | f64: the counter's new value |
  * | getAndDelete, getAndTouch | codec:u8 value:blob; none if it had a condition |
  * | count | f64: the counter's new value, f64: milliseconds left or −1, u8: 1 if it is new |
@@ -22,7 +25,7 @@
  * | atomic | see wire/atomic.ts |
  * | scan | next bucket:varint (64: the partition is finished), count:varint, stored keys:blob… |
  * | clear | varint: entries removed |
- * | invalidateTags, findPattern, findPrefix | see wire/searches.ts |
+ * | invalidateTags, findPattern, findPrefix, findPending | see wire/searches.ts |
  * | stats | text: one JSON object |
  */
 
@@ -37,7 +40,7 @@ export const KEEPS_NOTHING = 0xffff_ffff
 export const Status = {
   /** Success; the payload is that of the operation. */
   ok: 0,
-  /** The entry does not exist. No payload. */
+  /** The entry does not exist. Fetch: its deletion is pending. No payload. */
   absent: 1,
   /**
    * The condition did not hold. Set, delete: a byte 1 and the entry as GET_ENTRY returns it, a byte 2 and the entry
@@ -58,7 +61,7 @@ export const Status = {
   granted: 5,
   /** Fetch: another client loads the entry. Payload: the stale entry, as in `conditionFailed`. */
   stale: 6,
-  /** Fetch: the wait is over, ask again. No payload. */
+  /** Fetch: the wait is over, ask again. Store: another write of the key is under way. No payload. */
   again: 7,
   /**
    * No result, but a note about the next one, which has the same request id: the client is told when that answer changes.

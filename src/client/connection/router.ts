@@ -474,7 +474,7 @@ export class Router {
 /** Whether only the primary answers. */
 function isOfPrimary(readKind: number, { regionRead }: Target): boolean {
   const kind = readKind === ReadCode.region ? ReadCode[regionRead] : readKind
-  return kind === ReadCode.primary || kind === ReadCode.majority || kind === ReadCode.linearizable
+  return kind !== ReadCode.replica && kind !== ReadCode.nearest
 }
 
 function isSameProcess(a: NodeRecord, b: NodeRecord): boolean {

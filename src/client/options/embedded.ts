@@ -3,6 +3,7 @@
 import { parseAddress } from '../../kernel/address.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import { type Bytes, type Duration, parseBytes } from '../../kernel/units.ts'
+import { storeDefaults, WRITE_MODES, type WriteMode } from '../../topology/region-settings.ts'
 import type { EvictionPolicyName } from '../../topology/topology.ts'
 import { parseTtlMs, refuseUnknown } from './client-options.ts'
 import type { TlsSources } from './tls-options.ts'
@@ -14,6 +15,10 @@ export interface EmbeddedRegion {
   readonly maxEntries?: number
   readonly ttl?: Duration
   readonly policy?: EvictionPolicyName
+  /** How writes reach the `store` of the region. The cache has no other copy of writes that are not flushed yet. */
+  readonly write?: WriteMode
+  /** With `write`: the limit on writes that the store does not have yet. Default 64 MiB. */
+  readonly maxPendingBytes?: Bytes
 }
 
 export interface EmbeddedOptions {
@@ -75,6 +80,8 @@ export interface EmbeddedRegionSettings {
   readonly maxEntries: number
   readonly ttlMs: number
   readonly policy: EvictionPolicyName
+  readonly write?: WriteMode
+  readonly maxPendingBytes?: number
 }
 
 const MEMBER_OPTIONS = [
@@ -158,22 +165,29 @@ export function resolveMemoryBytes(embedded: EmbeddedOptions): number | undefine
 }
 
 function resolveRegion(region: EmbeddedRegion): EmbeddedRegionSettings {
-  const { name, size, maxEntries = 0, ttl, policy = 'lru' } = region
+  const { name, size, maxEntries = 0, ttl, policy = 'lru', write, maxPendingBytes } = region
   if (typeof name !== 'string' || name === '' || name.length > 64)
     throw invalidArgument(
       `an embedded region needs a name of 1 to 64 characters, not ${JSON.stringify(name)}`,
     )
   const what = `region ${name}`
-  refuseUnknown(region, ['name', 'size', 'maxEntries', 'ttl', 'policy'], what)
+  refuseUnknown(region, ['name', 'size', 'maxEntries', 'ttl', 'policy', 'write', 'maxPendingBytes'], what)
   if (!Number.isSafeInteger(maxEntries) || maxEntries < 0)
     throw invalidArgument(`maxEntries of ${what} is ${maxEntries}; give a count, or 0 for no limit`)
   if (!POLICIES.includes(policy))
     throw invalidArgument(`policy of ${what} is ${JSON.stringify(policy)}; give 'lru' or 'fifo'`)
+  if (write === undefined ? maxPendingBytes !== undefined : !WRITE_MODES.includes(write))
+    throw invalidArgument(`write of ${what} is ${JSON.stringify(write)}; give 'through' or 'behind'`)
+  const store = write === undefined ? undefined : storeDefaults(write, 1)
   return {
+    ...store,
+    ...(maxPendingBytes === undefined
+      ? {}
+      : { maxPendingBytes: parseBytes(maxPendingBytes, `maxPendingBytes of ${what}`) }),
     name,
     sizeBytes: size === undefined ? 0 : parseBytes(size, `size of ${what}`),
     maxEntries,
-    ttlMs: ttl === undefined ? 0 : parseTtlMs(ttl),
+    ttlMs: (ttl === undefined ? 0 : parseTtlMs(ttl)) || (store?.ttlMs ?? 0),
     policy,
   }
 }

@@ -14,7 +14,8 @@ import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { every, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
+import { levelOf, levelOfChange } from '../../topology/feature-levels/features.ts'
+import { storeDefaults } from '../../topology/region-settings.ts'
 import {
   isUp,
   type NodeIndex,
@@ -27,7 +28,7 @@ import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
 import type * as api from '../../wire/admin.ts'
 import { checkMemory } from './memory-check.ts'
 import type { MemoryReport } from './memory-reports.ts'
-import { withSettings } from './region-settings.ts'
+import { withSettings, writeModeOf } from './region-settings.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 import {
   copiesToBuild,
@@ -220,11 +221,17 @@ export class AdminService implements Partial<api.AdminApi> {
   async createRegion({ name, group, settings }: api.CreateRegionRequest): Promise<api.RegionReply> {
     if (this.#topology().regions.some((region) => region.name === name))
       throw invalidArgument(`the region ${name} exists already; \`region alter\` changes it`)
-    const region = withSettings({ ...DEFAULT_REGION, name, group: group || 'default' }, settings)
-    if (region.coherent === true && !isSupported(this.#topology(), 'coherentRegions'))
+    const write = writeModeOf(settings)
+    const place = { name, group: group || 'default' }
+    const factor = this.#topology().groups.find((one) => one.name === place.group)?.replicationFactor ?? 1
+    const region = withSettings(
+      { ...DEFAULT_REGION, ...(write && storeDefaults(write, factor)), ...place },
+      settings,
+    )
+    if (levelOfChange({ kind: 'RegionCreated', region }) > levelOf(this.#topology()))
       throw new CacheError(
         'UNSUPPORTED',
-        'a coherent region can be created once every node runs a release that supports it: finish the upgrade',
+        `a ${write === undefined ? 'coherent' : `write-${write}`} region can be created once every node runs a release that supports it: finish the upgrade`,
       )
     await this.#change((topology) =>
       topology.regions.some((one) => one.name === name) ? [] : [{ kind: 'RegionCreated', region }],
@@ -239,6 +246,10 @@ export class AdminService implements Partial<api.AdminApi> {
         throw invalidArgument(
           `whether a region is coherent is fixed when it is created: create another region, and drop ${name}`,
         )
+      if (settings?.write !== undefined && writeModeOf(settings) !== known.write)
+        throw invalidArgument(
+          `how a region writes is fixed when it is created: create another region, and drop ${name}`,
+        )
       const altered = withSettings(known, settings)
       if (JSON.stringify(altered) === JSON.stringify(withSettings(known, null))) return []
       return [{ kind: 'RegionAltered', region: { regionId: known.regionId, ...altered } }]
@@ -246,10 +257,14 @@ export class AdminService implements Partial<api.AdminApi> {
     return { region: regionView(findRegion(this.#topology(), name)) }
   }
 
-  async dropRegion({ name }: api.DropRegionRequest): Promise<api.Nothing> {
+  async dropRegion({ name, force }: api.DropRegionRequest): Promise<api.Nothing> {
     if (name === 'default')
       throw invalidArgument('the default region cannot be dropped; `region alter` changes it')
-    const { regionId } = findRegion(this.#topology(), name)
+    const { regionId, write } = findRegion(this.#topology(), name)
+    if (write !== undefined && force !== true)
+      throw invalidArgument(
+        `the region ${name} may hold writes that its database does not have yet: check with \`ringcache store pending\`, and set force`,
+      )
     await this.#change((topology) =>
       topology.regions.some((region) => region.regionId === regionId)
         ? [{ kind: 'RegionDropped', regionId }]

@@ -1,7 +1,13 @@
 /** Applies an operator's settings to a region. Omitted settings keep their value. */
 
 import { invalidArgument } from '../../kernel/errors.ts'
-import { DURABILITIES, POLICIES, READ_KINDS } from '../../topology/region-settings.ts'
+import {
+  DURABILITIES,
+  POLICIES,
+  READ_KINDS,
+  WRITE_MODES,
+  type WriteMode,
+} from '../../topology/region-settings.ts'
 import type { RegionRecord } from '../../topology/topology.ts'
 import type { RegionSettingsMessage } from '../../wire/admin.ts'
 import { TTL_MS_MAX } from '../../wire/operations.ts'
@@ -17,6 +23,7 @@ export function withSettings(region: Settings, given: RegionSettingsMessage | nu
   const { coherent = region.coherent === true } = settings
   return {
     ...(coherent ? { coherent } : {}),
+    ...storeSettings(region, settings),
     name,
     group,
     sizeBytes: count('sizeBytes', settings.sizeBytes, region.sizeBytes, Number.MAX_SAFE_INTEGER),
@@ -27,6 +34,26 @@ export function withSettings(region: Settings, given: RegionSettingsMessage | nu
     read: choice('read', settings.read, region.read, READ_KINDS),
     minInSync: count('minInSync', settings.minInSync, region.minInSync, 7),
   }
+}
+
+/** @throws CacheError INVALID_ARGUMENT when it is no write mode */
+export function writeModeOf(settings: RegionSettingsMessage | null): WriteMode | undefined {
+  return settings?.write ? choice('write', settings.write, 'through', WRITE_MODES) : undefined
+}
+
+function storeSettings(
+  { name, write, maxPendingBytes: known = 0 }: Settings,
+  { maxPendingBytes, ttlMs }: RegionSettingsMessage,
+): Partial<Settings> {
+  if (write === undefined) {
+    if (maxPendingBytes)
+      throw invalidArgument(`maxPendingBytes needs a region with \`write\`, and ${name} has none`)
+    return {}
+  }
+  if (ttlMs === 0)
+    throw invalidArgument('the entries of a region with `write` must expire: give a time to live')
+  if (maxPendingBytes === 0) throw invalidArgument('maxPendingBytes is 0, which would refuse every write')
+  return { write, maxPendingBytes: count('maxPendingBytes', maxPendingBytes, known, Number.MAX_SAFE_INTEGER) }
 }
 
 function count(name: string, given: number | undefined, known: number, max: number): number {

@@ -301,7 +301,7 @@ export class Failover {
     }
     // The term's first record follows what members hold, so it is the first one they are sent.
     this.#parts.replicas.time.add(replica)
-    this.#parts.shipping.beginTerm(replica)
+    this.#parts.shipping.beginTerm(replica, this.#outdatedRegions(replica, record))
     for (const learner of replica.learners) this.#parts.shipping.peer(learner.node)?.ask(replica)
     this.#parts.shipping.flushSoon()
     replica.advance()
@@ -322,6 +322,16 @@ export class Failover {
     for (const node of former)
       untilMs = Math.max(untilMs, answers.get(node)?.leaseUntilMs ?? nowMs + NEAR_LEASE_MS)
     unacknowledged.wait(replica.partition, undefined, UNKNOWN_CLIENTS, 1, untilMs)
+  }
+
+  /**
+   * After a loss, cached copies may be older than their rows (R143). A log that ends in a later epoch has cleared them
+   * already, with its first record there.
+   */
+  #outdatedRegions(replica: Replica, { recoveredAt }: PartitionRecord): number[] {
+    const { regions, brokenRules } = this.#parts
+    if (replica.lastEpoch >= recoveredAt || !keeps(brokenRules, 'clear-after-loss')) return []
+    return regions.ids.filter((regionId) => regions.get(regionId)?.write !== undefined)
   }
 
   #beginSettling(replica: Replica, record: PartitionRecord): void {

@@ -13,7 +13,7 @@
 import type { Timer } from '../../kernel/scheduler.ts'
 import type { Durability, NodeIndex, Topology } from '../../topology/topology.ts'
 import type { StagedValue } from '../large-values/large-value-sender.ts'
-import { EffectKind, writeEffectStart } from '../log/effects.ts'
+import { EffectKind, writeEffectStart, writeKey } from '../log/effects.ts'
 import { NO_NUMBER } from '../log/replication-log.ts'
 import type { SessionOutcomes } from '../state/clients/operation-table.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
@@ -59,14 +59,21 @@ export class LogShipping {
     if (replica.quorum === 1) replica.advance()
   }
 
-  /** Logs an empty batch, with which a primary's term begins (R36). */
-  beginTerm(replica: Replica): void {
+  /**
+   * Logs the batch with which a primary's term begins (R36).
+   * @param cleared regions whose entries it removes
+   */
+  beginTerm(replica: Replica, cleared: readonly number[] = []): void {
     const { log } = this.#parts
     const w = log.effect
     w.clear()
     writeEffectStart(w, EffectKind.batch, undefined, NO_NUMBER)
     w.varint(0)
-    w.varint(0)
+    w.varint(cleared.length)
+    for (const regionId of cleared) {
+      writeEffectStart(w, EffectKind.clear, undefined, NO_NUMBER)
+      writeKey(w, regionId, w.bytes, 0, 0)
+    }
     this.append(replica, undefined, log.timeMs(replica), undefined)
   }
 

@@ -78,7 +78,8 @@ export class Applier {
   stageOf(bytes: Uint8Array, start: number, end: number): number {
     const effect = this.#effect
     readEffect(this.#reader.reset(bytes, start, end), effect)
-    return effect.kind === EffectKind.set && effect.staged ? effect.stageId : -1
+    if (!effect.staged) return -1
+    return effect.kind === EffectKind.set ? effect.stageId : this.#reader.reset(bytes, end - 4, end).uint32()
   }
 
   /**
@@ -110,10 +111,10 @@ export class Applier {
     this.orderedMs = kind === EffectKind.set && Number.isNaN(number) ? effect.createdAtMs : 0
     let payload: Uint8Array | undefined
     if (kind === EffectKind.batch) {
-      const { count } = effect
+      const { count, staged } = effect
       payload = bytes.slice(effect.resultsStart, effect.resultsEnd)
       const start = reader.at
-      this.#checkBatch(count)
+      this.#checkBatch(count, staged)
       reader.at = start
       for (let left = count; left > 0; left--) {
         readEffect(reader, effect)
@@ -164,11 +165,11 @@ export class Applier {
   }
 
   /** Reads the whole batch, so that a malformed one is refused before any of it is applied. */
-  #checkBatch(count: number): void {
+  #checkBatch(count: number, isStaged: boolean): void {
     const effect = this.#effect
     for (let left = count; left > 0; left--) {
       readEffect(this.#reader, effect)
-      if (effect.kind === EffectKind.batch || effect.hasId || effect.staged) {
+      if (effect.kind === EffectKind.batch || effect.hasId || (effect.staged && !isStaged)) {
         throw new CacheError('PROTOCOL_ERROR', 'an effect that can not be part of a batch')
       }
       this.#checkRegion()

@@ -38,6 +38,7 @@ const HAS_ID = 0x01
 const HAS_NUMBER = 0x02
 const HAS_EXPIRY = 0x04
 const HAS_TAGS = 0x08
+/** Of a batch (feature `stores`): its staged sets share one stage, whose number follows the last effect. */
 const IS_STAGED = 0x10
 /** Feature `grace`. */
 const HAS_GRACE = 0x20
@@ -114,6 +115,7 @@ export function readEffect(r: ByteReader, effect: Effect): void {
     effect.resultsStart = r.skip(bytes)
     effect.resultsEnd = effect.resultsStart + bytes
     effect.count = r.varint()
+    effect.staged = (flags & IS_STAGED) !== 0
     return
   }
   effect.regionId = r.varint()
@@ -220,6 +222,26 @@ export function writeEffectStart(
     w.varint(id.counter)
   }
   if (!Number.isNaN(number)) w.float64(number)
+}
+
+/**
+ * Writes effects as one batch.
+ * @param results what a retry of the operation gets
+ * @param stageId of the large value that its staged sets store
+ */
+export function writeBatch(
+  w: ByteWriter,
+  id: OperationId | undefined,
+  results: Uint8Array,
+  count: number,
+  effects: ByteWriter,
+  stageId?: number,
+): void {
+  writeEffectStart(w, EffectKind.batch, id, Number.NaN, stageId === undefined ? 0 : IS_STAGED)
+  w.blob(results)
+  w.varint(count)
+  w.raw(effects.bytes, 0, effects.length)
+  if (stageId !== undefined) w.uint32(stageId)
 }
 
 /** Writes a set up to its value. The caller appends `value:blob`, or the number of the stage if `staged`. */

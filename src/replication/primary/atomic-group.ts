@@ -22,6 +22,7 @@ import type { NodeState } from '../state/node-state.ts'
 import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { decideLimitedCall } from './limited-call.ts'
+import { notWithStore } from './write-admission.ts'
 import { checkKey, checkSum, checkWrite, type WriteLimits } from './write-limits.ts'
 
 /** Decompresses a stored value. @throws CacheError SERIALIZATION */
@@ -111,9 +112,10 @@ export class AtomicGroup {
     const results = new ByteWriter(64)
     for (let index = 0; index < group.count; index++) {
       readAtomicMember(reader, member)
-      if (this.#parts.regions.get(member.regionId) === undefined) {
+      const region = this.#parts.regions.get(member.regionId)
+      if (region === undefined)
         throw new CacheError('UNKNOWN_REGION', `there is no region ${member.regionId}`)
-      }
+      if (region.write !== undefined) throw notWithStore(region)
       if (this.#parts.regions.locate(member.regionId, body, member.keyStart, member.keyEnd) !== partition) {
         throw invalidArgument(
           'the keys of an atomic group are in several partitions: give them a common {hashtag}',

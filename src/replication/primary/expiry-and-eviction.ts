@@ -14,7 +14,7 @@ import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { Allowances } from '../memory/allowances.ts'
 import type { EntryRoom } from '../memory/entry-room.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { isHiddenRegion } from '../state/regions/lock-regions.ts'
+import { isHiddenRegion } from '../state/regions/hidden-regions.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
 export interface ExpiryAndEvictionParts extends NodeState {

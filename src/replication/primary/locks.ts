@@ -32,7 +32,7 @@ import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
 import type { Quarantine } from '../state/cluster/quarantine.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { isHiddenRegion, lockRegionOf, MARKS_REGION, regionOfLocks } from '../state/regions/lock-regions.ts'
+import { isLockRegion, lockRegionOf, MARKS_REGION, ownerOf } from '../state/regions/hidden-regions.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
 import { type LockName, LockQueue, type Waiter } from './lock-queue.ts'
@@ -402,7 +402,7 @@ export class Locks {
     const begun = new Map(this.#begun)
     this.#begun.clear()
     for (const regionId of engine.regionIds()) {
-      if (!isHiddenRegion(regionId) || regionId === MARKS_REGION) continue
+      if (!isLockRegion(regionId)) continue
       for (const entry of engine.linkedEntries(regionId)) {
         const replica = begun.get(engine.partition(entry))
         if (replica === undefined) continue
@@ -414,7 +414,7 @@ export class Locks {
         const sinceMs = this.#renewsAll ? replica.servesSinceMs : grantedMs
         // What was granted before a loss is void: others may have been granted since.
         const isVoid = token.epoch < this.#lostAt(replica.partition)
-        const lock = new LockQueue(replica, { regionId: regionOfLocks(regionId), key: key.toBytes() })
+        const lock = new LockQueue(replica, { regionId: ownerOf(regionId), key: key.toBytes() })
         lock.hold(attempt, token, ttlMs, isVoid ? Number.NEGATIVE_INFINITY : sinceMs + ttlMs)
         this.#add(lock)
       }

@@ -24,6 +24,7 @@ import {
   EffectKind,
   type OperationId,
   type SetFields,
+  writeBatch,
   writeEffectStart,
   writeInvalidation,
   writeKey,
@@ -34,18 +35,21 @@ import type { SessionOutcomes } from '../state/clients/operation-table.ts'
 import { Outcome, type OutcomeSink } from '../state/clients/outcome.ts'
 import type { Quarantine } from '../state/cluster/quarantine.ts'
 import type { NodeState } from '../state/node-state.ts'
+import { findRecord } from '../state/regions/pending-records.ts'
 import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
 import type { Replica } from '../state/replicas/replica.ts'
+import { BATCH_SLACK_BYTES, expiryOf, ttlOf, type Write } from './admitted-write.ts'
 import type { AtomicGroup } from './atomic-group.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { writeCurrent } from './entry-result.ts'
 import { EVICTIONS_PER_WRITE, type ExpiryAndEviction } from './expiry-and-eviction.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
 import type { PendingOutcomes } from './pending-outcomes.ts'
+import type { PendingWrites } from './pending-writes.ts'
 import { rewrittenFields } from './rewritten-entry.ts'
 import type { TagSweeps } from './tag-sweeps.ts'
 import { ToldSink } from './told-sink.ts'
-import { durabilityOf, requireWritable } from './write-admission.ts'
+import { durabilityOf, requireAllowed, requireStore, requireWritable } from './write-admission.ts'
 import { checkSum } from './write-limits.ts'
 
 export interface PrimaryParts extends NodeState {
@@ -58,6 +62,7 @@ export interface PrimaryParts extends NodeState {
   readonly atomic: AtomicGroup
   readonly expiryAndEviction: ExpiryAndEviction
   readonly tagSweeps: TagSweeps
+  readonly pendingWrites: PendingWrites
 }
 
 /** A write as received from dispatch: the operation, its bytes and where the outcome goes. */
@@ -75,20 +80,9 @@ export interface WriteRequest {
   readonly staged: StagedValue | undefined
 }
 
-/** A write that was admitted and is being decided. */
-interface Write extends Pick<WriteRequest, 'op' | 'body' | 'staged'> {
-  readonly replica: Replica
-  readonly region: RegionRecord
-  readonly id: OperationId | undefined
-  readonly outcome: Outcome
-  /** The time of the partition. */
-  readonly nowMs: number
-}
-
-/** Memory for segments and columns that an atomic group may begin. */
-const ATOMIC_SLACK_BYTES = 4 * 1024 * 1024
 /** Result of a delete that removed a stale entry only: to its caller there was none. */
 const ONLY_STALE = 1
+const ANY_IN_SYNC = { minInSync: 1 }
 const NO_RESULTS = new Uint8Array(0)
 
 export class Primary {
@@ -99,6 +93,7 @@ export class Primary {
   /** Test switch: retries are answered at once. */
   readonly #answersRetriesEarly: boolean
   readonly #rewriteKeepsStamp: boolean
+  readonly #recordBarsLoads: boolean
   readonly #value: ByteWriter = new ByteWriter(64)
   readonly #valueReader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #fields: { -readonly [K in keyof SetFields]: SetFields[K] } = {
@@ -118,6 +113,7 @@ export class Primary {
     this.#log = parts.log
     this.#answersRetriesEarly = !keeps(parts.brokenRules, 'retry-waits-for-commit')
     this.#rewriteKeepsStamp = keeps(parts.brokenRules, 'rewrite-keeps-stamp')
+    this.#recordBarsLoads = keeps(parts.brokenRules, 'record-bars-loads')
   }
 
   /**
@@ -175,7 +171,9 @@ export class Primary {
 
   #admit(replica: Replica, region: RegionRecord, op: Operation): Durability {
     const durability = durabilityOf(op.durability, region)
-    requireWritable(this.#parts, replica, region, durability)
+    if (region.write !== undefined) requireAllowed(region, op)
+    // Records must get out while too few replicas are in sync for new ones (R141).
+    requireWritable(this.#parts, replica, op.opcode === Opcode.settle ? ANY_IN_SYNC : region, durability)
     if (specOf(op.opcode).creates && this.#parts.memory.level === 'full') {
       this.#parts.expiryAndEviction.evict(EVICTIONS_PER_WRITE)
       if (this.#parts.memory.level === 'full') {
@@ -234,11 +232,7 @@ export class Primary {
     switch (op.opcode) {
       case Opcode.fill:
       case Opcode.fillUploaded:
-        if (
-          op.token > 0 &&
-          !this.#parts.fillLeases.mayFill(replica.partition, hash, op.token, tagViews(op, body))
-        )
-          this.#nothing(replica, outcome)
+        if (op.token > 0 && !this.#mayFill(write, hash)) this.#nothing(replica, outcome)
         else if (op.token > 0 && op.opcode === Opcode.fill && op.codec === Codec.none) this.#notFound(write)
         else if (!this.#holds(op, entry)) this.#showFailed(replica, op, entry, outcome)
         else this.#set(write)
@@ -274,11 +268,31 @@ export class Primary {
       case Opcode.atomic:
         this.#atomic(write)
         return
+      case Opcode.store:
+      case Opcode.storeUploaded:
+      case Opcode.storeDeletion:
+        requireStore(write.region)
+        this.#parts.pendingWrites.store(write, hash, entry)
+        return
+      case Opcode.settle:
+        requireStore(write.region)
+        this.#parts.pendingWrites.settle(write, hash, found)
+        return
       default:
         if (specOf(op.opcode).result !== 'answer')
           throw new CacheError('UNSUPPORTED', `operation 0x${op.opcode.toString(16)} is not a write`)
         this.#answer(write)
     }
+  }
+
+  /** While its key has a pending record, a loaded row may be about to change (R135). */
+  #mayFill({ replica: { partition }, region, op, body }: Write, hash: number): boolean {
+    const { engine, fillLeases } = this.#parts
+    const isPending = region.write !== undefined && findRecord(engine, partition, op, body) !== NO_ENTRY
+    return (
+      !(isPending && this.#recordBarsLoads) &&
+      fillLeases.mayFill(partition, hash, op.token, tagViews(op, body))
+    )
   }
 
   #rewritten(entry: EntryIndex, codec: number): SetFields {
@@ -307,7 +321,7 @@ export class Primary {
   }
 
   #set(write: Write): void {
-    const { replica, region, op, body, nowMs } = write
+    const { replica, op, body, nowMs } = write
     const fields = this.#fields
     const { engine, fillLeases } = this.#parts
     const load =
@@ -321,9 +335,8 @@ export class Primary {
     fields.codec = op.codec
     fields.createdAtMs = Math.max(0, nowMs - (load?.ageMs ?? 0))
     fields.stamp = load?.stamp ?? engine.marks.highest
-    const ttlMs = op.ttlMs < 0 ? region.ttlMs : op.ttlMs
     fields.graceMs = isFill(op) && this.#knowsGrace() ? op.graceMs : 0
-    fields.expiresAtMs = expiryOf(ttlMs, fields.graceMs, nowMs)
+    fields.expiresAtMs = expiryOf(ttlOf(write), fields.graceMs, nowMs)
     fields.tagCount = op.tagCount
     fields.tags = body
     fields.tagsStart = op.tagsStart
@@ -513,10 +526,7 @@ export class Primary {
     }
     const w = this.#log.effect
     w.clear()
-    writeEffectStart(w, EffectKind.batch, id, NO_NUMBER)
-    w.blob(results)
-    w.varint(atomic.effectCount)
-    w.raw(atomic.effects.bytes, 0, atomic.effects.length)
+    writeBatch(w, id, results, atomic.effectCount, atomic.effects)
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
     this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
   }
@@ -550,7 +560,7 @@ export class Primary {
     const { memory } = this.#parts
     if (
       atomic.effectCount > 0 &&
-      memory.limitBytes - memory.totalBytes < 2 * atomic.effects.length + ATOMIC_SLACK_BYTES
+      memory.limitBytes - memory.totalBytes < 2 * atomic.effects.length + BATCH_SLACK_BYTES
     ) {
       throw new CacheError(
         'OVERLOADED',
@@ -565,10 +575,6 @@ export class Primary {
 function answer(outcome: Outcome, result: Uint8Array): void {
   outcome.status = result[0] as number
   outcome.payload = result.subarray(1)
-}
-
-function expiryOf(ttlMs: number, graceMs: number, nowMs: number): number {
-  return ttlMs > 0 ? nowMs + Math.ceil(ttlMs) + graceMs : 0
 }
 
 function isFill(op: Operation): boolean {

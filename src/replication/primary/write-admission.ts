@@ -1,8 +1,9 @@
-/** Decides whether a primary can make a write as durable as it was asked to. */
+/** Decides whether a region takes a write, and whether its primary can make it as durable as it was asked to. */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Durability, RegionRecord } from '../../topology/topology.ts'
-import { DurabilityCode } from '../../wire/operations.ts'
+import { specOf } from '../../wire/operation-specs.ts'
+import { DurabilityCode, type Operation } from '../../wire/operations.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { Quarantine } from '../state/cluster/quarantine.ts'
 import type { Replica } from '../state/replicas/replica.ts'
@@ -11,7 +12,7 @@ import type { Replica } from '../state/replicas/replica.ts'
 export function requireWritable(
   { quarantine, shipping }: { readonly quarantine: Quarantine; readonly shipping: LogShipping },
   replica: Replica,
-  region: RegionRecord,
+  region: Pick<RegionRecord, 'minInSync'>,
   durability: Durability,
 ): void {
   if (durability === 'one' && quarantine.mayBeReplaced(replica)) {
@@ -33,10 +34,31 @@ export function requireWritable(
   }
 }
 
+/** For a region with `write`, whose entries are copies of rows. @throws CacheError INVALID_ARGUMENT */
+export function requireAllowed(region: RegionRecord, op: Operation): void {
+  const { withStore } = specOf(op.opcode)
+  if (withStore === 'allowed' || (withStore === 'with-lease' && op.token > 0)) return
+  throw notWithStore(region)
+}
+
+export function notWithStore({ name }: RegionRecord): CacheError {
+  return invalidArgument(
+    `the entries of the region ${name} are copies of rows in a database: change them with set and delete of cache.region('${name}', { store }). Counters, atomic groups and changes of the expiry need another region`,
+  )
+}
+
+/** @throws CacheError INVALID_ARGUMENT unless the region has a database behind it */
+export function requireStore({ name, write }: RegionRecord): void {
+  if (write === undefined)
+    throw invalidArgument(`the region ${name} writes to no database: it was created without \`write\``)
+}
+
 /** @param code the DurabilityCode of an operation */
 export function durabilityOf(code: number, region: RegionRecord): Durability {
   const durability = givenDurability(code, region)
-  return durability === 'one' && region.coherent === true ? 'quorum' : durability
+  return durability === 'one' && (region.coherent === true || region.write !== undefined)
+    ? 'quorum'
+    : durability
 }
 
 function givenDurability(code: number, region: RegionRecord): Durability {

@@ -5,7 +5,7 @@
 
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
-import { hasInlineValue, Opcode, type Operation, TTL_MS_MAX } from '../../wire/operations.ts'
+import { hasGrace, hasInlineValue, type Operation, TTL_MS_MAX } from '../../wire/operations.ts'
 
 export interface WriteLimits {
   readonly keyBytesMax: number
@@ -43,8 +43,7 @@ export function checkWrite(op: Operation, limits: WriteLimits): void {
       `a time to live of ${op.ttlMs} ms; at most ${TTL_MS_MAX} (100 years) is allowed, 0 stands for no expiry`,
     )
   }
-  const isFill = op.opcode === Opcode.fill || op.opcode === Opcode.fillUploaded
-  if (isFill && op.graceMs > TTL_MS_MAX) {
+  if (hasGrace(op.opcode) && op.graceMs > TTL_MS_MAX) {
     throw invalidArgument(`a grace period of ${op.graceMs} ms; at most ${TTL_MS_MAX} (100 years) is allowed`)
   }
   if (!hasInlineValue(op.opcode)) return

@@ -39,7 +39,7 @@ const LEVEL_OF = {
   coherentRegions: 5,
   /** Copies of entries include the version of the value if only the expiry changed since. */
   valueVersions: 5,
-  /** Locks are entries of hidden regions (replication/state/regions/lock-regions.ts). */
+  /** Locks are entries of hidden regions (replication/state/regions/hidden-regions.ts). */
   locks: 5,
   /** The record has access rules and revoked credentials (security-record.ts). */
   security: 6,
@@ -49,6 +49,8 @@ const LEVEL_OF = {
   tagMarks: 7,
   /** A key holds a state for each of its rate limits (replication/primary/key-limits.ts). */
   severalLimits: 7,
+  /** Regions may write to a database: the record says how, and the log has pending records and staged batches. */
+  stores: 7,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF
@@ -78,6 +80,7 @@ export function isInLevel(level: number, feature: Feature): boolean {
 /** The lowest level whose nodes can read the change. */
 export function levelOfChange(change: TopologyChange): number {
   if (change.kind === 'LevelRaised') return change.to
+  if ('region' in change && change.region.write !== undefined) return LEVEL_OF.stores
   if (change.kind === 'RegionCreated' && change.region.coherent === true) return LEVEL_OF.coherentRegions
   const feature = FEATURE_OF_CHANGE[change.kind]
   if (feature !== undefined) return LEVEL_OF[feature]

@@ -16,7 +16,7 @@ import {
   type Topology,
 } from '../../../topology/topology.ts'
 import type { Replica } from '../replicas/replica.ts'
-import { isHiddenRegion, MARKS_REGION, regionOfLocks } from './lock-regions.ts'
+import { isHiddenRegion, MARKS_REGION, ownerOf, pendingRegionOf } from './hidden-regions.ts'
 
 export class RegionTable {
   readonly #engine: Engine
@@ -25,6 +25,8 @@ export class RegionTable {
   #groups: (GroupRecord | undefined)[] = []
   /** By region: this node's share of its size, in bytes; 0: no limit. */
   #budgetBytes: number[] = []
+  /** By region: the same of `maxPendingBytes`. */
+  #pendingBytesMax: number[] = []
   #nextRegionId = 0
   #adopted: readonly RegionRecord[] | undefined
   ids: readonly number[] = []
@@ -41,6 +43,7 @@ export class RegionTable {
     this.#regions = []
     this.#groups = []
     this.#budgetBytes = []
+    this.#pendingBytesMax = []
     this.#nextRegionId = topology.nextRegionId
     this.hasCoherent = topology.regions.some((region) => region.coherent)
     this.ids = topology.regions.map((region) => region.regionId)
@@ -49,6 +52,8 @@ export class RegionTable {
       this.#groups[region.regionId] = groupOf(topology, region)
       if (!this.#engine.hasRegion(region.regionId))
         this.#engine.addRegion(region.regionId, { policy: region.policy })
+      const pendingId = pendingRegionOf(region.regionId)
+      if (region.write !== undefined && !this.#engine.hasRegion(pendingId)) this.admitDropped(pendingId)
     }
   }
 
@@ -62,6 +67,11 @@ export class RegionTable {
 
   budgetBytes(regionId: number): number {
     return this.#budgetBytes[regionId] ?? 0
+  }
+
+  pendingBytesMax(regionId: number): number {
+    // A partition that was taken over in this turn has not brought its share yet.
+    return this.#pendingBytesMax[regionId] || 1
   }
 
   /** The partition of a key; −1 when there is no such region. */
@@ -86,10 +96,10 @@ export class RegionTable {
       .filter((regionId) => this.#isDropped(regionId) && engine.regionStats(regionId).entries > 0)
   }
 
-  /** Locks are dropped with their region. */
+  /** Locks and pending records are dropped with their region. */
   #isDropped(regionId: number): boolean {
     if (regionId === MARKS_REGION) return false
-    return this.#regions[isHiddenRegion(regionId) ? regionOfLocks(regionId) : regionId] === undefined
+    return this.#regions[isHiddenRegion(regionId) ? ownerOf(regionId) : regionId] === undefined
   }
 
   setBudgets(primaries: readonly Replica[]): void {
@@ -103,6 +113,7 @@ export class RegionTable {
       shares.set(group, share)
       const bytes = region.sizeBytes > 0 ? Math.max(1, Math.floor(region.sizeBytes * share)) : 0
       this.#budgetBytes[regionId] = bytes
+      this.#pendingBytesMax[regionId] = (region.maxPendingBytes ?? 0) * share
       const entries = region.maxEntries > 0 ? Math.max(1, Math.round(region.maxEntries * share)) : 0
       this.#engine.setBudget(regionId, bytes, entries)
     }

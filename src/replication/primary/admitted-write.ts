@@ -1,0 +1,32 @@
+/** A write that was admitted and is being decided. */
+
+import type { RegionRecord } from '../../topology/topology.ts'
+import type { Operation } from '../../wire/operations.ts'
+import type { StagedValue } from '../large-values/large-value-sender.ts'
+import type { OperationId } from '../log/effects.ts'
+import type { Outcome } from '../state/clients/outcome.ts'
+import type { Replica } from '../state/replicas/replica.ts'
+
+export interface Write {
+  readonly op: Operation
+  readonly body: Uint8Array
+  readonly staged: StagedValue | undefined
+  readonly replica: Replica
+  readonly region: RegionRecord
+  readonly id: OperationId | undefined
+  readonly outcome: Outcome
+  /** The time of the partition. */
+  readonly nowMs: number
+}
+
+/** Memory for the segments and columns that a batch may begin. A batch must not fail halfway. */
+export const BATCH_SLACK_BYTES: number = 4 * 1024 * 1024
+
+/** The time to live of the entry that a write stores. In a region with `write` it is finite (R144). */
+export function ttlOf({ op, region }: Write): number {
+  return op.ttlMs < 0 || (op.ttlMs === 0 && region.write !== undefined) ? region.ttlMs : op.ttlMs
+}
+
+export function expiryOf(ttlMs: number, graceMs: number, nowMs: number): number {
+  return ttlMs > 0 ? nowMs + Math.ceil(ttlMs) + graceMs : 0
+}

@@ -1,0 +1,316 @@
+/**
+ * Decides STORE and SETTLE, the writes of regions that have a database behind them (docs/internals/replication.md,
+ * "Stores"). Nodes never talk to the database: clients list the pending records, store them there, and settle them.
+ *
+ * - The change of an entry and that of its record are one batch in the log (R133). A key has one record.
+ * - Write-behind caches the value with its record. Write-through caches it once the database has it (R140).
+ * - SETTLE changes only the record that it names, and ends the loads of a key that is left without one (R139).
+ * - Only the first effect of a batch may need memory, unless there is room for all. The entry is left out otherwise.
+ *
+ * Cost: a pending value is held and replicated twice. A large one is shared by entry and record.
+ */
+
+import { type EntryIndex, NO_ENTRY } from '../../engine/engine.ts'
+import { ByteWriter } from '../../kernel/bytes.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { keeps } from '../../kernel/rule-switch.ts'
+import { Codec, ConditionCode, Opcode } from '../../wire/operations.ts'
+import { type RecordState, SettleMode } from '../../wire/pending.ts'
+import { Status } from '../../wire/results.ts'
+import type { LogShipping } from '../followers/log-shipping.ts'
+import type { LargeValueSender, StagedValue } from '../large-values/large-value-sender.ts'
+import {
+  EffectKind,
+  type SetFields,
+  writeBatch,
+  writeEffectStart,
+  writeKey,
+  writeSetStart,
+} from '../log/effects.ts'
+import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
+import type { NodeState } from '../state/node-state.ts'
+import { pendingRegionOf } from '../state/regions/hidden-regions.ts'
+import { findRecord, STATE_TAGS } from '../state/regions/pending-records.ts'
+import { BATCH_SLACK_BYTES, expiryOf, ttlOf, type Write } from './admitted-write.ts'
+import { conditionHolds } from './entry-condition.ts'
+import { writeCurrent } from './entry-result.ts'
+import type { ExpiryAndEviction } from './expiry-and-eviction.ts'
+
+export interface PendingWritesParts extends NodeState {
+  readonly log: ReplicationLog
+  readonly shipping: LogShipping
+  readonly largeValues: LargeValueSender
+  readonly expiryAndEviction: ExpiryAndEviction
+}
+
+/** A value to log: inside the effect, or as a stage. */
+interface Value {
+  readonly codec: number
+  readonly bytes: Uint8Array
+  readonly staged: StagedValue | undefined
+}
+
+/** The records that a node leads take this share of its memory at most. It holds those of other primaries, too. */
+const MEMORY_SHARE_MAX = 1 / 8
+const NO_BYTES = new Uint8Array(0)
+const DELETION: Value = { codec: Codec.none, bytes: NO_BYTES, staged: undefined }
+
+export class PendingWrites {
+  readonly #parts: PendingWritesParts
+  /** The effects of the next batch. */
+  readonly #effects = new ByteWriter(4096)
+  #effectCount = 0
+  readonly #scratch = new ByteWriter(256)
+  readonly #tags = new ByteWriter(64)
+  /** Test switches. */
+  readonly #waitsForWriter: boolean
+  readonly #checksVersion: boolean
+  readonly #endsLoads: boolean
+  readonly #dropsWhenLate: boolean
+
+  constructor(parts: PendingWritesParts) {
+    this.#parts = parts
+    this.#waitsForWriter = keeps(parts.brokenRules, 'through-waits')
+    this.#checksVersion = keeps(parts.brokenRules, 'settle-names-version')
+    this.#endsLoads = keeps(parts.brokenRules, 'settle-ends-loads')
+    this.#dropsWhenLate = keeps(parts.brokenRules, 'late-settle-drops')
+  }
+
+  /**
+   * STORE. The outcome's number is 1 if the records fill half of their limit, so that the client flushes early.
+   * @param hash of the entry's key
+   * @param entry if it is fresh
+   * @throws CacheError OVERLOADED at the limit (R141)
+   */
+  store(write: Write, hash: number, entry: EntryIndex | undefined): void {
+    const { replica, region, op, body, staged, outcome } = write
+    const { engine, regions, fillLeases } = this.#parts
+    if (op.condition === ConditionCode.absent || op.condition === ConditionCode.present)
+      throw invalidArgument(
+        `in the region ${region.name} a condition must name a version: an absent entry says nothing about the row`,
+      )
+    const record = findRecord(engine, replica.partition, op, body)
+    const isBehind = region.write === 'behind'
+    if (
+      !isBehind &&
+      record !== NO_ENTRY &&
+      engine.carries(record, STATE_TAGS.pending) &&
+      this.#waitsForWriter
+    ) {
+      outcome.status = Status.again
+      outcome.shows(replica.lastSequence)
+      return
+    }
+    const isShown = isBehind && record !== NO_ENTRY && engine.codec(record) !== Codec.none
+    const current = entry ?? (isShown ? record : undefined)
+    if (!conditionHolds(engine, op, current)) {
+      this.#scratch.clear()
+      writeCurrent(engine, current, this.#scratch, op.clientVersion)
+      outcome.status = Status.conditionFailed
+      outcome.payload = this.#scratch.toBytes()
+      outcome.shows(replica.lastSequence)
+      return
+    }
+    const isDeletion = op.opcode === Opcode.storeDeletion
+    if (!isDeletion && op.codec === Codec.none) throw invalidArgument('a write needs a value')
+    const bytes = isDeletion || staged !== undefined ? NO_BYTES : body.subarray(op.valueStart, op.valueEnd)
+    const value = isDeletion ? DELETION : { codec: op.codec, bytes, staged }
+    const valueBytes = staged?.value.totalBytes ?? bytes.length
+    outcome.number = this.#admit(write, record, valueBytes) ? 1 : 0
+    this.#begin()
+    this.#set(write, pendingRegionOf(op.regionId), this.#recordFields(write, value.codec, 'pending'), value)
+    const budgetBytes = regions.budgetBytes(op.regionId)
+    const fits = (budgetBytes === 0 || valueBytes <= budgetBytes) && this.#hasRoom(bytes.length)
+    if (isBehind && !isDeletion && fits)
+      this.#set(write, op.regionId, this.#entryFields(write, op.codec), value)
+    else this.#remove(write, op.regionId, isBehind && isDeletion ? EffectKind.deleted : EffectKind.evicted)
+    this.#append(write, staged)
+    fillLeases.written(replica.partition, hash)
+  }
+
+  /**
+   * SETTLE. Answers `absent` unless the record is the one that the condition names.
+   * @param hash of the entry's key
+   * @param found the entry, fresh or not
+   */
+  settle(write: Write, hash: number, found: EntryIndex): void {
+    const { replica, op, body, outcome } = write
+    const { engine, fillLeases } = this.#parts
+    if (op.condition !== ConditionCode.version) throw invalidArgument('SETTLE must name a version')
+    const record = findRecord(engine, replica.partition, op, body)
+    this.#begin()
+    if (record === NO_ENTRY || (!conditionHolds(engine, op, record) && this.#checksVersion)) {
+      outcome.status = Status.absent
+      // The record was lost or dropped, and its write may have reached the database since the entry was loaded.
+      const isLate = record === NO_ENTRY && op.mode <= SettleMode.cached && this.#dropsWhenLate
+      if (isLate) fillLeases.written(replica.partition, hash)
+      if (isLate && found !== NO_ENTRY) {
+        this.#remove(write, op.regionId, EffectKind.evicted)
+        // Without the operation id: a retry must not learn that it has settled a record.
+        this.#append({ ...write, id: undefined }, undefined)
+      } else outcome.shows(replica.lastSequence)
+      return
+    }
+    switch (op.mode) {
+      case SettleMode.adopt:
+        this.#remove(write, pendingRegionOf(op.regionId), EffectKind.expiry)
+        this.#effects.float64(0)
+        this.#append(write, undefined)
+        return
+      case SettleMode.fail:
+      case SettleMode.retry:
+        this.#mark(write, record, op.mode === SettleMode.fail ? 'failed' : 'pending')
+        return
+      case SettleMode.stored:
+      case SettleMode.cached:
+      case SettleMode.drop:
+        this.#end(write, record)
+        if (this.#endsLoads) fillLeases.written(replica.partition, hash)
+        return
+      default:
+        throw invalidArgument(`SETTLE has no mode ${op.mode}`)
+    }
+  }
+
+  /** @returns whether the records fill half of their limit */
+  #admit({ region }: Write, replaced: EntryIndex, valueBytes: number): boolean {
+    const { engine, regions, memory } = this.#parts
+    const limitBytes = Math.min(
+      regions.pendingBytesMax(region.regionId),
+      memory.limitBytes * MEMORY_SHARE_MAX,
+    )
+    const { bytes } = engine.regionStats(pendingRegionOf(region.regionId))
+    if (bytes >= limitBytes && (replaced === NO_ENTRY || valueBytes > engine.valueBytes(replaced)))
+      throw new CacheError(
+        'OVERLOADED',
+        `this node holds ${bytes} bytes of writes to the region ${region.name} that are not in its database yet (maxPendingBytes): check the database, and \`ringcache store failed\``,
+      )
+    return 2 * bytes >= limitBytes
+  }
+
+  /** Removes the record, and gives the entry the state that follows from that. */
+  #end(write: Write, record: EntryIndex): void {
+    const { replica, region, op } = write
+    const { engine, topology } = this.#parts
+    if (op.mode === SettleMode.drop) this.#remove(write, op.regionId, EffectKind.evicted)
+    else if (region.write === 'through' && engine.codec(record) === Codec.none)
+      this.#remove(write, op.regionId, EffectKind.deleted)
+    else if (op.mode === SettleMode.cached && engine.largeValue(record) === undefined) {
+      // The row may be newer than a record from before a loss (R143).
+      const lostAt = topology.current?.partitions[replica.partition]?.recoveredAt ?? 0
+      const value = this.#valueOf(record)
+      if (engine.valueEpoch(record) >= lostAt && this.#hasRoom(value.bytes.length))
+        this.#set(write, op.regionId, this.#entryFields(write, value.codec), value)
+    }
+    this.#remove(write, pendingRegionOf(op.regionId), EffectKind.deleted)
+    this.#append(write, undefined)
+  }
+
+  /** Stores the record again, in another state. Its value keeps its version, and so its stamp (R137). */
+  #mark(write: Write, record: EntryIndex, state: RecordState): void {
+    const { engine, largeValues } = this.#parts
+    const value = this.#valueOf(record)
+    const fields = {
+      ...this.#recordFields(write, value.codec, state),
+      createdAtMs: engine.createdAtMs(record),
+      valueEpoch: engine.valueEpoch(record),
+      valueSequence: engine.valueSequence(record),
+    }
+    this.#set(write, pendingRegionOf(write.op.regionId), fields, value)
+    try {
+      this.#append(write, value.staged)
+    } catch (error) {
+      if (value.staged !== undefined) largeValues.end(value.staged.stageId)
+      throw error
+    }
+  }
+
+  /** Valid until the next call. A large value gets a stage, from which followers are supplied. */
+  #valueOf(record: EntryIndex): Value {
+    const { engine, largeValues } = this.#parts
+    const codec = engine.codec(record)
+    const value = engine.largeValue(record)
+    if (value !== undefined)
+      return { codec, bytes: NO_BYTES, staged: { stageId: largeValues.keep(value), value } }
+    this.#scratch.clear()
+    engine.copyValue(record, this.#scratch)
+    return { codec, bytes: this.#scratch.bytes.subarray(0, this.#scratch.length), staged: undefined }
+  }
+
+  #hasRoom(valueBytes: number): boolean {
+    const { memory } = this.#parts
+    return memory.limitBytes - memory.totalBytes >= 2 * valueBytes + BATCH_SLACK_BYTES
+  }
+
+  #recordFields({ op, body, nowMs }: Write, codec: number, state: RecordState): SetFields {
+    const tags = this.#tags
+    const hasReason = state === 'failed' && op.tagCount === 1
+    tags.clear()
+    tags.blob(STATE_TAGS[state])
+    if (hasReason) tags.raw(body, op.tagsStart, op.tagsEnd)
+    return {
+      codec,
+      createdAtMs: nowMs,
+      stamp: 0,
+      expiresAtMs: 0,
+      graceMs: 0,
+      tagCount: hasReason ? 2 : 1,
+      tags: tags.bytes,
+      tagsStart: 0,
+      tagsEnd: tags.length,
+    }
+  }
+
+  #entryFields(write: Write, codec: number): SetFields {
+    const { op, body, nowMs } = write
+    return {
+      codec,
+      createdAtMs: nowMs,
+      stamp: this.#parts.engine.marks.highest,
+      expiresAtMs: expiryOf(ttlOf(write), op.graceMs, nowMs),
+      graceMs: op.graceMs,
+      tagCount: op.tagCount,
+      tags: body,
+      tagsStart: op.tagsStart,
+      tagsEnd: op.tagsEnd,
+    }
+  }
+
+  #begin(): void {
+    this.#effects.clear()
+    this.#effectCount = 0
+  }
+
+  #set({ op, body }: Write, regionId: number, fields: SetFields, { bytes, staged }: Value): void {
+    const w = this.#effects
+    writeSetStart(
+      w,
+      undefined,
+      NO_NUMBER,
+      regionId,
+      body,
+      op.keyStart,
+      op.keyEnd,
+      fields,
+      staged !== undefined,
+    )
+    if (staged === undefined) w.blob(bytes)
+    else w.uint32(0)
+    this.#effectCount++
+  }
+
+  /** Writes an effect that names only the key, or the start of one that begins so. */
+  #remove({ op, body }: Write, regionId: number, kind: number): void {
+    writeEffectStart(this.#effects, kind, undefined, NO_NUMBER)
+    writeKey(this.#effects, regionId, body, op.keyStart, op.keyEnd)
+    this.#effectCount++
+  }
+
+  #append({ replica, op, id, outcome, nowMs }: Write, staged: StagedValue | undefined): void {
+    const { log, shipping, expiryAndEviction } = this.#parts
+    log.effect.clear()
+    writeBatch(log.effect, id, NO_BYTES, this.#effectCount, this.#effects, staged?.stageId)
+    shipping.append(replica, outcome, nowMs, staged)
+    expiryAndEviction.makeRoom(replica, op.regionId)
+  }
+}

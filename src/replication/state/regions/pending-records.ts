@@ -1,0 +1,40 @@
+/** Finds pending records (wire/pending.ts). The state of a record is its first tag, so the tag index lists each state. */
+
+import { type Engine, type EntryIndex, NO_ENTRY } from '../../../engine/engine.ts'
+import type { RecordState } from '../../../wire/pending.ts'
+import { pendingRegionOf } from './hidden-regions.ts'
+
+export const STATE_TAGS: Readonly<Record<RecordState, Uint8Array>> = {
+  pending: Buffer.from('pending'),
+  failed: Buffer.from('failed'),
+}
+
+interface KeyOfRegion {
+  readonly regionId: number
+  readonly keyStart: number
+  readonly keyEnd: number
+}
+
+/** The record of a key, or NO_ENTRY. */
+export function findRecord(
+  engine: Engine,
+  partition: number,
+  key: KeyOfRegion,
+  body: Uint8Array,
+): EntryIndex {
+  const regionId = pendingRegionOf(key.regionId)
+  if (!engine.hasRegion(regionId)) return NO_ENTRY
+  const hash = engine.hashKey(regionId, body, key.keyStart, key.keyEnd)
+  return engine.find(partition, regionId, hash, body, key.keyStart, key.keyEnd)
+}
+
+/** The records of a partition that this node leads, `limit` at most, in no order. */
+export function recordsOf(
+  engine: Engine,
+  partition: number,
+  regionId: number,
+  state: RecordState,
+  limit?: number,
+): EntryIndex[] {
+  return engine.tagged(partition, pendingRegionOf(regionId), STATE_TAGS[state], limit)
+}
