@@ -3,7 +3,8 @@
  *
  * A dropped ArrayBuffer keeps its pages until a garbage collection, so a process that alternately drops and allocates
  * buffers holds far more than it uses. Therefore returned segments are kept (a share of those in use) and reused, for
- * the record log and for the blocks of large values alike. Kept segments count as held.
+ * the record log and for the blocks of large values alike. Kept segments count as held, but are released at once when
+ * that keeps the account from being full.
  *
  * Large values return many segments at once: one is overwritten, the next is written. All of these are kept, up to
  * TURNOVER_BYTES_MAX, as long as they are reused. New ones would cost page faults for every byte, and V8 would begin a
@@ -45,6 +46,7 @@ export class SegmentPool {
   constructor(memory: MemoryAccount, segmentBytes: number) {
     this.memory = memory
     this.segmentBytes = segmentBytes
+    memory.onShortage((bytes) => this.#release(bytes))
   }
 
   get idleCount(): number {
@@ -55,7 +57,7 @@ export class SegmentPool {
     let segment = this.#idle.pop()
     this.#fewestIdle = Math.min(this.#fewestIdle, this.#idle.length)
     if (segment === undefined) {
-      if (!hasRoom(this.memory, this.segmentBytes)) return undefined
+      if (!this.memory.makeRoom(this.segmentBytes)) return undefined
       const buffer = new ArrayBuffer(this.segmentBytes)
       segment = { bytes: new Uint8Array(buffer), words: new Uint32Array(buffer) }
       this.memory.add('engine', this.segmentBytes)
@@ -96,13 +98,18 @@ export class SegmentPool {
       this.#idle.pop()
       this.memory.add('engine', -this.segmentBytes)
     }
+    memory.makeRoom(1)
     this.#fewestIdle = Math.min(this.#fewestIdle, this.#idle.length)
   }
-}
 
-/** Whether `bytes` more stay within the account's limit. */
-function hasRoom(memory: MemoryAccount, bytes: number): boolean {
-  return memory.totalBytes + bytes <= memory.limitBytes
+  /** Releases nothing if there are too few: an account that stays full has no other segments for new records. */
+  #release(bytes: number): void {
+    const count = Math.ceil(bytes / this.segmentBytes)
+    if (count > this.#idle.length) return
+    this.#idle.length -= count
+    this.#fewestIdle = Math.min(this.#fewestIdle, this.#idle.length)
+    this.memory.add('engine', -count * this.segmentBytes)
+  }
 }
 
 export function memoryFull(memory: MemoryAccount): CacheError {
@@ -115,6 +122,6 @@ export function memoryFull(memory: MemoryAccount): CacheError {
 
 /** Charges `bytes` for columns and tables to the account. @throws CacheError OVERLOADED if there is no room */
 export function chargeMemory(memory: MemoryAccount, bytes: number): void {
-  if (!hasRoom(memory, bytes)) throw memoryFull(memory)
+  if (!memory.makeRoom(bytes)) throw memoryFull(memory)
   memory.add('engine', bytes)
 }

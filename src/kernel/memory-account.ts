@@ -5,7 +5,7 @@
  *
  * - `high` (default 0.85 of the limit): compact sooner, and drop copies that are only retained. Entries are evicted when
  *   the memory that is no garbage reaches it (replication/memory/entry-room.ts).
- * - `full` (the limit): reject what would add bytes.
+ * - `full` (the limit): release spare memory. If that is not enough, reject what would add bytes.
  *
  * Uncollected garbage looks like memory in use. Therefore the smallest of the last SAMPLES samples counts, and `rest`
  * rises only if one of them followed a collection of the whole heap (R105).
@@ -38,6 +38,7 @@ export class MemoryAccount {
   readonly #held: Record<MemoryPurpose, number> = { engine: 0, backlog: 0, rest: 0 }
   /** The newest samples, without the bytes that were reported. */
   readonly #samples: MemorySample[] = []
+  #releaseSpare: ((bytes: number) => void) | undefined
 
   /** @param isProcess whether the limit is that of a whole process, of which `observe` gets samples */
   constructor(limitBytes: number, highShare = 0.85, isProcess = false) {
@@ -52,6 +53,19 @@ export class MemoryAccount {
   add(purpose: MemoryPurpose, bytes: number): void {
     this.#held[purpose] += bytes
     this.#total += bytes
+    if (bytes > 0) this.makeRoom(1)
+  }
+
+  /** Names the holder of spare memory. It is called with the bytes that are missing, from within `add` and `makeRoom`. */
+  onShortage(releaseSpare: (bytes: number) => void): void {
+    this.#releaseSpare = releaseSpare
+  }
+
+  /** Whether `bytes` more stay within the limit. Spare memory is released if they need it. */
+  makeRoom(bytes: number): boolean {
+    const missingBytes = this.#total + bytes - this.limitBytes
+    if (missingBytes > 0) this.#releaseSpare?.(missingBytes)
+    return this.#total + bytes <= this.limitBytes
   }
 
   /** Takes a sample of the process; the part not reported otherwise becomes `rest`. */

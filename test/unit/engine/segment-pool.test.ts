@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { type Segment, SegmentPool } from '../../../src/engine/segment-pool.ts'
+import { chargeMemory, type Segment, SegmentPool } from '../../../src/engine/segment-pool.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 
 const MIB = 1024 * 1024
@@ -48,5 +48,40 @@ describe('segments that were given back', () => {
     memory.add('rest', 24 * MIB)
     pool.trim()
     expect(pool.idleCount).toBe(2)
+  })
+})
+
+describe('an account that is 1 MiB below its limit, with two idle segments', () => {
+  function nearlyFull(): { memory: MemoryAccount; pool: SegmentPool; used: Segment[] } {
+    const memory = new MemoryAccount(16 * MIB)
+    const pool = new SegmentPool(memory, MIB)
+    const used = take(pool, 15)
+    for (const segment of used.splice(0, 2)) pool.give(segment)
+    return { memory, pool, used }
+  }
+
+  it('does not become full when the backlog grows', () => {
+    const { memory, pool } = nearlyFull()
+    memory.add('backlog', MIB)
+    expect([memory.level, memory.totalBytes, pool.idleCount]).toEqual(['high', 15 * MIB, 1])
+  })
+
+  it('has room for a table that needs them', () => {
+    const { memory, pool } = nearlyFull()
+    chargeMemory(memory, 2.5 * MIB)
+    expect([memory.totalBytes, pool.idleCount]).toEqual([15.5 * MIB, 0])
+  })
+
+  it('keeps them while it would be full without them, too', () => {
+    const { memory, pool } = nearlyFull()
+    memory.add('rest', 3.5 * MIB)
+    expect([memory.level, pool.idleCount]).toEqual(['full', 2])
+  })
+
+  it('is full only until enough segments are given back', () => {
+    const { memory, pool, used } = nearlyFull()
+    memory.add('rest', 3.5 * MIB)
+    pool.give(used[0] as Segment)
+    expect([memory.level, pool.idleCount]).toEqual(['high', 0])
   })
 })
