@@ -757,9 +757,13 @@ export class Engine {
     return this.#region(regionId).overBudget
   }
 
-  /** The linked entry that the region's policy evicts next, or NO_ENTRY. */
-  victim(regionId: number): EntryIndex {
-    const e = this.#region(regionId).policy.victim()
+  /**
+   * The linked entry that the region's policy evicts next, or NO_ENTRY.
+   * @param partitions those that have to shrink, if not all. The entry may still be of another one.
+   */
+  victim(regionId: number, partitions?: ReadonlySet<number>): EntryIndex {
+    const helps = partitions && ((e: EntryIndex): boolean => partitions.has(this.partition(e)))
+    const e = this.#region(regionId).policy.victim(helps)
     return e === NIL ? NO_ENTRY : e
   }
 

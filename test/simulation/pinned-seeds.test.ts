@@ -23,6 +23,12 @@ const PINNED_WITH_LOADS: readonly (readonly [number, string])[] = [
   [25_005_907, 'a watch was not told that its partition started over without some changes'],
 ]
 
+/** The same, with nodes that are full. */
+const PINNED_WHEN_FULL: readonly (readonly [number, string])[] = [
+  [7_001_816, 'a node was full of idle segments when its backlog grew'],
+  [8_001_045, 'a primary emptied its partition for a node that held only the one it had taken over'],
+]
+
 /** Clients that wait for locks, with what happens meanwhile. */
 const LOCKING: readonly (readonly [number, number, string])[] = [
   [1293, 4, 'primaries move back to where they belong'],
@@ -58,6 +64,10 @@ describe('a cluster on virtual time, under faults', () => {
 
   it.each(PINNED_WITH_LOADS)('seed %i: %s', async (seed) => {
     expect((await simulate(seed, { hasRoom: true })).violations).toEqual([])
+  })
+
+  it.runIf(isFull).each(PINNED_WHEN_FULL)('seed %i: %s', async (seed) => {
+    expect((await simulate(seed)).violations).toEqual([])
   })
 
   it.each(LOCKING)('seed %i: %i clients get locks in their order while %s', async (seed, lockers) => {

@@ -30,6 +30,11 @@ export class InheritedEntries {
     return this.#lists.length === 0 ? NIL : (this.#lists.at(-1) as EntryList).first
   }
 
+  /** The oldest entry of the partitions that are wanted; NIL if there is none. */
+  oldestOf(isWanted: (e: EntryIndex) => boolean): EntryIndex {
+    return this.#lists.findLast(({ first }) => isWanted(first))?.first ?? NIL
+  }
+
   /** @param entries of one partition, in the order of their writes; at least one */
   add(entries: readonly EntryIndex[]): void {
     const list = new EntryList(this.#table)

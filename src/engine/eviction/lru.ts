@@ -8,6 +8,9 @@ import type { EvictionPolicy } from './policy.ts'
  *
  * Inherited entries count as used when the first of them arrived, and go in the order of their writes. Entries that were
  * written long ago and are still in use thus have time to be read again.
+ *
+ * That does not shield them at the cost of newer entries whose eviction would not help. Otherwise a node that holds only
+ * inherited partitions of this primary would, to free one byte, have all other partitions emptied first.
  */
 export class LruPolicy implements EvictionPolicy {
   readonly #table: EntryTable
@@ -42,9 +45,14 @@ export class LruPolicy implements EvictionPolicy {
     this.#inherited.remove(e, this.#list)
   }
 
-  victim(): EntryIndex {
-    const oldest = this.#beforeInherited === NIL ? this.#inherited.oldest : NIL
-    return oldest === NIL ? this.#list.first : oldest
+  victim(helps?: (e: EntryIndex) => boolean): EntryIndex {
+    const { first } = this.#list
+    if (this.#beforeInherited === NIL) {
+      const { oldest } = this.#inherited
+      return oldest === NIL ? first : oldest
+    }
+    const other = helps === undefined || helps(first) ? NIL : this.#inherited.oldestOf(helps)
+    return other !== NIL && this.#inherited.isOlder(other, first) ? other : first
   }
 
   *entries(): Generator<EntryIndex> {

@@ -14,8 +14,11 @@ export interface EvictionPolicy {
   touched(e: EntryIndex): void
   /** The entry is removed, or gets a new value. */
   removed(e: EntryIndex): void
-  /** The entry to evict next, or NIL. It stays until `removed`. */
-  victim(): EntryIndex
+  /**
+   * The entry to evict next, or NIL. It stays until `removed`.
+   * @param helps whether an entry's partition is one of those that have to shrink. Default: all are.
+   */
+  victim(helps?: (e: EntryIndex) => boolean): EntryIndex
   /** All entries, in no particular order. */
   entries(): Iterable<EntryIndex>
 }

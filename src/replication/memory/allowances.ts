@@ -6,6 +6,7 @@
  * next allowance or heartbeat. While no node sets a limit, nothing is counted.
  */
 
+import { type EntryIndex, NO_ENTRY } from '../../engine/engine.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { type Allowance, UNLIMITED_BYTES } from '../../wire/allowance-frame.ts'
@@ -20,7 +21,7 @@ export interface AllowancesParts extends NodeState {
 /** The partitions that this node leads and another one holds. */
 interface Account {
   allowance: Allowance
-  partitions: number
+  readonly partitions: Set<number>
   /** Bytes that may still be added. Negative: bytes to evict. */
   unbudgetedLeft: number
   budgetedLeft: number
@@ -52,7 +53,7 @@ export class Allowances {
     }
     const account = {
       allowance,
-      partitions: 0,
+      partitions: new Set<number>(),
       unbudgetedLeft: 0,
       budgetedLeft: 0,
       groups: new Set<number>(),
@@ -88,28 +89,29 @@ export class Allowances {
     for (const { node } of replica.learners) this.#charge(node, unbudgeted, budgeted)
   }
 
-  /** The region to evict from next; undefined if all allowances are kept, or nothing is left that would help. */
-  regionToEvict(): number | undefined {
-    if (this.#accounts.size === 0) return undefined
+  /** The entry to evict next; NO_ENTRY if all allowances are kept, or nothing is left that would help. */
+  victim(): EntryIndex {
+    if (this.#accounts.size === 0) return NO_ENTRY
     if (this.#isStale) this.#recount()
     for (const account of this.#accounts.values()) {
-      const regionId = account.unbudgetedLeft < 0 ? this.#fullest(account, false) : undefined
-      if (regionId !== undefined) return regionId
+      const entry = account.unbudgetedLeft < 0 ? this.#victimFor(account, false) : NO_ENTRY
+      if (entry !== NO_ENTRY) return entry
     }
     for (const account of this.#accounts.values()) {
-      const regionId = account.budgetedLeft < 0 ? this.#fullest(account, true) : undefined
-      if (regionId !== undefined) return regionId
+      const entry = account.budgetedLeft < 0 ? this.#victimFor(account, true) : NO_ENTRY
+      if (entry !== NO_ENTRY) return entry
     }
-    return undefined
+    return NO_ENTRY
   }
 
-  /** Of the regions that have copies on the account's node (R106). */
-  #fullest({ groups }: Account, isBudgeted: boolean): number | undefined {
+  /** Of the fullest region that has copies on the account's node (R106). */
+  #victimFor({ groups, partitions }: Account, isBudgeted: boolean): EntryIndex {
     const { engine, regions } = this.#parts
-    return engine.fullestRegion(isBudgeted, (regionId) => {
+    const fullest = engine.fullestRegion(isBudgeted, (regionId) => {
       const group = regions.groupOf(regionId)
       return group === undefined || !this.#choosesByGroup || groups.has(group.firstPartition)
     })
+    return fullest === undefined ? NO_ENTRY : engine.victim(fullest, partitions)
   }
 
   #charge(node: NodeIndex, unbudgetedBytes: number, budgetedBytes: number): Account | undefined {
@@ -124,7 +126,7 @@ export class Allowances {
     const { engine, replicas, topology } = this.#parts
     this.#isStale = false
     for (const account of this.#accounts.values()) {
-      account.partitions = 0
+      account.partitions.clear()
       account.unbudgetedLeft = 0
       account.budgetedLeft = 0
       account.groups.clear()
@@ -144,7 +146,7 @@ export class Allowances {
       const add = (node: NodeIndex): void => {
         const account = this.#charge(node, unbudgeted, budgeted)
         if (account === undefined) return
-        account.partitions++
+        account.partitions.add(partition)
         account.groups.add(group?.firstPartition ?? 0)
       }
       add(topology.self)
@@ -161,7 +163,7 @@ export class Allowances {
   /** Partitions that the node did not count yet bring their bytes with them: they are no reason to evict (R107). */
   #left({ allowance, partitions }: Account, allowedBytes: number, heldBytes: number): number {
     if (allowedBytes >= UNLIMITED_BYTES) return Number.POSITIVE_INFINITY
-    if (partitions <= allowance.partitions || !this.#followsPartitions) return allowedBytes - heldBytes
-    return Math.max(0, (allowedBytes * partitions) / allowance.partitions - heldBytes)
+    if (partitions.size <= allowance.partitions || !this.#followsPartitions) return allowedBytes - heldBytes
+    return Math.max(0, (allowedBytes * partitions.size) / allowance.partitions - heldBytes)
   }
 }

@@ -123,17 +123,17 @@ export class ExpiryAndEviction {
     const { room, allowances } = this.#parts
     room.check()
     let count = 0
-    while (count < limit) {
-      const regionId = allowances.regionToEvict()
-      if (regionId === undefined || !this.#evictOne(regionId)) break
-      count++
-    }
+    while (count < limit && this.#evictEntry(allowances.victim())) count++
     return count
   }
 
   #evictOne(regionId: number): boolean {
-    const entry = this.#parts.engine.victim(regionId)
+    return this.#evictEntry(this.#parts.engine.victim(regionId))
+  }
+
+  #evictEntry(entry: EntryIndex): boolean {
     if (entry === NO_ENTRY) return false
+    const regionId = this.#parts.engine.regionId(entry)
     this.#remove(entry, EffectKind.evicted)
     this.#parts.removed(regionId, 'evicted')
     return true

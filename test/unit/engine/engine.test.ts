@@ -69,9 +69,9 @@ function keyOf(engine: Engine, e: number): string {
 }
 
 /** Keys in the order they would be evicted. */
-function evictionOrder(engine: Engine): string[] {
+function evictionOrder(engine: Engine, partitions?: ReadonlySet<number>): string[] {
   const keys: string[] = []
-  for (let e = engine.victim(REGION); e !== NO_ENTRY; e = engine.victim(REGION)) {
+  for (let e = engine.victim(REGION, partitions); e !== NO_ENTRY; e = engine.victim(REGION, partitions)) {
     keys.push(keyOf(engine, e))
     engine.remove(e, 1)
   }
@@ -139,6 +139,31 @@ describe('eviction order', () => {
       engine.touch(engine.find(1, REGION, draftOf(engine, 'a2', '').hash, Buffer.from('a2'), 0, 2))
       put(engine, 'later', '', { createdAtMs: 6 })
       expect(evictionOrder(engine)).toEqual(order)
+    },
+  )
+
+  it.each([
+    [[1], ['own1', 'a2', 'own4', 'a5', 'own6', 'b3', 'a7']],
+    [[2], ['own1', 'b3', 'own4', 'own6', 'a2', 'a5', 'a7']],
+    [
+      [0, 1],
+      ['own1', 'own4', 'own6', 'a2', 'b3', 'a5', 'a7'],
+    ],
+  ])(
+    'LRU does not empty other partitions first when %j have to shrink after a takeover',
+    (partitions, order) => {
+      const engine = engineWith()
+      for (const partition of [1, 2]) engine.addPartition(partition)
+      for (const key of ['own1', 'a2', 'b3', 'own4', 'a5', 'own6', 'a7']) {
+        const at = Number(key.at(-1))
+        put(engine, key, '', {
+          partition: 'oab'.indexOf(key.charAt(0)),
+          versionSequence: at,
+          createdAtMs: at,
+        })
+      }
+      for (const partition of [1, 2]) engine.setPrimary(partition, true)
+      expect(evictionOrder(engine, new Set(partitions))).toEqual(order)
     },
   )
 })
