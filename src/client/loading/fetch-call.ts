@@ -109,6 +109,11 @@ export class FetchCall extends PrimaryCall<Fetched> implements Call, ValueReceiv
     else this.resolve({ kind, token, entry: entry as Entry<unknown> | undefined })
   }
 
+  /** Unlike a miss, the entry is there: the caller has to ask for the lease to replace it. */
+  mismatch(slot: number, error: CacheError): void {
+    this.reject(slot, error)
+  }
+
   override reject(slot: number, error: CacheError): void {
     // The lease to load is worth more than the stale entry.
     const { kind, token } = this.#found

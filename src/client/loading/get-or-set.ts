@@ -86,7 +86,7 @@ export class GetOrSet {
 
   /** The value from the near cache, if that may answer. */
   #near(near: NearCache, call: LoadCall, isRefreshed: boolean): unknown {
-    const entry = near.entry(call.key)
+    const entry = near.entry(call.region, call.key)
     if (entry === undefined || entry.isAbsent || (isRefreshed && entry.head === undefined)) return MISS
     const value = near.valueOf(entry)
     if (isRefreshed && entry.head !== undefined)
@@ -132,7 +132,7 @@ export class GetOrSet {
         if (CALLERS_FAULT.has(answer.code)) throw answer
         if (answer.code !== 'SERIALIZATION' || mode === FetchMode.reload)
           return this.#loadAlone(call, limitMs, waitLimitMs, answer)
-        // The value is of another serializer: a new one replaces it.
+        // The value is of another serializer, schema or version: a new one replaces it.
         mode = FetchMode.reload
       } else if (answer.kind === 'granted') {
         return this.#loadWithLease(call, answer, limitMs)
@@ -143,6 +143,8 @@ export class GetOrSet {
         return answer.entry.value
       } else {
         this.#refuseOwn(call)
+        // Another caller may have replaced a value that could not be read.
+        if (settings.options.fresh !== true) mode = FetchMode.load
         const ended = this.#runs.get(region, key)
         if (ended !== undefined && ended.endMs >= startMs) {
           const end = await this.#endBefore(ended.end, Math.min(waitLimitMs, ended.untilMs))
@@ -193,7 +195,7 @@ export class GetOrSet {
     }
     // A refresh brings no answer: the present one stays in the near cache.
     const isKept = core.near !== undefined && mode !== FetchMode.refresh
-    const near = isKept ? new NearRead(core.near.of(region), key) : undefined
+    const near = isKept ? new NearRead(core.near.of(region), region, key) : undefined
     const call = new FetchCall(core, region, request, near)
     core.router.submit(call, 0)
     return call.promise
@@ -204,7 +206,7 @@ export class GetOrSet {
     // The loader gets the entry, too.
     const stale =
       settings.acceptsStale && entry !== undefined
-        ? { value: (copierOf(this.#services.core.values, entry.value) ?? (() => entry.value))() }
+        ? { value: (copierOf(this.#services.core.values, call.region, entry.value) ?? (() => entry.value))() }
         : undefined
     const run = this.#start(call, token, entry)
     const softMs = stale === undefined ? Number.POSITIVE_INFINITY : settings.softMs
@@ -318,7 +320,7 @@ export class GetOrSet {
   #staleNearby({ region, key, settings }: LoadCall): { readonly value: unknown } | undefined {
     const { grace } = settings.options
     if (!settings.acceptsStale || grace === undefined) return undefined
-    return this.#services.core.near?.of(region).stale(key, parseGraceMs(grace))
+    return this.#services.core.near?.of(region).stale(region, key, parseGraceMs(grace))
   }
 
   /** Loads a fresh entry again, in the background. */

@@ -1,5 +1,6 @@
 /** What became of a load, and what other callers get of it. No two callers get the same object. */
 
+import type { RegionHandle } from '../calls/target.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
 import { isImmutable } from '../near/shared-values.ts'
 
@@ -30,8 +31,16 @@ export function forOther(end: LoadEnd): LoadEnd | undefined {
 }
 
 /** Makes copies of the value as it is now, in the form that a hit has. Undefined if there is no way to copy it. */
-export function copierOf(values: ValueCodec, value: unknown): (() => unknown) | undefined {
+export function copierOf(
+  values: ValueCodec,
+  region: RegionHandle,
+  value: unknown,
+): (() => unknown) | undefined {
   if (isImmutable(value)) return () => value
+  if (region.format !== undefined) {
+    const kept = values.snapshot(value)
+    return kept && (() => values.decode(kept.codec, kept.bytes, kept.start, kept.end))
+  }
   try {
     values.encode(value)
   } catch {

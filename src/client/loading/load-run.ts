@@ -90,7 +90,11 @@ export class LoadRun {
       breaker?.succeeded()
       const loadMs = clock.monotonicMs() - startMs
       durations.add(region, key, loadMs)
-      const end = loaded(value === SKIPPED ? undefined : value)
+      const found = value === SKIPPED ? undefined : value
+      // The caller gets what a hit would return.
+      const end = loaded(
+        found === undefined || region.format === undefined ? found : region.format.check(found),
+      )
       this.#loaded = end
       const isStorable =
         !this.#isSkipped && (value !== undefined || settings.options.negativeTtl !== undefined)
@@ -103,7 +107,7 @@ export class LoadRun {
         if (previous !== undefined && token > 0 && (await this.#remove()))
           return { ...end, copy: () => undefined, isShared: true }
       }
-      const copy = this.#isTaken ? undefined : copierOf(core.values, end.value)
+      const copy = this.#isTaken ? undefined : copierOf(core.values, region, end.value)
       // Otherwise each caller that waits would load in turn, and store nothing either.
       return { ...end, copy, isShared: await this.#release(this.#tags()) }
     } catch (error) {

@@ -82,5 +82,5 @@ export class KeyMap<T> {
 }
 
 function idOf(region: RegionHandle, key: string): string {
-  return `${region.name}\0${region.prefix}${key}`
+  return `${region.name}\0${region.formatId}\0${region.prefix}${key}`
 }

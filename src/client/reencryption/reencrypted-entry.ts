@@ -87,7 +87,7 @@ export class EntryReencryption {
 }
 
 /** Counters and rate limits. */
-function isReadByNodes({ codec, bytes }: RawValue): boolean {
+export function isReadByNodes({ codec, bytes }: RawValue): boolean {
   if (codec === Codec.counter) return true
   return codec === Codec.bytes && bytes.length >= 4 && new ByteReader(bytes).uint32() === LIMIT_MARK
 }
