@@ -3,7 +3,7 @@
 export type { Cache } from './client/cache.ts'
 export type { RetryPolicy } from './client/calls/retry.ts'
 export type { SetResult } from './client/calls/shown-entry.ts'
-export type { Serializer } from './client/codecs/value-codec.ts'
+export type { Mismatch, Serializer } from './client/codecs/value-format.ts'
 export { connect } from './client/connect.ts'
 export type {
   ConnectionEvent,
@@ -12,6 +12,9 @@ export type {
   NotStored,
 } from './client/connection/connection-status.ts'
 export type { GivenToken, TokenSource } from './client/connection/credentials.ts'
+export type { OldVersions } from './client/formats/old-versions.ts'
+export type { StandardSchema } from './client/formats/standard-schema.ts'
+export type { KeyArguments, KeyBuilder, KeyPart, KeyPatterns } from './client/keys/key-patterns.ts'
 export type {
   GetOrSetOptions,
   Loader,
@@ -53,12 +56,13 @@ export type {
   RateLimitOptions,
   ReencryptOptions,
   ReencryptProgress,
+  RemoveOldVersionsOptions,
   SubscribeOptions,
   TryLockOptions,
   WatchOptions,
   WithLockOptions,
 } from './client/options/methods.ts'
-export type { RegionOptions } from './client/options/region-options.ts'
+export type { KeyVersion, RegionOptions } from './client/options/region-options.ts'
 export type { TlsOptions } from './client/options/tls-options.ts'
 export type { InvalidationStrategy } from './client/searches/invalidation.ts'
 export type { Scan } from './client/searches/scan.ts'

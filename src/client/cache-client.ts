@@ -12,6 +12,7 @@ import type { SetResult } from './calls/shown-entry.ts'
 import { RegionHandle } from './calls/target.ts'
 import { write } from './calls/write-call.ts'
 import { ClientCore, type ClientPorts } from './client-core.ts'
+import type { Mismatch } from './codecs/value-format.ts'
 import type {
   ConnectionEvent,
   ConnectionState,
@@ -19,6 +20,9 @@ import type {
   LoaderError,
   NotStored,
 } from './connection/connection-status.ts'
+import { type OldVersions, removeOldVersions } from './formats/old-versions.ts'
+import { formatOf } from './formats/region-format.ts'
+import { generateKey, type KeyArguments, type KeyBuilder, registerKeyPattern } from './keys/key-patterns.ts'
 import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
 import { getOrSet, getOrSetMany } from './loading/loading-calls.ts'
 import { wrap } from './loading/wrap.ts'
@@ -70,6 +74,7 @@ import type {
   RateLimitOptions,
   ReencryptOptions,
   ReencryptProgress,
+  RemoveOldVersionsOptions,
   SubscribeOptions,
   TryLockOptions,
   WatchOptions,
@@ -112,12 +117,12 @@ export class CacheClient<V = unknown> implements Cache<V> {
   peek(key: string): V | undefined
   peek<T>(key: string): T | undefined
   peek(key: string): unknown {
-    const { near } = this.#calls
+    const { near, region } = this.#calls
     if (near === undefined) {
       warnWithoutNearCache()
       return undefined
     }
-    const value = near.read(key)
+    const value = near.read(region, key)
     return value === MISS ? undefined : value
   }
 
@@ -286,6 +291,23 @@ export class CacheClient<V = unknown> implements Cache<V> {
     return this.#calls.enterSteps('reencrypt', undefined, options, (own) => reencrypt(this.#calls, own))
   }
 
+  removeOldVersions(options?: RemoveOldVersionsOptions): Promise<OldVersions> {
+    return this.#calls.enterSteps('removeOldVersions', undefined, options, (own) =>
+      removeOldVersions(this.#calls, own),
+    )
+  }
+
+  generateKey<Name extends string>(name: Name, ...args: KeyArguments<Name>): string {
+    return generateKey(this.#core, name, args)
+  }
+
+  registerKeyPattern<Parts extends string[]>(
+    name: string,
+    pattern: (...parts: Parts) => string,
+  ): KeyBuilder<Parts> {
+    return registerKeyPattern(this.#core, name, pattern)
+  }
+
   publish(channel: string, message: unknown, options?: PublishOptions): Promise<number> {
     return publish(this.#calls, channel, message, options)
   }
@@ -314,9 +336,9 @@ export class CacheClient<V = unknown> implements Cache<V> {
     return withLock(this.#calls, key, run, options)
   }
 
-  region<T = V>(name: string, options: RegionOptions = {}): Cache<T> {
+  region<T = V>(name: string, options: RegionOptions<T> = {}): Cache<T> {
     checkRegionOptions(options)
-    return new CacheClient<T>(this.#core, this.#calls.region.sibling(name))
+    return new CacheClient<T>(this.#core, this.#calls.region.sibling(name, formatOf(this.#core, options)))
   }
 
   stats(options?: CallOptions): Promise<Stats> {
@@ -330,6 +352,7 @@ export class CacheClient<V = unknown> implements Cache<V> {
   on(event: ConnectionEvent, listener: () => void): () => void
   on(event: 'loaderError', listener: (failure: LoaderError) => void): () => void
   on(event: 'notStored', listener: (what: NotStored) => void): () => void
+  on(event: 'mismatch', listener: (what: Mismatch) => void): () => void
   on(event: 'tokenError', listener: (error: unknown) => void): () => void
   on(event: 'invalidation', listener: (what: Invalidation) => void): () => void
   on<E extends keyof EventDetails>(event: E, listener: (detail: EventDetails[E]) => void): () => void {

@@ -6,12 +6,15 @@ import type { CacheError } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import type { Duration } from '../kernel/units.ts'
 import type { SetResult } from './calls/shown-entry.ts'
+import type { Mismatch } from './codecs/value-format.ts'
 import type {
   ConnectionEvent,
   ConnectionState,
   LoaderError,
   NotStored,
 } from './connection/connection-status.ts'
+import type { OldVersions } from './formats/old-versions.ts'
+import type { KeyArguments, KeyBuilder } from './keys/key-patterns.ts'
 import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
 import type { Lock } from './locks/lock.ts'
 import type { ChannelPattern } from './messages/messaging-calls.ts'
@@ -44,6 +47,7 @@ import type {
   RateLimitOptions,
   ReencryptOptions,
   ReencryptProgress,
+  RemoveOldVersionsOptions,
   SubscribeOptions,
   TryLockOptions,
   WatchOptions,
@@ -190,6 +194,25 @@ export interface Cache<V = unknown> extends AsyncDisposable {
    * and `valueVersion` stay. If the result has no `failed` entries, those that this client can see need no other key.
    */
   reencrypt(options?: ReencryptOptions): Promise<ReencryptProgress>
+  /**
+   * Rewrites the entries of older versions that `migrate` converts, and deletes the other older ones, while the application keeps
+   * running. Expiry and tags stay. Entries without a version are never deleted. Needs a region with a `version`.
+   */
+  removeOldVersions(options?: RemoveOldVersionsOptions): Promise<OldVersions>
+
+  /**
+   * Builds a key from a named pattern: `generateKey('user', 7)` is `user:7`. In arguments, `% : * ? [ ] \ { }` are
+   * percent-encoded. Throws INVALID_ARGUMENT for an unknown pattern or a wrong argument.
+   */
+  generateKey<Name extends string>(name: Name, ...args: KeyArguments<Name>): string
+  /**
+   * Registers a pattern for `generateKey`, in all regions of this client, and returns a function that builds its keys. `pattern`
+   * receives the encoded arguments, and should put `:` between them.
+   */
+  registerKeyPattern<Parts extends string[]>(
+    name: string,
+    pattern: (...parts: Parts) => string,
+  ): KeyBuilder<Parts>
 
   /**
    * Sends a message to the current subscribers of the channel, at most once, and returns the number of
@@ -226,8 +249,11 @@ export interface Cache<V = unknown> extends AsyncDisposable {
    */
   withLock<T>(key: string, run: (lock: Lock) => T | Promise<T>, options?: WithLockOptions): Promise<T>
 
-  /** Returns another region that uses the same connections and `keyPrefix`. */
-  region<T = V>(name: string, options?: RegionOptions): Cache<T>
+  /**
+   * Returns another region that uses the same connections and `keyPrefix`. With a `schema`, the type of its values follows from
+   * that. The options apply to the returned object only.
+   */
+  region<T = V>(name: string, options?: RegionOptions<T>): Cache<T>
   /** Returns the entries, bytes, hits and misses of this region, summed over the nodes that answer. */
   stats(options?: CallOptions): Promise<Stats>
   /** Whether the cluster can be reached; the same for all regions of a client. */
@@ -238,6 +264,8 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   on(event: 'loaderError', listener: (failure: LoaderError) => void): () => void
   /** Calls `listener` when `getOrSet` has loaded a value and could not store it. */
   on(event: 'notStored', listener: (what: NotStored) => void): () => void
+  /** Calls `listener` when a read is a miss because the stored value does not fit a schema or version. */
+  on(event: 'mismatch', listener: (what: Mismatch) => void): () => void
   /** Calls `listener` with the error when the function `auth.token` fails. */
   on(event: 'tokenError', listener: (error: unknown) => void): () => void
   /** Calls `listener` when entries of the near cache were dropped or replaced. */

@@ -15,7 +15,7 @@ import type { Dialer } from '../wire/transport.ts'
 import type { CallServices, Deadline } from './calls/call.ts'
 import { Signals } from './calls/signals.ts'
 import { EncryptingCodec } from './codecs/encrypting-codec.ts'
-import { ValueCodec } from './codecs/value-codec.ts'
+import { ValueCodec, type ValueCodecOptions } from './codecs/value-codec.ts'
 import { ConnectionStatus } from './connection/connection-status.ts'
 import { CopyPool } from './connection/copy-pool.ts'
 import { Credentials } from './connection/credentials.ts'
@@ -113,10 +113,11 @@ export class ClientCore implements CallServices {
     const places = localNode && new PendingPlaces()
     this.pending = new PendingCount(settings.maxPending, ports.processHold, places)
     const { scheduler, random, dialer } = ports
-    const form = {
+    const form: ValueCodecOptions = {
       serializer: settings.serializer,
       compressFromBytes: settings.compressFromBytes,
       rawBytesMax: RAW_BYTES_MAX,
+      onMismatch: (mismatch) => this.status.mismatched(mismatch),
     }
     this.values =
       settings.encryption === undefined || keys === undefined

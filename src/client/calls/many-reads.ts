@@ -96,9 +96,9 @@ export class ManyReads extends OneCall<unknown[]> implements Call {
   #isNear(slot: number): boolean {
     if (this.#near === undefined || this.#nearReads === undefined) return false
     const key = this.#keys[slot] as string
-    const value = this.#near.read(key, this.#stalenessMs)
+    const value = this.#near.read(this.#region, key, this.#stalenessMs)
     if (value === MISS) {
-      this.#nearReads[slot] = new NearRead(this.#near, key)
+      this.#nearReads[slot] = new NearRead(this.#near, this.#region, key)
       return false
     }
     this.receive(slot, value)

@@ -10,6 +10,7 @@ import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { Flag, Opcode, type Operation, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { LateValue } from '../codecs/late-value.ts'
+import { ValueMismatch } from '../codecs/value-format.ts'
 import type { BulkCall } from '../connection/bulk.ts'
 import type { NearRead } from '../near/near-read.ts'
 import { type EntryHead, makeEntry, readEntryHead } from '../operations/entry.ts'
@@ -32,6 +33,8 @@ export interface ValueReceiver {
   receive(slot: number, value: unknown): void
   reject(slot: number, error: CacheError): void
   isSettled(slot: number): boolean
+  /** Receives a value that does not fit its region. Without this method it is a miss. */
+  mismatch?(slot: number, error: ValueMismatch, head: EntryHead | undefined): void
 }
 
 export class ReadCall extends OneCall<unknown> implements Call, ValueReceiver {
@@ -353,22 +356,37 @@ function deliver(
     value = values.decode(codec, bytes, start, end, owned, region, key)
     near?.keep(value, values.plainOf(codec, bytes, start, end), head)
   } catch (error) {
-    if (error instanceof LateValue) deliverLater(receiver, slot, services, head, error)
-    else receiver.reject(slot, toCacheError(error))
+    deliverFailure(receiver, slot, services, region, key, head, error)
     return
   }
   receiver.receive(slot, head === undefined ? value : makeEntry(head, value, services.wallMs()))
 }
 
-function deliverLater(
+/** Passes on what becomes of a value that could not be decoded. */
+function deliverFailure(
   receiver: ValueReceiver,
   slot: number,
   services: CallServices,
+  region: RegionHandle,
+  key: string,
   head: EntryHead | undefined,
-  late: LateValue,
+  error: unknown,
 ): void {
-  late.later().then(
-    (value) => receiver.receive(slot, head === undefined ? value : makeEntry(head, value, services.wallMs())),
-    (error: unknown) => receiver.reject(slot, toCacheError(error)),
-  )
+  if (error instanceof LateValue) {
+    error.later().then(
+      (value) =>
+        receiver.receive(slot, head === undefined ? value : makeEntry(head, value, services.wallMs())),
+      (failure: unknown) => {
+        // A value is waited for only once.
+        if (failure instanceof LateValue) receiver.reject(slot, failure)
+        else deliverFailure(receiver, slot, services, region, key, head, failure)
+      },
+    )
+  } else if (error instanceof ValueMismatch) {
+    services.values.countMismatch(region, key, error)
+    if (receiver.mismatch === undefined) receiver.receive(slot, undefined)
+    else receiver.mismatch(slot, error, head)
+  } else {
+    receiver.reject(slot, toCacheError(error))
+  }
 }

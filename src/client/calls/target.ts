@@ -14,6 +14,7 @@ import {
   type Topology,
 } from '../../topology/topology.ts'
 import { isWellFormed } from '../codecs/plain-value.ts'
+import type { ValueFormat } from '../codecs/value-format.ts'
 
 /**
  * What a key over KEY_BYTES_MAX keeps of its beginning when it is hashed, in bytes: patterns and hash tags apply to it. "~"
@@ -22,19 +23,24 @@ import { isWellFormed } from '../codecs/plain-value.ts'
 const HASHED_HEAD_BYTES = 200
 const DIGEST_BYTES = 43
 
-/** A region as this client addresses it: its name, and the prefix of every key. */
+/** A region as this client addresses it: its name, the prefix of every key, and the format of its values. */
 export class RegionHandle {
   readonly name: string
   readonly prefix: string
   readonly prefixBytes: Uint8Array
   readonly hashesLongKeys: boolean
+  readonly format: ValueFormat | undefined
+  /** Handles of a region may share decoded values only if this is the same. */
+  readonly formatId: string
   #topology: Topology | undefined
   #record: RegionRecord | undefined
   #group: GroupRecord | undefined
   #unprefixed: RegionHandle | undefined
 
-  constructor(name: string, prefix: string, hashesLongKeys = false) {
+  constructor(name: string, prefix: string, hashesLongKeys = false, format?: ValueFormat) {
     this.name = name
+    this.format = format
+    this.formatId = format?.id ?? ''
     this.hashesLongKeys = hashesLongKeys
     this.prefix = prefix
     const bytes = new Uint8Array(prefix.length * 3)
@@ -48,13 +54,13 @@ export class RegionHandle {
   /** The same region, for keys that already have the prefix. */
   get unprefixed(): RegionHandle {
     if (this.prefix === '') return this
-    this.#unprefixed ??= new RegionHandle(this.name, '')
+    this.#unprefixed ??= new RegionHandle(this.name, '', false, this.format)
     return this.#unprefixed
   }
 
   /** Another region, with the same keys. */
-  sibling(name: string): RegionHandle {
-    return new RegionHandle(name, this.prefix, this.hashesLongKeys)
+  sibling(name: string, format?: ValueFormat): RegionHandle {
+    return new RegionHandle(name, this.prefix, this.hashesLongKeys, format)
   }
 
   /** @throws CacheError UNKNOWN_REGION naming the existing regions. */

@@ -28,6 +28,7 @@ import { LateValue } from './late-value.ts'
 import type { RawValue } from './raw-value.ts'
 import type { EncodedValue } from './value-codec.ts'
 import { ValueCodec, type ValueCodecOptions } from './value-codec.ts'
+import type { ValueFormat } from './value-format.ts'
 
 export interface EncryptionSettings {
   /** Whether values are encrypted unless the call says otherwise. */
@@ -126,10 +127,10 @@ export class EncryptingCodec extends ValueCodec {
     this.#encode(region, channel, message, encryption, Purpose.message)
   }
 
-  override encodeToCompare(value: unknown): void {
+  override encodeToCompare(region: RegionHandle, value: unknown): void {
     if (this.#settings.isDefault)
       throw invalidArgument('encrypted values cannot be compared: expect { version } or { valueVersion }')
-    super.encodeToCompare(value)
+    super.encodeToCompare(region, value)
   }
 
   override decode(
@@ -204,7 +205,7 @@ export class EncryptingCodec extends ValueCodec {
     purpose: number,
   ): void {
     const isEncrypted = this.encrypts(encryption)
-    this.encode(value)
+    this.encode(value, purpose === Purpose.value ? region.format : undefined)
     if (isEncrypted) this.#seal(region, key, purpose)
   }
 
@@ -278,6 +279,7 @@ export class EncryptingCodec extends ValueCodec {
     key: string | undefined,
     purpose: number,
   ): unknown {
+    const format = purpose === Purpose.value ? region?.format : undefined
     if (codec !== Codec.encrypted || region === undefined || key === undefined) {
       // What a near cache has decrypted comes without its place.
       if (this.#settings.isRequired && region !== undefined && codec !== Codec.counter)
@@ -285,22 +287,22 @@ export class EncryptingCodec extends ValueCodec {
           'SERIALIZATION',
           'the value is stored unencrypted, and this client requires encryption (encryption.required)',
         )
-      return super.decode(codec, bytes, start, end, owned)
+      return this.decodePlain(codec, bytes, start, end, owned, format)
     }
     let plain: EncodedValue
     try {
       plain = this.#open(bytes, start, end, region, key, purpose)
     } catch (error) {
       if (error instanceof LateValue)
-        throw (error as LateValue<EncodedValue>).map((late) => this.#decodePlain(late))
+        throw (error as LateValue<EncodedValue>).map((late) => this.#decodeOpened(late, format))
       throw error
     }
     this.#plain = plain
-    return this.#decodePlain(plain)
+    return this.#decodeOpened(plain, format)
   }
 
-  #decodePlain({ codec, bytes, start, end }: EncodedValue): unknown {
-    return super.decode(codec, bytes, start, end, end - start > COPIED_BYTES_MAX)
+  #decodeOpened({ codec, bytes, start, end }: EncodedValue, format: ValueFormat | undefined): unknown {
+    return this.decodePlain(codec, bytes, start, end, end - start > COPIED_BYTES_MAX, format)
   }
 
   /** @throws CacheError SERIALIZATION; LateValue if the key may be there soon */

@@ -5,32 +5,34 @@
  * The codec byte: the low three bits are the format; 0x08 means compressed; 0x10 (with `bytes`) means a Node.js Buffer
  * instead of a Uint8Array. Strings are stored as UTF-8 and byte arrays unchanged, so that clients in other languages
  * can read them without MessagePack.
+ *
+ * A value with a version has the codec VERSIONED, and holds the version as a varint, its own codec byte and its bytes.
  */
 
-import { types } from 'node:util'
-import { ByteReader } from '../../kernel/bytes.ts'
+import { isDeepStrictEqual, types } from 'node:util'
+import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { Codec } from '../../wire/operations.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { asBuffer, compress, decompress, readRawBytes } from './compression.ts'
 import { keyIdOf } from './encrypted-value.ts'
+import { LateValue } from './late-value.ts'
 import { type ByteRange, MsgpackCodec } from './msgpack.ts'
 import { isLeafObject, isWellFormed } from './plain-value.ts'
 import { leafOf } from './value-form.ts'
+import {
+  type Mismatch,
+  otherVersion,
+  type Serializer,
+  type ValueFormat,
+  ValueMismatch,
+} from './value-format.ts'
 
 /** With `Codec.bytes`: the value was a Buffer. */
 const BUFFER_BIT = 0x10
+/** Clients and tools that know no versions take it for a value of a custom serializer, and leave it alone. */
+const VERSIONED = Codec.custom | 0x10
 const COUNTER_BYTES = 8
-
-/**
- * A custom format for values. `decode` must accept what other clients of the cluster wrote with the same serializer. It
- * never receives values in the built-in formats.
- */
-export interface Serializer {
-  encode(value: unknown): Uint8Array
-  /** The bytes are valid only during the call: copy what you keep. */
-  decode(bytes: Uint8Array): unknown
-}
 
 export interface ValueCodecOptions {
   readonly serializer: 'msgpack' | 'json' | Serializer
@@ -38,6 +40,8 @@ export interface ValueCodecOptions {
   readonly compressFromBytes: number
   /** Largest decompressed value that is accepted, in bytes. */
   readonly rawBytesMax: number
+  /** Is told of each value that a read takes for a miss. */
+  readonly onMismatch?: (mismatch: Mismatch) => void
 }
 
 /** A value in its stored form. */
@@ -67,8 +71,9 @@ export class ValueCodec implements ByteRange {
    * Leaves the encoded value in `codec` and `bytes[start..end)`. @throws CacheError SERIALIZATION naming the part that
    * cannot be stored.
    */
-  encode(value: unknown): void {
-    this.#encodeRaw(value)
+  encode(value: unknown, format?: ValueFormat): void {
+    if (format === undefined) this.#encodeRaw(value, this.#options.serializer)
+    else this.#encodeWith(format, value)
     if (this.end - this.start < this.#options.compressFromBytes) return
     const compressed = compress(this.bytes.subarray(this.start, this.end))
     if (compressed === undefined) return
@@ -88,11 +93,11 @@ export class ValueCodec implements ByteRange {
   /**
    * Encodes the value of an entry, as `encode`.
    * @param encryption as in the options of the call
-   * @throws CacheError INVALID_ARGUMENT when it can't be encrypted, or must be
+   * @throws CacheError INVALID_ARGUMENT when it can't be encrypted, or must be; ValueMismatch
    */
-  encodeFor(_region: RegionHandle, _key: string, value: unknown, encryption?: boolean): void {
+  encodeFor(region: RegionHandle, _key: string, value: unknown, encryption?: boolean): void {
     this.encrypts(encryption)
-    this.encode(value)
+    this.encode(value, region.format)
   }
 
   /** Encodes a message, as `encodeFor`. */
@@ -102,14 +107,31 @@ export class ValueCodec implements ByteRange {
   }
 
   /** Encodes a value that nodes compare with the stored one. @throws CacheError INVALID_ARGUMENT under encryption */
-  encodeToCompare(value: unknown): void {
-    this.encode(value)
+  encodeToCompare(region: RegionHandle, value: unknown): void {
+    this.encode(value, region.format)
+  }
+
+  /**
+   * Encodes what a region's format has returned, so that `decode` makes copies of it without that format.
+   * @returns undefined if a copy would differ, as that of a class instance does
+   */
+  snapshot(value: unknown): EncodedValue | undefined {
+    try {
+      this.#encodeRaw(value, 'msgpack')
+    } catch {
+      return undefined
+    }
+    const { codec } = this
+    const bytes = Buffer.from(this.bytes.subarray(this.start, this.end))
+    const copy = this.decodePlain(codec, bytes, 0, bytes.length, false, undefined)
+    return isDeepStrictEqual(copy, value) ? { codec, bytes, start: 0, end: bytes.length } : undefined
   }
 
   /**
    * @param owned whether the buffer holds only this value; the result may then refer to it
    * @param region of the entry, with its key: an encrypted value belongs to one place
-   * @throws CacheError SERIALIZATION when the bytes do not match the codec; LateValue when the key may be there soon
+   * @throws CacheError SERIALIZATION when the bytes do not match the codec; ValueMismatch when the value does not fit the
+   * region; LateValue when the key may be there soon
    */
   decode(
     codec: number,
@@ -117,14 +139,36 @@ export class ValueCodec implements ByteRange {
     start: number,
     end: number,
     owned = false,
-    _region?: RegionHandle,
+    region?: RegionHandle,
     _key?: string,
   ): unknown {
-    if (codec & Codec.lz4) {
-      const raw = decompress(this.#reader.reset(bytes, start, end), this.#options.rawBytesMax)
-      return this.#decodeRaw(codec & ~Codec.lz4, raw, 0, raw.length, true)
+    return this.decodePlain(codec, bytes, start, end, owned, region?.format)
+  }
+
+  /** As `decode`, but a value that does not fit is a counted miss: `undefined`. */
+  decodeOrMiss(
+    codec: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    region: RegionHandle,
+    key: string,
+  ): unknown {
+    try {
+      return this.decode(codec, bytes, start, end, false, region, key)
+    } catch (error) {
+      const miss = (failure: unknown): undefined => {
+        if (!(failure instanceof ValueMismatch)) throw failure
+        this.countMismatch(region, key, failure)
+      }
+      if (error instanceof LateValue) throw new LateValue(error.message, () => error.later().catch(miss))
+      return miss(error)
     }
-    return this.#decodeRaw(codec, bytes, start, end, owned)
+  }
+
+  /** A read takes the value for a miss. */
+  countMismatch(region: RegionHandle, key: string, error: ValueMismatch): void {
+    this.#options.onMismatch?.({ region: region.name, key, error })
   }
 
   /** Decodes a message, as `decode`. */
@@ -144,7 +188,51 @@ export class ValueCodec implements ByteRange {
     return { codec, bytes, start, end }
   }
 
-  #encodeRaw(value: unknown): void {
+  /** Decodes a value that is not encrypted. */
+  protected decodePlain(
+    codec: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    owned: boolean,
+    format: ValueFormat | undefined,
+  ): unknown {
+    if (codec & Codec.lz4) {
+      const raw = decompress(this.#reader.reset(bytes, start, end), this.#options.rawBytesMax)
+      return this.decodePlain(codec & ~Codec.lz4, raw, 0, raw.length, true, format)
+    }
+    // An encrypted value gets here without a key. That is an error, whatever its version is.
+    if ((format === undefined && codec !== VERSIONED) || codec === Codec.encrypted)
+      return this.#decodeRaw(codec, bytes, start, end, owned, this.#options.serializer)
+    return this.#decodeWith(format, codec, bytes.subarray(start, end), owned)
+  }
+
+  #encodeWith(format: ValueFormat, value: unknown): void {
+    // `undefined` says that a loader found nothing, which no schema describes.
+    if (value !== undefined) format.check(value)
+    this.#encodeRaw(value, value === undefined ? 'msgpack' : (format.serializer ?? this.#options.serializer))
+    if (format.version === 0) return
+    const w = new ByteWriter(this.end - this.start + 8)
+    w.varint(format.version)
+    w.uint8(this.codec)
+    w.raw(this.bytes.subarray(this.start, this.end))
+    this.#set(VERSIONED, w.bytes.subarray(0, w.length))
+  }
+
+  #decodeWith(format: ValueFormat | undefined, stored: number, bytes: Uint8Array, owned: boolean): unknown {
+    const { version, codec, start } =
+      stored === VERSIONED ? readVersionHead(bytes) : { version: 0, codec: stored, start: 0 }
+    if (format === undefined) throw otherVersion(version, 0)
+    const serializer = format.serializer ?? this.#options.serializer
+    // A serializer of the application may keep the bytes.
+    const own = codec === Codec.custom && !owned ? Buffer.from(bytes) : bytes
+    // Nodes write counters, without a version.
+    return format.read(codec === Codec.counter ? format.version : version, () =>
+      this.#decodeRaw(codec, own, start, own.length, owned, serializer),
+    )
+  }
+
+  #encodeRaw(value: unknown, serializer: ValueCodecOptions['serializer']): void {
     if (typeof value === 'string' && isWellFormed(value)) {
       this.#set(Codec.text, Buffer.from(value, 'utf8'))
       return
@@ -156,7 +244,6 @@ export class ValueCodec implements ByteRange {
         return
       }
     }
-    const { serializer } = this.#options
     if (serializer === 'msgpack') {
       this.codec = Codec.msgpack
       this.#encodeMsgpack(value)
@@ -177,7 +264,14 @@ export class ValueCodec implements ByteRange {
     }
   }
 
-  #decodeRaw(codec: number, bytes: Uint8Array, start: number, end: number, owned: boolean): unknown {
+  #decodeRaw(
+    codec: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    owned: boolean,
+    serializer: ValueCodecOptions['serializer'],
+  ): unknown {
     switch (codec & Codec.mask) {
       case Codec.msgpack:
         return this.#msgpack.decode(bytes, start, end)
@@ -196,7 +290,7 @@ export class ValueCodec implements ByteRange {
       case Codec.json:
         return decodeJson(asBuffer(bytes).toString('utf8', start, end))
       case Codec.custom:
-        return this.#decodeCustom(bytes.subarray(start, end))
+        return decodeCustom(serializer, bytes.subarray(start, end))
       case Codec.encrypted:
         throw new CacheError(
           'SERIALIZATION',
@@ -204,21 +298,6 @@ export class ValueCodec implements ByteRange {
         )
       default:
         throw new CacheError('SERIALIZATION', `a value has the unknown codec ${codec}: update this client`)
-    }
-  }
-
-  #decodeCustom(bytes: Uint8Array): unknown {
-    const { serializer } = this.#options
-    if (typeof serializer === 'string') {
-      throw new CacheError(
-        'SERIALIZATION',
-        'the value was stored with a custom serializer: connect with the same one',
-      )
-    }
-    try {
-      return serializer.decode(bytes)
-    } catch (cause) {
-      throw new CacheError('SERIALIZATION', 'the serializer could not decode a value', { cause })
     }
   }
 
@@ -259,10 +338,36 @@ function encodeCustom(serializer: Serializer, value: unknown): Uint8Array {
   try {
     bytes = serializer.encode(value)
   } catch (cause) {
+    if (cause instanceof ValueMismatch) throw cause
     throw new CacheError('SERIALIZATION', 'the serializer could not encode a value', { cause })
   }
   if (types.isUint8Array(bytes)) return bytes
   throw new CacheError('SERIALIZATION', 'the serializer must return a Uint8Array')
+}
+
+function decodeCustom(serializer: ValueCodecOptions['serializer'], bytes: Uint8Array): unknown {
+  if (typeof serializer === 'string') {
+    throw new CacheError(
+      'SERIALIZATION',
+      'the value was stored with a custom serializer: connect with the same one',
+    )
+  }
+  try {
+    return serializer.decode(bytes)
+  } catch (cause) {
+    if (cause instanceof ValueMismatch) throw cause
+    throw new CacheError('SERIALIZATION', 'the serializer could not decode a value', { cause })
+  }
+}
+
+/** What precedes the bytes of a value with a version. */
+function readVersionHead(bytes: Uint8Array): { version: number; codec: number; start: number } {
+  try {
+    const r = new ByteReader(bytes)
+    return { version: r.varint(), codec: r.uint8(), start: r.at }
+  } catch (cause) {
+    throw new CacheError('SERIALIZATION', 'the version of a stored value is damaged', { cause })
+  }
 }
 
 /** The length of a value before compression. */

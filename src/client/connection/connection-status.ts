@@ -7,6 +7,7 @@
 
 import { invalidArgument, quoteKey } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
+import type { Mismatch } from '../codecs/value-format.ts'
 import type { Invalidation } from '../near/near-caches.ts'
 
 /**
@@ -44,6 +45,7 @@ export interface EventDetails {
   readonly disconnected: undefined
   readonly loaderError: LoaderError
   readonly notStored: NotStored
+  readonly mismatch: Mismatch
   readonly tokenError: unknown
   readonly invalidation: Invalidation
 }
@@ -56,6 +58,7 @@ const EVENTS: readonly string[] = [
   'notStored',
   'tokenError',
   'invalidation',
+  'mismatch',
 ] satisfies (keyof EventDetails)[]
 /** More listeners of one event than this are probably a leak. The same number as EventEmitter's. */
 const LISTENERS_EXPECTED = 10
@@ -67,6 +70,8 @@ interface Registration {
 
 export class ConnectionStatus {
   readonly #listeners = new Map<string, Set<Registration>>()
+  /** By name of the region. */
+  readonly #mismatches = new Map<string, number>()
   readonly #scheduler: Scheduler
   readonly #warn: (message: string, type: string) => void
   #warned = false
@@ -133,6 +138,16 @@ export class ConnectionStatus {
 
   notStored(detail: NotStored): void {
     this.#emit('notStored', detail)
+  }
+
+  mismatched(detail: Mismatch): void {
+    this.#mismatches.set(detail.region, this.mismatchesOf(detail.region) + 1)
+    this.#emit('mismatch', detail)
+  }
+
+  /** How many stored values of the region this client has taken for misses. */
+  mismatchesOf(region: string): number {
+    return this.#mismatches.get(region) ?? 0
   }
 
   /** The function for tokens failed. Without a listener, the first failure becomes a warning of the process. */

@@ -78,7 +78,7 @@ export class DirectReads {
       const length = r.varint()
       const start = r.skip(length)
       return Promise.resolve(
-        this.#ports.values.decode(codec, r.bytes, start, start + length, false, region, key),
+        this.#ports.values.decodeOrMiss(codec, r.bytes, start, start + length, region, key),
       )
     } catch (error) {
       const named = (one: unknown): CacheError => errorOfCall(toCacheError(one), { operation: 'get', key })

@@ -1,6 +1,8 @@
 /**
  * The near cache of one region: answers in this process, decrypted, each with the stream that says when it changes.
  *
+ * All handles of the region share it. An answer serves those with the format that has checked it, and is not checked again.
+ *
  * A hit reads the clock: after a pause of the process, code runs before timers and before what waits in sockets.
  */
 
@@ -31,7 +33,6 @@ export interface NearCacheParts {
   readonly clock: Clock
   /** Test switch, if false: a hit takes the time of the last answer for the present. */
   readonly readsClock: boolean
-  readonly region: RegionHandle
   readonly values: ValueCodec
   readonly settings: NearSettings
   /** An entry was read: heartbeats are needed. */
@@ -87,20 +88,20 @@ export class NearCache implements NearStore {
   }
 
   /** Returns the value, `undefined` if the key is known to have none, or MISS. */
-  read(key: string, stalenessMs: number = this.#stalenessMs): unknown {
-    const entry = this.#find(key, stalenessMs)
+  read(region: RegionHandle, key: string, stalenessMs: number = this.#stalenessMs): unknown {
+    const entry = this.#find(region, key, stalenessMs)
     if (entry === undefined) return MISS
     return this.valueOf(entry)
   }
 
   /** The answer itself, for what else is known of it. */
-  entry(key: string, stalenessMs: number = this.#stalenessMs): NearEntry | undefined {
-    return this.#find(key, stalenessMs)
+  entry(region: RegionHandle, key: string, stalenessMs: number = this.#stalenessMs): NearEntry | undefined {
+    return this.#find(region, key, stalenessMs)
   }
 
   /** A value that expired at most `graceMs` ago. `maxStaleness` applies all the same: somebody may have deleted it. */
-  stale(key: string, graceMs: number): { readonly value: unknown } | undefined {
-    const entry = this.#find(key, this.#stalenessMs, graceMs)
+  stale(region: RegionHandle, key: string, graceMs: number): { readonly value: unknown } | undefined {
+    const entry = this.#find(region, key, this.#stalenessMs, graceMs)
     return entry === undefined || entry.isAbsent ? undefined : { value: this.valueOf(entry) }
   }
 
@@ -126,9 +127,9 @@ export class NearCache implements NearStore {
     entry.bytes = undefined
   }
 
-  #find(key: string, stalenessMs: number, graceMs = 0): NearEntry | undefined {
+  #find(region: RegionHandle, key: string, stalenessMs: number, graceMs = 0): NearEntry | undefined {
     const entry = this.#entries.get(key)
-    if (entry === undefined) {
+    if (entry === undefined || entry.region.formatId !== region.formatId) {
       this.misses++
       return undefined
     }
@@ -163,10 +164,12 @@ export class NearCache implements NearStore {
     entry: NearEntry,
     mark: number,
     value: unknown,
-    encoded: EncodedValue | undefined,
+    stored: EncodedValue | undefined,
     head?: EntryHead,
   ): void {
     if (this.markOf(entry.key) !== mark) return
+    const encoded = stored && this.#sourceOfHits(entry, value, stored)
+    if (stored !== undefined && encoded === undefined) return
     this.#fill(entry, value, encoded)
     entry.head = head
     this.#put(entry, encoded)
@@ -205,11 +208,12 @@ export class NearCache implements NearStore {
 
   /** Gives an entry the new value that its node sent. */
   replace(entry: NearEntry, { freshMs, tags, codec, value }: Replacement): boolean {
-    const { values, region } = this.#parts
-    let encoded: EncodedValue
+    const { values } = this.#parts
+    let encoded: EncodedValue | undefined
     try {
-      const decoded = values.decode(codec, value, 0, value.length, false, region, entry.key)
-      encoded = values.plainOf(codec, value, 0, value.length)
+      const decoded = values.decode(codec, value, 0, value.length, false, entry.region, entry.key)
+      encoded = this.#sourceOfHits(entry, decoded, values.plainOf(codec, value, 0, value.length))
+      if (encoded === undefined) return false
       this.#fill(entry, decoded, encoded)
     } catch {
       return false
@@ -224,6 +228,11 @@ export class NearCache implements NearStore {
 
   clear(): void {
     this.#entries.clear()
+  }
+
+  /** The bytes that hits decode. Undefined: the value can't be kept. */
+  #sourceOfHits({ region }: NearEntry, value: unknown, stored: EncodedValue): EncodedValue | undefined {
+    return region.format === undefined || isImmutable(value) ? stored : this.#parts.values.snapshot(value)
   }
 
   #put(entry: NearEntry, encoded: EncodedValue | undefined): void {

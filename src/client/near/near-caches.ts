@@ -100,7 +100,6 @@ export class NearCaches {
       cache = new NearCache({
         clock,
         readsClock: keeps(this.#ports.brokenRules, 'near-reads-clock'),
-        region,
         values,
         settings,
         wasUsed: (leaseMs) => (Number.isFinite(leaseMs) ? this.#leaseBeat : this.#beat).wake(),

@@ -1,5 +1,6 @@
 /** An answer that a near cache keeps. */
 
+import type { RegionHandle } from '../calls/target.ts'
 import type { EntryHead } from '../operations/entry.ts'
 import type { ValueTemplate } from './value-template.ts'
 
@@ -34,6 +35,8 @@ export interface NearStore {
 
 export class NearEntry {
   readonly store: NearStore
+  /** The handle that read it. Those with another format may not use it. */
+  readonly region: RegionHandle
   readonly key: string
   readonly fence: Fence
   /** Names the answer when it changes. */
@@ -63,6 +66,7 @@ export class NearEntry {
 
   constructor(
     store: NearStore,
+    region: RegionHandle,
     key: string,
     fence: Fence,
     record: number,
@@ -71,6 +75,7 @@ export class NearEntry {
     tags: readonly string[],
   ) {
     this.store = store
+    this.region = region
     this.key = key
     this.fence = fence
     this.record = record

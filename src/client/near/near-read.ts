@@ -6,6 +6,7 @@ import { Flag } from '../../wire/operations.ts'
 import type { Kept } from '../../wire/results.ts'
 import type { Link } from '../calls/pending.ts'
 import { TELLING_VERSION } from '../calls/protocol-version.ts'
+import type { RegionHandle } from '../calls/target.ts'
 import type { EncodedValue } from '../codecs/value-codec.ts'
 import type { EntryHead } from '../operations/entry.ts'
 import type { ReadOptions } from '../options/client-options.ts'
@@ -44,13 +45,15 @@ const LEASE_SHARE = 0.9
 
 export class NearRead {
   readonly #cache: NearCache
+  readonly #region: RegionHandle
   readonly #key: string
   readonly #mark: number
   #regionId = 0
   #stream: NearStream | undefined
   #kept: Kept | undefined
 
-  constructor(cache: NearCache, key: string) {
+  constructor(cache: NearCache, region: RegionHandle, key: string) {
+    this.#region = region
     this.#cache = cache
     this.#key = key
     this.#mark = cache.markOf(key)
@@ -81,7 +84,16 @@ export class NearRead {
     const freshUntilMs = freshMs === 0 ? Number.POSITIVE_INFINITY : stream.askedMs + freshMs
     const fence = stream.fence(this.#regionId, partition)
     const limitMs = leaseMs === 0 ? Number.POSITIVE_INFINITY : leaseMs * LEASE_SHARE
-    const entry = new NearEntry(this.#cache, this.#key, fence, record, freshUntilMs, limitMs, tags)
+    const entry = new NearEntry(
+      this.#cache,
+      this.#region,
+      this.#key,
+      fence,
+      record,
+      freshUntilMs,
+      limitMs,
+      tags,
+    )
     this.#cache.keep(entry, this.#mark, value, encoded, head)
   }
 }

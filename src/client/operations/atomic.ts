@@ -214,7 +214,7 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
       }
       if ('value' in expected) {
         const { values } = this.#calls.core
-        values.encodeToCompare(expected.value)
+        values.encodeToCompare(this.#calls.region, expected.value)
         checkSize(values, INLINE_VALUE_BYTES_MAX)
         const value = Uint8Array.from(values.bytes.subarray(values.start, values.end))
         return { kind: 'value', codec: values.codec, value }

@@ -12,14 +12,14 @@ import { type ReadOptions, readCode } from '../options/client-options.ts'
 /** A `get` without options is the hottest path: it skips the entry, and allocates one call and one promise at most. */
 export function getAtOnce({ core, region, readKind, near }: RegionCalls, key: string): Promise<unknown> {
   if (near !== undefined) {
-    const value = near.read(key)
+    const value = near.read(region, key)
     if (value !== MISS) return core.turns.answer(value, near.hitMs)
   } else {
     const found = core.router.getNow(region, key, readKind)
     if (found !== undefined) return found
   }
   const kind = near === undefined ? readKind : near.readKind(readKind, region, core.router.topology)
-  const fill = near === undefined ? undefined : new NearRead(near, key)
+  const fill = near === undefined ? undefined : new NearRead(near, region, key)
   const deadline = core.deadline(undefined)
   const call = new ReadCall(core, region, key, Opcode.get, kind, 0, deadline, undefined, undefined, fill)
   core.router.submit(call, 0)
@@ -43,12 +43,14 @@ export function read(
     const near = link === undefined && usesNear(options) ? calls.near : undefined
     const kind = near === undefined ? asked : near.readKind(asked, region, core.router.topology)
     const fill =
-      near !== undefined && (method === 'get' || method === 'getEntry') ? new NearRead(near, key) : undefined
+      near !== undefined && (method === 'get' || method === 'getEntry')
+        ? new NearRead(near, region, key)
+        : undefined
     const deadline = core.deadline(options)
     const stalenessMs = stalenessOf(options)
     const call = new ReadCall(core, region, key, Opcode[method], kind, flags, deadline, link, tags, fill)
     if (near !== undefined && (method === 'get' || method === 'has')) {
-      const entry = near.entry(key, stalenessMs)
+      const entry = near.entry(region, key, stalenessMs)
       if (entry !== undefined) call.resolve(method === 'has' ? !entry.isAbsent : near.valueOf(entry))
     }
     return calls.send(call, options)

@@ -17,7 +17,7 @@ import type { RegionHandle } from '../calls/target.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import { LateValue } from '../codecs/late-value.ts'
 import { type GetAndTouchOptions, parseTtlMs } from '../options/client-options.ts'
-import type { Entry } from './entry.ts'
+import { type Entry, type EntryHead, makeEntry } from './entry.ts'
 
 type ReturningMethod = 'getAndDelete' | 'getAndTouch'
 
@@ -43,11 +43,27 @@ export function changeAndReturn(
     for (;;) {
       const outcome = await change(core.deadline(options))
       if (outcome !== IS_LARGE) return (outcome as Answer).value
-      const read = new ReadCall(core, region, key, Opcode.getEntry, ReadCode.primary, 0, left(), undefined)
+      const read = new LargeValueRead(
+        core,
+        region,
+        key,
+        Opcode.getEntry,
+        ReadCode.primary,
+        0,
+        left(),
+        undefined,
+      )
       const entry = (await calls.send(read, options)) as Entry<unknown> | undefined
       if (entry !== undefined && (await change(left(), entry)) === true) return entry.value
     }
   })
+}
+
+/** An entry whose value does not fit its region is changed all the same, so its version is needed. */
+class LargeValueRead extends ReadCall {
+  mismatch(_slot: number, _error: CacheError, head: EntryHead | undefined): void {
+    this.resolve(head && makeEntry(head, undefined, 0))
+  }
 }
 
 /** With a condition, its outcome is whether that held. */
@@ -78,7 +94,7 @@ export class ReturningMutation extends Mutation {
     const length = r.varint()
     const start = r.skip(length)
     try {
-      return new Answer(services.values.decode(codec, r.bytes, start, start + length, false, region, key))
+      return new Answer(services.values.decodeOrMiss(codec, r.bytes, start, start + length, region, key))
     } catch (cause) {
       if (cause instanceof LateValue) return cause.map((value) => new Answer(value))
       return new CacheError(

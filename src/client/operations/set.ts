@@ -122,6 +122,8 @@ export function setMutation(
       if (mutation.tags !== undefined) mutation.flags |= Flag.tags
     }
   }
+  // Only a load may store `undefined` against a schema: it found nothing.
+  if (value === undefined && token === 0) region.format?.check(value)
   values.encodeFor(region, key, value, options?.encryption)
   mutation.setValue(values, valueBytesMax, copies)
   return mutation

@@ -19,6 +19,8 @@ export type NodeStats = { readonly node: string } & { readonly [name in Counter]
 export type Stats = { readonly [name in Counter]: number } & {
   /** Hits divided by reads, 0..1; 0 without reads. */
   readonly hitRate: number
+  /** Reads of this client that were misses because the value did not fit a schema or version. Nodes count them as hits. */
+  readonly mismatches: number
   readonly nodes: readonly NodeStats[]
   /** Nodes that did not answer. The sums do not include them. */
   readonly missing: readonly string[]
@@ -40,10 +42,10 @@ export function parseNodeStats(node: string, text: string): NodeStats {
   return { node, ...(Object.fromEntries(counters) as Record<Counter, number>) }
 }
 
-export function sumStats(nodes: readonly NodeStats[], missing: readonly string[]): Stats {
+export function sumStats(nodes: readonly NodeStats[], missing: readonly string[], mismatches: number): Stats {
   const sum = Object.fromEntries(
     COUNTERS.map((name) => [name, nodes.reduce((total, node) => total + node[name], 0)]),
   ) as Record<Counter, number>
   const reads = sum.hits + sum.misses
-  return { ...sum, hitRate: reads === 0 ? 0 : sum.hits / reads, nodes, missing }
+  return { ...sum, hitRate: reads === 0 ? 0 : sum.hits / reads, mismatches, nodes, missing }
 }

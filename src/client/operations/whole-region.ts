@@ -112,5 +112,5 @@ export async function regionStats(calls: RegionCalls, options: CallOptions | und
   })
   const failure = answers.find((answer) => answer.status === 'rejected')
   if (nodes.length === 0 && failure !== undefined) throw failure.reason
-  return sumStats(nodes, missing)
+  return sumStats(nodes, missing, core.status.mismatchesOf(region.name))
 }

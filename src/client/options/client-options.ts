@@ -11,7 +11,7 @@ import { type Bytes, type Duration, parseBytes, parseDurationMs } from '../../ke
 import type { Durability, ReadKind } from '../../topology/topology.ts'
 import { DurabilityCode, ReadCode, TTL_MS_MAX } from '../../wire/operations.ts'
 import type { RetryPolicy } from '../calls/retry.ts'
-import type { Serializer } from '../codecs/value-codec.ts'
+import type { Serializer } from '../codecs/value-format.ts'
 import { checkToken, type TokenSource } from '../connection/credentials.ts'
 import { type NearCacheOptions, type NearSettings, resolveNearCache } from '../near/near-options.ts'
 import type { AccessControl } from '../operations/entry.ts'
@@ -379,7 +379,7 @@ export function readCode(read: ReadKind | undefined): number {
   return code
 }
 
-function checkSerializer(serializer: ConnectOptions['serializer']): void {
+export function checkSerializer(serializer: ConnectOptions['serializer']): void {
   if (serializer === undefined || serializer === 'msgpack' || serializer === 'json') return
   if (
     typeof serializer === 'object' &&

@@ -115,6 +115,12 @@ export interface ReencryptProgress {
   readonly cursor: string
 }
 
+/** `timeout` limits each read and write, not the whole. */
+export interface RemoveOldVersionsOptions extends WriteOptions {
+  /** Only keys that match this glob pattern. Default `'*'`. */
+  readonly pattern?: string
+}
+
 type ReadMethod = 'get' | 'getEntry' | 'has' | 'ttl' | 'mget' | 'scan' | 'keys' | 'stats'
 type WriteMethod =
   | 'getOrSet'
@@ -135,6 +141,7 @@ type WriteMethod =
   | 'mdelete'
   | 'clear'
   | 'reencrypt'
+  | 'removeOldVersions'
   | 'expire'
   | 'touch'
   | 'getAndDelete'
@@ -215,6 +222,7 @@ export const WRITES: Readonly<Record<WriteMethod, ReadonlySet<string>>> = {
   mdelete: WRITE,
   clear: WRITE,
   reencrypt: all<ReencryptOptions>()([...CALL, 'pattern', 'encryptPlain', 'rate', 'cursor', 'onProgress']),
+  removeOldVersions: all<RemoveOldVersionsOptions>()([...WRITE, 'pattern']),
   expire: WRITE,
   touch: WRITE,
   getAndDelete: WRITE,
@@ -241,6 +249,7 @@ export const NEEDS_TOPOLOGY: ReadonlySet<Method> = new Set([
   'clear',
   'invalidateTags',
   'reencrypt',
+  'removeOldVersions',
   'subscribe',
   'watch',
 ])

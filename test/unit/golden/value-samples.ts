@@ -2,7 +2,8 @@
 
 import { EntryLines, endLine, headLine } from '../../../src/admin/export/entry-line.ts'
 import { RawValue } from '../../../src/client/codecs/raw-value.ts'
-import { type Serializer, ValueCodec } from '../../../src/client/codecs/value-codec.ts'
+import { ValueCodec } from '../../../src/client/codecs/value-codec.ts'
+import type { Serializer } from '../../../src/client/codecs/value-format.ts'
 import { partitionOf } from '../../../src/kernel/key.ts'
 import type { Sample } from './golden-file.ts'
 

@@ -1,0 +1,82 @@
+/**
+ * The schema, serializer and version of a region, as its options give them.
+ *
+ * 1. A key has one entry, whatever its version: the version is stored with the value, not in the key. So each write, delete,
+ *    invalidation, expiry and eviction ends all versions of the key, also for processes that use another one.
+ * 2. A read changes nothing. It migrates the value in memory, so it can undo no write or delete, expiry and tags stay as they
+ *    are, and processes of the older version can still read the entry.
+ * 3. A read returns only values of its own version, or older ones that `migrate` has converted.
+ * 4. A value is stored as it was given, and each read returns the schema's output. So a transformation is applied once.
+ */
+
+import type { ClientCore } from '../client-core.ts'
+import { otherVersion, type ValueFormat, ValueMismatch } from '../codecs/value-format.ts'
+import { type RegionOptions, versionNumber } from '../options/region-options.ts'
+import { atOnce, type StandardSchema, validate } from './standard-schema.ts'
+
+/** Undefined if the options say nothing of values. @param options checked */
+export function formatOf(core: ClientCore, options: RegionOptions): ValueFormat | undefined {
+  const { schema, serializer, version, migrate } = options
+  if (schema === undefined && serializer === undefined && version === undefined) return undefined
+  const ids = core.features.get(objectIds)
+  const id = [schema, serializer, version, migrate].map((part) =>
+    part === undefined || typeof part === 'string' ? part : ids.of(part),
+  )
+  return new RegionFormat(id.join(), options)
+}
+
+export class RegionFormat implements ValueFormat {
+  readonly id: string
+  readonly serializer: ValueFormat['serializer']
+  readonly version: number
+  readonly #schema: StandardSchema | undefined
+  readonly #migrations: ReadonlyMap<number, (old: never) => unknown>
+
+  constructor(id: string, { schema, serializer, version = 'v0', migrate = {} }: RegionOptions) {
+    this.id = id
+    this.serializer = serializer
+    this.version = versionNumber(version)
+    this.#schema = schema
+    this.#migrations = new Map(Object.entries(migrate).map(([from, run]) => [versionNumber(from), run]))
+  }
+
+  check(value: unknown): unknown {
+    return this.#schema === undefined ? value : validate(this.#schema, value)
+  }
+
+  read(version: number, decode: () => unknown): unknown {
+    const value = version === this.version ? decode() : this.migrate(version, decode)
+    // A stored `undefined` says that a loader found nothing.
+    return value === undefined ? undefined : this.check(value)
+  }
+
+  /** Converts a value of another version. @throws ValueMismatch */
+  migrate(version: number, decode: () => unknown): unknown {
+    const convert = this.#migrations.get(version)
+    if (convert === undefined) throw otherVersion(version, this.version)
+    const old = decode()
+    if (old === undefined) return undefined
+    let value: unknown
+    try {
+      // Only the application knows the type of its older values.
+      value = convert(old as never)
+    } catch (cause) {
+      throw new ValueMismatch(`migrate.v${version} threw: ${String(cause)}`, cause)
+    }
+    if (value === undefined) throw new ValueMismatch(`migrate.v${version} returned undefined`)
+    return atOnce(value, `migrate.v${version} is asynchronous`)
+  }
+}
+
+/** Numbers objects, so that regions with the same options share a near cache and loads. */
+function objectIds(): { of(part: object): number } {
+  const ids = new WeakMap<object, number>()
+  let count = 0
+  return {
+    of(part) {
+      const id = ids.get(part) ?? ++count
+      ids.set(part, id)
+      return id
+    },
+  }
+}

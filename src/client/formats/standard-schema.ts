@@ -1,0 +1,62 @@
+/** The part of the Standard Schema interface, version 1, that a region uses (https://standardschema.dev). */
+
+import { invalidArgument } from '../../kernel/errors.ts'
+import { ValueMismatch } from '../codecs/value-format.ts'
+
+/** A validator whose output has the type `V`. */
+export interface StandardSchema<V = unknown> {
+  readonly '~standard': {
+    readonly version: 1
+    readonly validate: (value: unknown) => Validated<V> | Promise<Validated<V>>
+    readonly types?: { readonly output: V } | undefined
+  }
+}
+
+type Validated<V> = { readonly value: V; readonly issues?: undefined } | { readonly issues: readonly Issue[] }
+
+interface Issue {
+  readonly message: string
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined
+}
+
+/** Issues that an error message lists. Its `cause` has all of them. */
+const ISSUES_SHOWN = 3
+
+export function isStandardSchema(given: unknown): given is StandardSchema {
+  const standard = (given as Partial<StandardSchema> | null)?.['~standard']
+  return standard?.version === 1 && typeof standard.validate === 'function'
+}
+
+/** Returns the validator's output. @throws ValueMismatch that names the paths; CacheError INVALID_ARGUMENT */
+export function validate(schema: StandardSchema, value: unknown): unknown {
+  let answer: Validated<unknown> | Promise<Validated<unknown>>
+  try {
+    answer = schema['~standard'].validate(value)
+  } catch (cause) {
+    throw new ValueMismatch(`the schema threw on the value: ${String(cause)}`, cause)
+  }
+  // Zod answers with a promise, too, when a function of the schema throws.
+  const result = atOnce(answer, 'the schema is asynchronous, or one of its functions threw')
+  if (result.issues === undefined) return result.value
+  const { issues } = result
+  const shown = issues.slice(0, ISSUES_SHOWN).map(({ path, message }) => `${pathText(path)}: ${message}`)
+  if (issues.length > ISSUES_SHOWN) shown.push(`and ${issues.length - ISSUES_SHOWN} more`)
+  throw new ValueMismatch(`the value does not fit the schema (${shown.join('; ')})`, issues)
+}
+
+/** Refuses a promise: values are checked while frames are read and written. @throws CacheError INVALID_ARGUMENT */
+export function atOnce<T>(result: T | Promise<T>, problem: string): T {
+  if (!(result instanceof Promise)) return result
+  result.catch(() => {})
+  throw invalidArgument(`${problem}: a region needs the result at once, not a promise`)
+}
+
+/** `value.items[0].price` */
+export function pathText(path: Issue['path'] = []): string {
+  const steps = path.map((step) => {
+    const name = String(typeof step === 'object' ? step.key : step)
+    if (/^\d+$/.test(name)) return `[${name}]`
+    return /^[A-Za-z_$][\w$]*$/.test(name) ? `.${name}` : `[${JSON.stringify(name)}]`
+  })
+  return `value${steps.join('')}`
+}
