@@ -1,1 +1,151 @@
-export {}
+/**
+ * A serializer for Apache Avro, on the package `avsc`.
+ *
+ * Values have the single-object encoding of the Avro specification: the bytes C3 01, the CRC-64-AVRO fingerprint of the writer's
+ * schema, and the datum. A reader resolves the schemas that it was given against its own. A value of any other is a miss.
+ */
+
+import avsc from 'avsc'
+import { asBuffer } from '../client/codecs/compression.ts'
+import { type Serializer, ValueMismatch } from '../client/codecs/value-format.ts'
+import { pathText } from '../client/formats/standard-schema.ts'
+import { refuseUnknown } from '../client/options/client-options.ts'
+import { invalidArgument } from '../kernel/errors.ts'
+
+/** An Avro schema as JSON data, such as the parsed content of an `.avsc` file. */
+export type AvroSchema = string | object
+
+export interface AvroOptions {
+  /** Earlier and later schemas whose values are read too, by Avro's rules of schema resolution. Default: none. */
+  readonly alsoReads?: readonly AvroSchema[]
+}
+
+const MARKER = 0xc301
+const FINGERPRINT_AT = 2
+const HEADER_BYTES = 10
+/** The polynomial of CRC-64-AVRO, and the fingerprint of no bytes. */
+const CRC_EMPTY = 0xc15d213aa4d7a795n
+
+/**
+ * Returns a serializer for `connect` or `cache.region` that writes with `schema`. A `long` is read as a number if that is
+ * exact, and as a bigint otherwise. Logical types have the values of their underlying types.
+ * @throws CacheError INVALID_ARGUMENT when a schema is not valid
+ */
+export function avro(schema: AvroSchema, options: AvroOptions = {}): Serializer {
+  if (typeof options !== 'object' || options === null || !Array.isArray(options.alsoReads ?? []))
+    throw invalidArgument('avro takes other schemas as a list: avro(schema, { alsoReads: [other] })')
+  refuseUnknown(options, ['alsoReads'], 'avro')
+  const type = parse(schema, 'the schema')
+  const header = Buffer.alloc(HEADER_BYTES)
+  header.writeUInt16BE(MARKER)
+  header.writeBigUInt64LE(fingerprintOf(type), FINGERPRINT_AT)
+  const readers = new Map<bigint, (datum: Buffer) => unknown>()
+  for (const [index, other] of (options.alsoReads ?? []).entries()) {
+    const writer = parse(other, `alsoReads[${index}]`)
+    readers.set(fingerprintOf(writer), readerOf(type, writer))
+  }
+  readers.set(fingerprintOf(type), (datum) => type.fromBuffer(datum))
+  return {
+    encode: (value) => Buffer.concat([header, datumOf(type, plain(value))]),
+    decode(bytes) {
+      const buffer = asBuffer(bytes)
+      if (buffer.length < HEADER_BYTES || buffer.readUInt16BE() !== MARKER)
+        throw new ValueMismatch('the stored value was written by another serializer than Avro')
+      const read = readers.get(buffer.readBigUInt64LE(FINGERPRINT_AT))
+      if (read !== undefined) return plain(read(buffer.subarray(HEADER_BYTES)))
+      const fingerprint = buffer.toString('hex', FINGERPRINT_AT, HEADER_BYTES)
+      throw new ValueMismatch(
+        `the stored value has the unknown Avro schema ${fingerprint}: add it to alsoReads`,
+      )
+    },
+  }
+}
+
+function parse(schema: AvroSchema, what: string): avsc.Type {
+  try {
+    // A type of avsc becomes its JSON again, so that it gets the exact `long`.
+    const json = JSON.parse(JSON.stringify(schema)) as avsc.Schema
+    const long = exactLong()
+    return avsc.Type.forSchema(json, { typeHook: (part) => (isLong(part) ? long : undefined) })
+  } catch (cause) {
+    throw invalidArgument(`${what} is no valid Avro schema: ${messageOf(cause)}`)
+  }
+}
+
+function isLong(schema: unknown): boolean {
+  return schema === 'long' || (schema as { type?: unknown } | null)?.type === 'long'
+}
+
+/** avsc's own `long` refuses a bigint, and changes numbers below −2^52. */
+function exactLong(): avsc.Type {
+  return avsc.types.LongType.__with({
+    fromBuffer(bytes: Buffer): number | bigint {
+      const long = bytes.readBigInt64LE()
+      return Number.isSafeInteger(Number(long)) ? Number(long) : long
+    },
+    toBuffer(long: number | bigint): Buffer {
+      const bytes = Buffer.allocUnsafe(8)
+      bytes.writeBigInt64LE(BigInt(long))
+      return bytes
+    },
+    fromJSON: (long: number) => long,
+    toJSON: Number,
+    isValid: (long: unknown) =>
+      typeof long === 'bigint' ? BigInt.asIntN(64, long) === long : Number.isSafeInteger(long),
+    compare: (a: number | bigint, b: number | bigint) => Number(a > b) - Number(a < b),
+  })
+}
+
+function readerOf(type: avsc.Type, writer: avsc.Type): (datum: Buffer) => unknown {
+  try {
+    const resolver = type.createResolver(writer)
+    return (datum) => type.fromBuffer(datum, resolver)
+  } catch (cause) {
+    return () => {
+      throw new ValueMismatch(
+        `the Avro schema of the stored value does not resolve: ${messageOf(cause)}`,
+        cause,
+      )
+    }
+  }
+}
+
+/** @throws ValueMismatch that names the path */
+function datumOf(type: avsc.Type, value: unknown): Buffer {
+  try {
+    return type.toBuffer(value)
+  } catch (cause) {
+    let problem: string | undefined
+    type.isValid(value, {
+      errorHook: (path, _part, wanted) => {
+        problem ??= `${pathText(path)}: expected ${wanted.name ?? wanted.toString()}`
+      },
+    })
+    throw new ValueMismatch(`the value does not fit the Avro schema (${problem ?? messageOf(cause)})`, cause)
+  }
+}
+
+/** A copy with Buffers, which alone avsc takes for `bytes`, and with plain objects in place of its record classes. */
+function plain(value: unknown): unknown {
+  if (typeof value !== 'object' || value === null) return value
+  if (value instanceof Uint8Array) return asBuffer(value)
+  if (Array.isArray(value)) return value.map(plain)
+  // avsc would store a Map or a Set as an empty map.
+  if (Symbol.iterator in value)
+    throw new ValueMismatch('Avro takes plain objects and arrays, not a Map, a Set or another collection')
+  return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, plain(member)]))
+}
+
+/** CRC-64-AVRO of the schema's Parsing Canonical Form. */
+function fingerprintOf(type: avsc.Type): bigint {
+  let crc = CRC_EMPTY
+  for (const byte of Buffer.from(JSON.stringify(type.schema()))) {
+    crc ^= BigInt(byte)
+    for (let bit = 0; bit < 8; bit++) crc = (crc >> 1n) ^ (CRC_EMPTY & -(crc & 1n))
+  }
+  return crc
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error)
+}

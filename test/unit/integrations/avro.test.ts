@@ -1,0 +1,93 @@
+/** `ringcache/avro`, with the real avsc. */
+
+import fc from 'fast-check'
+import { expect, it } from 'vitest'
+import { avro } from '../../../src/integrations/avro.ts'
+import { shareCluster } from '../../support/client-on-cluster.ts'
+
+const open = shareCluster({ nodes: 1 })
+const user = (...fields: object[]) => ({ type: 'record', name: 'User', fields })
+const NAME = { name: 'name', type: 'string' }
+const OLD = user(NAME, { name: 'age', type: 'int' })
+const NEW = user(
+  NAME,
+  { name: 'age', type: 'int' },
+  { name: 'email', type: ['null', 'string'], default: null },
+)
+
+it('writes the single-object encoding, with the fingerprint of the canonical schema', () => {
+  const bytes = Buffer.from(avro({ type: 'int', doc: 'ignored' }).encode(1))
+  expect(bytes.toString('hex')).toBe('c3018f5c393f1ad5757202')
+})
+
+it('reads older and newer values during a rolling deploy', async () => {
+  const { cache, run, connect } = await open({ nearCache: true })
+  const present = cache.region('default', { serializer: avro(NEW, { alsoReads: [OLD] }) })
+  const old = await connect({ serializer: avro(OLD, { alsoReads: [NEW] }) })
+  await run(old.set('a', { name: 'Ada', age: 36 }))
+  await run(present.set('g', { name: 'Grace', age: 85, email: 'g@example.com' }))
+  for (let i = 0; i < 2; i++)
+    expect(await run(present.get('a'))).toStrictEqual({ name: 'Ada', age: 36, email: null })
+  expect(present.peek('a')).toBeDefined()
+  expect(await run(old.get('g'))).toStrictEqual({ name: 'Grace', age: 85 })
+})
+
+it.for([
+  ['unknown', avro(user(NAME)), 'add it to alsoReads'],
+  ['unresolvable', avro(user(NAME, { name: 'id', type: 'int' }), { alsoReads: [OLD] }), 'User.id'],
+] as const)('takes a value of an %s schema for a counted miss', async ([, serializer, reason]) => {
+  const { cache, run } = await open({ serializer })
+  const reasons: string[] = []
+  cache.on('mismatch', ({ error }) => reasons.push(error.message))
+  await run(cache.region('default', { serializer: avro(OLD) }).set('a', { name: 'Ada', age: 36 }))
+  expect(await run(cache.get('a'))).toBeUndefined()
+  expect((await run(cache.stats())).mismatches).toBe(1)
+  expect(reasons).toEqual([expect.stringContaining(reason)])
+  expect(await run(cache.getOrSet('a', () => ({ name: 'Loaded', id: 1 })))).toMatchObject({ name: 'Loaded' })
+  expect(await run(cache.get('a'))).toMatchObject({ name: 'Loaded' })
+})
+
+it('refuses a value that does not fit, and names the path', async () => {
+  const { cache, failure } = await open()
+  const users = cache.region('default', { serializer: avro({ type: 'array', items: OLD }) })
+  expect(await failure(users.set('a', [{ name: 'Ada', age: '36' }]))).toMatchObject({
+    code: 'SERIALIZATION',
+    message: expect.stringContaining('value[0].age: expected "int"'),
+  })
+  expect(() => avro({ type: 'map', values: 'int' }).encode(new Map([['a', 1]]))).toThrow('not a Map')
+})
+
+it('keeps every long exactly, also in a union, and takes a Uint8Array for bytes', () => {
+  const { encode, decode } = avro(user({ name: 'n', type: ['null', 'long'] }, { name: 'b', type: 'bytes' }))
+  const long = fc.oneof(fc.bigInt(-(2n ** 63n), 2n ** 63n - 1n), fc.maxSafeInteger(), fc.constant(null))
+  fc.assert(
+    fc.property(long, fc.uint8Array(), (n, b) => {
+      const exact = n !== null && Number.isSafeInteger(Number(n)) ? Number(n) : n
+      expect(decode(encode({ n, b }))).toStrictEqual({ n: exact, b: Buffer.from(b) })
+    }),
+    { examples: [[-(2 ** 52) - 3, new Uint8Array(1)]] },
+  )
+  for (const n of [2n ** 63n, 2 ** 53, 0.5])
+    expect(() => encode({ n, b: Buffer.alloc(0) })).toThrow('value.n')
+})
+
+it('promotes an int to a long, and fills in a default long', () => {
+  const wider = user(
+    NAME,
+    { name: 'age', type: 'long' },
+    { name: 'visits', type: { type: 'long', logicalType: 'timestamp-millis' }, default: 5 },
+  )
+  const bytes = avro(OLD).encode({ name: 'Ada', age: 36 })
+  expect(avro(wider, { alsoReads: [OLD] }).decode(bytes)).toEqual({ name: 'Ada', age: 36, visits: 5 })
+})
+
+it('keeps a long exactly however the schema spells it', () => {
+  const { encode, decode } = avro({ type: 'array', items: { type: 'long', logicalType: 'timestamp-micros' } })
+  expect(decode(encode([-(2 ** 52) - 3, 2n ** 62n]))).toEqual([-(2 ** 52) - 3, 2n ** 62n])
+})
+
+it('refuses wrong schemas and options', () => {
+  expect(() => avro({ type: 'rekord' })).toThrow('the schema is no valid Avro schema')
+  expect(() => avro(OLD, { alsoReads: ['integer'] })).toThrow('alsoReads[0] is no valid Avro schema')
+  expect(() => avro(OLD, { previous: [] } as never)).toThrow('there are: alsoReads')
+})
