@@ -2,6 +2,11 @@
 
 export type { BootstrapRegion, NodeOptions } from '../control/node-options.ts'
 export {
+  type DataStoreContractOptions,
+  type DataStoreTest,
+  dataStoreContract,
+} from './data-store-contract.ts'
+export {
   type HistoryOperation,
   HistoryRecorder,
   historyLine,

@@ -1,0 +1,186 @@
+/**
+ * What a region relies on in its store, as tests for any framework.
+ *
+ * Each test has keys of its own and starts a new generation. So the tests can share a table, and run again on it.
+ */
+
+import assert from 'node:assert/strict'
+import { randomUUID } from 'node:crypto'
+import { type DataStore, StoreRefusal } from '../client/stores/data-store.ts'
+import { invalidArgument } from '../kernel/errors.ts'
+
+export interface DataStoreContractOptions<V> {
+  /** A store with `write`, on a table that only tests use. */
+  readonly store: DataStore<V>
+  /** A different value for each number from 1, in the form in which `load` returns it. */
+  value(n: number): V
+  /** A different key for each number from 1 to 20,000. Default: the number as text. */
+  key?(n: number): string
+  /** A value that the database rejects. Without it, refusals are not tested. */
+  readonly refused?: V
+}
+
+export interface DataStoreTest {
+  readonly name: string
+  /** Rejects if the store breaks the rule. */
+  readonly run: () => Promise<void>
+}
+
+/** Numbers that stand for a key, its value (none deletes) and its stamp. */
+type Write = readonly [key: number, value: number | undefined, stamp: number]
+
+/** The store as one test sees it. */
+interface Trial {
+  write(...rows: Write[]): Promise<void>
+  /** Loads the keys from 1, and compares them with these values. */
+  expect(...values: (number | undefined)[]): Promise<void>
+  writeRefused(key: number, stamp: number): Promise<void>
+  generation(owner: string): Promise<number>
+}
+
+type Rules = Readonly<Record<string, (trial: Trial) => Promise<void>>>
+
+const KEYS_PER_TEST = 1_000
+const CALL_MS_MAX = 60_000
+/** Stamps begin with their generation. Neither a double nor 64 bits can tell two of them apart. */
+const GENERATION_SHIFT = 96n
+
+const BASICS: Rules = {
+  'load leaves out keys that have no row': async ({ write, expect }) => {
+    await write([2, 1, 1])
+    await expect(undefined, 1, undefined)
+  },
+  'a write replaces its row and no other': async ({ write, expect }) => {
+    await write([1, 1, 1], [2, 2, 1])
+    await expect(1, 2)
+    await write([1, 3, 2])
+    await expect(3, 2)
+  },
+  'an undefined value deletes the row, if there is one': async ({ write, expect }) => {
+    await write([1, 1, 1], [2, 2, 1])
+    await write([1, undefined, 2], [2, 3, 2], [3, undefined, 2])
+    await expect(undefined, 3, undefined)
+    await write([1, 4, 3])
+    await expect(4, 3)
+  },
+  'a write can be repeated': async ({ write, expect }) => {
+    await write([2, 2, 1])
+    for (let i = 0; i < 2; i++) await write([1, 1, 2], [2, undefined, 2])
+    await expect(1, undefined)
+  },
+  'a batch of 500 rows is written and loaded': async ({ write, expect }) => {
+    const numbers = upTo(500)
+    await write(...numbers.map((n): Write => [n, n, 1]))
+    await expect(...numbers)
+  },
+}
+
+const REFUSALS: Rules = {
+  'rejected data throws StoreRefusal, and leaves the row and its stamp': async ({
+    write,
+    writeRefused,
+    expect,
+  }) => {
+    await write([1, 1, 1])
+    await assert.rejects(writeRefused(1, 3), StoreRefusal)
+    await expect(1)
+    await write([1, 2, 2])
+    await expect(2)
+  },
+}
+
+const STAMPS: Rules = {
+  'a row with a lower stamp is ignored, and the rest of its batch is not': async ({ write, expect }) => {
+    await write([1, 1, 9], [2, 2, 10], [3, 3, 10])
+    await write([1, 4, 10], [2, 5, 9], [3, undefined, 9])
+    await expect(4, 2, 3)
+  },
+  'a deleted row keeps its stamp, even if it never existed': async ({ write, expect }) => {
+    await write([1, 1, 1])
+    await write([1, undefined, 3], [2, undefined, 3])
+    await write([1, 2, 2], [2, 2, 2])
+    await expect(undefined, undefined)
+  },
+  'of concurrent writes, the one with the greatest stamp stays': async ({ write, expect }) => {
+    const keys = upTo(20)
+    const newest = (key: number): number | undefined => (key % 2 === 0 ? undefined : 8)
+    await Promise.all(
+      [3, 8, 1, 6, 7, 2, 5, 4].map((stamp) => {
+        const rows = keys.map((key): Write => [key, stamp === 8 ? newest(key) : stamp, stamp])
+        return write(...(stamp % 2 === 0 ? rows : rows.reverse()))
+      }),
+    )
+    await expect(...keys.map(newest))
+  },
+  'an owner keeps its generation, and a new owner gets a greater one': async ({ generation }) => {
+    const [first, second] = [randomUUID(), randomUUID()]
+    const earlier = await generation(first)
+    assert.ok(Number.isInteger(earlier) && earlier >= 1, `${earlier} is not a whole number from 1`)
+    assert.ok((await generation(second)) > earlier, 'the second owner did not get a greater generation')
+    assert.equal(await generation(first), earlier)
+  },
+  'owners that ask at the same time get one generation each': async ({ generation }) => {
+    const owners = upTo(3).map(() => randomUUID())
+    const answers = await Promise.all([...owners, ...owners].map(generation))
+    assert.deepEqual(answers.slice(0, owners.length), answers.slice(owners.length))
+    assert.equal(new Set(answers).size, owners.length, 'two owners got the same generation')
+  },
+}
+
+/**
+ * Returns the tests that apply to a store: `for (const { name, run } of dataStoreContract(options)) test(name, run)`.
+ * Those of stamps are included if it has `generation`.
+ * @throws CacheError INVALID_ARGUMENT for a store without `write`
+ */
+export function dataStoreContract<V>(options: DataStoreContractOptions<V>): DataStoreTest[] {
+  if (typeof options.store?.write !== 'function')
+    throw invalidArgument('dataStoreContract needs a store with the method write')
+  const rules = {
+    ...BASICS,
+    ...(options.store.generation === undefined ? {} : STAMPS),
+    ...(options.refused === undefined ? {} : REFUSALS),
+  }
+  return Object.entries(rules).map(([name, rule], index) => ({
+    name,
+    run: async () => rule(await startTrial(options, index * KEYS_PER_TEST)),
+  }))
+}
+
+async function startTrial<V>(options: DataStoreContractOptions<V>, keysBefore: number): Promise<Trial> {
+  const { store } = options
+  const signal = (): AbortSignal => AbortSignal.timeout(CALL_MS_MAX)
+  const keyOf = (n: number): string => options.key?.(keysBefore + n) ?? String(keysBefore + n)
+  const valueAt = (n: number | undefined): V | undefined => (n === undefined ? undefined : options.value(n))
+  const generation = async (owner: string): Promise<number> =>
+    (await store.generation?.(owner, signal())) ?? 1
+  const base = BigInt(await generation(randomUUID())) << GENERATION_SHIFT
+  const stampOf = (n: number): bigint => base + BigInt(n)
+  return {
+    generation,
+    async write(...rows) {
+      const written = rows.map(([key, n, stamp]) => ({
+        key: keyOf(key),
+        value: valueAt(n),
+        stamp: stampOf(stamp),
+      }))
+      await store.write?.(written, signal())
+    },
+    async writeRefused(key, stamp) {
+      await store.write?.([{ key: keyOf(key), value: options.refused, stamp: stampOf(stamp) }], signal())
+    },
+    async expect(...values) {
+      const rows = values.map((n, i) => [keyOf(i + 1), valueAt(n)] as const)
+      const loaded = await store.load(
+        rows.map(([key]) => key),
+        signal(),
+      )
+      // Clones have the prototypes of one realm. In Jest, those of a driver and of the test differ.
+      const expected = new Map(rows.filter(([, value]) => value !== undefined))
+      assert.deepEqual(structuredClone(new Map(loaded)), structuredClone(expected))
+    },
+  }
+}
+
+function upTo(count: number): number[] {
+  return Array.from({ length: count }, (_, i) => i + 1)
+}
