@@ -1,62 +1,106 @@
 #!/usr/bin/env bash
-# Installs the servers that `npm run test:services` and `npm run bench -- peers` run ringcache with or beside: redis-server and
-# memcached, from the distribution's own packages, and versitygw, a server of the S3 protocol, built with Go into .ringcache/services.
-# Installs only what is missing, so it can be run again at any time. ringcache itself needs none of them.
+# Installs the servers that `npm run test:services` and the benchmarks run ringcache with or beside. ringcache itself needs none.
 #
-# Exit code 0: all are there. 1: something is missing and could not be installed; the message says what to do.
+#   scripts/install-services.sh [NAME…]      without a name: all
+#
+#   redis, memcached   the distribution's packages
+#   postgres           the distribution's PostgreSQL and PgBouncer
+#   cassandra          fetched with Maven into .ringcache/services; runs on Java 11 or 17
+#   s3                 versitygw, a server of the S3 protocol, built with Go into .ringcache/services
+#
+# Installs only what is missing, side by side, so it can be run again at any time.
+# Exit code 0: all are there. 1: something is missing and could not be installed; the message says what to do. 2: unknown name.
 set -euo pipefail
 
-missing=
+root="$(cd "$(dirname "$0")/.." && pwd)"
+services=$root/.ringcache/services
 
-services="$(cd "$(dirname "$0")/.." && pwd)/.ringcache/services"
-s3_server=github.com/versity/versitygw/cmd/versitygw@v1.8.0
-if [ ! -x "$services/bin/versitygw" ]; then
-  if ! command -v go >/dev/null 2>&1; then
-    echo "services: missing versitygw; it is built with Go, which is not installed" >&2
-    missing=1
-  elif GOBIN="$services/bin" GOFLAGS=-trimpath timeout 900 go install "$s3_server" 2>/dev/null; then
-    echo "services: built $s3_server"
-  else
-    echo "services: Go could not build $s3_server; run 'GOBIN=$services/bin go install $s3_server' to see why" >&2
-    missing=1
+has() {
+  PATH=$PATH:/usr/sbin command -v "$1" >/dev/null 2>&1
+}
+
+fail() {
+  echo "services: $1" >&2
+  exit 1
+}
+
+install_s3() {
+  local module=github.com/versity/versitygw/cmd/versitygw@v1.8.0
+  [ ! -x "$services/bin/versitygw" ] || return 0
+  has go || fail "missing versitygw; it is built with Go, which is not installed"
+  GOBIN="$services/bin" GOFLAGS=-trimpath timeout 900 go install "$module" 2>/dev/null ||
+    fail "Go could not build $module; run 'GOBIN=$services/bin go install $module' to see why"
+  echo "services: built $module (at $SECONDS s)"
+}
+
+install_cassandra() {
+  local folder=$services/cassandra
+  [ ! -d "$folder/lib" ] || return 0
+  has mvn || fail "missing Cassandra; it is fetched with Maven, which is not installed"
+  mkdir -p "$folder"
+  cp "$root/scripts/harness/databases/pom.xml" "$folder"
+  # The folder gets its name when it is complete.
+  MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC" timeout 900 mvn --batch-mode --file "$folder/pom.xml" \
+    org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -Dmaven.artifact.threads=16 \
+    -DincludeScope=runtime -DoutputDirectory="$folder/partial" >"$folder/install.log" 2>&1 ||
+    fail "Maven could not fetch Cassandra; see $folder/install.log"
+  mv "$folder/partial" "$folder/lib"
+  echo "services: fetched Cassandra (at $SECONDS s)"
+}
+
+install_packages() {
+  has apt-get || fail "missing $*; this script knows only apt-get, install them with your package manager"
+  [ "$(id -u)" -eq 0 ] || fail "missing $*; run: sudo apt-get install -y --no-install-recommends $*"
+
+  # The packages start a daemon on the default port; a policy that forbids it leaves the machine as it was. One that is
+  # already there (container images often have it) is kept.
+  policy=/usr/sbin/policy-rc.d
+  if [ ! -e "$policy" ]; then
+    printf '#!/bin/sh\nexit 101\n' >"$policy"
+    chmod +x "$policy"
+    trap 'rm -f "$policy"' EXIT
   fi
-fi
 
+  export DEBIAN_FRONTEND=noninteractive
+  local install=(apt-get install -y -qq --no-install-recommends "$@")
+  # The package lists may be absent or out of date: fetch them only when the first try fails.
+  "${install[@]}" >/dev/null 2>&1 || { apt-get update -qq && "${install[@]}"; } >/dev/null ||
+    fail "apt-get could not install $*; run 'apt-get install $*' to see why"
+  echo "services: installed $* (at $SECONDS s)"
+}
+
+[ $# -gt 0 ] || set -- redis memcached postgres cassandra s3
 packages=()
-command -v redis-server >/dev/null 2>&1 && command -v redis-cli >/dev/null 2>&1 || packages+=(redis-server)
-command -v memcached >/dev/null 2>&1 || packages+=(memcached)
+steps=()
+for name in "$@"; do
+  case $name in
+    redis) has redis-server && has redis-cli || packages+=(redis-server) ;;
+    memcached) has memcached || packages+=(memcached) ;;
+    postgres)
+      has initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || packages+=(postgresql)
+      has pgbouncer || packages+=(pgbouncer)
+      ;;
+    cassandra | s3) steps+=("install_$name") ;;
+    *)
+      echo "services: unknown name $name; choose from redis, memcached, postgres, cassandra and s3" >&2
+      exit 2
+      ;;
+  esac
+done
 
-if [ ${#packages[@]} -eq 0 ]; then
-  [ -n "$missing" ] || echo "services: all are installed"
-  exit "${missing:-0}"
+running=()
+for step in ${steps[@]+"${steps[@]}"}; do
+  "$step" &
+  running+=($!)
+done
+if [ ${#packages[@]} -gt 0 ]; then
+  install_packages "${packages[@]}" &
+  running+=($!)
 fi
 
-if ! command -v apt-get >/dev/null 2>&1; then
-  echo "services: missing ${packages[*]}; this script knows only apt-get, install them with your package manager" >&2
-  exit 1
-fi
-if [ "$(id -u)" -ne 0 ]; then
-  echo "services: missing ${packages[*]}; run: sudo apt-get install -y --no-install-recommends ${packages[*]}" >&2
-  exit 1
-fi
-
-# The packages start a daemon on the default port; a policy that forbids it leaves the machine as it was. One that is
-# already there (container images often have it) is kept.
-policy=/usr/sbin/policy-rc.d
-if [ ! -e "$policy" ]; then
-  printf '#!/bin/sh\nexit 101\n' >"$policy"
-  chmod +x "$policy"
-  trap 'rm -f "$policy"' EXIT
-fi
-
-export DEBIAN_FRONTEND=noninteractive
-install() {
-  apt-get install -y -qq --no-install-recommends "${packages[@]}" >/dev/null
-}
-# The package lists may be absent or out of date: fetch them only when the first try fails.
-install 2>/dev/null || { apt-get update -qq >/dev/null && install; } || {
-  echo "services: apt-get could not install ${packages[*]}; run 'apt-get install ${packages[*]}' to see why" >&2
-  exit 1
-}
-echo "services: installed ${packages[*]}"
-exit "${missing:-0}"
+status=0
+for process in ${running[@]+"${running[@]}"}; do
+  wait "$process" || status=1
+done
+[ "$status" -ne 0 ] || echo "services: $* installed"
+exit "$status"

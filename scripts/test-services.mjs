@@ -1,40 +1,45 @@
 /**
- * `npm run test:services`: runs the tests in test/services, which compare ringcache with other servers. Installs
- * missing servers where possible (scripts/install-services.sh). Reports the others, and skips the tests that need them.
+ * `npm run test:services -- [NAME…] [options of vitest]`: runs the tests that need servers of other makes. It installs what
+ * the names need (scripts/install-services.sh); the tests start the servers themselves. Without a name it runs all, and
+ * skips the tests whose server could not be installed.
  */
 
-import { spawnSync } from 'node:child_process'
-import fs from 'node:fs'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import path from 'node:path'
 import { prepare, root, runScript } from './prepare.mjs'
 import { runTests } from './test.mjs'
 
-const SERVERS = ['redis-server', 'memcached', 'versitygw']
-const BUILT = path.join(root, '.ringcache', 'services', 'bin')
-
-/** Finds a program in the PATH, or where install-services.sh installs it. */
-function find(program) {
-  return [...(process.env.PATH ?? '').split(path.delimiter), BUILT]
-    .map((folder) => path.join(folder, program))
-    .find((file) => fs.existsSync(file))
+const PEERS = ['bench-command', 'driver', 'peers', 'shop'].map((name) => `bench/test/services/${name}`)
+/** For each name, parts of the paths of its test files. */
+const FILES = {
+  postgres: ['postgres'],
+  cassandra: ['cassandra'],
+  s3: ['services/s3-', 'services/cluster-backup'],
+  redis: PEERS,
+  memcached: PEERS,
 }
 
-function installServers() {
-  if (SERVERS.every((server) => find(server) !== undefined)) return
-  const result = spawnSync('bash', [path.join(root, 'scripts', 'install-services.sh')], {
-    stdio: ['ignore', 2, 2],
-  })
-  if (result.error !== undefined) console.error(`services: not installed (${result.error.message})`)
+const args = process.argv.slice(2)
+const firstOther = args.findIndex((arg) => !/^\w+$/.test(arg))
+const names = args.splice(0, firstOther < 0 ? args.length : firstOther)
+const unknown = names.find((name) => !Object.hasOwn(FILES, name))
+if (unknown !== undefined) {
+  console.error(`services: unknown name ${unknown}; choose from ${Object.keys(FILES).join(', ')}`)
+  process.exit(2)
 }
 
-runScript(() => {
-  prepare()
-  installServers()
-  for (const server of SERVERS) {
-    const file = find(server)
-    console.error(
-      file === undefined ? `${server}: missing, the tests that need it are skipped` : `${server}: ${file}`,
-    )
-  }
-  process.exitCode = runTests(['services'], ['--passWithNoTests', ...process.argv.slice(2)])
+// The servers are installed while the checkout is prepared.
+const installer = spawn('bash', [path.join(root, 'scripts', 'install-services.sh'), ...names], {
+  stdio: ['ignore', 2, 2],
 })
+const installed = once(installer, 'exit').then(
+  ([code]) => code === 0,
+  (error) => console.error(`services: not installed (${error.message})`),
+)
+runScript(prepare)
+if (!(await installed)) {
+  if (names.length > 0) process.exit(1)
+  console.error('services: the tests that need a missing server are skipped')
+}
+process.exitCode = runTests(['services'], [...names.flatMap((name) => FILES[name]), ...args])
