@@ -1,1 +1,142 @@
-export {}
+/** `ringcache/postgres`: a table of PostgreSQL as the store of a region (docs/reference/stores.md). Needs the package `pg`. */
+
+import { type DataStore, StoreRefusal, type StoreRow } from '../client/stores/data-store.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
+import { createIfMissing, describe, type Table } from './postgres/catalog.ts'
+import { Connections, type PostgresPool, type Query } from './postgres/connections.ts'
+import { ExistingTable } from './postgres/existing-table.ts'
+import { openKeyValueTable } from './postgres/key-value-table.ts'
+import { checkName, lostGenerations, misconfigured, quoted } from './stores/store-calls.ts'
+
+export type { PostgresPool }
+
+/** Give either `url` or `pool`. */
+export interface PostgresStoreOptions {
+  /** Such as `postgres://user:password@host:5432/database`. The store opens up to 10 connections. */
+  readonly url?: string | undefined
+  /** A `pg.Pool` of the application. The store never closes it. */
+  readonly pool?: PostgresPool | undefined
+  /** `table` or `schema.table`, without quotes. Case matters. */
+  readonly table: string
+  /**
+   * The key column of an existing table, whose other columns are the members of a value. Without it, the store creates a
+   * table of keys and values.
+   */
+  readonly key?: string | undefined
+  /** With `key`: the only columns that are loaded and written. Default: all but the key column. */
+  readonly columns?: readonly string[] | undefined
+}
+
+export interface PostgresStore<V> extends Required<DataStore<V>> {
+  /** Closes the connections that the store opened. Idle ones do not keep the process alive. */
+  close(): Promise<void>
+}
+
+/**
+ * Creates a store over a table of PostgreSQL 12 or later. It connects at its first call. Calls throw `StoreRefusal` for
+ * rejected data, CONFIGURATION for a missing driver, table, column or privilege or a wrong password, and otherwise
+ * STORAGE_FAILED.
+ * @throws CacheError INVALID_ARGUMENT
+ */
+export function postgresStore<V = unknown>(options: PostgresStoreOptions): PostgresStore<V> {
+  const source = sourceOf(options)
+  const { table, key, columns } = options
+  checkName('postgresStore: table', table)
+  if (key !== undefined) checkName('postgresStore: key', key)
+  if (columns !== undefined && (key === undefined || !Array.isArray(columns)))
+    throw invalidArgument('postgresStore: columns must be a list of names, and needs the option key')
+  const dot = table.indexOf('.')
+  const name = dot < 0 ? quoted(table) : `${quoted(table.slice(0, dot))}.${quoted(table.slice(dot + 1))}`
+  const place = `the PostgreSQL table ${name}`
+
+  return new TableStore(place, new Connections(place, source), async (query) => {
+    if (key === undefined) return openKeyValueTable(query, place, name)
+    const relation = await describe(query, name)
+    if (relation === undefined)
+      throw misconfigured(place, 'it does not exist; create it, or correct the option `table`')
+    return new ExistingTable(place, relation, key, columns)
+  })
+}
+
+function sourceOf(options: PostgresStoreOptions | undefined): string | PostgresPool {
+  const { url, pool } = options ?? {}
+  if (pool === undefined && typeof url === 'string' && url !== '') return url
+  // A single pg.Client has `connect`, too.
+  if (url === undefined && typeof pool?.connect === 'function' && !('connection' in pool)) return pool
+  throw invalidArgument(
+    'postgresStore needs either url (postgres://user:password@host/database) or pool (a pg.Pool)',
+  )
+}
+
+class TableStore<V> implements PostgresStore<V> {
+  readonly #place: string
+  readonly #connections: Connections
+  readonly #open: (query: Query) => Promise<Table<V>>
+  /** Each call sets up for itself until one has succeeded, so none depends on the signal of another. */
+  #known: { readonly table: Table<V>; isWritable: boolean } | undefined
+
+  constructor(place: string, connections: Connections, open: (query: Query) => Promise<Table<V>>) {
+    this.#place = place
+    this.#connections = connections
+    this.#open = open
+  }
+
+  load(keys: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, V>> {
+    return this.#call('read', signal, (table, query) => table.load(query, keys))
+  }
+
+  write(rows: readonly StoreRow<V>[], signal: AbortSignal): Promise<void> {
+    const sorted = rows.toSorted((a, b) => (a.key < b.key ? -1 : 1))
+    return this.#call('write', signal, (table, query) => table.write(query, sorted))
+  }
+
+  generation(owner: string, signal: AbortSignal): Promise<number> {
+    return this.#call('write', signal, async ({ generations, stamps }, query) => {
+      await createIfMissing(query, generations, 'generation integer primary key, owner text not null unique')
+      const lost = `select where not exists (select from ${generations}) and exists (select from ${stamps} where stamp > 0)`
+      if ((await query(lost)).length > 0) throw lostGenerations(this.#place, generations)
+      // An insert does nothing only if another one took the number or the owner.
+      for (;;) {
+        const [row] = await query(`select generation from ${generations} where owner = $1`, owner)
+        if (row !== undefined) return Number(row[0])
+        await query(
+          `insert into ${generations} (generation, owner)
+           select coalesce(max(generation), 0) + 1, $1 from ${generations} on conflict do nothing`,
+          owner,
+        )
+      }
+    })
+  }
+
+  close(): Promise<void> {
+    return this.#connections.close()
+  }
+
+  /** A reader creates no side tables, so it needs no privilege but SELECT. */
+  async #call<T>(
+    access: 'read' | 'write',
+    signal: AbortSignal,
+    work: (table: Table<V>, query: Query) => Promise<T>,
+    isRepeated = false,
+  ): Promise<T> {
+    const wasKnown = this.#known !== undefined
+    try {
+      return await this.#connections.use(signal, async (query) => {
+        const known = this.#known ?? { table: await this.#open(query), isWritable: false }
+        this.#known = known
+        if (access === 'write' && !known.isWritable) {
+          await known.table.prepareWrites(query)
+          known.isWritable = true
+        }
+        return work(known.table, query)
+      })
+    } catch (error) {
+      const code = error instanceof CacheError ? error.code : undefined
+      if (code !== 'ABORTED') this.#known = undefined
+      // The table may have been changed since its definition was read.
+      if (wasKnown && !isRepeated && (code === 'CONFIGURATION' || error instanceof StoreRefusal))
+        return this.#call(access, signal, work, true)
+      throw error
+    }
+  }
+}

@@ -1,0 +1,78 @@
+/** What the stores for PostgreSQL and Cassandra share: their errors, names of tables, and giving up on a signal. */
+
+import { createHash } from 'node:crypto'
+import { StoreRefusal } from '../../client/stores/data-store.ts'
+import { abortedError, CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
+
+/** Settles as `work` does, or rejects with ABORTED when the signal fires. `work` is not stopped. */
+export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const abort = (): void => reject(abortedError(signal))
+    if (signal.aborted) abort()
+    else signal.addEventListener('abort', abort, { once: true })
+    work.finally(() => signal.removeEventListener('abort', abort)).then(resolve, reject)
+  })
+}
+
+/** An identifier for SQL and CQL. */
+export function quoted(name: string): string {
+  return `"${name.replaceAll('"', '""')}"`
+}
+
+/** @throws CacheError INVALID_ARGUMENT */
+export function checkName(option: string, name: unknown): void {
+  if (typeof name !== 'string' || name === '' || name.includes('\0'))
+    throw invalidArgument(`${option} must be a name that is not empty`)
+}
+
+/** The name of a table that belongs to another. Where it would be too long, a hash replaces the end of `table`. */
+export function sideTableName(table: string, kind: 'stamps' | 'generations', bytesMax: number): string {
+  const ending = `_cache_${kind}`
+  if (Buffer.byteLength(table + ending) <= bytesMax) return table + ending
+  const hashed = `_${createHash('sha256').update(table).digest('hex').slice(0, 8)}${ending}`
+  return table.replace(/\W/g, '').slice(0, bytesMax - hashed.length) + hashed
+}
+
+export function refusal(
+  place: string,
+  rows: readonly { readonly key: string }[],
+  reason: string,
+  cause?: unknown,
+): StoreRefusal {
+  const [first] = rows
+  const which = first !== undefined && rows.length === 1 ? `the row ${quoteKey(first.key)}` : 'a row'
+  return new StoreRefusal(
+    `${place} refused ${which}: ${reason}; change the value or the table`,
+    cause === undefined ? undefined : { cause },
+  )
+}
+
+/** A mistake that somebody has to correct. Until then, rows are written again. */
+export function misconfigured(place: string, problem: string, cause?: unknown): CacheError {
+  return new CacheError('CONFIGURATION', `${place}: ${problem}`, { cause })
+}
+
+export function missingDriver(place: string, driver: string, cause: unknown): CacheError {
+  return misconfigured(
+    place,
+    `the package ${driver} could not be loaded; run \`npm install ${driver}\``,
+    cause,
+  )
+}
+
+/** A new generation 1 would be below the stamps that are there, and every write would be ignored. */
+export function lostGenerations(place: string, generations: string): CacheError {
+  return misconfigured(
+    place,
+    `it has stamps, but ${generations} is empty; restore that table, or insert a generation above all earlier ones`,
+  )
+}
+
+export function storeFailed(place: string, reason: string, cause: unknown): CacheError {
+  const message = `${place} failed: ${reason}; check that the database is running and can be reached`
+  return new CacheError('STORAGE_FAILED', message, { cause })
+}
+
+export function storeClosed(place: string): CacheError {
+  return new CacheError('CLOSED', `the store of ${place} is closed: close it after the cache`)
+}

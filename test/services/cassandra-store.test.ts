@@ -1,0 +1,107 @@
+/** The store for Cassandra on a real server. */
+
+import cassandra from 'cassandra-driver'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import {
+  type CassandraServer,
+  cassandraAccess,
+  cassandraInstalled,
+  startCassandra,
+} from '../../scripts/harness/databases/cassandra-server.ts'
+import { StoreRefusal } from '../../src/client/stores/data-store.ts'
+import {
+  type CassandraStore,
+  type CassandraStoreOptions,
+  cassandraStore,
+} from '../../src/integrations/cassandra.ts'
+import {
+  configurationError,
+  expectAbortOnSilence,
+  keyValueStoreContract,
+  never,
+} from '../contract/data-store.contract.ts'
+
+const PORT = 21470
+const access = cassandraAccess(PORT)
+
+describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
+  let server: CassandraServer
+  const client = new cassandra.Client({ ...access, monitorReporting: { enabled: false } })
+  const stores: CassandraStore<unknown>[] = []
+  const open = (table: string, options: Partial<CassandraStoreOptions> = {}): CassandraStore<unknown> => {
+    const store = cassandraStore({ ...access, table, ...options })
+    stores.push(store)
+    return store
+  }
+  const put = (store: CassandraStore<unknown>, key: string, value: unknown, stamp = 1n): Promise<void> =>
+    store.write([{ key, value, stamp }], never)
+
+  beforeAll(async () => {
+    server = await startCassandra(PORT)
+  })
+  afterAll(async () => {
+    await Promise.all([client.shutdown(), ...stores.map((store) => store.close())])
+    await server?.stop()
+  })
+
+  keyValueStoreContract(open)
+
+  it('keeps one row for a key, and leaves the client of the application open', async () => {
+    const store = cassandraStore({ client, keyspace: access.keyspace, table: 'varied' })
+    for (const stamp of [2n, 1n, 3n]) await put(store, 'one', { stamp: Number(stamp) }, stamp)
+    await store.close()
+    await expect(store.load(['one'], never)).rejects.toMatchObject({ code: 'CLOSED' })
+    const { rows } = await client.execute(`select value from varied where key = 'one'`)
+    expect(rows.map((row) => row['value'])).toEqual(['{"stamp":3}'])
+  })
+
+  it('takes a value of 15 MiB and refuses a larger one', async () => {
+    await put(open('varied'), 'large', 'a'.repeat((15 << 20) - 2))
+    await expect(put(open('varied'), 'large', 'a'.repeat(16 << 20), 2n)).rejects.toThrow(StoreRefusal)
+  })
+
+  it('does not count generations from 1 while the table has stamps', async () => {
+    await put(open('varied'), 'stamped', 1)
+    await expect(open('varied').generation('a', never)).rejects.toMatchObject(configurationError(/restore/))
+  })
+
+  it('names a missing keyspace or column, and works once it is there', async () => {
+    const store = open('Order', { keyspace: 'Late' })
+    await expect(put(store, '1', 1)).rejects.toMatchObject(configurationError(/Keyspace .?Late.? does/))
+    await client.execute(
+      `create keyspace "Late" with replication = {'class': 'SimpleStrategy', 'replication_factor': 1}`,
+    )
+    await client.execute(
+      `create table "Late"."Order" (key text, stamp varint, primary key (key, stamp)) with clustering order by (stamp desc)`,
+    )
+    await expect(put(store, '1', 1)).rejects.toMatchObject(configurationError(/no column "value text"/))
+    await client.execute('alter table "Late"."Order" add value text')
+    await put(store, '1', 1)
+    expect(await store.load(['1'], never)).toEqual(new Map([['1', 1]]))
+  })
+
+  it('explains a wrong password or data centre', async () => {
+    const credentials = { username: 'cassandra', password: 'hunter2' }
+    for (const options of [{ credentials }, { credentials: undefined }])
+      await expect(put(open('varied', options), '1', 1)).rejects.toMatchObject(
+        configurationError(/check the user and the password/),
+      )
+    await expect(put(open('varied', { localDataCenter: 'moon' }), '1', 1)).rejects.toMatchObject(
+      configurationError(/moon/),
+    )
+    expect(() => open('varied', { localDataCenter: undefined })).toThrow('localDataCenter')
+  })
+
+  it('gives up on a silent server', () => expectAbortOnSilence((port) => open('any', cassandraAccess(port))))
+
+  it('fails while the server is dead, and has its rows after the restart', async () => {
+    const [used, fresh] = [open('varied'), open('varied')]
+    await put(used, 'lasting', 1)
+    await server.kill()
+    for (const store of [used, fresh])
+      await expect(put(store, 'lasting', 2, 2n)).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
+    await server.start()
+    for (const store of [used, fresh])
+      await expect.poll(() => store.load(['lasting'], never)).toEqual(new Map([['lasting', 1]]))
+  })
+})
