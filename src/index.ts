@@ -1,6 +1,6 @@
 /** ringcache: what applications import. */
 
-export type { Cache } from './client/cache.ts'
+export type { Cache, StoredCache } from './client/cache.ts'
 export type { RetryPolicy } from './client/calls/retry.ts'
 export type { SetResult } from './client/calls/shown-entry.ts'
 export type { Mismatch, Serializer } from './client/codecs/value-format.ts'
@@ -10,6 +10,7 @@ export type {
   ConnectionState,
   LoaderError,
   NotStored,
+  StoreError,
 } from './client/connection/connection-status.ts'
 export type { GivenToken, TokenSource } from './client/connection/credentials.ts'
 export type { OldVersions } from './client/formats/old-versions.ts'
@@ -67,6 +68,7 @@ export type { TlsOptions } from './client/options/tls-options.ts'
 export type { InvalidationStrategy } from './client/searches/invalidation.ts'
 export type { Scan } from './client/searches/scan.ts'
 export { type DataStore, StoreRefusal, type StoreRow } from './client/stores/data-store.ts'
+export type { StoreOptions } from './client/stores/store-options.ts'
 export type { Change, KeyPattern, Watch } from './client/watching/watch.ts'
 export { CacheError, type ErrorCode } from './kernel/errors.ts'
 export { compareVersions, type Version } from './kernel/ids.ts'

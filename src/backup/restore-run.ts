@@ -118,6 +118,8 @@ export class RestoreRun {
   readonly #clock: Clock
   readonly #options: RunOptions<RestoreProgress>
   readonly #regions = new Map<number, RegionTally>()
+  /** Regions of the backup whose entries are copies of rows here. */
+  readonly #copiesOfRows = new Set<number>()
   readonly #differences: string[] = []
   readonly #damaged: string[] = []
   readonly #refusals = new Set<string>()
@@ -195,6 +197,12 @@ export class RestoreRun {
       const there = this.#target.regions().find((one) => one.name === name)
       this.#regions.set(regionId, { ...tally, created: there === undefined && tally.wanted })
       if (!tally.wanted) continue
+      if ((there ?? region).write !== undefined) {
+        this.#copiesOfRows.add(regionId)
+        this.#differences.push(
+          `region ${name}: its entries are not restored, because its database may have newer rows`,
+        )
+      }
       if (there === undefined) {
         if (!dryRun) await this.#target.createRegion(region)
         continue
@@ -242,7 +250,7 @@ export class RestoreRun {
       prefix.length === 0 ||
       (set.keyEnd - set.keyStart >= prefix.length &&
         prefix.every((byte, i) => bytes[set.keyStart + i] === byte))
-    if (region?.wanted === true && hasPrefix) return region
+    if (region?.wanted === true && hasPrefix && !this.#copiesOfRows.has(set.regionId)) return region
     this.#counts.passedOver++
     return undefined
   }

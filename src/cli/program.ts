@@ -24,6 +24,7 @@ const COMMANDS: Readonly<Record<string, () => Promise<Command>>> = {
   tag: async () => (await import('./commands/tag.ts')).tagCommand(),
   lock: async () => (await import('./commands/lock.ts')).lockCommand(),
   message: async () => (await import('./commands/message.ts')).messageCommand(),
+  store: async () => (await import('./commands/store.ts')).storeCommand(),
   snapshot: async () => (await import('./commands/snapshot/snapshot.ts')).snapshotCommand(),
   jobs: async () => (await import('./commands/jobs.ts')).jobsCommand(),
   events: async () => (await import('./commands/events.ts')).eventsCommand(),

@@ -5,7 +5,7 @@ import type { Version } from '../kernel/ids.ts'
 import type { Duration } from '../kernel/units.ts'
 import type { KeyRing } from '../security/key-ring.ts'
 import { Opcode } from '../wire/operations.ts'
-import type { Cache } from './cache.ts'
+import type { StoredCache } from './cache.ts'
 import { type Answer, Mutation } from './calls/mutation.ts'
 import { RegionCalls } from './calls/region-calls.ts'
 import type { SetResult } from './calls/shown-entry.ts'
@@ -19,6 +19,7 @@ import type {
   EventDetails,
   LoaderError,
   NotStored,
+  StoreError,
 } from './connection/connection-status.ts'
 import { type OldVersions, removeOldVersions } from './formats/old-versions.ts'
 import { formatOf } from './formats/region-format.ts'
@@ -85,33 +86,48 @@ import { reencrypt } from './reencryption/reencryption.ts'
 import { type InvalidationStrategy, invalidate, registerStrategy } from './searches/invalidation.ts'
 import { allKeys, type Scan, scan } from './searches/scan.ts'
 import { invalidateTags } from './searches/tag-invalidation.ts'
+import { regionStores } from './stores/region-stores.ts'
+import { StoreInspector } from './stores/store-inspector.ts'
+import { type StoreOptions, storeSettings } from './stores/store-options.ts'
+import { StoredRegion } from './stores/stored-region.ts'
 import type { KeyPattern, Watch } from './watching/watch.ts'
 import { watch } from './watching/watching-calls.ts'
 
-export class CacheClient<V = unknown> implements Cache<V> {
+export class CacheClient<V = unknown> implements StoredCache<V> {
   readonly #core: ClientCore
   readonly #calls: RegionCalls
+  /** Takes the reads and writes of rows, if the region has a store. */
+  readonly #stored: StoredRegion | undefined
 
   /** Use `openClient`. */
-  constructor(core: ClientCore, region: RegionHandle) {
+  constructor(core: ClientCore, region: RegionHandle, stored?: (calls: RegionCalls) => StoredRegion) {
     this.#core = core
     this.#calls = new RegionCalls(core, region)
+    this.#stored = stored?.(this.#calls)
   }
 
   get<T = V, F = T>(key: string, options: FallbackOptions<F>): Promise<T | F>
   get(key: string, options?: GetOptions<V>): Promise<V | undefined>
   get<T>(key: string, options?: GetOptions<T>): Promise<T | undefined>
   get(key: string, options?: GetOptions<unknown>): Promise<unknown> {
-    if ((options === undefined || options === null) && this.#core.ports.callObserver === undefined)
+    const stored = this.#stored
+    if (
+      (options === undefined || options === null) &&
+      stored === undefined &&
+      this.#core.ports.callObserver === undefined
+    )
       return getAtOnce(this.#calls, key)
-    const value = read(this.#calls, 'get', key, options)
+    const value = stored?.get(key, options) ?? read(this.#calls, 'get', key, options)
     return options?.fallback === undefined ? value : withFallback(value, options.fallback)
   }
 
   getEntry(key: string, options?: ReadOptions): Promise<Entry<V> | undefined>
   getEntry<T>(key: string, options?: ReadOptions): Promise<Entry<T> | undefined>
   getEntry(key: string, options?: ReadOptions): Promise<Entry<unknown> | undefined> {
-    return read(this.#calls, 'getEntry', key, options) as Promise<Entry<unknown> | undefined>
+    return (
+      this.#stored?.getEntry(key, options) ??
+      (read(this.#calls, 'getEntry', key, options) as Promise<Entry<unknown> | undefined>)
+    )
   }
 
   peek(key: string): V | undefined
@@ -127,7 +143,7 @@ export class CacheClient<V = unknown> implements Cache<V> {
   }
 
   has(key: string, options?: ReadOptions): Promise<boolean> {
-    return read(this.#calls, 'has', key, options) as Promise<boolean>
+    return this.#stored?.has(key, options) ?? (read(this.#calls, 'has', key, options) as Promise<boolean>)
   }
 
   ttl(key: string, options?: ReadOptions): Promise<number | undefined> {
@@ -145,6 +161,8 @@ export class CacheClient<V = unknown> implements Cache<V> {
     fifth?: unknown,
     sixth?: unknown,
   ): Promise<Version | SetResult<V>> {
+    if (this.#stored !== undefined && fourth === undefined)
+      return this.#stored.set(key, value, options) as Promise<Version | SetResult<V>>
     return write(this.#calls, 'set', key, fourth === undefined ? options : undefined, (own) => {
       if (fourth !== undefined) refuseArguments('set', [options, fourth, fifth, sixth])
       const { core, region, defaults } = this.#calls
@@ -153,6 +171,7 @@ export class CacheClient<V = unknown> implements Cache<V> {
   }
 
   delete(key: string, options?: DeleteOptions): Promise<boolean> {
+    if (this.#stored !== undefined) return this.#stored.delete(key, options)
     return write(this.#calls, 'delete', key, options, (own) => {
       const mutation = new DeleteMutation(own, this.#calls.defaults)
       mutation.setCondition(own?.when)
@@ -239,18 +258,24 @@ export class CacheClient<V = unknown> implements Cache<V> {
   mget(keys: Iterable<string>, options?: ReadOptions): Promise<(V | undefined)[]>
   mget<T>(keys: Iterable<string>, options?: ReadOptions): Promise<(T | undefined)[]>
   mget(keys: Iterable<string>, options?: ReadOptions): Promise<unknown[]> {
-    return getMany(this.#calls, keys, options)
+    return this.#stored?.mget(keys, options) ?? getMany(this.#calls, keys, options)
   }
 
   mset(
     entries: Readonly<Record<string, V>> | Iterable<readonly [string, V, SetOptions?]>,
     options?: SetOptions & { readonly when?: never },
   ): Promise<Map<string, Version | CacheError>> {
+    if (this.#stored !== undefined) return this.#stored.mset(entries, options)
     return this.#calls.enterSteps('mset', undefined, options, (own) => setMany(this.#calls, entries, own))
   }
 
   mdelete(keys: Iterable<string> | AsyncIterable<string>, options?: WriteOptions): Promise<number> {
+    if (this.#stored !== undefined) return this.#stored.mdelete(keys, options)
     return this.#calls.enterSteps('mdelete', undefined, options, (own) => deleteMany(this.#calls, keys, own))
+  }
+
+  flush(): Promise<void> {
+    return this.#calls.enterSteps('flush', undefined, undefined, async () => this.#stored?.flush())
   }
 
   batch(): Batch<V> {
@@ -336,9 +361,23 @@ export class CacheClient<V = unknown> implements Cache<V> {
     return withLock(this.#calls, key, run, options)
   }
 
-  region<T = V>(name: string, options: RegionOptions<T> = {}): Cache<T> {
+  region<T = V>(name: string, options: RegionOptions<T> & Partial<StoreOptions<T>> = {}): StoredCache<T> {
     checkRegionOptions(options)
-    return new CacheClient<T>(this.#core, this.#calls.region.sibling(name, formatOf(this.#core, options)))
+    const core = this.#core
+    const region = this.#calls.region.sibling(name, formatOf(core, options))
+    const settings = storeSettings(options)
+    if (settings === undefined) return new CacheClient<T>(core, region)
+    // A row gets the value as it was written, and its key as it was given.
+    const { schema: _, ...unchecked } = options
+    const rows = new RegionCalls(
+      core,
+      new RegionHandle(name, region.prefix, false, formatOf(core, unchecked)),
+    )
+    return new CacheClient<T>(
+      core,
+      region,
+      (calls) => new StoredRegion(calls, core.features.get(regionStores).open(rows, settings), settings),
+    )
   }
 
   stats(options?: CallOptions): Promise<Stats> {
@@ -353,6 +392,7 @@ export class CacheClient<V = unknown> implements Cache<V> {
   on(event: 'loaderError', listener: (failure: LoaderError) => void): () => void
   on(event: 'notStored', listener: (what: NotStored) => void): () => void
   on(event: 'mismatch', listener: (what: Mismatch) => void): () => void
+  on(event: 'storeError', listener: (failure: StoreError) => void): () => void
   on(event: 'tokenError', listener: (error: unknown) => void): () => void
   on(event: 'invalidation', listener: (what: Invalidation) => void): () => void
   on<E extends keyof EventDetails>(event: E, listener: (detail: EventDetails[E]) => void): () => void {
@@ -370,6 +410,11 @@ export class CacheClient<V = unknown> implements Cache<V> {
   /** For tools: the locks of this region. */
   get locks(): LockInspector {
     return new LockInspector(this.#calls)
+  }
+
+  /** For tools: the writes of this region that its database does not have yet. */
+  get pendingWrites(): StoreInspector {
+    return new StoreInspector(this.#calls)
   }
 
   /** For tests and tools: reads from one node by name, whether or not it is the primary. */

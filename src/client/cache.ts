@@ -12,6 +12,7 @@ import type {
   ConnectionState,
   LoaderError,
   NotStored,
+  StoreError,
 } from './connection/connection-status.ts'
 import type { OldVersions } from './formats/old-versions.ts'
 import type { KeyArguments, KeyBuilder } from './keys/key-patterns.ts'
@@ -56,6 +57,7 @@ import type {
 import type { RegionOptions } from './options/region-options.ts'
 import type { InvalidationStrategy } from './searches/invalidation.ts'
 import type { Scan } from './searches/scan.ts'
+import type { StoreOptions } from './stores/store-options.ts'
 import type { KeyPattern, Watch } from './watching/watch.ts'
 
 /**
@@ -249,6 +251,8 @@ export interface Cache<V = unknown> extends AsyncDisposable {
    */
   withLock<T>(key: string, run: (lock: Lock) => T | Promise<T>, options?: WithLockOptions): Promise<T>
 
+  /** As below, with a database behind the region: reads load what is missing, and writes reach the `store`. */
+  region<T = V>(name: string, options: RegionOptions<T> & StoreOptions<T>): StoredCache<T>
   /**
    * Returns another region that uses the same connections and `keyPrefix`. With a `schema`, the type of its values follows from
    * that. The options apply to the returned object only.
@@ -266,6 +270,8 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   on(event: 'notStored', listener: (what: NotStored) => void): () => void
   /** Calls `listener` when a read is a miss because the stored value does not fit a schema or version. */
   on(event: 'mismatch', listener: (what: Mismatch) => void): () => void
+  /** Calls `listener` when writes could not be flushed to the store of a region. */
+  on(event: 'storeError', listener: (failure: StoreError) => void): () => void
   /** Calls `listener` with the error when the function `auth.token` fails. */
   on(event: 'tokenError', listener: (error: unknown) => void): () => void
   /** Calls `listener` when entries of the near cache were dropped or replaced. */
@@ -275,4 +281,16 @@ export interface Cache<V = unknown> extends AsyncDisposable {
    * sent. With `drain` it waits for them first.
    */
   close(options?: CloseOptions): Promise<void>
+}
+
+/**
+ * A region with a database behind it. `get`, `getEntry`, `has` and `mget` load missing rows. In a region with `write`, `set`,
+ * `mset`, `delete` and `mdelete` change rows; `clear` and invalidations drop only cached copies.
+ */
+export interface StoredCache<V = unknown> extends Cache<V> {
+  /**
+   * Resolves once the store has every write that was acknowledged before, whichever process made it. Rejects if the store
+   * fails, or has refused a row that is still there.
+   */
+  flush(): Promise<void>
 }

@@ -70,7 +70,8 @@ export class Exporter {
   async run(): Promise<void> {
     const { cluster, regions } = this.#options
     await this.#write(headLine(cluster, this.#ports.clock.wallMs(), regions))
-    for (const { name } of regions) await this.#exportRegion(name)
+    // The entries of a region with `write` are copies of rows. No import could store them.
+    for (const { name, write } of regions) if (write === undefined) await this.#exportRegion(name)
     await this.#write(endLine(this.counts.entries))
     await this.#flush()
   }

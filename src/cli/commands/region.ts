@@ -2,9 +2,10 @@
 
 import { InvalidArgumentError } from 'commander'
 import { type RegionContents, regionContents } from '../../admin/region-contents.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { settingsIn } from '../../topology/region-settings.ts'
 import type { NodeViewMessage, RegionMessage, RegionSettingsMessage } from '../../wire/admin.ts'
+import { RECORD_STATES } from '../../wire/pending.ts'
 import { roundedSize, size, timeToLive, typedDuration, typedSize } from '../arguments/quantities.ts'
 import { Command } from '../command.ts'
 import { countedStats, withCache } from '../connection/cache-access.ts'
@@ -26,6 +27,8 @@ interface SettingOptions extends SharedOptions {
   readonly read?: string
   readonly minInSync?: number
   readonly coherent?: boolean
+  readonly write?: string
+  readonly maxPendingBytes?: number
 }
 
 interface ClearOptions extends SharedOptions {
@@ -46,6 +49,8 @@ const SETTING_COLUMNS: readonly (string | Column)[] = [
   { title: 'READ', usual: 'primary' },
   { title: 'MIN IN SYNC', usual: 1 },
   { title: 'COHERENT', usual: 'no' },
+  { title: 'WRITE', usual: 'none' },
+  { title: 'PENDING LIMIT', usual: 'none' },
   { title: 'GROUP', usual: 'default' },
   { title: 'ID', usual: undefined },
 ]
@@ -82,6 +87,7 @@ function createCommand(): Command {
     .argument('<name>', 'name of the region')
     .option('--group <name>', 'placement group of the region', 'default')
     .option('--coherent', 'keep near caches coherent: writes wait until cached copies are invalidated')
+    .option('--write <mode>', 'write to the database behind the region: through or behind')
     .adminAction(async (api, options: SettingOptions, name: string) => {
       const { region } = await api.createRegion({
         name,
@@ -138,10 +144,25 @@ function dropCommand(): Command {
     .example('sessions --accept-loss')
     .argument('<name>', 'name of the region')
     .requiredOption('--accept-loss', 'confirm that all entries of the region are lost')
-    .adminAction(async (api, options, name: string) => {
-      await api.dropRegion({ name })
+    .option('--force', 'drop it even if its database lacks some of its writes')
+    .adminAction(async (api, options: SharedOptions & { readonly force?: boolean }, name: string) => {
+      const { regions } = await api.listRegions({})
+      const hasStore = regions.some((region) => region.name === name && region.write !== undefined)
+      if (hasStore && options.force !== true) await requireFlushed(options, name)
+      await api.dropRegion({ name, force: hasStore })
       print(options, { name, dropped: true }, () => `${name} was dropped`)
     })
+}
+
+function requireFlushed(options: SharedOptions, name: string): Promise<void> {
+  return withCache(options, name, CLEAR_MS, async ({ client }) => {
+    for (const state of RECORD_STATES)
+      for await (const page of client.pendingWrites.list(state))
+        if (page.length > 0)
+          throw invalidArgument(
+            `the database of the region ${name} lacks some of its writes: see \`ringcache store ${state} --region ${name}\`, or add --force to lose them`,
+          )
+  })
 }
 
 function settingsCommand(name: string): ClusterCommand {
@@ -153,6 +174,7 @@ function settingsCommand(name: string): ClusterCommand {
     .option('--durability <level>', 'replicas that must apply a write: one, quorum or all')
     .option('--read <kind>', 'read mode: primary, replica, nearest, majority or linearizable')
     .option('--min-in-sync <count>', 'minimum number of in-sync replicas for quorum writes', integer)
+    .option('--max-pending-bytes <bytes>', 'limit on writes that the database does not have yet', size)
 }
 
 function settingsOf(options: SettingOptions): RegionSettingsMessage {
@@ -228,6 +250,8 @@ function settingCells(region: RegionMessage): (string | number)[] {
     read,
     minInSync,
     coherent === true ? 'yes' : 'no',
+    region.write ?? 'none',
+    limitText(region.maxPendingBytes ?? 0, typedSize),
     group,
     regionId,
   ]

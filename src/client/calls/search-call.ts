@@ -1,4 +1,4 @@
-/** INVALIDATE_TAGS, FIND_PATTERN and FIND_PREFIX: one operation for many partitions of one node. */
+/** INVALIDATE_TAGS, FIND_PATTERN, FIND_PREFIX and FIND_PENDING: one operation for many partitions of one node. */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { type Opcode, writeOperationStart } from '../../wire/operations.ts'
@@ -11,7 +11,7 @@ import { expectStatus } from './read-call.ts'
 import type { RegionHandle, Target } from './target.ts'
 
 export interface SearchOperation {
-  readonly method: 'invalidateTags' | 'clear' | 'scan'
+  readonly method: 'invalidateTags' | 'clear' | 'scan' | 'flush'
   readonly opcode: Opcode
   readonly flags: number
   /** What follows the list of partitions. */

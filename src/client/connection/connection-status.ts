@@ -5,7 +5,7 @@
  * exception of a listener is uncaught, as with EventTarget: the other listeners and the client are not affected.
  */
 
-import { invalidArgument, quoteKey } from '../../kernel/errors.ts'
+import { type CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import type { Mismatch } from '../codecs/value-format.ts'
 import type { Invalidation } from '../near/near-caches.ts'
@@ -38,6 +38,15 @@ export interface NotStored {
   readonly error?: unknown
 }
 
+/** Writes that did not reach the store of a region. They stay in the cluster, unless a write-through was refused. */
+export interface StoreError {
+  readonly region: string
+  /** Empty if the flush failed before it had any. */
+  readonly keys: readonly string[]
+  /** Its `cause` is the store's own error. */
+  readonly error: CacheError
+}
+
 /** What listeners of an event receive. */
 export interface EventDetails {
   readonly connected: undefined
@@ -46,6 +55,7 @@ export interface EventDetails {
   readonly loaderError: LoaderError
   readonly notStored: NotStored
   readonly mismatch: Mismatch
+  readonly storeError: StoreError
   readonly tokenError: unknown
   readonly invalidation: Invalidation
 }
@@ -59,6 +69,7 @@ const EVENTS: readonly string[] = [
   'tokenError',
   'invalidation',
   'mismatch',
+  'storeError',
 ] satisfies (keyof EventDetails)[]
 /** More listeners of one event than this are probably a leak. The same number as EventEmitter's. */
 const LISTENERS_EXPECTED = 10
@@ -75,8 +86,8 @@ export class ConnectionStatus {
   readonly #scheduler: Scheduler
   readonly #warn: (message: string, type: string) => void
   #warned = false
-  #loaderWarned = false
-  #tokenWarned = false
+  /** Events whose first failure became a warning. */
+  readonly #warnedOf = new Set<string>()
   #state: ConnectionState = 'connecting'
 
   /** @param warn reports a probable mistake of the application */
@@ -122,18 +133,24 @@ export class ConnectionStatus {
     if (state === 'closed') this.#listeners.clear()
   }
 
-  /** Without a listener, the first failure becomes a warning of the process. */
   loaderFailed(detail: LoaderError): void {
-    if ((this.#listeners.get('loaderError')?.size ?? 0) > 0) {
-      this.#emit('loaderError', detail)
-    } else if (!this.#loaderWarned) {
-      this.#loaderWarned = true
-      const reason = detail.error instanceof Error ? detail.error.message : String(detail.error)
-      this.#warn(
-        `getOrSet of ${quoteKey(detail.key)} failed in the background (${reason}): listen to cache.on('loaderError') to learn of such failures`,
-        'CacheWarning',
-      )
-    }
+    const { key, error } = detail
+    this.#failed(
+      'loaderError',
+      detail,
+      error,
+      (reason) => `getOrSet of ${quoteKey(key)} failed in the background (${reason})`,
+    )
+  }
+
+  storeFailed(detail: StoreError): void {
+    const { region, error } = detail
+    this.#failed(
+      'storeError',
+      detail,
+      error,
+      (reason) => `writes of the region ${region} were not flushed (${reason})`,
+    )
   }
 
   notStored(detail: NotStored): void {
@@ -150,18 +167,13 @@ export class ConnectionStatus {
     return this.#mismatches.get(region) ?? 0
   }
 
-  /** The function for tokens failed. Without a listener, the first failure becomes a warning of the process. */
   tokenFailed(error: unknown): void {
-    if ((this.#listeners.get('tokenError')?.size ?? 0) > 0) {
-      this.#emit('tokenError', error)
-    } else if (!this.#tokenWarned) {
-      this.#tokenWarned = true
-      const reason = error instanceof Error ? error.message : String(error)
-      this.#warn(
-        `the function auth.token failed (${reason}) and is called again: listen to cache.on('tokenError') to learn of such failures`,
-        'CacheWarning',
-      )
-    }
+    this.#failed(
+      'tokenError',
+      error,
+      error,
+      (reason) => `the function auth.token failed (${reason}) and is called again`,
+    )
   }
 
   /** Undefined while nobody listens to changes of the near cache. */
@@ -170,6 +182,21 @@ export class ConnectionStatus {
   }
 
   readonly #invalidated = (event: Invalidation): void => this.#emit('invalidation', event)
+
+  /** Without a listener, the first failure becomes a warning of the process. */
+  #failed(
+    event: keyof EventDetails,
+    detail: unknown,
+    error: unknown,
+    what: (reason: string) => string,
+  ): void {
+    if ((this.#listeners.get(event)?.size ?? 0) > 0) this.#emit(event, detail)
+    else if (!this.#warnedOf.has(event)) {
+      this.#warnedOf.add(event)
+      const reason = error instanceof Error ? error.message : String(error)
+      this.#warn(`${what(reason)}: listen to cache.on('${event}') to learn of such failures`, 'CacheWarning')
+    }
+  }
 
   #emit(event: string, detail?: unknown): void {
     for (const registration of this.#listeners.get(event) ?? []) {

@@ -39,6 +39,8 @@ export interface FetchRequest {
 }
 
 const AGAIN: Fetched = { kind: 'again', entry: undefined, token: 0 }
+/** The deletion of the key waits for its flush. */
+const DELETED: Fetched = { kind: 'fresh', entry: undefined, token: 0 }
 
 export class FetchCall extends PrimaryCall<Fetched> implements Call, ValueReceiver {
   readonly isWrite = false
@@ -84,6 +86,9 @@ export class FetchCall extends PrimaryCall<Fetched> implements Call, ValueReceiv
     switch (status) {
       case Status.again:
         this.resolve(AGAIN)
+        return
+      case Status.absent:
+        this.resolve(DELETED)
         return
       case Status.large:
         r.varint()

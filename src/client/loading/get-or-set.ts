@@ -6,11 +6,13 @@
  *   load began. Only the outcome of a load that stored nothing is shared, among the callers of this process that waited
  *   for it. Each gets a copy. An abort is never shared.
  * - A call takes at most `timeout` plus `hardTimeout`, also if it waited for others before it may load itself.
- * - While the cluster is away, each process loads once per key for all who ask at the same time, and stores nothing.
+ * - While the cluster is away, each process loads once per key for all who ask at the same time, and stores nothing. In a
+ *   write-behind region it fails instead.
  */
 
 import { CacheError, type ErrorCode, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
+import { keeps } from '../../kernel/rule-switch.ts'
 import { sleep, within } from '../../kernel/sleep.ts'
 import { FetchMode } from '../../wire/operations.ts'
 import { MISS, type NearCache } from '../near/near-cache.ts'
@@ -141,6 +143,8 @@ export class GetOrSet {
         // Its own load would store the stale value as a new one.
         else this.#refuseOwn(call)
         return answer.entry.value
+      } else if (answer.kind === 'fresh') {
+        return undefined
       } else {
         this.#refuseOwn(call)
         // Another caller may have replaced a value that could not be read.
@@ -281,6 +285,8 @@ export class GetOrSet {
     const { clock } = this.#services
     const softLimitMs = clock.monotonicMs() + settings.softMs
     const stale = this.#staleNearby(call)
+    // The row may be older than a write that the cluster holds (R135).
+    if (this.#isBehind(call)) return this.#answer(call, failed(cause), stale)
     if (stale !== undefined && (this.#backoffMs.get(region, key) ?? 0) > clock.monotonicMs())
       return stale.value
     for (;;) {
@@ -304,6 +310,13 @@ export class GetOrSet {
         outcome = forOther(outcome) ?? (await this.#loadOwn(call, limitMs))
       return this.#answer(call, outcome ?? tooLate(key), this.#staleNearby(call))
     }
+  }
+
+  #isBehind({ region, isBehind = false }: LoadCall): boolean {
+    const { router, brokenRules } = this.#services.core
+    if (!keeps(brokenRules, 'behind-needs-cluster')) return false
+    if (!router.hasTopology) return isBehind
+    return router.topology.regions.some(({ name, write }) => name === region.name && write === 'behind')
   }
 
   #startAlone(call: LoadCall, error: CacheError): Joinable {

@@ -38,6 +38,8 @@ export interface LoadCall {
   readonly settings: LoadSettings
   /** Undefined: the loader asks it itself. */
   readonly breaker: Breaker | undefined
+  /** Whether the region is write-behind, for a client that may not know the cluster yet. */
+  readonly isBehind?: boolean
   /** Checks what the loader gives to `context.set`. @throws CacheError INVALID_ARGUMENT */
   readonly check: (options: LoadedOptions) => LoadedOptions | undefined
 }

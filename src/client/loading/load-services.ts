@@ -3,6 +3,7 @@
 import type { Clock } from '../../kernel/clock.ts'
 import type { ProcessHold } from '../../kernel/process-hold.ts'
 import type { Random } from '../../kernel/random.ts'
+import type { BrokenRules } from '../../kernel/rule-switch.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import type { CallServices } from '../calls/call.ts'
 import type { WriteDefaults } from '../calls/mutation.ts'
@@ -20,6 +21,7 @@ export interface LoadCore extends CallServices {
   readonly valueBytesMax: number
   readonly turns: LoopTurns
   readonly ownWaits: OwnWaits
+  readonly brokenRules: BrokenRules | undefined
 }
 
 export interface LoadServices {

@@ -9,7 +9,13 @@ import { listOf } from '../operations/many-keys.ts'
 import { Breaker } from './breaker.ts'
 import { GetOrSet } from './get-or-set.ts'
 import { LoadBatch } from './load-batch.ts'
-import { type GetOrSetOptions, type Loader, type LoaderOfMany, loadSettings } from './load-options.ts'
+import {
+  type GetOrSetOptions,
+  type Loader,
+  type LoaderOfMany,
+  type LoadSettings,
+  loadSettings,
+} from './load-options.ts'
 import type { LoadCall } from './load-run.ts'
 import { LoadDurations } from './load-services.ts'
 
@@ -95,6 +101,21 @@ function getOrLoad(
   throwIfAborted(signal)
   const { loads, breaker, check } = core.features.get(loading)
   const value = loads.run({ region, key, load, settings, breaker: isBatched ? undefined : breaker, check })
+  return signal === undefined ? value : untilAborted(value, signal, core.signals)
+}
+
+/** `getOrSet` for the reads of a region that has a store, which has a breaker of its own. */
+export function loadFromStore(
+  { core, region }: RegionCalls,
+  key: string,
+  load: Loader<unknown>,
+  settings: LoadSettings,
+  isBehind: boolean,
+): Promise<unknown> {
+  const { signal } = settings.options
+  throwIfAborted(signal)
+  const { loads, check } = core.features.get(loading)
+  const value = loads.run({ region, key, load, settings, breaker: undefined, check, isBehind })
   return signal === undefined ? value : untilAborted(value, signal, core.signals)
 }
 

@@ -54,11 +54,18 @@ export function withLock<T>(
   return calls.enter('withLock', key, given, (options) => {
     if (typeof run !== 'function')
       throw invalidArgument('withLock needs a function: withLock(key, (lock) => …)')
-    return runLocked(calls, key, run, options)
+    return holdLock(calls, key, run, options)
   })
 }
 
-async function runLocked<T>(
+/** Takes a lock for the client itself, and lets it run out. @returns false if another client has it */
+export async function takeLock({ core, region }: RegionCalls, key: string, ttl: number): Promise<boolean> {
+  const settings = settingsOf(core, { ttl, waitTimeout: 0 })
+  return (await core.features.get(locking).acquire('tryLock', { region, key }, settings)) !== undefined
+}
+
+/** As `withLock`, as a step of another call. */
+export async function holdLock<T>(
   calls: RegionCalls,
   key: string,
   run: (lock: Lock) => T | Promise<T>,

@@ -35,24 +35,33 @@ export function read(
   given: ReadOptions | undefined,
   link?: Link,
 ): Promise<unknown> {
-  return calls.enter(method, key, given, (options) => {
-    const { core, region } = calls
-    const flags = options?.allowStale === true ? Flag.allowStale : 0
-    const asked = options?.read === undefined ? calls.readKind : readCode(options.read)
-    const tags = options?.tags === undefined ? undefined : encodeTags(options.tags)
-    const near = link === undefined && usesNear(options) ? calls.near : undefined
-    const kind = near === undefined ? asked : near.readKind(asked, region, core.router.topology)
-    const fill =
-      near !== undefined && (method === 'get' || method === 'getEntry')
-        ? new NearRead(near, region, key)
-        : undefined
-    const deadline = core.deadline(options)
-    const stalenessMs = stalenessOf(options)
-    const call = new ReadCall(core, region, key, Opcode[method], kind, flags, deadline, link, tags, fill)
-    if (near !== undefined && (method === 'get' || method === 'has')) {
-      const entry = near.entry(region, key, stalenessMs)
-      if (entry !== undefined) call.resolve(method === 'has' ? !entry.isAbsent : near.valueOf(entry))
-    }
-    return calls.send(call, options)
-  })
+  return calls.enter(method, key, given, (options) => readChecked(calls, method, key, options, link))
+}
+
+/** As `read`, as a step of another call. */
+export function readChecked(
+  calls: RegionCalls,
+  method: 'get' | 'getEntry' | 'has' | 'ttl',
+  key: string,
+  options: ReadOptions | undefined,
+  link?: Link,
+): Promise<unknown> {
+  const { core, region } = calls
+  const flags = options?.allowStale === true ? Flag.allowStale : 0
+  const asked = options?.read === undefined ? calls.readKind : readCode(options.read)
+  const tags = options?.tags === undefined ? undefined : encodeTags(options.tags)
+  const near = link === undefined && usesNear(options) ? calls.near : undefined
+  const kind = near === undefined ? asked : near.readKind(asked, region, core.router.topology)
+  const fill =
+    near !== undefined && (method === 'get' || method === 'getEntry')
+      ? new NearRead(near, region, key)
+      : undefined
+  const deadline = core.deadline(options)
+  const stalenessMs = stalenessOf(options)
+  const call = new ReadCall(core, region, key, Opcode[method], kind, flags, deadline, link, tags, fill)
+  if (near !== undefined && (method === 'get' || method === 'has')) {
+    const entry = near.entry(region, key, stalenessMs)
+    if (entry !== undefined) call.resolve(method === 'has' ? !entry.isAbsent : near.valueOf(entry))
+  }
+  return calls.send(call, options)
 }

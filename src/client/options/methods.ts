@@ -140,6 +140,7 @@ type WriteMethod =
   | 'delete'
   | 'mdelete'
   | 'clear'
+  | 'flush'
   | 'reencrypt'
   | 'removeOldVersions'
   | 'expire'
@@ -221,6 +222,7 @@ export const WRITES: Readonly<Record<WriteMethod, ReadonlySet<string>>> = {
   delete: all<DeleteOptions>()([...WRITE, 'when', 'mode']),
   mdelete: WRITE,
   clear: WRITE,
+  flush: new Set(),
   reencrypt: all<ReencryptOptions>()([...CALL, 'pattern', 'encryptPlain', 'rate', 'cursor', 'onProgress']),
   removeOldVersions: all<RemoveOldVersionsOptions>()([...WRITE, 'pattern']),
   expire: WRITE,

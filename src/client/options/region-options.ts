@@ -3,6 +3,7 @@
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { Serializer } from '../codecs/value-format.ts'
 import { isStandardSchema, type StandardSchema } from '../formats/standard-schema.ts'
+import { STORE_OPTIONS, type StoreOptions } from '../stores/store-options.ts'
 import { checkSerializer, refuseUnknown } from './client-options.ts'
 
 /** `'v1'`, `'v2'` and so on. */
@@ -29,10 +30,10 @@ const REGION_OPTIONS: readonly (keyof RegionOptions)[] = ['schema', 'serializer'
 const VERSION = /^v(0|[1-9]\d{0,8})$/
 
 /** @throws CacheError INVALID_ARGUMENT naming the option. */
-export function checkRegionOptions(options: RegionOptions): void {
+export function checkRegionOptions(options: RegionOptions & Partial<StoreOptions>): void {
   if (typeof options !== 'object' || options === null || isStandardSchema(options))
     throw invalidArgument("the options of a region are an object: region('users', { schema })")
-  refuseUnknown(options, REGION_OPTIONS, 'region')
+  refuseUnknown(options, [...REGION_OPTIONS, ...STORE_OPTIONS], 'region')
   const { schema, serializer, version, migrate } = options
   if (schema !== undefined && !isStandardSchema(schema))
     throw invalidArgument(

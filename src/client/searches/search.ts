@@ -15,6 +15,7 @@ import type { CallOptions } from '../options/client-options.ts'
 
 /**
  * Each request has the time limit of the call.
+ * @param failed is told of the errors of nodes instead; their partitions are left out
  * @returns the partitions that have what was looked for; undefined if a node does not know the operation yet
  * @throws the error of one node; then others may have carried it out
  */
@@ -22,14 +23,23 @@ export async function search(
   calls: RegionCalls,
   operation: SearchOperation,
   options: CallOptions | undefined,
+  failed?: (error: CacheError) => void,
 ): Promise<number[] | undefined> {
   const { core, region } = calls
   const found: number[] = []
   const isCovered = new Uint8Array(core.router.topology.partitions.length)
   for (let left = partitionsOf(calls); left.length > 0; ) {
-    const requests = byPrimary(core.router.topology, left).map((partitions) =>
-      calls.send(new SearchCall(region, partitions, operation, core.deadline(options)), options),
-    )
+    const requests = byPrimary(core.router.topology, left).map((partitions) => {
+      const request = calls.send(
+        new SearchCall(region, partitions, operation, core.deadline(options)),
+        options,
+      )
+      if (failed === undefined) return request
+      return request.catch((error: unknown) => {
+        failed(toCacheError(error))
+        return partitions.map((partition) => ({ partition, isFound: false }))
+      })
+    })
     let answers: (readonly CoveredPartition[])[]
     try {
       answers = await allAnswers(requests)

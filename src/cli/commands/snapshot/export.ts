@@ -9,7 +9,7 @@ import { wholeNumber } from '../../arguments/whole-number.ts'
 import type { Command } from '../../command.ts'
 import { ClusterCommand, type SharedOptions } from '../../connection/connection.ts'
 import { KEYS_OPTION, openStorageKeys } from '../../connection/encryption-keys.ts'
-import { durationText, entriesText, percent, sizeText } from '../../terminal/output.ts'
+import { durationText, entriesText, percent, report, sizeText } from '../../terminal/output.ts'
 import { shownJson } from '../../terminal/shown-text.ts'
 import { openTarget } from './text-file.ts'
 import { type Transfer, withProgress, withTransfer } from './transfer.ts'
@@ -46,6 +46,9 @@ async function runExport(options: ExportCommandOptions, transfer: Transfer): Pro
   const { api, client, ports, signal } = transfer
   const { clusterName } = await api.status({})
   const regions = chosen((await api.listRegions({})).regions, options.region)
+  const copies = regions.flatMap(({ name, write }) => (write === undefined ? [] : [name]))
+  if (copies.length > 0)
+    report(`only the settings of ${copies.join(', ')} are exported: the database has the rows`)
   const sealer =
     options.encrypt === true ? await (await openStorageKeys(options.encryptionKeys)).newSealer() : undefined
   const target = await openTarget(options.file, options.replace === true)
@@ -110,7 +113,9 @@ function chosen(
 
 /** Approximate, because entries change during the export. */
 async function entriesIn({ client }: Transfer, regions: readonly RegionMessage[]): Promise<number> {
-  const stats = await Promise.all(regions.map(({ name }) => client.region(name).stats()))
+  const stats = await Promise.all(
+    regions.flatMap(({ name, write }) => (write === undefined ? [client.region(name).stats()] : [])),
+  )
   return stats.reduce((sum, { entries }) => sum + entries, 0)
 }
 

@@ -1,0 +1,186 @@
+/**
+ * Decides when this process makes a pass over the pending records of a region (flush-pass.ts).
+ *
+ * - Each process tries once per interval. The first takes a lock for that interval, so the others skip theirs.
+ * - A pass holds a second lock. With stamps it only saves work. Without them it keeps the writes of a key in order.
+ * - A pass starts early when records near their limit, and after a failure, with backoff.
+ * - A process without sockets stays alive until its writes are flushed, and `close` flushes them.
+ */
+
+import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
+import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
+import type { Timer } from '../../kernel/scheduler.ts'
+import type { WriteMode } from '../../topology/region-settings.ts'
+import { LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
+import { holdLock, takeLock } from '../locks/locking-calls.ts'
+import { type FlushParts, FlushPass } from './flush-pass.ts'
+
+const INTERVAL_LOCK = 'ringcache:flush-interval'
+const PASS_LOCK = 'ringcache:flush'
+/** The lock ends a little before its holder's next turn. */
+const INTERVAL_SHARE = 0.9
+/** Another process flushes at most so long after one has died or stands still. */
+const PASS_LOCK_MS = 10_000
+/** How long `flush` waits for the lock. After a loss of data, none is granted for LOCK_TTL_MS_MAX. */
+const FLUSH_WAIT_MS = LOCK_TTL_MS_MAX + PASS_LOCK_MS
+/** The least pause between two early passes. */
+const EARLY_MS = 50
+const RETRY: Backoff = { firstMs: 250, maxMs: 5000 }
+
+export class Flusher {
+  readonly #parts: FlushParts
+  #timer: Timer | undefined
+  /** Settles when all passes that were asked for have ended. They run one after the other. */
+  #queue: Promise<unknown> = Promise.resolve()
+  /** The pass of `flush` that has not begun yet. Later calls share it. */
+  #nextFlush: Promise<void> | undefined
+  /** `early`: the next pass starts soon, whoever has the lock of the interval. */
+  #state: 'waiting' | 'early' | 'running' | 'closed' = 'waiting'
+  #failures = 0
+  /** Counts this process's write-behinds, and those that a complete pass has covered. */
+  #written = 0
+  #flushed = 0
+
+  constructor(parts: FlushParts) {
+    this.#parts = parts
+    this.#wait(parts.link.settings.flushIntervalMs, 'waiting')
+  }
+
+  get isClosed(): boolean {
+    return this.#state === 'closed'
+  }
+
+  /** A write-behind is under way or acknowledged. */
+  readonly written = (isUrgent: boolean): void => {
+    if (this.#written++ === this.#flushed) this.#parts.calls.core.ports.processHold?.hold()
+    if (isUrgent) this.hurry()
+  }
+
+  /** Starts the next pass soon, unless the last one has failed. */
+  hurry(): void {
+    if (this.#state === 'waiting') this.#wait(EARLY_MS, 'early')
+  }
+
+  /** Stores all earlier writes. @throws CacheError of the cluster or the store, or one that names refused rows */
+  flush(): Promise<void> {
+    this.#nextFlush ??= this.#enqueue(async () => {
+      this.#nextFlush = undefined
+      const { calls, link } = this.#parts
+      calls.core.pending.hold()
+      try {
+        await calls.locate('flush', undefined)
+        const error = await this.#pass(link.comparesStamps ? 'none' : 'wait')
+        if (error !== undefined) throw error
+        await this.#requireNoneFailed()
+      } finally {
+        calls.core.pending.release()
+      }
+    })
+    return this.#nextFlush
+  }
+
+  /** Ends the passes after a last one for the writes of this process. @throws as `flush` */
+  async close(): Promise<void> {
+    this.#state = 'closed'
+    this.#timer?.cancel()
+    try {
+      while (this.#written > this.#flushed) await this.flush()
+    } finally {
+      this.#cover(this.#written)
+    }
+  }
+
+  #wait(delayMs: number, state: 'waiting' | 'early'): void {
+    if (this.#state === 'closed') return
+    this.#state = state
+    this.#timer?.cancel()
+    this.#timer = this.#parts.calls.core.scheduler.after(delayMs, () => void this.#turn())
+  }
+
+  async #turn(): Promise<void> {
+    const { calls, link, report } = this.#parts
+    const { flushIntervalMs } = link.settings
+    const { clock, random } = calls.core.ports
+    const isEarly = this.#state === 'early'
+    const begunMs = clock.monotonicMs()
+    this.#state = 'running'
+    const error = await this.#enqueue(async () => {
+      if (this.#mode() === undefined) return undefined
+      const ttl = Math.ceil(Math.min(flushIntervalMs * INTERVAL_SHARE, LOCK_TTL_MS_MAX))
+      return isEarly || (await takeLock(calls, INTERVAL_LOCK, ttl)) ? this.#pass('try') : undefined
+    }).catch(toCacheError)
+    // The application's own calls tell of an outage of the cluster.
+    if (error?.code === 'PERMISSION_DENIED' && this.#failures === 0) report([], error)
+    this.#failures = error === undefined ? 0 : this.#failures + 1
+    if (error !== undefined) this.#wait(backoffMs(RETRY, this.#failures - 1, random), 'early')
+    else this.#wait(Math.max(EARLY_MS, begunMs + flushIntervalMs - clock.monotonicMs()), 'waiting')
+  }
+
+  /** @returns why some records may still be pending; undefined also if another process has the lock */
+  async #pass(lock: 'none' | 'try' | 'wait'): Promise<CacheError | undefined> {
+    const { calls } = this.#parts
+    const written = this.#written
+    const mode = calls.region.record(calls.core.router.topology).write
+    if (mode !== undefined) {
+      const pass = new FlushPass(this.#parts, mode)
+      const partitions = await pass.find()
+      if (partitions.length > 0 && lock === 'none') await pass.run(partitions)
+      else if (partitions.length > 0) {
+        const options = { ttl: PASS_LOCK_MS, waitTimeout: lock === 'wait' ? FLUSH_WAIT_MS : 0 }
+        try {
+          await holdLock(calls, PASS_LOCK, ({ signal }) => pass.run(partitions, signal), options)
+        } catch (error) {
+          return lock === 'try' && toCacheError(error).code === 'LOCK_TIMEOUT'
+            ? undefined
+            : toCacheError(error)
+        }
+      }
+      if (pass.error !== undefined) return pass.error
+    }
+    this.#cover(written)
+    return undefined
+  }
+
+  #cover(written: number): void {
+    if (written <= this.#flushed) return
+    this.#flushed = written
+    if (written === this.#written) this.#parts.calls.core.ports.processHold?.release()
+  }
+
+  async #requireNoneFailed(): Promise<void> {
+    const { records, calls } = this.#parts
+    if (this.#mode() !== 'behind') return
+    const selection = { state: 'failed', ageMs: 0 } as const
+    const fail = (error: CacheError): never => {
+      throw error
+    }
+    for await (const [first] of records.list(
+      records.owner,
+      await records.find(selection, fail),
+      selection,
+      fail,
+    )) {
+      if (first === undefined) continue
+      const { key, reason } = first
+      const advice = `write it again, or see \`ringcache store failed --region ${calls.region.name}\``
+      throw new CacheError(
+        'INVALID_ARGUMENT',
+        `the store refused the row ${quoteKey(key)} (${reason}): ${advice}`,
+        { key },
+      )
+    }
+  }
+
+  /** Undefined also while the region is not known. */
+  #mode(): WriteMode | undefined {
+    const { core, region } = this.#parts.calls
+    if (!core.router.hasTopology) return undefined
+    return core.router.topology.regions.find(({ name }) => name === region.name)?.write
+  }
+
+  #enqueue<T>(run: () => Promise<T>): Promise<T> {
+    const result = this.#queue.then(run)
+    this.#queue = result.catch(() => {})
+    return result
+  }
+}

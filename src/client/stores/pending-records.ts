@@ -1,0 +1,210 @@
+/** Lists and settles the pending records of a region. Values stay as they are stored. For the flusher and for operators. */
+
+import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import { type CacheError, toCacheError } from '../../kernel/errors.ts'
+import type { Version } from '../../kernel/ids.ts'
+import { integerBetween } from '../../kernel/random.ts'
+import { Codec, Opcode, ReadCode, writeOperationStart } from '../../wire/operations.ts'
+import { REASON_PREFIX, RECORD_STATES, type RecordState, type SettleMode } from '../../wire/pending.ts'
+import { Status } from '../../wire/results.ts'
+import { type CallServices, PrimaryCall } from '../calls/call.ts'
+import { ManyWritesItem } from '../calls/many-writes.ts'
+import { encodeTags } from '../calls/mutation.ts'
+import type { Call, Link } from '../calls/pending.ts'
+import { needOperation } from '../calls/protocol-version.ts'
+import { expectStatus, ReadCall } from '../calls/read-call.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import type { RegionHandle, Target } from '../calls/target.ts'
+import { RawValue, RawValueCodec } from '../codecs/raw-value.ts'
+import { type Entry, makeEntry, readEntryHead } from '../operations/entry.ts'
+import { writeItems } from '../operations/many-keys.ts'
+import { search } from '../searches/search.ts'
+import { type Owner, requireOwner, SettleMutation } from './store-mutations.ts'
+
+/** A write that the database may not have yet. */
+export interface PendingRecord {
+  /** Without the client's prefix. */
+  readonly key: string
+  /** Changes with the state of the record. */
+  readonly version: Version
+  /** That of the write. */
+  readonly valueVersion: Version
+  /** When it was written, by the node's clock. */
+  readonly createdAt: number
+  readonly isDeletion: boolean
+  /** Undefined: too large for a list. */
+  readonly value: RawValue | undefined
+  /** Why the database refused it. */
+  readonly reason: string | undefined
+  /** Whether it is from before a loss of its partition. The row may then be newer. */
+  readonly isFromBeforeLoss: boolean
+}
+
+export interface Selection {
+  readonly state: RecordState
+  /** Only records that were written at least so long ago. */
+  readonly ageMs: number
+}
+
+export interface Settlement {
+  readonly record: Pick<PendingRecord, 'key' | 'version' | 'valueVersion'>
+  readonly mode: SettleMode
+  /** Whether any state of this write is meant, or only the one that was listed. */
+  readonly of: 'write' | 'state'
+  readonly reason?: string
+}
+
+interface Page {
+  readonly records: readonly PendingRecord[]
+  /** 0: the partition has no more. */
+  readonly nextHash: number
+}
+
+/** Partitions that are asked at the same time. */
+const AHEAD = 32
+/** With its prefix, a reason fits a tag. */
+const REASON_BYTES_MAX = 240
+
+export class PendingRecords {
+  readonly #calls: RegionCalls
+
+  constructor(calls: RegionCalls) {
+    this.#calls = calls
+  }
+
+  /** The present life of the region. @throws CacheError UNKNOWN_REGION */
+  get owner(): Owner {
+    const { topology } = this.#calls.core.router
+    return { clusterId: topology.clusterId, regionId: this.#calls.region.record(topology).regionId }
+  }
+
+  /** The partitions that have such records. @param failed is told of nodes that do not answer; the others are asked still */
+  async find({ state, ageMs }: Selection, failed: (error: CacheError) => void): Promise<number[]> {
+    const w = new ByteWriter(16)
+    w.uint8(RECORD_STATES.indexOf(state))
+    w.varint(ageMs)
+    const operation = { method: 'flush', opcode: Opcode.findPending, flags: 0, rest: w.toBytes() } as const
+    return (await search(this.#calls, operation, undefined, failed)) ?? []
+  }
+
+  /**
+   * The records of these partitions that have the client's prefix. It visits each key once, so it ends while writes go on.
+   * It begins at random, so that a row on which the store always fails does not always hold up the same others.
+   */
+  async *list(
+    owner: Owner,
+    partitions: readonly number[],
+    selection: Selection,
+    failed: (error: CacheError) => void,
+  ): AsyncGenerator<readonly PendingRecord[]> {
+    const { core, region } = this.#calls
+    const left = partitions.map((partition) => ({ partition, hash: 0 }))
+    left.push(...left.splice(0, integerBetween(core.random, 0, left.length)))
+    while (left.length > 0) {
+      const pages = left.splice(0, AHEAD).map(async ({ partition, hash }) => {
+        const { deadlineMs } = core.deadline(undefined)
+        const call = new PageCall(region, { owner, partition, hash, ...selection }, deadlineMs)
+        const { records, nextHash } = await this.#calls.send(call, undefined)
+        if (nextHash > 0) left.push({ partition, hash: nextHash })
+        return records
+      })
+      const ends = await Promise.allSettled(pages)
+      for (const end of ends) if (end.status === 'rejected') failed(toCacheError(end.reason))
+      yield ends.flatMap((end) => (end.status === 'fulfilled' ? end.value : []))
+    }
+  }
+
+  /** The present record of a key, with its value. */
+  async read(key: string): Promise<Entry<RawValue> | undefined> {
+    const { core, region } = this.#calls
+    const { router, clock, signals } = core
+    const raw: CallServices = {
+      router,
+      clock,
+      signals,
+      values: new RawValueCodec(),
+      wallMs: () => core.wallMs(),
+    }
+    const deadline = core.deadline(undefined)
+    const call = new ReadCall(raw, region, key, Opcode.getEntry, ReadCode.record, 0, deadline, undefined)
+    // The raw codec makes every value a RawValue.
+    return (await this.#calls.send(call, undefined)) as Entry<RawValue> | undefined
+  }
+
+  /** @returns for each the new version, `false` if the record has changed or is gone, or the error */
+  async settle(owner: Owner, settlements: readonly Settlement[]): Promise<(Version | false | CacheError)[]> {
+    const items = settlements.map(({ record: { key, version, valueVersion }, mode, of, reason }) => {
+      const entry = reason === undefined ? undefined : { tags: encodeTags(REASON_PREFIX + shortened(reason)) }
+      const named = of === 'write' ? { valueVersion } : { version }
+      return new ManyWritesItem(key, new SettleMutation(owner, mode, named, entry))
+    })
+    await writeItems(this.#calls, items, undefined)
+    // See SettleMutation.
+    return items.map(({ outcome }) => outcome as Version | false | CacheError)
+  }
+}
+
+/** PENDING: one page of the records of a partition. */
+class PageCall extends PrimaryCall<Page> implements Call {
+  readonly isWrite = false
+  readonly operation = 'flush'
+  readonly #region: RegionHandle
+  readonly #request: Selection & { readonly owner: Owner; readonly partition: number; readonly hash: number }
+
+  constructor(
+    region: RegionHandle,
+    request: Selection & { readonly owner: Owner; readonly partition: number; readonly hash: number },
+    deadlineMs: number,
+  ) {
+    super(deadlineMs, undefined)
+    this.#region = region
+    this.#request = request
+  }
+
+  locate(_slot: number, target: Target): void {
+    target.setPartition(this.#region, this.#request.partition)
+  }
+
+  encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
+    const { owner, hash, state, ageMs } = this.#request
+    needOperation(Opcode.pending, link)
+    requireOwner(owner, target)
+    writeOperationStart(w, Opcode.pending, 0, 0)
+    for (const number of [target.regionId, target.partitionEpoch, target.partition, hash]) w.varint(number)
+    w.uint8(RECORD_STATES.indexOf(state))
+    w.varint(ageMs)
+  }
+
+  result(_slot: number, status: number, r: ByteReader): void {
+    expectStatus(status, Status.ok)
+    const { prefix } = this.#region
+    const [lostAt, nextHash] = [r.varint(), r.varint()]
+    const records: PendingRecord[] = []
+    for (let left = r.varint(); left > 0; left--) {
+      const key = r.text()
+      const isInline = r.uint8() === 1
+      const head = readEntryHead(r)
+      const codec = r.uint8()
+      const start = isInline ? r.skip(r.varint()) : r.at
+      // The records of other prefixes belong to the stores of other clients.
+      if (!key.startsWith(prefix)) continue
+      const { version, valueVersion, createdAt, tags } = makeEntry(head, undefined, 0)
+      records.push({
+        key: key.slice(prefix.length),
+        version,
+        valueVersion,
+        createdAt,
+        isDeletion: codec === Codec.none,
+        value: isInline ? new RawValue(codec, Buffer.from(r.bytes.subarray(start, r.at))) : undefined,
+        reason: tags[1]?.slice(REASON_PREFIX.length),
+        isFromBeforeLoss: version.partitionEpoch < lostAt,
+      })
+    }
+    this.resolve({ records, nextHash })
+  }
+}
+
+function shortened(reason: string): string {
+  const bytes = new Uint8Array(REASON_BYTES_MAX)
+  return Buffer.from(bytes.subarray(0, new TextEncoder().encodeInto(reason, bytes).written)).toString()
+}

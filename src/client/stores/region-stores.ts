@@ -1,0 +1,69 @@
+/** What the objects of one region share in a client: the link to its store, and its flusher. */
+
+import { type CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import type { ClientCore } from '../client-core.ts'
+import type { FeatureHooks } from '../features.ts'
+import type { FlushParts } from './flush-pass.ts'
+import { Flusher } from './flusher.ts'
+import { PendingRecords } from './pending-records.ts'
+import { StoreLink } from './store-link.ts'
+import type { StoreSettings } from './store-options.ts'
+
+export interface RegionStore extends FlushParts {
+  /** Undefined for a store without `write`. */
+  readonly flusher: Flusher | undefined
+}
+
+export function regionStores(core: ClientCore): RegionStores {
+  return new RegionStores(core)
+}
+
+export class RegionStores implements FeatureHooks {
+  readonly #core: ClientCore
+  readonly #byName = new Map<string, RegionStore>()
+
+  constructor(core: ClientCore) {
+    this.#core = core
+  }
+
+  /**
+   * The first call for a store decides how it is flushed.
+   * @param calls of the region without its schema
+   * @throws CacheError INVALID_ARGUMENT if the region writes to another store
+   */
+  open(calls: RegionCalls, settings: StoreSettings): RegionStore {
+    const { name } = calls.region
+    const known = this.#byName.get(name)
+    if (known?.link.settings.store === settings.store) return known
+    if (known?.flusher !== undefined)
+      throw invalidArgument(
+        `this client has another store for the region ${name}: create the store once, and keep it`,
+      )
+    const parts: FlushParts = {
+      calls,
+      records: new PendingRecords(calls),
+      link: new StoreLink(this.#core, name, settings),
+      report: (keys, error) => this.#core.status.storeFailed({ region: name, keys, error }),
+    }
+    const isFlushed = settings.store.write !== undefined && this.#core.status.state !== 'closed'
+    const opened = { ...parts, flusher: isFlushed ? new Flusher(parts) : undefined }
+    this.#byName.set(name, opened)
+    return opened
+  }
+
+  /** What is not flushed stays in the cluster for other processes. It is an error only if the cluster ends with this client. */
+  async beforeClose(): Promise<void> {
+    const { router, ports } = this.#core
+    const isLost = ports.localNode !== undefined && router.hasTopology && router.topology.nodes.length === 1
+    let failure: CacheError | undefined
+    const closing = [...this.#byName.values()].map(({ flusher, report }) =>
+      flusher?.close().catch((error: unknown) => {
+        if (isLost) failure ??= toCacheError(error)
+        else report([], toCacheError(error))
+      }),
+    )
+    await Promise.all(closing)
+    if (failure !== undefined) throw failure
+  }
+}

@@ -1,0 +1,131 @@
+/** STORE and SETTLE: the writes of a region with `write`. */
+
+import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import type { Topology } from '../../topology/topology.ts'
+import { Flag, Opcode } from '../../wire/operations.ts'
+import type { SettleMode } from '../../wire/pending.ts'
+import { Status } from '../../wire/results.ts'
+import type { CallServices } from '../calls/call.ts'
+import { encodeTags, Mutation, type WriteDefaults, type WriteOutcome } from '../calls/mutation.ts'
+import type { RegionHandle, Target } from '../calls/target.ts'
+import { readVersion } from '../operations/entry.ts'
+import { SetMutation } from '../operations/set.ts'
+import {
+  parseGraceMs,
+  parseTtlMs,
+  type SetOptions,
+  type VersionCondition,
+} from '../options/client-options.ts'
+
+/** One life of a region. A region or a cluster that is created again has versions that begin anew. */
+export interface Owner {
+  readonly clusterId: Topology['clusterId']
+  readonly regionId: number
+}
+
+/** @throws CacheError UNKNOWN_REGION if the operation would go to another life of the region */
+export function requireOwner(owner: Owner | undefined, { topology, regionId }: Target): void {
+  if (owner === undefined || (owner.regionId === regionId && owner.clusterId === topology.clusterId)) return
+  throw new CacheError('UNKNOWN_REGION', 'the region was dropped and created again during this call')
+}
+
+const REGION_DEFAULTS: WriteDefaults = { ttlMs: -1, durability: 0 }
+
+/** Resolves to `false` while another write-through of the key is under way; else as a set does. */
+export class StoreMutation extends SetMutation {
+  /** Set for a write-through, whose generation was fetched before. */
+  owner: Owner | undefined
+  /** Is told of the acknowledgement, and whether the node's pending records fill half of their limit. */
+  onStored: ((isCrowded: boolean) => void) | undefined
+
+  /** @throws CacheError INVALID_ARGUMENT */
+  constructor(isDeletion: boolean, options: SetOptions | undefined, defaults: WriteDefaults) {
+    super(isDeletion ? Opcode.storeDeletion : Opcode.store, options, defaults)
+    this.setCondition(options?.when)
+    if (isDeletion) return
+    if (options?.accessControl !== undefined)
+      throw invalidArgument('accessControl cannot protect the copy of a row: use access rules for the keys')
+    this.setTtl(options?.ttl === undefined ? defaults.ttlMs : parseTtlMs(options.ttl))
+    if (options?.grace !== undefined) this.graceMs = parseGraceMs(options.grace)
+    if (options?.tags !== undefined) this.tags = encodeTags(options.tags)
+    if (this.tags !== undefined) this.flags |= Flag.tags
+  }
+
+  override encode(...all: Parameters<Mutation['encode']>): void {
+    requireOwner(this.owner, all[2])
+    super.encode(...all)
+  }
+
+  override readResult(
+    status: number,
+    r: ByteReader,
+    services: CallServices,
+    region: RegionHandle,
+    key: string,
+  ): WriteOutcome | CacheError {
+    if (status === Status.again) return false
+    const outcome = super.readResult(status, r, services, region, key)
+    if (status !== Status.ok) return outcome
+    const isCrowded = r.varint() > 0
+    this.onStored?.(isCrowded)
+    return outcome
+  }
+
+  protected override get uploadedOpcode(): Opcode {
+    return Opcode.storeUploaded
+  }
+
+  protected override writeFields(w: ByteWriter, uploadId: number): void {
+    if (this.opcode === Opcode.storeDeletion) return
+    if (this.tags !== undefined) w.raw(this.tags)
+    w.varint(this.graceMs)
+    w.uint8(this.codec)
+    if (uploadId < 0) w.blob(this.value as Uint8Array)
+    else w.uint32(uploadId)
+  }
+}
+
+/** Resolves to the version of the change, or to `false` if there is no such record. */
+export class SettleMutation extends Mutation {
+  readonly #owner: Owner
+  readonly #mode: SettleMode
+  readonly #tags: Uint8Array | undefined
+  readonly #graceMs: number
+
+  /** @param entry how the value is cached, or the tag with the reason of a failure */
+  constructor(
+    owner: Owner,
+    mode: SettleMode,
+    record: VersionCondition,
+    entry?: Partial<Pick<StoreMutation, 'ttlMs' | 'tags' | 'graceMs'>>,
+  ) {
+    super(Opcode.settle, undefined, REGION_DEFAULTS)
+    this.#owner = owner
+    this.#mode = mode
+    this.#tags = entry?.tags
+    this.#graceMs = entry?.graceMs ?? 0
+    this.setCondition(record)
+    this.setTtl(entry?.ttlMs ?? -1)
+    if (this.#tags !== undefined) this.flags |= Flag.tags
+  }
+
+  override encode(...all: Parameters<Mutation['encode']>): void {
+    requireOwner(this.#owner, all[2])
+    super.encode(...all)
+  }
+
+  override readResult(
+    status: number,
+    r: ByteReader,
+    ...rest: [CallServices, RegionHandle, string]
+  ): WriteOutcome | CacheError {
+    return status === Status.ok ? readVersion(r) : super.readResult(status, r, ...rest)
+  }
+
+  protected override writeFields(w: ByteWriter): void {
+    if (this.#tags !== undefined) w.raw(this.#tags)
+    w.varint(this.#graceMs)
+    w.uint8(this.#mode)
+  }
+}

@@ -1,0 +1,78 @@
+/** The options of a region that has a store, and their validation. */
+
+import { invalidArgument } from '../../kernel/errors.ts'
+import { type Duration, parseDurationMs } from '../../kernel/units.ts'
+import type { GetOrSetOptions } from '../loading/load-options.ts'
+import type { DataStore } from './data-store.ts'
+
+const LOAD_OPTIONS = [
+  'ttl',
+  'ttlJitter',
+  'grace',
+  'refreshAhead',
+  'earlyExpiration',
+  'negativeTtl',
+  'softTimeout',
+] as const
+
+/** The options that `getOrSet` has too apply to each load. `ttl` and `grace` are also the defaults of writes. */
+export interface StoreOptions<V = unknown> extends Pick<GetOrSetOptions, (typeof LOAD_OPTIONS)[number]> {
+  /** The database behind the region. Reads load what is missing. Writes reach it if the region was created with `write`. */
+  readonly store: DataStore<V>
+  /** How often pending writes are stored, by one process of all. Default 5 s. */
+  readonly flushInterval?: Duration
+  /** Most keys in one call of the store. Default 500. */
+  readonly batchSize?: number
+  /** Time limit of one call of the store. After it, others may finish a write-through. Default 5 s. */
+  readonly storeTimeout?: Duration
+}
+
+export const STORE_OPTIONS: readonly (keyof StoreOptions)[] = [
+  'store',
+  'flushInterval',
+  'batchSize',
+  'storeTimeout',
+  ...LOAD_OPTIONS,
+]
+
+export interface StoreSettings {
+  readonly store: DataStore<unknown>
+  readonly flushIntervalMs: number
+  readonly batchSize: number
+  readonly storeTimeoutMs: number
+  readonly load: GetOrSetOptions
+}
+
+const DAY_MS = 86_400_000
+const BATCH_SIZE_MAX = 100_000
+
+/** Undefined if the options name no store. @throws CacheError INVALID_ARGUMENT naming the option */
+export function storeSettings(options: Partial<StoreOptions>): StoreSettings | undefined {
+  const { store, flushInterval = 5000, batchSize = 500, storeTimeout = 5000 } = options
+  if (store === undefined) {
+    const needless = STORE_OPTIONS.find((name) => options[name] !== undefined)
+    if (needless === undefined) return undefined
+    throw invalidArgument(`the option ${needless} of a region needs the option store`)
+  }
+  if (typeof store?.load !== 'function')
+    throw invalidArgument(
+      'store must be a DataStore: postgresStore(…), or { load: async (keys) => new Map(…) }',
+    )
+  if (!Number.isInteger(batchSize) || batchSize < 1 || batchSize > BATCH_SIZE_MAX)
+    throw invalidArgument(`batchSize is ${String(batchSize)}; give an integer from 1 to ${BATCH_SIZE_MAX}`)
+  return {
+    store,
+    flushIntervalMs: durationMs(flushInterval, 'flushInterval'),
+    batchSize,
+    storeTimeoutMs: durationMs(storeTimeout, 'storeTimeout'),
+    load: Object.fromEntries(
+      LOAD_OPTIONS.flatMap((name) => (options[name] === undefined ? [] : [[name, options[name]]])),
+    ),
+  }
+}
+
+function durationMs(given: Duration, name: string): number {
+  const ms = parseDurationMs(given, name)
+  if (ms >= 1 && ms <= DAY_MS) return ms
+  throw invalidArgument(`${name} is ${JSON.stringify(given)}; give 1 ms to 1 day`)
+}
