@@ -10,7 +10,9 @@ import { join } from 'node:path'
 import * as v8 from 'node:v8'
 import ts from 'typescript'
 import { expect, onTestFinished } from 'vitest'
+import { z } from 'zod'
 import * as ringcache from '../../../src/index.ts'
+import { avro } from '../../../src/integrations/avro.ts'
 import * as testing from '../../../src/testing/index.ts'
 import { PATIENT } from '../../support/patience.ts'
 
@@ -65,7 +67,7 @@ export async function run<Variables>({ code }: Example, standIns: object): Promi
   })
   const declared = [...code.matchAll(/^(?:const|(?:async )?function) (\w+)/gm)].map(([, name]) => name)
   const { serialize, deserialize } = v8
-  const imports = { ...ringcache, ...testing, serialize, deserialize, connect: openCache }
+  const imports = { ...ringcache, ...testing, serialize, deserialize, z, avro, connect: openCache }
   const scope = { ...imports, expect, cache: await openCache(), ...standIns }
   const body = `return (async () => { ${outputText}; return { cache, ${declared.join(', ')} } })()`
   return new Function(...Object.keys(scope), body)(...Object.values(scope))

@@ -28,7 +28,7 @@ interface Account {
 }
 
 /** test/packages runs the examples of the integrations, with the libraries that they need. */
-const EXAMPLES = examples('ts').filter(({ code }) => !/from 'ringcache\/(?!testing)/.test(code))
+const EXAMPLES = examples('ts').filter(({ code }) => !/from 'ringcache\/(?!testing|avro)/.test(code))
 
 /** What the examples use without declaring it. */
 const DECLARATIONS = `
@@ -96,6 +96,7 @@ describe('every example', () => {
     const root = join(GUIDE, '../..')
     const { config } = ts.readConfigFile(join(root, 'tsconfig.json'), ts.sys.readFile)
     config.compilerOptions.paths['ringcache/testing'] = ['./src/testing/index.ts']
+    config.compilerOptions.paths['ringcache/avro'] = ['./src/integrations/avro.ts']
     const { options } = ts.convertCompilerOptionsFromJson(config.compilerOptions, root)
     Object.assign(options, { noUnusedLocals: false, isolatedDeclarations: false, pathsBasePath: root })
     const host = ts.createCompilerHost(options)
