@@ -8,6 +8,8 @@
  * which schedules detect it (test/simulation/rules), and how many seeds random runs need. A rule that neither detects
  * is a failure.
  *
+ * With `--stores`, each run is a region with a database behind it, whose applications and database fail, too.
+ *
  * `npm run simulate -- --traces 1..10`: prints one line for each of these seeds, with a hash of all events of its run.
  * A change that preserves behaviour does not change the lines.
  */
@@ -18,7 +20,8 @@ import { RULES, type Rule } from '../src/kernel/rule-switch.ts'
 import { historyLine } from '../src/testing/history.ts'
 import { addCoverage, missingCoverage, noCoverage } from '../test/simulation/harness/coverage.ts'
 import { ANY_SIZE, type ScenarioLimits } from '../test/simulation/harness/scenario.ts'
-import { simulate } from '../test/simulation/harness/simulation.ts'
+import { simulate as simulateCache } from '../test/simulation/harness/simulation.ts'
+import { simulateStore } from '../test/simulation/harness/store-simulation.ts'
 import { schedulesOf } from '../test/simulation/rules/schedules.ts'
 import { WorkerPool } from './simulate-pool.ts'
 
@@ -40,8 +43,12 @@ const { values } = parseArgs({
     history: { type: 'string' },
     mutations: { type: 'boolean', default: false },
     rule: { type: 'string' },
+    stores: { type: 'boolean', default: false },
   },
 })
+
+const { stores } = values
+const simulate = stores ? simulateStore : simulateCache
 
 function limitsOf(nodes: string | undefined): ScenarioLimits {
   if (nodes === undefined) return ANY_SIZE
@@ -67,7 +74,7 @@ async function traces(range: string): Promise<boolean> {
 
 function replayLine(seed: number, rule?: string): string {
   const nodes = values.nodes === undefined ? '' : ` --nodes ${values.nodes}`
-  return `npm run simulate -- --seed ${seed}${nodes}${rule === undefined ? '' : ` --rule ${rule}`}`
+  return `npm run simulate -- --seed ${seed}${stores ? ' --stores' : ''}${nodes}${rule === undefined ? '' : ` --rule ${rule}`}`
 }
 
 function ruleOf(name: string | undefined): Rule | undefined {
@@ -112,7 +119,7 @@ async function many(first: number, count: number): Promise<boolean> {
   for (let seed = first; seed < first + count; seed += SLICE) {
     const seeds = Array.from({ length: Math.min(SLICE, first + count - seed) }, (_, i) => seed + i)
     slices.push(
-      pool.run({ seeds, limits: limitsOf(values.nodes) }).then((answer) => {
+      pool.run({ seeds, limits: limitsOf(values.nodes), stores }).then((answer) => {
         done += seeds.length
         addCoverage(sum, answer.coverage)
         for (const [code, times] of answer.errors) errors.set(code, (errors.get(code) ?? 0) + times)
@@ -126,13 +133,15 @@ async function many(first: number, count: number): Promise<boolean> {
   await Promise.all(slices)
   clearInterval(progress)
   pool.close()
-  const missing = count >= BATCH_MIN ? missingCoverage(sum) : []
+  const missing = count >= BATCH_MIN && !stores ? missingCoverage(sum) : []
   console.log(
     Object.entries(sum)
       .map(([name, total]) => `${name} ${total}`)
       .join(', '),
   )
-  console.log(`errors told to clients: ${[...errors].map(([code, times]) => `${code} ${times}`).join(', ')}`)
+  console.log(
+    `${stores ? 'applications and database' : 'errors told to clients'}: ${[...errors].map(([code, times]) => `${code} ${times}`).join(', ')}`,
+  )
   if (missing.length > 0) console.log(`never met: ${missing.join(', ')}`)
   console.log(`${count - failed} of ${count} seeds from ${first} passed; ${speed(done, startedMs)}`)
   return failed === 0 && missing.length === 0
@@ -151,7 +160,7 @@ async function mutations(first: number, count: number): Promise<boolean> {
       while (found.length === 0 && next < first + count) {
         const seeds = Array.from({ length: Math.min(SLICE, first + count - next) }, (_, i) => next + i)
         next += seeds.length
-        const { failures } = await pool.run({ seeds, limits: limitsOf(values.nodes), broken })
+        const { failures } = await pool.run({ seeds, limits: limitsOf(values.nodes), broken, stores })
         found.push(...failures)
       }
     }

@@ -1,0 +1,148 @@
+/**
+ * The database of a simulation, and the judge of what applications see of it. Every write has a number of its own as value.
+ *
+ * A write is *superseded* at a moment if a write that began after its acknowledgement was itself acknowledged by then.
+ *
+ * - No row is replaced by a write that was acknowledged before the row's write began.
+ * - No read returns a superseded write. In write-through, none returns a write that the database never had.
+ * - After `flush`, and at the end, no row is superseded.
+ * - A write that was reported as refused is never stored.
+ */
+
+import { type DataStore, StoreRefusal, type StoreRow } from '../../../src/client/stores/data-store.ts'
+import { type SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
+import type { VirtualTime } from '../../../src/testing/virtual-time.ts'
+
+export interface Value {
+  readonly id: number
+  readonly filler?: Uint8Array
+}
+
+export interface Write {
+  readonly id: number
+  readonly key: string
+  readonly isDeletion: boolean
+  /** The database always refuses it. */
+  readonly isPoison: boolean
+  readonly begunMs: number
+  acknowledgedMs: number
+  /** A loss of data may have taken it. */
+  isExcused: boolean
+  isReportedRefused: boolean
+  wasStored: boolean
+}
+
+const NEVER = Number.POSITIVE_INFINITY
+
+export class StoreWitness {
+  isDown = false
+  /** Whether statements may be slow, and refuse a sound row once. */
+  isMoody = true
+  readonly counts = { rows: 0, fenced: 0, refused: 0 }
+  readonly #time: VirtualTime
+  readonly #random: SeededRandom
+  readonly #violation: (what: string) => void
+  readonly #writes: Write[] = []
+  readonly #rows = new Map<string, StoreRow<Value>>()
+  readonly #owners: string[] = []
+
+  constructor(time: VirtualTime, random: SeededRandom, violation: (what: string) => void) {
+    this.#time = time
+    this.#random = random
+    this.#violation = violation
+  }
+
+  begin(key: string, isDeletion: boolean, isPoison: boolean): Write {
+    const flags = { isExcused: false, isReportedRefused: false, wasStored: false }
+    const times = { begunMs: this.#time.monotonicMs(), acknowledgedMs: NEVER }
+    const write = { id: this.#writes.length, key, isDeletion, isPoison, ...times, ...flags }
+    this.#writes.push(write)
+    return write
+  }
+
+  /** Unflushed writes may be lost from now on. */
+  excuseAll(): void {
+    for (const write of this.#writes) write.isExcused = true
+  }
+
+  row(key: string): Value | undefined {
+    return this.#rows.get(key)?.value
+  }
+
+  /** Checks what was found by something that began at `sinceMs`. */
+  found(what: string, key: string, value: Value | undefined, sinceMs: number, mustBeStored: boolean): void {
+    const ofKey = this.#writes.filter((write) => write.key === key)
+    const newest = ofKey.findLast((write) => write.acknowledgedMs < sinceMs && !write.isExcused)
+    const candidates = ofKey.filter((write) =>
+      value === undefined ? write.isDeletion : write.id === value.id,
+    )
+    const isCurrent =
+      newest === undefined
+        ? value === undefined || candidates.length > 0
+        : candidates.some((write) => write.acknowledgedMs >= newest.begunMs)
+    if (!isCurrent)
+      this.#violation(`${what} of ${key} shows ${value?.id}, but write ${newest?.id} was acknowledged before`)
+    if (mustBeStored && value !== undefined && candidates[0]?.wasStored !== true)
+      this.#violation(`${what} of ${key} shows ${value.id}, which the database never had`)
+  }
+
+  finish(): void {
+    for (const { id, isReportedRefused, wasStored } of this.#writes)
+      if (isReportedRefused && wasStored) this.#violation(`write ${id} was stored, but reported as refused`)
+  }
+
+  /** The database as the present process of this machine reaches it. */
+  storeOf(host: SimulatedHost): DataStore<Value> {
+    const { life } = host
+    const call = <T>(execute: () => T): Promise<T> =>
+      new Promise((resolve, reject) => {
+        // A statement goes on when its caller has died or stopped waiting.
+        this.#time.after(this.#delayMs(), () => {
+          let answer: () => void
+          try {
+            if (this.isDown) throw new Error('the database is down')
+            const result = execute()
+            answer = () => resolve(result)
+          } catch (error) {
+            answer = () => reject(error)
+          }
+          this.#time.after(this.#delayMs(), () => host.life === life && host.receive(answer))
+        })
+      })
+    return {
+      load: (keys) =>
+        call(() => new Map(keys.flatMap((key) => (this.row(key) ? [[key, this.row(key) as Value]] : [])))),
+      write: (rows) => call(() => this.#write(rows)),
+      generation: (owner) => call(() => this.#owners.indexOf(owner) + 1 || this.#owners.push(owner)),
+    }
+  }
+
+  #write(rows: readonly StoreRow<Value>[]): void {
+    const writeOf = (value: Value | undefined): Write | undefined => value && this.#writes[value.id]
+    if (
+      rows.some(({ value }) => writeOf(value)?.isPoison) ||
+      (this.isMoody && uniform(this.#random) < 0.03)
+    ) {
+      this.counts.refused++
+      throw new StoreRefusal('a constraint is violated')
+    }
+    for (const row of rows) {
+      const held = this.#rows.get(row.key)
+      if (held !== undefined && row.stamp <= held.stamp) {
+        this.counts.fenced++
+        continue
+      }
+      const [write, replaced] = [writeOf(row.value), writeOf(held?.value)]
+      if (write !== undefined) write.wasStored = true
+      if (write !== undefined && replaced !== undefined && write.acknowledgedMs < replaced.begunMs)
+        this.#violation(`write ${write.id} of ${row.key} replaced the newer ${replaced.id}`)
+      this.counts.rows++
+      this.#rows.set(row.key, row)
+    }
+  }
+
+  #delayMs(): number {
+    return uniform(this.#random) * (this.isMoody && uniform(this.#random) < 0.03 ? 4000 : 8)
+  }
+}

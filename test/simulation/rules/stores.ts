@@ -1,0 +1,251 @@
+/** Regions with a database behind them: cache and rows agree, and no acknowledged write is lost or replaced by an older one. */
+
+import type { Rule } from '../../../src/kernel/rule-switch.ts'
+import type { WriteMode } from '../../../src/topology/region-settings.ts'
+import { WatchedStore } from '../../support/watched-store.ts'
+import { recreateRegion } from '../harness/recreated-region.ts'
+import { clusterSchedule, type RuleCluster } from './cluster-schedule.ts'
+import type { Schedule } from './schedule.ts'
+
+type Bench = Awaited<ReturnType<typeof benchOf>>
+
+async function benchOf(cluster: RuleCluster) {
+  const store = new WatchedStore<string>({ k: 'old' })
+  const open = async (host: string) => {
+    const cache = await cluster.connect({}, host)
+    cache.on('storeError', () => {})
+    return cache.region('rows', { store, flushInterval: '1h' })
+  }
+  const [first, second] = [await open('first'), await open('second')]
+  const run = <T>(promise: Promise<T>) => cluster.run(promise)
+  /** Starts a call and lets it get as far as it can. @returns what waits for its end */
+  const begin = async (call: Promise<unknown>) => {
+    const end = call.then(
+      () => 'done',
+      (error) => error.code as string,
+    )
+    await cluster.time.advance(100)
+    return () => run(end)
+  }
+  /** @returns harm: a read differs from this */
+  const reads = async (expected: string | undefined) => {
+    const found = await run(second.get('k'))
+    return found === expected ? undefined : `${found} is read instead of ${expected}`
+  }
+  const primary = cluster.node(cluster.record.partitions[0]?.primary ?? 0)
+  return {
+    cluster,
+    store,
+    first,
+    second,
+    run,
+    begin,
+    reads,
+    primary,
+    pass: (ms: number) => cluster.time.advance(ms),
+  }
+}
+
+function storeSchedule(
+  what: string,
+  rule: Rule,
+  write: WriteMode,
+  act: (bench: Bench) => Promise<string | undefined>,
+): Schedule {
+  const snapshots = { intervalMs: 1000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
+  const node = {
+    partitionCount: 1,
+    onMajorityLoss: 'serve',
+    ...(rule === 'clear-after-loss' && { snapshots }),
+  } as const
+  return clusterSchedule(what, [rule], { regions: [{}, { name: 'rows', write }], node }, async (cluster) =>
+    act(await benchOf(cluster)),
+  )
+}
+
+async function loseAllMemory({ cluster, pass }: Bench): Promise<void> {
+  for (const node of cluster.nodes) cluster.killNode(node)
+  for (const node of cluster.nodes) cluster.startNode(node)
+  await cluster.waitFor(() => cluster.isServing(), 60_000)
+  await pass(1000)
+}
+
+export const STORE_SCHEDULES: readonly Schedule[] = [
+  storeSchedule(
+    'a write-behind is read after its copy was dropped',
+    'read-sees-record',
+    'behind',
+    async ({ first, run, reads }) => {
+      await run(first.set('k', 'new'))
+      await run(first.clear())
+      return reads('new')
+    },
+  ),
+  storeSchedule(
+    'no old row is read around the cluster',
+    'behind-needs-cluster',
+    'behind',
+    async ({ cluster, first, run }) => {
+      await run(first.set('k', 'new'))
+      for (const { nodeId } of cluster.nodes) cluster.network.cut('first', nodeId)
+      return (await run(first.get('k').catch(() => 'failed'))) === 'old' ? 'the old row is read' : undefined
+    },
+  ),
+  storeSchedule(
+    'a write that is rolled back does not reach the store',
+    'flush-committed',
+    'behind',
+    async (bench) => {
+      const { cluster, store, first, second, run, begin, primary, pass } = bench
+      await run(first.set('other', 'makes the partition worth a visit'))
+      // The flusher has found the partition, and waits for its generation before it lists the records.
+      const list = store.hold('beforeGeneration')
+      await begin(second.flush())
+      for (const { nodeId } of cluster.nodes)
+        if (nodeId !== primary.nodeId) cluster.network.cut(primary.nodeId, nodeId)
+      await begin(first.set('k', 'new'))
+      cluster.clientHost('first').crash()
+      list()
+      await pass(50)
+      cluster.killNode(primary)
+      await pass(3000)
+      return store.rows.get('k') === 'old' ? undefined : 'the store has a write that no quorum holds'
+    },
+  ),
+  storeSchedule(
+    'a flush leaves the write that came during it',
+    'settle-names-version',
+    'behind',
+    async (bench) => {
+      const { store, first, second, run, begin } = bench
+      await run(first.set('k', 'one'))
+      const release = store.hold('beforeWrite')
+      const flushed = await begin(first.flush())
+      await run(second.set('k', 'two'))
+      release()
+      await flushed()
+      await run(second.flush())
+      return store.rows.get('k') === 'two' ? undefined : 'an acknowledged write is lost'
+    },
+  ),
+  storeSchedule(
+    'the rows of a region that was created again replace those from before',
+    'stamp-has-generation',
+    'behind',
+    async (bench) => {
+      const { cluster, store, first, run } = bench
+      // Those of a cluster that has lived longer.
+      await store.write([{ key: 'k', value: 'of an earlier life', stamp: 1000n << 48n }])
+      await recreateRegion(cluster, 'rows')
+      await run(first.set('k', 'new'))
+      await run(first.flush())
+      return store.rows.get('k') === 'new' ? undefined : 'the store ignores an acknowledged write'
+    },
+  ),
+  storeSchedule(
+    'a row that is about to change is not cached',
+    'record-bars-loads',
+    'through',
+    async (bench) => {
+      const { cluster, store, first, begin, reads, pass } = bench
+      const release = store.hold('beforeWrite')
+      await begin(first.set('k', 'new'))
+      await reads('old')
+      cluster.clientHost('first').crash()
+      release()
+      await pass(10)
+      return reads('new')
+    },
+  ),
+  storeSchedule(
+    'a row that was loaded during a write is not cached after it',
+    'settle-ends-loads',
+    'through',
+    async (bench) => {
+      const { store, first, second, begin, reads } = bench
+      // A large value gets no entry, whose write would end the load, too.
+      const large = Array.from({ length: 30_000 }, (_, i) => ((i * 2_654_435_761) >>> 0).toString(36)).join(
+        '',
+      )
+      const write = store.hold('beforeWrite')
+      const written = await begin(first.set('k', large))
+      const load = store.hold('afterLoad')
+      const loaded = await begin(second.get('k'))
+      write()
+      await written()
+      load()
+      await loaded()
+      return (await reads(large))?.slice(0, 40)
+    },
+  ),
+  storeSchedule(
+    'a write whose record was lost leaves no old copy',
+    'late-settle-drops',
+    'through',
+    async (bench) => {
+      const { cluster, store, first, begin, reads } = bench
+      const release = store.hold('beforeWrite')
+      const written = await begin(first.set('k', 'new', { timeout: '30s' }))
+      cluster.clientHost('first').suspend()
+      await loseAllMemory(bench)
+      await reads('old')
+      cluster.clientHost('first').resume()
+      release()
+      return (await written()) === 'done' ? reads('new') : 'the write did not succeed'
+    },
+  ),
+  storeSchedule(
+    'a refused write does not hide the one before it',
+    'through-waits',
+    'through',
+    async (bench) => {
+      const { store, first, second, begin, reads, cluster, pass } = bench
+      const release = store.hold('beforeWrite')
+      await begin(first.set('k', 'new'))
+      store.refuses = ({ value }) => value === 'bad'
+      await begin(second.set('k', 'bad'))
+      await reads('old')
+      cluster.clientHost('first').crash()
+      release()
+      await pass(10)
+      return reads('new')
+    },
+  ),
+  storeSchedule(
+    'a write that another process has stored is not reported as refused',
+    'adopt-first',
+    'through',
+    async (bench) => {
+      const { cluster, store, first, second, begin, pass } = bench
+      const refuse = store.hold('beforeWrite')
+      const written = await begin(first.set('k', 'new'))
+      cluster.clientHost('first').suspend()
+      await pass(5100)
+      const accept = store.hold('beforeWrite')
+      const flushed = await begin(second.flush())
+      cluster.clientHost('first').resume()
+      store.refuses = () => true
+      refuse()
+      const code = await written()
+      store.refuses = () => false
+      accept()
+      await flushed()
+      return code === 'INVALID_ARGUMENT' && store.rows.get('k') === 'new'
+        ? 'a stored write was reported as refused'
+        : undefined
+    },
+  ),
+  storeSchedule(
+    'a snapshot brings back no old copy of a row',
+    'clear-after-loss',
+    'through',
+    async (bench) => {
+      const { first, run, reads, pass } = bench
+      await reads('old')
+      await pass(4000)
+      await run(first.set('k', 'new'))
+      await loseAllMemory(bench)
+      return reads('new')
+    },
+  ),
+]

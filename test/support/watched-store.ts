@@ -1,0 +1,69 @@
+/** A data store in memory whose calls a test can count, hold up and fail. */
+
+import { type DataStore, StoreRefusal, type StoreRow } from '../../src/client/stores/data-store.ts'
+import { memoryStore } from '../../src/testing/index.ts'
+
+export class WatchedStore<V = unknown> implements DataStore<V> {
+  readonly #store
+  readonly rows: ReadonlyMap<string, V>
+  readonly seed: (rows: Record<string, V | undefined>) => void
+  readonly loads: (readonly string[])[] = []
+  readonly writes: (readonly StoreRow<V>[])[] = []
+  isDown = false
+  refuses: (row: StoreRow<V>) => boolean = () => false
+  /** Awaited before rows are written, and after rows were read. */
+  beforeWrite: (() => Promise<void>) | undefined
+  afterLoad: (() => Promise<void>) | undefined
+  beforeGeneration: (() => Promise<void>) | undefined
+
+  constructor(rows: Record<string, V> = {}) {
+    this.#store = memoryStore<V>(rows)
+    this.rows = this.#store.rows
+    this.seed = this.#store.seed
+  }
+
+  async load(keys: readonly string[], signal: AbortSignal) {
+    this.#requireUp()
+    this.loads.push(keys)
+    const rows = await this.#store.load(keys, signal)
+    await this.afterLoad?.()
+    return rows
+  }
+
+  /** As in a database, a statement goes on when its caller has given up. */
+  async write(rows: readonly StoreRow<V>[]) {
+    this.#requireUp()
+    this.writes.push(rows)
+    await this.beforeWrite?.()
+    if (rows.some(this.refuses)) throw new StoreRefusal('a constraint is violated')
+    await this.#store.write(rows, new AbortController().signal)
+  }
+
+  async generation(owner: string, signal: AbortSignal) {
+    this.#requireUp()
+    await this.beforeGeneration?.()
+    return this.#store.generation(owner, signal)
+  }
+
+  /** The same store, for a client that cannot compare stamps. */
+  get withoutStamps(): DataStore<V> {
+    return { load: (keys, signal) => this.load(keys, signal), write: (rows) => this.write(rows) }
+  }
+
+  /** Holds up the next call of a kind until the returned function is called. */
+  hold(kind: 'beforeWrite' | 'afterLoad' | 'beforeGeneration'): () => void {
+    let release = () => {}
+    const released = new Promise<void>((resolve) => {
+      release = resolve
+    })
+    this[kind] = () => {
+      this[kind] = undefined
+      return released
+    }
+    return release
+  }
+
+  #requireUp(): void {
+    if (this.isDown) throw new Error('connection refused')
+  }
+}

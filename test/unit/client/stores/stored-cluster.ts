@@ -1,0 +1,32 @@
+import type { StoreError } from '../../../../src/client/connection/connection-status.ts'
+import type { ConnectOptions } from '../../../../src/client/options/client-options.ts'
+import type { RegionOptions } from '../../../../src/client/options/region-options.ts'
+import type { StoreOptions } from '../../../../src/client/stores/store-options.ts'
+import type { BootstrapRegion } from '../../../../src/control/node-options.ts'
+import type { TestClusterOptions } from '../../../../src/testing/index.ts'
+import { openOwnCluster } from '../../../support/client-on-cluster.ts'
+import { WatchedStore } from '../../../support/watched-store.ts'
+
+interface Setup {
+  readonly region?: Partial<BootstrapRegion>
+  readonly rows?: Record<string, unknown>
+  readonly options?: RegionOptions & Partial<StoreOptions>
+  readonly connect?: ConnectOptions
+  readonly cluster?: TestClusterOptions
+}
+
+/** A cluster with the region `users`, and a client that has a store behind it. */
+export async function openStored({ region, rows, options, connect, cluster }: Setup = {}) {
+  const own = await openOwnCluster(connect, { regions: [{}, { name: 'users', ...region }], ...cluster })
+  const store = new WatchedStore(rows)
+  const errors: StoreError[] = []
+  own.cache.on('storeError', (failure) => errors.push(failure))
+  return {
+    ...own,
+    store,
+    errors,
+    users: own.cache.region('users', { store, ...options }),
+    /** The same region without the store: it sees and drops cached copies. */
+    copies: own.cache.region('users'),
+  }
+}

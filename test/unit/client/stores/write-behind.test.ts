@@ -1,0 +1,267 @@
+import { randomBytes } from 'node:crypto'
+import { describe, expect, it } from 'vitest'
+import { z } from 'zod'
+import type { CacheClient } from '../../../../src/client/cache-client.ts'
+import type { TestNode } from '../../../../src/testing/index.ts'
+import { openStored } from './stored-cluster.ts'
+
+const MIB = 1024 * 1024
+const open = (setup: Parameters<typeof openStored>[0] = {}) =>
+  openStored({ ...setup, region: { write: 'behind', ...setup.region } })
+const entries = (count: number, value: (i: number) => unknown = (i) => i) =>
+  Array.from({ length: count }, (_, i) => [`k${i}`, value(i)] as const)
+
+async function listed(cache: unknown, state: 'pending' | 'failed') {
+  const records = []
+  for await (const page of (cache as CacheClient).pendingWrites.list(state)) records.push(...page)
+  return records
+}
+
+describe('write-behind', () => {
+  it('stores the last value of each key after the interval, in batches', async () => {
+    const { users, store, run, time } = await open({ rows: { gone: 1 }, options: { batchSize: 40 } })
+    await run(users.mset(entries(100, () => 'first')))
+    await run(users.mset(entries(100)))
+    expect(await run(users.delete('gone'))).toBe(true)
+    expect(store.writes).toEqual([])
+    await time.advance(5100)
+    expect(store.rows).toEqual(new Map(entries(100)))
+    expect(store.writes.map(({ length }) => length)).toEqual([40, 40, 21])
+    expect(await run(users.get('k7'))).toBe(7)
+    expect(store.loads).toEqual([])
+  })
+
+  it('answers reads from an unflushed write whose copy is gone', async () => {
+    const { users, copies, store, run } = await open({ rows: { a: 'old', b: 'old' } })
+    await run(users.set('a', 'new', { tags: ['t'] }))
+    await run(users.delete('b'))
+    await run(users.invalidateTags('t'))
+    await run(users.clear())
+    await run(copies.delete('a'))
+    expect(await run(users.mget(['a', 'b']))).toEqual(['new', undefined])
+    expect(await run(users.getEntry('a'))).toMatchObject({ value: 'new', tags: ['pending'] })
+    expect(await run(copies.getOrSet('b', () => 'loaded'))).toBeUndefined()
+    expect(store.loads).toEqual([])
+    await run(users.flush())
+    expect(store.rows).toEqual(new Map([['a', 'new']]))
+  })
+
+  it('is flushed by another process after the death of its writer and of a node', async () => {
+    const { users, store, run, cluster, time } = await open()
+    const writer = await cluster.connect({}, 'writer')
+    await run(writer.region('users', { store }).mset(entries(50)))
+    cluster.clientHost('writer').crash()
+    cluster.killNode(cluster.nodes[0] as TestNode)
+    await time.advance(15_000)
+    expect(store.rows).toEqual(new Map(entries(50)))
+    expect(await run(listed(users, 'pending'))).toEqual([])
+  })
+
+  it('is flushed once per interval, however many processes there are', async () => {
+    const { users, store, run, time, connect } = await open({ options: { flushInterval: '1s' } })
+    for (let i = 0; i < 4; i++) {
+      await time.advance(200)
+      ;(await connect()).region('users', { store, flushInterval: '1s' })
+    }
+    for (let i = 0; i < 100; i++) {
+      await run(users.set('busy', i))
+      await time.advance(100)
+    }
+    expect(store.writes.length).toBeGreaterThanOrEqual(9)
+    expect(store.writes.length).toBeLessThanOrEqual(12)
+  })
+
+  it('is flushed by close', async () => {
+    const { users, store, run, cache } = await open()
+    await run(users.set('a', 1))
+    await run(cache.close())
+    expect(store.rows.get('a')).toBe(1)
+    await expect(users.set('a', 2)).rejects.toMatchObject({ code: 'CLOSED' })
+  })
+
+  it('stores values of several MiB, also after a refusal and a failover', async () => {
+    const { users, copies, store, run, failure, cluster } = await open()
+    const value = randomBytes(2 * MIB)
+    await run(users.set('large', value))
+    expect(await run(users.getEntry('large'))).toMatchObject({ value, tags: [] })
+    store.refuses = () => true
+    await failure(users.flush())
+    await run(copies.delete('large'))
+    await cluster.time.advance(500)
+    const { partitions, nodes } = cluster.nodes[0]?.core?.control.topology ?? expect.fail()
+    const partition = cluster.nodes[0]?.core?.dataPlane?.replicator.locate(1, Buffer.from('large'), 0, 5) ?? 0
+    const primary = nodes[partitions[partition]?.primary ?? 0]?.nodeId
+    cluster.killNode(cluster.nodes.find(({ nodeId }) => nodeId === primary) as TestNode)
+    expect(await run(users.get('large'))).toEqual(value)
+    store.refuses = () => false
+    const inspector = (copies as CacheClient).pendingWrites
+    expect(await run(inspector.change('retry', await run(listed(users, 'failed'))))).toBe(1)
+    await run(users.flush())
+    expect(store.rows.get('large')).toEqual(value)
+  })
+
+  it('pages through a partition that holds many writes', async () => {
+    const { users, store, run } = await open()
+    await run(users.mset(entries(400).map(([key]) => [`{one}${key}`, randomBytes(1000)] as const)))
+    await run(users.flush())
+    expect(store.writes.flat()).toHaveLength(400)
+    expect(store.rows.size).toBe(400)
+  })
+
+  it('accepts writes up to its limit while the store is down, and stores them afterwards', async () => {
+    const { users, store, run, time, errors, failure } = await open({
+      region: { maxPendingBytes: 64 * 1024 },
+    })
+    store.isDown = true
+    const outcomes = await run(users.mset(entries(200, () => randomBytes(1000))))
+    const accepted = [...outcomes].flatMap(([key, outcome]) => (outcome instanceof Error ? [] : [key]))
+    expect(accepted.length).toBeGreaterThan(50)
+    expect(accepted.length).toBeLessThan(70)
+    expect(await failure(users.set('more', randomBytes(1000)))).toMatchObject({
+      message: expect.stringContaining('maxPendingBytes'),
+    })
+    await run(users.set(accepted[0] as string, 'smaller'))
+    expect(await failure(users.flush())).toMatchObject({ code: 'STORAGE_FAILED' })
+    expect(errors[0]).toMatchObject({ region: 'users', error: { cause: { message: 'connection refused' } } })
+    store.isDown = false
+    await time.advance(5000)
+    expect([...store.rows.keys()].sort()).toEqual(accepted.sort())
+  })
+
+  it('flushes early when it nears its limit', async () => {
+    const { users, run } = await open({
+      region: { maxPendingBytes: 64 * 1024 },
+      options: { flushInterval: '1h' },
+    })
+    for (const [key] of entries(300)) await run(users.set(key, randomBytes(1000)))
+    expect((await run(listed(users, 'pending'))).length).toBeLessThan(70)
+  })
+
+  it('sets refused rows aside, and stores the others', async () => {
+    const { users, copies, store, run, errors, failure } = await open({ rows: { k3: 'old' } })
+    store.refuses = ({ value }) => value === 3 || value === 17
+    await run(users.mset(entries(40)))
+    expect(await failure(users.flush())).toMatchObject({
+      message: expect.stringMatching(/refused the row "k(3|17)" \(a constraint is violated\)/),
+    })
+    expect(store.rows.size).toBe(39)
+    expect(errors.flatMap(({ keys }) => keys).sort()).toEqual(['k17', 'k3'])
+    expect(await run(users.get('k3'))).toBe(3)
+    await run(users.set('k17', 'mended'))
+    const failed = await run(listed(users, 'failed'))
+    expect(failed).toMatchObject([{ key: 'k3', reason: 'a constraint is violated' }])
+    expect(await run((copies as CacheClient).pendingWrites.change('drop', failed))).toBe(1)
+    await run(users.flush())
+    expect(await run(users.mget(['k3', 'k17']))).toEqual(['old', 'mended'])
+  })
+
+  it('loses no write on full nodes', async () => {
+    const { users, cache, store, run } = await open({
+      options: { flushInterval: '1h' },
+      cluster: { node: { memoryLimitBytes: 16 * MIB, backlogBytes: MIB } },
+    })
+    const written = entries(300, () => randomBytes(2000))
+    await run(users.mset(written))
+    for (const [key] of entries(600)) await run(cache.set(key, randomBytes(40_000)))
+    await run(users.mset(entries(50).map(([key]) => [`late${key}`, 1] as const)))
+    expect((await run(cache.stats())).evictions).toBeGreaterThan(100)
+    expect(store.writes).toEqual([])
+    await run(users.flush())
+    expect(store.rows.size).toBe(350)
+    for (const [key, value] of written) expect(store.rows.get(key)).toEqual(value)
+  })
+
+  it('compares versions, and refuses what says nothing about the row', async () => {
+    const { users, copies, run, failure } = await open({ rows: { a: 1 } })
+    const { version } = (await run(users.getEntry('a'))) ?? expect.fail()
+    const first = await run(users.set('a', 2, { when: { version } }))
+    expect(await run(users.set('a', 3, { when: { version } }))).toMatchObject({
+      ok: false,
+      current: { value: 2 },
+    })
+    expect(await run(users.delete('a', { when: { version } }))).toBe(false)
+    await run(copies.delete('a'))
+    expect(await run(users.set('a', 4, { when: first.ok ? first : expect.fail() }))).toMatchObject({
+      ok: true,
+    })
+    for (const refused of [
+      () => users.set('b', 1, { when: 'absent' }),
+      () => users.set('b', undefined),
+      () => users.increment('n'),
+      () => users.touch('a'),
+      () => users.expire('a', 'never'),
+      () => users.getAndDelete('a'),
+      () => users.atomic().set('a', 1).execute(),
+      () => copies.set('a', 1),
+      () => copies.set('a', 1, { grace: '1s' }),
+    ])
+      expect(await failure(refused()), String(refused)).toMatchObject({ code: 'INVALID_ARGUMENT' })
+  })
+
+  it('gives every copy an expiry', async () => {
+    const { users, copies, run } = await open()
+    await run(users.set('a', 1, { ttl: 'never' }))
+    await run(copies.getOrSet('b', () => 1, { ttl: 'never' }))
+    for (const key of ['a', 'b']) expect(await run(users.ttl(key))).toBeCloseTo(3_600_000, -3)
+  })
+
+  it('encrypts unflushed values, strips the key prefix, and keeps near caches current', async () => {
+    const connect = {
+      keyPrefix: 'shop:',
+      nearCache: true,
+      encryption: { keys: [{ id: 'k1', key: randomBytes(32) }] },
+    }
+    const { users, store, run, time, connect: connectOther } = await open({ connect })
+    const reader = (await connectOther(connect)).region('users', { store })
+    await run(users.set('a', 'first secret'))
+    expect(await run(reader.get('a'))).toBe('first secret')
+    expect(reader.peek('a')).toBe('first secret')
+    await run(users.set('a', 'second secret'))
+    await time.advance(50)
+    expect(await run(reader.get('a'))).toBe('second secret')
+    const [record] = await run(listed(users, 'pending'))
+    expect(Buffer.from(record?.value?.bytes ?? expect.fail()).includes('secret')).toBe(false)
+    await run(reader.flush())
+    expect(store.rows).toEqual(new Map([['a', 'second secret']]))
+  })
+
+  it('reports an unflushed value that does not fit the schema, and flushes it', async () => {
+    const { cache, users, store, run, failure } = await open({ rows: { a: 1 } })
+    const typed = cache.region('users', { store, schema: z.number() })
+    await run(users.set('a', 'one'))
+    expect(await failure(typed.get('a'))).toMatchObject({ code: 'SERIALIZATION' })
+    await run(typed.flush())
+    expect(store.rows.get('a')).toBe('one')
+  })
+
+  it('keeps a write that this process cannot decrypt for one that can', async () => {
+    const { users, store, run, failure, connect } = await open()
+    const other = await connect({ encryption: { keys: [{ id: 'k1', key: randomBytes(32) }] } })
+    const encrypted = other.region('users', { store })
+    await run(encrypted.set('a', 1))
+    await run(users.set('b', 2))
+    expect(await failure(users.flush())).toMatchObject({ code: 'SERIALIZATION' })
+    expect([...store.rows.keys()]).toEqual(['b'])
+    await run(encrypted.flush())
+    expect(store.rows.get('a')).toBe(1)
+  })
+
+  it('sets writes from a snapshot aside if the store cannot tell their age', async () => {
+    const snapshots = { intervalMs: 1000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
+    const { cache, store, run, cluster, time, failure } = await open({
+      region: { name: 'carts' },
+      cluster: { node: { snapshots, onMajorityLoss: 'serve' } },
+    })
+    const carts = cache.region('carts', { store: store.withoutStamps, flushInterval: '1h' })
+    await run(carts.set('a', 'in the snapshot'))
+    await time.advance(4000)
+    await run(carts.set('a', 'in the row'))
+    await run(carts.flush())
+    for (const node of cluster.nodes) cluster.killNode(node)
+    for (const node of cluster.nodes) cluster.startNode(node)
+    await cluster.waitFor(() => cluster.isServing(), 60_000)
+    await time.advance(2000)
+    expect(await failure(carts.flush())).toMatchObject({ message: expect.stringContaining('before a loss') })
+    expect(store.rows.get('a')).toBe('in the row')
+  })
+})
