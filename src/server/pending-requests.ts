@@ -8,7 +8,6 @@
 import type { Engine, EntryIndex } from '../engine/engine.ts'
 import { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
-import { invalidArgument } from '../kernel/errors.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import { writeCurrent } from '../replication/primary/entry-result.ts'
 import { requireStore } from '../replication/primary/write-admission.ts'
@@ -75,23 +74,17 @@ export class PendingRequests {
     else outcome.complete()
   }
 
-  /** Selects the records that have the state and the age that the operation names. It outlasts the operation. */
+  /** Selects the records that have a state and the age that the operation names. It outlasts the operation. */
   #wanted({
     regionId,
     mode,
     leaseMs: ageMs,
   }: Operation): (replica: Replica, isOneEnough: boolean) => EntryIndex[] {
     const { engine, replicator } = this.#ports
-    const state = RECORD_STATES[mode]
-    if (state === undefined) throw invalidArgument(`pending records have no state ${mode}`)
+    const states = RECORD_STATES.filter((_, bit) => mode & (1 << bit))
     return (replica, isOneEnough) => {
-      const all = recordsOf(
-        engine,
-        replica.partition,
-        regionId,
-        state,
-        isOneEnough && ageMs === 0 ? 1 : undefined,
-      )
+      const limit = isOneEnough && ageMs === 0 ? 1 : undefined
+      const all = states.flatMap((state) => recordsOf(engine, replica.partition, regionId, state, limit))
       if (ageMs === 0) return all
       const beforeMs = replicator.timeMs(replica) - ageMs
       return all.filter((record) => engine.createdAtMs(record) <= beforeMs)

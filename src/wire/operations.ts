@@ -256,7 +256,7 @@ export class Operation {
   token = 0
   /**
    * Fetch: a FetchMode. Subscribe, watch: a NameKind. Count: 1 restarts the time to live. Rate limit: a LimitAlgorithm.
-   * Settle: a SettleMode. Pending: the state of the records.
+   * Settle: a SettleMode. Pending: the states of the records.
    */
   mode = 0
   /** Subscribe, unsubscribe: the subscription's number on its stream. */

@@ -5,7 +5,7 @@
 
 /** The first tag of a record. A failed record has a second one: REASON_PREFIX and why the database refused it. */
 export type RecordState = 'pending' | 'failed'
-/** The position in this list is the `mode` of PENDING and FIND_PENDING. */
+/** The `mode` of PENDING and FIND_PENDING has a bit for each state that they list, in this order. */
 export const RECORD_STATES: readonly RecordState[] = ['pending', 'failed']
 export const REASON_PREFIX = 'reason: '
 

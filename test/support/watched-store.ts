@@ -22,7 +22,7 @@ export class WatchedStore<V = unknown> implements DataStore<V> {
     this.seed = this.#store.seed
   }
 
-  async load(keys: readonly string[], signal: AbortSignal) {
+  async load(keys: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, V>> {
     this.#requireUp()
     this.loads.push(keys)
     const rows = await this.#store.load(keys, signal)
@@ -31,7 +31,7 @@ export class WatchedStore<V = unknown> implements DataStore<V> {
   }
 
   /** As in a database, a statement goes on when its caller has given up. */
-  async write(rows: readonly StoreRow<V>[]) {
+  async write(rows: readonly StoreRow<V>[]): Promise<void> {
     this.#requireUp()
     this.writes.push(rows)
     await this.beforeWrite?.()
@@ -39,7 +39,7 @@ export class WatchedStore<V = unknown> implements DataStore<V> {
     await this.#store.write(rows, new AbortController().signal)
   }
 
-  async generation(owner: string, signal: AbortSignal) {
+  async generation(owner: string, signal: AbortSignal): Promise<number> {
     this.#requireUp()
     await this.beforeGeneration?.()
     return this.#store.generation(owner, signal)

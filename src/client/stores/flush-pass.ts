@@ -2,7 +2,7 @@
  * One pass over the pending records of a region: lists them, writes them to the store in batches, and settles them.
  *
  * - A record is settled only after the store has its write, so a pass may end at any point.
- * - Every record that exists when the pass begins is stored when it ends, or the pass reports an error.
+ * - Every record that exists when the pass begins is stored when it ends, or the pass has an error or a refusal.
  * - Passes of several processes may overlap if the store compares stamps.
  */
 
@@ -11,12 +11,18 @@ import { compareVersions, type Version } from '../../kernel/ids.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import type { WriteMode } from '../../topology/region-settings.ts'
 import { Codec } from '../../wire/operations.ts'
-import { SettleMode } from '../../wire/pending.ts'
+import { RECORD_STATES, SettleMode } from '../../wire/pending.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { LateValue } from '../codecs/late-value.ts'
 import type { RawValue } from '../codecs/raw-value.ts'
 import type { StoreRow } from './data-store.ts'
-import type { PendingRecord, PendingRecords, Selection, Settlement } from './pending-records.ts'
+import {
+  type PendingRecord,
+  type PendingRecords,
+  reasonOf,
+  type Selection,
+  type Settlement,
+} from './pending-records.ts'
 import type { StoreLink } from './store-link.ts'
 import type { Owner } from './store-mutations.ts'
 
@@ -38,18 +44,21 @@ const OLD_RECORD =
 export class FlushPass {
   /** Why some records are still pending: the first error of the cluster or the store. */
   error: CacheError | undefined
+  /** The first write-behind that is set aside as failed. */
+  refusal: CacheError | undefined
   readonly #parts: FlushParts
   readonly #mode: WriteMode
   readonly #selection: Selection
   readonly #owner: Owner
   #hasStoreFailed = false
 
-  constructor(parts: FlushParts, mode: WriteMode) {
+  /** @param isComplete whether it looks for failed records too, in the same visit: a write may replace one between two */
+  constructor(parts: FlushParts, mode: WriteMode, isComplete: boolean) {
     this.#parts = parts
     this.#mode = mode
     // A write-through belongs to its writer until that has had its time.
     const ageMs = mode === 'through' ? Math.ceil(parts.link.settings.storeTimeoutMs) : 0
-    this.#selection = { state: 'pending', ageMs }
+    this.#selection = { states: isComplete && mode === 'behind' ? RECORD_STATES : ['pending'], ageMs }
     this.#owner = parts.records.owner
   }
 
@@ -78,6 +87,15 @@ export class FlushPass {
 
   readonly #failed = (error: CacheError): void => {
     this.error ??= error
+  }
+
+  #refused(key: string, reason: string): void {
+    const advice = `write it again, or see \`ringcache store failed --region ${this.#parts.calls.region.name}\``
+    this.refusal ??= new CacheError(
+      'INVALID_ARGUMENT',
+      `the store refused the row ${quoteKey(key)} (${reason}): ${advice}`,
+      { key },
+    )
   }
 
   #storeFailed(keys: readonly string[], error: unknown): void {
@@ -113,11 +131,13 @@ export class FlushPass {
     const written: PendingRecord[] = []
     const settlements: Settlement[] = []
     for (const one of this.#mode === 'through' ? await this.#adopt(listed) : listed) {
-      const record = one.value === undefined ? await this.#withValue(one) : one
-      if (record?.value === undefined) continue
+      const record = one.value === undefined && one.reason === undefined ? await this.#withValue(one) : one
+      if (record?.reason !== undefined) this.#refused(record.key, record.reason)
+      if (record?.value === undefined || record.reason !== undefined) continue
       const { key, value, valueVersion, isDeletion } = record
       if (record.isFromBeforeLoss && !link.comparesStamps) {
         settlements.push({ record, mode: SettleMode.fail, of: 'write', reason: OLD_RECORD })
+        this.#refused(key, OLD_RECORD)
         report(
           [key],
           new CacheError('DATA_LOSS', `the write of ${quoteKey(key)} was not flushed: ${OLD_RECORD}`),
@@ -155,6 +175,7 @@ export class FlushPass {
     this.#parts.report([record.key], refusedError(record.key, refusal))
     // Nobody was told that a write-through has succeeded.
     if (this.#mode === 'through') return { record, mode: SettleMode.drop, of: 'state' }
+    this.#refused(record.key, refusal.message)
     return { record, mode: SettleMode.fail, of: 'write', reason: refusal.message }
   }
 
@@ -175,14 +196,11 @@ export class FlushPass {
     const { records } = this.#parts
     const entry = await records.read(listed.key)
     const { clusterId, regionId } = records.owner
-    if (
-      entry?.tags[0] !== 'pending' ||
-      clusterId !== this.#owner.clusterId ||
-      regionId !== this.#owner.regionId
-    )
+    if (entry === undefined || clusterId !== this.#owner.clusterId || regionId !== this.#owner.regionId)
       return undefined
-    const { version, valueVersion, value } = entry
-    if (compareVersions(valueVersion, listed.valueVersion) === 0) return { ...listed, value }
+    const { version, valueVersion, value, tags } = entry
+    const reason = reasonOf(tags)
+    if (compareVersions(valueVersion, listed.valueVersion) === 0) return { ...listed, value, reason }
     if (this.#mode === 'through') return undefined
     const isFromBeforeLoss =
       listed.isFromBeforeLoss && version.partitionEpoch <= listed.version.partitionEpoch
@@ -191,6 +209,7 @@ export class FlushPass {
       version,
       valueVersion,
       value,
+      reason,
       isDeletion: value.codec === Codec.none,
       isFromBeforeLoss,
     }

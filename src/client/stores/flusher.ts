@@ -8,7 +8,7 @@
  */
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
-import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
+import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import type { WriteMode } from '../../topology/region-settings.ts'
 import { LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
@@ -71,7 +71,6 @@ export class Flusher {
         await calls.locate('flush', undefined)
         const error = await this.#pass(link.comparesStamps ? 'none' : 'wait')
         if (error !== undefined) throw error
-        await this.#requireNoneFailed()
       } finally {
         calls.core.pending.release()
       }
@@ -120,9 +119,10 @@ export class Flusher {
   async #pass(lock: 'none' | 'try' | 'wait'): Promise<CacheError | undefined> {
     const { calls } = this.#parts
     const written = this.#written
+    let refusal: CacheError | undefined
     const mode = calls.region.record(calls.core.router.topology).write
     if (mode !== undefined) {
-      const pass = new FlushPass(this.#parts, mode)
+      const pass = new FlushPass(this.#parts, mode, lock !== 'try')
       const partitions = await pass.find()
       if (partitions.length > 0 && lock === 'none') await pass.run(partitions)
       else if (partitions.length > 0) {
@@ -136,39 +136,16 @@ export class Flusher {
         }
       }
       if (pass.error !== undefined) return pass.error
+      if (lock !== 'try') refusal = pass.refusal
     }
     this.#cover(written)
-    return undefined
+    return refusal
   }
 
   #cover(written: number): void {
     if (written <= this.#flushed) return
     this.#flushed = written
     if (written === this.#written) this.#parts.calls.core.ports.processHold?.release()
-  }
-
-  async #requireNoneFailed(): Promise<void> {
-    const { records, calls } = this.#parts
-    if (this.#mode() !== 'behind') return
-    const selection = { state: 'failed', ageMs: 0 } as const
-    const fail = (error: CacheError): never => {
-      throw error
-    }
-    for await (const [first] of records.list(
-      records.owner,
-      await records.find(selection, fail),
-      selection,
-      fail,
-    )) {
-      if (first === undefined) continue
-      const { key, reason } = first
-      const advice = `write it again, or see \`ringcache store failed --region ${calls.region.name}\``
-      throw new CacheError(
-        'INVALID_ARGUMENT',
-        `the store refused the row ${quoteKey(key)} (${reason}): ${advice}`,
-        { key },
-      )
-    }
   }
 
   /** Undefined also while the region is not known. */

@@ -34,14 +34,14 @@ export interface PendingRecord {
   readonly isDeletion: boolean
   /** Undefined: too large for a list. */
   readonly value: RawValue | undefined
-  /** Why the database refused it. */
+  /** Why the database refused it; undefined unless it has failed. */
   readonly reason: string | undefined
   /** Whether it is from before a loss of its partition. The row may then be newer. */
   readonly isFromBeforeLoss: boolean
 }
 
 export interface Selection {
-  readonly state: RecordState
+  readonly states: readonly RecordState[]
   /** Only records that were written at least so long ago. */
   readonly ageMs: number
 }
@@ -79,9 +79,9 @@ export class PendingRecords {
   }
 
   /** The partitions that have such records. @param failed is told of nodes that do not answer; the others are asked still */
-  async find({ state, ageMs }: Selection, failed: (error: CacheError) => void): Promise<number[]> {
+  async find({ states, ageMs }: Selection, failed: (error: CacheError) => void): Promise<number[]> {
     const w = new ByteWriter(16)
-    w.uint8(RECORD_STATES.indexOf(state))
+    w.uint8(modeOf(states))
     w.varint(ageMs)
     const operation = { method: 'flush', opcode: Opcode.findPending, flags: 0, rest: w.toBytes() } as const
     return (await search(this.#calls, operation, undefined, failed)) ?? []
@@ -166,12 +166,12 @@ class PageCall extends PrimaryCall<Page> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    const { owner, hash, state, ageMs } = this.#request
+    const { owner, hash, states, ageMs } = this.#request
     needOperation(Opcode.pending, link)
     requireOwner(owner, target)
     writeOperationStart(w, Opcode.pending, 0, 0)
     for (const number of [target.regionId, target.partitionEpoch, target.partition, hash]) w.varint(number)
-    w.uint8(RECORD_STATES.indexOf(state))
+    w.uint8(modeOf(states))
     w.varint(ageMs)
   }
 
@@ -196,7 +196,7 @@ class PageCall extends PrimaryCall<Page> implements Call {
         createdAt,
         isDeletion: codec === Codec.none,
         value: isInline ? new RawValue(codec, Buffer.from(r.bytes.subarray(start, r.at))) : undefined,
-        reason: tags[1]?.slice(REASON_PREFIX.length),
+        reason: reasonOf(tags),
         isFromBeforeLoss: version.partitionEpoch < lostAt,
       })
     }
@@ -207,4 +207,13 @@ class PageCall extends PrimaryCall<Page> implements Call {
 function shortened(reason: string): string {
   const bytes = new Uint8Array(REASON_BYTES_MAX)
   return Buffer.from(bytes.subarray(0, new TextEncoder().encodeInto(reason, bytes).written)).toString()
+}
+
+function modeOf(states: readonly RecordState[]): number {
+  return states.reduce((mode, state) => mode | (1 << RECORD_STATES.indexOf(state)), 0)
+}
+
+/** @param tags of a record */
+export function reasonOf([state, reason = '']: readonly string[]): string | undefined {
+  return state === 'failed' ? reason.slice(REASON_PREFIX.length) : undefined
 }

@@ -14,7 +14,7 @@ export class StoreInspector {
 
   /** The records in this state, in no order. @throws CacheError if a node does not answer */
   async *list(state: RecordState): AsyncGenerator<readonly PendingRecord[]> {
-    const selection = { state, ageMs: 0 }
+    const selection = { states: [state], ageMs: 0 }
     const partitions = await this.#records.find(selection, fail)
     yield* this.#records.list(this.#records.owner, partitions, selection, fail)
   }

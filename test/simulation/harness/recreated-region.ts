@@ -4,7 +4,7 @@ import type { TestCluster } from '../../../src/testing/test-cluster.ts'
 /** Drops a region and creates it again with the same settings, in a cluster that is whole. */
 export async function recreateRegion(cluster: TestCluster, name: string): Promise<void> {
   const admin = cluster.nodes[0]?.core?.admin
-  const known = admin?.topology?.regions.find((region) => region.name === name)
+  const known = admin?.topology()?.regions.find((region) => region.name === name)
   if (admin === undefined || known === undefined) throw new Error(`there is no region ${name}`)
   const { regionId, ...region } = known
   await cluster.run(

@@ -151,7 +151,7 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
       const release = store.hold('beforeWrite')
       await begin(first.set('k', 'new'))
       await reads('old')
-      cluster.clientHost('first').crash()
+      for (const { nodeId } of cluster.nodes) cluster.network.cut('first', nodeId)
       release()
       await pass(10)
       return reads('new')
@@ -205,7 +205,7 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
       store.refuses = ({ value }) => value === 'bad'
       await begin(second.set('k', 'bad'))
       await reads('old')
-      cluster.clientHost('first').crash()
+      for (const { nodeId } of cluster.nodes) cluster.network.cut('first', nodeId)
       release()
       await pass(10)
       return reads('new')

@@ -1,10 +1,11 @@
+import type { Cache, StoredCache } from '../../../../src/client/cache.ts'
 import type { StoreError } from '../../../../src/client/connection/connection-status.ts'
 import type { ConnectOptions } from '../../../../src/client/options/client-options.ts'
 import type { RegionOptions } from '../../../../src/client/options/region-options.ts'
 import type { StoreOptions } from '../../../../src/client/stores/store-options.ts'
 import type { BootstrapRegion } from '../../../../src/control/node-options.ts'
 import type { TestClusterOptions } from '../../../../src/testing/index.ts'
-import { openOwnCluster } from '../../../support/client-on-cluster.ts'
+import { type ClientOnCluster, openOwnCluster } from '../../../support/client-on-cluster.ts'
 import { WatchedStore } from '../../../support/watched-store.ts'
 
 interface Setup {
@@ -15,8 +16,16 @@ interface Setup {
   readonly cluster?: TestClusterOptions
 }
 
+interface Stored extends ClientOnCluster {
+  readonly store: WatchedStore
+  readonly errors: readonly StoreError[]
+  readonly users: StoredCache
+  /** The same region without the store: it sees and drops cached copies. */
+  readonly copies: Cache
+}
+
 /** A cluster with the region `users`, and a client that has a store behind it. */
-export async function openStored({ region, rows, options, connect, cluster }: Setup = {}) {
+export async function openStored({ region, rows, options, connect, cluster }: Setup = {}): Promise<Stored> {
   const own = await openOwnCluster(connect, { regions: [{}, { name: 'users', ...region }], ...cluster })
   const store = new WatchedStore(rows)
   const errors: StoreError[] = []
@@ -26,7 +35,6 @@ export async function openStored({ region, rows, options, connect, cluster }: Se
     store,
     errors,
     users: own.cache.region('users', { store, ...options }),
-    /** The same region without the store: it sees and drops cached copies. */
     copies: own.cache.region('users'),
   }
 }
