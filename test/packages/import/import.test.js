@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { CacheError, connect } from 'ringcache'
+import { cassandraStore } from 'ringcache/cassandra'
 import { CacheNode } from 'ringcache/node'
-import { createTestCluster } from 'ringcache/testing'
+import { postgresStore } from 'ringcache/postgres'
+import { createTestCluster, dataStoreContract, memoryStore } from 'ringcache/testing'
 
 test('an embedded cache returns what was set', async () => {
   const cache = await connect({ embedded: true })
@@ -22,3 +24,22 @@ test('the other entry points load', () => {
   assert.equal(typeof CacheNode.start, 'function')
   assert.equal(typeof createTestCluster, 'function')
 })
+
+test('a store without its driver says what to install', async () => {
+  const { signal } = new AbortController()
+  const postgres = postgresStore({ url: 'postgres://127.0.0.1:1/none', table: 't' })
+  await assert.rejects(postgres.load(['1'], signal), { code: 'CONFIGURATION', message: /npm install pg/ })
+  const cassandra = cassandraStore({
+    contactPoints: ['127.0.0.1:1'],
+    localDataCenter: 'dc1',
+    keyspace: 'k',
+    table: 't',
+  })
+  await assert.rejects(cassandra.load(['1'], signal), {
+    code: 'CONFIGURATION',
+    message: /npm install cassandra-driver/,
+  })
+})
+
+for (const { name, run } of dataStoreContract({ store: memoryStore(), value: (n) => ({ n }) }))
+  test(name, run)

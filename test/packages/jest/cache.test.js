@@ -1,5 +1,5 @@
 const { CacheError, connect } = require('ringcache')
-const { createTestCluster } = require('ringcache/testing')
+const { createTestCluster, dataStoreContract, memoryStore } = require('ringcache/testing')
 
 describe('in Jest with CommonJS', () => {
   let cache
@@ -49,4 +49,9 @@ describe('in Jest with CommonJS', () => {
     expect(await cluster.run(client.get('user:1'))).toBe('Ada')
     cluster.close()
   })
+})
+
+describe('the contract of stores', () => {
+  const options = { store: memoryStore(), value: (n) => ({ n, at: new Date(n) }), refused: () => {} }
+  for (const { name, run } of dataStoreContract(options)) test(name, run)
 })
