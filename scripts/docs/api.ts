@@ -19,6 +19,8 @@ const ENTRY_POINTS: Readonly<Record<string, string>> = {
   'ringcache/keyv': 'src/integrations/keyv.ts',
   'ringcache/bentocache': 'src/integrations/bentocache.ts',
   'ringcache/express-session': 'src/integrations/express-session.ts',
+  'ringcache/postgres': 'src/integrations/postgres.ts',
+  'ringcache/cassandra': 'src/integrations/cassandra.ts',
 }
 
 /** These come first. The others follow by name. */
