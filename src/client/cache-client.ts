@@ -321,6 +321,10 @@ export class CacheClient<V = unknown> implements Cache<V> {
     return this.#calls.enterSteps('stats', undefined, options, (own) => regionStats(this.#calls, own))
   }
 
+  get regionName(): string {
+    return this.#calls.region.name
+  }
+
   get status(): ConnectionState {
     return this.#core.status.state
   }

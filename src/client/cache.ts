@@ -229,6 +229,8 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   region<T = V>(name: string): Cache<T>
   /** Returns the entries, bytes, hits and misses of this region, summed over the nodes that answer. */
   stats(options?: CallOptions): Promise<Stats>
+  /** The name of this region. */
+  readonly regionName: string
   /** Whether the cluster can be reached; the same for all regions of a client. */
   readonly status: ConnectionState
   /** Calls `listener` when `status` changes to this state. Returns a function that removes the listener. */

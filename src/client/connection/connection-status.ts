@@ -16,7 +16,7 @@ import type { Invalidation } from '../near/near-caches.ts'
 export type ConnectionState = 'connecting' | 'connected' | 'degraded' | 'disconnected' | 'closed'
 
 /** Events of `cache.on` that tell of the connection. */
-export type ConnectionEvent = 'connected' | 'degraded' | 'disconnected'
+export type ConnectionEvent = 'connected' | 'degraded' | 'disconnected' | 'closed'
 
 /** A failure of `getOrSet` that no caller gets: a load in the background, or a value that could not be stored. */
 export interface LoaderError {
@@ -42,6 +42,7 @@ export interface EventDetails {
   readonly connected: undefined
   readonly degraded: undefined
   readonly disconnected: undefined
+  readonly closed: undefined
   readonly loaderError: LoaderError
   readonly notStored: NotStored
   readonly tokenError: unknown
@@ -52,6 +53,7 @@ const EVENTS: readonly string[] = [
   'connected',
   'degraded',
   'disconnected',
+  'closed',
   'loaderError',
   'notStored',
   'tokenError',
