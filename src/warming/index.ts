@@ -1,1 +1,7 @@
-export {}
+/** ringcache/warming: fills a cache ahead of its readers, at once, on a schedule, for events, or by prediction. */
+
+export type { WarmOptions, WarmProgress, WarmSource } from './options.ts'
+export type { PredictiveOptions, Predictor } from './prediction.ts'
+export type { WarmingJob } from './services.ts'
+export type { TriggeredJob, TriggerOptions } from './trigger.ts'
+export { type Emitter, type ScheduleOptions, Warmer, type WarmerOptions } from './warmer.ts'

@@ -1,0 +1,196 @@
+/**
+ * Brings one batch of a source into the cache, and counts what becomes of each item.
+ *
+ * - A row is stored only if its key has no entry, so it replaces no write. A delete that found no entry leaves no trace, so
+ *   a row that was read before it is still stored.
+ * - A key is loaded under a fill lease, which is taken before the loader reads. A write, delete or invalidation ends the lease.
+ * - An error of one value is counted. An outage is retried. Any other error would repeat for every item, and ends the run.
+ */
+
+import type { NotStored } from '../client/connection/connection-status.ts'
+import type { LoaderOfMany } from '../client/loading/load-options.ts'
+import { parseTtlMs, type SetOptions } from '../client/options/client-options.ts'
+import { backoffMs } from '../kernel/backoff.ts'
+import { CacheError, type ErrorCode, invalidArgument, quoteKey, toCacheError } from '../kernel/errors.ts'
+import type { Version } from '../kernel/ids.ts'
+import { uniform } from '../kernel/random.ts'
+import { nextTurn, sleep } from '../kernel/sleep.ts'
+import type { Plan } from './options.ts'
+import type { Services } from './services.ts'
+
+type Row = readonly [key: string, value: unknown, options: SetOptions]
+
+const OF_ONE_VALUE: ReadonlySet<ErrorCode> = new Set(['KEY_TOO_LARGE', 'VALUE_TOO_LARGE', 'SERIALIZATION'])
+const FAILURES_MAX = 10
+/** Together with the client's own retries, these outlast a failover. */
+const RETRIES_MAX = 4
+/** A value that is loaded without the cluster is of no use, so a load waits for it as long as the client's `timeout` allows. */
+const PATIENCE_MS = 30_000
+const BACKOFF = { firstMs: 500, maxMs: 4000 }
+
+export class BatchWriter<T> {
+  stored = 0
+  skipped = 0
+  failed = 0
+  readonly failures: { readonly key: string; readonly error: unknown }[] = []
+  readonly #services: Services
+  readonly #plan: Plan<T>
+  readonly #signal: AbortSignal
+  /** Of rows. 0: no expiry. Undefined: the default of the client or region, which is not known yet. */
+  #ttlMs: number | undefined
+  /** The last error of an outage. */
+  #outage: CacheError | undefined
+
+  constructor(services: Services, plan: Plan<T>, signal: AbortSignal) {
+    this.#services = services
+    this.#plan = plan
+    this.#signal = signal
+    this.#ttlMs = plan.options.ttl === undefined ? undefined : parseTtlMs(plan.options.ttl)
+  }
+
+  /** Whether the first rows will expire together, because only a stored entry shows the default time to live. */
+  get lacksTtl(): boolean {
+    return this.#plan.kind === 'rows' && this.#ttlMs === undefined && this.#plan.ttlJitter > 0
+  }
+
+  async write(items: readonly T[]): Promise<void> {
+    const { kind, options } = this.#plan
+    const byKey = new Map<string, T>()
+    for (const item of items) {
+      const key = this.#keyOf(item)
+      if (byKey.has(key)) this.skipped++
+      else byKey.set(key, item)
+    }
+    if (kind === 'rows') return this.#retrying(this.#rowsOf(byKey), (rows) => this.#set(rows))
+    const { load } = options
+    return this.#retrying([...byKey.keys()], (keys) => (load ? this.#load(keys, load) : this.#read(keys)))
+  }
+
+  /** @param attempt returns the items that met an outage */
+  async #retrying<I>(items: I[], attempt: (items: I[]) => Promise<I[]>): Promise<void> {
+    const { scheduler, random } = this.#services
+    for (let left = items, retries = 0; left.length > 0; retries++) {
+      if (retries > RETRIES_MAX) throw this.#outage
+      if (retries > 0) await sleep(scheduler, backoffMs(BACKOFF, retries - 1, random), this.#signal)
+      left = await attempt(left)
+    }
+  }
+
+  #keyOf(item: T): string {
+    const { key: keyOf } = this.#plan.options
+    const key: unknown = keyOf === undefined ? item : keyOf(item)
+    if (typeof key === 'string') return key
+    throw invalidArgument(
+      keyOf === undefined
+        ? `the source has an item of type ${typeof key}: give keys, or the option key, such as (row) => 'user:' + row.id`
+        : `the option key returned a value of type ${typeof key}: return a string`,
+    )
+  }
+
+  #rowsOf(byKey: ReadonlyMap<string, T>): Row[] {
+    const { entry, ttlJitter, options } = this.#plan
+    const ttlMs = this.#ttlMs
+    const rows: Row[] = []
+    for (const [key, item] of byKey) {
+      const value = options.value === undefined ? item : options.value(item)
+      if (value === undefined) {
+        this.skipped++
+        continue
+      }
+      const share = 1 - ttlJitter * uniform(this.#services.random)
+      const ttl = ttlMs === 0 ? 'never' : ttlMs && Math.ceil(ttlMs * share)
+      const own: SetOptions = { when: 'absent', ttl, ...entry }
+      rows.push([key, value, typeof options.tags === 'function' ? { ...own, tags: options.tags(item) } : own])
+    }
+    return rows
+  }
+
+  async #set(rows: Row[]): Promise<Row[]> {
+    const outcomes = await this.#services.cache.mset(rows)
+    const again = new Set<string>()
+    let sample: [string, Version] | undefined
+    for (const [key, outcome] of outcomes) {
+      if (!(outcome instanceof CacheError)) {
+        this.stored++
+        sample ??= [key, outcome]
+      } else if (outcome.code === 'CONDITION_FAILED') this.skipped++
+      else if (this.#isOutage(key, outcome)) again.add(key)
+    }
+    if (this.lacksTtl && sample !== undefined) await this.#learnTtl(...sample)
+    return again.size === 0 ? [] : rows.filter(([key]) => again.has(key))
+  }
+
+  async #learnTtl(key: string, { partitionEpoch, sequence }: Version): Promise<void> {
+    // If this fails, the next batch tries again.
+    const entry = await this.#services.cache.getEntry(key, { read: 'primary' }).catch(() => undefined)
+    if (entry?.version.partitionEpoch !== partitionEpoch || entry.version.sequence !== sequence) return
+    this.#ttlMs = entry.expiresAt === undefined ? 0 : entry.expiresAt - entry.createdAt
+  }
+
+  async #load(keys: string[], load: LoaderOfMany<unknown>): Promise<string[]> {
+    const { cache, notStored, scheduler } = this.#services
+    const { entry, ttlJitter, options } = this.#plan
+    /** The keys that the loader got, and why the value of one was not stored. */
+    const loaded = new Map<string, NotStored | undefined>()
+    const note = (what: NotStored): void => {
+      if (loaded.has(what.key)) loaded.set(what.key, what)
+    }
+    const noting: LoaderOfMany<unknown> = (missing, context) => {
+      for (const key of missing) loaded.set(key, undefined)
+      return load(missing, context)
+    }
+    notStored.add(note)
+    try {
+      const own = { ttl: options.ttl, ttlJitter, fresh: options.refresh === true, signal: this.#signal }
+      const values = await cache.getOrSetMany(keys, noting, { ...entry, ...own, cacheTimeout: PATIENCE_MS })
+      // The client tells its listeners at the end of the turn.
+      await nextTurn(scheduler)
+      const again: string[] = []
+      for (const [i, key] of keys.entries()) {
+        const miss = loaded.get(key)
+        if (!loaded.has(key) || values[i] === undefined || miss?.reason === 'superseded') this.skipped++
+        else if (miss === undefined) this.stored++
+        else if (miss.reason === 'late') this.#fail(key, tooLate(key))
+        else if (this.#isOutage(key, toCacheError(miss.error))) again.push(key)
+      }
+      return again
+    } finally {
+      notStored.delete(note)
+    }
+  }
+
+  /** A read does not tell whether it loaded, so every key that has a value counts as stored. */
+  async #read(keys: string[]): Promise<string[]> {
+    try {
+      const values = await this.#services.cache.mget(keys, { signal: this.#signal })
+      const found = values.filter((value) => value !== undefined).length
+      this.stored += found
+      this.skipped += keys.length - found
+      return []
+    } catch (error) {
+      if (!(error instanceof CacheError && error.retryable)) throw error
+      this.#outage = error
+      return keys
+    }
+  }
+
+  /** Counts the error if it is of this value alone. @throws it if it is neither that nor an outage */
+  #isOutage(key: string, error: CacheError): boolean {
+    if (OF_ONE_VALUE.has(error.code)) {
+      this.#fail(key, error)
+      return false
+    }
+    if (!error.retryable && error.code !== 'OUTCOME_UNKNOWN') throw error
+    this.#outage = error
+    return true
+  }
+
+  #fail(key: string, error: unknown): void {
+    if (this.failed++ < FAILURES_MAX) this.failures.push({ key, error })
+  }
+}
+
+function tooLate(key: string): CacheError {
+  const text = `loading ${quoteKey(key)} took longer than its lease lasts: give a smaller batchSize`
+  return new CacheError('TIMEOUT', text, { key })
+}

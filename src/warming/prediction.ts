@@ -1,0 +1,191 @@
+/**
+ * Predictive warming. Every process notes the keys that it reads, and after each hour adds them to the history of that hour
+ * of the day: one of 24 entries in the cluster. Shortly before each hour, one process loads the keys that are likely to be read.
+ *
+ * Hits are noted like misses, and the loads of warming are not noted, so a prediction neither confirms nor erases itself.
+ */
+
+import type { Cache } from '../client/cache.ts'
+import { parseSpanMs, parseTtlMs } from '../client/options/client-options.ts'
+import { parseSchedule, type Schedule } from '../jobs/schedule.ts'
+import { invalidArgument } from '../kernel/errors.ts'
+import type { Duration } from '../kernel/units.ts'
+import {
+  type HistoryLimits,
+  type HourHistory,
+  historyOf,
+  likelyKeys,
+  WINDOW_DAYS_MAX,
+  withDay,
+} from './hour-history.ts'
+import { runOccurrences, sleepUntil, withAdvice } from './occurrences.ts'
+import { integerIn, numberIn, type Plan, planOf, type WarmOptions } from './options.ts'
+import { ReadKeys } from './read-keys.ts'
+import type { Services, WarmingJob } from './services.ts'
+import { warmInBackground } from './warm-run.ts'
+
+/** Without `load`, the keys are read, which a region with a store loads. With it, `ttl` defaults to the horizon plus 15 minutes. */
+export interface PredictiveOptions<V = unknown>
+  extends Omit<WarmOptions<string, V>, 'key' | 'value' | 'refresh' | 'total'> {
+  /** Processes with the same region and name share what they learn. Give each loader its own. Default `'default'`. */
+  readonly name?: string
+  /** How long reads are remembered: 2 to 28 days. Default `'28d'`. */
+  readonly analysisWindow?: Duration
+  /** How far ahead keys are loaded: 1 to 24 hours. Default `'1h'`. */
+  readonly predictionHorizon?: Duration
+  /** The least chance that a key is read in an hour for it to be loaded, 0 to 1. Default 0.7. */
+  readonly threshold?: number
+  /** Most keys that are remembered for each hour of the day, 1 to 50,000. Default 10,000. */
+  readonly maxKeys?: number
+  /** The time zone in which habits repeat, such as `'Europe/Berlin'`. Default UTC. */
+  readonly timeZone?: string
+}
+
+export interface Predictor<V = unknown> extends WarmingJob {
+  /** The warmer's cache, which also records the keys of `get`, `getEntry`, `mget`, `getOrSet`, `getOrSetMany` and `wrap`. */
+  readonly cache: Cache<V>
+  /** Records a read that does not go through `cache`. */
+  record(key: string): void
+}
+
+const HOUR_MS = 3_600_000
+const DAY_MS = 24 * HOUR_MS
+/** Keys are loaded so many minutes before the hour. */
+const LEAD_MINUTES = 5
+const LEAD_MS = LEAD_MINUTES * 60_000
+/** An entry that expires before the middle of the hour is loaded again. */
+const LASTING_MS = LEAD_MS + HOUR_MS / 2
+const OPTIONS = ['name', 'analysisWindow', 'predictionHorizon', 'threshold', 'maxKeys', 'timeZone']
+
+export class Prediction {
+  readonly #services: Services
+  readonly #name: string
+  readonly #key: string
+  readonly #plan: Plan<string>
+  readonly #limits: HistoryLimits
+  readonly #horizonHours: number
+  readonly #threshold: number
+  readonly #hours: Schedule
+  readonly #loads: Schedule
+  readonly #localTime: Intl.DateTimeFormat
+  #read: ReadKeys
+
+  /** @throws CacheError INVALID_ARGUMENT */
+  constructor(services: Services, name: string, key: string, options: PredictiveOptions) {
+    planOf(options, 'predictive', OPTIONS)
+    const { analysisWindow = '28d', predictionHorizon = '1h', timeZone = 'UTC', load } = options
+    this.#services = services
+    this.#name = name
+    this.#key = key
+    this.#limits = {
+      windowDays: unitsOf(analysisWindow, 'analysisWindow', DAY_MS, 2, WINDOW_DAYS_MAX),
+      keysMax: integerIn(options.maxKeys ?? 10_000, 'maxKeys', 1, 50_000),
+    }
+    this.#horizonHours = unitsOf(predictionHorizon, 'predictionHorizon', HOUR_MS, 1, 24)
+    this.#threshold = numberIn(options.threshold ?? 0.7, 'threshold', 0, 1)
+    const ttl = options.ttl ?? this.#horizonHours * HOUR_MS + 3 * LEAD_MS
+    const ttlMs = parseTtlMs(ttl)
+    if (ttlMs > 0 && ttlMs <= LEAD_MS)
+      throw invalidArgument(
+        `ttl is ${ttlMs} ms, but keys are loaded ${LEAD_MINUTES} minutes before the hour: give more`,
+      )
+    this.#plan = planOf(load ? { ...options, ttl, refresh: true } : options, 'predictive', OPTIONS)
+    this.#hours = parseSchedule('0 * * * *', timeZone)
+    this.#loads = parseSchedule(`${60 - LEAD_MINUTES} * * * *`, timeZone)
+    const field = 'numeric'
+    const fields = { year: field, month: field, day: field, hour: field, hourCycle: 'h23' } as const
+    this.#localTime = new Intl.DateTimeFormat('en', { ...fields, timeZone })
+    this.#read = new ReadKeys(this.#limits.keysMax)
+  }
+
+  readonly record = (key: string): void => this.#read.add(key)
+
+  /** Resolves when the signal has fired and the reads of this hour are saved. */
+  async run(signal: AbortSignal): Promise<void> {
+    const name = this.#name
+    const run = (plannedMs: number, lost: AbortSignal): Promise<void> =>
+      warmInBackground(
+        this.#services,
+        name,
+        this.#plan,
+        () => this.#dueKeys(plannedMs + LEAD_MS),
+        signal,
+        lost,
+      )
+    const job = { name, key: this.#key, schedule: this.#loads, run }
+    await Promise.all([this.#learn(signal), runOccurrences(this.#services, job, signal)])
+  }
+
+  async #learn(signal: AbortSignal): Promise<void> {
+    const { clock, cache } = this.#services
+    const report = (error: unknown): void => {
+      if (cache.status !== 'closed') this.#services.report(withAdvice(error), this.#name)
+    }
+    let saving: Promise<void> | undefined
+    while (!signal.aborted) {
+      const startMs = clock.wallMs()
+      const hour = this.#hourAt(startMs)
+      const read = this.#read
+      this.#history(hour).then(({ keys }) => {
+        read.known = new Set(keys)
+      }, report)
+      // The signal ends the hour early.
+      await sleepUntil(this.#services, this.#hours.next(startMs) ?? startMs + HOUR_MS, signal).catch(() => {})
+      this.#read = new ReadKeys(this.#limits.keysMax)
+      await saving
+      saving = this.#save(hour, read.keys()).catch(report)
+    }
+    await saving
+  }
+
+  /** Also without keys: that nothing was read in an hour is worth knowing. */
+  async #save(hour: number, keys: readonly string[]): Promise<void> {
+    const { state } = this.#services
+    const key = this.#keyOf(hour)
+    const add = async (): Promise<void> => {
+      const history = withDay(await this.#history(hour), Math.floor(hour / 24), keys, this.#limits)
+      await state.set(key, history, { ttl: (this.#limits.windowDays + 1) * DAY_MS })
+    }
+    await state.withLock(key, add, { waitTimeout: '30s' })
+  }
+
+  async *#dueKeys(fromMs: number): AsyncIterable<string> {
+    const likely = new Set<string>()
+    for (let ahead = 0; ahead < this.#horizonHours; ahead++) {
+      const hour = this.#hourAt(fromMs + ahead * HOUR_MS)
+      const history = await this.#history(hour)
+      for (const key of likelyKeys(history, Math.floor(hour / 24), this.#limits.windowDays, this.#threshold))
+        likely.add(key)
+    }
+    const { kind, batchSize } = this.#plan
+    if (kind === 'read') return yield* likely
+    for (const keys = [...likely]; keys.length > 0; ) {
+      const batch = keys.splice(0, batchSize)
+      const leftMs = await Promise.all(batch.map((key) => this.#services.cache.ttl(key)))
+      yield* batch.filter((_, i) => (leftMs[i] ?? 0) < LASTING_MS)
+    }
+  }
+
+  async #history(hour: number): Promise<HourHistory> {
+    return historyOf(await this.#services.state.get(this.#keyOf(hour), { read: 'primary' }))
+  }
+
+  #keyOf(hour: number): string {
+    return `${this.#key}:hour:${hour % 24}`
+  }
+
+  /** Hours since 1970 in local time. */
+  #hourAt(wallMs: number): number {
+    const parts = this.#localTime.formatToParts(wallMs)
+    const field = (type: string): number => Number(parts.find((part) => part.type === type)?.value)
+    return Date.UTC(field('year'), field('month') - 1, field('day'), field('hour')) / HOUR_MS
+  }
+}
+
+/** A duration in whole days or hours, rounded up. */
+function unitsOf(duration: Duration, name: string, unitMs: number, min: number, max: number): number {
+  const units = parseSpanMs(duration, name) / unitMs
+  if (units >= min && units <= max) return Math.ceil(units)
+  const unit = unitMs === DAY_MS ? 'd' : 'h'
+  throw invalidArgument(`${name} is ${JSON.stringify(duration)}; give '${min}${unit}' to '${max}${unit}'`)
+}

@@ -1,0 +1,100 @@
+/** Warms for events. One run takes all events that wait, so that their keys share batches. A full queue drops new events. */
+
+import { CacheError } from '../kernel/errors.ts'
+import {
+  checkFunction,
+  checkItems,
+  type Items,
+  integerIn,
+  type Plan,
+  planOf,
+  type WarmOptions,
+} from './options.ts'
+import { type Services, type WarmingJob, whenAborted } from './services.ts'
+import { warmInBackground } from './warm-run.ts'
+
+export interface TriggerOptions<E, T, V = unknown> extends Omit<WarmOptions<T, V>, 'total'> {
+  /** The keys or rows to warm for a message, or for the first argument of an event. */
+  readonly source: (event: E) => Items<T> | PromiseLike<Items<T>>
+  /** Most events that wait, 1 to 100,000. Default 1,000. */
+  readonly maxQueued?: number
+}
+
+export interface TriggeredJob extends WarmingJob {
+  /** How many events were dropped because the queue was full. */
+  readonly dropped: number
+}
+
+export class Trigger<E, T> {
+  dropped = 0
+  readonly #services: Services
+  readonly #name: string
+  readonly #plan: Plan<T>
+  readonly #source: TriggerOptions<E, T>['source']
+  readonly #queuedMax: number
+  readonly #signal: AbortSignal
+  readonly #queue: E[] = []
+  #working: Promise<void> | undefined
+  #hasReportedDrop = false
+
+  /** @throws CacheError INVALID_ARGUMENT */
+  constructor(
+    services: Services,
+    method: string,
+    name: string,
+    options: TriggerOptions<E, T>,
+    signal: AbortSignal,
+  ) {
+    this.#plan = planOf(options, method, ['source', 'maxQueued'])
+    checkFunction(options.source, 'source')
+    this.#queuedMax = integerIn(options.maxQueued ?? 1000, 'maxQueued', 1, 100_000)
+    this.#services = services
+    this.#name = name
+    this.#source = options.source
+    this.#signal = signal
+  }
+
+  readonly push = (event: E): void => {
+    if (this.#signal.aborted) return
+    if (this.#queue.length >= this.#queuedMax) {
+      this.#drop()
+      return
+    }
+    this.#queue.push(event)
+    this.#working ??= this.#work()
+  }
+
+  /** Resolves when the signal has fired and the run has ended. */
+  async ended(): Promise<void> {
+    await whenAborted(this.#signal)
+    await this.#working
+  }
+
+  async #work(): Promise<void> {
+    // The emitter goes on first.
+    await undefined
+    while (this.#queue.length > 0 && !this.#signal.aborted)
+      await warmInBackground(this.#services, this.#name, this.#plan, this.#items(), this.#signal)
+    this.#working = undefined
+    this.#hasReportedDrop = false
+  }
+
+  async *#items(): AsyncIterable<T> {
+    while (this.#queue.length > 0 && !this.#signal.aborted) {
+      try {
+        // The queue is not empty, and an event may be undefined.
+        yield* checkItems(await this.#source(this.#queue.shift() as E))
+      } catch (error) {
+        this.#services.report(error, this.#name)
+      }
+    }
+  }
+
+  #drop(): void {
+    this.dropped++
+    if (this.#hasReportedDrop) return
+    this.#hasReportedDrop = true
+    const text = `${this.#queuedMax} events wait to be warmed, and further ones are dropped: raise maxQueued, rate or concurrency`
+    this.#services.report(new CacheError('OVERLOADED', text), this.#name)
+  }
+}

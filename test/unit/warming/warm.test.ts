@@ -1,0 +1,218 @@
+/** `warm` on real nodes: what it stores, what it leaves alone, and how it ends. */
+
+import { describe, expect, it, vi } from 'vitest'
+import type { Cache } from '../../../src/client/cache.ts'
+import { CacheError } from '../../../src/kernel/errors.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
+import { Warmer, type WarmOptions, type WarmProgress } from '../../../src/warming/index.ts'
+import { type ClientOnCluster, openOwnCluster, shareCluster } from '../../support/client-on-cluster.ts'
+
+const open = shareCluster({ regions: [{}, { name: 'hourly', ttlMs: 3_600_000 }] })
+const key = (id: number): string => `k${id}`
+const ids = (count: number): number[] => Array.from({ length: count }, (_, id) => id)
+
+function warmerOf({ cluster, cache }: ClientOnCluster, region: Cache = cache): Warmer {
+  return new Warmer(region, { host: cluster.clientHost('app') })
+}
+
+describe('rows', () => {
+  it('are stored from an array, a function and an async iterable', async () => {
+    const on = await open()
+    async function* stream() {
+      yield* [4, 5]
+    }
+    for (const source of [[0, 1], async () => new Set([2, 3]), stream()]) {
+      const result = await on.run(warmerOf(on).warm(source, { key, value: (id) => id * 10 }))
+      expect(result).toMatchObject({ stored: 2, skipped: 0, failed: 0, total: 2, complete: true })
+    }
+    expect(await on.run(on.cache.mget(ids(6).map(key)))).toEqual([0, 10, 20, 30, 40, 50])
+  })
+
+  it('never replace a write that came after they were read', async () => {
+    const on = await open()
+    const source = async () => {
+      await on.cache.set('k1', 'newer')
+      return [0, 1]
+    }
+    expect(await on.run(warmerOf(on).warm(source, { key }))).toMatchObject({ stored: 1, skipped: 1 })
+    expect(await on.run(on.cache.get('k1'))).toBe('newer')
+  })
+
+  it('are each counted once, also repeated ones and those that fail', async () => {
+    const on = await open()
+    const values = ['a', undefined, () => {}]
+    const result = await on.run(warmerOf(on).warm([0, 0, 1, 2], { key, value: (id) => values[id] }))
+    expect(result).toMatchObject({ stored: 1, skipped: 2, failed: 1 })
+    expect(result.failures).toMatchObject([{ key: 'k2', error: { code: 'SERIALIZATION' } }])
+  })
+
+  it.for([{ ttl: '1h' }, {}])('expire at different times, and have their tags: %o', async (options) => {
+    const on = await open()
+    const region = on.cache.region('ttl' in options ? 'default' : 'hourly')
+    await on.run(warmerOf(on, region).warm(ids(100), { key, tags: (id) => `t${id}`, ...options }))
+    const left = (await on.run(Promise.all(ids(100).map((id) => region.ttl(key(id)))))).map(Number)
+    expect(new Set(left).size).toBeGreaterThan(80)
+    expect(left.every((ms) => ms > 3_230_000 && ms <= 3_600_000)).toBe(true)
+    await on.run(region.invalidateTags('t7'))
+    expect(await on.run(region.mget(['k7', 'k8']))).toEqual([undefined, 8])
+  })
+
+  it('of a slow source do not wait for a full batch', async () => {
+    const on = await open()
+    async function* slow() {
+      yield 1
+      await sleep(on.time, 200)
+      expect(await on.cache.get('k1')).toBe(1)
+    }
+    expect(await on.run(warmerOf(on).warm(slow, { key }))).toMatchObject({ stored: 1 })
+  })
+
+  it('are all stored although a machine fails meanwhile', async () => {
+    const on = await openOwnCluster({ timeout: '100ms' })
+    on.time.after(300, () => on.cluster.killNode(on.cluster.nodes[2] as never, { what: 'power' }))
+    const result = await on.run(warmerOf(on).warm(ids(200), { key, rate: 200 }))
+    expect(result.stored + result.skipped).toBe(200)
+    expect(await on.run(on.cache.mget(ids(200).map(key)))).toEqual(ids(200))
+  })
+})
+
+describe('keys', () => {
+  it('are loaded in batches if they are missing, or all with refresh', async () => {
+    const on = await open()
+    await on.run(on.cache.set('k0', 'old'))
+    const load = vi.fn((keys: readonly string[]) => keys.map((one) => (one === 'k3' ? undefined : one)))
+    expect(await on.run(warmerOf(on).warm(ids(4), { key, load }))).toMatchObject({ stored: 2, skipped: 2 })
+    expect(load.mock.calls.map(([keys]) => [...keys].sort())).toEqual([['k1', 'k2', 'k3']])
+    expect(await on.run(warmerOf(on).warm(['k0'], { load, refresh: true }))).toMatchObject({ stored: 1 })
+    expect(await on.run(on.cache.get('k0'))).toBe('k0')
+  })
+
+  it.for([false, true])(
+    'stay as a write, delete or invalidation left them (refresh: %s)',
+    async (refresh) => {
+      const on = await open()
+      const other = await on.connect()
+      const changes = { k0: () => other.set('k0', 'newer'), k1: () => other.delete('k1') }
+      const load = async (keys: readonly string[]) => {
+        await Promise.all(keys.includes('k3') ? [other.invalidateTags('t')] : [changes.k0(), changes.k1()])
+        return keys.map(() => 'old')
+      }
+      const warmer = warmerOf(on)
+      expect(await on.run(warmer.warm(['k0', 'k1', 'k2'], { load, refresh }))).toMatchObject({
+        stored: 1,
+        skipped: 2,
+      })
+      expect(await on.run(warmer.warm(['k3'], { load, refresh, tags: 't' }))).toMatchObject({ skipped: 1 })
+      expect(await on.run(other.mget(ids(4).map(key)))).toEqual(['newer', undefined, 'old', undefined])
+    },
+  )
+
+  it('are read if there is no loader', async () => {
+    const on = await open()
+    await on.run(on.cache.set('k0', 0))
+    expect(await on.run(warmerOf(on).warm(['k0', 'k1']))).toMatchObject({ stored: 1, skipped: 1 })
+  })
+})
+
+describe('a run', () => {
+  it('keeps to its rate, and reports the time left', async () => {
+    const on = await open()
+    const seen: WarmProgress[] = []
+    await on.run(
+      warmerOf(on).warm(ids(300), { key, ttl: '1h', rate: 100, onProgress: (one) => seen.push(one) }),
+    )
+    expect(seen.map(({ complete }) => complete)).toEqual([false, false, true])
+    expect(seen[0]).toMatchObject({ stored: 100, total: 300, perSecond: 100, remainingMs: 2000 })
+  })
+
+  it('reads no further ahead than its batches under way', async () => {
+    const on = await open()
+    let [read, loaded, ahead, loading, loadingMax] = [0, 0, 0, 0, 0]
+    function* source() {
+      for (; read < 200; read++) {
+        ahead = Math.max(ahead, read - loaded)
+        yield key(read)
+      }
+    }
+    const load = async (keys: readonly string[]) => {
+      loadingMax = Math.max(loadingMax, ++loading)
+      await sleep(on.time, 100)
+      loading--
+      loaded += keys.length
+      return keys
+    }
+    await on.run(warmerOf(on).warm(source, { load, batchSize: 10, concurrency: 2 }))
+    expect([loaded, loadingMax]).toEqual([200, 2])
+    expect(ahead).toBeLessThan(30)
+  })
+
+  it.for(['INVALID_ARGUMENT', 'UNSUPPORTED'] as const)('stops when the region answers %s', async (code) => {
+    const on = await open()
+    const refusal = new CacheError(code, 'this region takes no plain set')
+    const mset = vi.spyOn(on.cache, 'mset').mockResolvedValue(new Map([['k0', refusal]]))
+    let isClosed = false
+    function* endless() {
+      try {
+        for (let id = 0; ; id++) yield id
+      } finally {
+        isClosed = true
+      }
+    }
+    expect(await on.failure(warmerOf(on).warm(endless, { key }))).toBe(refusal)
+    await on.time.advance(1)
+    expect([mset.mock.calls.length, isClosed]).toEqual([1, true])
+  })
+
+  it('rejects with the error of its source, loader or callback', async () => {
+    const on = await open()
+    const error = new Error('the database is down')
+    const fail = () => {
+      throw error
+    }
+    const warmer = warmerOf(on)
+    expect(await on.failure(warmer.warm(fail))).toBe(error)
+    for (const options of [{ load: fail }, { key: fail }, { onProgress: fail }])
+      expect(await on.failure(warmer.warm(['k'], options))).toBe(error)
+  })
+
+  it('rejects if the cluster stays away', async () => {
+    const on = await openOwnCluster({}, { nodes: 1 })
+    on.cluster.killNode(on.cluster.nodes[0] as never)
+    for (const options of [{ key: String }, { load: (keys: readonly string[]) => keys }, {}])
+      expect(await on.failure(warmerOf(on).warm(['k'], options))).toMatchObject({ code: 'UNAVAILABLE' })
+  })
+
+  it.for(['signal', 'warmer', 'cache'] as const)('ends with its %s, though the source hangs', async (by) => {
+    const on = await open()
+    const warmer = warmerOf(on)
+    const controller = new AbortController()
+    const source = vi.fn((_: { signal: AbortSignal }) => new Promise<string[]>(() => {}))
+    const ends = {
+      signal: () => controller.abort(),
+      warmer: () => warmer.close(),
+      cache: () => on.cache.close(),
+    }
+    on.time.after(10, ends[by])
+    expect(await on.failure(warmer.warm(source, { signal: controller.signal }))).toMatchObject({
+      code: 'ABORTED',
+    })
+    expect(source.mock.calls[0]?.[0].signal.aborted).toBe(true)
+  })
+
+  it.for<[unknown, WarmOptions<never> | object, string]>([
+    ['keys', {}, 'a source is'],
+    [[{ id: 1 }], {}, 'give keys, or the option key'],
+    [[1], { key: Number }, 'return a string'],
+    [[], { keyExtractor: String }, 'no option "keyExtractor"'],
+    [[], { ttl: '1h' }, 'ttl needs'],
+    [[], { key, refresh: true }, 'refresh needs'],
+    [[], { concurrency: 0 }, 'concurrency is 0'],
+    [[], { rate: Number.NaN }, 'rate is NaN'],
+  ])('refuses %o with %o', async ([source, options, text]) => {
+    const on = await open()
+    expect(await on.failure(warmerOf(on).warm(source as never, options))).toMatchObject({
+      code: 'INVALID_ARGUMENT',
+      message: expect.stringContaining(text),
+    })
+  })
+})
