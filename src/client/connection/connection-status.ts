@@ -17,7 +17,7 @@ import type { Invalidation } from '../near/near-caches.ts'
 export type ConnectionState = 'connecting' | 'connected' | 'degraded' | 'disconnected' | 'closed'
 
 /** Events of `cache.on` that tell of the connection. */
-export type ConnectionEvent = 'connected' | 'degraded' | 'disconnected'
+export type ConnectionEvent = 'connected' | 'degraded' | 'disconnected' | 'closed'
 
 /** A failure of `getOrSet` that no caller gets: a load in the background, or a value that could not be stored. */
 export interface LoaderError {
@@ -52,6 +52,7 @@ export interface EventDetails {
   readonly connected: undefined
   readonly degraded: undefined
   readonly disconnected: undefined
+  readonly closed: undefined
   readonly loaderError: LoaderError
   readonly notStored: NotStored
   readonly mismatch: Mismatch
@@ -64,6 +65,7 @@ const EVENTS: readonly string[] = [
   'connected',
   'degraded',
   'disconnected',
+  'closed',
   'loaderError',
   'notStored',
   'tokenError',
