@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest'
 import { isFull, sized } from '../support/test-size.ts'
 import { addCoverage, missingCoverage, noCoverage } from './harness/coverage.ts'
 import { simulate } from './harness/simulation.ts'
+import { simulateStore } from './harness/store-simulation.ts'
 
 /** Seeds that once showed a bug, with what it was. None of them is about entries that are loaded. */
 const PINNED: readonly (readonly [number, string])[] = [
@@ -56,6 +57,10 @@ function traceElsewhere(seed: number): string | undefined {
   return /trace ([0-9a-f]{16})/.exec(output)?.[1]
 }
 
+const PINNED_WITH_STORES: readonly (readonly [seed: number, what: string])[] = [
+  [5, 'flush resolved although a failed write was replaced by one that was still pending'],
+]
+
 describe('a cluster on virtual time, under faults', () => {
   it.each(PINNED)('seed %i: %s', async (seed) => {
     const report = await simulate(seed, { loaders: 0 })
@@ -68,6 +73,17 @@ describe('a cluster on virtual time, under faults', () => {
 
   it.runIf(isFull).each(PINNED_WHEN_FULL)('seed %i: %s', async (seed) => {
     expect((await simulate(seed)).violations).toEqual([])
+  })
+
+  it.each(PINNED_WITH_STORES)('seed %i with a store: %s', async (seed) => {
+    const { violations, errors } = await simulateStore(seed)
+    expect(violations).toEqual([])
+    expect(errors.get('rows')).toBeGreaterThan(0)
+  })
+
+  it.runIf(isFull)('holds the invariants of stores in both modes, with and without a loss', async () => {
+    for (let seed = 101; seed <= 116; seed++)
+      expect((await simulateStore(seed)).violations, `seed ${seed}`).toEqual([])
   })
 
   it.each(LOCKING)('seed %i: %i clients get locks in their order while %s', async (seed, lockers) => {

@@ -13,6 +13,7 @@ import { ByteReader } from '../../../src/kernel/bytes.ts'
 import type { Epoch, NodeId, PartitionEpoch, RegionId } from '../../../src/kernel/ids.ts'
 import { EffectKind } from '../../../src/replication/log/effects.ts'
 import { encodeTopology } from '../../../src/topology/codec.ts'
+import type { RegionSettings } from '../../../src/topology/region-settings.ts'
 import type { PartitionRecord, Topology } from '../../../src/topology/topology.ts'
 import { encodeControl } from '../../../src/wire/control-frames.ts'
 import { FRAME_HEADROOM, FrameType, joinFrame, openFrame } from '../../../src/wire/frames.ts'
@@ -54,6 +55,7 @@ export async function openNode(
   leader: number,
   peer: number,
   featureLevel = 1,
+  settings: Partial<RegionSettings> = {},
 ): Promise<{ node: LoneNode; topology: Topology }> {
   const node = await LoneNode.open({ partitionCount: PARTITIONS })
   const region = { ...DEFAULT_REGION, group: 'default', durability: 'one' } as const
@@ -70,7 +72,7 @@ export async function openNode(
     ...(featureLevel > 1 ? { featureLevel } : {}),
     voters: [{ nodeId: 'c' as NodeId, diskId: '', address: ADDRESS_C }],
     regions: [
-      { ...region, regionId: 0 as RegionId },
+      { ...region, ...settings, regionId: 0 as RegionId },
       { ...region, regionId: 1 as RegionId, name: 'small', maxEntries: 2 },
     ],
     nextRegionId: 2,
@@ -280,8 +282,9 @@ export async function converse(
   make: (client: CacheClient, ear: Ear) => Step[],
   featureLevel: number,
   options: ConnectOptions = {},
+  region: Partial<RegionSettings> = {},
 ): Promise<Sample[]> {
-  const { node, topology } = await openNode(1, 2, featureLevel)
+  const { node, topology } = await openNode(1, 2, featureLevel, region)
   const { time, core } = node
   new Voter(node)
   await time.advance(BEGIN_MS - time.monotonicMs())

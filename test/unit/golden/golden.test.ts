@@ -27,6 +27,7 @@ import { limitedGroupSamples, primitivesSamples } from './primitives-samples.ts'
 import { rewriteSamples } from './rewrite-samples.ts'
 import { searchSamples } from './search-samples.ts'
 import { backupSamples, readMarks, readSnapshot, SNAPSHOT, snapshotSamples } from './storage-samples.ts'
+import { storeSamples } from './store-samples.ts'
 import { TRANSFORM_COUNT, topologySamples } from './topology-samples.ts'
 import { valueSamples } from './value-samples.ts'
 import { watchSamples } from './watch-samples.ts'
@@ -51,6 +52,7 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
   'encryption.txt': encryptionSamples,
   'rewrites.txt': rewriteSamples,
   'searches.txt': searchSamples,
+  'stores.txt': storeSamples,
   'snapshots-5.txt': () => snapshotSamples(5),
 }
 
@@ -99,6 +101,7 @@ describe('nothing is missing', () => {
     ...bodies('locks.txt'),
     ...bodies('rewrites.txt'),
     ...bodies('searches.txt'),
+    ...bodies('stores.txt'),
   ]
   const named = (prefix: string): Uint8Array[] =>
     frames.filter(([name]) => name.startsWith(prefix)).map(([, bytes]) => bytes)

@@ -174,6 +174,13 @@ const atLevel6: Topology = {
     callerKey: '0123456789abcdef'.repeat(4),
   },
 }
+const WRITES = { write: 'behind', maxPendingBytes: 1_000_000 } as const
+/** The first region writes to a database. */
+const atLevel7: Topology = {
+  ...atLevel6,
+  featureLevel: 7,
+  regions: atLevel6.regions.map((region, i) => (i === 0 ? { ...region, ...WRITES } : region)),
+}
 
 type TransformOf = {
   readonly [Kind in TopologyChange['kind']]: Extract<TopologyChange, { readonly kind: Kind }>
@@ -254,8 +261,14 @@ const WITH_LEVELS: readonly TopologyChange[] = [
   { kind: 'NodeRestarted', old: owner, node: joining, levelMax: 2 },
   { kind: 'RegionCreated', region: { ...newRegion, coherent: true } },
 ]
+/** From feature level 7 on. */
+const WITH_SETTINGS: readonly TopologyChange[] = [
+  { kind: 'RegionCreated', region: { ...newRegion, coherent: true, ...WRITES } },
+  { kind: 'RegionAltered', region: { ...region, ...WRITES } },
+]
 
-export const TRANSFORM_COUNT: number = Object.keys(TRANSFORMS).length + WITH_LEVELS.length
+export const TRANSFORM_COUNT: number =
+  Object.keys(TRANSFORMS).length + WITH_LEVELS.length + WITH_SETTINGS.length
 
 function forClients(record: Topology): Topology {
   const { jobs: _jobs, ...known } = record
@@ -281,6 +294,24 @@ export async function topologySamples(): Promise<Sample[]> {
       read: decodeTopology,
       value: topology,
     },
+    {
+      name: 'record at level 7',
+      bytes: encodeTopology(atLevel7, 'node'),
+      read: decodeTopology,
+      value: atLevel7,
+    },
+    {
+      name: 'regions for clients at level 7',
+      bytes: encodeTopology(atLevel7, 'client'),
+      read: (bytes) => decodeTopology(bytes).regions,
+      value: atLevel7.regions,
+    },
+    ...WITH_SETTINGS.map((change) => ({
+      name: `change ${change.kind} with settings`,
+      bytes: encodeChanges([change]),
+      read: decodeChanges,
+      value: [change],
+    })),
     {
       name: 'record with jobs',
       bytes: encodeTopology(withJobs, 'node'),
