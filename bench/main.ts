@@ -27,6 +27,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   shop: () => import('./shop.ts'),
   snapshot: () => import('./snapshot.ts'),
   tags: () => import('./tags.ts'),
+  warming: () => import('./warming.ts'),
 }
 
 const [name = '', ...args] = process.argv.slice(2)

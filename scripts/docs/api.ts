@@ -16,6 +16,7 @@ const ENTRY_POINTS: Readonly<Record<string, string>> = {
   ringcache: 'src/index.ts',
   'ringcache/node': 'src/node/index.ts',
   'ringcache/testing': 'src/testing/index.ts',
+  'ringcache/warming': 'src/warming/index.ts',
   'ringcache/keyv': 'src/integrations/keyv.ts',
   'ringcache/bentocache': 'src/integrations/bentocache.ts',
   'ringcache/express-session': 'src/integrations/express-session.ts',
