@@ -3,12 +3,12 @@
 import { createServer } from 'node:http'
 import { createShop } from '../../examples/shop/app.ts'
 import { openCache } from '../../examples/shop/cache.ts'
-import { Database } from '../../examples/shop/database.ts'
+import { SqliteDatabase } from '../../examples/shop/sqlite-database.ts'
 import { openBentoCache } from './bento-cache.ts'
 
 const [subject, port, file = '', ...servers] = process.argv.slice(2)
 
-const database = new Database(file, 0)
+const database = new SqliteDatabase(file, 0)
 const cache =
   subject === 'ringcache'
     ? await openCache(servers.map((server) => `127.0.0.1:${server}`))

@@ -3,7 +3,7 @@
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
-import { Database } from '../../examples/shop/database.ts'
+import { SqliteDatabase } from '../../examples/shop/sqlite-database.ts'
 import { accepts, ServerProcess } from '../peers/servers/process.ts'
 
 export type Subject = 'ringcache' | 'bentocache'
@@ -37,7 +37,7 @@ export class Shops implements AsyncDisposable {
     folder: string,
   ): Promise<void> {
     const file = join(folder, `${subject}.db`)
-    new Database(file, products).close()
+    new SqliteDatabase(file, products).close()
     for (const port of this.ports) {
       const args = ['--import', TSX, SHOP_PROCESS, subject, port, file, ...serverPorts].map(String)
       const shop = new ServerProcess(process.execPath, () => args, { NODE_ENV: 'production' })

@@ -1,21 +1,13 @@
-/** The routes of the shop. Pages are the same for everybody and cached; only the cart and the checkout have a session. */
+/** The routes of the shop. Pages are the same for everybody and cached; only the cart and the checkout know the customer. */
 
-import express, { type ErrorRequestHandler, type Express, type Request, type RequestHandler } from 'express'
-import session from 'express-session'
+import express, { type ErrorRequestHandler, type Express, type RequestHandler } from 'express'
 import type { ShopCache } from './cache.ts'
+import { sessionCarts, storedCarts } from './carts.ts'
 import type { Database, Product } from './database.ts'
 import { cartPage, homePage, messagePage, productPage, receiptPage } from './pages.ts'
 
-declare module 'express-session' {
-  interface SessionData {
-    /** Ids of products, one for each item. */
-    cart: number[]
-  }
-}
-
 const FAVOURITES: readonly number[] = Array.from({ length: 12 }, (_, at) => at + 1)
 const CART_ITEMS_MAX = 50
-const DAY_MS = 24 * 60 * 60_000
 
 export function createShop(database: Database, cache: ShopCache): Express {
   const app = express()
@@ -46,35 +38,26 @@ export function createShop(database: Database, cache: ShopCache): Express {
     response.redirect(303, `/products/${id}`)
   })
 
-  app.use(
-    ['/cart', '/checkout'],
-    rateLimit(cache),
-    session({
-      store: cache.sessions,
-      secret: database.secret,
-      cookie: { maxAge: DAY_MS, sameSite: 'lax' },
-      resave: false,
-      saveUninitialized: false,
-    }),
-  )
+  const carts = cache.carts ? storedCarts(cache.carts) : sessionCarts(cache.sessions, database.secret)
+  app.use(['/cart', '/checkout'], rateLimit(cache), carts.middleware)
 
   app.get('/cart', async (request, response) => {
-    response.send(cartPage(await database.products(request.session.cart ?? [])))
+    response.send(cartPage(await database.products(await carts.read(request))))
   })
 
   app.post('/cart', form, async (request, response) => {
     const id = wholeNumber(request.body?.product, 'The product')
-    const cart = request.session.cart ?? []
+    const cart = await carts.read(request)
     if (cart.length >= CART_ITEMS_MAX) throw refusal(409, 'Your cart is full. Please buy these items first.')
     if ((await database.products([id])).length === 0) throw noProduct(id)
-    await saveCart(request, [...cart, id])
+    await carts.save(request, response, [...cart, id])
     response.redirect(303, '/cart')
   })
 
   app.post('/checkout', async (request, response) => {
-    const products = await database.products(request.session.cart ?? [])
+    const products = await database.products(await carts.read(request))
     if (products.length === 0) throw refusal(409, 'Your cart is empty. Please add a product first.')
-    await saveCart(request, [])
+    await carts.save(request, response, [])
     const bought: Product[] = []
     const soldOut: Product[] = []
     for (const product of products) {
@@ -112,14 +95,6 @@ function rateLimit(cache: ShopCache): RequestHandler {
     response.set('Retry-After', String(seconds))
     throw refusal(429, `Too many requests. Please try again in ${seconds} s.`)
   }
-}
-
-/** Saves before the answer, because a browser follows a redirect at once, perhaps to another process. */
-function saveCart(request: Request, cart: number[]): Promise<void> {
-  request.session.cart = cart
-  return new Promise((resolve, reject) => {
-    request.session.save((error: unknown) => (error ? reject(error) : resolve()))
-  })
 }
 
 function wholeNumber(text: unknown, what: string): number {

@@ -1,11 +1,15 @@
 /** Everything that the shop asks of its cache, and how ringcache does it. */
 
 import type { Store } from 'express-session'
-import { connect } from 'ringcache'
+import { connect, type DataStore, type StoredCache } from 'ringcache'
 import { RingcacheStore } from 'ringcache/express-session'
+import { Warmer } from 'ringcache/warming'
+import type { Cart } from './database.ts'
 
 export interface ShopCache {
   readonly sessions: Store
+  /** Only if the database has a table of carts. Reads load from it, and writes reach it about a second later. */
+  readonly carts?: StoredCache<Cart> | undefined
   /** Returns the cached page, or renders it. The page is dropped when one of its tags is invalidated. */
   page(
     key: string,
@@ -23,17 +27,30 @@ export interface ShopCache {
 
 export const REQUESTS_PER_MINUTE = 120
 
-/** @param nodes addresses of a cluster with the regions of cluster.yaml. Without any, the cache is in this process. */
-export async function openCache(nodes: readonly string[]): Promise<ShopCache> {
-  const regions = [{ name: 'pages' }, { name: 'sessions', size: '16mb' }, { name: 'limits', size: '8mb' }]
+/**
+ * @param nodes addresses of a cluster with the regions of cluster.yaml. Without any, the cache is in this process.
+ * @param cartTable the table of carts, if the database has one
+ */
+export async function openCache(nodes: readonly string[], cartTable?: DataStore<Cart>): Promise<ShopCache> {
+  const regions = [
+    { name: 'pages' },
+    { name: 'sessions', size: '16mb' },
+    { name: 'limits', size: '8mb' },
+    { name: 'carts', ttl: '1h', write: 'behind' as const },
+  ]
   const pages = await connect({
     ...(nodes.length > 0 ? { nodes, nearCache: true } : { embedded: { regions } }),
     region: 'pages',
     timeout: '10s', // a customer would rather wait for a failover than see an error
   })
   const limits = pages.region('limits')
+  const carts = cartTable && pages.region<Cart>('carts', { store: cartTable, flushInterval: '1s' })
+  carts?.on('storeError', ({ error }) =>
+    console.error(`Some carts are not in the database yet: ${error.message}`),
+  )
   return {
     sessions: new RingcacheStore({ cache: pages.region('sessions') }),
+    carts,
     page: (key, tags, render) => pages.getOrSet(key, render, { ttl: '1d', grace: '1h', tags }),
     invalidate: (tag) => pages.invalidateTags(tag),
     admit: (client) =>
@@ -41,6 +58,12 @@ export async function openCache(nodes: readonly string[]): Promise<ShopCache> {
     // On a busy machine the queue for a popular product can take longer than the default of 10 s.
     withLock: (name, work) =>
       pages.withLock(name, ({ fencingToken }) => work(fencingToken), { waitTimeout: '25s' }),
-    close: () => pages.close(),
+    close: () => pages.close(), // flushes the carts
   }
+}
+
+/** Loads those of the carts that the cache lacks, in batches. It replaces nothing that a customer changes meanwhile. */
+export async function warmCarts(carts: StoredCache<Cart>, ids: readonly string[]): Promise<number> {
+  const { stored } = await new Warmer(carts).warm(ids)
+  return stored
 }

@@ -13,3 +13,5 @@ regions:
   # Within its budget a region loses nothing, however many pages there are.
   sessions: { size: 16mb }
   limits: { size: 8mb }
+  # Only used with PostgreSQL. The cluster keeps each change of a cart until the database has it.
+  carts: { write: behind, ttl: 1h }

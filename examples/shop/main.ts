@@ -1,9 +1,10 @@
 /**
  * Runs the shop (docs/guide/getting-started.md). Without arguments the cache is in this process. With the addresses of a cluster, any
- * number of processes share it:
+ * number of processes share it. The database is an SQLite file, or PostgreSQL if SHOP_DATABASE is its URL:
  *
  *   npm run shop
  *   PORT=8081 npm run shop -- 127.0.0.1:7401 127.0.0.1:7402
+ *   SHOP_DATABASE=postgres://user:password@127.0.0.1/shop npm run shop
  */
 
 import { once } from 'node:events'
@@ -11,23 +12,38 @@ import { mkdirSync } from 'node:fs'
 import type { AddressInfo } from 'node:net'
 import { dirname } from 'node:path'
 import { createShop } from './app.ts'
-import { openCache } from './cache.ts'
-import { Database } from './database.ts'
+import { openCache, warmCarts } from './cache.ts'
+import { PostgresDatabase } from './postgres-database.ts'
+import { SqliteDatabase } from './sqlite-database.ts'
 
 const PRODUCTS = 10_000
+const WARMED_CARTS_MAX = 10_000
 
 const nodes = process.argv.slice(2)
 const { PORT = '8080', SHOP_DATABASE = 'data/shop.db' } = process.env
+const isPostgres = /^postgres(ql)?:/.test(SHOP_DATABASE)
 
+const postgres = isPostgres
+  ? await attempt(
+      () => PostgresDatabase.open(SHOP_DATABASE, PRODUCTS),
+      'Set SHOP_DATABASE to the URL of a PostgreSQL that runs: postgres://user:password@host:5432/database',
+    )
+  : undefined
 const cache = await attempt(
-  () => openCache(nodes),
+  () => openCache(nodes, postgres?.cartTable),
   'Give no arguments, or the addresses of a cluster that runs: npm start -- --config examples/shop/cluster.yaml',
 )
-const database = await attempt(async () => {
-  mkdirSync(dirname(SHOP_DATABASE), { recursive: true })
-  return new Database(SHOP_DATABASE, PRODUCTS)
-}, `Set SHOP_DATABASE to another file than ${SHOP_DATABASE}.`)
+const database =
+  postgres ??
+  (await attempt(async () => {
+    mkdirSync(dirname(SHOP_DATABASE), { recursive: true })
+    return new SqliteDatabase(SHOP_DATABASE, PRODUCTS)
+  }, `Set SHOP_DATABASE to another file than ${SHOP_DATABASE}.`))
 if (nodes.length === 0) await database.forgetTokens()
+const warmed = await attempt(
+  async () => postgres && cache.carts && warmCarts(cache.carts, await postgres.recentCarts(WARMED_CARTS_MAX)),
+  'The cluster needs the regions of examples/shop/cluster.yaml.',
+)
 const server = await attempt(async () => {
   const starting = createShop(database, cache).listen(Number(PORT), '127.0.0.1')
   await once(starting, 'listening')
@@ -38,12 +54,13 @@ const where = nodes.length > 0 ? `the cluster at ${nodes.join(', ')}` : 'in this
 console.log(
   `The shop is at http://127.0.0.1:${(server.address() as AddressInfo).port}/ and its cache is ${where}.`,
 )
+if (warmed !== undefined) console.log(`Recent carts from PostgreSQL that are in the cache: ${warmed}`)
 
 await Promise.race([once(process, 'SIGINT'), once(process, 'SIGTERM')])
 server.close()
 server.closeAllConnections()
 await cache.close()
-database.close()
+await database.close()
 
 async function attempt<T>(step: () => Promise<T>, advice: string): Promise<T> {
   try {

@@ -1,7 +1,7 @@
-/** The tables of the shop, and made-up products. Products share 1,000 descriptions, so that the file stays small. */
+/** Made-up products. They share 1,000 descriptions, so that the database stays small. */
 
 import { randomBytes } from 'node:crypto'
-import type Sqlite from 'libsql'
+import type { Product } from './database.ts'
 
 /** Items of each product in a new shop. */
 export const STOCK = 10
@@ -13,29 +13,13 @@ const SYLLABLES = 'lo rem ip sum do lor sit a met con se te tur e lit sed ut la 
   ' ',
 )
 
-/** Does nothing if the tables exist. Of processes that start together, one fills them and the others wait. */
-export function fillOnce(sqlite: Sqlite.Database, products: number): void {
-  const fill = sqlite.transaction(() => {
-    if (sqlite.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'shop'").all().length > 0) return
-    sqlite.exec(`
-      CREATE TABLE shop (secret TEXT NOT NULL);
-      CREATE TABLE descriptions (id INTEGER PRIMARY KEY, description TEXT NOT NULL);
-      CREATE TABLE products (
-        id INTEGER PRIMARY KEY, name TEXT NOT NULL, cents INTEGER NOT NULL, description_id INTEGER NOT NULL,
-        stock INTEGER NOT NULL DEFAULT ${STOCK} CHECK (stock >= 0), token TEXT NOT NULL DEFAULT ''
-      )`)
-    sqlite.prepare('INSERT INTO shop VALUES (?)').run(randomBytes(32).toString('hex'))
-    const addDescription = sqlite.prepare('INSERT INTO descriptions VALUES (?, ?)')
-    for (let id = 0; id < DESCRIPTIONS; id++) addDescription.run(id, description(id))
-    const addProduct = sqlite.prepare(
-      'INSERT INTO products (id, name, cents, description_id) VALUES (?, ?, ?, ?)',
-    )
-    for (let id = 1; id <= products; id++) {
-      const name = `${MATERIALS[id % MATERIALS.length]} ${THINGS[id % THINGS.length]} no. ${id}`
-      addProduct.run(id, name, 499 + 100 * ((id * 37) % 200), (id * 617) % DESCRIPTIONS)
-    }
-  })
-  fill.immediate()
+export function newSecret(): string {
+  return randomBytes(32).toString('hex')
+}
+
+export function sampleProduct(id: number): Product & { readonly descriptionId: number } {
+  const name = `${MATERIALS[id % MATERIALS.length]} ${THINGS[id % THINGS.length]} no. ${id}`
+  return { id, name, cents: 499 + 100 * ((id * 37) % 200), descriptionId: (id * 617) % DESCRIPTIONS }
 }
 
 /** Filler text that makes a page of 2 to 60 kB. Each doubling of the size is equally common. */

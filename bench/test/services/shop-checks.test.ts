@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { expect, it, vi } from 'vitest'
 import { createShop } from '../../../examples/shop/app.ts'
 import { openCache, type ShopCache } from '../../../examples/shop/cache.ts'
-import { Database } from '../../../examples/shop/database.ts'
+import { SqliteDatabase } from '../../../examples/shop/sqlite-database.ts'
 import { Customers } from '../../shop/customers.ts'
 import { idealHitRatio } from '../../shop/ideal-lru.ts'
 import { FAULTS, type Fault } from '../../shop/witness.ts'
@@ -47,7 +47,7 @@ const BROKEN: Readonly<Record<Fault, (cache: ShopCache) => Partial<ShopCache>>> 
 
 /** The kinds of fault that customers find within 1,000 views. */
 async function faultsOf(broken: (cache: ShopCache) => Partial<ShopCache>): Promise<Fault[]> {
-  const database = new Database(':memory:', PRODUCTS)
+  const database = new SqliteDatabase(':memory:', PRODUCTS)
   const cache = await openCache([])
   const server = createShop(database, { ...cache, ...broken(cache) }).listen(0, '127.0.0.1')
   try {

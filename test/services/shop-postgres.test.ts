@@ -1,0 +1,91 @@
+/** examples/shop on PostgreSQL, started as its command starts it. */
+
+import { type ChildProcess, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { resolve } from 'node:path'
+import pg from 'pg'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { STOCK } from '../../examples/shop/sample-data.ts'
+import {
+  type PostgresServer,
+  postgresInstalled,
+  postgresUrl,
+  startPostgres,
+} from '../../scripts/harness/databases/postgres-server.ts'
+
+const PORT = 21485
+
+describe.skipIf(!postgresInstalled)('the shop on PostgreSQL', () => {
+  const pool = new pg.Pool({ connectionString: postgresUrl(PORT) })
+  let server: PostgresServer
+  let shop: ChildProcess
+  let output = ''
+
+  async function startShop(): Promise<void> {
+    output = ''
+    shop = spawn(process.execPath, ['--import', 'tsx', 'examples/shop/main.ts'], {
+      cwd: resolve(import.meta.dirname, '../..'),
+      env: { ...process.env, PORT: String(PORT + 1), SHOP_DATABASE: server.url },
+      stdio: ['ignore', 'pipe', 'inherit'],
+    })
+    shop.stdout?.on('data', (text) => {
+      output += text
+    })
+    await expect.poll(() => output).toContain('Recent carts')
+  }
+
+  /** A customer with a cookie. A form makes the request a POST. */
+  function browser(): (path: string, form?: string) => Promise<string> {
+    let cookie = ''
+    return async (path, form) => {
+      const response = await fetch(`http://127.0.0.1:${PORT + 1}${path}`, {
+        ...(form === undefined ? {} : { method: 'POST', body: new URLSearchParams(form) }),
+        headers: { cookie, connection: 'close' },
+        redirect: 'manual',
+      })
+      cookie = response.headers.get('set-cookie')?.split(';')[0] ?? cookie
+      return response.text()
+    }
+  }
+
+  const carts = async (): Promise<unknown[]> => (await pool.query('select products from carts')).rows
+
+  beforeAll(async () => {
+    server = await startPostgres(PORT)
+    await startShop()
+  })
+  afterAll(async () => {
+    shop?.kill('SIGKILL')
+    await pool.end()
+    await server?.stop()
+  })
+
+  it('shows a new price at once, and sells what is in stock and no more', async () => {
+    const visit = browser()
+    expect(await visit('/products/3')).not.toContain('$12.34')
+    await visit('/products/3/price', 'cents=1234')
+    expect(await visit('/products/3')).toContain('$12.34')
+    const buy = async (customer = browser()): Promise<string> => {
+      await customer('/cart', 'product=5')
+      return customer('/checkout', '')
+    }
+    const receipts = await Promise.all(Array.from({ length: STOCK + 3 }, () => buy()))
+    expect(receipts.filter((html) => html.includes('Bought'))).toHaveLength(STOCK)
+  })
+
+  it('has a cart again after it was killed, and flushes the last change when it is stopped', async () => {
+    const visit = browser()
+    await visit('/cart', 'product=7')
+    await expect.poll(carts).toEqual([{ products: [7] }])
+    shop.kill('SIGKILL')
+    await once(shop, 'exit')
+    await startShop()
+    expect(output).toContain('in the cache: 1\n')
+    expect(await visit('/cart')).toContain('no. 7')
+
+    await visit('/cart', 'product=8')
+    shop.kill('SIGTERM')
+    expect(await once(shop, 'exit')).toEqual([0, null])
+    expect(await carts()).toEqual([{ products: [7, 8] }])
+  })
+})
