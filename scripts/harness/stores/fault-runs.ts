@@ -1,0 +1,128 @@
+/**
+ * Write-behind and write-through with real processes under faults. `npm run bench -- stores` runs them in full size
+ * (docs/reference/benchmarks.md has the method), and test/services in a small one.
+ */
+
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { ServerProcess } from '../databases/server-process.ts'
+import type { NodeProcesses } from '../node-processes.ts'
+import { runCommand } from '../run-command.ts'
+import { type Comparison, type Target, Writers, waitUntil } from './writers.ts'
+
+export interface BehindPlan {
+  /** The key of each write: an even number of them. */
+  readonly keys: Uint32Array
+  readonly pauseMs: number
+  readonly outageMs: number
+  /** The writes around each fault take this much longer than the fault itself. */
+  readonly marginMs: number
+}
+
+export interface BehindResult extends Comparison {
+  /** Rows in the batch of the paused flusher that were outdated when it woke. With none, the pause has shown nothing. */
+  readonly overtaken: number
+}
+
+interface Phase {
+  readonly name: string
+  readonly ms: number
+  fault(): Promise<unknown>
+}
+
+const BEHIND_WRITERS = 2
+const THROUGH_WRITERS = 4
+const THROUGH_KEYS = 10
+/** Another process takes over from a flusher that stands still within this time, plus the flush interval. */
+const TAKEOVER_MS = 10_000
+
+/** Two processes write at a steady rate. Each fault strikes while they do, and has its share of the writes. */
+export async function runBehind(
+  target: Target,
+  servers: { readonly cluster: NodeProcesses; readonly database: ServerProcess },
+  { keys, pauseMs, outageMs, marginMs }: BehindPlan,
+  say: (phase: string) => void = () => {},
+): Promise<BehindResult> {
+  const { cluster, database } = servers
+  const each = keys.length / BEHIND_WRITERS
+  await using writers = new Writers(target, [keys.slice(0, each), keys.slice(each)])
+  let overtaken = 0
+  const outage = async (): Promise<void> => {
+    await database.kill()
+    await sleep(outageMs)
+    await database.start()
+  }
+  const pause = async (): Promise<void> => {
+    overtaken = await writers.pauseFlusher(async () => {
+      await sleep(pauseMs)
+      if (pauseMs <= TAKEOVER_MS) await writers.flush()
+    })
+  }
+  // The pause is late, so that few writes could hide what the old batch has done.
+  const phases: readonly Phase[] = [
+    { name: 'an application is killed', ms: marginMs, fault: () => writers.kill(0) },
+    { name: 'the database is away', ms: outageMs + marginMs, fault: outage },
+    { name: 'a node is killed', ms: 2 * marginMs, fault: () => cluster.kill('node2') },
+    { name: 'a flusher is paused', ms: pauseMs + marginMs, fault: pause },
+    { name: 'the other application is killed', ms: marginMs, fault: () => writers.kill(1) },
+  ]
+  const totalMs = phases.reduce((sum, { ms }) => sum + ms, 0)
+  const load = { perSecond: (1000 * each) / totalMs, concurrency: 32, reads: false }
+
+  await writers.start()
+  let elapsedMs = 0
+  for (const { name, ms, fault } of phases) {
+    // Flushers that still back off from earlier faults might get their next batch only after the writes.
+    if (fault === pause) await writers.rest()
+    say(name)
+    const faultAt = (keys.length * (elapsedMs + marginMs / 2)) / totalMs
+    elapsedMs += ms
+    const until = Math.round((each * elapsedMs) / totalMs)
+    const faulty = waitUntil('the writes go on', () => writers.written >= faultAt).then(fault)
+    await Promise.all([writers.write({ ...load, until }), faulty])
+    // A new process makes the writes that a killed one has left.
+    await writers.start()
+    await writers.write({ ...load, until })
+  }
+  const comparison = await writers.compareAtRest()
+  cluster.start('node2')
+  const isSafe = async (): Promise<boolean> =>
+    (await runCommand(target.nodes, 'cluster', 'safe').ended).code === 0
+  await waitUntil('the killed node is back', isSafe, 500)
+  return { ...comparison, overtaken }
+}
+
+/**
+ * Four processes write and read ten keys as fast as they can. In each round one is killed while the others go on, and
+ * another as they stop. @returns the comparison after each round; the counts of writes are sums since the start
+ */
+export async function runThrough(
+  target: Target,
+  rounds: number,
+  writesPerKill: number,
+): Promise<Comparison[]> {
+  const keysOf = (_: unknown, writer: number): Uint32Array =>
+    // The length is odd, so that each key gets deletes.
+    Uint32Array.from({ length: 101 }, (_, at) => (7 * at + 3 * writer) % THROUGH_KEYS)
+  await using writers = new Writers(target, Array.from({ length: THROUGH_WRITERS }, keysOf))
+  const load = {
+    until: Number.POSITIVE_INFINITY,
+    perSecond: Number.POSITIVE_INFINITY,
+    concurrency: 4,
+    reads: true,
+  }
+  const killTwo = async (round: number): Promise<void> => {
+    for (const victim of [round, round + 1]) {
+      const goal = writers.written + writesPerKill
+      await waitUntil('the writes go on', () => writers.written >= goal)
+      await writers.kill(victim % THROUGH_WRITERS)
+    }
+    await writers.stop()
+  }
+  const comparisons: Comparison[] = []
+  for (let round = 0; round < rounds; round++) {
+    await writers.start()
+    await Promise.all([writers.write(load), killTwo(round)])
+    comparisons.push(await writers.compareAtRest())
+  }
+  return comparisons
+}
