@@ -12,6 +12,7 @@ import {
   postgresUrl,
   startPostgres,
 } from '../../scripts/harness/databases/postgres-server.ts'
+import { until } from '../support/patience.ts'
 
 const PORT = 21485
 
@@ -31,7 +32,7 @@ describe.skipIf(!postgresInstalled)('the shop on PostgreSQL', () => {
     shop.stdout?.on('data', (text) => {
       output += text
     })
-    await expect.poll(() => output).toContain('Recent carts')
+    await until(() => output.includes('Recent carts'), 20)
   }
 
   /** A customer with a cookie. A form makes the request a POST. */
