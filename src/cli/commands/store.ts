@@ -62,10 +62,11 @@ function listCommand(state: RecordState, description: string): Command {
           shownText(key),
           operation,
           durationText(ageMs),
-          shownText(reason),
+          ...(state === 'failed' ? [shownText(reason)] : []),
         ])
         const more = count > writes.length ? `; the oldest ${writes.length} are listed` : ''
-        return `${table(['KEY', 'WRITE', 'AGE', { title: 'REASON', usual: shownText('') }], rows)}\n${summary}${more}`
+        const head = ['KEY', 'WRITE', 'AGE', ...(state === 'failed' ? ['REASON'] : [])]
+        return `${table(head, rows)}\n${summary}${more}`
       })
     })
 }
