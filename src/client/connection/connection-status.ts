@@ -132,7 +132,9 @@ export class ConnectionStatus {
     if (state === this.#state || this.#state === 'closed') return
     this.#state = state
     this.#emit(state)
-    if (state === 'closed') this.#listeners.clear()
+    if (state !== 'closed') return
+    // The last flush is still under way, and may fail.
+    for (const event of this.#listeners.keys()) if (event !== 'storeError') this.#listeners.delete(event)
   }
 
   loaderFailed(detail: LoaderError): void {
