@@ -26,6 +26,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   security: () => import('./security.ts'),
   shop: () => import('./shop.ts'),
   snapshot: () => import('./snapshot.ts'),
+  stores: () => import('./stores.ts'),
   tags: () => import('./tags.ts'),
   warming: () => import('./warming.ts'),
 }
