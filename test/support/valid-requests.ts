@@ -10,6 +10,7 @@ import {
   beginRequest,
   Codec,
   Flag,
+  hasGrace,
   hasInlineValue,
   Opcode,
   writeOperationId,
@@ -148,6 +149,9 @@ export class RequestMaker {
       case Opcode.fillUploaded:
       case Opcode.rewrite:
       case Opcode.rewriteUploaded:
+      case Opcode.store:
+      case Opcode.storeUploaded:
+      case Opcode.storeDeletion:
         this.#write(opcode, durability, timeoutMs, true)
         return
       case Opcode.delete:
@@ -174,6 +178,20 @@ export class RequestMaker {
         w.uint8(integerBetween(random, 0, 2))
         for (const part of [5, 100, integerBetween(random, 0, 5), integerBetween(random, 0, 1) * 50])
           w.varint(part)
+        return
+      case Opcode.settle:
+        this.#write(opcode, durability, timeoutMs, true)
+        w.varint(0)
+        w.uint8(integerBetween(random, 0, 5))
+        return
+      case Opcode.pending:
+      case Opcode.findPending:
+        writeOperationStart(w, opcode, 0, timeoutMs)
+        w.varint(integerBetween(random, 0, this.#regions - 1))
+        if (opcode === Opcode.findPending) writeAsked(w, [0], () => 1)
+        else for (const part of [0, integerBetween(random, 0, this.#partitions - 1), 0]) w.varint(part)
+        w.uint8(integerBetween(random, 1, 3))
+        w.varint(integerBetween(random, 0, 1) * 100)
         return
       case Opcode.atomic:
         this.#atomic(durability, timeoutMs)
@@ -280,10 +298,8 @@ export class RequestMaker {
     }
     if (!isSet) return
     if (tags) this.#tags()
-    if (isFill) {
-      w.varint(integerBetween(random, 0, 1) * 300)
-      w.varint(this.#token())
-    }
+    if (hasGrace(opcode)) w.varint(integerBetween(random, 0, 1) * 300)
+    if (isFill) w.varint(this.#token())
     w.uint8(Codec.bytes)
     if (hasInlineValue(opcode)) w.blob(new Uint8Array(integerBetween(random, 0, 40)))
     else w.uint32(this.uploads)

@@ -40,7 +40,8 @@ const WRITE: readonly Part[] = ['target', 'id', 'ttl']
 const PLACE: readonly Part[] = [varint('regionId'), varint('partitionEpoch'), varint('partition')]
 const SEARCHED: readonly Part[] = [varint('regionId'), varint('count'), 'rest']
 const CHANGED: readonly Part[] = [...WRITE, 'condition']
-const FILLED: readonly Part[] = [...CHANGED, 'tags', varint('graceMs'), varint('token'), u8('codec')]
+const STORED: readonly Part[] = [...CHANGED, 'tags', varint('graceMs')]
+const FILLED: readonly Part[] = [...STORED, varint('token'), u8('codec')]
 
 const PARTS: Readonly<Record<number, readonly Part[]>> = {
   [Opcode.get]: ['target', 'tags'],
@@ -75,6 +76,12 @@ const PARTS: Readonly<Record<number, readonly Part[]>> = {
   [Opcode.invalidateTags]: [...SEARCHED, varint('graceMs'), 'tags'],
   [Opcode.findPattern]: [...SEARCHED, 'pattern'],
   [Opcode.findPrefix]: [...SEARCHED, 'pattern'],
+  [Opcode.store]: [...STORED, u8('codec'), 'value'],
+  [Opcode.storeUploaded]: [...STORED, u8('codec'), { u32: 'uploadId' }],
+  [Opcode.storeDeletion]: CHANGED,
+  [Opcode.settle]: [...STORED, u8('mode')],
+  [Opcode.pending]: [...PLACE, varint('bucket'), u8('mode'), varint('leaseMs')],
+  [Opcode.findPending]: [...SEARCHED, u8('mode'), varint('leaseMs')],
   [Opcode.getAndDelete]: CHANGED,
   [Opcode.getAndTouch]: CHANGED,
   [Opcode.count]: [...CHANGED, f64('by'), f64('initial'), f64('floor'), u8('mode')],
@@ -175,6 +182,7 @@ function samples(): Uint8Array[] {
     'locks.txt',
     'watching.txt',
     'primitives.txt',
+    'stores.txt',
   ]
   return [
     ...files.flatMap((file) => golden(file, 'REQUEST')),

@@ -27,8 +27,10 @@ interface Account {
   write(token: bigint, cents: number): void
 }
 
-/** test/packages runs the examples of the integrations, with the libraries that they need. */
-const EXAMPLES = examples('ts').filter(({ code }) => !/from 'ringcache\/(?!testing|avro)/.test(code))
+/** test/packages runs the examples of the integrations, with the libraries that they need; test/unit/warming its own. */
+const EXAMPLES = examples('ts').filter(
+  ({ name, code }) => !/from 'ringcache\/(?!testing|avro)/.test(code) && !name.startsWith('warming: '),
+)
 
 /** What the examples use without declaring it. */
 const DECLARATIONS = `

@@ -136,6 +136,8 @@ function mayDo(
     case Opcode.setUploaded:
     case Opcode.fill:
     case Opcode.fillUploaded:
+    case Opcode.store:
+    case Opcode.storeUploaded:
       return onKey('write', ...conditional)
     case Opcode.expire:
     case Opcode.touch:
@@ -151,14 +153,18 @@ function mayDo(
     case Opcode.count:
     case Opcode.rateLimit:
     case Opcode.getAndTouch:
+    case Opcode.settle:
       return onKey('read', 'write')
     case Opcode.delete:
+    case Opcode.storeDeletion:
       return onKey('delete', ...conditional)
     case Opcode.getAndDelete:
       return onKey('read', 'delete')
     case Opcode.scan:
     case Opcode.locks:
     case Opcode.findPattern:
+    case Opcode.pending:
+    case Opcode.findPending:
       return onSome('read')
     case Opcode.watch:
       return op.mode === NameKind.pattern ? onSome('read') : onKey('read')

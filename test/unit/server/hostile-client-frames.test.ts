@@ -8,6 +8,7 @@ import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/rando
 import type { NodeCore } from '../../../src/node/node-core.ts'
 import { TestCluster } from '../../../src/testing/test-cluster.ts'
 import { Status } from '../../../src/wire/results.ts'
+import { recreateRegion } from '../../simulation/harness/recreated-region.ts'
 import { DirectStream } from '../../support/direct-stream.ts'
 import { mutated, noise } from '../../support/hostile-bytes.ts'
 import { LogWitness } from '../../support/log-witness.ts'
@@ -39,7 +40,11 @@ describe('a node that is sent hostile frames', () => {
         backlogBytes: 4 * 1024 * 1024,
         memoryLimitBytes: 256 * 1024 * 1024,
       },
-      regions: [{}, { name: 'small', maxEntries: 40, ttlMs: 200 }],
+      regions: [
+        {},
+        { name: 'small', maxEntries: 40, ttlMs: 200 },
+        { name: 'rows', write: 'behind', maxPendingBytes: 4000 },
+      ],
     })
     await cluster.start()
     const honest = new RawClient(
@@ -47,7 +52,7 @@ describe('a node that is sent hostile frames', () => {
       cluster.nodes[0]?.address ?? '',
       'a0a0a0a0a0a0a0a0',
     )
-    const maker = new RequestMaker(random, { keys: 48, partitions: PARTITIONS, regions: 2 })
+    const maker = new RequestMaker(random, { keys: 48, partitions: PARTITIONS, regions: 3 })
     const open = (core: NodeCore): Hostile => {
       const stream = new DirectStream({ onlyErrors: true })
       stream.handler = core.accept('cache', stream, { address: 'hostile' })
@@ -150,6 +155,8 @@ describe('a node that is sent hostile frames', () => {
     expectEqualCopies(cluster)
     honest.close()
     for (let i = 0; i < PARTITIONS; i++) clear(cluster, i)
+    // Pending records end only with their region.
+    await recreateRegion(cluster, 'rows')
     // Sessions are forgotten once no client can retry any more.
     await cluster.time.advance(100_000)
     for (const core of cores) {
@@ -182,7 +189,7 @@ function expectEqualCopies(cluster: TestCluster): void {
   }
 }
 
-/** Clears both regions of a partition, as an honest client would. */
+/** Clears the first two regions of a partition, as an honest client would. */
 function clear(cluster: TestCluster, partition: number): void {
   for (const node of cluster.nodes) {
     const replica = node.core?.dataPlane?.replicator.replica(partition)

@@ -57,19 +57,28 @@ interface Sample {
 
 const READS: readonly Opcode[] = [Opcode.get, Opcode.getEntry, Opcode.has, Opcode.ttl, Opcode.fetch]
 const FILLS: readonly Opcode[] = [Opcode.fill, Opcode.fillUploaded]
+const STORES: readonly Opcode[] = [Opcode.store, Opcode.storeUploaded]
 const SETS: readonly Opcode[] = [
   Opcode.set,
   Opcode.setUploaded,
   Opcode.rewrite,
   Opcode.rewriteUploaded,
   ...FILLS,
+  ...STORES,
 ]
-const UPLOADED: readonly Opcode[] = [Opcode.setUploaded, Opcode.fillUploaded, Opcode.rewriteUploaded]
+const UPLOADED: readonly Opcode[] = [
+  Opcode.setUploaded,
+  Opcode.fillUploaded,
+  Opcode.rewriteUploaded,
+  Opcode.storeUploaded,
+]
 /** Operations that may name tags. */
-const TAGGED: readonly Opcode[] = [...READS, ...SETS, Opcode.invalidate]
+const TAGGED: readonly Opcode[] = [...READS, ...SETS, Opcode.invalidate, Opcode.settle]
 const CONDITIONAL: readonly Opcode[] = [
   ...SETS,
   Opcode.delete,
+  Opcode.storeDeletion,
+  Opcode.settle,
   Opcode.getAndDelete,
   Opcode.getAndTouch,
   Opcode.count,
@@ -204,6 +213,28 @@ const OWN_BODIES: ReadonlyMap<Opcode, OwnBody> = new Map([
       read: (op, body) => [readAsked(op, body, 1024), op.graceMs],
     },
   ],
+  [
+    Opcode.pending,
+    {
+      write: (w, { regionId, partitionEpoch, count, uploadId, mode, leaseMs }) =>
+        varints(w, [regionId, partitionEpoch, count, uploadId, mode, leaseMs]),
+      expected: ({ count, uploadId, mode, leaseMs }) => [count, uploadId, mode, leaseMs],
+      read: (op) => [op.partition, op.bucket, op.mode, op.leaseMs],
+    },
+  ],
+  [
+    Opcode.findPending,
+    {
+      write: (w, { regionId, count, partitionEpoch, mode, leaseMs }) =>
+        varints(w, [regionId, 1, count, partitionEpoch, mode, leaseMs]),
+      expected: ({ count: partition, partitionEpoch, mode, leaseMs }) => [
+        [{ partition, partitionEpoch }],
+        mode,
+        leaseMs,
+      ],
+      read: (op, body) => [readAsked(op, body, 1024), op.mode, op.leaseMs],
+    },
+  ],
   [Opcode.findPattern, KEY_SEARCH],
   [Opcode.findPrefix, KEY_SEARCH],
 ] satisfies [Opcode, OwnBody][])
@@ -324,9 +355,13 @@ function write(w: ByteWriter, sample: Sample): void {
       w.varint(sample.graceMs)
       w.varint(sample.token)
     }
+    if (STORES.includes(opcode)) w.varint(sample.graceMs)
     w.uint8(sample.codec)
     if (UPLOADED.includes(opcode)) w.uint32(sample.uploadId)
     else w.blob(sample.value)
+  } else if (opcode === Opcode.settle) {
+    writeTags(w, sample)
+    varints(w, [sample.graceMs, sample.mode])
   } else if (opcode === Opcode.increment) {
     w.float64(sample.by)
     w.float64(sample.initial)
@@ -406,6 +441,8 @@ function expectSame(op: Operation, sample: Sample, body: Uint8Array): void {
     if (UPLOADED.includes(opcode)) expect(op.uploadId).toBe(sample.uploadId)
     else expect(slice(op.valueStart, op.valueEnd)).toEqual(sample.value)
   }
+  if (STORES.includes(opcode) || opcode === Opcode.settle) expect(op.graceMs).toBe(sample.graceMs)
+  if (opcode === Opcode.settle) expect(op.mode).toBe(sample.mode)
   if (opcode === Opcode.increment) expect([op.by, op.initial]).toEqual([sample.by, sample.initial])
   if (opcode === Opcode.atomic) expect(op.count).toBe(sample.count)
   if (opcode === Opcode.count)
