@@ -12,7 +12,9 @@ import {
   startPgBouncer,
   startPostgres,
 } from '../../scripts/harness/databases/postgres-server.ts'
+import type { CacheClient } from '../../src/client/cache-client.ts'
 import { StoreRefusal } from '../../src/client/stores/data-store.ts'
+import { connect } from '../../src/index.ts'
 import {
   type PostgresStore,
   type PostgresStoreOptions,
@@ -206,6 +208,21 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
       expect(await get(store, '2')).toEqual({ name: 'Grace', n: 1.5, doc: null })
     })
 
+    it('stores the rest of a batch in which a member has no column, and that row once it has one', async () => {
+      const store = await existing('narrow', 'id integer primary key, n integer')
+      await using cache = await connect({ embedded: { regions: [{ name: 'rows', write: 'behind' }] } })
+      cache.on('storeError', () => {})
+      const rows = cache.region('rows', { store })
+      await rows.mset({ 1: { n: 1 }, 2: { n: 2, note: 'new' }, 3: { n: 3 } })
+      await expect(rows.flush()).rejects.toThrow(/row "2".*no column "note"/)
+      expect(await sql('select n from narrow order by id')).toEqual([{ n: 1 }, { n: 3 }])
+      await sql('alter table narrow add note text')
+      const { pendingWrites } = rows as CacheClient
+      for await (const page of pendingWrites.list('failed')) await pendingWrites.change('retry', page)
+      await rows.flush()
+      expect(await get(store, '2')).toEqual({ n: 2, note: 'new' })
+    })
+
     it('quotes names', async () => {
       await sql(
         `create schema "My Shop"; create table "My Shop"."a"";.b" ("user" text primary key, "v""; --" text, v text)`,
@@ -236,7 +253,7 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
         configurationError(/no column "key".*option `key`/),
       )
       await sql('alter table late add id integer primary key')
-      await expect(writing()).rejects.toMatchObject(configurationError(/no column "n"/))
+      await expect(writing()).rejects.toMatchObject({ message: expect.stringContaining('no column "n"') })
       await sql('alter table late add n integer')
       await writing()
       await sql('alter table late drop number')

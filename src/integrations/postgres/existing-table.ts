@@ -209,10 +209,7 @@ export class ExistingTable<V> implements Table<V> {
       } else if (this.#members.has(name)) given.set(name, member)
       else if (this.#hasChosenMembers)
         throw this.#refusal(key, `the member ${quoteKey(name)} is not in the option \`columns\``)
-      else {
-        const advice = `add it, or write ${quoteKey(key)} again without this member`
-        throw misconfigured(this.#place, `it has no column ${quoteKey(name)}; ${advice}`)
-      }
+      else throw this.#refusal(key, `it has no column ${quoteKey(name)}`)
     }
     return given
   }
