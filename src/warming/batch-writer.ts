@@ -133,7 +133,7 @@ export class BatchWriter<T> {
     /** The keys that the loader got, and why the value of one was not stored. */
     const loaded = new Map<string, NotStored | undefined>()
     const note = (what: NotStored): void => {
-      if (loaded.has(what.key)) loaded.set(what.key, what)
+      if (what.region === cache.regionName && loaded.has(what.key)) loaded.set(what.key, what)
     }
     const noting: LoaderOfMany<unknown> = (missing, context) => {
       for (const key of missing) loaded.set(key, undefined)

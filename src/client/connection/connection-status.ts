@@ -27,6 +27,7 @@ export interface LoaderError {
 
 /** A value that `getOrSet` loaded and returned, but could not store. */
 export interface NotStored {
+  readonly region: string
   readonly key: string
   /**
    * - `superseded`: the entry or one of its tags changed during the load, or the load passed to another caller or node.

@@ -325,7 +325,8 @@ export class GetOrSet {
     this.#alone.set(region, key, own)
     void own.end.then(({ value }) => {
       this.#alone.delete(region, key, own)
-      if (value !== undefined) this.#services.notStored({ key, reason: 'unavailable', error })
+      if (value !== undefined)
+        this.#services.notStored({ region: region.name, key, reason: 'unavailable', error })
     })
     return own
   }

@@ -103,7 +103,7 @@ export class LoadRun {
       if (isStorable && token > 0) {
         const reason = await this.#store(value, loadMs)
         if (reason === undefined) return end
-        notStored({ key, ...reason })
+        notStored({ region: region.name, key, ...reason })
       } else if (value === undefined && !this.#isSkipped) {
         core.near?.of(region).forget(key)
         if (previous !== undefined && token > 0 && (await this.#remove()))
@@ -162,7 +162,7 @@ export class LoadRun {
   }
 
   /** Stores the value. The caller gets it in any case. @returns why it is not stored, if so */
-  async #store(value: unknown, loadMs: number): Promise<Omit<NotStored, 'key'> | undefined> {
+  async #store(value: unknown, loadMs: number): Promise<Omit<NotStored, 'region' | 'key'> | undefined> {
     const { core, defaults, random, report } = this.#services
     const { region, key, settings, token } = this.#request
     const { options } = settings

@@ -163,6 +163,16 @@ describe('a run', () => {
     expect([mset.mock.calls.length, isClosed]).toEqual([1, true])
   })
 
+  it('takes no notice of a value that another region does not store under the same key', async () => {
+    const on = await open()
+    on.cache.on('loaderError', () => {})
+    const load = async (keys: readonly string[]) => {
+      await on.cache.region('hourly').getOrSet('k', () => Symbol())
+      return keys
+    }
+    expect(await on.run(warmerOf(on).warm(['k'], { load }))).toMatchObject({ stored: 1, failed: 0 })
+  })
+
   it('rejects with the error of its source, loader or callback', async () => {
     const on = await open()
     const error = new Error('the database is down')
