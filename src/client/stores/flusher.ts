@@ -36,6 +36,8 @@ export class Flusher {
   #nextFlush: Promise<void> | undefined
   /** `early`: the next pass starts soon, whoever has the lock of the interval. */
   #state: 'waiting' | 'early' | 'running' | 'closed' = 'waiting'
+  /** Whether an early pass is still owed. At the limit no write is acknowledged, so none would ask again. */
+  #isHurried = false
   #failures = 0
   /** Counts this process's write-behinds, and those that a complete pass has covered. */
   #written = 0
@@ -58,6 +60,7 @@ export class Flusher {
 
   /** Starts the next pass soon, unless the last one has failed. */
   hurry(): void {
+    this.#isHurried = true
     if (this.#state === 'waiting') this.#wait(EARLY_MS, 'early')
   }
 
@@ -104,18 +107,26 @@ export class Flusher {
     const begunMs = clock.monotonicMs()
     this.#state = 'running'
     const error = await this.#enqueue(async () => {
+      const wasHurried = this.#isHurried
+      this.#isHurried = false
       if (this.#mode() === undefined) return undefined
       const ttl = Math.ceil(Math.min(flushIntervalMs * INTERVAL_SHARE, LOCK_TTL_MS_MAX))
-      return isEarly || (await takeLock(calls, INTERVAL_LOCK, ttl)) ? this.#pass('try') : undefined
+      if (!isEarly && !(await takeLock(calls, INTERVAL_LOCK, ttl))) return undefined
+      const failure = await this.#pass('try')
+      if (failure?.code !== 'LOCK_TIMEOUT') return failure
+      // The pass of another process may have begun before the records that are urgent.
+      this.#isHurried ||= wasHurried
+      return undefined
     }).catch(toCacheError)
     // The application's own calls tell of an outage of the cluster.
     if (error?.code === 'PERMISSION_DENIED' && this.#failures === 0) report([], error)
     this.#failures = error === undefined ? 0 : this.#failures + 1
     if (error !== undefined) this.#wait(backoffMs(RETRY, this.#failures - 1, random), 'early')
+    else if (this.#isHurried) this.#wait(EARLY_MS, 'early')
     else this.#wait(Math.max(EARLY_MS, begunMs + flushIntervalMs - clock.monotonicMs()), 'waiting')
   }
 
-  /** @returns why some records may still be pending; undefined also if another process has the lock */
+  /** @returns why some records may still be pending; LOCK_TIMEOUT if another process has the lock */
   async #pass(lock: 'none' | 'try' | 'wait'): Promise<CacheError | undefined> {
     const { calls } = this.#parts
     const written = this.#written
@@ -130,9 +141,7 @@ export class Flusher {
         try {
           await holdLock(calls, PASS_LOCK, ({ signal }) => pass.run(partitions, signal), options)
         } catch (error) {
-          return lock === 'try' && toCacheError(error).code === 'LOCK_TIMEOUT'
-            ? undefined
-            : toCacheError(error)
+          return toCacheError(error)
         }
       }
       if (pass.error !== undefined) return pass.error

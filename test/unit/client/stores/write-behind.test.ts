@@ -137,6 +137,30 @@ describe('write-behind', () => {
     expect((await run(listed(users, 'pending'))).length).toBeLessThan(70)
   })
 
+  it.for(['own', 'other'])(
+    'flushes early if it reaches its limit during a pass of the %s process',
+    async (whose) => {
+      const { users, store, run, time, connect } = await open({
+        region: { maxPendingBytes: 64 * 1024 },
+        options: { flushInterval: '10s' },
+      })
+      const writer =
+        whose === 'own' ? users : (await connect()).region('users', { store, flushInterval: '1h' })
+      await run(writer.set('first', 1))
+      const release = store.hold('beforeWrite')
+      await time.advance(10_100)
+      await run(
+        writer.mset(
+          entries(100, () => randomBytes(1000)),
+          { timeout: 200 },
+        ),
+      )
+      release()
+      await time.advance(500)
+      expect(store.rows.size).toBeGreaterThan(50)
+    },
+  )
+
   it('sets refused rows aside, and stores the others', async () => {
     const { users, copies, store, run, errors, failure } = await open({ rows: { k3: 'old' } })
     store.refuses = ({ value }) => value === 3 || value === 17
