@@ -120,7 +120,11 @@ export function loadFromStore(
 }
 
 /** Stops waiting when the signal fires. The load goes on: others may wait for it. */
-function untilAborted(value: Promise<unknown>, signal: AbortSignal, signals: Signals): Promise<unknown> {
+export function untilAborted(
+  value: Promise<unknown>,
+  signal: AbortSignal,
+  signals: Signals,
+): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const abort = (cause: unknown): void =>
       reject(new CacheError('ABORTED', 'the call was aborted by its signal', { cause }))

@@ -9,10 +9,12 @@ import { Flusher } from './flusher.ts'
 import { PendingRecords } from './pending-records.ts'
 import { StoreLink } from './store-link.ts'
 import type { StoreSettings } from './store-options.ts'
+import { WriteQueue } from './write-queue.ts'
 
 export interface RegionStore extends FlushParts {
   /** Undefined for a store without `write`. */
   readonly flusher: Flusher | undefined
+  readonly queue: WriteQueue
 }
 
 export function regionStores(core: ClientCore): RegionStores {
@@ -47,7 +49,7 @@ export class RegionStores implements FeatureHooks {
       report: (keys, error) => this.#core.status.storeFailed({ region: name, keys, error }),
     }
     const isFlushed = settings.store.write !== undefined && this.#core.status.state !== 'closed'
-    const opened = { ...parts, flusher: isFlushed ? new Flusher(parts) : undefined }
+    const opened = { ...parts, flusher: isFlushed ? new Flusher(parts) : undefined, queue: new WriteQueue() }
     this.#byName.set(name, opened)
     return opened
   }

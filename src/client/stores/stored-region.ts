@@ -115,7 +115,7 @@ export class StoredRegion {
       }
       const list = Symbol.iterator in entries ? entries : Object.entries(entries)
       await inPortions<readonly [string, unknown, SetOptions?]>(list, async (portion) => {
-        // Write-throughs of one key may overtake each other, so only its last is made.
+        // A write that is retried could land after a later one of its key, so only the last is made.
         await Promise.all([...new Map(portion.map((entry) => [entry[0], entry])).values()].map(one))
       })
       return outcomes
@@ -231,12 +231,14 @@ export class StoredRegion {
     const { pending } = this.#calls.core
     const send = (): Promise<WriteOutcome> => this.#send(method, key, mutation, options)
     const blocked = (): void => this.#store.flusher?.hurry()
+    const { turn, leave } = this.#store.queue.join(key)
     pending.hold()
     try {
-      return await writeThrough(this.#store, { method, key, mutation, options, send, blocked })
+      return await writeThrough(this.#store, { method, key, mutation, options, turn, send, blocked })
     } catch (error) {
       return rejectWithCallers(this.#calls.failure(error, method, key))
     } finally {
+      leave()
       pending.release()
     }
   }

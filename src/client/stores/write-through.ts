@@ -2,19 +2,21 @@
  * One write-through: leaves a pending record, writes the row, and settles the record, which caches the value (R140).
  *
  * - The call succeeds once the store has the row and a quorum holds the SETTLE.
- * - Writers of a key take turns. The record of one that has died is finished by a pass of any process (flush-pass.ts).
+ * - Writers of a key take turns, those of one process in order. The record of one that has died is finished by a pass of any
+ *   process (flush-pass.ts).
  * - A refusal is reported only if the writer could drop its own record. Otherwise another process may have stored the row.
  */
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { CacheError, quoteKey, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { sleep, within } from '../../kernel/sleep.ts'
 import { SettleMode } from '../../wire/pending.ts'
 import type { Mutation, WriteOutcome } from '../calls/mutation.ts'
 import type { SetResult } from '../calls/shown-entry.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import { RawValue, RawValueCodec } from '../codecs/raw-value.ts'
+import { untilAborted } from '../loading/loading-calls.ts'
 import type { WriteOptions } from '../options/client-options.ts'
 import { type FlushParts, refusedError, rowValue } from './flush-pass.ts'
 import { SettleMutation, type StoreMutation } from './store-mutations.ts'
@@ -24,6 +26,8 @@ export interface ThroughWrite {
   readonly key: string
   readonly mutation: StoreMutation
   readonly options: WriteOptions | undefined
+  /** Resolves when this process's earlier writes of the key have ended. */
+  readonly turn: Promise<unknown> | undefined
   /** Sends the mutation once. */
   send(): Promise<WriteOutcome>
   /** The writer before has had the key for long: it may be dead. */
@@ -79,12 +83,18 @@ export async function writeThrough(
 /** Sends STORE until no other write of the key is under way. */
 async function takeTurn(
   { calls: { core }, link }: FlushParts,
-  { key, mutation, options, send, blocked }: ThroughWrite,
+  { key, mutation, options, turn, send, blocked }: ThroughWrite,
   value: RawValue | undefined,
 ): Promise<Version | SetResult<unknown>> {
   const begunMs = core.clock.nowMs()
   // The writer before may be dead. Its write is finished after `storeTimeout`.
   const limitMs = link.settings.storeTimeoutMs + core.timeoutMs(options)
+  if (turn !== undefined) {
+    throwIfAborted(options?.signal)
+    const late = (): Promise<never> => Promise.reject(tooLate(key, limitMs))
+    const waiting = within(core.scheduler, limitMs, turn, late)
+    await (options?.signal === undefined ? waiting : untilAborted(waiting, options.signal, core.signals))
+  }
   const encoded = core.features.get(rawCodec)
   for (let retries = 0; ; retries++) {
     throwIfAborted(options?.signal)
@@ -96,11 +106,7 @@ async function takeTurn(
     // See StoreMutation.
     if (outcome !== false) return outcome as Version | SetResult<unknown>
     const waitedMs = core.clock.nowMs() - begunMs
-    if (waitedMs >= limitMs)
-      throw new CacheError(
-        'TIMEOUT',
-        `other writes of ${quoteKey(key)} have not reached the store within ${limitMs} ms: check the database`,
-      )
+    if (waitedMs >= limitMs) throw tooLate(key, limitMs)
     if (waitedMs >= BLOCKED_MS) blocked()
     await sleep(core.scheduler, backoffMs(TURNS, retries, core.random), options?.signal)
   }
@@ -108,6 +114,11 @@ async function takeTurn(
 
 function rawCodec(): RawValueCodec {
   return new RawValueCodec()
+}
+
+function tooLate(key: string, limitMs: number): CacheError {
+  const text = `other writes of ${quoteKey(key)} have not reached the store within ${limitMs} ms: check the database`
+  return new CacheError('TIMEOUT', text)
 }
 
 function unknown(key: string, cause: Error): CacheError {

@@ -41,6 +41,24 @@ describe('write-through', () => {
     expect(store.loads).toEqual([])
   })
 
+  it('keeps the order of the writes of a key, also if one gives up', async () => {
+    const { users, store, run, time, failure } = await open()
+    const release = store.hold('beforeWrite')
+    const caller = new AbortController()
+    const first = users.set('a', 0)
+    const aborted = users.set('a', 'aborted', { signal: caller.signal })
+    const batch = users.batch()
+    for (let n = 1; n < 8; n++) batch.set('a', n)
+    const rest = batch.delete('a').execute()
+    await time.advance(100)
+    caller.abort()
+    expect(await failure(aborted)).toMatchObject({ code: 'ABORTED' })
+    await time.advance(100)
+    release()
+    await run(Promise.all([first, rest]))
+    expect(store.writes.flat().map(({ value }) => value)).toEqual([0, 1, 2, 3, 4, 5, 6, 7, undefined])
+  })
+
   it('stores a large value, which the next read loads', async () => {
     const { users, store, run } = await open()
     const [first, second] = [randomBytes(1_500_000), randomBytes(1_500_000)]
