@@ -367,16 +367,11 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     const region = this.#calls.region.sibling(name, formatOf(core, options))
     const settings = storeSettings(options)
     if (settings === undefined) return new CacheClient<T>(core, region)
-    // A row gets the value as it was written, and its key as it was given.
-    const { schema: _, ...unchecked } = options
-    const rows = new RegionCalls(
-      core,
-      new RegionHandle(name, region.prefix, false, formatOf(core, unchecked)),
-    )
     return new CacheClient<T>(
       core,
       region,
-      (calls) => new StoredRegion(calls, core.features.get(regionStores).open(rows, settings), settings),
+      (calls) =>
+        new StoredRegion(calls, core.features.get(regionStores).open(region, options, settings), settings),
     )
   }
 

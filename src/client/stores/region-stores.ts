@@ -1,9 +1,12 @@
 /** What the objects of one region share in a client: the link to its store, and its flusher. */
 
 import { type CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
-import type { RegionCalls } from '../calls/region-calls.ts'
+import { RegionCalls } from '../calls/region-calls.ts'
+import { RegionHandle } from '../calls/target.ts'
 import type { ClientCore } from '../client-core.ts'
 import type { FeatureHooks } from '../features.ts'
+import { formatOf } from '../formats/region-format.ts'
+import type { RegionOptions } from '../options/region-options.ts'
 import type { FlushParts } from './flush-pass.ts'
 import { Flusher } from './flusher.ts'
 import { PendingRecords } from './pending-records.ts'
@@ -15,6 +18,8 @@ export interface RegionStore extends FlushParts {
   /** Undefined for a store without `write`. */
   readonly flusher: Flusher | undefined
   readonly queue: WriteQueue
+  /** The options with which pending values are decoded. */
+  readonly form: RegionOptions
 }
 
 export function regionStores(core: ClientCore): RegionStores {
@@ -31,17 +36,28 @@ export class RegionStores implements FeatureHooks {
 
   /**
    * The first call for a store decides how it is flushed.
-   * @param calls of the region without its schema
-   * @throws CacheError INVALID_ARGUMENT if the region writes to another store
+   * @throws CacheError INVALID_ARGUMENT if the region writes to another store, or in a form that its flusher cannot decode
    */
-  open(calls: RegionCalls, settings: StoreSettings): RegionStore {
-    const { name } = calls.region
+  open({ name, prefix }: RegionHandle, options: RegionOptions, settings: StoreSettings): RegionStore {
+    const { schema: _, ...form } = options
     const known = this.#byName.get(name)
+    if (
+      known?.flusher !== undefined &&
+      (known.form.version !== form.version || known.form.serializer !== form.serializer)
+    )
+      throw invalidArgument(
+        `this client has the store of the region ${name} with another version or serializer: create the region's object once, and keep it`,
+      )
     if (known?.link.settings.store === settings.store) return known
     if (known?.flusher !== undefined)
       throw invalidArgument(
         `this client has another store for the region ${name}: create the store once, and keep it`,
       )
+    // A row gets the value as it was written, and its key as it was given.
+    const calls = new RegionCalls(
+      this.#core,
+      new RegionHandle(name, prefix, false, formatOf(this.#core, form)),
+    )
     const parts: FlushParts = {
       calls,
       records: new PendingRecords(calls),
@@ -49,7 +65,12 @@ export class RegionStores implements FeatureHooks {
       report: (keys, error) => this.#core.status.storeFailed({ region: name, keys, error }),
     }
     const isFlushed = settings.store.write !== undefined && this.#core.status.state !== 'closed'
-    const opened = { ...parts, flusher: isFlushed ? new Flusher(parts) : undefined, queue: new WriteQueue() }
+    const opened = {
+      ...parts,
+      flusher: isFlushed ? new Flusher(parts) : undefined,
+      queue: new WriteQueue(),
+      form,
+    }
     this.#byName.set(name, opened)
     return opened
   }

@@ -258,6 +258,12 @@ describe('write-behind', () => {
     expect(store.rows.get('a')).toBe('one')
   })
 
+  it('refuses a second object of the region whose writes it could not flush', async () => {
+    const { cache, store } = await open()
+    for (const options of [{ version: 'v2' }, { serializer: 'json' }] as const)
+      expect(() => cache.region('users', { store, ...options })).toThrow('another version or serializer')
+  })
+
   it('keeps a write that this process cannot decrypt for one that can', async () => {
     const { users, store, run, failure, connect } = await open()
     const other = await connect({ encryption: { keys: [{ id: 'k1', key: randomBytes(32) }] } })
