@@ -20,6 +20,13 @@ export interface AvroOptions {
   readonly alsoReads?: readonly AvroSchema[]
 }
 
+/** A schema whose values are read. */
+interface Writer {
+  readonly type: avsc.Type
+  /** Reads a datum as a value of the serializer's own schema. */
+  resolve(datum: Buffer): unknown
+}
+
 const MARKER = 0xc301
 const FINGERPRINT_AT = 2
 const HEADER_BYTES = 10
@@ -39,26 +46,28 @@ export function avro(schema: AvroSchema, options: AvroOptions = {}): Serializer 
   const header = Buffer.alloc(HEADER_BYTES)
   header.writeUInt16BE(MARKER)
   header.writeBigUInt64LE(fingerprintOf(type), FINGERPRINT_AT)
-  const readers = new Map<bigint, (datum: Buffer) => unknown>()
+  const writers = new Map<bigint, Writer>()
   for (const [index, other] of (options.alsoReads ?? []).entries()) {
     const writer = parse(other, `alsoReads[${index}]`)
-    readers.set(fingerprintOf(writer), readerOf(type, writer))
+    writers.set(fingerprintOf(writer), { type: writer, resolve: readerOf(type, writer) })
   }
-  readers.set(fingerprintOf(type), (datum) => type.fromBuffer(datum))
+  writers.set(fingerprintOf(type), { type, resolve: (datum) => type.fromBuffer(datum) })
+  const datumIn = (bytes: Uint8Array): Buffer => asBuffer(bytes).subarray(HEADER_BYTES)
   return {
     encode: (value) => Buffer.concat([header, datumOf(type, plain(value))]),
-    decode(bytes) {
-      const buffer = asBuffer(bytes)
-      if (buffer.length < HEADER_BYTES || buffer.readUInt16BE() !== MARKER)
-        throw new ValueMismatch('the stored value was written by another serializer than Avro')
-      const read = readers.get(buffer.readBigUInt64LE(FINGERPRINT_AT))
-      if (read !== undefined) return plain(read(buffer.subarray(HEADER_BYTES)))
-      const fingerprint = buffer.toString('hex', FINGERPRINT_AT, HEADER_BYTES)
-      throw new ValueMismatch(
-        `the stored value has the unknown Avro schema ${fingerprint}: add it to alsoReads`,
-      )
-    },
+    decode: (bytes) => plain(writerOf(writers, asBuffer(bytes)).resolve(datumIn(bytes))),
+    decodeAsWritten: (bytes) => plain(writerOf(writers, asBuffer(bytes)).type.fromBuffer(datumIn(bytes))),
   }
+}
+
+/** @param writers by fingerprint @throws ValueMismatch */
+function writerOf(writers: ReadonlyMap<bigint, Writer>, value: Buffer): Writer {
+  if (value.length < HEADER_BYTES || value.readUInt16BE() !== MARKER)
+    throw new ValueMismatch('the stored value was written by another serializer than Avro')
+  const writer = writers.get(value.readBigUInt64LE(FINGERPRINT_AT))
+  if (writer !== undefined) return writer
+  const fingerprint = value.toString('hex', FINGERPRINT_AT, HEADER_BYTES)
+  throw new ValueMismatch(`the stored value has the unknown Avro schema ${fingerprint}: add it to alsoReads`)
 }
 
 function parse(schema: AvroSchema, what: string): avsc.Type {

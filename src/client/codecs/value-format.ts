@@ -10,6 +10,8 @@ export interface Serializer {
   encode(value: unknown): Uint8Array
   /** The bytes are valid only during the call: copy what you keep. */
   decode(bytes: Uint8Array): unknown
+  /** For a `decode` that adapts values to its own schema: returns all that the writer gave. A region's store gets this. */
+  decodeAsWritten?(bytes: Uint8Array): unknown
 }
 
 export interface ValueFormat {

@@ -4,6 +4,7 @@ import { type CacheError, invalidArgument, toCacheError } from '../../kernel/err
 import { RegionCalls } from '../calls/region-calls.ts'
 import { RegionHandle } from '../calls/target.ts'
 import type { ClientCore } from '../client-core.ts'
+import type { Serializer } from '../codecs/value-format.ts'
 import type { FeatureHooks } from '../features.ts'
 import { formatOf } from '../formats/region-format.ts'
 import type { RegionOptions } from '../options/region-options.ts'
@@ -54,9 +55,15 @@ export class RegionStores implements FeatureHooks {
         `this client has another store for the region ${name}: create the store once, and keep it`,
       )
     // A row gets the value as it was written, and its key as it was given.
+    const serializer = asWritten(form.serializer ?? this.#core.settings.serializer)
     const calls = new RegionCalls(
       this.#core,
-      new RegionHandle(name, prefix, false, formatOf(this.#core, form)),
+      new RegionHandle(
+        name,
+        prefix,
+        false,
+        formatOf(this.#core, serializer === undefined ? form : { ...form, serializer }),
+      ),
     )
     const parts: FlushParts = {
       calls,
@@ -89,4 +96,10 @@ export class RegionStores implements FeatureHooks {
     await Promise.all(closing)
     if (failure !== undefined) throw failure
   }
+}
+
+/** Undefined if the serializer's `decode` returns all that was written. */
+function asWritten(serializer: string | Serializer): Serializer | undefined {
+  if (typeof serializer === 'string' || serializer.decodeAsWritten === undefined) return undefined
+  return { encode: (value) => serializer.encode(value), decode: serializer.decodeAsWritten.bind(serializer) }
 }

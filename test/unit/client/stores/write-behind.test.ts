@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import type { CacheClient } from '../../../../src/client/cache-client.ts'
+import { avro } from '../../../../src/integrations/avro.ts'
 import type { TestNode } from '../../../../src/testing/index.ts'
 import { openStored } from './stored-cluster.ts'
 
@@ -256,6 +257,23 @@ describe('write-behind', () => {
     expect(await failure(typed.get('a'))).toMatchObject({ code: 'SERIALIZATION' })
     await run(typed.flush())
     expect(store.rows.get('a')).toBe('one')
+  })
+
+  it('stores the fields that the Avro schema of the flushing process lacks', async () => {
+    const { store, run, connect } = await open()
+    const name = { name: 'name', type: 'string' }
+    const first = { type: 'record', name: 'User', fields: [name] }
+    const second = { ...first, fields: [name, { name: 'email', type: 'string', default: '' }] }
+    const serializer = avro(first, { alsoReads: [second] })
+    const writer = (await connect()).region('users', { store, serializer: avro(second) })
+    for (const [key, older] of Object.entries({
+      ofRegion: (await connect()).region('users', { store, serializer }),
+      ofClient: (await connect({ serializer })).region('users', { store }),
+    })) {
+      await run(writer.set(key, { name: 'Ada', email: 'ada@example.com' }))
+      await run(older.flush())
+      expect(store.rows.get(key)).toEqual({ name: 'Ada', email: 'ada@example.com' })
+    }
   })
 
   it('refuses a second object of the region whose writes it could not flush', async () => {
