@@ -70,8 +70,10 @@ export class KeyMap<T> {
     const id = idOf(region, key)
     this.#values.delete(id)
     this.#values.set(id, value)
+    if (this.#values.size <= KEYS_MAX) return
+    // Many at once: each new iterator of a Map walks over the places of the keys that were deleted before.
     for (const oldest of this.#values.keys()) {
-      if (this.#values.size <= KEYS_MAX) return
+      if (this.#values.size <= KEYS_MAX * 0.9) return
       this.#values.delete(oldest)
     }
   }
