@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import type { CacheClient } from '../../../../src/client/cache-client.ts'
+import { avro } from '../../../../src/integrations/avro.ts'
 import type { TestNode } from '../../../../src/testing/index.ts'
 import { openStored } from './stored-cluster.ts'
 
@@ -137,6 +138,30 @@ describe('write-behind', () => {
     expect((await run(listed(users, 'pending'))).length).toBeLessThan(70)
   })
 
+  it.for(['own', 'other'])(
+    'flushes early if it reaches its limit during a pass of the %s process',
+    async (whose) => {
+      const { users, store, run, time, connect } = await open({
+        region: { maxPendingBytes: 64 * 1024 },
+        options: { flushInterval: '10s' },
+      })
+      const writer =
+        whose === 'own' ? users : (await connect()).region('users', { store, flushInterval: '1h' })
+      await run(writer.set('first', 1))
+      const release = store.hold('beforeWrite')
+      await time.advance(10_100)
+      await run(
+        writer.mset(
+          entries(100, () => randomBytes(1000)),
+          { timeout: 200 },
+        ),
+      )
+      release()
+      await time.advance(500)
+      expect(store.rows.size).toBeGreaterThan(50)
+    },
+  )
+
   it('sets refused rows aside, and stores the others', async () => {
     const { users, copies, store, run, errors, failure } = await open({ rows: { k3: 'old' } })
     store.refuses = ({ value }) => value === 3 || value === 17
@@ -232,6 +257,29 @@ describe('write-behind', () => {
     expect(await failure(typed.get('a'))).toMatchObject({ code: 'SERIALIZATION' })
     await run(typed.flush())
     expect(store.rows.get('a')).toBe('one')
+  })
+
+  it('stores the fields that the Avro schema of the flushing process lacks', async () => {
+    const { store, run, connect } = await open()
+    const name = { name: 'name', type: 'string' }
+    const first = { type: 'record', name: 'User', fields: [name] }
+    const second = { ...first, fields: [name, { name: 'email', type: 'string', default: '' }] }
+    const serializer = avro(first, { alsoReads: [second] })
+    const writer = (await connect()).region('users', { store, serializer: avro(second) })
+    for (const [key, older] of Object.entries({
+      ofRegion: (await connect()).region('users', { store, serializer }),
+      ofClient: (await connect({ serializer })).region('users', { store }),
+    })) {
+      await run(writer.set(key, { name: 'Ada', email: 'ada@example.com' }))
+      await run(older.flush())
+      expect(store.rows.get(key)).toEqual({ name: 'Ada', email: 'ada@example.com' })
+    }
+  })
+
+  it('refuses a second object of the region whose writes it could not flush', async () => {
+    const { cache, store } = await open()
+    for (const options of [{ version: 'v2' }, { serializer: 'json' }] as const)
+      expect(() => cache.region('users', { store, ...options })).toThrow('another version or serializer')
   })
 
   it('keeps a write that this process cannot decrypt for one that can', async () => {
