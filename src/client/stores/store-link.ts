@@ -130,12 +130,15 @@ export class StoreLink {
   async #call<T>(method: string, run: (signal: AbortSignal) => Promise<T>, outer?: AbortSignal): Promise<T> {
     const { storeTimeoutMs } = this.settings
     const abort = new AbortController()
-    const signal = outer === undefined ? abort.signal : AbortSignal.any([outer, abort.signal])
+    const { signal } = abort
+    // Node.js never collects a signal of AbortSignal.any that has a listener, and a store may leave one behind.
+    const forward = (): void => abort.abort(outer?.reason)
+    outer?.addEventListener('abort', forward)
     const timer = this.#core.scheduler.after(storeTimeoutMs, () =>
       abort.abort(new Error(`no answer within ${storeTimeoutMs} ms (storeTimeout)`)),
     )
     try {
-      signal.throwIfAborted()
+      outer?.throwIfAborted()
       return await new Promise((resolve, reject) => {
         signal.addEventListener('abort', () => reject(signal.reason), { once: true })
         Promise.resolve(run(signal)).then(resolve, reject)
@@ -150,6 +153,7 @@ export class StoreLink {
       )
     } finally {
       timer.cancel()
+      outer?.removeEventListener('abort', forward)
     }
   }
 }

@@ -1,4 +1,6 @@
 import { randomBytes } from 'node:crypto'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import type { CacheClient } from '../../../../src/client/cache-client.ts'
@@ -30,6 +32,18 @@ describe('write-behind', () => {
     expect(store.writes.map(({ length }) => length)).toEqual([40, 40, 21])
     expect(await run(users.get('k7'))).toBe(7)
     expect(store.loads).toEqual([])
+  })
+
+  it('keeps no batch in memory after it is stored', async () => {
+    const { users, store, run, time } = await open()
+    const batches: WeakRef<object>[] = []
+    store.write = async (rows) => void batches.push(new WeakRef(rows))
+    await run(users.mset(entries(10)))
+    await time.advance(10_200)
+    await new Promise((resolve) => setImmediate(resolve))
+    setFlagsFromString('--expose-gc')
+    runInNewContext('gc')()
+    expect(batches.map((batch) => batch.deref())).toEqual([undefined])
   })
 
   it('answers reads from an unflushed write whose copy is gone', async () => {
