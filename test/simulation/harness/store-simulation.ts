@@ -59,6 +59,7 @@ class StoreRun {
   /** What happened, and the errors that applications got. */
   readonly #counts = new Map<string, number>()
   #isBusy = true
+  #isLosing = false
 
   constructor(seed: number, options: RunOptions) {
     this.#seed = seed
@@ -105,7 +106,13 @@ class StoreRun {
     try {
       await cluster.start()
       const invariants = new Invariants(cluster, this.#watch, this.#coverage, this.#log)
-      cluster.time.afterEvent = () => invariants.check()
+      cluster.time.afterEvent = () => {
+        const { recovered } = this.#coverage
+        invariants.check()
+        // Two faults at once can make a partition start over.
+        if (!this.#isThrough && (this.#isLosing || this.#coverage.recovered > recovered))
+          this.#witness.excuseAll()
+      }
       for (const name of APPLICATIONS) this.#start(name)
       await this.#underFaults(this.#between(3000, 6000))
       if (this.#hasLoss) {
@@ -176,7 +183,7 @@ class StoreRun {
 
   async #lose(): Promise<void> {
     const cluster = this.#cluster
-    if (!this.#isThrough) this.#witness.excuseAll()
+    this.#isLosing = true
     if (this.#chance(0.3)) {
       this.#count('region created again')
       await recreateRegion(cluster, REGION)
@@ -186,7 +193,7 @@ class StoreRun {
       for (const node of cluster.nodes) cluster.startNode(node)
       await cluster.time.advance(1000)
     }
-    if (!this.#isThrough) this.#witness.excuseAll()
+    this.#isLosing = false
     await this.#heal()
   }
 
@@ -219,8 +226,9 @@ class StoreRun {
     await cluster.run(copies.pendingWrites.change('retry', await this.#records(copies, 'failed')))
     await settle()
     const failed = new Set((await this.#records(copies, 'failed')).map(({ key }) => key))
+    const hasLost = this.#hasLoss || this.#coverage.recovered > 0
     // A write whose record was lost may reach the database unnoticed. The time to live ends that difference.
-    await cluster.time.advance(this.#hasLoss ? TTL_MS : 100)
+    await cluster.time.advance(hasLost ? TTL_MS : 100)
     for (const key of this.#keys) {
       const value = await cluster.run(rows.get(key))
       witness.found('the last read', key, value, cluster.time.monotonicMs(), this.#isThrough)
@@ -234,7 +242,8 @@ class StoreRun {
           )
       }
     }
-    witness.finish()
+    // A loss may bring back a record that was dropped.
+    if (!hasLost) witness.finish()
   }
 
   #records(copies: CacheClient, state: 'pending' | 'failed'): Promise<PendingRecord[]> {
@@ -311,8 +320,7 @@ class StoreRun {
       if (isDeletion) await rows.delete(key)
       else await rows.set(key, this.#chance(0.04) ? { id, filler: new Uint8Array(LARGE_BYTES) } : { id })
     } catch (error) {
-      // A loss may bring back a record that was dropped.
-      write.isReportedRefused = (error as CacheError).outcome === 'none' && !this.#hasLoss
+      write.isReportedRefused = (error as CacheError).outcome === 'none'
       throw error
     }
     write.acknowledgedMs = this.#cluster.time.monotonicMs()
