@@ -88,6 +88,10 @@ const ACTIONS: Actions = {
     cancel ? { action: 'backup.cancelled', details: { runId } } : undefined,
   // Part of a backup that is recorded already.
   writeParts: nothing,
+  listHotKeys: nothing,
+  listBigKeys: nothing,
+  listSlowCalls: nothing,
+  listClients: nothing,
   listJobs: nothing,
   runJob: ({ name, dryRun }) => (dryRun ? undefined : { action: 'job.run', details: { job: name } }),
   cancelJob: ({ name }) => ({ action: 'job.cancelled', details: { job: name } }),

@@ -6,6 +6,7 @@
 import type { ErrorCode } from '../kernel/errors.ts'
 import { ACCESS_METHODS, type AccessApi } from './admin-access.ts'
 import { CREDENTIALS_METHODS, type CredentialsApi } from './admin-credentials.ts'
+import { INSPECTION_METHODS, type InspectionApi } from './admin-inspection.ts'
 import { JOBS_METHODS, type JobsApi } from './admin-jobs.ts'
 import { OBSERVABILITY_METHODS, type ObservabilityApi } from './admin-observability.ts'
 
@@ -209,7 +210,7 @@ export interface BackupRunMessage {
 export type Nothing = Readonly<Record<never, never>>
 
 /** Each throws a CacheError when it fails. */
-export interface AdminApi extends JobsApi, ObservabilityApi, AccessApi, CredentialsApi {
+export interface AdminApi extends JobsApi, InspectionApi, ObservabilityApi, AccessApi, CredentialsApi {
   status(request: Nothing): Promise<StatusReply>
   clusterCheck(request: Nothing): Promise<ClusterCheckReply>
   clusterSafe(request: Nothing): Promise<ClusterSafeReply>
@@ -248,6 +249,7 @@ export const ADMIN_METHODS: readonly (keyof AdminApi)[] = [
   'startBackupRun',
   'getBackupRun',
   'writeParts',
+  ...INSPECTION_METHODS,
   ...JOBS_METHODS,
   ...OBSERVABILITY_METHODS,
   ...ACCESS_METHODS,
