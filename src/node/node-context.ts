@@ -12,6 +12,8 @@ import type { NodeObserver } from '../observability/observer.ts'
 import type { Audit } from '../security/audit.ts'
 import type { Callers } from '../security/callers.ts'
 import type { DataPlane } from '../server/data-plane.ts'
+import type { CallMonitor } from '../server/inspection/call-monitor.ts'
+import type { ClientMessage } from '../wire/admin-inspection.ts'
 import type { NodeJobs } from './jobs/node-jobs.ts'
 
 export interface NodeContext {
@@ -30,6 +32,10 @@ export interface NodeContext {
   /** The control plane as administrative calls use it. */
   readonly admin: ClusterControl
   readonly callers: Callers
+  /** Sampled latencies, refusals, hot keys and slow calls. */
+  readonly calls: CallMonitor
+  /** The open streams of clients. */
+  clients(): readonly ClientMessage[]
   readonly jobs: NodeJobs
   /** The entries and logs of this node. Undefined until the first topology. */
   readonly dataPlane: DataPlane | undefined

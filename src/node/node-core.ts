@@ -29,8 +29,10 @@ import type { Authenticator } from '../security/authenticator.ts'
 import { Callers } from '../security/callers.ts'
 import { DataPlane } from '../server/data-plane.ts'
 import { DirectReads } from '../server/direct-reads.ts'
+import { CallMonitor } from '../server/inspection/call-monitor.ts'
 import { Turns } from '../server/time-slice.ts'
 import { isUp, type NodeIndex, type Topology } from '../topology/topology.ts'
+import type { ClientMessage } from '../wire/admin-inspection.ts'
 import type { LocalNode } from '../wire/local-node.ts'
 import type { Accept, Dialer } from '../wire/transport.ts'
 import { memoryReportsModule } from './admin/memory-reports.ts'
@@ -99,6 +101,7 @@ export class NodeCore implements NodeContext {
   readonly control: ControlPlane
   readonly admin: ClusterControl
   readonly callers: Callers
+  readonly calls: CallMonitor
   readonly jobs: NodeJobs
   readonly snapshots: SnapshotKeeper | undefined
   readonly modules: NodeModules
@@ -130,11 +133,13 @@ export class NodeCore implements NodeContext {
     this.admin = new AdminControl(this.control, () => this.#gossip.members())
 
     this.callers = this.#createCallers()
+    this.calls = new CallMonitor(ports, Number.parseInt(this.incarnation.slice(0, 8), 16))
     this.#clients = new ClientSessions({
       ...this.ports,
       options,
       incarnation: this.incarnation,
       callers: this.callers,
+      calls: this.calls,
       turns: new Turns(ports.scheduler),
       dataPlane: () => this.#plane,
       isStopping: () => this.#state !== 'running',
@@ -204,6 +209,10 @@ export class NodeCore implements NodeContext {
     }
   }
 
+  clients(): readonly ClientMessage[] {
+    return this.#clients.all().flatMap((session) => session.describe() ?? [])
+  }
+
   metrics(): readonly MetricFamily[] {
     const { counters } = this.observer
     const families = new FamilyBuilder()
@@ -253,6 +262,7 @@ export class NodeCore implements NodeContext {
       void this.modules.close()
       this.#plane?.close()
       this.#clients.close()
+      this.calls.close()
       this.#links.close()
     }
     this.#gossip.close()
@@ -402,6 +412,7 @@ export class NodeCore implements NodeContext {
     const { processMemory } = this.ports
     if (processMemory !== undefined) this.memory.observe(processMemory())
     this.#plane?.maintain()
+    this.calls.tick()
     for (const session of this.#clients.all()) session.sweep()
     this.#links.checkSilence()
   }

@@ -11,16 +11,18 @@
 import type { NodeOptions } from '../control/node-options.ts'
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
+import { CacheError, type ErrorCode, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
 import { callerOf } from '../kernel/shares.ts'
 import type { StagedValue } from '../replication/large-values/large-value-sender.ts'
 import type { WriteRequest } from '../replication/primary/primary.ts'
 import type { Outcome, OutcomeSink } from '../replication/state/clients/outcome.ts'
+import { May } from '../security/access.ts'
 import type { Audit } from '../security/audit.ts'
 import type { Callers } from '../security/callers.ts'
 import type { Identity } from '../security/identity.ts'
+import type { ClientMessage } from '../wire/admin-inspection.ts'
 import { beginFrame, FrameType, finishFrame } from '../wire/frames.ts'
 import {
   decodeHello,
@@ -30,14 +32,17 @@ import {
   type Hello,
   negotiate,
 } from '../wire/handshake.ts'
+import { readNearHits } from '../wire/near-hits.ts'
 import { specOf } from '../wire/operation-specs.ts'
 import { Flag, type Operation } from '../wire/operations.ts'
-import { writeErrorResult } from '../wire/results.ts'
+import { Status, writeErrorResult } from '../wire/results.ts'
 import type { FrameHandler, FrameStream, Remote } from '../wire/transport.ts'
 import { CallerAccess } from './caller-access.ts'
 import type { DataPlane } from './data-plane.ts'
 import type { Dispatcher } from './dispatcher.ts'
 import { Downloads } from './downloads.ts'
+import type { CallMonitor } from './inspection/call-monitor.ts'
+import { CallTimer } from './inspection/call-timer.ts'
 import { MessageOutbox } from './messages/message-outbox.ts'
 import { NearFeed } from './near-feed.ts'
 import type { OperationContext } from './operation-context.ts'
@@ -59,6 +64,7 @@ export interface SessionPorts {
   /** Shared by all sessions. */
   readonly turns: Turns
   readonly callers: Callers
+  readonly calls: CallMonitor
   /** Undefined until a topology is committed. */
   dataPlane(): DataPlane | undefined
   /** Whether the node accepts no more operations because another one is about to take over. */
@@ -71,6 +77,8 @@ export interface SessionPorts {
 /** A stream without HELLO is closed after this time. */
 const HELLO_TIMEOUT_MS = 5000
 const FOREIGN_SESSIONS_MAX = 64
+/** More near hits of one key than a client can make between two reports. */
+const HITS_MAX = 2 ** 26
 const NO_BODY = new Uint8Array(0)
 
 /** `authenticating`: the greeting continues once the caller is known. */
@@ -93,6 +101,8 @@ export class ClientSession implements FrameHandler, OutcomeSink {
   /** The open frame of `#responses`, where results are written. */
   readonly #out: ByteWriter
   readonly #slice: TimeSlice
+  readonly #calls: CallTimer
+  readonly #openedMs: number
   #sliceDue = false
   /** Whether operations are running. A completion in the meantime must not start the next ones. */
   #isBusy = false
@@ -161,11 +171,18 @@ export class ClientSession implements FrameHandler, OutcomeSink {
       changed: () => this.#near?.end(),
     })
     this.#slice = new TimeSlice(ports.clock)
+    this.#openedMs = ports.clock.monotonicMs()
+    this.#calls = new CallTimer({
+      monitor: ports.calls,
+      address: remote.address,
+      name: () => this.#name,
+      dataPlane: () => ports.dataPlane(),
+    })
     this.#requests = new RequestQueue(ports.options.operationsMax)
     this.#responses = new ResponseWriter(stream, ports.scheduler)
     this.#out = this.#responses.results
     this.#topology = new TopologyPush(stream, ports)
-    this.#downloads = new Downloads(stream)
+    this.#downloads = new Downloads(stream, (requestId) => this.#calls.answered(requestId))
     this.#messages = new MessageOutbox(stream, ports.scheduler, this.host)
     this.#context = {
       op: this.#requests.op,
@@ -177,6 +194,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
       results: this.#out,
       sink: this.#reads,
       stream: this,
+      client: { name: '', address: remote.address },
       access: this.#access,
       outbox: this.#messages,
     }
@@ -191,6 +209,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
         this.#write(dispatcher, op, body, requestId, staged)
       },
       refused: (requestId, error) => this.#writeError(requestId, error),
+      took: (requestId, bytes, sinceMs) => this.#calls.moves(requestId, bytes, sinceMs),
       rested: () => this.#throttle(),
     })
     this.#timer = ports.scheduler.after(HELLO_TIMEOUT_MS, () =>
@@ -205,6 +224,25 @@ export class ClientSession implements FrameHandler, OutcomeSink {
   /** Known once the handshake is over. */
   get identity(): Identity {
     return this.#caller.identity
+  }
+
+  /** The stream as operators see it. Undefined unless it is open. */
+  describe(): ClientMessage | undefined {
+    const { hello } = this
+    if (hello === undefined || this.#state !== 'open') return undefined
+    const nowMs = this.#ports.clock.monotonicMs()
+    return {
+      id: hello.clientId ?? hello.session,
+      ...this.#context.client,
+      identity: this.identity.name,
+      perSecond: this.#calls.perSecond(nowMs),
+      connectedMs: Math.round(nowMs - this.#openedMs),
+      protocolVersion: this.#requests.op.clientVersion,
+    }
+  }
+
+  get #name(): string {
+    return this.#context.client.name || this.host
   }
 
   frame(body: Uint8Array): void {
@@ -233,6 +271,9 @@ export class ClientSession implements FrameHandler, OutcomeSink {
     this.#waiting--
     if (this.#state !== 'open') return
     this.#heldBytes -= outcome.heldBytes
+    // A FETCH that says so has waited for another client's load.
+    if (outcome.status === Status.again) this.#calls.forget(outcome.requestId)
+    else if (outcome.large === undefined) this.#calls.answered(outcome.requestId)
     this.#writeOutcome(outcome)
     this.#written()
     if (outcome.large === undefined) return
@@ -276,7 +317,9 @@ export class ClientSession implements FrameHandler, OutcomeSink {
   /** Drops uploads that have stalled. Ends the stream of a caller whose credentials do not hold any more. */
   sweep(): void {
     const { clock, options } = this.#ports
-    this.#uploaded.sweep(clock.monotonicMs() - options.timeoutMaxMs)
+    const nowMs = clock.monotonicMs()
+    this.#uploaded.sweep(nowMs - options.timeoutMaxMs)
+    this.#calls.sweep(nowMs)
     if (this.#state === 'open') this.#caller.check()
   }
 
@@ -325,8 +368,12 @@ export class ClientSession implements FrameHandler, OutcomeSink {
     this.#ports.admitted(this, hello)
     this.#timer?.cancel()
     this.#state = 'open'
+    this.#context.client = { name: hello.clientName, address: this.#remote.address }
     if (hello.lane === 'bulk') {
-      this.#context.download = (requestId, value) => this.#downloads.start(requestId, value)
+      this.#context.download = (requestId, value) => {
+        this.#downloads.start(requestId, value)
+        this.#calls.moves(requestId, value.totalBytes)
+      }
       this.#stream.widen?.()
     }
     const version = negotiate(hello.versionMin, hello.versionMax)
@@ -360,11 +407,13 @@ export class ClientSession implements FrameHandler, OutcomeSink {
         this.#requests.push(body.slice())
         this.#proceed()
         return
-      case FrameType.request:
-        if (this.hello?.lane === 'operations') this.#ports.dataPlane()?.replicator.pace.sawSmall()
-        this.#requests.push(body)
+      case FrameType.request: {
+        const nowMs = this.#ports.clock.monotonicMs()
+        if (this.hello?.lane === 'operations') this.#ports.dataPlane()?.replicator.pace.sawSmall(nowMs)
+        this.#requests.push(body, this.#ports.calls.stalls.arrival(nowMs))
         this.#proceed()
         return
+      }
       case FrameType.uploadDrop:
         this.#requests.push(body)
         this.#proceed()
@@ -373,7 +422,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
         this.#cancel(new ByteReader(body, 1))
         return
       case FrameType.used:
-        this.#near?.used(new ByteReader(body, 1))
+        this.#used(new ByteReader(body, 1))
         return
       case FrameType.told:
         this.#near?.acknowledged(new ByteReader(body, 1).varint())
@@ -386,10 +435,22 @@ export class ClientSession implements FrameHandler, OutcomeSink {
     }
   }
 
+  /** Hits in the near cache count as requests, so that a key stays hot while clients keep it. */
+  #used(r: ByteReader): void {
+    const plane = this.#ports.dataPlane()
+    if (plane === undefined || this.#near?.used(r) !== true) return
+    for (const { regionId, key, hits } of readNearHits(r)) {
+      const isKey = key.length <= this.#ports.options.keyBytesMax && plane.replicator.region(regionId)
+      if (!isKey || this.#access.keys(regionId)?.allow(May.read, key, 0, key.length) === false) continue
+      const place = { regionId, keyStart: 0, keyEnd: key.length }
+      this.#ports.calls.requested(plane.engine, place, key, 'nearHits', Math.min(hits, HITS_MAX), this.#name)
+    }
+  }
+
   /** Runs the queue until it is empty or blocked, or the slice is used up. */
   #proceed(): void {
     if (this.#state !== 'open' || this.#sliceDue || this.#isBusy) return
-    this.#slice.begin()
+    this.#calls.begin(this.#slice.begin())
     this.#isBusy = true
     try {
       while (!this.#isBlocked()) {
@@ -448,6 +509,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
           return false
         case FrameType.request:
           this.#advanceWatermark(requests.firstIncomplete)
+          this.#calls.arrivedMs = requests.arrivedMs
           return true
         case FrameType.upload:
           this.#upload(requests.reader)
@@ -510,6 +572,8 @@ export class ClientSession implements FrameHandler, OutcomeSink {
 
   #execute(op: Operation, body: Uint8Array, requestId: number): void {
     const before = this.#out.length
+    const downloads = this.#downloads.count
+    let refusal: ErrorCode | undefined
     try {
       const plane = this.#ports.dataPlane()
       if (plane === undefined) {
@@ -532,11 +596,16 @@ export class ClientSession implements FrameHandler, OutcomeSink {
         this.#ports.log.error('an operation failed unexpectedly', { error: cacheError })
       }
       writeErrorResult(this.#out, requestId, cacheError.code, cacheError.message)
+      refusal = cacheError.code
     }
+    const waits = this.#out.length === before || this.#downloads.count > downloads
+    this.#calls.ran(op, body, requestId, refusal, waits, !this.#requests.hasNext)
   }
 
   #nearFeed(op: Operation, { engine, replicator }: DataPlane): NearFeed | undefined {
-    if (!(op.flags & Flag.track) || this.hello?.lane !== 'operations') return undefined
+    if (!(op.flags & (Flag.track | Flag.trackIfHot)) || this.hello?.lane !== 'operations') return undefined
+    const isTracked = (op.flags & Flag.track) !== 0
+    if (!isTracked && !this.#isHot(op, engine)) return undefined
     if (this.#near === undefined || this.#near.isOver) {
       const flushSoon = (): void => this.#responses.flushSoon()
       const { clock, scheduler } = this.#ports
@@ -546,8 +615,13 @@ export class ClientSession implements FrameHandler, OutcomeSink {
       this.#near = new NearFeed(ports, this.#near)
       this.#near.hold()
     }
-    if (op.flags & Flag.update) this.#near.takesValues = true
+    if (isTracked && op.flags & Flag.update) this.#near.takesValues = true
     return this.#near
+  }
+
+  #isHot({ regionId, keyStart, keyEnd }: Operation, engine: DataPlane['engine']): boolean {
+    const { hotKeys } = this.#ports.calls
+    return hotKeys.hasHot && hotKeys.isHot(engine.hashKey(regionId, this.#context.body, keyStart, keyEnd))
   }
 
   #write(
@@ -610,6 +684,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
       const requestId = r.uint32()
       this.#uploaded.cancel(requestId)
       this.#downloads.cancel(requestId)
+      this.#calls.forget(requestId)
       if (isParked) this.#requests.cancel(requestId)
     }
   }
@@ -621,6 +696,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
       } catch (error) {
         const { code, message } = toCacheError(error)
         writeErrorResult(this.#out, outcome.requestId, code, message)
+        this.#calls.answered(outcome.requestId, code)
         return
       }
     }
@@ -630,6 +706,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
   #writeError(requestId: number, error: CacheError): void {
     if (this.#state !== 'open') return
     writeErrorResult(this.#out, requestId, error.code, error.message)
+    this.#calls.answered(requestId, error.code)
     this.#written()
   }
 

@@ -1,11 +1,14 @@
 /** Answers the reads of clients in the node's own process, by the rules that hold for requests in frames. */
 
 import { ByteWriter } from '../kernel/bytes.ts'
+import { OWN_PROCESS } from '../security/identity.ts'
 import type { LocalNode } from '../wire/local-node.ts'
 import type { Operation } from '../wire/operations.ts'
 import type { DataPlane } from './data-plane.ts'
+import type { CallMonitor } from './inspection/call-monitor.ts'
 
 export interface DirectReadsPorts {
+  readonly calls: CallMonitor
   /** Undefined until a topology is committed. */
   dataPlane(): DataPlane | undefined
   isStopping(): boolean
@@ -28,6 +31,20 @@ export class DirectReads implements LocalNode {
     quarantine.look(nowMs)
     const w = this.#result
     w.clear()
-    return plane.dispatcher.readAtOnce(op, body, nowMs, w) ? w : undefined
+    if (!plane.dispatcher.readAtOnce(op, body, nowMs, w)) return undefined
+    const weight = this.#ports.calls.sampler.next()
+    if (weight > 0) this.#sampled(plane, op, body, weight, nowMs)
+    return w
+  }
+
+  #sampled({ engine }: DataPlane, op: Operation, body: Uint8Array, weight: number, sinceMs: number): void {
+    const { calls } = this.#ports
+    const { regionId, opcode } = op
+    const nowMs = calls.clock.monotonicMs()
+    calls.timed(
+      { regionId, opcode, kind: 'read', durationMs: nowMs - sinceMs, weight, error: undefined },
+      nowMs,
+    )
+    calls.requested(engine, op, body, 'reads', weight, OWN_PROCESS.name)
   }
 }

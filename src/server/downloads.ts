@@ -21,12 +21,15 @@ interface Download {
 
 export class Downloads {
   readonly #stream: FrameStream
+  readonly #sent: ((requestId: number) => void) | undefined
   readonly #writer = new ByteWriter(HEAD_BYTES)
   readonly #active: Download[] = []
   /** Whether the stream's buffer is full. Nothing more is written until it drains. */
   #isFull = false
 
-  constructor(stream: FrameStream) {
+  /** @param sent called when the stream has taken the last chunk of a value */
+  constructor(stream: FrameStream, sent?: (requestId: number) => void) {
+    this.#sent = sent
     this.#stream = stream
   }
 
@@ -70,6 +73,7 @@ export class Downloads {
         this.#active.push(download)
       }
       this.#isFull = !this.#stream.sendParts(head, views, () => value.release())
+      if (download.offset === value.totalBytes) this.#sent?.(download.requestId)
     }
   }
 

@@ -19,6 +19,7 @@ import {
 } from '../replication/state/clients/unacknowledged-changes.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { May } from '../security/access.ts'
+import { HITS_FOLLOW } from '../wire/near-hits.ts'
 import { KEEPS_NOTHING, Status, writeKept, writeResult } from '../wire/results.ts'
 import type { CallerAccess } from './caller-access.ts'
 
@@ -118,17 +119,24 @@ export class NearFeed implements Keeper {
     this.#unreadBytes = 0
   }
 
-  /** The client read these answers from its near cache: the entries count as used, so that they are not evicted. */
-  used(records: ByteReader): void {
+  /**
+   * The client read these answers from its near cache: the entries count as used, so that they are not evicted.
+   * @returns whether counts of hits follow
+   */
+  used(records: ByteReader): boolean {
     const { engine, kept } = this.#ports
     const entries: EntryIndex[] = []
-    for (let left = USED_MAX; records.remaining > 0 && left > 0; left--) {
-      const found = kept.find(records.varint(), this)
+    for (let left = USED_MAX; records.remaining > 0; left--) {
+      const record = records.varint()
+      if (record === HITS_FOLLOW) return true
+      if (left === 0) break
+      const found = kept.find(record, this)
       if (found === undefined || !engine.isPrimary(found.partition)) continue
       entries.length = 0
       engine.collectFrom(found.partition, found.hash >>> 0, entries)
       for (const entry of entries) if (engine.hash(entry) >>> 0 === found.hash >>> 0) engine.touch(entry)
     }
+    return false
   }
 
   /** A response is about to be sent that renews what the client keeps. */

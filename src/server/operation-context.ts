@@ -3,6 +3,7 @@
 import type { LargeValue } from '../engine/engine.ts'
 import type { ByteWriter } from '../kernel/bytes.ts'
 import type { OutcomeSink } from '../replication/state/clients/outcome.ts'
+import type { ClientName } from '../wire/locks.ts'
 import type { Operation } from '../wire/operations.ts'
 import type { CallerAccess } from './caller-access.ts'
 import type { MessageOutbox } from './messages/message-outbox.ts'
@@ -27,6 +28,8 @@ export interface OperationContext {
   readonly sink: OutcomeSink
   /** Identifies the client's stream. Fill leases and places in the queue of a lock end with it. */
   readonly stream: object
+  /** How operators know the client. */
+  client: ClientName
   readonly access: CallerAccess
   readonly outbox: MessageOutbox
 }

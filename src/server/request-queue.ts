@@ -20,12 +20,15 @@ export class RequestQueue {
   requestId = 0
   /** Number of the current REQUEST. */
   frameNumber = 0
+  /** When it arrived, in monotonic milliseconds. */
+  arrivedMs = 0
   /** The client's watermark in the current REQUEST: all its operations below are finished. 0: not given. */
   firstIncomplete = 0
   /** Positioned in the current frame, after the part already read. */
   readonly reader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #cancelledMax: number
   readonly #frames: Uint8Array[] = []
+  readonly #arrivals: number[] = []
   readonly #member: Operation = new Operation()
   #body: Uint8Array | undefined
   #nextRequestId = 0
@@ -50,7 +53,8 @@ export class RequestQueue {
     return this.reader.remaining > 0
   }
 
-  push(frame: Uint8Array): void {
+  push(frame: Uint8Array, arrivedMs = 0): void {
+    this.#arrivals.push(arrivedMs)
     this.#frames.push(frame)
   }
 
@@ -61,6 +65,7 @@ export class RequestQueue {
   take(): number | undefined {
     const frame = this.#frames.shift()
     if (frame === undefined) return undefined
+    this.arrivedMs = this.#arrivals.shift() ?? 0
     const r = this.reader.reset(frame, 1)
     const type = frame[0]
     if (type !== FrameType.request) return type
@@ -103,6 +108,7 @@ export class RequestQueue {
 
   clear(): void {
     this.#frames.length = 0
+    this.#arrivals.length = 0
     this.#body = undefined
   }
 

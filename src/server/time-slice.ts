@@ -23,9 +23,12 @@ export class TimeSlice {
     return this.#left <= 0
   }
 
-  begin(): void {
+  /** @returns the monotonic time */
+  begin(): number {
+    const nowMs = this.#clock.monotonicMs()
     this.#left = OPERATIONS_MAX
-    this.#endsMs = this.#clock.monotonicMs() + MS_MAX
+    this.#endsMs = nowMs + MS_MAX
+    return nowMs
   }
 
   /** An operation was read. */

@@ -35,6 +35,8 @@ export interface UploadedWritesPorts {
   ): void
   /** A write that waited for its replicas was refused. */
   refused(requestId: number, error: CacheError): void
+  /** A write names an upload of so many bytes, whose first chunk arrived at this time. */
+  took(requestId: number, bytes: number, sinceMs: number): void
   /** The pause between two steps is over. */
   rested(): void
 }
@@ -88,6 +90,8 @@ export class UploadedWrites {
    * @throws CacheError when it is refused; nothing has changed then
    */
   set(plane: DataPlane, op: Operation, body: Uint8Array, requestId: number): void {
+    const named = this.#uploads?.peek(op.uploadId)
+    if (named !== undefined) this.#ports.took(requestId, named.totalBytes, named.firstMs)
     const upload = this.#uploads?.take(op.uploadId)
     if (upload === undefined) {
       throw invalidArgument(`there is no upload ${op.uploadId} on this stream`)

@@ -17,7 +17,8 @@ export interface Upload {
   target: LargeValue | Uint8Array | undefined
   refusal: CacheError | undefined
   receivedBytes: number
-  /** Monotonic time of the last chunk. */
+  /** Monotonic times of the first and the last chunk. */
+  readonly firstMs: number
   lastMs: number
 }
 
@@ -56,7 +57,7 @@ export class Uploads {
       this.drop(uploadId)
       if (this.#uploads.size >= UPLOADS_MAX)
         throw new CacheError('PROTOCOL_ERROR', `more than ${UPLOADS_MAX} uploads`)
-      this.#begin(uploadId, totalBytes)
+      this.#begin(uploadId, totalBytes, nowMs)
     }
     const upload = this.#uploads.get(uploadId)
     const bytes = r.remaining
@@ -75,6 +76,10 @@ export class Uploads {
     }
     upload.receivedBytes += bytes
     upload.lastMs = nowMs
+  }
+
+  peek(uploadId: number): Readonly<Upload> | undefined {
+    return this.#uploads.get(uploadId)
   }
 
   /** Drops uploads without a new chunk since `sinceMs`. */
@@ -114,7 +119,7 @@ export class Uploads {
     for (const uploadId of [...this.#uploads.keys()]) this.drop(uploadId)
   }
 
-  #begin(uploadId: number, totalBytes: number): void {
+  #begin(uploadId: number, totalBytes: number, firstMs: number): void {
     let target: LargeValue | Uint8Array | undefined
     let refusal: CacheError | undefined
     if (totalBytes > this.#valueBytesMax) {
@@ -143,7 +148,7 @@ export class Uploads {
         refusal = toCacheError(error)
       }
     }
-    this.#uploads.set(uploadId, { totalBytes, target, refusal, receivedBytes: 0, lastMs: 0 })
+    this.#uploads.set(uploadId, { totalBytes, target, refusal, receivedBytes: 0, firstMs, lastMs: 0 })
   }
 
   #release(upload: Upload): void {

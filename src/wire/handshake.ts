@@ -30,6 +30,8 @@ export interface Hello {
   readonly token: string
   /** Default timeout of operations, in milliseconds. */
   readonly timeoutMs: number
+  /** 16 hex digits that the client gives to all nodes, so that operators can match its streams. Earlier releases have none. */
+  readonly clientId?: string
 }
 
 export interface Welcome {
@@ -51,7 +53,7 @@ export interface Welcome {
 export const SESSION: Layout<string> = hex(8)
 
 /** What follows the versions. Any lane but 1 is read as `operations`. */
-const HELLO = struct<Omit<Hello, 'versionMin' | 'versionMax'>>({
+const HELLO = struct<Omit<Hello, 'versionMin' | 'versionMax' | 'clientId'>>({
   lane: {
     write: (w, lane) => w.uint8(lane === 'bulk' ? 1 : 0),
     read: (r) => (r.uint8() === 1 ? 'bulk' : 'operations'),
@@ -81,6 +83,7 @@ export function encodeHello(hello: Hello): Uint8Array {
   beginFrame(w, FrameType.hello)
   for (const word of [MAGIC, hello.versionMin, hello.versionMax]) w.uint16(word)
   HELLO.write(w, hello)
+  if (hello.clientId !== undefined) SESSION.write(w, hello.clientId)
   return finishFrame(w)
 }
 
@@ -93,7 +96,8 @@ export function decodeHello(r: ByteReader): Hello {
   const versionMin = r.uint16()
   const versionMax = r.uint16()
   negotiate(versionMin, versionMax)
-  return { versionMin, versionMax, ...HELLO.read(r) }
+  const hello = { versionMin, versionMax, ...HELLO.read(r) }
+  return r.remaining < 8 ? hello : { ...hello, clientId: SESSION.read(r) }
 }
 
 /** The highest version that both sides support. @throws CacheError VERSION_MISMATCH when there is none */

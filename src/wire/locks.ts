@@ -46,12 +46,32 @@ export function readToken(r: ByteReader): LockToken {
   return { epoch: r.varint(), sequence: r.varint() }
 }
 
+/** How operators know a client. Both are empty for a lock that an earlier release granted. */
+export interface ClientName {
+  readonly name: string
+  readonly address: string
+}
+
+/** From this version on, the names of the holders follow the locks in the answer to LOCKS. */
+export const HOLDER_NAMES_VERSION: number = 7
+
+export function writeClientName(w: ByteWriter, { name, address }: ClientName): void {
+  w.text(name)
+  w.text(address)
+}
+
+export function readClientName(r: ByteReader): ClientName {
+  return { name: r.text(), address: r.text() }
+}
+
 /** A lock as LOCKS lists it. */
 export interface ListedLock {
   /** As stored, prefix included. */
   readonly key: string
   readonly token: LockToken
   readonly holder: Attempt
+  /** Absent if the node runs an earlier release. */
+  readonly holderName?: ClientName
   /** Milliseconds until it ends, unless it is extended. */
   readonly leftMs: number
   readonly waiting: number

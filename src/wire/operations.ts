@@ -135,6 +135,8 @@ export const Flag = {
   track: 0x02,
   /** With `track`: the client is told the new value. */
   update: 0x80,
+  /** Without `track`: as `track` if the key is hot. Version 7; earlier nodes ignore it. */
+  trackIfHot: 0x80,
   /** Reads: three bits, `ReadKind`. */
   read: 0x1c,
   /** Reads: may return a stale entry, or one from a node without recent contact. */

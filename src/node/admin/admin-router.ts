@@ -1,22 +1,26 @@
 /** Composes the admin API from the parts that modules register. */
 
 import { CacheError } from '../../kernel/errors.ts'
+import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
 import { ADMIN_METHODS, type AdminApi } from '../../wire/admin.ts'
 
 export class AdminRouter {
-  readonly #parts: Partial<AdminApi>[] = []
-  /** Checks no permissions. A call that no part implements fails with UNSUPPORTED. */
+  readonly #parts: Partial<CalledAdmin>[] = []
+  /** Checks no permissions, but passes the caller on. A call that no part implements fails with UNSUPPORTED. */
   readonly api: AdminApi = Object.fromEntries(
-    ADMIN_METHODS.map((method) => [method, (request: never) => this.#call(method, request)]),
+    ADMIN_METHODS.map((method) => [
+      method,
+      (request: never, caller: Caller) => this.#call(method, request, caller),
+    ]),
     // `fromEntries` loses the names, which are those of AdminApi.
   ) as unknown as AdminApi
 
-  register(part: Partial<AdminApi>): void {
+  register(part: Partial<CalledAdmin>): void {
     this.#parts.push(part)
   }
 
-  async #call(method: keyof AdminApi, request: never): Promise<object> {
-    const reply = this.#parts.find((part) => method in part)?.[method]?.(request)
+  async #call(method: keyof AdminApi, request: never, caller: Caller): Promise<object> {
+    const reply = this.#parts.find((part) => method in part)?.[method]?.(request, caller)
     if (reply === undefined) throw new CacheError('UNSUPPORTED', `this node does not implement ${method}`)
     return reply
   }

@@ -6,6 +6,7 @@ import type { ProcessContext } from '../process/process-context.ts'
 import { AccessAdmin } from './access-admin.ts'
 import { AdminService } from './admin-service.ts'
 import { CredentialsAdmin } from './credentials-admin.ts'
+import { InspectionAdmin } from './inspection-admin.ts'
 import { JobsAdmin } from './jobs-admin.ts'
 import { gatherMemoryReports } from './memory-reports.ts'
 import { ObservabilityAdmin } from './observability-admin.ts'
@@ -18,16 +19,21 @@ export function adminModule(node: NodeContext, { admin }: ProcessContext): NodeM
     nodeId: node.options.nodeId,
     memoryReports: (topology) => gatherMemoryReports(node.control.calls, topology),
   })
+  const inspection = new InspectionAdmin(node)
   const table = () => node.dataPlane?.access
   return {
     start: () => {
       admin.register(cluster)
+      admin.register(inspection)
       admin.register(new JobsAdmin(node.jobs, ports.clock))
       admin.register(new ObservabilityAdmin(node))
       admin.register(new AccessAdmin({ control, table, areCallersProven: () => node.callers.areProven }))
       admin.register(new CredentialsAdmin(control, ports.clock))
       cluster.start()
     },
-    close: () => cluster.close(),
+    close: () => {
+      inspection.close()
+      cluster.close()
+    },
   }
 }

@@ -14,6 +14,7 @@ import { NO_AUDIT } from '../../../src/security/audit.ts'
 import { Callers } from '../../../src/security/callers.ts'
 import { ClientSession } from '../../../src/server/client-session.ts'
 import { DataPlane } from '../../../src/server/data-plane.ts'
+import { CallMonitor } from '../../../src/server/inspection/call-monitor.ts'
 import { Turns } from '../../../src/server/time-slice.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import type { SimulatedNetwork } from '../../../src/testing/simulated-network.ts'
@@ -93,6 +94,7 @@ export class ReplicaNode {
           incarnation,
           dataPlane: () => this.plane,
           isStopping: () => false,
+          calls: new CallMonitor({ clock: host, scheduler: host }, 1),
           turns: new Turns(host),
           admitted: () => {},
           ended: () => {},

@@ -1,0 +1,126 @@
+/** Serves the hot keys, big keys, slow calls and clients of this node. Keys that the caller may not read are hidden. */
+
+import { Freshness, NO_ENTRY } from '../../engine/engine.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import type { Caller } from '../../security/audited-admin.ts'
+import type { DataPlane } from '../../server/data-plane.ts'
+import { BigKeys } from '../../server/inspection/big-keys.ts'
+import { requestsOf } from '../../server/inspection/hot-keys.ts'
+import { entryOf, maySee } from '../../server/inspection/key-lookup.ts'
+import type * as api from '../../wire/admin-inspection.ts'
+import { HOT_WINDOW_MS_MAX } from '../../wire/admin-inspection.ts'
+import type { NodeContext } from '../node-context.ts'
+
+const LIMIT_DEFAULT = 100
+const LIMIT_MAX = 1000
+const WINDOW_DEFAULT_MS = 60_000
+
+/** Without a caller, every key is hidden. */
+export class InspectionAdmin implements api.InspectionApi {
+  readonly #node: NodeContext
+  readonly #bigKeys: BigKeys
+
+  constructor(node: NodeContext) {
+    this.#node = node
+    this.#bigKeys = new BigKeys(node.ports.clock, node.ports.scheduler)
+  }
+
+  async listHotKeys(request: api.ListHotKeysRequest, caller?: Caller): Promise<api.ListHotKeysReply> {
+    const { calls, ports, options } = this.#node
+    const windowMs = request.windowMs || WINDOW_DEFAULT_MS
+    if (!(windowMs >= 1000 && windowMs <= HOT_WINDOW_MS_MAX))
+      throw invalidArgument(`the time window is ${windowMs} ms; give 1s to 1h`)
+    const keys = calls.hotKeys
+      .rates(windowMs, ports.clock.monotonicMs())
+      .filter(this.#inRegion(request))
+      .slice(0, limitOf(request))
+      .map((count) => ({
+        ...this.#shown(count.regionId, Buffer.from(count.key, 'latin1'), caller),
+        perMinute: requestsOf(count),
+        writesPerMinute: count.writes,
+        nearHitsPerMinute: count.nearHits,
+        client: count.client,
+      }))
+    return { nodeId: options.nodeId, keys }
+  }
+
+  async listBigKeys(request: api.InspectionRequest, caller?: Caller): Promise<api.ListBigKeysReply> {
+    const [plane, isInRegion, limit] = [this.#plane(), this.#inRegion(request), limitOf(request)]
+    const { engine } = plane
+    const { keys: found, ...search } = await this.#bigKeys.find(engine)
+    const nowMs = this.#node.ports.clock.monotonicMs()
+    const keys: api.BigKeyMessage[] = []
+    for (const { regionId, key } of found.filter(isInRegion).sort((a, b) => b.bytes - a.bytes)) {
+      const entry = entryOf(plane, regionId, key)
+      if (entry === NO_ENTRY) continue
+      const partition = engine.partition(entry)
+      if (!engine.isPrimary(partition)) continue
+      if (engine.freshness(entry, engine.clock(partition).nowMs(nowMs)) === Freshness.gone) continue
+      if (keys.push({ ...this.#shown(regionId, key, caller), bytes: engine.valueBytes(entry) }) === limit)
+        break
+    }
+    return { nodeId: this.#node.options.nodeId, keys: keys.sort((a, b) => b.bytes - a.bytes), ...search }
+  }
+
+  async listSlowCalls(request: api.InspectionRequest, caller?: Caller): Promise<api.ListSlowCallsReply> {
+    const isInRegion = this.#inRegion(request)
+    const calls = this.#node.calls.slowLog
+      .list()
+      .filter(({ call }) => request.region === '' || isInRegion(call))
+      .slice(0, limitOf(request))
+      .map(({ call: { regionId, key, ...call }, count }) => ({
+        ...this.#shown(regionId, key, caller),
+        ...call,
+        count,
+      }))
+    return { nodeId: this.#node.options.nodeId, calls }
+  }
+
+  async listClients(request: Pick<api.InspectionRequest, 'limit'>): Promise<api.ListClientsReply> {
+    // A client has a second stream for large values.
+    const byId = new Map<string, api.ClientMessage>()
+    for (const stream of this.#node.clients()) {
+      const first = byId.get(stream.id)
+      byId.set(stream.id, first ? { ...first, perSecond: first.perSecond + stream.perSecond } : stream)
+    }
+    const clients = [...byId.values()].sort((a, b) => b.perSecond - a.perSecond).slice(0, limitOf(request))
+    return { nodeId: this.#node.options.nodeId, clients, total: byId.size }
+  }
+
+  close(): void {
+    this.#bigKeys.close()
+  }
+
+  #plane(): DataPlane {
+    const plane = this.#node.dataPlane
+    if (plane === undefined) throw new CacheError('NOT_READY', 'the cluster is still starting: try again')
+    return plane
+  }
+
+  #regionName(regionId: number | undefined): string | undefined {
+    return regionId === undefined ? undefined : this.#plane().replicator.region(regionId)?.name
+  }
+
+  /** Leaves out regions that were dropped. @throws CacheError UNKNOWN_REGION */
+  #inRegion({ region }: api.InspectionRequest): (one: { readonly regionId: number | undefined }) => boolean {
+    const names = this.#plane().topology.regions.map(({ name }) => name)
+    if (region !== '' && !names.includes(region))
+      throw new CacheError('UNKNOWN_REGION', `there is no region ${region}; use one of ${names.join(', ')}`)
+    return ({ regionId }) => {
+      const name = this.#regionName(regionId)
+      return region === '' ? name !== undefined : name === region
+    }
+  }
+
+  #shown(regionId: number | undefined, key: Uint8Array | undefined, caller?: Caller): api.KeyMessage {
+    const region = this.#regionName(regionId) ?? ''
+    if (regionId === undefined || key === undefined) return { region, key: '', hidden: false }
+    const isShown = caller !== undefined && maySee(this.#plane(), caller.identity, regionId, key)
+    return { region, key: isShown ? Buffer.from(key).toString() : '', hidden: !isShown }
+  }
+}
+
+function limitOf({ limit }: { readonly limit: number }): number {
+  if (limit >= 0 && limit <= LIMIT_MAX) return limit || LIMIT_DEFAULT
+  throw invalidArgument(`the limit is ${limit}; give 1 to ${LIMIT_MAX}`)
+}

@@ -1,0 +1,87 @@
+/**
+ * What a node learns from the calls of all its clients: sampled latencies, refusals, hot keys and slow calls. Each stream
+ * reports through its `CallTimer`. Modules read the results here, or listen with `observe`.
+ */
+
+import type { Engine } from '../../engine/engine.ts'
+import type { Clock } from '../../kernel/clock.ts'
+import type { ErrorCode } from '../../kernel/errors.ts'
+import { Sampler } from '../../kernel/sampler.ts'
+import type { Scheduler } from '../../kernel/scheduler.ts'
+import type { Operation } from '../../wire/operations.ts'
+import { HotKeys, type RequestKind } from './hot-keys.ts'
+import { SlowLog } from './slow-log.ts'
+import { Stalls } from './stalls.ts'
+
+/** `other`: scans, searches, locks, messages and the like. */
+export type CallKind = 'read' | 'write' | 'other'
+
+/** A sampled call that was answered. Calls that wait on purpose, for a lock, a change or another client's load, are left out. */
+export interface TimedCall {
+  /** As the client gave it: the region may not exist. Meaningless for some calls of the kind `other`. */
+  readonly regionId: number
+  readonly opcode: number
+  readonly kind: CallKind
+  /** From its arrival to its answer. */
+  readonly durationMs: number
+  /** How many calls it stands for: 1 under light load. */
+  readonly weight: number
+  readonly error: ErrorCode | undefined
+}
+
+export class CallMonitor {
+  /** Operations that were answered with an error. All are counted. */
+  readonly refusals: Map<ErrorCode, number> = new Map()
+  readonly clock: Clock
+  readonly sampler: Sampler
+  readonly stalls: Stalls
+  readonly hotKeys: HotKeys
+  readonly slowLog: SlowLog = new SlowLog()
+  readonly #observers: ((call: TimedCall) => void)[] = []
+
+  constructor({ clock, scheduler }: { readonly clock: Clock; readonly scheduler: Scheduler }, seed: number) {
+    this.clock = clock
+    this.sampler = new Sampler(seed)
+    this.stalls = new Stalls(clock, scheduler)
+    this.hotKeys = new HotKeys(clock.monotonicMs())
+  }
+
+  /** Calls `observer` with each sample, a few thousand times a second at most. It must not throw. */
+  observe(observer: (call: TimedCall) => void): void {
+    this.#observers.push(observer)
+  }
+
+  timed(call: TimedCall, nowMs: number): void {
+    this.sampler.adjust(nowMs)
+    for (const observer of this.#observers) observer(call)
+  }
+
+  refused(code: ErrorCode): void {
+    this.refusals.set(code, (this.refusals.get(code) ?? 0) + 1)
+  }
+
+  /** Counts `weight` requests for the key. */
+  requested(
+    engine: Engine,
+    { regionId, keyStart, keyEnd }: Pick<Operation, 'regionId' | 'keyStart' | 'keyEnd'>,
+    body: Uint8Array,
+    kind: RequestKind,
+    weight: number,
+    client: string,
+  ): void {
+    const hash = engine.hashKey(regionId, body, keyStart, keyEnd)
+    this.hotKeys.advance(this.clock.monotonicMs())
+    this.hotKeys.count(hash, regionId, body.subarray(keyStart, keyEnd), kind, weight, client)
+  }
+
+  /** To be called about twice a second. */
+  tick(): void {
+    const nowMs = this.clock.monotonicMs()
+    this.sampler.adjust(nowMs)
+    this.hotKeys.advance(nowMs)
+  }
+
+  close(): void {
+    this.stalls.close()
+  }
+}
