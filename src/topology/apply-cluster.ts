@@ -4,6 +4,7 @@ import type { RegionId } from '../kernel/ids.ts'
 import type { TopologyChange } from './changes.ts'
 import { raiseLevel } from './feature-levels/raise-level.ts'
 import { type ChangeOutcome, refuse } from './outcome.ts'
+import { withFailover } from './placement/failovers.ts'
 import {
   firstPartitions,
   isSameRing,
@@ -19,7 +20,7 @@ import {
   REGIONS_MAX,
   VOTERS_MAX,
 } from './record-codec.ts'
-import type { GroupRecord, RegionRecord, RingNode, Topology, VoterRecord } from './topology.ts'
+import type { Failover, GroupRecord, RegionRecord, RingNode, Topology, VoterRecord } from './topology.ts'
 
 export type ClusterChange = Extract<
   TopologyChange,
@@ -29,6 +30,8 @@ export type ClusterChange = Extract<
       | 'VoterRemoved'
       | 'RingChanged'
       | 'RingPaused'
+      | 'FailoverBegun'
+      | 'FailoverEnded'
       | 'LevelRaised'
       | 'GroupCreated'
       | 'RegionCreated'
@@ -54,6 +57,12 @@ export function applyToCluster(topology: Topology, transform: ClusterChange): Ch
     case 'RingPaused':
       if (ring.paused === transform.paused) return refuse('the rebalance is in that state already')
       return { ...topology, ring: { ...ring, paused: transform.paused } }
+    case 'FailoverBegun':
+      return beginFailover(topology, transform)
+    case 'FailoverEnded':
+      if (!ring.failovers?.some(({ from }) => from === transform.from))
+        return refuse(`${transform.from} is not failed over`)
+      return { ...topology, ring: withFailover(ring, transform.from, undefined) }
     case 'LevelRaised':
       return raiseLevel(topology, transform)
     case 'GroupCreated':
@@ -114,7 +123,21 @@ function changeRing(
   if (nodes.every(({ weight }) => weight === 0)) return refuse('the ring would be empty')
   const placement = nextPlacement(topology, nodes)
   const changed = { nodes, placement, previous: ring.nodes, previousPlacement: ring.placement }
-  return { ...topology, ring: { ...changed, paused: ring.paused } }
+  return { ...topology, ring: { ...ring, ...changed } }
+}
+
+function beginFailover(topology: Topology, { from, to }: Failover): ChangeOutcome {
+  const { nodes, ring } = topology
+  if (from === to) return refuse(`${from} cannot take over from itself: name another node`)
+  if (!nodes.some(({ nodeId, state }) => nodeId === from && state !== 'gone'))
+    return refuse(`${from} is not a member`)
+  if (!nodes.some(({ nodeId, state }) => nodeId === to && state === 'active'))
+    return refuse(`${to} has failed or is leaving: name another node`)
+  if (!ring.nodes.some(({ nodeId, weight }) => nodeId === to && weight > 0))
+    return refuse(`${to} is drained or still joining, so it holds no data: name another node`)
+  if (ring.failovers?.some((one) => one.from === to))
+    return refuse(`${to} is failed over itself: undo that first, or name another node`)
+  return { ...topology, ring: withFailover(ring, from, to) }
 }
 
 function createGroup(topology: Topology, created: Omit<GroupRecord, 'firstPartition'>): ChangeOutcome {

@@ -7,6 +7,7 @@ import type { BrokenRules } from '../kernel/rule-switch.ts'
 import type { ProcessName, TopologyChange } from './changes.ts'
 import { levelOf } from './feature-levels/features.ts'
 import { type ChangeOutcome, refuse } from './outcome.ts'
+import { withFailover } from './placement/failovers.ts'
 import { placeOnRing } from './placement/placement.ts'
 import { isWeight, NODES_MAX } from './record-codec.ts'
 import { withoutLost } from './set-change.ts'
@@ -114,18 +115,18 @@ function remove(topology: Topology, process: ProcessName, broken: BrokenRules | 
     if (topology.voters.some((voter) => voter.nodeId === node.nodeId))
       return refuse(`${node.nodeId} still votes`)
   }
-  const left = withState(topology, at, 'gone', broken)
-  const { nodes, previous } = topology.ring
+  const ring = topology.ring.failovers ? withFailover(topology.ring, node.nodeId, undefined) : topology.ring
+  const left = { ...withState(topology, at, 'gone', broken), ring }
+  const { nodes, previous } = ring
   const isOther = ({ nodeId }: RingNode): boolean => nodeId !== node.nodeId
   const stays = nodes.filter(isOther)
   if (stays.every(({ weight }) => weight === 0)) return refuse('the ring would be empty')
   if (stays.length === nodes.length && previous.every(isOther)) return left
   // A rebalance cannot be cancelled back to a ring with a removed node.
-  const { groups, ring } = topology
-  const placement = placeOnRing(stays, groups, { nodes, placement: ring.placement })
+  const placement = placeOnRing(stays, topology.groups, { nodes, placement: ring.placement })
   return {
     ...left,
-    ring: { nodes: stays, placement, previous: stays, previousPlacement: placement, paused: ring.paused },
+    ring: { ...ring, nodes: stays, placement, previous: stays, previousPlacement: placement },
   }
 }
 

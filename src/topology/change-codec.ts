@@ -109,6 +109,8 @@ const STORED_CHANGE = union<StoredChange, 'kind'>('kind', 'kind of topology chan
   ...SECURITY_CHANGES,
   'RegionCreated+settings': [39, { region: withLaterSettings(struct(REGION_FIELDS)) }],
   'RegionAltered+settings': [40, { region: withLaterSettings(REGION) }],
+  FailoverBegun: [45, { from: NODE_ID, to: NODE_ID }],
+  FailoverEnded: [46, { from: NODE_ID }],
 })
 
 const CHANGE: Layout<TopologyChange> = {

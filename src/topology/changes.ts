@@ -68,6 +68,9 @@ export type TopologyChange =
       readonly nodes: readonly RingNode[]
     }
   | { readonly kind: 'RingPaused'; readonly paused: boolean }
+  /** `from` is to hand its primaries over, preferably to `to`, and to get none until FailoverEnded. */
+  | { readonly kind: 'FailoverBegun'; readonly from: NodeId; readonly to: NodeId }
+  | { readonly kind: 'FailoverEnded'; readonly from: NodeId }
   /** Every process of the cluster supports this feature level: its features may be used from now on. */
   | {
       readonly kind: 'LevelRaised'

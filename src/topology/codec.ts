@@ -15,6 +15,7 @@ import { NOTE_TO_OLDER_RELEASES, startOfRecord } from './feature-levels/older-re
 import { JOBS } from './jobs-codec.ts'
 import {
   check,
+  FAILOVERS,
   GROUPS_MAX,
   LATER_SETTINGS,
   NODE_FIELDS,
@@ -203,12 +204,17 @@ function readTail(r: ByteReader, level: number): Pick<Topology, 'jobs' | 'securi
   }
 }
 
+/** Flags of the ring. With the second, a list of failovers follows. */
+const RING_PAUSED = 1
+const RING_FAILOVERS = 2
+
 export function writeRing(w: ByteWriter, ring: RingRecord): void {
   RING_NODES.write(w, ring.nodes)
   writePlacement(w, ring.placement)
   RING_NODES.write(w, ring.previous)
   writePlacement(w, ring.previousPlacement)
-  w.uint8(ring.paused ? 1 : 0)
+  w.uint8((ring.paused ? RING_PAUSED : 0) | (ring.failovers === undefined ? 0 : RING_FAILOVERS))
+  if (ring.failovers !== undefined) FAILOVERS.write(w, ring.failovers)
 }
 
 /**
@@ -361,12 +367,16 @@ function readRing(r: ByteReader): RingRecord {
   const nodes = RING_NODES.read(r)
   const placement = readPlacement(r, nodes.length)
   const previous = RING_NODES.read(r)
+  const previousPlacement = readPlacement(r, previous.length)
+  const flags = r.uint8()
+  check(flags <= (RING_PAUSED | RING_FAILOVERS), `the ring has the unknown flags ${flags}`)
   return {
     nodes,
     placement,
     previous,
-    previousPlacement: readPlacement(r, previous.length),
-    paused: flag.read(r),
+    previousPlacement,
+    paused: (flags & RING_PAUSED) !== 0,
+    ...(flags & RING_FAILOVERS ? { failovers: FAILOVERS.read(r) } : {}),
   }
 }
 

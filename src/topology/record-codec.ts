@@ -17,7 +17,7 @@ import {
 import { TTL_MS_MAX } from '../wire/operations.ts'
 import type { ProcessName } from './process-name.ts'
 import { DURABILITIES, POLICIES, READ_KINDS, WRITE_MODES } from './region-settings.ts'
-import type { NodeRecord, RegionRecord, RingNode, VoterRecord } from './topology.ts'
+import type { Failover, NodeRecord, RegionRecord, RingNode, VoterRecord } from './topology.ts'
 
 /** Maximum length of `Topology.nodes`, including gone nodes. */
 export const NODES_MAX = 1000
@@ -66,6 +66,12 @@ export const RING_NODES: Layout<readonly RingNode[]> = distinct(
   list(RING_NODE, 'nodes of the ring', NODES_MAX),
   'nodeId',
   'the ring names a node twice',
+)
+
+export const FAILOVERS: Layout<readonly Failover[]> = checked(
+  list(struct<Failover>({ from: NODE_ID, to: NODE_ID }), 'failovers', NODES_MAX),
+  (all) => all.length > 0,
+  () => 'the list of failovers is empty',
 )
 
 /** The settings of a region that later feature levels have added. */

@@ -76,6 +76,15 @@ export interface RingRecord {
   readonly previousPlacement: readonly (readonly number[])[]
   /** No new move begins. */
   readonly paused: boolean
+  /** Undefined: there are none. */
+  readonly failovers?: readonly Failover[]
+}
+
+/** `from` keeps its copies, but is primary only where no other node can be (placement/failovers.ts). */
+export interface Failover {
+  readonly from: NodeId
+  /** Takes the role wherever it holds a copy. */
+  readonly to: NodeId
 }
 
 /** The ring of a topology without one, as clients receive it. */

@@ -41,6 +41,8 @@ export class AdminChannel {
     this.#client = new Client(address, this.#credentials ?? credentials.createInsecure(), {
       'grpc.enable_http_proxy': 0,
       'grpc.use_local_subchannel_pool': 1,
+      // By default, a node that was away for long would count as silent for two more minutes.
+      'grpc.max_reconnect_backoff_ms': 1000,
     })
   }
 

@@ -119,6 +119,14 @@ function checkNodes(topology: Topology, liveness: Liveness, add: Add): void {
   add('warning', true, 'nodes-silent', silent.length, `not answering: ${silent.join(', ')}`)
   add('info', false, 'nodes-leaving', leaving.length, `leaving: ${leaving.join(', ')}`)
   add('info', false, 'nodes-drained', drained.length, `drained: ${drained.join(', ')}`)
+  const failovers = (topology.ring.failovers ?? []).map(({ from, to }) => `${from} to ${to}`)
+  add(
+    'info',
+    false,
+    'nodes-failed-over',
+    failovers.length,
+    `failed over: ${failovers.join(', ')}; \`ringcache node failback\` returns the primaries`,
+  )
   add('info', false, 'rebalance-paused', topology.ring.paused ? 1 : 0, 'the rebalance is paused')
 }
 

@@ -12,6 +12,7 @@
  */
 
 import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
+import { standIn } from '../../topology/placement/failovers.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, type NodeIndex, type PartitionRecord, type Topology } from '../../topology/topology.ts'
 import { isBlocked, isKept } from '../../topology/validity.ts'
@@ -138,6 +139,9 @@ export function wantedHandover(
   if (first === undefined) return undefined
   const mustGo = !places.includes(primary)
   if (mustGo) return places.every((node) => inSync.includes(node)) ? first : undefined
+  // A failover waits neither for the node that the ring wants nor for the end of a pause.
+  const other = standIn(topology, primary, able)
+  if (other !== undefined) return first === places[0] ? first : other
   // For balance alone, the only target is the node that the ring wants.
   return first === places[0] && !topology.ring.paused ? first : undefined
 }

@@ -6,6 +6,7 @@ import type { ProcessContext } from '../process/process-context.ts'
 import { AccessAdmin } from './access-admin.ts'
 import { AdminService } from './admin-service.ts'
 import { CredentialsAdmin } from './credentials-admin.ts'
+import { failoverAdmin } from './failover-admin.ts'
 import { JobsAdmin } from './jobs-admin.ts'
 import { gatherMemoryReports } from './memory-reports.ts'
 import { ObservabilityAdmin } from './observability-admin.ts'
@@ -22,6 +23,7 @@ export function adminModule(node: NodeContext, { admin }: ProcessContext): NodeM
   return {
     start: () => {
       admin.register(cluster)
+      admin.register(failoverAdmin(control))
       admin.register(new JobsAdmin(node.jobs, ports.clock))
       admin.register(new ObservabilityAdmin(node))
       admin.register(new AccessAdmin({ control, table, areCallersProven: () => node.callers.areProven }))

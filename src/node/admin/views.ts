@@ -3,7 +3,7 @@
 import type { Finding } from '../../control/rebalance/cluster-check.ts'
 import { copiesToMove, type EtaEstimator, progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
 import { levelOf } from '../../topology/feature-levels/features.ts'
-import { placeAsBefore, placeOnRing } from '../../topology/placement/placement.ts'
+import { placeAsBefore, placeOnRing, wantedPlacement } from '../../topology/placement/placement.ts'
 import type { NodeRecord, RegionRecord, RingNode, Topology } from '../../topology/topology.ts'
 import type { NodeLoadMessage, NodeViewMessage, ProgressMessage, RegionMessage } from '../../wire/admin.ts'
 import { SUPPORTED_LEVELS } from '../../wire/feature-levels.ts'
@@ -55,16 +55,16 @@ export function levelFindings(topology: Topology): Finding[] {
 /** Copies per node: current, and as this ring places them. */
 export function loadsView(topology: Topology, placement: RingPlacementOf): NodeLoadMessage[] {
   const present = topology.nodes.filter(({ state }) => state !== 'gone')
+  const wanted = wantedPlacement({ ...topology, ring: { ...topology.ring, ...placement } })
   return present.map((node) => {
     const at = topology.nodes.indexOf(node)
-    const place = placement.nodes.findIndex(({ nodeId }) => nodeId === node.nodeId)
     const { partitions } = topology
     return {
       nodeId: node.nodeId,
       copies: partitions.filter(({ inSync }) => inSync.includes(at)).length,
-      copiesWanted: placement.placement.filter((places) => places.includes(place)).length,
+      copiesWanted: wanted.filter((places) => places.includes(at)).length,
       primaries: partitions.filter(({ primary }) => primary === at).length,
-      primariesWanted: placement.placement.filter(([first]) => first === place).length,
+      primariesWanted: wanted.filter(([first]) => first === at).length,
     }
   })
 }

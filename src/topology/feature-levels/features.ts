@@ -45,6 +45,8 @@ const LEVEL_OF = {
   security: 6,
   /** Nodes tell primaries how much of their memory these may fill (frame ALLOWANCE). */
   allowances: 7,
+  /** The ring names the nodes that an operator has failed over. */
+  failovers: 7,
   /** Nodes order invalidations of tags by marks, which they tell each other, and entries have stamps. */
   tagMarks: 7,
   /** A key holds a state for each of its rate limits (replication/primary/key-limits.ts). */
@@ -58,6 +60,8 @@ export type Feature = keyof typeof LEVEL_OF
 /** Kinds of changes that some releases do not know. */
 const FEATURE_OF_CHANGE: Partial<Record<TopologyChange['kind'], Feature>> = {
   SilentRemoved: 'silentRemoved',
+  FailoverBegun: 'failovers',
+  FailoverEnded: 'failovers',
   AccessRulesChanged: 'security',
   CredentialRevoked: 'security',
   CredentialRestored: 'security',

@@ -9,6 +9,7 @@
 import type { PartitionEpoch } from '../../kernel/ids.ts'
 import type { GroupRecord, NodeIndex, PartitionRecord, RingNode, RingRecord, Topology } from '../topology.ts'
 import { placeBounded } from './bounded-placement.ts'
+import { standIn } from './failovers.ts'
 import { ConsistentHashRing } from './hash-ring.ts'
 
 /** By cluster-wide partition: indexes in the list of ring nodes, the primary's first. */
@@ -117,14 +118,19 @@ const WANTED = new WeakMap<RingRecord, { readonly nodes: Topology['nodes']; read
 /** By partition: indexes in `Topology.nodes` of the wanted replicas, the primary's first. -1: a node that is gone. */
 export type Wanted = readonly (readonly NodeIndex[])[]
 
-/** The placement of the ring, in terms of `topology.nodes`. */
-export function wantedPlacement({ nodes, ring }: Topology): Wanted {
+/** The placement of the ring, in terms of `topology.nodes` and with its failovers. */
+export function wantedPlacement(topology: Topology): Wanted {
+  const { nodes, ring } = topology
   const known = WANTED.get(ring)
   if (known?.nodes === nodes) return known.placement
   const positions = ring.nodes.map(({ nodeId }) =>
     nodes.findIndex((node) => node.nodeId === nodeId && node.state !== 'gone'),
   )
-  const placement = ring.placement.map((places) => places.map((place) => positions[place] ?? -1))
+  const placement = ring.placement.map((places) => {
+    const replicas = places.map((place) => positions[place] ?? -1)
+    const first = standIn(topology, replicas[0] ?? -1, replicas)
+    return first === undefined ? replicas : [first, ...replicas.filter((node) => node !== first)]
+  })
   WANTED.set(ring, { nodes, placement })
   return placement
 }

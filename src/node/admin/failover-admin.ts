@@ -1,0 +1,60 @@
+/** Serves manual failovers (topology/placement/failovers.ts). The primaries themselves hand over, a few at a time. */
+
+import type { ClusterControl } from '../../control/cluster-control.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { isSupported } from '../../topology/feature-levels/features.ts'
+import { failoverOf, standIn } from '../../topology/placement/failovers.ts'
+import { wantedPlacement } from '../../topology/placement/placement.ts'
+import type { NodeIndex, NodeRecord, Topology } from '../../topology/topology.ts'
+import type { AdminApi, FailoverReply, FailoverRequest } from '../../wire/admin.ts'
+import { commitChanges, requireTopology } from './topology-changes.ts'
+
+export function failoverAdmin(control: ClusterControl): Pick<AdminApi, 'failoverNode'> {
+  return {
+    async failoverNode({ action, from, to }: FailoverRequest): Promise<FailoverReply> {
+      if (action !== 'SHOW' && action !== 'START' && action !== 'UNDO')
+        throw invalidArgument(`unknown failover action ${String(action)}`)
+      await commitChanges(control, (topology) => {
+        const node = find(topology, from)
+        const known = failoverOf(topology, topology.nodes.indexOf(node))
+        if (action === 'SHOW') return []
+        if (action === 'UNDO') return [known && { kind: 'FailoverEnded', from: node.nodeId }]
+        if (!isSupported(topology, 'failovers'))
+          throw new CacheError(
+            'UNSUPPORTED',
+            'a node can be failed over once every node runs a release that supports it: finish the upgrade',
+          )
+        const target = find(topology, to).nodeId
+        return known?.to === target ? [] : [{ kind: 'FailoverBegun', from: node.nodeId, to: target }]
+      })
+      const topology = requireTopology(control)
+      const node = find(topology, from)
+      const at = topology.nodes.indexOf(node)
+      return {
+        from: node.nodeId,
+        to: failoverOf(topology, at)?.to ?? '',
+        primaries: topology.partitions.filter(({ primary }) => primary === at).length,
+        handoversLeft: handoversLeft(topology, at),
+      }
+    },
+  }
+}
+
+/** Handovers from a node that is failed over, or else to it. Those that wait for a copy or a paused rebalance do not count. */
+function handoversLeft(topology: Topology, node: NodeIndex): number {
+  const wanted = wantedPlacement(topology)
+  const isFailedOver = failoverOf(topology, node) !== undefined
+  return topology.partitions.filter(({ primary, inSync }, partition) => {
+    const ready = (wanted[partition] ?? []).filter((one) => inSync.includes(one))
+    if (isFailedOver) return primary === node && standIn(topology, node, ready) !== undefined
+    return primary !== node && wanted[partition]?.[0] === node && ready[0] === node && !topology.ring.paused
+  }).length
+}
+
+/** @param name an id or an address */
+function find({ nodes }: Topology, name: string): NodeRecord {
+  const present = nodes.filter(({ state }) => state !== 'gone')
+  const node = present.find(({ nodeId, address }) => nodeId === name || address === name)
+  if (node !== undefined) return node
+  throw invalidArgument(`there is no node ${name}; there are ${present.map((one) => one.nodeId).join(', ')}`)
+}
