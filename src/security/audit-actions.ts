@@ -19,6 +19,7 @@ const actions = {
   'admin.called': 'a call that changes nothing, such as a look at the status; only refusals are recorded',
   'node.started': 'the node started, with the settings that matter for security',
   'node.stopped': 'the node stopped in an orderly way',
+  'node.failed-over': 'a node was told to hand over its primaries, or to take them back',
   'node.drained': 'a node was drained, or told to take partitions again',
   'node.decommissioned': 'a node was told to leave the cluster, or to stay',
   'node.removed': 'a node that is gone was deleted from the record of the cluster',

@@ -68,6 +68,10 @@ const ACTIONS: Actions = {
     details: { nodeId, undo, force },
   }),
   removeNode: ({ nodeId }) => ({ action: 'node.removed', details: { nodeId } }),
+  failoverNode: ({ action, from, to }) =>
+    action === 'SHOW'
+      ? undefined
+      : { action: 'node.failed-over', details: { from, to, undo: action === 'UNDO' } },
   listRegions: nothing,
   createRegion: ({ name, group, settings }) => ({
     action: 'region.created',

@@ -28,6 +28,7 @@ const NEEDS: Needs = {
   drainNode: change,
   decommissionNode: change,
   removeNode: change,
+  failoverNode: ({ action }) => (action === 'SHOW' ? 'monitor' : 'admin'),
   listRegions: look,
   createRegion: change,
   alterRegion: change,

@@ -106,6 +106,22 @@ export interface ListNodesReply {
   readonly nodes: readonly NodeViewMessage[]
 }
 
+export interface FailoverRequest {
+  readonly action: 'SHOW' | 'START' | 'UNDO'
+  /** The id or the address of a node. */
+  readonly from: string
+  /** The same, for START. */
+  readonly to: string
+}
+export interface FailoverReply {
+  readonly from: string
+  /** '': the node is not failed over. */
+  readonly to: string
+  /** Partitions of which `from` is primary. */
+  readonly primaries: number
+  readonly handoversLeft: number
+}
+
 export interface RegionMessage {
   readonly regionId: number
   readonly name: string
@@ -220,6 +236,7 @@ export interface AdminApi extends JobsApi, ObservabilityApi, AccessApi, Credenti
   drainNode(request: UndoableNodeRequest): Promise<NodeReply>
   decommissionNode(request: UndoableNodeRequest): Promise<NodeReply>
   removeNode(request: NodeRequest): Promise<Nothing>
+  failoverNode(request: FailoverRequest): Promise<FailoverReply>
   listRegions(request: Nothing): Promise<ListRegionsReply>
   createRegion(request: CreateRegionRequest): Promise<RegionReply>
   alterRegion(request: AlterRegionRequest): Promise<RegionReply>
@@ -241,6 +258,7 @@ export const ADMIN_METHODS: readonly (keyof AdminApi)[] = [
   'drainNode',
   'decommissionNode',
   'removeNode',
+  'failoverNode',
   'listRegions',
   'createRegion',
   'alterRegion',
