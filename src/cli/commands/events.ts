@@ -1,9 +1,9 @@
 /** `ringcache events tail` and `ringcache cluster events`: the events of all nodes, in order of time. */
 
-import { EventFeed } from '../../admin/event-feed.ts'
 import type { EveryNode, SilentNode } from '../../admin/every-node.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { onOneLine } from '../../kernel/one-line.ts'
+import { EventFeed } from '../../observability/cluster/event-feed.ts'
 import { EVENT_KINDS } from '../../observability/event-kinds.ts'
 import type { EventMessage } from '../../wire/admin-observability.ts'
 import { checkKinds } from '../arguments/kinds.ts'

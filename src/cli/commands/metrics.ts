@@ -1,8 +1,8 @@
 /** `ringcache metrics show`: the metrics of one or all nodes, in the text format of Prometheus. */
 
 import { prometheusText } from '../../adapters/prometheus/exposition.ts'
-import { mergedMetrics } from '../../admin/merged-metrics.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
+import { mergedMetrics } from '../../observability/cluster/merged-metrics.ts'
 import type { MetricFamily } from '../../observability/metric-families.ts'
 import { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions, withEveryNode } from '../connection/connection.ts'

@@ -1,8 +1,8 @@
 /** `ringcache region`: lists, creates, alters, clears and drops regions of a running cluster. */
 
 import { InvalidArgumentError } from 'commander'
-import { type RegionContents, regionContents } from '../../admin/region-contents.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { type RegionContents, regionContents } from '../../observability/cluster/region-contents.ts'
 import { settingsIn } from '../../topology/region-settings.ts'
 import type { NodeViewMessage, RegionMessage, RegionSettingsMessage } from '../../wire/admin.ts'
 import { RECORD_STATES } from '../../wire/pending.ts'

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { regionContents } from '../../../src/admin/region-contents.ts'
+import { regionContents } from '../../../src/observability/cluster/region-contents.ts'
 import type { MetricFamilyMessage } from '../../../src/wire/admin-observability.ts'
 
 const family = (name: string, counts: Readonly<Record<string, number>>): MetricFamilyMessage => ({

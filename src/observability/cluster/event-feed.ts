@@ -3,7 +3,7 @@
  * events from 1 again, so all of its events are requested.
  */
 
-import type { EventMessage, ListEventsReply, ListEventsRequest } from '../wire/admin-observability.ts'
+import type { EventMessage, ListEventsReply, ListEventsRequest } from '../../wire/admin-observability.ts'
 
 export interface FeedOptions {
   /** Maximum age of events in the first poll of each node; 0: no limit. */

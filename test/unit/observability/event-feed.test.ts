@@ -1,8 +1,8 @@
 /** Events of several nodes as one list, each once. */
 
 import { expect, it } from 'vitest'
-import { EventFeed } from '../../../src/admin/event-feed.ts'
-import { mergedMetrics } from '../../../src/admin/merged-metrics.ts'
+import { EventFeed } from '../../../src/observability/cluster/event-feed.ts'
+import { mergedMetrics } from '../../../src/observability/cluster/merged-metrics.ts'
 import type { EventMessage, ListEventsReply } from '../../../src/wire/admin-observability.ts'
 
 function reply(
