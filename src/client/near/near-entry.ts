@@ -10,6 +10,7 @@ export interface AnswerSource {
   readonly trustedMs: number
   /** Whether an answer was read since the last heartbeat. */
   isUsed: boolean
+  readonly hits: { add(entry: NearEntry, weight: number): void }
   used(entry: NearEntry): void
   remove(entry: NearEntry): void
   add(entry: NearEntry): void

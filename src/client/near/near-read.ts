@@ -42,6 +42,8 @@ export function stalenessOf(options: ReadOptions | undefined): number | undefine
 
 /** The share of a lease that the client uses: its clock may be slower than that of the node. */
 const LEASE_SHARE = 0.9
+/** A key that is kept because it is hot is asked for again after this time. So it leaves once it has cooled down. */
+const HOT_HOLD_MS = 10_000
 
 export class NearRead {
   readonly #cache: NearCache
@@ -64,6 +66,7 @@ export class NearRead {
     this.#regionId = regionId
     // Before the node has answered, its release is not known. Earlier ones ignore the flags.
     if (link.protocolVersion !== 0 && link.protocolVersion < TELLING_VERSION) return 0
+    if (this.#cache.isHotOnly) return Flag.trackIfHot
     return this.#cache.takesValues ? Flag.track | Flag.update : Flag.track
   }
 
@@ -81,7 +84,8 @@ export class NearRead {
     if (stream === undefined || kept === undefined) return
     this.#kept = undefined
     const { partition, record, freshMs, leaseMs, tags } = kept
-    const freshUntilMs = freshMs === 0 ? Number.POSITIVE_INFINITY : stream.askedMs + freshMs
+    const holdMs = this.#cache.isHotOnly ? HOT_HOLD_MS : Number.POSITIVE_INFINITY
+    const freshUntilMs = stream.askedMs + (freshMs === 0 ? holdMs : Math.min(freshMs, holdMs))
     const fence = stream.fence(this.#regionId, partition)
     const limitMs = leaseMs === 0 ? Number.POSITIVE_INFINITY : leaseMs * LEASE_SHARE
     const entry = new NearEntry(

@@ -1,6 +1,7 @@
 /** `ringcache key`: reads and changes single entries, and tells where they live. Values are JSON, as in exports. */
 
 import { Command } from '../../command.ts'
+import { bigKeysCommand, hotKeysCommand } from '../inspection.ts'
 import { explainCommand } from './explain.ts'
 import { deleteCommand, listCommand } from './many-keys.ts'
 import { getCommand, setCommand, ttlCommand } from './one-key.ts'
@@ -15,5 +16,7 @@ export function keyCommand(): Command {
     .addCommand(ttlCommand())
     .addCommand(listCommand())
     .addCommand(explainCommand())
+    .addCommand(hotKeysCommand())
+    .addCommand(bigKeysCommand())
     .addCommand(reencryptCommand())
 }
