@@ -16,6 +16,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   full: () => import('./full.ts'),
   'get-or-set': () => import('./get-or-set.ts'),
   'hit-ratio': () => import('./hit-ratio.ts'),
+  'hot-keys': () => import('./hot-keys.ts'),
   idle: () => import('./idle.ts'),
   locks: () => import('./locks.ts'),
   messages: () => import('./messages.ts'),

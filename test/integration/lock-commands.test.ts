@@ -32,7 +32,7 @@ let held: Lock[] = []
 
 beforeAll(async () => {
   cluster = await startNodeCluster(PORT, 3, { regions: { default: {}, jobs: {} } })
-  cache = await connect({ ...PATIENT, nodes: cluster.addresses })
+  cache = await connect({ ...PATIENT, nodes: cluster.addresses, name: 'worker' })
 })
 afterAll(async () => {
   await cache.close()
@@ -80,7 +80,7 @@ it('list shows who has which lock, and how many wait', async () => {
   })
   const { stdout } = await ringcache('list')
   expect(stdout).toMatch(
-    new RegExp(`^KEY +TOKEN +ENDS IN +WAITING\\s+report +${lock.fencingToken} .* 1 *\\n$`),
+    new RegExp(`^KEY +TOKEN +ENDS IN +WAITING +HOLDER\\s+report +${lock.fencingToken} .* 1 +worker \\(127.0.0.1:\\d+\\)\\n$`),
   )
   expect((await listed('--region', 'jobs')).locks.map(({ key }) => key)).toEqual(['import'])
   await lock.release()

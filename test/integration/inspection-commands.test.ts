@@ -1,0 +1,37 @@
+/** `ringcache key hot`, `key big`, `slow` and `client list` as processes, against real nodes. */
+
+import { execFile } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { promisify } from 'node:util'
+import { expect, it, onTestFinished } from 'vitest'
+import { connect } from '../../src/client/connect.ts'
+import { MAIN } from '../support/launched-command.ts'
+import { startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
+
+const PORT = 8496
+
+it('the commands name the key and the client, as text', async () => {
+  const cluster = await startNodeCluster(PORT, 3)
+  onTestFinished(() => cluster.close())
+  const cache = await connect({ ...PATIENT, nodes: cluster.addresses, name: 'web\u001b[2J' })
+  onTestFinished(() => cache.close())
+  const ringcache = async (...args: string[]): Promise<string> => {
+    const all = [MAIN, ...args, '-a', cluster.addresses.join(), ...PATIENT_COMMAND]
+    return (await promisify(execFile)(process.execPath, all)).stdout
+  }
+  await cache.set('video\n1', randomBytes(10 * 2 ** 20))
+  await Promise.all(Array.from({ length: 500 }, () => cache.get('hot\u001b[2J')))
+  const [hot, big, slow, clients] = await Promise.all([
+    ringcache('key', 'hot', '--threshold', '400'),
+    ringcache('key', 'big'),
+    ringcache('slow'),
+    ringcache('client', 'list'),
+  ])
+  console.log(hot, big, slow, clients) // SHOW
+  expect(hot).toMatch(/^KEY .*\n"hot\\u001b\[2J" +default +\d+ .* "web\\u001b\[2J"\n$/)
+  expect(big).toMatch(/^KEY .*\n"video\\n1" +default +10.0 MiB +\S+\n$/)
+  expect(slow).toMatch(/ set +default +"video\\n1" +10.0 MiB +"web\\u001b\[2J" +\d+ /)
+  expect(clients).toMatch(/^NAME .*\n"web\\u001b\[2J" +127.0.0.1:\d+ +anyone +\d+ .*\n$/)
+  await expect(ringcache('key', 'hot', '--window', '2h')).rejects.toThrow('give 1s to 1h')
+})
