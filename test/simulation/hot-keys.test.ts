@@ -40,7 +40,7 @@ async function keepReading(cluster: TestCluster, cache: Cache, key: string, seco
 
 describe('hot keys', () => {
   it('19 of the top 20 are found under Zipf 0.99', { timeout: 120_000 }, async () => {
-    expect(await topKeysFound(sized(10_000, 1_000_000), sized(200_000, 1_000_000), 1)).toBeGreaterThanOrEqual(19)
+    expect(await topKeysFound(sized(1000, 1_000_000), sized(60_000, 1_000_000), 1)).toBeGreaterThanOrEqual(19)
   })
 
   it.each([
@@ -80,7 +80,7 @@ describe('hot keys', () => {
 
 it('big keys are listed once, by size and region, and deleted ones are not', async () => {
   const { cluster, cache, run } = await openOwnCluster({ compression: false })
-  await run(cache.mset(Array.from({ length: 7000 }, (_, i) => [`k${i}`, Buffer.alloc(i % 100)] as const)))
+  await run(cache.mset(Array.from({ length: sized(200, 7000) }, (_, i) => [`k${i}`, Buffer.alloc(i % 100)] as const)))
   await run(cache.set('huge', Buffer.alloc(300_000)))
   await run(cache.set('gone', Buffer.alloc(400_000)))
   await run(cache.region('sessions').set('large', Buffer.alloc(5000)))
@@ -144,6 +144,7 @@ it('a client is listed once, with its rate on all nodes', async () => {
 
 it('the holder of a lock is known after a failover', async () => {
   const { cluster, cache, run, connect } = await openOwnCluster({ name: 'worker' })
+  await cluster.waitFor(() => cluster.nodes.every(({ core }) => core?.dataPlane?.topology.featureLevel === 7))
   await run(cache.lock('job', { ttl: '30s' }))
   const { primary } = lockState(cluster, 'job')
   const operator = await connect({ timeout: '20s' })

@@ -16,6 +16,7 @@ import { NO_ENTRY } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
+import { isSupported } from '../../topology/feature-levels/features.ts'
 import {
   type Attempt,
   type ClientName,
@@ -310,7 +311,8 @@ export class Locks {
     value.clear()
     writeAttempt(value, attempt)
     value.varint(ttlMs)
-    writeClientName(value, waiter.clientName)
+    const { current } = this.#parts.topology
+    if (current !== undefined && isSupported(current, 'lockHolders')) writeClientName(value, waiter.clientName)
     try {
       this.#store(replica, lockRegionOf(name.regionId), name.key, outcome)
     } catch (error) {

@@ -7,7 +7,7 @@ import { type Attempt, type ClientName, readClientName } from '../../wire/locks.
 
 export const NO_NAME: ClientName = { name: '', address: '' }
 
-/** Earlier releases neither store nor read the name, which comes last. */
+/** The name is stored from feature level 7 on. */
 export function attemptOf(
   engine: Engine,
   entry: EntryIndex,
