@@ -41,6 +41,7 @@ import { backupModule } from './backup/process-module.ts'
 import { CompositeDialer } from './gateway/composite-dialer.ts'
 import { GatewayClient } from './gateway/gateway-client.ts'
 import { gatewayModule } from './gateway/process-module.ts'
+import type { HttpRoute } from './http/http-route.ts'
 import type { NodeContext } from './node-context.ts'
 import { NodeCore } from './node-core.ts'
 import type { NodeModule } from './node-module.ts'
@@ -295,7 +296,8 @@ async function startAndListen(parts: Parts, address: string, health: HealthServi
   const { core, config, tls } = parts
   const { limits } = config
   const services = [health.service]
-  const host = processContext(parts, services)
+  const routes: HttpRoute[] = []
+  const host = processContext(parts, services, routes)
   core.modules.add(...PROCESS_MODULES.map((create) => create(core, host)))
   await core.modules.start()
   return GrpcServer.listen(address, {
@@ -314,7 +316,7 @@ async function startAndListen(parts: Parts, address: string, health: HealthServi
   })
 }
 
-function processContext(parts: Parts, services: LateService[]): ProcessContext {
+function processContext(parts: Parts, services: LateService[], routes: HttpRoute[]): ProcessContext {
   const { core, config, tls, compression, audit } = parts
   const { clock, scheduler, random } = core.ports
   const admin = new AdminRouter()
@@ -327,6 +329,7 @@ function processContext(parts: Parts, services: LateService[]): ProcessContext {
     guardedAdmin: auditedAdmin(guarded, audit),
     tokens: ownTokens(core),
     serveGrpc: (added) => services.push(...added),
+    serveHttp: (added) => routes.push(...added),
     openClient: (options) =>
       new GatewayClient(
         { clock, scheduler, random, dialer: localDialer(parts) },

@@ -8,6 +8,19 @@ export type Severity = 'info' | 'warning' | 'error'
 export type EventKind =
   | 'node.started'
   | 'node.disbelieved'
+  | 'node.down'
+  | 'node.recovered'
+  | 'cluster.failover'
+  | 'cluster.reset'
+  | 'rebalance.started'
+  | 'rebalance.finished'
+  | 'majority.lost'
+  | 'majority.regained'
+  | 'memory.pressure'
+  | 'memory.relieved'
+  | 'alert.fired'
+  | 'alert.resolved'
+  | 'webhook.failed'
   | 'snapshot.failed'
   | 'snapshot.recovered'
   | 'snapshot.unusable'
@@ -41,6 +54,74 @@ export const EVENT_KINDS: Readonly<Record<EventKind, EventKindFacts>> = {
       'another node of the cluster sent a topology, an epoch or a ballot that is invalid. It was ignored',
     advice:
       'stop the node that the message names, move its data directory away, and start it again. If somebody else may have its certificate or the secret, replace these',
+  },
+  'node.down': {
+    severity: 'error',
+    meaning: 'a node crashed, was stopped or cannot be reached. `details.nodeId` names it',
+    advice: 'start it again, or remove it with `ringcache node remove`. Its log says why it ended',
+  },
+  'node.recovered': {
+    severity: 'info',
+    meaning: 'a node that was down is a member again. `details.nodeId` names it',
+    advice: 'nothing',
+  },
+  'cluster.failover': {
+    severity: 'warning',
+    meaning: 'other nodes took over the partitions of a node that is down or does not answer',
+    advice: 'nothing if the node is down. Otherwise look for a stall of its process, or for a slow network',
+  },
+  'cluster.reset': {
+    severity: 'error',
+    meaning:
+      'partitions lost so many copies at once that they continue from the best one left, from a snapshot, or empty',
+    advice: 'expect misses and older values. Restore a backup if the entries cannot be loaded again',
+  },
+  'rebalance.started': {
+    severity: 'info',
+    meaning: 'the cluster moves partitions or restores copies',
+    advice: 'nothing. `ringcache cluster rebalance` controls it',
+  },
+  'rebalance.finished': {
+    severity: 'info',
+    meaning: 'all partitions are where they belong',
+    advice: 'nothing',
+  },
+  'majority.lost': {
+    severity: 'error',
+    meaning: 'a node does not reach a majority of the voters. No failover is possible on its side',
+    advice: 'start the nodes that the message names, or repair the network',
+  },
+  'majority.regained': {
+    severity: 'info',
+    meaning: 'the node reaches a majority of the voters again',
+    advice: 'nothing',
+  },
+  'memory.pressure': {
+    severity: 'warning',
+    meaning:
+      'the memory of the node has reached the watermark, so it evicts entries. At the limit it rejects writes',
+    advice:
+      'nothing if the cache is meant to be full. Otherwise raise `memory.limit`, add nodes, or give regions a size',
+  },
+  'memory.relieved': {
+    severity: 'info',
+    meaning: 'the memory of the node is well below the watermark again',
+    advice: 'nothing',
+  },
+  'alert.fired': {
+    severity: 'warning',
+    meaning: 'a figure has passed the threshold of an alert. `details.alert` names it',
+    advice: 'follow the message',
+  },
+  'alert.resolved': {
+    severity: 'info',
+    meaning: 'the figure is within the threshold again, or the alert was removed',
+    advice: 'nothing',
+  },
+  'webhook.failed': {
+    severity: 'error',
+    meaning: 'the notice of an alert could not be delivered',
+    advice: 'check `alerts.webhook` and the server behind it',
   },
   'snapshot.failed': {
     severity: 'error',

@@ -27,6 +27,7 @@ export interface NodeEvent {
   /** How often the event occurred, and when it last did. */
   readonly count: number
   readonly lastMs: number
+  readonly cause?: string
 }
 
 export interface EventReport {
@@ -34,6 +35,8 @@ export interface EventReport {
   readonly details?: Details
   /** What the event is about, such as the name of a job. Events with different subjects are never combined. */
   readonly subject?: string
+  /** Marks an event of the cluster: every node that sees it gives the same cause (cluster-events.ts). It is never a repetition. */
+  readonly cause?: string
 }
 
 export interface EventQuery {
@@ -68,7 +71,7 @@ export class EventLog {
     this.#clock = clock
   }
 
-  raise(kind: EventKind, { message, details: given = {}, subject = '' }: EventReport): void {
+  raise(kind: EventKind, { message, details: given = {}, subject = '', cause }: EventReport): void {
     const { severity } = EVENT_KINDS[kind]
     const nowMs = this.#clock.wallMs()
     const said = message.slice(0, MESSAGE_LENGTH_MAX)
@@ -79,11 +82,11 @@ export class EventLog {
       open.event = { ...open.event, details, count: open.event.count + 1, lastMs: nowMs }
       return
     }
-    const at = { id: ++this.#lastId, timeMs: nowMs, nodeId: this.#nodeId }
+    const at = { id: ++this.#lastId, timeMs: nowMs, nodeId: this.#nodeId, ...(cause && { cause }) }
     const event = { ...at, kind, severity, message: said, details, count: 1, lastMs: nowMs }
     const kept = { event, subject, key }
     this.#ring.push(kept)
-    if (severity !== 'info') this.#open.set(key, kept)
+    if (severity !== 'info' && cause === undefined) this.#open.set(key, kept)
     if (this.#ring.length <= EVENTS_MAX) return
     const oldest = this.#ring.shift()
     if (oldest !== undefined && this.#open.get(oldest.key) === oldest) this.#open.delete(oldest.key)

@@ -8,6 +8,8 @@ import { type CounterName, METRICS, type MetricFacts, type MetricName } from './
 export type Labels = Readonly<Record<string, string>>
 
 export interface MetricSample {
+  /** Follows the name of a histogram: `_bucket`, `_sum` or `_count`. */
+  readonly suffix?: string
   readonly labels: Labels
   readonly value: number
 }
@@ -49,9 +51,13 @@ export class FamilyBuilder {
   readonly #samples = new Map<MetricName, MetricSample[]>()
 
   set(name: MetricName, value: number, labels: Labels = {}): void {
+    this.add(name, [{ labels, value }])
+  }
+
+  add(name: MetricName, added: readonly MetricSample[]): void {
     const samples = this.#samples.get(name) ?? []
     this.#samples.set(name, samples)
-    samples.push({ labels, value })
+    samples.push(...added)
   }
 
   /** Adds all counters that are kept here. Series with known labels are included at 0. */

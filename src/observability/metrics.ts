@@ -4,7 +4,7 @@
  */
 
 export interface MetricFacts {
-  readonly type: 'counter' | 'gauge'
+  readonly type: 'counter' | 'gauge' | 'histogram'
   /** The unit of the values: `seconds`, `bytes`, or what is counted. */
   readonly unit: string
   readonly help: string
@@ -42,6 +42,60 @@ const catalogue = {
     unit: 'replicas',
     help: 'Copies on other nodes that are out of sync, in partitions of which this node is primary.',
     labels: {},
+  },
+  ringcache_replication_lag_seconds: {
+    type: 'gauge',
+    unit: 'seconds',
+    help: 'Age of the oldest write of this primary that an in-sync copy has not confirmed: the worst of the last 15 s, in steps of 0.25 s.',
+    labels: {},
+  },
+  ringcache_event_loop_lag_seconds: {
+    type: 'gauge',
+    unit: 'seconds',
+    help: 'How late the process ran a timer: the worst of the last 15 s.',
+    labels: {},
+  },
+  ringcache_nodes: {
+    type: 'gauge',
+    unit: 'nodes',
+    help: 'Nodes of the cluster, by the topology of this node.',
+    labels: { state: ['up', 'down'] },
+  },
+  ringcache_majority_reached: {
+    type: 'gauge',
+    unit: '0 or 1',
+    help: 'Whether the node reaches a majority of the voters.',
+    labels: {},
+  },
+  ringcache_takeovers_total: {
+    type: 'counter',
+    unit: 'partitions',
+    help: 'Partitions that this node took over from a primary that failed or was silent.',
+    labels: {},
+  },
+  ringcache_moves_total: {
+    type: 'counter',
+    unit: 'partitions',
+    help: 'Copies and primary roles that this node received in a rebalance or a repair.',
+    labels: { kind: ['copy', 'primary'] },
+  },
+  ringcache_moves_pending: {
+    type: 'gauge',
+    unit: 'steps',
+    help: 'Copies, handovers and removals that the cluster has yet to make.',
+    labels: {},
+  },
+  ringcache_request_duration_seconds: {
+    type: 'histogram',
+    unit: 'seconds',
+    help: 'Time from the arrival of an operation to its answer, estimated from a sample.',
+    labels: { region: [], kind: ['read', 'write'] },
+  },
+  ringcache_refusals_total: {
+    type: 'counter',
+    unit: 'operations',
+    help: 'Operations that were answered with an error. Clients retry some codes, such as NOT_PRIMARY.',
+    labels: { code: [] },
   },
   ringcache_client_streams: {
     type: 'gauge',
@@ -103,6 +157,12 @@ const catalogue = {
     unit: 'entries',
     help: 'Expired entries that their primary removed.',
     labels: { region: [] },
+  },
+  ringcache_region_unflushed_writes: {
+    type: 'gauge',
+    unit: 'keys',
+    help: 'Keys whose last write the database does not have yet, in partitions of which the node is primary. Only for regions with `write`.',
+    labels: { region: [], state: ['pending', 'failed'] },
   },
   ringcache_snapshots_total: {
     type: 'counter',
@@ -187,6 +247,18 @@ const catalogue = {
     unit: 'events',
     help: 'Events, including repeated ones.',
     labels: { severity: ['info', 'warning', 'error'] },
+  },
+  ringcache_alert_firing: {
+    type: 'gauge',
+    unit: '0 or 1',
+    help: 'Whether an alert of the cluster fires. All nodes report the same.',
+    labels: { alert: [] },
+  },
+  ringcache_webhook_calls_total: {
+    type: 'counter',
+    unit: 'notices',
+    help: 'Notices of alerts for the webhook. A failed one was given up after its retries, or found the queue full.',
+    labels: { result: ['done', 'failed'] },
   },
   ringcache_node_streams_refused_total: {
     type: 'counter',

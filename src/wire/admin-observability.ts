@@ -18,6 +18,8 @@ export interface EventMessage {
   readonly details: string
   readonly count: number
   readonly lastMs: number
+  /** Only for events of the cluster, which several nodes report with the same cause. */
+  readonly cause?: string
 }
 
 export interface ListEventsReply {
@@ -27,6 +29,8 @@ export interface ListEventsReply {
 }
 
 export interface MetricSampleMessage {
+  /** Only in histograms: `_bucket` (cumulative, with the label `le`), `_sum` or `_count`. */
+  readonly suffix?: string
   readonly labels: Readonly<Record<string, string>>
   readonly value: number
 }

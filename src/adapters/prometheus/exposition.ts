@@ -9,7 +9,9 @@ export function prometheusText(families: readonly MetricFamily[]): string {
     [
       `# HELP ${name} ${escaped(help)}\n`,
       `# TYPE ${name} ${type}\n`,
-      ...samples.map((sample) => `${name}${labelText(sample)} ${valueText(sample.value)}\n`),
+      ...samples.map(
+        (sample) => `${name}${sample.suffix ?? ''}${labelText(sample)} ${valueText(sample.value)}\n`,
+      ),
     ].join(''),
   )
   return blocks.join('\n')

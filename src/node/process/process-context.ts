@@ -8,6 +8,7 @@ import type { VouchedToken } from '../../security/callers.ts'
 import type { Compression } from '../../snapshot/compression.ts'
 import type { AdminRouter } from '../admin/admin-router.ts'
 import type { GatewayClient, GatewayClientOptions } from '../gateway/gateway-client.ts'
+import type { HttpRoute } from '../http/http-route.ts'
 
 export interface ProcessContext {
   readonly config: ClusterConfig
@@ -22,6 +23,8 @@ export interface ProcessContext {
   readonly tokens: () => VouchedToken
   /** Adds services to the node's gRPC port. Call it in `start`. */
   serveGrpc(services: readonly LateService[]): void
+  /** Adds routes to the node's HTTP port, if it has one. Call it in `start`. */
+  serveHttp(routes: readonly HttpRoute[]): void
   /** Creates a client that reaches this node without a socket. The caller closes it. */
   openClient(options: GatewayClientOptions): GatewayClient
 }
