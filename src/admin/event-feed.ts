@@ -3,6 +3,7 @@
  * events from 1 again, so all of its events are requested.
  */
 
+import { ClusterEventFilter } from '../observability/cluster-events.ts'
 import type { EventMessage, ListEventsReply, ListEventsRequest } from '../wire/admin-observability.ts'
 
 export interface FeedOptions {
@@ -21,6 +22,7 @@ export class EventFeed {
   readonly #options: FeedOptions
   /** The last event received, by node. */
   readonly #heard = new Map<string, Heard>()
+  readonly #filter = new ClusterEventFilter()
 
   constructor(options: FeedOptions) {
     this.#options = options
@@ -45,7 +47,8 @@ export class EventFeed {
       const lastId = isOther ? 0 : Math.max(heardId, events.at(-1)?.id ?? 0)
       this.#heard.set(nodeId, { incarnation, lastId })
     }
-    return fresh.sort((a, b) => a.timeMs - b.timeMs || compare(a.nodeId, b.nodeId) || a.id - b.id)
+    fresh.sort((a, b) => a.timeMs - b.timeMs || compare(a.nodeId, b.nodeId) || a.id - b.id)
+    return fresh.filter((event) => this.#filter.isFirst(event))
   }
 }
 

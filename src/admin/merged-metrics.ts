@@ -7,9 +7,9 @@ export function mergedMetrics(replies: readonly GetMetricsReply[]): readonly Met
   const inOrder = [...replies].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1))
   for (const { nodeId, families } of inOrder) {
     for (const family of families) {
-      const samples = family.samples.map(({ labels, value }) => ({
-        labels: { node: nodeId, ...labels },
-        value,
+      const samples = family.samples.map((sample) => ({
+        ...sample,
+        labels: { node: nodeId, ...sample.labels },
       }))
       const known = merged.get(family.name)
       merged.set(family.name, { ...family, samples: [...(known?.samples ?? []), ...samples] })

@@ -5,6 +5,7 @@
 
 import type { ErrorCode } from '../kernel/errors.ts'
 import { ACCESS_METHODS, type AccessApi } from './admin-access.ts'
+import { ALERTS_METHODS, type AlertsApi } from './admin-alerts.ts'
 import { CREDENTIALS_METHODS, type CredentialsApi } from './admin-credentials.ts'
 import { INSPECTION_METHODS, type InspectionApi } from './admin-inspection.ts'
 import { JOBS_METHODS, type JobsApi } from './admin-jobs.ts'
@@ -210,7 +211,13 @@ export interface BackupRunMessage {
 export type Nothing = Readonly<Record<never, never>>
 
 /** Each throws a CacheError when it fails. */
-export interface AdminApi extends JobsApi, InspectionApi, ObservabilityApi, AccessApi, CredentialsApi {
+export interface AdminApi
+  extends AlertsApi,
+    JobsApi,
+    InspectionApi,
+    ObservabilityApi,
+    AccessApi,
+    CredentialsApi {
   status(request: Nothing): Promise<StatusReply>
   clusterCheck(request: Nothing): Promise<ClusterCheckReply>
   clusterSafe(request: Nothing): Promise<ClusterSafeReply>
@@ -250,6 +257,7 @@ export const ADMIN_METHODS: readonly (keyof AdminApi)[] = [
   'getBackupRun',
   'writeParts',
   ...INSPECTION_METHODS,
+  ...ALERTS_METHODS,
   ...JOBS_METHODS,
   ...OBSERVABILITY_METHODS,
   ...ACCESS_METHODS,
