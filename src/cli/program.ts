@@ -22,6 +22,8 @@ const COMMANDS: Readonly<Record<string, () => Promise<Command>>> = {
   region: async () => (await import('./commands/region.ts')).regionCommand(),
   key: async () => (await import('./commands/key/key.ts')).keyCommand(),
   tag: async () => (await import('./commands/tag.ts')).tagCommand(),
+  slow: async () => (await import('./commands/inspection.ts')).slowCommand(),
+  client: async () => (await import('./commands/inspection.ts')).clientCommand(),
   lock: async () => (await import('./commands/lock.ts')).lockCommand(),
   message: async () => (await import('./commands/message.ts')).messageCommand(),
   store: async () => (await import('./commands/store.ts')).storeCommand(),

@@ -17,6 +17,7 @@ import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
 import type { Moved } from './batcher.ts'
 import { type BulkHost, BulkTransfers } from './bulk.ts'
+import { NEAR_HITS_VERSION } from '../../wire/near-hits.ts'
 import { Connection, type ConnectionPorts } from './connection.ts'
 import type { Credentials } from './credentials.ts'
 import type { TurnClock } from './turn-clock.ts'
@@ -36,6 +37,8 @@ export interface LinkOptions {
 export interface LinkEvents {
   /** The cluster that this client belongs to; '' before the first contact. */
   clusterId(): string
+  /** Names the client at all nodes: the session of the first link that asks. */
+  clientId(session: string): string
   /** @throws CacheError when the node must not be used. */
   welcomed(link: NodeLink, welcome: Welcome): void
   topology(link: NodeLink, bytes: Uint8Array): void
@@ -239,6 +242,7 @@ export class NodeLink implements BulkHost {
         get isReady(): boolean {
           return operations.isReady
         },
+        countsHits: this.protocolVersion >= NEAR_HITS_VERSION,
         ask: () => operations.batcher.ask(),
         send: (message) => operations.send(message),
       },
@@ -264,6 +268,7 @@ export class NodeLink implements BulkHost {
       clientName: this.#options.clientName,
       token,
       timeoutMs: this.#options.timeoutMs,
+      clientId: this.#events.clientId(this.ids.session),
     })
   }
 }

@@ -7,6 +7,8 @@ import {
   type Attempt,
   type ListedLock,
   type LockToken,
+  HOLDER_NAMES_VERSION,
+  readClientName,
   readListedLock,
   readToken,
   writeAttempt,
@@ -228,12 +230,13 @@ export class ListLocksCall extends PrimaryCall<LockPage> implements Call {
     w.varint(this.#from)
   }
 
-  result(_slot: number, status: number, r: ByteReader): void {
+  result(_slot: number, status: number, r: ByteReader, link: Link): void {
     expectStatus(status, Status.ok)
     const count = r.varint()
     const next = r.varint()
     const locks: ListedLock[] = []
     for (let left = count; left > 0; left--) locks.push(readListedLock(r))
-    this.resolve({ next, locks })
+    const hasNames = link.protocolVersion >= HOLDER_NAMES_VERSION
+    this.resolve({ next, locks: hasNames ? locks.map((lock) => ({ ...lock, holderName: readClientName(r) })) : locks })
   }
 }

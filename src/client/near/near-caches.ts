@@ -5,6 +5,7 @@
 
 import type { Clock } from '../../kernel/clock.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { Sampler } from '../../kernel/sampler.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../../kernel/scheduler.ts'
 import type { Topology } from '../../topology/topology.ts'
 import type { RegionHandle } from '../calls/target.ts'
@@ -33,6 +34,8 @@ export interface Invalidation {
 /** The connection over which a node tells of changes. */
 export interface NearConnection {
   readonly isReady: boolean
+  /** Whether the node takes counts of hits. */
+  readonly countsHits: boolean
   /** Sends a request without operations if none waits for its answer. */
   ask(): void
   send(message: Uint8Array): boolean
@@ -61,6 +64,7 @@ export class NearCaches {
   readonly #caches = new Map<string, NearCache>()
   readonly #streams = new Map<NearStream, NearConnection>()
   readonly #tagged = new TaggedEntries()
+  readonly #sampler: Sampler
   /** Events of this event-loop turn that concern many entries. */
   readonly #toldInTurn = new Set<string>()
   readonly #beat: SleepingTimer
@@ -82,6 +86,7 @@ export class NearCaches {
     this.#dropsOwnWrites = keeps(ports.brokenRules, 'near-own-writes')
     this.#trustsFromSend = keeps(ports.brokenRules, 'near-from-send')
     this.#ports = ports
+    this.#sampler = new Sampler(ports.clock.monotonicMs() * 1000)
     this.settings = ports.settings
     this.#beatMs = Math.min(BEAT_MAX_MS, ports.settings.stalenessMs / 4)
     this.#beat = onDemand(ports.scheduler, this.#beatMs, () => this.#beatOnce(this.#beatMs))
@@ -102,6 +107,7 @@ export class NearCaches {
         readsClock: keeps(this.#ports.brokenRules, 'near-reads-clock'),
         values,
         settings,
+        sampler: this.#sampler,
         wasUsed: (leaseMs) => (Number.isFinite(leaseMs) ? this.#leaseBeat : this.#beat).wake(),
       })
       this.#caches.set(region.name, cache)
@@ -192,13 +198,15 @@ export class NearCaches {
   /** Asks the nodes whose answers were read since the last time. @returns whether there are any */
   #beatOnce(everyMs: number): boolean {
     const nowMs = this.#ports.clock.monotonicMs()
+    this.#sampler.adjust(nowMs)
     let isUsed = false
     for (const [stream, connection] of this.#streams) {
       if (!stream.isUsed) continue
       stream.isUsed = false
       isUsed = true
       if (!connection.isReady) continue
-      const report = stream.takeReport()
+      const hits = stream.hits.take(this.#ports.topology())
+      const report = stream.takeReport(connection.countsHits ? hits : [])
       if (report !== undefined) connection.send(report)
       if (nowMs - stream.trustedMs >= everyMs / 2) connection.ask()
     }

@@ -11,7 +11,9 @@ import type { ByteReader } from '../../kernel/bytes.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { beginFrame, FrameType, finishFrame } from '../../wire/frames.ts'
+import { type KeyHits, writeNearHits } from '../../wire/near-hits.ts'
 import { KEEPS_NOTHING, type Kept, readKept, readTagList, Status } from '../../wire/results.ts'
+import { HitCounts } from './hit-counts.ts'
 import type { AnswerSource, Fence, NearEntry } from './near-entry.ts'
 import type { TaggedEntries } from './tagged-entries.ts'
 
@@ -57,6 +59,7 @@ export class NearStream implements AnswerSource {
   askedMs: number = Number.NEGATIVE_INFINITY
   /** Whether an answer was read since the last heartbeat. */
   isUsed = false
+  readonly hits: HitCounts = new HitCounts()
   readonly #options: NearStreamOptions
   readonly #entries = new Map<number, NearEntry>()
   /** By region, then by partition. */
@@ -194,8 +197,8 @@ export class NearStream implements AnswerSource {
     this.#used.push(entry)
   }
 
-  /** The frame that tells the node which entries were read, so that it does not evict them. */
-  takeReport(): Uint8Array | undefined {
+  /** The frame that tells the node which entries were read, so that it does not evict them, and which most often. */
+  takeReport(hits: readonly KeyHits[] = []): Uint8Array | undefined {
     const used = this.#used.splice(0)
     if (used.length === 0) return undefined
     const w = new ByteWriter(16 + 4 * used.length)
@@ -204,6 +207,7 @@ export class NearStream implements AnswerSource {
       entry.isUsed = false
       w.varint(entry.record)
     }
+    writeNearHits(w, hits)
     return finishFrame(w)
   }
 

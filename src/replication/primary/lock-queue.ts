@@ -1,6 +1,6 @@
 /** One lock at its primary: who has it, and who waits for it, in order. */
 
-import { type Attempt, isSameToken, type LockToken, NO_TOKEN } from '../../wire/locks.ts'
+import { type Attempt, type ClientName, isSameToken, type LockToken, NO_TOKEN } from '../../wire/locks.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
@@ -14,6 +14,7 @@ export interface Waiter {
   readonly outcome: Outcome | undefined
   /** The client's stream. */
   readonly client: object
+  readonly clientName: ClientName
   readonly arrivedMs: number
   /** It waits until then, or its place is kept until then. */
   readonly untilMs: number

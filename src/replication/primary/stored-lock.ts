@@ -3,14 +3,18 @@
 import type { Engine, EntryIndex } from '../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { SESSION } from '../../wire/handshake.ts'
-import type { Attempt } from '../../wire/locks.ts'
+import { type Attempt, type ClientName, readClientName } from '../../wire/locks.ts'
 
+export const NO_NAME: ClientName = { name: '', address: '' }
+
+/** Earlier releases neither store nor read the name, which comes last. */
 export function attemptOf(
   engine: Engine,
   entry: EntryIndex,
-): { readonly attempt: Attempt; readonly ttlMs: number } {
+): { readonly attempt: Attempt; readonly ttlMs: number; readonly clientName: ClientName } {
   const value = new ByteWriter(32)
   engine.copyValue(entry, value)
   const r = new ByteReader(value.bytes, 0, value.length)
-  return { attempt: { client: SESSION.read(r), number: r.varint() }, ttlMs: r.varint() }
+  const attempt = { client: SESSION.read(r), number: r.varint() }
+  return { attempt, ttlMs: r.varint(), clientName: r.remaining > 0 ? readClientName(r) : NO_NAME }
 }
