@@ -52,6 +52,7 @@ export class RecordHasher {
     this.#level = level
     const parts = HEAD_PARTS.map((name) => this.#partHash(name, topology))
     if (isSupported(topology, 'security')) parts.push(this.#partHash('security', topology))
+    if (topology.alerts !== undefined) parts.push(this.#partHash('alerts', topology))
     this.#follow(topology.partitions)
     const w = this.#w
     w.clear()

@@ -8,6 +8,7 @@
 
 import type { Epoch } from '../kernel/ids.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
+import { applyToAlerts } from './apply-alerts.ts'
 import { applyToCluster, type ClusterChange } from './apply-cluster.ts'
 import { applyToJobs, type JobChange } from './apply-jobs.ts'
 import { applyToNodes, type NodeChange } from './apply-nodes.ts'
@@ -78,6 +79,9 @@ export function applyChange(
     case 'CredentialRestored':
     case 'CallerKeyMade':
       return applyToSecurity(topology, transform satisfies SecurityChange)
+    case 'AlertSet':
+    case 'AlertDropped':
+      return applyToAlerts(topology, transform)
     default:
       return applyToCluster(topology, transform satisfies ClusterChange)
   }

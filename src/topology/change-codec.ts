@@ -21,6 +21,7 @@ import {
   union,
   varint,
 } from '../wire/layouts.ts'
+import { ALERT_RULE } from './alerts.ts'
 import type { NodeAt, PartitionAt, TopologyChange } from './changes.ts'
 import { JOB_CHANGES } from './jobs-codec.ts'
 import {
@@ -109,6 +110,8 @@ const STORED_CHANGE = union<StoredChange, 'kind'>('kind', 'kind of topology chan
   ...SECURITY_CHANGES,
   'RegionCreated+settings': [39, { region: withLaterSettings(struct(REGION_FIELDS)) }],
   'RegionAltered+settings': [40, { region: withLaterSettings(REGION) }],
+  AlertSet: [41, { rule: ALERT_RULE }],
+  AlertDropped: [42, { name: text(64) }],
   FailoverBegun: [45, { from: NODE_ID, to: NODE_ID }],
   FailoverEnded: [46, { from: NODE_ID }],
 })

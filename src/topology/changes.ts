@@ -5,6 +5,7 @@
  */
 
 import type { Epoch, NodeId, PartitionEpoch } from '../kernel/ids.ts'
+import type { AlertChange } from './alerts.ts'
 import type { JobDefinition, OpenRun, RunName } from './jobs.ts'
 import type { ProcessName } from './process-name.ts'
 import type { SecurityChange } from './security-record.ts'
@@ -130,6 +131,7 @@ export type TopologyChange =
       readonly reason: string
     }
   | SecurityChange
+  | AlertChange
 
 const MOVE_STEPS: ReadonlySet<TopologyChange['kind']> = new Set([
   'LearnerAdded',

@@ -10,6 +10,7 @@ import { CacheError } from '../kernel/errors.ts'
 import type { ClusterId, Epoch, PartitionEpoch } from '../kernel/ids.ts'
 import { requireLevel, SUPPORTED_LEVELS } from '../wire/feature-levels.ts'
 import { checked, choice, constant, flag, list, readList, struct, text, varint } from '../wire/layouts.ts'
+import { ALERT_RULES } from './alerts.ts'
 import { isInLevel, isSupported, levelOf } from './feature-levels/features.ts'
 import { NOTE_TO_OLDER_RELEASES, startOfRecord } from './feature-levels/older-releases.ts'
 import { JOBS } from './jobs-codec.ts'
@@ -129,7 +130,7 @@ export function writeStart(w: ByteWriter, topology: Topology, audience: Audience
 }
 
 /** Parts of the record beside its partitions. */
-export type HeadPart = 'voters' | 'ring' | 'nodes' | 'groups' | 'regions' | 'jobs' | 'security'
+export type HeadPart = 'voters' | 'ring' | 'nodes' | 'groups' | 'regions' | 'jobs' | 'security' | 'alerts'
 
 /** Writes one part of the record as nodes hold it. */
 export function writeHeadPart(w: ByteWriter, part: HeadPart, topology: Topology): void {
@@ -151,6 +152,9 @@ export function writeHeadPart(w: ByteWriter, part: HeadPart, topology: Topology)
       return
     case 'jobs':
       writeJobsPart(w, topology)
+      return
+    case 'alerts':
+      ALERT_RULES.write(w, topology.alerts ?? [])
       return
     case 'security':
       SECURITY.write(w, topology.security ?? NO_SECURITY)
@@ -174,6 +178,8 @@ function writeRegions(w: ByteWriter, topology: Topology, whole: boolean): void {
 export function writeTail(w: ByteWriter, topology: Topology): void {
   writeJobsPart(w, topology)
   if (isSupported(topology, 'security')) SECURITY.write(w, topology.security ?? NO_SECURITY)
+  // A level that adds a field after them must write them even if there are none.
+  if (topology.alerts !== undefined) ALERT_RULES.write(w, topology.alerts)
 }
 
 /** Writes the later settings of all regions, if one has a write mode. Clients of earlier releases ignore them. */
@@ -192,13 +198,19 @@ function writeJobsPart(w: ByteWriter, topology: Topology): void {
   if (jobs !== undefined) JOBS.write(w, jobs)
 }
 
-function readTail(r: ByteReader, level: number): Pick<Topology, 'jobs' | 'security' | 'featureLevel'> {
+function readTail(
+  r: ByteReader,
+  level: number,
+): Pick<Topology, 'jobs' | 'security' | 'alerts' | 'featureLevel'> {
   const hasJobs = level > 1 ? flag.read(r) : r.remaining > 0
   const jobs = hasJobs ? { jobs: JOBS.read(r) } : {}
   const security = isInLevel(level, 'security') ? SECURITY.read(r) : NO_SECURITY
-  check(r.remaining === 0, 'it has trailing bytes')
+  const hasAlerts = isInLevel(level, 'alerts') && r.remaining > 0
+  const alerts = hasAlerts ? ALERT_RULES.read(r) : undefined
+  check(r.remaining === 0 && alerts?.length !== 0, 'it has trailing bytes')
   return {
     ...jobs,
+    ...(alerts && { alerts }),
     ...(isEmpty(security) ? {} : { security }),
     ...(level > 1 ? { featureLevel: level } : {}),
   }

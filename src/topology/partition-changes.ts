@@ -16,7 +16,7 @@ import type { PartitionRecord, Topology } from './topology.ts'
 const SEEN_BY_CLIENTS = ['nodes', 'groups', 'regions'] as const
 const KEPT_BY_NODES = [
   ...SEEN_BY_CLIENTS,
-  ...(['hashKey', 'voters', 'ring', 'nextRegionId', 'jobs', 'security', 'featureLevel'] as const),
+  ...(['hashKey', 'voters', 'ring', 'nextRegionId', 'jobs', 'security', 'alerts', 'featureLevel'] as const),
 ] as const
 
 /**

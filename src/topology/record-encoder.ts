@@ -28,6 +28,7 @@ export class RecordEncoder {
   #ringBytes: Uint8Array = new Uint8Array(0)
   #jobs: JobsRecord | undefined
   #security: SecurityRecord | undefined
+  #alerts: Topology['alerts']
   #level: number | undefined
   #tailBytes: Uint8Array = new Uint8Array(0)
   #whole = false
@@ -78,13 +79,19 @@ export class RecordEncoder {
   }
 
   #tailOf(topology: Topology): Uint8Array {
-    const { jobs, security, featureLevel } = topology
-    if (jobs !== this.#jobs || security !== this.#security || featureLevel !== this.#level) {
+    const { jobs, security, alerts, featureLevel } = topology
+    if (
+      jobs !== this.#jobs ||
+      security !== this.#security ||
+      alerts !== this.#alerts ||
+      featureLevel !== this.#level
+    ) {
       const w = new ByteWriter(4096)
       writeTail(w, topology)
       this.#tailBytes = w.toBytes()
       this.#jobs = jobs
       this.#security = security
+      this.#alerts = alerts
       this.#level = featureLevel
     }
     return this.#tailBytes

@@ -12,6 +12,7 @@
 import type { HashKey } from '../kernel/hash.ts'
 import type { ClusterId, Epoch, Incarnation, NodeId, PartitionEpoch, RegionId } from '../kernel/ids.ts'
 import { partitionOf } from '../kernel/key.ts'
+import type { AlertRule } from './alerts.ts'
 import type { JobsRecord } from './jobs.ts'
 import type { RegionSettings } from './region-settings.ts'
 import type { SecurityRecord } from './security-record.ts'
@@ -149,6 +150,8 @@ export interface Topology {
   readonly jobs?: JobsRecord
   /** Undefined: no access rules, and nothing is revoked. Not sent to clients. */
   readonly security?: SecurityRecord
+  /** Undefined: no alert was set at run time. Not sent to clients. */
+  readonly alerts?: readonly AlertRule[]
   /**
    * The level of the messages and stored data of its nodes (features.ts). It never falls. Undefined: 1. Not sent to
    * clients.

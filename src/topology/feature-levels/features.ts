@@ -53,6 +53,8 @@ const LEVEL_OF = {
   severalLimits: 7,
   /** Regions may write to a database: the record says how, and the log has pending records and staged batches. */
   stores: 7,
+  /** The record has the alerts that were set at run time (alerts.ts). */
+  alerts: 7,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF
@@ -66,6 +68,8 @@ const FEATURE_OF_CHANGE: Partial<Record<TopologyChange['kind'], Feature>> = {
   CredentialRevoked: 'security',
   CredentialRestored: 'security',
   CallerKeyMade: 'security',
+  AlertSet: 'alerts',
+  AlertDropped: 'alerts',
 }
 
 export function levelOf(topology: Topology): number {

@@ -253,6 +253,18 @@ const TRANSFORMS: TransformOf = {
     nowMs: AT_MS,
   },
   CredentialRestored: { kind: 'CredentialRestored', id: 'token-1' },
+  AlertSet: {
+    kind: 'AlertSet',
+    rule: {
+      name: 'misses',
+      metric: 'hitRatio',
+      threshold: 0.5,
+      forMs: 60_000,
+      region: 'pages',
+      isEnabled: true,
+    },
+  },
+  AlertDropped: { kind: 'AlertDropped', name: 'misses' },
   CallerKeyMade: { kind: 'CallerKeyMade', key: '0123456789abcdef'.repeat(4) },
 }
 /** From feature level 2 on they have numbers of their own. */
