@@ -8,7 +8,7 @@ import type { Permission } from '../topology/security-record.ts'
 import { ADMIN_METHODS, type AdminApi } from '../wire/admin.ts'
 import type { AccessTable } from './access.ts'
 import type { CalledAdmin, Caller } from './audited-admin.ts'
-import { ADMIN_ROLE } from './identity.ts'
+import { ADMIN_ROLE, type Identity } from './identity.ts'
 
 type Request<Method extends keyof AdminApi> = Parameters<AdminApi[Method]>[0]
 type Needs = { readonly [Method in keyof AdminApi]: (request: Request<Method>) => Permission }
@@ -82,11 +82,21 @@ function check<Method extends keyof AdminApi>(
   { identity }: Caller,
   table: AccessTable | undefined,
 ): void {
+  requirePermission(identity, NEEDS[method](request), `the call ${method}`, table)
+}
+
+/** @throws CacheError PERMISSION_DENIED, NOT_READY */
+export function requirePermission(
+  identity: Identity,
+  permission: Permission,
+  what: string,
+  table: AccessTable | undefined,
+): void {
   if (identity.proof === 'node' || identity.roles.includes(ADMIN_ROLE)) return
   if (table === undefined)
     throw new CacheError(
       'NOT_READY',
       'this node does not know the access rules yet: a new cluster waits for all nodes of its cluster.yaml',
     )
-  table.requireOnCluster(identity, NEEDS[method](request), `the call ${method}`)
+  table.requireOnCluster(identity, permission, what)
 }

@@ -4,6 +4,7 @@
  */
 
 import { createHash, timingSafeEqual } from 'node:crypto'
+import { CacheError } from '../kernel/errors.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { Identity } from './identity.ts'
 
@@ -11,6 +12,7 @@ import type { Identity } from './identity.ts'
 const TOKEN_PREFIX = 'rct_'
 const TOKEN_DIGITS = 64
 const HASH_PREFIX = 'sha256:'
+const BEARER = /^bearer +([\x21-\x7e]+) *$/i
 const HASH: RegExp = /^sha256:[0-9a-f]{64}$/
 
 export interface StaticToken {
@@ -55,4 +57,15 @@ export class StaticTokens {
     for (const one of this.#tokens) if (timingSafeEqual(hash, one.hash)) found ??= one.identity
     return found
   }
+}
+
+/** The token in `authorization: Bearer TOKEN` (RFC 6750); empty if there is none. @throws CacheError UNAUTHENTICATED */
+export function bearerTokenOf(values: readonly string[], place: 'metadata' | 'header'): string {
+  if (values.length === 0) return ''
+  const token = values.length === 1 ? BEARER.exec(values[0] ?? '')?.[1] : undefined
+  if (token !== undefined) return token
+  throw new CacheError(
+    'UNAUTHENTICATED',
+    `the \`authorization\` ${place} is malformed: send \`Bearer\` followed by the token`,
+  )
 }

@@ -5,11 +5,12 @@
 
 import { X509Certificate } from 'node:crypto'
 import type { ServerUnaryCall } from '@grpc/grpc-js'
-import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import { toCacheError } from '../../kernel/errors.ts'
 import type { Audit } from '../../security/audit.ts'
 import type { AuditAction } from '../../security/audit-actions.ts'
 import type { Caller } from '../../security/audited-admin.ts'
 import type { Callers } from '../../security/callers.ts'
+import { bearerTokenOf } from '../../security/tokens.ts'
 import type { Remote } from '../../wire/transport.ts'
 import { remoteCertificate } from '../tls/remote-certificate.ts'
 
@@ -21,8 +22,6 @@ export interface CallPorts {
   readonly audit: Audit
 }
 
-const BEARER = /^bearer +([\x21-\x7e]+) *$/i
-
 /** @throws CacheError UNAUTHENTICATED, which is recorded as a refusal of `action` */
 export async function callerOf(
   call: CalledBy,
@@ -31,7 +30,7 @@ export async function callerOf(
 ): Promise<Caller> {
   const address = call.getPeer()
   try {
-    const token = tokenOf(call)
+    const token = bearerTokenOf(call.metadata.get('authorization').map(String), 'metadata')
     const remote: Remote = token === '' ? { address, tls: certificateOf(call) } : { address }
     return { identity: await callers.identify(remote, token), address }
   } catch (error) {
@@ -39,17 +38,6 @@ export async function callerOf(
     audit.record({ action, outcome: 'refused', address, details: { code, reason: message } })
     throw error
   }
-}
-
-function tokenOf({ metadata }: CalledBy): string {
-  const values = metadata.get('authorization')
-  if (values.length === 0) return ''
-  const token = values.length === 1 ? BEARER.exec(String(values[0]))?.[1] : undefined
-  if (token !== undefined) return token
-  throw new CacheError(
-    'UNAUTHENTICATED',
-    'the `authorization` metadata is malformed: send `Bearer` followed by the token',
-  )
 }
 
 /** grpc-js shows certificates that a trusted authority signed, and no others. */

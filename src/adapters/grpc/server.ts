@@ -13,6 +13,7 @@ import { parseAddress } from '../../kernel/address.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { encodeError } from '../../wire/handshake.ts'
 import type { Accept, FrameHandler, Remote } from '../../wire/transport.ts'
+import { listenError } from '../system/listen-error.ts'
 import { TlsPort, type TlsPortOptions } from '../tls/tls-port.ts'
 import { Admission, type AdmissionOptions, goAway } from './admission.ts'
 import {
@@ -282,14 +283,3 @@ function widenWindow(http2: ServerHttp2Stream, bytes: number): void {
 }
 
 const IGNORE: FrameHandler = { frame(): void {}, drained(): void {}, closed(): void {} }
-
-function listenError(cause: NodeJS.ErrnoException, address: string, port: number): CacheError {
-  const messages: Readonly<Record<string, string>> = {
-    EADDRINUSE: `port ${port} is already in use on this machine: stop the process that listens on ${address}, or give this node another port in cluster.yaml`,
-    EACCES: `this user may not listen on port ${port}: choose one above 1023 in cluster.yaml`,
-    EADDRNOTAVAIL: `${address} is not an address of this machine: correct the node's address in cluster.yaml`,
-    ENOTFOUND: `the host name in ${address} is unknown: correct the node's address in cluster.yaml`,
-  }
-  const message = messages[cause.code ?? ''] ?? `cannot listen on ${address}: ${cause.message}`
-  return new CacheError('CONFIGURATION', message, { cause })
-}

@@ -19,6 +19,8 @@ export interface TlsPortOptions {
   readonly mode: 'required' | 'optional'
   /** `required`: clients need a certificate of an authority that this node trusts. */
   readonly clients: 'required' | 'optional'
+  /** What follows the handshake. Default `h2`. */
+  readonly protocol?: 'h2' | 'http/1.1'
   /** A connection may be used. */
   opened?(isEncrypted: boolean): void
   /** A connection failed before it could be used, or a call on it was refused. */
@@ -48,7 +50,7 @@ export class TlsPort {
     this.#server = createServer({
       ...texts,
       minVersion: TLS_VERSION_MIN,
-      ALPNProtocols: ['h2'],
+      ALPNProtocols: [options.protocol ?? 'h2'],
       handshakeTimeout: options.timeoutMs ?? TIMEOUT_MS,
       // `refusal` decides, because a closed connection would not tell the client why.
       requestCert: true,
