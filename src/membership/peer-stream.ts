@@ -305,7 +305,7 @@ export class PeerStream {
     if (error === undefined || error.code === 'UNAVAILABLE' || error.code === 'NOT_READY') return
     if (error.message === this.#lastError?.message) return
     this.#ports.log.warn('a stream to a peer was refused', {
-      node: this.#name,
+      peer: this.#name,
       lane: this.#policy.lane,
       code: error.code,
       reason: error.message,

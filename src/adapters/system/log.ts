@@ -48,11 +48,15 @@ export function createSystemLog(options: SystemLogOptions = {}): SystemLog {
     },
     { write: (line: string) => output.write(`${onOneLine(line.trimEnd())}\n`) },
   )
+  const reserved = ['level', 'time', 'msg', ...Object.keys(fields)]
   const write =
     (label: Exclude<LogLevel, 'silent'>): Log['info'] =>
     (message, details) => {
       if (logger.isLevelEnabled(label))
-        logger[label](boundedDetails(details ?? {}), shortened(message, MESSAGE_LENGTH_MAX))
+        logger[label](
+          apartFrom(reserved, boundedDetails(details ?? {})),
+          shortened(message, MESSAGE_LENGTH_MAX),
+        )
     }
   return {
     debug: write('debug'),
@@ -61,4 +65,10 @@ export function createSystemLog(options: SystemLogOptions = {}): SystemLog {
     error: write('error'),
     flushed: (timeoutMs) => output.flushed(timeoutMs),
   }
+}
+
+/** pino would write a key twice. A detail with the name of a field of every line gets an underscore. */
+function apartFrom(reserved: readonly string[], details: object): object {
+  const free = (name: string): string => (reserved.includes(name) ? free(`${name}_`) : name)
+  return Object.fromEntries(Object.entries(details).map(([name, value]) => [free(name), value]))
 }

@@ -98,7 +98,7 @@ export class PeerLink {
 
   /** Closes both streams; new ones are opened after the backoff. */
   hangUp(why: string): void {
-    this.#log.warn('hanging up on a peer', { node: this.nodeId, why })
+    this.#log.warn('hanging up on a peer', { peer: this.nodeId, why })
     this.#operations.hangUp(why)
     this.#bulk.hangUp(why)
   }

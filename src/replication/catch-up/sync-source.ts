@@ -272,7 +272,7 @@ export class SyncSource {
     session.phase = { kind: 'queued', notBeforeMs: this.#parts.clock.monotonicMs() + delayMs }
     this.#parts.logger.info('restarting the catch-up of a learner', {
       partition: session.replica.partition,
-      node: session.node,
+      peer: this.#parts.topology.nodeId(session.node),
       why,
     })
   }

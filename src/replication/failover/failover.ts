@@ -355,7 +355,7 @@ export class Failover {
       this.#parts.proposals.shrink({ ...partitionAt(replica), node: member.node })
       this.#parts.logger.warn('removing a replica from the in-sync set', {
         partition: replica.partition,
-        node: member.node,
+        peer: this.#parts.topology.nodeId(member.node),
         why,
       })
       if (!this.#shrinksAfterCommit) replica.removeEarly(member)

@@ -165,7 +165,7 @@ export class SilenceWatch {
       reported.set(node, (reported.get(node) ?? 0) + 1)
     }
     for (const [node, partitions] of reported)
-      logger.warn('replacing an unresponsive node', { node: topology.nodeId(node), partitions })
+      logger.warn('replacing an unresponsive node', { peer: topology.nodeId(node), partitions })
   }
 
   /** Without so many members the silent one has no majority, and so neither acknowledges writes nor holds a lease. */

@@ -44,6 +44,13 @@ describe('a log', () => {
     })
   })
 
+  it('writes no key twice', async () => {
+    log.warn('said', { node: 'node2', level: 1, time: 2, msg: 3 })
+    const [line = ''] = await written()
+    expect(JSON.stringify(JSON.parse(line))).toBe(line)
+    expect(JSON.parse(line)).toMatchObject({ node: 'node1', node_: 'node2', msg: 'said', msg_: 3 })
+  })
+
   it('shortens what is too long, and shows no bytes', async () => {
     const many = Object.fromEntries(Array.from({ length: 1000 }, (_, i) => [`name${i}`, 'y'.repeat(5000)]))
     log.info('x'.repeat(1_000_000), { value: new Uint8Array(12), long: 'z'.repeat(5000), many })

@@ -48,7 +48,7 @@ export class ReplicaFaults {
     follower.state = 'needs-sync'
     this.counters.lagging++
     this.#log.warn('a replica lags and is left out until it is brought up again', {
-      node: this.#topology.nodeId(follower.node),
+      peer: this.#topology.nodeId(follower.node),
       partition: replica.partition,
       why,
     })
@@ -76,7 +76,7 @@ export class ReplicaFaults {
     this.counters.repairs++
     this.#log.error('a replica holds something else than its primary: please report it', {
       partition: replica.partition,
-      node: this.#topology.nodeId(member.node),
+      peer: this.#topology.nodeId(member.node),
       buckets,
     })
     this.lags(replica, member, 'it has diverged from its primary')
