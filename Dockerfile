@@ -24,7 +24,7 @@ COPY scripts/healthcheck.mjs ./scripts/healthcheck.mjs
 # Whoever the container runs as can write here, and nobody removes what belongs to others.
 RUN mkdir data && chmod 1777 data
 USER node
-EXPOSE 7401
+EXPOSE 7401 7501
 VOLUME /app/data
 # A node listens at its own name; set RINGCACHE_ADDRESS where that is not the name of the container.
 HEALTHCHECK --interval=5s --timeout=4s --start-period=20s --retries=3 \

@@ -7,12 +7,15 @@ name: ringcache
 nodes:
   - id: node1
     address: 127.0.0.1:7401
+    http: 127.0.0.1:7501 # the dashboard, /metrics, /healthz and /readyz
     zone: a
   - id: node2
     address: 127.0.0.1:7402
+    http: 127.0.0.1:7502
     zone: b
   - id: node3
     address: 127.0.0.1:7403
+    http: 127.0.0.1:7503
     zone: c
 
 replication:

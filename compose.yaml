@@ -26,14 +26,14 @@ services:
     <<: *node
     hostname: node1
     command: [start, --config, /etc/ringcache/cluster.yaml, --node, node1]
-    ports: ['127.0.0.1:7401:7401']
+    ports: ['127.0.0.1:7401:7401', '127.0.0.1:7501:7501']
   node2:
     <<: *node
     hostname: node2
     command: [start, --config, /etc/ringcache/cluster.yaml, --node, node2]
-    ports: ['127.0.0.1:7402:7401']
+    ports: ['127.0.0.1:7402:7401', '127.0.0.1:7502:7501']
   node3:
     <<: *node
     hostname: node3
     command: [start, --config, /etc/ringcache/cluster.yaml, --node, node3]
-    ports: ['127.0.0.1:7403:7401']
+    ports: ['127.0.0.1:7403:7401', '127.0.0.1:7503:7501']

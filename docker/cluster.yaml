@@ -7,9 +7,9 @@ name: ringcache
 insecure: true
 
 nodes:
-  - { id: node1, address: 'node1:7401', zone: a, dataDir: /app/data }
-  - { id: node2, address: 'node2:7401', zone: b, dataDir: /app/data }
-  - { id: node3, address: 'node3:7401', zone: c, dataDir: /app/data }
+  - { id: node1, address: 'node1:7401', http: '0.0.0.0:7501', zone: a, dataDir: /app/data }
+  - { id: node2, address: 'node2:7401', http: '0.0.0.0:7501', zone: b, dataDir: /app/data }
+  - { id: node3, address: 'node3:7401', http: '0.0.0.0:7501', zone: c, dataDir: /app/data }
 
 memory:
   limit: 1gb

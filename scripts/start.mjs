@@ -101,7 +101,7 @@ function welcome(cluster) {
   const { connect, grpcurl } = credentials(cluster)
   console.log(`
 ready  ${addresses.length} nodes of ${cluster.name} serve at ${addresses.join(', ')}
-
+${dashboard(cluster)}
 Try it: put this into try.mjs in this folder and run \`node try.mjs\`.
 
   import { connect } from 'ringcache'
@@ -118,6 +118,11 @@ Or from a shell, on any node, with grpcurl:
 
 Logs: ${log} · kill a node: ${cluster.launcher} kill ${cluster.nodes.at(-1).id} · stop: Ctrl-C
 `)
+}
+
+function dashboard({ nodes, tls }) {
+  const http = nodes.find((node) => node.http)?.http.text.replace(/^(0\.0\.0\.0|\[::\]):/, 'localhost:')
+  return http === undefined ? '' : `\nDashboard: ${tls ? 'https' : 'http'}://${http}/\n`
 }
 
 /** What the examples need to connect. */

@@ -18,7 +18,7 @@ export class LauncherError extends Error {
 }
 
 /**
- * @typedef {{ id: string, address: string, host: string, port: number, pidFile: string, logFile: string }} LaunchedNode
+ * @typedef {{ id: string, address: string, host: string, port: number, http?: { host: string, port: number, text: string }, pidFile: string, logFile: string }} LaunchedNode
  * @typedef {{ ca: string, cert: string, key: string }} ClientFiles
  * @typedef {{ name: string, configFile: string, folder: string, launcher: string, tls?: ClientFiles, nodes: LaunchedNode[] }} Cluster
  *   `launcher`: how a user calls the launcher for this cluster; `tls`: the certificate for administrators
@@ -47,11 +47,12 @@ export async function loadCluster({ config = path.join(root, 'cluster.yaml'), no
       folder,
       launcher: launcherFor(original, nodes),
       ...(loaded.tls && { tls: certificatesOf(loaded.tls, 'admin') }),
-      nodes: loaded.nodes.map(({ id, address, host, port }) => ({
+      nodes: loaded.nodes.map(({ id, address, host, port, http }) => ({
         id,
         address,
         host,
         port,
+        http,
         pidFile: path.join(folder, `${id}.pid`),
         logFile: path.join(folder, `${id}.log`),
       })),
@@ -84,7 +85,7 @@ export async function importBuilt(name) {
 /** Writes the same configuration with `count` nodes on consecutive ports, beginning with the first node's. */
 function deriveConfig(original, folder, count, { nodes: known, tls }) {
   const first = known[0]
-  if (first.port + count - 1 > 65_535) {
+  if (Math.max(first.port, first.http?.port ?? 0) + count - 1 > 65_535) {
     throw new LauncherError(`${count} nodes from port ${first.port} on do not fit below port 65536.`)
   }
   const base = path.dirname(original)
@@ -94,6 +95,7 @@ function deriveConfig(original, folder, count, { nodes: known, tls }) {
     return {
       id,
       address: `${first.host.includes(':') ? `[${first.host}]` : first.host}:${first.port + index}`,
+      ...(first.http && { http: first.http.text.replace(/\d+$/, first.http.port + index) }),
       zone: known[index]?.zone ?? `zone${index + 1}`,
       dataDir: path.join(base, 'data', `${count}-nodes`, id),
     }

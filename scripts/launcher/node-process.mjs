@@ -159,6 +159,12 @@ export function lastLines(node, count) {
 
 /** @throws {LauncherError} when the node's port is taken */
 export async function checkPort(cluster, node) {
+  await checkAddress(cluster, node, 'address')
+  if (node.http)
+    await checkAddress(cluster, { id: node.id, ...node.http, address: node.http.text }, '`http` address')
+}
+
+async function checkAddress(cluster, node, option) {
   const error = await new Promise((resolve) => {
     const probe = net.createServer()
     probe.once('error', resolve)
@@ -170,7 +176,7 @@ export async function checkPort(cluster, node) {
   const file = path.relative(process.cwd(), cluster.configFile)
   throw new LauncherError(
     `Port ${node.port} for ${node.id} is already in use by another process.\n` +
-      `Stop that process (\`lsof -i :${node.port}\` names it), or give ${node.id} another address in ${file}.`,
+      `Stop that process (\`lsof -i :${node.port}\` names it), or give ${node.id} another ${option} in ${file}.`,
   )
 }
 

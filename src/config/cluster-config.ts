@@ -12,10 +12,12 @@ import {
 } from '../topology/region-settings.ts'
 import type { AccessRule } from '../topology/security-record.ts'
 import { rulesOf } from './access.ts'
+import { type AlertsConfig, alertsConfigOf } from './alerts.ts'
 import { type AuditConfig, auditOf } from './audit.ts'
 import { type AuthConfig, authOf, needsTokens } from './auth.ts'
 import { type EncryptionConfig, encryptionOf } from './encryption.ts'
 import { jobsOf } from './jobs.ts'
+import type { NamedAddress } from './kinds.ts'
 import type { ClusterFile, LogLevel } from './schema.ts'
 import { type PeersConfig, peersOf } from './secret.ts'
 import { type TlsConfig, tlsOf } from './tls.ts'
@@ -28,6 +30,8 @@ export interface NodeConfig {
   readonly address: string
   readonly host: string
   readonly port: number
+  /** Undefined: the node has no HTTP port. */
+  readonly http?: NamedAddress
   readonly zone: string
   /** Share of the data, relative to the other nodes. */
   readonly weight: number
@@ -74,6 +78,8 @@ export interface RegionConfig extends RegionSettings {
 export interface ClusterConfig {
   readonly name: string
   readonly nodes: readonly NodeConfig[]
+  /** Further values of the Host header that HTTP ports accept. */
+  readonly httpHosts?: readonly string[]
   readonly insecure: boolean
   readonly peers: PeersConfig
   readonly auth: AuthConfig
@@ -95,6 +101,7 @@ export interface ClusterConfig {
   readonly audit?: AuditConfig
   /** Keys for snapshots and backups. Undefined: they are stored in clear. */
   readonly encryption?: EncryptionConfig
+  readonly alerts: AlertsConfig
   readonly log: { readonly level: LogLevel }
   /** Things to tell the operator, with their positions. */
   readonly warnings: readonly string[]
@@ -137,15 +144,17 @@ export function complete(file: ClusterFile, warnings: readonly string[]): Cluste
   const audit = auditOf(file)
   return {
     name: file.name,
-    nodes: file.nodes.map(({ id, address, zone, weight, dataDir }) => ({
+    nodes: file.nodes.map(({ id, address, http, zone, weight, dataDir }) => ({
       id,
       address: address.text,
       host: address.host,
       port: address.port,
+      ...(http && { http }),
       zone,
       weight,
       dataDir: dataDir === NO_FOLDER ? undefined : (dataDir ?? `data/${id}`),
     })),
+    ...(file.httpHosts && { httpHosts: file.httpHosts }),
     insecure: file.insecure,
     peers: peersOf(file.auth),
     auth: authOf(file.auth),
@@ -180,6 +189,7 @@ export function complete(file: ClusterFile, warnings: readonly string[]): Cluste
     jobs: jobsOf(file),
     ...(audit === undefined ? {} : { audit }),
     ...(file.encryption === undefined ? {} : { encryption: encryptionOf(file.encryption) }),
+    alerts: alertsConfigOf(file.alerts),
     log: file.log,
     warnings,
   }

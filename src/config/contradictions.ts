@@ -2,11 +2,12 @@
 
 import { isLoopback, isWildcard } from '../kernel/address.ts'
 import { accessContradictions } from './access.ts'
+import { alertContradictions } from './alerts.ts'
 import { authContradictions, needsTokens } from './auth.ts'
 import { backlogOf, factorOf } from './cluster-config.ts'
 import { correctionOf } from './corrections.ts'
 import { encryptionContradictions } from './encryption.ts'
-import { exposure } from './exposure.ts'
+import { type Exposure, exposure } from './exposure.ts'
 import { jobContradictions } from './jobs.ts'
 import { name as nameKind } from './kinds.ts'
 import { conflict, type Problem } from './problems.ts'
@@ -17,6 +18,8 @@ import { tlsContradictions } from './tls.ts'
 export function contradictions(file: ClusterFile): Problem[] {
   return [
     ...nodeContradictions(file),
+    ...httpContradictions(file),
+    ...alertContradictions(file.alerts),
     ...replicationContradictions(file),
     ...regionContradictions(file),
     ...backupContradictions(file),
@@ -76,11 +79,29 @@ function nodeContradictions(file: ClusterFile): Problem[] {
       const reason = `clients and other nodes cannot connect to a wildcard address. Use the host name or IP address of the machine, such as 10.0.0.5:${port}, or 127.0.0.1:${port} if all nodes run on one machine`
       problems.push(conflict(path, text, reason))
     } else if (exposed !== undefined && !isLoopback(host)) {
-      const reason = `this is not a loopback address, and ${exposed.what}. ${exposed.advice}, or use 127.0.0.1, or set \`insecure: true\` if everyone on that network may read and change all data`
-      problems.push(conflict(path, text, reason))
+      problems.push(conflict(path, text, unprotected(exposed)))
     }
   }
   return problems
+}
+
+function httpContradictions(file: ClusterFile): Problem[] {
+  const exposed = file.insecure ? undefined : exposure(file)
+  const taken = new Set(file.nodes.map(({ address }) => key(address)))
+  return file.nodes.flatMap(({ http }, index) => {
+    if (http === undefined) return []
+    const path = ['nodes', index, 'http']
+    if (exposed !== undefined && !isLoopback(http.host))
+      return [conflict(path, http.text, unprotected(exposed))]
+    if (taken.has(key(http))) return [conflict(path, http.text, 'another `address` or `http` has this port')]
+    // Nodes on different machines may all listen on 0.0.0.0.
+    if (!isWildcard(http.host)) taken.add(key(http))
+    return []
+  })
+}
+
+function unprotected({ what, advice }: Exposure): string {
+  return `this is not a loopback address, and ${what}. ${advice}, or use 127.0.0.1, or set \`insecure: true\` if everyone on that network may read and change all data`
 }
 
 function duplicate(index: number, option: string): string {

@@ -107,6 +107,15 @@ export const address: Kind<NamedAddress> = {
   },
 }
 
+export const hostNames: Kind<readonly string[]> = {
+  allowed: 'a list of host names without ports, such as [cache.example.com]',
+  text: false,
+  parse: (value) =>
+    Array.isArray(value) && value.every((one) => typeof one === 'string' && parseAddress(`${one}:1`))
+      ? value
+      : undefined,
+}
+
 /** warnings.ts names paths that are probably not meant. */
 export const folder: Kind<string> = {
   allowed: 'a path',

@@ -7,6 +7,7 @@ import type { NetworkKind } from '../kernel/failure-times.ts'
 import { PARTITIONS_MAX } from '../topology/codec.ts'
 import type { Durability, EvictionPolicyName, WriteMode } from '../topology/region-settings.ts'
 import { type AccessSection, access } from './access.ts'
+import { type AlertsSection, alertsSchema } from './alerts.ts'
 import { type AuditOptions, auditSchema } from './audit.ts'
 import { type AuthSection, auth } from './auth.ts'
 import { type EncryptionSection, encryptionSchema } from './encryption.ts'
@@ -17,6 +18,7 @@ import {
   duration,
   flag,
   folder,
+  hostNames,
   type NamedAddress,
   name,
   names,
@@ -37,7 +39,15 @@ import { type TlsSection, tls } from './tls.ts'
  */
 export interface ClusterFile {
   name: string
-  nodes: { id: string; address: NamedAddress; zone: string; weight: number; dataDir?: string | undefined }[]
+  nodes: {
+    id: string
+    address: NamedAddress
+    http?: NamedAddress | undefined
+    zone: string
+    weight: number
+    dataDir?: string | undefined
+  }[]
+  httpHosts?: readonly string[] | undefined
   insecure: boolean
   auth: AuthSection
   access?: AccessSection[] | undefined
@@ -69,6 +79,7 @@ export interface ClusterFile {
   maintenance?: Maintenance | undefined
   audit?: AuditOptions | undefined
   encryption?: EncryptionSection | undefined
+  alerts: AlertsSection
   log: { level: LogLevel }
 }
 
@@ -141,6 +152,11 @@ const node = section({
     address,
     'The address that the node listens on, and that clients and other nodes connect to. A non-loopback address requires `tls` and authentication, or `insecure: true`.',
   ),
+  http: inherited(address, {
+    description:
+      'The address of the HTTP port, with the dashboard, `/metrics`, `/healthz` and `/readyz`. A non-loopback address has the same requirements as `address`.',
+    otherwise: 'no HTTP port',
+  }),
   zone: option(name, {
     description:
       'The failure domain of the node, such as a machine, a rack or a data centre. Replicas are placed in different zones where possible.',
@@ -447,6 +463,11 @@ export const clusterSchema: Schema<ClusterFile> = section(
       default: 'ringcache',
     }),
     nodes: list(node, NODES_MAX),
+    httpHosts: inherited(hostNames, {
+      description:
+        'Further names under which the HTTP ports may be called, such as that of a proxy. IP addresses, `localhost` and the hosts in `address` and `http` of a node are always accepted.',
+      otherwise: 'none',
+    }),
     insecure: option(flag, {
       description:
         'Whether nodes may listen on non-loopback addresses without `tls` or without authentication. Use it only if everyone on the network may read and change all data.',
@@ -464,6 +485,7 @@ export const clusterSchema: Schema<ClusterFile> = section(
     maintenance: optional(maintenance),
     audit: auditSchema,
     encryption: encryptionSchema,
+    alerts: alertsSchema,
     log,
   },
   { ignored: /^x-/ },

@@ -27,7 +27,10 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
   const { nodes, memory, regions, backup } = file
   const warnings = pathWarnings(['backup', 'storage', 'path'], backup?.storage?.path)
   const exposed = exposure(file)
-  if (exposed !== undefined && nodes.some(({ address }) => !isLoopback(address.host)))
+  if (
+    exposed !== undefined &&
+    nodes.some(({ address, http = address }) => !isLoopback(address.host) || !isLoopback(http.host))
+  )
     warnings.push({
       path: ['insecure'],
       message: ` is true, and nodes listen on non-loopback addresses, where ${exposed.what}. ${exposed.advice}`,

@@ -23,10 +23,11 @@ import { ownAddress } from '../control/node-options.ts'
 import { ByteReader } from '../kernel/bytes.ts'
 import type { DurableStore } from '../kernel/durable-store.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
-import type { Log } from '../kernel/log.ts'
+import { type Log, silentLog } from '../kernel/log.ts'
 import { MemoryStore } from '../kernel/memory-store.ts'
 import { every, type Timer } from '../kernel/scheduler.ts'
 import { PeerAccess } from '../membership/peer-access.ts'
+import { FoldedLog } from '../observability/folded-log.ts'
 import { GuardedLog } from '../observability/guarded-log.ts'
 import { NodeObserver } from '../observability/observer.ts'
 import { auditedAdmin } from '../security/audited-admin.ts'
@@ -37,11 +38,14 @@ import type { LocalNode } from '../wire/local-node.ts'
 import type { Dialer } from '../wire/transport.ts'
 import { AdminRouter } from './admin/admin-router.ts'
 import { adminModule } from './admin/process-module.ts'
+import { monitoringModule } from './alerts/process-module.ts'
 import { backupModule } from './backup/process-module.ts'
+import { callMetricsModule } from './call-metrics.ts'
 import { CompositeDialer } from './gateway/composite-dialer.ts'
 import { GatewayClient } from './gateway/gateway-client.ts'
 import { gatewayModule } from './gateway/process-module.ts'
 import type { HttpRoute } from './http/http-route.ts'
+import { httpModule } from './http/process-module.ts'
 import type { NodeContext } from './node-context.ts'
 import { NodeCore } from './node-core.ts'
 import type { NodeModule } from './node-module.ts'
@@ -78,6 +82,9 @@ const PROCESS_MODULES: readonly ((node: NodeContext, host: ProcessContext) => No
   backupModule,
   gatewayModule,
   certificatesModule,
+  callMetricsModule,
+  monitoringModule,
+  httpModule,
 ]
 
 /** The parts that outlive the modules, because the core uses them until it is closed. */
@@ -256,9 +263,15 @@ export class CacheNode implements AsyncDisposable {
 
 function openLog(config: ClusterConfig, { log, nodeId }: CacheNodeOptions, observer: NodeObserver) {
   const dropped = (lines: number): void => observer.count('ringcache_log_lines_dropped_total', {}, lines)
-  if (log !== undefined) return { log: new GuardedLog(log, dropped), logFlushed: async () => {} }
-  const output = createSystemLog({ level: config.log.level, fields: { node: nodeId }, dropped })
-  return { log: new GuardedLog(output, dropped), logFlushed: () => output.flushed(RELEASE_MS) }
+  const output = log
+    ? undefined
+    : createSystemLog({ level: config.log.level, fields: { node: nodeId }, dropped })
+  const folded = new FoldedLog(new GuardedLog(log ?? output ?? silentLog, dropped), systemScheduler)
+  const logFlushed = async (): Promise<void> => {
+    folded.flush()
+    await output?.flushed(RELEASE_MS)
+  }
+  return { log: folded, logFlushed }
 }
 
 async function createParts(
@@ -296,8 +309,7 @@ async function startAndListen(parts: Parts, address: string, health: HealthServi
   const { core, config, tls } = parts
   const { limits } = config
   const services = [health.service]
-  const routes: HttpRoute[] = []
-  const host = processContext(parts, services, routes)
+  const host = processContext(parts, services)
   core.modules.add(...PROCESS_MODULES.map((create) => create(core, host)))
   await core.modules.start()
   return GrpcServer.listen(address, {
@@ -316,10 +328,11 @@ async function startAndListen(parts: Parts, address: string, health: HealthServi
   })
 }
 
-function processContext(parts: Parts, services: LateService[], routes: HttpRoute[]): ProcessContext {
+function processContext(parts: Parts, services: LateService[]): ProcessContext {
   const { core, config, tls, compression, audit } = parts
   const { clock, scheduler, random } = core.ports
   const admin = new AdminRouter()
+  const routes: HttpRoute[] = []
   const guarded = guardedAdmin(admin.api, () => core.dataPlane?.access)
   return {
     config,
@@ -329,6 +342,7 @@ function processContext(parts: Parts, services: LateService[], routes: HttpRoute
     guardedAdmin: auditedAdmin(guarded, audit),
     tokens: ownTokens(core),
     serveGrpc: (added) => services.push(...added),
+    httpRoutes: routes,
     serveHttp: (added) => routes.push(...added),
     openClient: (options) =>
       new GatewayClient(

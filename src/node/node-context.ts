@@ -4,7 +4,9 @@ import type { ClusterControl } from '../control/cluster-control.ts'
 import type { ControlPlane } from '../control/control-plane.ts'
 import type { NodeOptions } from '../control/node-options.ts'
 import type { Clock } from '../kernel/clock.ts'
+import type { CacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
+import type { MemoryAccount } from '../kernel/memory-account.ts'
 import type { Random } from '../kernel/random.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import type { MetricFamily } from '../observability/metric-families.ts'
@@ -39,5 +41,8 @@ export interface NodeContext {
   readonly jobs: NodeJobs
   /** The entries and logs of this node. Undefined until the first topology. */
   readonly dataPlane: DataPlane | undefined
+  readonly memory: MemoryAccount
+  /** Why the node cannot continue, if so. */
+  readonly failure: CacheError | undefined
   metrics(): readonly MetricFamily[]
 }

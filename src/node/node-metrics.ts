@@ -3,8 +3,11 @@
 import { MEMORY_PURPOSES, type MemoryAccount } from '../kernel/memory-account.ts'
 import type { Counters, FamilyBuilder } from '../observability/metric-families.ts'
 import type { CounterName } from '../observability/metrics.ts'
+import { pendingRegionOf } from '../replication/state/regions/hidden-regions.ts'
+import { recordsOf } from '../replication/state/regions/pending-records.ts'
 import type { RoleName } from '../replication/state/replicas/role.ts'
 import type { DataPlane } from '../server/data-plane.ts'
+import { isUp } from '../topology/topology.ts'
 import type { NodeStatus } from './node-status.ts'
 
 const COUNTED: readonly CounterName[] = [
@@ -16,6 +19,9 @@ const COUNTED: readonly CounterName[] = [
   'ringcache_job_runs_total',
   'ringcache_job_runs_missed_total',
   'ringcache_events_total',
+  'ringcache_takeovers_total',
+  'ringcache_moves_total',
+  'ringcache_webhook_calls_total',
   'ringcache_node_streams_refused_total',
   'ringcache_audit_entries_total',
   'ringcache_audit_entries_lost_total',
@@ -46,6 +52,9 @@ export function addNodeMetrics(
   families.set('ringcache_memory_limit_bytes', memory.limitBytes)
   addPartitions(families, plane)
   addRegions(families, plane)
+  const states = plane?.topology.nodes.map(({ state }) => state) ?? []
+  families.set('ringcache_nodes', states.filter(isUp).length, { state: 'up' })
+  families.set('ringcache_nodes', states.filter((state) => state === 'failed').length, { state: 'down' })
   families.addAll(counters, COUNTED)
 }
 
@@ -57,7 +66,7 @@ function addPartitions(families: FamilyBuilder, plane: DataPlane | undefined): v
 
 function addRegions(families: FamilyBuilder, plane: DataPlane | undefined): void {
   if (plane === undefined) return
-  for (const { regionId, name: region } of plane.topology.regions) {
+  for (const { regionId, name: region, write } of plane.topology.regions) {
     const { entries, bytes } = plane.engine.regionStats(regionId)
     const { hits, misses, sets, deletes, evictions, expirations } = plane.counters.counts(regionId)
     families.set('ringcache_region_entries', entries, { region })
@@ -68,5 +77,19 @@ function addRegions(families: FamilyBuilder, plane: DataPlane | undefined): void
     families.set('ringcache_region_deletes_total', deletes, { region })
     families.set('ringcache_region_evictions_total', evictions, { region })
     families.set('ringcache_region_expirations_total', expirations, { region })
+    if (write === undefined) continue
+    for (const [state, keys] of Object.entries(unflushed(plane, regionId)))
+      families.set('ringcache_region_unflushed_writes', keys, { region, state })
   }
+}
+
+/** Only the failed records are listed, which are few. */
+function unflushed({ engine, replicator }: DataPlane, regionId: number): { pending: number; failed: number } {
+  const hidden = pendingRegionOf(regionId)
+  const all = engine.hasRegion(hidden) ? engine.regionStats(hidden).entries : 0
+  let failed = 0
+  if (all > 0)
+    for (const { partition } of replicator.primaries)
+      failed += recordsOf(engine, partition, regionId, 'failed').length
+  return { pending: Math.max(0, all - failed), failed }
 }

@@ -25,6 +25,7 @@ export interface ProcessContext {
   serveGrpc(services: readonly LateService[]): void
   /** Adds routes to the node's HTTP port, if it has one. Call it in `start`. */
   serveHttp(routes: readonly HttpRoute[]): void
+  readonly httpRoutes: readonly HttpRoute[]
   /** Creates a client that reaches this node without a socket. The caller closes it. */
   openClient(options: GatewayClientOptions): GatewayClient
 }

@@ -1,0 +1,194 @@
+/**
+ * Evaluates the alerts of the cluster, and serves their admin calls. The coordinator asks every node for its reading
+ * every two seconds, and judges. So an alert fires once, however many nodes it concerns.
+ *
+ * The list of firing alerts travels with these calls in both directions, and the higher version wins. So every node can
+ * show it, and a new coordinator neither fires an alert again nor forgets to resolve it.
+ */
+
+import { isDeepStrictEqual } from 'node:util'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import type { FamilyBuilder } from '../../observability/metric-families.ts'
+import { ALERT_METRICS, type AlertRule, alertProblem, alertsOf } from '../../topology/alerts.ts'
+import { isSupported } from '../../topology/feature-levels/features.ts'
+import { isUp, type Topology } from '../../topology/topology.ts'
+import type * as api from '../../wire/admin-alerts.ts'
+import { commitChanges, requireTopology } from '../admin/topology-changes.ts'
+import { report } from '../events/report.ts'
+import type { VitalSigns } from '../events/vital-signs.ts'
+import type { NodeContext } from '../node-context.ts'
+import { AlertJudge, type AlertNotice, type Firing } from './alert-judge.ts'
+import { figureOf, type Reading, RegionRates } from './readings.ts'
+import type { Webhook } from './webhook.ts'
+
+export const ALERTS_MS = 2000
+const TOPIC = 'alerts'
+const TIMEOUT_MS = 1500
+
+interface State {
+  readonly version: number
+  readonly firing: readonly Firing[]
+}
+
+export class ClusterAlerts implements api.AlertsApi {
+  readonly #node: NodeContext
+  readonly #vitals: VitalSigns
+  readonly #configured: readonly AlertRule[]
+  readonly #webhook: Webhook | undefined
+  readonly #judge = new AlertJudge()
+  readonly #rates = new RegionRates()
+  #regions: Reading['regions'] = []
+  #state: State = { version: 0, firing: [] }
+  #isJudging = false
+
+  constructor(node: NodeContext, vitals: VitalSigns, configured: readonly AlertRule[], webhook?: Webhook) {
+    this.#node = node
+    this.#vitals = vitals
+    this.#configured = configured
+    this.#webhook = webhook
+    node.control.calls.serve(TOPIC, async (state) => {
+      // Nodes of this cluster send what `#ask` does.
+      this.#learn(state as State)
+      const { options, memory } = node
+      const own = { nodeId: options.nodeId, memory: memory.totalBytes / memory.limitBytes }
+      return {
+        state: this.#state,
+        reading: { ...own, ...vitals.lags, regions: this.#regions } satisfies Reading,
+      }
+    })
+  }
+
+  /** To be called every ALERTS_MS. */
+  tick(): void {
+    const { control, dataPlane, options, ports } = this.#node
+    if (dataPlane === undefined) return
+    const { topology, counters } = dataPlane
+    const counts = new Map(
+      topology.regions.map(({ name, regionId }) => [name, { ...counters.counts(regionId) }]),
+    )
+    this.#regions = this.#rates.next(counts, ports.clock.monotonicMs())
+    if (control.coordinator !== options.nodeId || !this.#vitals.hasMajority) this.#judge.pause()
+    else if (!this.#isJudging) {
+      this.#isJudging = true
+      this.#evaluate(topology)
+        .catch((error: unknown) => ports.log.error('the alerts could not be evaluated', { error }))
+        .finally(() => {
+          this.#isJudging = false
+        })
+    }
+  }
+
+  metrics(families: FamilyBuilder): void {
+    const { topology } = this.#node.control
+    for (const { name: alert, firing } of topology === undefined ? [] : this.#views(topology))
+      families.set('ringcache_alert_firing', Number(firing), { alert })
+  }
+
+  async listAlerts(): Promise<api.AlertsReply> {
+    return { alerts: this.#views(requireTopology(this.#node.admin)) }
+  }
+
+  async setAlert({
+    name,
+    metric: given,
+    threshold,
+    forMs,
+    region,
+  }: api.AlertRuleMessage): Promise<api.AlertsReply> {
+    const metric = ALERT_METRICS.find((one) => one === given)
+    if (metric === undefined)
+      throw invalidArgument(`the metric of an alert is one of ${ALERT_METRICS.join(', ')}`)
+    const rule = { name, metric, threshold, forMs, region, isEnabled: true }
+    const problem = alertProblem(rule)
+    if (problem !== undefined) throw invalidArgument(`the alert is invalid: ${problem}`)
+    if (region !== '' && !requireTopology(this.#node.admin).regions.some((one) => one.name === region))
+      throw new CacheError('UNKNOWN_REGION', `there is no region ${region}`)
+    // With the values of cluster.yaml, the alert follows that file again.
+    return this.#store(name, this.#configured.some((one) => isDeepStrictEqual(one, rule)) ? undefined : rule)
+  }
+
+  async removeAlert({ name }: { readonly name: string }): Promise<api.AlertsReply> {
+    const names = (await this.listAlerts()).alerts.map((one) => one.name)
+    if (!names.includes(name))
+      throw invalidArgument(`there is no alert ${name}; there are: ${names.join(', ')}`)
+    const configured = this.#configured.find((one) => one.name === name && one.isEnabled)
+    return this.#store(name, configured && { ...configured, isEnabled: false })
+  }
+
+  /** @param rule undefined: the record is to have none of this name */
+  async #store(name: string, rule: AlertRule | undefined): Promise<api.AlertsReply> {
+    await commitChanges(this.#node.admin, (topology) => {
+      if (!isSupported(topology, 'alerts'))
+        throw new CacheError(
+          'UNSUPPORTED',
+          'alerts can be changed once every node is upgraded: finish the upgrade',
+        )
+      if (
+        isDeepStrictEqual(
+          topology.alerts?.find((one) => one.name === name),
+          rule,
+        )
+      )
+        return []
+      return [rule === undefined ? { kind: 'AlertDropped', name } : { kind: 'AlertSet', rule }]
+    })
+    return this.listAlerts()
+  }
+
+  #views(topology: Topology): api.AlertMessage[] {
+    return alertsOf(this.#configured, topology).map(({ isEnabled: _, ...rule }) => {
+      const fires = this.#state.firing.find(({ name }) => name === rule.name)
+      const changed = topology.alerts?.some(({ name }) => name === rule.name) === true
+      return { ...rule, changed, firing: fires !== undefined, sinceMs: 0, message: '', ...fires }
+    })
+  }
+
+  async #evaluate(topology: Topology): Promise<void> {
+    const { clock } = this.#node.ports
+    const readings = await this.#ask(topology)
+    if (readings.length === 0) return
+    const figures = alertsOf(this.#configured, topology).map(
+      (rule) => [rule, figureOf(rule, readings, topology)] as const,
+    )
+    const now = { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() }
+    const notices = this.#judge.judge(figures, this.#state.firing, now)
+    for (const notice of notices) this.#announce(notice)
+    if (notices.length > 0) await this.#ask(topology)
+  }
+
+  #announce(notice: AlertNotice): void {
+    const { status, alert, sinceMs, message } = notice
+    const { ports, options } = this.#node
+    const fires = status === 'firing'
+    const firing = this.#state.firing.filter(({ name }) => name !== alert)
+    if (fires) firing.push({ name: alert, sinceMs, message })
+    this.#state = { version: this.#state.version + 1, firing }
+    const text = `the alert ${alert} ${fires ? 'fires' : 'is resolved'}: ${message}`
+    report(ports, fires ? 'alert.fired' : 'alert.resolved', {
+      message: text,
+      details: { alert },
+      cause: alert,
+    })
+    this.#webhook?.send({ cluster: options.clusterName, ...notice, text: `${options.clusterName}: ${text}` })
+  }
+
+  /** The readings of the nodes that answer in time. */
+  async #ask({ nodes }: Topology): Promise<Reading[]> {
+    const asked = nodes
+      .filter(({ state }) => isUp(state))
+      .map(async ({ nodeId }) => {
+        const reply = await this.#node.control.calls.call(nodeId, TOPIC, this.#state, {
+          timeoutMs: TIMEOUT_MS,
+        })
+        // The handler in the constructor made it.
+        const { state, reading } = reply as { state: State; reading: Reading }
+        this.#learn(state)
+        return reading
+      })
+    return (await Promise.allSettled(asked)).flatMap((end) => (end.status === 'fulfilled' ? [end.value] : []))
+  }
+
+  #learn(state: State): void {
+    if (state.version > this.#state.version && Array.isArray(state.firing)) this.#state = state
+  }
+}

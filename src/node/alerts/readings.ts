@@ -1,0 +1,88 @@
+/** What each node tells the coordinator, and the figure of the cluster that an alert compares with its threshold. */
+
+import type { AlertRule } from '../../topology/alerts.ts'
+import type { Topology } from '../../topology/topology.ts'
+
+interface Counts {
+  readonly hits: number
+  readonly misses: number
+  readonly evictions: number
+}
+
+export interface Reading {
+  readonly nodeId: string
+  /** Share of the limit. */
+  readonly memory: number
+  /** In seconds. */
+  readonly replicationLag: number
+  readonly eventLoopLag: number
+  /** Per second over the last seconds, for regions with any. */
+  readonly regions: readonly (Counts & { readonly name: string })[]
+}
+
+export interface Figure {
+  readonly value: number
+  /** A clause that states the value. */
+  readonly text: string
+}
+
+/** Rates cover this many readings. */
+const WINDOW_READINGS = 5
+/** With fewer reads per second, a hit ratio says nothing. */
+const READS_MIN = 10
+
+/** Turns the counters of the regions into rates. */
+export class RegionRates {
+  readonly #history: { readonly atMs: number; readonly counts: ReadonlyMap<string, Counts> }[] = []
+
+  next(counts: ReadonlyMap<string, Counts>, atMs: number): Reading['regions'] {
+    const [first] = this.#history
+    if (this.#history.push({ atMs, counts }) > WINDOW_READINGS) this.#history.shift()
+    return [...counts].flatMap(([name, now]) => {
+      const was = first?.counts.get(name)
+      if (first === undefined || was === undefined) return []
+      const rate = (of: keyof Counts): number =>
+        (1000 * Math.max(0, now[of] - was[of])) / Math.max(1, atMs - first.atMs)
+      const rates = { name, hits: rate('hits'), misses: rate('misses'), evictions: rate('evictions') }
+      return rates.hits + rates.misses + rates.evictions > 0 ? [rates] : []
+    })
+  }
+}
+
+export function figureOf(
+  { metric, region }: AlertRule,
+  readings: readonly Reading[],
+  { nodes }: Topology,
+): Figure {
+  const regions = readings
+    .flatMap((one) => one.regions)
+    .filter(({ name }) => region === '' || name === region)
+  const sum = (of: keyof Counts): number => regions.reduce((total, one) => total + one[of], 0)
+  const where = region === '' ? 'the cluster' : `the region ${region}`
+  switch (metric) {
+    case 'nodesDown': {
+      const down = nodes.filter(({ state }) => state === 'failed').map(({ nodeId }) => nodeId)
+      return { value: down.length, text: `nodes that are down: ${down.join(', ') || 'none'}` }
+    }
+    case 'evictionRate':
+      return {
+        value: sum('evictions'),
+        text: `${where} evicts ${sum('evictions').toFixed(1)} entries per second`,
+      }
+    case 'hitRatio': {
+      const reads = sum('hits') + sum('misses')
+      if (reads < READS_MIN) return { value: 1, text: `${where} has too few reads for a hit ratio` }
+      const value = sum('hits') / reads
+      return { value, text: `the hit ratio of ${where} is ${Math.round(100 * value)} %` }
+    }
+    default: {
+      const [worst] = readings.toSorted((a, b) => b[metric] - a[metric])
+      const value = worst?.[metric] ?? 0
+      const lag = `has ${metric === 'eventLoopLag' ? 'an event-loop' : 'a replication'} lag of ${value} s`
+      return {
+        value,
+        text: `${worst?.nodeId} ${metric === 'memory' ? `uses ${Math.round(100 * value)} % of memory.limit` : lag}`,
+      }
+    }
+  }
+}

@@ -1,0 +1,34 @@
+/** Turns the sampled calls of a node into latency histograms, and shows its refusals. */
+
+import { Histogram } from '../observability/histogram.ts'
+import type { NodeContext } from './node-context.ts'
+import type { NodeModule } from './node-module.ts'
+
+export function callMetricsModule(node: NodeContext): NodeModule {
+  /** By the ids of the regions that exist. */
+  let regions = new Map<number, { name: string; read?: Histogram; write?: Histogram }>()
+  return {
+    start: () =>
+      node.calls.observe(({ regionId, kind, durationMs, weight }) => {
+        const region = regions.get(regionId)
+        if (region === undefined || kind === 'other') return
+        region[kind] ??= new Histogram()
+        region[kind].add(durationMs / 1000, weight)
+      }),
+    onTopology(topology) {
+      regions = new Map(
+        topology.regions.map(({ regionId, name }) => [regionId, regions.get(regionId) ?? { name }]),
+      )
+    },
+    metrics(families) {
+      for (const one of regions.values())
+        for (const kind of ['read', 'write'] as const) {
+          const samples = one[kind]?.samples({ region: one.name, kind })
+          if (samples !== undefined) families.add('ringcache_request_duration_seconds', samples)
+        }
+      // A series that is always there tells "no refusals" from "no data".
+      for (const [code, count] of new Map([['OVERLOADED', 0], ...node.calls.refusals]))
+        families.set('ringcache_refusals_total', count, { code })
+    },
+  }
+}

@@ -1,0 +1,115 @@
+/**
+ * Finds the events of the cluster by comparing each topology with the one before, and counts this node's takeovers and
+ * moves. A node reports only while it is a member: after an absence, it would report old news.
+ */
+
+import { progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
+import type { FamilyBuilder } from '../../observability/metric-families.ts'
+import { wantedPlacement } from '../../topology/placement/placement.ts'
+import { isUp, type NodeIndex, type NodeRecord, type Topology } from '../../topology/topology.ts'
+import { type ReportPorts, report } from './report.ts'
+
+export class TopologyEvents {
+  readonly #ports: ReportPorts
+  /** Undefined while this process is no member. */
+  #topology: Topology | undefined
+  #steps = 0
+  #stepsOf: Topology | undefined
+  /** Partitions that were taken from each node. A failover takes several commits. */
+  readonly #failovers = new Map<string, { partitions: number; isFresh: boolean }>()
+  #resets = 0
+
+  constructor(ports: ReportPorts) {
+    this.#ports = ports
+  }
+
+  adopted(topology: Topology, self: NodeIndex): void {
+    const before = this.#topology
+    this.#topology = isUp(topology.nodes[self]?.state) ? topology : undefined
+    if (before === undefined || this.#topology === undefined) return
+    if (before.nodes !== topology.nodes) this.#compareNodes(before, topology)
+    this.#comparePartitions(before, topology, self)
+  }
+
+  /** To be called once a second. */
+  tick(): void {
+    for (const [nodeId, failover] of this.#failovers) {
+      const { partitions, isFresh } = failover
+      failover.isFresh = false
+      if (isFresh) continue
+      this.#failovers.delete(nodeId)
+      const message = `other nodes took over ${partitions} partitions from ${nodeId}`
+      report(this.#ports, 'cluster.failover', { message, details: { nodeId, partitions }, cause: nodeId })
+    }
+    if (this.#resets > 0) {
+      const message = `${this.#resets} partitions lost a majority of their copies, and continue with what is left`
+      report(this.#ports, 'cluster.reset', {
+        message,
+        details: { partitions: this.#resets },
+        cause: 'copies',
+      })
+      this.#resets = 0
+    }
+    this.#checkRebalance()
+  }
+
+  metrics(families: FamilyBuilder): void {
+    families.set('ringcache_moves_pending', this.#steps)
+  }
+
+  #checkRebalance(): void {
+    const topology = this.#topology
+    if (topology === undefined || topology === this.#stepsOf) return
+    this.#stepsOf = topology
+    const steps = stepsLeft(progressOf(topology))
+    const cause = 'placement'
+    if (steps > 0 && this.#steps === 0)
+      report(this.#ports, 'rebalance.started', {
+        message: `a rebalance of ${steps} steps began`,
+        details: { steps },
+        cause,
+      })
+    if (steps === 0 && this.#steps > 0)
+      report(this.#ports, 'rebalance.finished', { message: 'the rebalance is finished', cause })
+    this.#steps = steps
+  }
+
+  #compareNodes(before: Topology, after: Topology): void {
+    for (const was of before.nodes) {
+      const { nodeId, address } = was
+      const now = after.nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
+      // Without a record, it was removed on purpose.
+      if (was.state === 'gone' || now === undefined) continue
+      const isRestarted = now.incarnation !== was.incarnation
+      const event = { details: { nodeId, address }, cause: nodeId }
+      if (isUp(was.state) && (isRestarted || !isUp(now.state)))
+        report(this.#ports, 'node.down', { ...event, message: `${nodeId} is down` })
+      if (isUp(now.state) && (isRestarted || !isUp(was.state)))
+        report(this.#ports, 'node.recovered', { ...event, message: `${nodeId} is up again` })
+    }
+  }
+
+  #comparePartitions(before: Topology, after: Topology, self: NodeIndex): void {
+    const { observer } = this.#ports
+    after.partitions.forEach((now, p) => {
+      const was = before.partitions[p]
+      if (was === undefined || was === now) return
+      if (now.recoveredAt > was.recoveredAt) this.#resets++
+      if (now.inSync.includes(self) && !was.inSync.includes(self))
+        observer.count('ringcache_moves_total', { kind: 'copy' })
+      const former = before.nodes[was.primary]
+      if (now.primary === was.primary || former === undefined) return
+      // A planned move keeps the former primary in the set for as long as the ring wants it there.
+      const isExpelled = !now.inSync.includes(was.primary) && wantedPlacement(after)[p]?.includes(was.primary)
+      if (isExpelled || !isStillUp(former, after.nodes[was.primary])) {
+        const partitions = (this.#failovers.get(former.nodeId)?.partitions ?? 0) + 1
+        this.#failovers.set(former.nodeId, { partitions, isFresh: true })
+        if (now.primary === self) observer.count('ringcache_takeovers_total')
+      } else if (now.primary === self) observer.count('ringcache_moves_total', { kind: 'primary' })
+    })
+  }
+}
+
+function isStillUp(was: NodeRecord, now: NodeRecord | undefined): boolean {
+  return now?.incarnation === was.incarnation && isUp(now.state)
+}

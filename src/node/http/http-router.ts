@@ -1,0 +1,81 @@
+/**
+ * Checks each request to the HTTP port and passes it to its route: encryption, the Host header, credentials and the
+ * permission `monitor`, in this order. Refusals are audited.
+ *
+ * The Host header stops DNS rebinding, by which a foreign web page reaches a port on the visitor's machine under its own
+ * name. An IP address cannot be rebound, so every address is accepted.
+ */
+
+import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
+import type { Log } from '../../kernel/log.ts'
+import type { AccessTable } from '../../security/access.ts'
+import type { Audit } from '../../security/audit.ts'
+import type { Callers } from '../../security/callers.ts'
+import { requirePermission } from '../../security/guarded-admin.ts'
+import type { Identity } from '../../security/identity.ts'
+import { bearerTokenOf } from '../../security/tokens.ts'
+import type { HttpReply, HttpRequest } from '../../wire/http.ts'
+import { type HttpRoute, jsonReply } from './http-route.ts'
+
+export interface HttpRouterPorts {
+  readonly routes: readonly HttpRoute[]
+  /** The host names of this node. */
+  readonly names: readonly string[]
+  readonly callers: Pick<Callers, 'identify'>
+  readonly audit: Audit
+  readonly log: Log
+  table(): AccessTable | undefined
+}
+
+const STATUS: Partial<Record<ErrorCode, number>> = {
+  INVALID_ARGUMENT: 400,
+  KEY_TOO_LARGE: 400,
+  UNAUTHENTICATED: 401,
+  PERMISSION_DENIED: 403,
+  UNKNOWN_REGION: 404,
+  INTERNAL: 500,
+}
+const IP_ADDRESS = /^(?:\d{1,3}(?:\.\d{1,3}){3}|\[[0-9a-f:.]+\])$/
+
+export async function answerHttp(request: HttpRequest, ports: HttpRouterPorts): Promise<HttpReply> {
+  const { method, target, remote, refusal } = request
+  const [path = ''] = target.split('?', 1)
+  const route = ports.routes.find((one) => one.path === path)
+  const { address } = remote
+  let identity: Identity | undefined
+  try {
+    if (method !== 'GET' && method !== 'HEAD')
+      return failure(405, 'UNSUPPORTED', 'this port answers only GET and HEAD', { allow: 'GET, HEAD' })
+    if (route?.access === 'probe') return await route.answer()
+    if (refusal !== undefined) throw new CacheError('UNAUTHENTICATED', refusal)
+    checkHost(request.host, ports.names)
+    if (route === undefined) return failure(404, 'INVALID_ARGUMENT', 'there is no such page: try /metrics')
+    if (route.access !== 'monitor') return await route.answer()
+    identity = await ports.callers.identify(remote, bearerTokenOf(request.authorization, 'header'))
+    requirePermission(identity, 'monitor', `the page ${path}`, ports.table())
+    return await route.answer(new URLSearchParams(target.slice(path.length)), { identity, address })
+  } catch (error) {
+    const { code, message } = toCacheError(error)
+    const status = STATUS[code] ?? 503
+    if (status === 500) ports.log.error('an HTTP request failed unexpectedly', { path, error })
+    if (status === 401 || status === 403) {
+      const details = { path: route?.path, code, reason: message }
+      ports.audit.record({ action: 'http.requested', outcome: 'refused', caller: identity, address, details })
+    }
+    return failure(status, code, message, status === 401 ? { 'www-authenticate': 'Bearer' } : {})
+  }
+}
+
+function checkHost(header: string, names: readonly string[]): void {
+  const host = header.toLowerCase().replace(/:\d+$/, '')
+  if (host === 'localhost' || IP_ADDRESS.test(host) || names.some((name) => name.toLowerCase() === host))
+    return
+  throw new CacheError(
+    'PERMISSION_DENIED',
+    'the Host header does not name this node: use its IP address, or add the name to `httpHosts` in cluster.yaml',
+  )
+}
+
+function failure(status: number, code: ErrorCode, message: string, headers = {}): HttpReply {
+  return { ...jsonReply({ code, message }), status, headers }
+}

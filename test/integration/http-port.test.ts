@@ -1,0 +1,85 @@
+/** The HTTP port of a real node. */
+
+import { once } from 'node:events'
+import { get as getPlain, type IncomingMessage } from 'node:http'
+import { get, type RequestOptions } from 'node:https'
+import { connect } from 'node:net'
+import { expect, it, onTestFinished } from 'vitest'
+import { CertificateFolder, TestAuthority } from '../../scripts/harness/certificates.ts'
+import { HttpPort } from '../../src/adapters/http/http-port.ts'
+import { systemRandom } from '../../src/adapters/system/random.ts'
+import { resolveClusterConfig } from '../../src/config/load.ts'
+import { hashOfToken, newToken } from '../../src/security/tokens.ts'
+import { startNodeCluster } from '../support/node-cluster.ts'
+
+const PORT = 21_330
+const HTTP = { host: '127.0.0.1', port: PORT + 1, text: `127.0.0.1:${PORT + 1}` }
+const node = { id: 'node1', address: `127.0.0.1:${PORT}`, http: HTTP.text, dataDir: 'none' }
+
+async function status(path: string, options: RequestOptions = {}): Promise<number | undefined> {
+  const request = (options.ca ? get : getPlain)({ ...HTTP, path, agent: false, ...options })
+  const [response] = (await once(request, 'response')) as [IncomingMessage]
+  return response.resume().statusCode
+}
+
+it('serves metrics and probes, to its own names only', async () => {
+  await using _cluster = await startNodeCluster(PORT, 1, { nodes: [node], httpHosts: ['cache.test'] })
+  const response = await fetch(`http://${HTTP.text}/metrics`)
+  expect(response.headers.get('content-type')).toBe('text/plain; version=0.0.4; charset=utf-8')
+  expect(await response.text()).toContain('ringcache_nodes{state="up"} 1\n')
+  expect(await status('/readyz')).toBe(200)
+  expect(await status('/nothing')).toBe(404)
+  expect(await status('/metrics', { method: 'POST' })).toBe(405)
+  expect(await status('/metrics', { headers: { host: 'cache.test:80' } })).toBe(200)
+  expect(await status('/metrics', { headers: { host: 'other.test' } })).toBe(403)
+  const other = { ...node, address: `127.0.0.1:${PORT + 2}` }
+  await expect(startNodeCluster(PORT, 1, { nodes: [other] })).rejects.toThrow(
+    /21331 is already in use.*`http` port/,
+  )
+})
+
+it('applies TLS, credentials and permissions, but not to the probes', async () => {
+  const authority = await TestAuthority.create()
+  const folder = new CertificateFolder()
+  onTestFinished(() => folder.remove())
+  const { ca } = authority
+  folder.write({ ca, ...(await authority.node()) })
+  const [watcher, shop] = [newToken(systemRandom), newToken(systemRandom)]
+  await using _cluster = await startNodeCluster(PORT, 1, {
+    nodes: [node],
+    tls: { ...folder.sources, clients: 'certificate-or-token' },
+    auth: {
+      tokens: Object.entries({ watcher, shop }).map(([name, token]) => ({
+        name,
+        hash: hashOfToken(token),
+        roles: [name],
+      })),
+    },
+    access: [{ permissions: ['monitor'], roles: ['watcher'] }],
+  })
+  const withToken = (token: string) => ({ ca, headers: { authorization: `Bearer ${token}` } })
+  await expect.poll(() => status('/metrics', withToken(shop))).toBe(403)
+  expect(await status('/metrics', withToken(watcher))).toBe(200)
+  expect(await status('/metrics', { ca, ...(await authority.client('eve', ['watcher'])) })).toBe(200)
+  expect(await status('/metrics', withToken('wrong'))).toBe(401)
+  expect(await status('/metrics', { ca })).toBe(401)
+  expect(await status('/metrics', { headers: withToken(watcher).headers })).toBe(401)
+  expect([await status('/healthz'), await status('/readyz', { ca })]).toEqual([200, 200])
+})
+
+it('refuses an unprotected port on a network', () => {
+  expect(() => resolveClusterConfig({ nodes: [{ ...node, http: '0.0.0.0:7501' }] })).toThrow(
+    'not a loopback address',
+  )
+})
+
+it('closes a connection that never completes its request', async () => {
+  const port = new HttpPort({ answer: async () => ({ type: 'text/plain', body: '' }), deadlineMs: 50 })
+  await port.listen(HTTP)
+  onTestFinished(() => port.close())
+  const socket = connect(HTTP)
+    .on('error', () => {})
+    .resume()
+  socket.write('GET / HTTP/1.1\r\n')
+  await expect.poll(() => socket.destroyed).toBe(true)
+})

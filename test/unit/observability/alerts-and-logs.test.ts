@@ -1,0 +1,74 @@
+import { expect, it } from 'vitest'
+import { systemRandom } from '../../../src/adapters/system/random.ts'
+import { silentLog } from '../../../src/kernel/log.ts'
+import { AlertJudge, type Firing } from '../../../src/node/alerts/alert-judge.ts'
+import { Webhook } from '../../../src/node/alerts/webhook.ts'
+import { FoldedLog } from '../../../src/observability/folded-log.ts'
+import { NodeObserver } from '../../../src/observability/observer.ts'
+import { VirtualTime } from '../../../src/testing/virtual-time.ts'
+
+it('an alert ignores a spike, and fires once for a figure that hovers at its threshold', () => {
+  const rule = {
+    name: 'memory',
+    metric: 'memory',
+    threshold: 0.9,
+    forMs: 2,
+    region: '',
+    isEnabled: true,
+  } as const
+  const judge = new AlertJudge()
+  let firing: Firing[] = []
+  const values = [0.95, 0.95, 0.5, 0.91, 0.91, 0.91, 0.89, 0.89, 0.89, 0.89, 0.91, 0.5, 0.5, 0.5, 0.5]
+  const changes = values.flatMap((value, ms) =>
+    judge.judge([[rule, { value, text: '' }]], firing, { monotonicMs: ms, wallMs: ms }).map((notice) => {
+      firing = notice.status === 'firing' ? [{ ...notice, name: notice.alert }] : []
+      return [ms, notice.status]
+    }),
+  )
+  expect(changes).toEqual([
+    [5, 'firing'],
+    [13, 'resolved'],
+  ])
+})
+
+it('a webhook that hangs costs a bounded number of attempts and notices, and its secret stays out of events', async () => {
+  const time = new VirtualTime()
+  const observer = new NodeObserver('node1', time)
+  const posted: object[] = []
+  const post = (_url: string, value: object, signal: AbortSignal): Promise<number> => {
+    posted.push(value)
+    return new Promise((_, reject) => signal.addEventListener('abort', () => reject(new Error('late'))))
+  }
+  const webhook = new Webhook('https://me:secret@hooks.test/secret', {
+    scheduler: time,
+    random: systemRandom,
+    log: silentLog,
+    observer,
+    post,
+  })
+  for (let n = 0; n < 103; n++) webhook.send({ n })
+  expect(observer.counters.of('ringcache_webhook_calls_total')).toEqual([
+    { labels: { result: 'failed' }, value: 3 },
+  ])
+  await time.advance(140_000)
+  expect(posted.slice(0, 9)).toEqual([...Array(8).fill({ n: 0 }), { n: 1 }])
+  expect(JSON.stringify(observer.events.list())).toContain('hooks.test')
+  expect(JSON.stringify(observer.events.list())).not.toContain('secret')
+  webhook.close()
+})
+
+it('one cause makes one log line, however many partitions it concerns', async () => {
+  const time = new VirtualTime()
+  const lines: unknown[] = []
+  const log = new FoldedLog({ ...silentLog, warn: (...line) => lines.push(line) }, time)
+  for (let partition = 0; partition < 500; partition++)
+    log.warn('lags', { partition, peer: `n${partition % 2}`, why: 'slow' })
+  log.warn('other')
+  await time.advance(5000)
+  const details = { why: 'slow', peers: ['n0', 'n1'], partitions: 500, examples: [0, 1, 2, 3, 4] }
+  expect(lines).toEqual([
+    ['other', undefined],
+    ['lags', details],
+  ])
+  expect(time.pending).toBe(0)
+})
