@@ -1,0 +1,70 @@
+# Alert rules for Prometheus. prometheus.yml loads them.
+groups:
+  - name: ringcache
+    rules:
+      - alert: RingcacheNodeDown
+        expr: max by (job) (ringcache_nodes{state="down"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} nodes are down. `ringcache status` names them.'
+      - alert: RingcacheNodeUnreachable
+        expr: up{job=~"ringcache.*"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} cannot be scraped.'
+      - alert: RingcacheMajorityLost
+        expr: min by (job) (ringcache_majority_reached) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'A node does not reach a majority of the voters. Start the missing nodes, or repair the network.'
+      - alert: RingcacheMemoryFull
+        expr: sum by (job, instance) (ringcache_memory_bytes) / on (job, instance) ringcache_memory_limit_bytes > 0.95
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} is near memory.limit, at which it rejects writes.'
+      - alert: RingcacheReplicationLag
+        expr: ringcache_replication_lag_seconds > 0.5 or ringcache_replicas_lagging > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Copies of {{ $labels.instance }} do not keep up.'
+      - alert: RingcacheEventLoopLag
+        expr: ringcache_event_loop_lag_seconds > 0.25
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} stalls. Look for large values, or a lack of CPU.'
+      - alert: RingcacheSlowRequests
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(ringcache_request_duration_seconds_bucket[5m]))) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'More than 1 % of the requests take over 100 ms. `ringcache slow` shows them.'
+      - alert: RingcacheWritesFailed
+        expr: sum by (job, region) (ringcache_region_unflushed_writes{state="failed"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The database refused writes of the region {{ $labels.region }}.'
+      - alert: RingcacheWritesNotFlushed
+        expr: sum by (job, region) (ringcache_region_unflushed_writes{state="pending"}) > 10000
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The database is behind the region {{ $labels.region }}.'
+      - alert: RingcacheSnapshotFailed
+        expr: ringcache_snapshot_last_failed == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} cannot write snapshots.'
+      - alert: RingcacheBackupFailed
+        expr: sum by (job) (increase(ringcache_backup_runs_total{result="failed"}[1h])) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'An action on a backup failed. `ringcache events tail` has the reason.'

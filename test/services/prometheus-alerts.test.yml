@@ -1,0 +1,33 @@
+# For `promtool test rules`.
+rule_files: [../../deploy/prometheus-alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - { series: 'ringcache_nodes{job="ringcache",instance="a",state="down"}', values: '0 1 1 1 0' }
+      - { series: 'ringcache_nodes{job="ringcache",instance="b",state="down"}', values: '0 1 1 1 0' }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: RingcacheNodeDown
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: RingcacheNodeDown
+        exp_alerts:
+          - exp_labels: { job: ringcache, severity: warning }
+            exp_annotations: { summary: '1 nodes are down. `ringcache status` names them.' }
+      - eval_time: 4m
+        alertname: RingcacheNodeDown
+        exp_alerts: []
+  - interval: 1m
+    input_series:
+      - { series: 'ringcache_memory_bytes{job="ringcache",instance="a",purpose="engine"}', values: '80x4 90x4' }
+      - { series: 'ringcache_memory_bytes{job="ringcache",instance="a",purpose="rest"}', values: '9x9' }
+      - { series: 'ringcache_memory_limit_bytes{job="ringcache",instance="a"}', values: '100x9' }
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: RingcacheMemoryFull
+        exp_alerts: []
+      - eval_time: 8m
+        alertname: RingcacheMemoryFull
+        exp_alerts:
+          - exp_labels: { job: ringcache, instance: a, severity: warning }
+            exp_annotations: { summary: 'a is near memory.limit, at which it rejects writes.' }

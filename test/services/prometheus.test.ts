@@ -1,0 +1,102 @@
+/** A real Prometheus with the files of deploy/, and three node processes. */
+
+import { execFileSync } from 'node:child_process'
+import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, it, onTestFinished } from 'vitest'
+import { findProgram, ServerProcess } from '../../scripts/harness/databases/server-process.ts'
+import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
+import { connect } from '../../src/client/connect.ts'
+import { PATIENT } from '../support/patience.ts'
+
+const PORT = 21_310
+const PROMETHEUS = '127.0.0.1:21319'
+const DEPLOY = join(import.meta.dirname, '../../deploy')
+const program = findProgram('prometheus') ?? ''
+const shipped = (name: string): string => readFileSync(join(DEPLOY, name), 'utf8')
+const promtool = (args: string[], input = ''): string =>
+  execFileSync('promtool', args, { input, encoding: 'utf8' })
+
+async function query(expression: string): Promise<number[]> {
+  const response = await fetch(`http://${PROMETHEUS}/api/v1/query?query=${encodeURIComponent(expression)}`)
+  const { data } = (await response.json()) as { data: { result: { value: [number, string] }[] } }
+  return data.result.map(({ value }) => Number(value[1]))
+}
+
+/** The shipped files, with the ports of this test and shorter times. */
+async function startPrometheus(): Promise<void> {
+  const folder = mkdtempSync(join(tmpdir(), 'ringcache-prometheus-'))
+  const config = shipped('prometheus.yml')
+    .replaceAll('15s', '1s')
+    .replaceAll(/:750(\d)/g, (_, n) => `:${PORT + 3 + Number(n)}`)
+  writeFileSync(join(folder, 'prometheus.yml'), config)
+  writeFileSync(
+    join(folder, 'prometheus-alerts.yml'),
+    shipped('prometheus-alerts.yml').replaceAll('for: 1m', 'for: 1s'),
+  )
+  const args = [
+    '--config.file=prometheus.yml',
+    '--storage.tsdb.path=data',
+    `--web.listen-address=${PROMETHEUS}`,
+  ]
+  const server = new ServerProcess({
+    program,
+    args,
+    folder,
+    killSignal: 'SIGKILL',
+    probe: async () => void (await query('up')),
+  })
+  onTestFinished(() => server.stop())
+  await server.start()
+}
+
+it.skipIf(program === '')('promtool accepts the configuration, and the rules pass their tests', () => {
+  expect(promtool(['check', 'config', join(DEPLOY, 'prometheus.yml')])).toContain('SUCCESS')
+  expect(promtool(['test', 'rules', join(import.meta.dirname, 'prometheus-alerts.test.yml')])).toContain(
+    'SUCCESS',
+  )
+})
+
+it.skipIf(program === '')(
+  'every query of the Grafana dashboard has data, and a kill fires an alert',
+  async () => {
+    const nodes = [1, 2, 3].map((n) => ({
+      id: `node${n}`,
+      address: `127.0.0.1:${PORT + n - 1}`,
+      http: `127.0.0.1:${PORT + 3 + n}`,
+    }))
+    await startPrometheus()
+    await using cluster = await startNodeProcesses(PORT, 3, {
+      nodes,
+      replication: { partitions: 32 },
+      regions: { orders: { write: 'behind' } },
+    })
+    await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
+    await expect.poll(() => query('sum(up)'), { interval: 250 }).toEqual([3])
+
+    const { panels } = JSON.parse(shipped('grafana-dashboard.json')) as {
+      panels: { targets: { expr: string }[] }[]
+    }
+    const expressions = panels.flatMap(({ targets }) => targets.map(({ expr }) => expr))
+    expect(expressions.length).toBeGreaterThan(10)
+    const withoutData = async (): Promise<string[]> => {
+      for (let i = 0; i < 20; i++) await Promise.all([cache.set(`key-${i}`, i), cache.get(`key-${i}`)])
+      const results = await Promise.all(
+        expressions.map((one) =>
+          query(one.replaceAll('$job', 'ringcache').replaceAll('$__rate_interval', '1m')),
+        ),
+      )
+      return expressions.filter((_, i) => !results[i]?.some(Number.isFinite))
+    }
+    await expect.poll(withoutData, { interval: 500 }).toEqual([])
+    const text = await (await fetch(`http://${nodes[0]?.http}/metrics`)).text()
+    expect(promtool(['check', 'metrics'], text)).toBe('')
+
+    const firing = 'ALERTS{alertname="RingcacheNodeDown",alertstate="firing"}'
+    expect(await query(firing)).toEqual([])
+    await cluster.kill('node3')
+    await expect.poll(() => query(firing), { interval: 250 }).toEqual([1])
+    expect((await query('sum(ringcache_takeovers_total)'))[0]).toBeGreaterThan(0)
+  },
+)
