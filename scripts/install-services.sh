@@ -6,6 +6,7 @@
 #   redis, memcached   the distribution's packages
 #   postgres           the distribution's PostgreSQL and PgBouncer
 #   cassandra          fetched with Maven into .ringcache/services; runs on Java 11 or 17
+#   prometheus         the distribution's package, with promtool; only by name
 #   s3                 versitygw, a server of the S3 protocol, built with Go into .ringcache/services
 #
 # Installs only what is missing, side by side, so it can be run again at any time.
@@ -76,13 +77,14 @@ for name in "$@"; do
   case $name in
     redis) has redis-server && has redis-cli || packages+=(redis-server) ;;
     memcached) has memcached || packages+=(memcached) ;;
+    prometheus) has prometheus && has promtool || packages+=(prometheus) ;;
     postgres)
       has initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || packages+=(postgresql)
       has pgbouncer || packages+=(pgbouncer)
       ;;
     cassandra | s3) steps+=("install_$name") ;;
     *)
-      echo "services: unknown name $name; choose from redis, memcached, postgres, cassandra and s3" >&2
+      echo "services: unknown name $name; choose from redis, memcached, postgres, cassandra, prometheus and s3" >&2
       exit 2
       ;;
   esac

@@ -3,9 +3,9 @@
 name: catalogue
 
 nodes:
-  - { id: node1, address: '127.0.0.1:7401', zone: a }
-  - { id: node2, address: '127.0.0.1:7402', zone: b }
-  - { id: node3, address: '127.0.0.1:7403', zone: c }
+  - { id: node1, address: '127.0.0.1:7401', http: '127.0.0.1:7501', zone: a }
+  - { id: node2, address: '127.0.0.1:7402', http: '127.0.0.1:7502', zone: b }
+  - { id: node3, address: '127.0.0.1:7403', http: '127.0.0.1:7503', zone: c }
 
 regions:
   products: { size: 64mb, policy: lru }

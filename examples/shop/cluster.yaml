@@ -3,9 +3,9 @@
 name: shop
 
 nodes:
-  - { id: node1, address: '127.0.0.1:7401', zone: a }
-  - { id: node2, address: '127.0.0.1:7402', zone: b }
-  - { id: node3, address: '127.0.0.1:7403', zone: c }
+  - { id: node1, address: '127.0.0.1:7401', http: '127.0.0.1:7501', zone: a }
+  - { id: node2, address: '127.0.0.1:7402', http: '127.0.0.1:7502', zone: b }
+  - { id: node3, address: '127.0.0.1:7403', http: '127.0.0.1:7503', zone: c }
 
 regions:
   # No budget: pages take the memory that is left. Coherent: no near cache keeps a price once its change has returned.
