@@ -55,6 +55,8 @@ const LEVEL_OF = {
   stores: 7,
   /** The entry of a lock has the name and address of its holder. */
   lockHolders: 7,
+  /** The record has the alerts that were set at run time (alerts.ts). */
+  alerts: 7,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF
@@ -68,6 +70,8 @@ const FEATURE_OF_CHANGE: Partial<Record<TopologyChange['kind'], Feature>> = {
   CredentialRevoked: 'security',
   CredentialRestored: 'security',
   CallerKeyMade: 'security',
+  AlertSet: 'alerts',
+  AlertDropped: 'alerts',
 }
 
 export function levelOf(topology: Topology): number {
