@@ -1,6 +1,6 @@
 /**
  * Sends operator calls to the first of several nodes that answers, in the order given. A call that reached no node goes
- * to the next one; any other answer is final.
+ * to the next one, and so does a question that a node does not answer in time. Any other answer is final.
  */
 
 import { CacheError, toCacheError } from '../kernel/errors.ts'
@@ -14,13 +14,19 @@ export interface AdminChannelPort {
   close(): void
 }
 
+type Callable = Pick<AdminChannelPort, 'call'>
+
+/** Calls that change nothing, and that any node answers alike. */
+const QUESTIONS = /^(status|cluster(Check|Safe)|getNode|jobHistory|list.*)$/
+
 /** @param timeoutMs time limit for the answer of each node */
-export function adminClient(channels: readonly AdminChannelPort[], timeoutMs: number): AdminApi {
-  let answering: AdminChannelPort | undefined
+export function adminClient(channels: readonly Callable[], timeoutMs: number): AdminApi {
+  let answering: Callable | undefined
   const call = async (method: keyof AdminApi, request: object): Promise<object> => {
     const order =
       answering === undefined ? channels : [answering, ...channels.filter((one) => one !== answering)]
-    const failures: string[] = []
+    const isQuestion = QUESTIONS.test(method) || ('action' in request && request.action === 'SHOW')
+    const failures: CacheError[] = []
     for (const channel of order) {
       try {
         const reply = await channel.call(method, request, timeoutMs)
@@ -28,14 +34,19 @@ export function adminClient(channels: readonly AdminChannelPort[], timeoutMs: nu
         return reply
       } catch (error) {
         const failure = toCacheError(error)
-        // Only an unreachable node, or one that is not ready, leads to the next.
-        if (failure.code !== 'UNAVAILABLE' && failure.code !== 'NOT_READY') throw failure
-        failures.push(failure.message)
+        const { code } = failure
+        if (code !== 'UNAVAILABLE' && code !== 'NOT_READY' && !(code === 'TIMEOUT' && isQuestion))
+          throw failure
+        failures.push(failure)
       }
     }
     if (failures.length === 0)
       throw new CacheError('CONFIGURATION', 'no node address is known: pass --address')
-    throw new CacheError('UNAVAILABLE', failures.join('\n'))
+    const isLate = failures.every(({ code }) => code === 'TIMEOUT')
+    throw new CacheError(
+      isLate ? 'TIMEOUT' : 'UNAVAILABLE',
+      failures.map(({ message }) => message).join('\n'),
+    )
   }
   return Object.fromEntries(
     ADMIN_METHODS.map((method) => [method, (request: object) => call(method, request)]),

@@ -3,8 +3,8 @@
  * others. Nodes that do not answer are reported; the answers of the others still count.
  */
 
-import { CacheError, toCacheError } from '../kernel/errors.ts'
-import type { AdminApi } from '../wire/admin.ts'
+import { CacheError, type ErrorCode, toCacheError } from '../kernel/errors.ts'
+import type { AdminApi, NodeViewMessage } from '../wire/admin.ts'
 import { type AdminChannelPort, adminClient } from './admin-client.ts'
 
 export interface AskedNode {
@@ -25,13 +25,18 @@ export interface Answers<Reply> {
 type Request<Method extends keyof AdminApi> = Parameters<AdminApi[Method]>[0]
 type Reply<Method extends keyof AdminApi> = Awaited<ReturnType<AdminApi[Method]>>
 
+const SILENCE: readonly ErrorCode[] = ['UNAVAILABLE', 'TIMEOUT', 'NOT_READY']
+
 export class EveryNode {
   readonly #open: (address: string) => AdminChannelPort
   readonly #addresses: readonly string[]
   readonly #timeoutMs: number
   /** By address. */
   readonly #channels = new Map<string, AdminChannelPort>()
-  #nodes: readonly AskedNode[] = []
+  /** Addresses at which the last call got no answer. They are tried last. */
+  readonly #silent = new Set<string>()
+  #members: readonly NodeViewMessage[] = []
+  #isClosed = false
 
   /** @param addresses of some nodes; one reachable node is enough */
   constructor(open: (address: string) => AdminChannelPort, addresses: readonly string[], timeoutMs: number) {
@@ -40,70 +45,117 @@ export class EveryNode {
     this.#timeoutMs = timeoutMs
   }
 
+  /** As `list` last returned them. */
+  get members(): readonly NodeViewMessage[] {
+    return this.#members
+  }
+
+  /** For calls that any node answers. They go to the given addresses first, and stay with the node that answers. */
+  any(timeoutMs: number = this.#timeoutMs): AdminApi {
+    const addresses = [...new Set([...this.#addresses, ...this.#members.map(({ address }) => address)])]
+    addresses.sort((a, b) => Number(this.#silent.has(a)) - Number(this.#silent.has(b)))
+    const channels = addresses.map((address) => ({ call: this.#call.bind(this, address) }))
+    return adminClient(channels, timeoutMs)
+  }
+
+  /** Asks for the current nodes, and remembers them. */
+  async list(timeoutMs?: number): Promise<readonly NodeViewMessage[]> {
+    const { nodes } = await this.any(timeoutMs).listNodes({})
+    this.#members = nodes
+    for (const [address, channel] of this.#channels) {
+      if (this.#addresses.includes(address) || nodes.some((node) => node.address === address)) continue
+      channel.close()
+      this.#channels.delete(address)
+      this.#silent.delete(address)
+    }
+    return nodes
+  }
+
   /** Finds the current nodes. Returns the known ones, or else the given addresses, when no node answers. */
   async find(): Promise<readonly AskedNode[]> {
-    const known = this.#nodes.map(({ address }) => address)
-    const addresses = [...new Set([...this.#addresses, ...known])]
-    for (const address of addresses) {
-      try {
-        const { nodes } = await adminClient([this.#channel(address)], this.#timeoutMs).listNodes({})
-        this.#nodes = nodes.map((node) => ({ nodeId: node.nodeId, address: node.address }))
-        this.#forget(addresses)
-        return this.#nodes
-      } catch (error) {
-        const { code } = toCacheError(error)
-        if (code !== 'UNAVAILABLE' && code !== 'TIMEOUT') throw error
-      }
-    }
-    if (this.#nodes.length === 0) this.#nodes = this.#addresses.map((address) => ({ nodeId: '', address }))
-    return this.#nodes
+    await this.list().catch((error: unknown) => {
+      if (!SILENCE.includes(toCacheError(error).code)) throw error
+    })
+    return this.#asked()
+  }
+
+  /** Finds the nodes, and sends each the same request. */
+  async askAll<Method extends keyof AdminApi>(
+    method: Method,
+    request: Request<Method>,
+  ): Promise<Answers<Reply<Method>>> {
+    await this.find()
+    return this.ask(method, () => request)
   }
 
   /**
    * Call `find` first.
    * @param requestFor returns undefined to skip a node
-   * @throws CacheError UNAVAILABLE when no node answers
+   * @throws CacheError when no node answers: the first refusal, or else UNAVAILABLE
    */
   async ask<Method extends keyof AdminApi>(
     method: Method,
     requestFor: (node: AskedNode) => Request<Method> | undefined,
+    timeoutMs?: number,
   ): Promise<Answers<Reply<Method>>> {
-    const answers: Reply<Method>[] = []
-    const missing: SilentNode[] = []
-    await Promise.all(
-      this.#nodes.map(async (node) => {
-        const request = requestFor(node)
-        if (request === undefined) return
-        try {
-          const reply = await this.#channel(node.address).call(method, request, this.#timeoutMs)
-          answers.push(reply as Reply<Method>)
-        } catch (error) {
-          missing.push({ ...node, reason: toCacheError(error).message })
-        }
-      }),
-    )
+    const { answers, missing, refusal } = await this.gather(method, requestFor, timeoutMs)
     if (answers.length === 0 && missing.length > 0)
-      throw new CacheError('UNAVAILABLE', missing.map(({ reason }) => reason).join('\n'))
+      throw refusal ?? new CacheError('UNAVAILABLE', missing.map(({ reason }) => reason).join('\n'))
     return { answers, missing }
   }
 
+  /** Like `ask`, but it is no error if no node answers. */
+  async gather<Method extends keyof AdminApi>(
+    method: Method,
+    requestFor: (node: AskedNode) => Request<Method> | undefined,
+    timeoutMs: number = this.#timeoutMs,
+  ): Promise<Answers<Reply<Method>> & { readonly refusal?: CacheError | undefined }> {
+    const answers: Reply<Method>[] = []
+    const missing: SilentNode[] = []
+    let refusal: CacheError | undefined
+    await Promise.all(
+      this.#asked().map(async (node) => {
+        const request = requestFor(node)
+        if (request === undefined) return
+        try {
+          answers.push((await this.#call(node.address, method, request, timeoutMs)) as Reply<Method>)
+        } catch (error) {
+          const failure = toCacheError(error)
+          if (!SILENCE.includes(failure.code)) refusal ??= failure
+          missing.push({ ...node, reason: failure.message })
+        }
+      }),
+    )
+    return { answers, missing, refusal }
+  }
+
   close(): void {
+    this.#isClosed = true
     for (const channel of this.#channels.values()) channel.close()
     this.#channels.clear()
   }
 
-  #channel(address: string): AdminChannelPort {
-    const channel = this.#channels.get(address) ?? this.#open(address)
-    this.#channels.set(address, channel)
-    return channel
+  #asked(): readonly AskedNode[] {
+    if (this.#members.length === 0) return this.#addresses.map((address) => ({ nodeId: '', address }))
+    return this.#members.map(({ nodeId, address }) => ({ nodeId, address }))
   }
 
-  /** Closes the connections to removed nodes. */
-  #forget(addresses: readonly string[]): void {
-    for (const address of addresses) {
-      if (this.#addresses.includes(address) || this.#nodes.some((node) => node.address === address)) continue
-      this.#channels.get(address)?.close()
-      this.#channels.delete(address)
+  async #call(address: string, method: keyof AdminApi, request: object, timeoutMs: number): Promise<object> {
+    if (this.#isClosed) throw closedError()
+    const channel = this.#channels.get(address) ?? this.#open(address)
+    this.#channels.set(address, channel)
+    try {
+      const reply = await channel.call(method, request, timeoutMs)
+      this.#silent.delete(address)
+      return reply
+    } catch (error) {
+      if (this.#isClosed) throw closedError()
+      if (SILENCE.includes(toCacheError(error).code)) this.#silent.add(address)
+      throw error
     }
   }
+}
+
+export function closedError(): CacheError {
+  return new CacheError('CLOSED', 'the admin client is closed: call connectAdmin for a new one')
 }

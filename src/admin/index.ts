@@ -1,1 +1,22 @@
-export {}
+/** `ringcache/admin`: monitors and administers a cluster from code. */
+
+export type { FailoverReply, NodeViewMessage, RebalanceReply, RegionMessage } from '../wire/admin.ts'
+export type { AlertMessage } from '../wire/admin-alerts.ts'
+export type {
+  BigKeyMessage,
+  ClientMessage,
+  HotKeyMessage,
+  KeyMessage,
+  SlowCallMessage,
+} from '../wire/admin-inspection.ts'
+export type { Admin, Health } from './admin.ts'
+export type { AdminAlerts, AlertChanges } from './alerts.ts'
+export type { Distribution, Metrics } from './analytics.ts'
+export type { AdminBackups, BackupOptions, RestoreOptions } from './backups.ts'
+export { type AdminOptions, connectAdmin } from './connect.ts'
+export type { ClusterEvent, Events } from './events.ts'
+export type { SilentNode } from './every-node.ts'
+export type { BigKey, Clients, HotKey, HotKeyOptions, Listing, SlowCall } from './inspection.ts'
+export type { AdminJobs } from './jobs.ts'
+export type { FailoverResult } from './moves.ts'
+export type { AdminRegions, NewRegion, RegionChanges, RegionUsage } from './regions.ts'

@@ -30,6 +30,7 @@ const COMMANDS: Readonly<Record<string, () => Promise<Command>>> = {
   snapshot: async () => (await import('./commands/snapshot/snapshot.ts')).snapshotCommand(),
   jobs: async () => (await import('./commands/jobs.ts')).jobsCommand(),
   events: async () => (await import('./commands/events.ts')).eventsCommand(),
+  alert: async () => (await import('./commands/alert.ts')).alertCommand(),
   access: async () => (await import('./commands/access.ts')).accessCommand(),
   audit: async () => (await import('./commands/audit.ts')).auditCommand(),
   metrics: async () => (await import('./commands/metrics.ts')).metricsCommand(),

@@ -1,14 +1,12 @@
 /** `ringcache cluster`: finds problems, checks whether a node may stop, and controls rebalancing. */
 
-import type { RebalanceAction, RebalanceReply } from '../../wire/admin.ts'
+import type { RebalanceReply } from '../../wire/admin.ts'
 import { Command } from '../command.ts'
-import { ClusterCommand, pause, type SharedOptions } from '../connection/connection.ts'
+import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
 import { EXIT } from '../exit-codes.ts'
-import { print, progressText, report } from '../terminal/output.ts'
+import { print, progressReporter, progressText } from '../terminal/output.ts'
 import { namedValues, table } from '../terminal/table.ts'
 import { clusterEventsCommand } from './events.ts'
-
-const WAIT_MS = 500
 
 interface SafeOptions extends SharedOptions {
   readonly wait?: boolean
@@ -29,17 +27,12 @@ export function clusterCommand(): Command {
     .addCommand(
       stepCommand(
         'pause',
-        'PAUSE',
         'Pause the rebalance. No new moves start until you resume it, but repairs continue.',
       ),
     )
-    .addCommand(stepCommand('resume', 'RESUME', 'Resume a paused rebalance.'))
+    .addCommand(stepCommand('resume', 'Resume a paused rebalance.'))
     .addCommand(
-      stepCommand(
-        'cancel',
-        'CANCEL',
-        'Cancel the rebalance. Data moves back to where it was before the last change.',
-      ),
+      stepCommand('cancel', 'Cancel the rebalance. Data moves back to where it was before the last change.'),
     )
     .addCommand(recoverCommand())
     .addCommand(clusterEventsCommand())
@@ -50,8 +43,8 @@ function checkCommand(): Command {
     .description(
       'List the problems of the cluster. The command exits with code 4 if it finds a warning or worse.',
     )
-    .adminAction(async (api, options) => {
-      const check = await api.clusterCheck({})
+    .clientAction(async (admin, options) => {
+      const check = await admin.check()
       const { findings } = check
       print(options, check, () =>
         findings.length === 0
@@ -69,12 +62,8 @@ function safeCommand(): Command {
     )
     .example('--wait')
     .option('-w, --wait', 'wait until the cluster is safe')
-    .adminAction(async (api, options: SafeOptions) => {
-      let answer = await api.clusterSafe({})
-      while (!answer.safe && options.wait === true) {
-        await pause(WAIT_MS)
-        answer = await api.clusterSafe({})
-      }
+    .clientAction(async (admin, options: SafeOptions) => {
+      const answer = await admin.checkSafe({ wait: options.wait })
       print(options, answer, () => (answer.safe ? 'safe' : `not safe:\n${answer.reasons.join('\n')}`))
       if (!answer.safe) process.exitCode = EXIT.unsafe
     })
@@ -89,26 +78,21 @@ function rebalanceCommand(): Command {
     .option('--dry-run', 'show what would move without moving it')
     .option('--include-drained', 'also move data to nodes that were drained or whose join was cancelled')
     .option('-w, --wait', 'wait until the rebalance has finished')
-    .adminAction(async (api, options: RebalanceOptions) => {
-      const includeDrained = options.includeDrained === true
-      const action = options.dryRun === true ? 'DRY_RUN' : 'START'
-      let reply = await api.rebalance({ action, includeDrained })
-      while (options.wait === true && action === 'START' && isRunning(reply)) {
-        if (options.output === 'text') report(progressText(reply.progress))
-        await pause(2 * WAIT_MS)
-        reply = await api.rebalance({ action: 'SHOW', includeDrained: false })
-      }
+    .clientAction(async (admin, options: RebalanceOptions) => {
+      const { dryRun, includeDrained, wait } = options
+      const onProgress = progressReporter(options, progressText)
+      const reply = await admin.rebalance({ dryRun, includeDrained, wait, onProgress })
       print(options, reply, () => {
         const first =
-          action === 'DRY_RUN' ? `would copy ${reply.copiesToMove} partitions` : progressText(reply.progress)
+          dryRun === true ? `would copy ${reply.copiesToMove} partitions` : progressText(reply.progress)
         return `${first}\n\n${loadTable(reply)}`
       })
     })
 }
 
-function stepCommand(name: string, action: RebalanceAction, description: string): Command {
-  return new ClusterCommand(name).description(description).adminAction(async (api, options) => {
-    const reply = await api.rebalance({ action, includeDrained: false })
+function stepCommand(name: 'pause' | 'resume' | 'cancel', description: string): Command {
+  return new ClusterCommand(name).description(description).clientAction(async (admin, options) => {
+    const reply = await admin[`${name}Rebalance`]()
     print(options, reply, () => progressText(reply.progress))
   })
 }
@@ -120,16 +104,10 @@ function recoverCommand(): Command {
     )
     .example('--accept-loss')
     .requiredOption('--accept-loss', 'confirm that writes held only by the lost replicas are lost')
-    .adminAction(async (api, options) => {
-      const reply = await api.recover({})
+    .clientAction(async (admin, options) => {
+      const reply = await admin.recover({ acceptLoss: true })
       print(options, reply, () => `${reply.partitions} partitions restart from the remaining data`)
     })
-}
-
-function isRunning({ progress }: RebalanceReply): boolean {
-  return (
-    progress.copiesLeft + progress.handoversLeft + progress.removalsLeft > 0 && progress.state !== 'paused'
-  )
 }
 
 function loadTable({ loads }: RebalanceReply): string {

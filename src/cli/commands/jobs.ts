@@ -1,22 +1,12 @@
 /** `ringcache jobs`: the cluster's scheduled jobs and their results. */
 
 import { loadClusterConfig } from '../../config/load.ts'
-import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import type { AdminApi } from '../../wire/admin.ts'
-import type {
-  EndedRunMessage,
-  JobDefinitionMessage,
-  JobMessage,
-  ListJobsReply,
-  OpenRunMessage,
-} from '../../wire/admin-jobs.ts'
+import type { EndedRunMessage, JobMessage, ListJobsReply, OpenRunMessage } from '../../wire/admin-jobs.ts'
 import { Command } from '../command.ts'
-import { ClusterCommand, pause, type SharedOptions, withCluster } from '../connection/connection.ts'
+import { ClusterCommand, type SharedOptions, withAdmin } from '../connection/connection.ts'
 import { EXIT } from '../exit-codes.ts'
 import { durationText, print, report, timeText } from '../terminal/output.ts'
 import { table } from '../terminal/table.ts'
-
-const WAIT_MS = 500
 
 interface RunOptions extends SharedOptions {
   readonly dryRun?: boolean
@@ -42,8 +32,8 @@ export function jobsCommand(): Command {
 function listCommand(): Command {
   return new ClusterCommand('list')
     .description('List the jobs and the current runs.')
-    .adminAction(async (api, options) => {
-      const reply = await api.listJobs({})
+    .clientAction(async (admin, options) => {
+      const reply = await admin.jobs.list()
       print(options, reply, () => listText(reply))
     })
 }
@@ -55,13 +45,20 @@ function runCommand(): Command {
     .argument('<name>', 'name of the job')
     .option('--dry-run', 'show what would change without changing it')
     .option('--no-wait', 'start the job without waiting for its result')
-    .adminAction(async (api, options: RunOptions, name: string) => {
-      const { atMs } = await api.runJob({ name, dryRun: options.dryRun === true })
+    .clientAction(async (admin, options: RunOptions, name: string) => {
+      const { dryRun } = options
       if (!options.wait) {
+        const atMs = await admin.jobs.start(name, { dryRun })
         print(options, { name, atMs }, () => `${name} is running; \`ringcache jobs list\` shows its progress`)
         return
       }
-      const ended = await untilEnd(api, name, atMs, options)
+      let said = ''
+      const onProgress = (open: OpenRunMessage): void => {
+        const text = progressOf(open)
+        if (options.output === 'text' && text !== said) report(`${name} on ${open.nodeId}: ${text}`)
+        said = text
+      }
+      const ended = await admin.jobs.run(name, { dryRun, onProgress })
       print(options, ended, () => `${ended.outcome}: ${ended.result}`)
       if (ended.outcome !== 'done') process.exitCode = EXIT.failed
     })
@@ -72,8 +69,8 @@ function cancelCommand(): Command {
     .description('Cancel the current run of a job.')
     .example('cleanup')
     .argument('<name>', 'name of the job')
-    .adminAction(async (api, options, name: string) => {
-      await api.cancelJob({ name })
+    .clientAction(async (admin, options, name: string) => {
+      await admin.jobs.cancel(name)
       print(options, { name, cancelled: true }, () => `${name} is being cancelled`)
     })
 }
@@ -83,8 +80,8 @@ function historyCommand(): Command {
     .description('List the latest finished and missed runs, oldest first.')
     .example('backup')
     .argument('[name]', 'show only this job')
-    .adminAction(async (api, options, name: string | undefined) => {
-      const { runs } = await api.jobHistory({ name: name ?? '' })
+    .clientAction(async (admin, options, name: string | undefined) => {
+      const runs = await admin.jobs.history(name)
       print(options, runs, () => (runs.length === 0 ? 'nothing has run yet' : historyTable(runs)))
     })
 }
@@ -121,13 +118,9 @@ async function showOrSet(
   schedule: string | undefined,
   options: ScheduleOptions,
 ): Promise<void> {
-  await withCluster(options, async (api) => {
-    const { definition } = await find(api, name)
-    const wanted = options.never === true ? '' : (schedule ?? definition.schedule)
-    const timeZone = options.timeZone ?? definition.timeZone
-    if (wanted !== definition.schedule || timeZone !== definition.timeZone)
-      await api.setJob({ definition: { ...definition, schedule: wanted, timeZone } })
-    const job = await find(api, name)
+  await withAdmin(options, async (admin) => {
+    const { never, timeZone } = options
+    const job = await admin.jobs.schedule(name, { schedule: never === true ? 'never' : schedule, timeZone })
     print(options, job, () => jobTable([job]))
   })
 }
@@ -139,15 +132,8 @@ function applyCommand(): Command {
     .option('--dry-run', 'show what would change without changing it')
     .action(async (options: ApplyOptions) => {
       const wanted = (await loadClusterConfig(options.config)).jobs
-      await withCluster(options, async (api) => {
-        const known = (await api.listJobs({})).jobs.map(({ definition }) => definition)
-        const changed = wanted.filter((job) => !known.some((one) => isSame(one, job)))
-        const dropped = known.filter(({ name }) => !wanted.some((job) => job.name === name))
-        if (options.dryRun !== true) {
-          for (const definition of changed) await api.setJob({ definition })
-          for (const { name } of dropped) await api.dropJob({ name })
-        }
-        const answer = { set: changed.map(({ name }) => name), dropped: dropped.map(({ name }) => name) }
+      await withAdmin(options, async (admin) => {
+        const answer = await admin.jobs.apply(wanted, { dryRun: options.dryRun })
         print(options, answer, () => applyText(answer, options.dryRun === true))
       })
     })
@@ -160,49 +146,10 @@ function dropCommand(): Command {
     )
     .example('cleanup')
     .argument('<name>', 'name of the job')
-    .adminAction(async (api, options, name: string) => {
-      await api.dropJob({ name })
+    .clientAction(async (admin, options, name: string) => {
+      await admin.jobs.drop(name)
       print(options, { name, dropped: true }, () => `${name} was dropped`)
     })
-}
-
-async function untilEnd(
-  api: AdminApi,
-  name: string,
-  atMs: number,
-  options: SharedOptions,
-): Promise<EndedRunMessage> {
-  let said = ''
-  for (;;) {
-    const { runs } = await api.jobHistory({ name })
-    const ended = runs.find((run) => run.manual && run.atMs === atMs)
-    if (ended !== undefined) return ended
-    const open = (await api.listJobs({})).runs.find((run) => run.job === name)
-    if (open === undefined) {
-      const again = (await api.jobHistory({ name })).runs.find((run) => run.manual && run.atMs === atMs)
-      if (again !== undefined) return again
-      throw new CacheError('UNAVAILABLE', `the result of that run of ${name} is no longer available`)
-    }
-    const text = progressOf(open)
-    if (options.output === 'text' && text !== said) report(`${name} on ${open.nodeId}: ${text}`)
-    said = text
-    await pause(WAIT_MS)
-  }
-}
-
-async function find(api: AdminApi, name: string): Promise<JobMessage> {
-  const { jobs } = await api.listJobs({})
-  const job = jobs.find(({ definition }) => definition.name === name)
-  if (job !== undefined) return job
-  const known = jobs.map(({ definition }) => definition.name).join(', ')
-  throw invalidArgument(
-    `there is no job ${name}; ${known === '' ? 'define jobs in the `maintenance` or `backup` section of cluster.yaml' : `use one of ${known}`}`,
-  )
-}
-
-function isSame(a: JobDefinitionMessage, b: JobDefinitionMessage): boolean {
-  const fields = ['name', 'kind', 'schedule', 'timeZone', 'timeLimitMs', 'startWithinMs', 'spec'] as const
-  return fields.every((field) => a[field] === b[field])
 }
 
 function applyText({ set, dropped }: { set: string[]; dropped: string[] }, isDryRun: boolean): string {

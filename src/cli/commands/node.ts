@@ -1,13 +1,17 @@
-/** `ringcache node`: lists nodes and removes them from the cluster. */
+/** `ringcache node`: lists nodes, fails them over, and removes them from the cluster. */
 
-import type { AdminApi, NodeReply } from '../../wire/admin.ts'
+import type { WaitOptions } from '../../admin/link.ts'
+import type { FailoverResult } from '../../admin/moves.ts'
+import type { FailoverReply } from '../../wire/admin.ts'
 import { Command } from '../command.ts'
-import { ClusterCommand, pause, type SharedOptions } from '../connection/connection.ts'
-import { print, progressText, report } from '../terminal/output.ts'
+import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
+import { print, progressReporter, progressText } from '../terminal/output.ts'
 import { namedValues } from '../terminal/table.ts'
 import { nodeTable } from './status.ts'
 
-const WAIT_MS = 500
+interface HandoverOptions extends SharedOptions {
+  readonly wait: boolean
+}
 
 interface LeaveOptions extends SharedOptions {
   readonly undo?: boolean
@@ -17,30 +21,25 @@ interface LeaveOptions extends SharedOptions {
 
 export function nodeCommand(): Command {
   return new Command('node')
-    .description('List, drain and remove nodes.')
+    .description('List, drain, fail over and remove nodes.')
     .addCommand(listCommand())
     .addCommand(infoCommand())
     .addCommand(
       leaveCommand(
         'drain',
         'Move all data off a node. The node remains a member and receives no data until you undo the drain.',
-        (api, request) => api.drainNode(request),
       ),
     )
-    .addCommand(
-      leaveCommand(
-        'decommission',
-        'Move all data off a node and remove it from the cluster.',
-        (api, request) => api.decommissionNode(request),
-      ),
-    )
+    .addCommand(leaveCommand('decommission', 'Move all data off a node and remove it from the cluster.'))
     .addCommand(removeCommand())
+    .addCommand(failoverCommand())
+    .addCommand(failbackCommand())
 }
 
 function listCommand(): Command {
-  return new ClusterCommand('list').description('List all nodes.').adminAction(async (api, options) => {
-    const reply = await api.listNodes({})
-    print(options, reply.nodes, () => nodeTable(reply.nodes))
+  return new ClusterCommand('list').description('List all nodes.').clientAction(async (admin, options) => {
+    const nodes = await admin.getNodes()
+    print(options, nodes, () => nodeTable(nodes))
   })
 }
 
@@ -49,19 +48,15 @@ function infoCommand(): Command {
     .description('Show the details of a node.')
     .example('node1')
     .argument('<node>', 'id of the node')
-    .adminAction(async (api, options, nodeId: string) => {
-      const { node } = await api.getNode({ nodeId })
+    .clientAction(async (admin, options, nodeId: string) => {
+      const node = await admin.getNode(nodeId)
       print(options, node, () =>
         namedValues(Object.entries(node).map(([name, value]) => [name, String(value)] as const)),
       )
     })
 }
 
-function leaveCommand(
-  name: string,
-  description: string,
-  call: (api: AdminApi, request: { nodeId: string; undo: boolean; force: boolean }) => Promise<NodeReply>,
-): Command {
+function leaveCommand(name: 'drain' | 'decommission', description: string): Command {
   return new ClusterCommand(name)
     .description(description)
     .example('node3 --wait', 'node3 --undo')
@@ -69,11 +64,18 @@ function leaveCommand(
     .option('--undo', 'undo the command, so that the node gets its share of the data again')
     .option('--force', 'proceed even if too few nodes remain for all replicas')
     .option('-w, --wait', 'wait until the node is empty')
-    .adminAction(async (api, options: LeaveOptions, nodeId: string) => {
-      const undo = options.undo === true
-      await call(api, { nodeId, undo, force: options.force === true })
-      if (options.wait === true && !undo) await untilEmpty(api, nodeId, options)
-      const node = await find(api, nodeId)
+    .clientAction(async (admin, options: LeaveOptions, nodeId: string) => {
+      const { undo, force, wait } = options
+      const node = await admin[`${name}Node`](nodeId, {
+        undo,
+        force,
+        wait,
+        onProgress: progressReporter(
+          options,
+          ({ partitionsLeft, progress }) =>
+            `${partitionsLeft} partitions left on ${nodeId}; ${progressText(progress)}`,
+        ),
+      })
       print(options, node ?? { nodeId, state: 'gone' }, () =>
         node === undefined ? `${nodeId} has left the cluster` : nodeTable([node]),
       )
@@ -85,28 +87,56 @@ function removeCommand(): Command {
     .description('Remove a failed node that will not return.')
     .example('node3')
     .argument('<node>', 'id of the node')
-    .adminAction(async (api, options, nodeId: string) => {
-      await api.removeNode({ nodeId })
+    .clientAction(async (admin, options, nodeId: string) => {
+      await admin.removeNode(nodeId)
       print(options, { nodeId, state: 'gone' }, () => `${nodeId} was removed from the cluster`)
     })
 }
 
-/** Waits until a decommissioned node is empty and has disappeared from the list. */
-async function untilEmpty(api: AdminApi, nodeId: string, options: SharedOptions): Promise<void> {
-  for (;;) {
-    const node = await find(api, nodeId)
-    if (node === undefined) return
-    const left = node.primaries + node.backups + node.learners
-    if (left === 0 && node.state !== 'leaving') return
-    if (options.output === 'text') {
-      const { progress } = await api.status({})
-      report(`${left} partitions left on ${nodeId}; ${progressText(progress)}`)
-    }
-    await pause(2 * WAIT_MS)
+function failoverCommand(): Command {
+  return new ClusterCommand('failover')
+    .description(
+      'Hand the primaries of a node over to another node. Partitions of which that node has no copy go to one of their other replicas, so no data moves. The first node keeps its copies, and gets no primaries until `node failback`.',
+    )
+    .example('node1 node2')
+    .argument('<from>', 'id or address of the node that gives up its primaries')
+    .argument('<to>', 'id or address of the node that takes them')
+    .option('--no-wait', 'start the handovers without waiting for them')
+    .clientAction(async (admin, options: HandoverOptions, from: string, to: string) => {
+      const result = await admin.failoverNode(from, to, waiting(options))
+      print(options, result, () => handoverText(result))
+    })
+}
+
+function failbackCommand(): Command {
+  return new ClusterCommand('failback')
+    .description('Undo a failover, so that the node gets its share of the primaries again.')
+    .example('node1')
+    .argument('<node>', 'id or address of the node')
+    .option('--no-wait', 'start the handovers without waiting for them')
+    .clientAction(async (admin, options: HandoverOptions, node: string) => {
+      const result = await admin.failbackNode(node, waiting(options))
+      print(options, result, () => handoverText(result))
+    })
+}
+
+function waiting(options: HandoverOptions): WaitOptions<FailoverReply> {
+  return {
+    wait: options.wait,
+    onProgress: progressReporter(options, ({ handoversLeft }) => `${handoversLeft} primaries to hand over`),
   }
 }
 
-async function find(api: AdminApi, nodeId: string): Promise<NodeReply['node'] | undefined> {
-  const { nodes } = await api.listNodes({})
-  return nodes.find((node) => node.nodeId === nodeId)
+function handoverText({ from, to, primaries, handoversLeft, gained }: FailoverResult): string {
+  if (handoversLeft > 0)
+    return `${handoversLeft} primaries to hand over; \`ringcache status\` shows the progress`
+  if (to === '') return `${from} is primary of ${primaries} partitions`
+  const takers = Object.entries(gained).filter(([, count]) => count > 0)
+  return [
+    `${from} is failed over to ${to}`,
+    ...takers.map(([nodeId, count]) => `${nodeId} took ${count} primaries`),
+    ...(primaries === 0
+      ? []
+      : [`${from} stays primary of ${primaries} partitions that have no other copy in sync`]),
+  ].join('\n')
 }

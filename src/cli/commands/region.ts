@@ -1,15 +1,14 @@
 /** `ringcache region`: lists, creates, alters, clears and drops regions of a running cluster. */
 
 import { InvalidArgumentError } from 'commander'
+import type { NewRegion, RegionUsage } from '../../admin/regions.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import { type RegionContents, regionContents } from '../../observability/cluster/region-contents.ts'
-import { settingsIn } from '../../topology/region-settings.ts'
-import type { NodeViewMessage, RegionMessage, RegionSettingsMessage } from '../../wire/admin.ts'
+import type { RegionMessage } from '../../wire/admin.ts'
 import { RECORD_STATES } from '../../wire/pending.ts'
 import { roundedSize, size, timeToLive, typedDuration, typedSize } from '../arguments/quantities.ts'
 import { Command } from '../command.ts'
 import { countedStats, withCache } from '../connection/cache-access.ts'
-import { ClusterCommand, type SharedOptions, withEveryNode } from '../connection/connection.ts'
+import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
 import { confirm } from '../terminal/confirmation.ts'
 import { entriesText, print, printDeleted, report, silenceText } from '../terminal/output.ts'
 import { type Column, table } from '../terminal/table.ts'
@@ -17,29 +16,15 @@ import { type Column, table } from '../terminal/table.ts'
 /** Time limit for clearing one partition, retries included. */
 const CLEAR_MS = 30_000
 
-interface SettingOptions extends SharedOptions {
-  readonly group?: string
-  readonly size?: number
+/** The nodes check the values. */
+interface SettingOptions extends SharedOptions, Omit<NewRegion, 'maxEntries'> {
   readonly entries?: number
-  readonly ttl?: number
-  readonly policy?: string
-  readonly durability?: string
-  readonly read?: string
-  readonly minInSync?: number
-  readonly coherent?: boolean
-  readonly write?: string
-  readonly maxPendingBytes?: number
 }
 
 interface ClearOptions extends SharedOptions {
   readonly dryRun?: boolean
   readonly yes?: boolean
 }
-
-/** Null: the nodes did not say. */
-type FilledRegion = RegionMessage & { readonly [name in keyof RegionContents]: number | null }
-
-const NONE: RegionContents = { entries: 0, bytes: 0 }
 
 const COUNT_COLUMNS: readonly string[] = ['ENTRIES', 'LIMIT', 'SIZE', 'LIMIT']
 const SETTING_COLUMNS: readonly (string | Column)[] = [
@@ -68,14 +53,9 @@ export function regionCommand(): Command {
 function listCommand(): Command {
   return new ClusterCommand('list')
     .description('List the regions with their usage, limits and settings.')
-    .adminAction(async (api, options) => {
-      const { regions } = await api.listRegions({})
-      const contents = await contentsOf(options, (await api.listNodes({})).nodes)
-      const answer = regions.map((region) => {
-        const { entries, bytes } = contents?.get(region.name) ?? NONE
-        const isKnown = contents !== undefined
-        return { ...region, entries: isKnown ? entries : null, bytes: isKnown ? bytes : null }
-      })
+    .clientAction(async (admin, options) => {
+      const answer = await admin.regions.list()
+      for (const node of answer.missing) report(`${silenceText(node)}; the entries are not counted`)
       print(options, answer, () => listTable(answer))
     })
 }
@@ -88,12 +68,8 @@ function createCommand(): Command {
     .option('--group <name>', 'placement group of the region', 'default')
     .option('--coherent', 'keep near caches coherent: writes wait until cached copies are invalidated')
     .option('--write <mode>', 'write to the database behind the region: through or behind')
-    .adminAction(async (api, options: SettingOptions, name: string) => {
-      const { region } = await api.createRegion({
-        name,
-        group: options.group ?? '',
-        settings: settingsOf(options),
-      })
+    .clientAction(async (admin, options: SettingOptions, name: string) => {
+      const region = await admin.regions.create(name, settingsOf(options))
       print(options, region, () => regionTable(region))
     })
 }
@@ -103,8 +79,8 @@ function alterCommand(): Command {
     .description('Change the settings of a region. Settings that you omit keep their values.')
     .example('sessions --size 128mb')
     .argument('<name>', 'name of the region')
-    .adminAction(async (api, options: SettingOptions, name: string) => {
-      const { region } = await api.alterRegion({ name, settings: settingsOf(options) })
+    .clientAction(async (admin, options: SettingOptions, name: string) => {
+      const region = await admin.regions.alter(name, settingsOf(options))
       print(options, region, () => regionTable(region))
     })
 }
@@ -145,11 +121,10 @@ function dropCommand(): Command {
     .argument('<name>', 'name of the region')
     .requiredOption('--accept-loss', 'confirm that all entries of the region are lost')
     .option('--force', 'drop it even if its database lacks some of its writes')
-    .adminAction(async (api, options: SharedOptions & { readonly force?: boolean }, name: string) => {
-      const { regions } = await api.listRegions({})
-      const hasStore = regions.some((region) => region.name === name && region.write !== undefined)
+    .clientAction(async (admin, options: SharedOptions & { readonly force?: boolean }, name: string) => {
+      const hasStore = (await admin.regions.get(name))?.write !== undefined
       if (hasStore && options.force !== true) await requireFlushed(options, name)
-      await api.dropRegion({ name, force: hasStore })
+      await admin.regions.drop(name, { force: hasStore })
       print(options, { name, dropped: true }, () => `${name} was dropped`)
     })
 }
@@ -177,8 +152,8 @@ function settingsCommand(name: string): ClusterCommand {
     .option('--max-pending-bytes <bytes>', 'limit on writes that the database does not have yet', size)
 }
 
-function settingsOf(options: SettingOptions): RegionSettingsMessage {
-  return settingsIn({ ...options, sizeBytes: options.size, maxEntries: options.entries, ttlMs: options.ttl })
+function settingsOf({ address, config, output, timeout, entries, ...settings }: SettingOptions): NewRegion {
+  return entries === undefined ? settings : { ...settings, maxEntries: entries }
 }
 
 function integer(text: string): number {
@@ -186,34 +161,7 @@ function integer(text: string): number {
   return Number(text)
 }
 
-/**
- * Asks the nodes that are primary of something, because the others count no entries. Returns undefined if one of them
- * does not answer: that is no reason to hide the regions.
- */
-async function contentsOf(
-  options: SharedOptions,
-  nodes: readonly NodeViewMessage[],
-): Promise<ReadonlyMap<string, RegionContents> | undefined> {
-  const counting = nodes.filter(({ primaries }) => primaries > 0).map(({ nodeId }) => nodeId)
-  let contents: ReadonlyMap<string, RegionContents> | undefined
-  await withEveryNode(options, async (every) => {
-    await every.find()
-    try {
-      const { answers, missing } = await every.ask('getMetrics', ({ nodeId }) =>
-        counting.includes(nodeId) ? {} : undefined,
-      )
-      // Sums that lack nodes would mislead.
-      if (missing.length === 0) contents = regionContents(answers)
-      for (const node of missing) report(`${silenceText(node)}; the entries are not counted`)
-    } catch (error) {
-      if (!(error instanceof CacheError)) throw error
-      report(`the entries are not counted: ${error.message}`)
-    }
-  })
-  return contents
-}
-
-function listTable(regions: readonly FilledRegion[]): string {
+function listTable(regions: readonly RegionUsage[]): string {
   return table(
     ['REGION', ...COUNT_COLUMNS, ...SETTING_COLUMNS],
     regions.map((region) => [

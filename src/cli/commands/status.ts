@@ -10,10 +10,9 @@ export function statusCommand(): Command {
   return new ClusterCommand('status')
     .description('Show an overview of the cluster.')
     .example('', '--address 127.0.0.1:7401 --output json')
-    .adminAction(async (api, options) => {
-      const status = await api.status({})
-      const { nodes } = await api.listNodes({})
-      print(options, { ...status, members: nodes }, () => {
+    .clientAction(async (admin, options) => {
+      const status = await admin.getStatus()
+      print(options, status, () => {
         const { partitions, partitionsFull, partitionsBlocked, partitionsUnsettled } = status
         const overview = namedValues([
           ['cluster', `${status.clusterName} (${status.clusterId}), epoch ${status.epoch}`],
@@ -26,7 +25,7 @@ export function statusCommand(): Command {
           ['rebalance', progressText(status.progress)],
           ['safe', status.safe ? 'yes: any one node may stop' : 'no: see `ringcache cluster check`'],
         ])
-        return `${overview}\n\n${nodeTable(nodes)}`
+        return `${overview}\n\n${nodeTable(status.members)}`
       })
     })
 }

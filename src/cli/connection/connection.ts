@@ -4,9 +4,10 @@ import { existsSync } from 'node:fs'
 import { Option } from 'commander'
 import { AdminChannel } from '../../adapters/grpc/admin-channel.ts'
 import { adminServiceOf, loadProtos } from '../../adapters/grpc/proto.ts'
+import { systemClock } from '../../adapters/system/clock.ts'
 import { environmentToken } from '../../adapters/system/environment-token.ts'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
-import { adminClient } from '../../admin/admin-client.ts'
+import { Admin } from '../../admin/admin.ts'
 import { EveryNode } from '../../admin/every-node.ts'
 import { loadClusterConfig } from '../../config/load.ts'
 import { CacheError } from '../../kernel/errors.ts'
@@ -44,7 +45,16 @@ export class ClusterCommand extends Command {
     for (const option of options) this.addOption(option.helpGroup(COMMON_OPTIONS))
   }
 
-  /** Sets an action that receives the admin API, the options and then the arguments of the command. */
+  /** Sets an action that receives the client of `ringcache/admin`, the options and then the arguments of the command. */
+  clientAction<Options extends SharedOptions, Args extends unknown[]>(
+    run: (admin: Admin, options: Options, ...args: Args) => Promise<void>,
+  ): this {
+    return this.action(() =>
+      withAdmin(this.opts(), (admin) => run(admin, this.opts(), ...(this.processedArgs as Args))),
+    )
+  }
+
+  /** The same with the calls of the wire, for those that the client does not offer. */
   adminAction<Options extends SharedOptions, Args extends unknown[]>(
     run: (api: AdminApi, options: Options, ...args: Args) => Promise<void>,
   ): this {
@@ -55,27 +65,26 @@ export class ClusterCommand extends Command {
 }
 
 /** Calls `run` with a connection to the cluster, and closes it afterwards. */
-export async function withCluster(
-  options: SharedOptions,
-  run: (api: AdminApi) => Promise<void>,
-): Promise<void> {
-  const channels = (await addressesOf(options)).map(await channelOpener(options))
-  try {
-    await run(adminClient(channels, options.timeout))
-  } finally {
-    for (const channel of channels) channel.close()
-  }
+export function withCluster(options: SharedOptions, run: (api: AdminApi) => Promise<void>): Promise<void> {
+  return withEveryNode(options, (nodes) => run(nodes.any()))
+}
+
+/** Calls `run` with the client of `ringcache/admin`, and closes it afterwards. */
+export function withAdmin<T>(options: SharedOptions, run: (admin: Admin) => Promise<T>): Promise<T> {
+  return withEveryNode(options, (nodes) =>
+    run(new Admin({ nodes, clock: systemClock, scheduler: systemScheduler })),
+  )
 }
 
 /** Calls `run` with connections to all nodes, and closes them afterwards. */
-export async function withEveryNode(
+export async function withEveryNode<T>(
   options: SharedOptions,
-  run: (nodes: EveryNode) => Promise<void>,
-): Promise<void> {
+  run: (nodes: EveryNode) => Promise<T>,
+): Promise<T> {
   const addresses = await addressesOf(options)
   const nodes = new EveryNode(await channelOpener(options), addresses, options.timeout)
   try {
-    await run(nodes)
+    return await run(nodes)
   } finally {
     nodes.close()
   }

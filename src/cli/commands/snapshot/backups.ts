@@ -1,10 +1,8 @@
 /** `ringcache snapshot create|list|show|verify|restore|delete`: backups of the whole cluster (docs/guide/backups.md). */
 
-import { systemClock } from '../../../adapters/system/clock.ts'
 import type { BackupManifest } from '../../../backup/backup-manifest.ts'
 import type { BackupListing } from '../../../backup/cluster-backups.ts'
 import type { RestoreReport } from '../../../backup/restore-run.ts'
-import type { Verification } from '../../../backup/verify-run.ts'
 import { invalidArgument } from '../../../kernel/errors.ts'
 import type { BackupRunMessage } from '../../../wire/admin.ts'
 import { listed } from '../../arguments/listed.ts'
@@ -18,7 +16,6 @@ import { backupCommand, type PlaceOptions, withRun } from './backup-run.ts'
 
 interface CreateOptions extends PlaceOptions {
   readonly resume?: boolean
-  readonly rate?: number
 }
 
 interface RestoreOptions extends PlaceOptions {
@@ -28,7 +25,6 @@ interface RestoreOptions extends PlaceOptions {
   readonly overwrite?: boolean
   readonly dryRun?: boolean
   readonly skipDamaged?: boolean
-  readonly rate?: number
 }
 
 export function backupCommands(): Command[] {
@@ -43,18 +39,16 @@ function createCommand(): Command {
     .option('--resume', 'continue an unfinished backup')
     .option('--rate <bytes>', 'maximum bytes per second for all nodes together, such as 50mb', size)
     .action(async (given: string | undefined, options: CreateOptions) => {
-      const name = given ?? nameOfNow()
-      await withRun<BackupManifest>(
+      const { resume } = options
+      const manifest = await withRun(
         options,
-        { action: 'CREATE', name, resume: options.resume === true, bytesPerSecond: options.rate ?? 0 },
-        { resume: true },
+        (backups, common) => backups.create(given, { ...common, resume }),
         progressText,
-        (manifest) =>
-          print(options, manifest, () => {
-            const { entries, rawBytes, storedBytes, startedMs, finishedMs } = manifest
-            return `${name}: ${entriesText(entries)}, ${sizeText(rawBytes)} in ${sizeText(storedBytes)}, ${durationText(finishedMs - startedMs)}`
-          }),
       )
+      print(options, manifest, () => {
+        const { name, entries, rawBytes, storedBytes, startedMs, finishedMs } = manifest
+        return `${name}: ${entriesText(entries)}, ${sizeText(rawBytes)} in ${sizeText(storedBytes)}, ${durationText(finishedMs - startedMs)}`
+      })
     })
 }
 
@@ -63,13 +57,8 @@ function listCommand(): Command {
     .description('List the backups, newest first.')
     .example('--to ./backups')
     .action(async (options: PlaceOptions) => {
-      await withRun<BackupListing[]>(
-        options,
-        { action: 'LIST' },
-        {},
-        () => '',
-        (listings) => print(options, listings, () => listTable(listings)),
-      )
+      const listings = await withRun(options, (backups, common) => backups.list(common))
+      print(options, listings, () => listTable(listings))
     })
 }
 
@@ -79,13 +68,8 @@ function showCommand(): Command {
     .example('before-upgrade --to ./backups')
     .argument('<name>', 'name of the backup')
     .action(async (name: string, options: PlaceOptions) => {
-      await withRun<BackupManifest>(
-        options,
-        { action: 'SHOW', name },
-        {},
-        () => '',
-        (manifest) => print(options, manifest, () => describe(manifest)),
-      )
+      const manifest = await withRun(options, (backups, common) => backups.show(name, common))
+      print(options, manifest, () => describe(manifest))
     })
 }
 
@@ -96,20 +80,13 @@ function verifyCommand(): Command {
     .argument('<name>', 'name of the backup')
     .option('--rate <bytes>', 'maximum bytes to read per second, such as 50mb', size)
     .action(async (name: string, options: CreateOptions) => {
-      await withRun<Verification>(
-        options,
-        { action: 'VERIFY', name, bytesPerSecond: options.rate ?? 0 },
-        {},
-        progressText,
-        (found) => {
-          print(options, found, () =>
-            found.isGood
-              ? `${name} is intact: ${found.partitions} partitions, ${entriesText(found.entries)}, ${sizeText(found.storedBytes)} read`
-              : [`${name} is damaged:`, ...found.problems].join('\n'),
-          )
-          if (!found.isGood) process.exitCode = EXIT.failed
-        },
+      const found = await withRun(options, (backups, common) => backups.verify(name, common), progressText)
+      print(options, found, () =>
+        found.isGood
+          ? `${name} is intact: ${found.partitions} partitions, ${entriesText(found.entries)}, ${sizeText(found.storedBytes)} read`
+          : [`${name} is damaged:`, ...found.problems].join('\n'),
       )
+      if (!found.isGood) process.exitCode = EXIT.failed
     })
 }
 
@@ -131,26 +108,14 @@ function restoreCommand(): Command {
       if (options.ifNewer === true && options.overwrite === true)
         throw invalidArgument('use either --if-newer or --overwrite, not both')
       const mode = options.overwrite === true ? 'overwrite' : options.ifNewer === true ? 'newer' : 'absent'
-      await withRun<RestoreReport>(
+      const { region: regions, prefix, dryRun, skipDamaged } = options
+      const report = await withRun(
         options,
-        {
-          action: 'RESTORE',
-          name,
-          mode,
-          regions: options.region ?? [],
-          prefix: options.prefix ?? '',
-          dryRun: options.dryRun === true,
-          skipDamaged: options.skipDamaged === true,
-          bytesPerSecond: options.rate ?? 0,
-        },
-        // Safe to repeat.
-        {},
+        (backups, common) => backups.restore(name, { ...common, mode, regions, prefix, dryRun, skipDamaged }),
         progressText,
-        (report) => {
-          print(options, report, () => reportText(report))
-          if (report.refused > 0 || report.damaged.length > 0) process.exitCode = EXIT.failed
-        },
       )
+      print(options, report, () => reportText(report))
+      if (report.refused > 0 || report.damaged.length > 0) process.exitCode = EXIT.failed
     })
 }
 
@@ -160,13 +125,8 @@ function deleteCommand(): Command {
     .example('before-upgrade --to ./backups')
     .argument('<name>', 'name of the backup')
     .action(async (name: string, options: PlaceOptions) => {
-      await withRun<object>(
-        options,
-        { action: 'DELETE', name },
-        undefined,
-        () => '',
-        (result) => print(options, result, () => `${name} was deleted`),
-      )
+      const result = await withRun(options, (backups, common) => backups.delete(name, common))
+      print(options, result, () => `${name} was deleted`)
     })
 }
 
@@ -227,8 +187,4 @@ function reportText(report: RestoreReport): string {
     ...report.refusals.map((reason) => `refused: ${reason}`),
     ...report.damaged.map((problem) => `skipped: ${problem}`),
   ].join('\n')
-}
-
-function nameOfNow(): string {
-  return timeText(systemClock.wallMs()).replace(/[-:Z]/g, '').replace('T', '-')
 }

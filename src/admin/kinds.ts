@@ -1,7 +1,7 @@
 /** Checks filters for events and audit actions, which name one kind (`region.dropped`) or a group (`region`). */
 
-import { invalidArgument } from '../../kernel/errors.ts'
-import { isOfKind } from '../../observability/event-log.ts'
+import { invalidArgument } from '../kernel/errors.ts'
+import { isOfKind } from '../observability/event-log.ts'
 
 /** @throws CacheError INVALID_ARGUMENT when a filter matches no known kind */
 export function checkKinds(what: string, filters: readonly string[], known: readonly string[]): void {

@@ -1,0 +1,255 @@
+/** The admin client, for programs and for the `ringcache` command. */
+
+import { invalidArgument } from '../kernel/errors.ts'
+import { sleep } from '../kernel/sleep.ts'
+import type {
+  ClusterCheckReply,
+  ClusterSafeReply,
+  FailoverReply,
+  NodeViewMessage,
+  RebalanceReply,
+  RecoverReply,
+  StatusReply,
+} from '../wire/admin.ts'
+import { AdminAlerts } from './alerts.ts'
+import {
+  type Distribution,
+  distribution,
+  type MetricFamilies,
+  type MetricOptions,
+  type Metrics,
+  metricFamilies,
+  metrics,
+} from './analytics.ts'
+import { AdminBackups } from './backups.ts'
+import { type EventOptions, type Events, type FollowOptions, followEvents } from './events.ts'
+import { closedError, type SilentNode } from './every-node.ts'
+import {
+  type BigKey,
+  type BigKeyOptions,
+  bigKeys,
+  type Clients,
+  clients,
+  type HotKey,
+  type HotKeyOptions,
+  hotKeys,
+  type InspectionOptions,
+  type Listing,
+  type SlowCall,
+  slowCalls,
+} from './inspection.ts'
+import { AdminJobs } from './jobs.ts'
+import type { AdminLink, WaitOptions } from './link.ts'
+import {
+  type FailoverResult,
+  failover,
+  type LeaveOptions,
+  leave,
+  type RebalanceOptions,
+  rebalance,
+} from './moves.ts'
+import { type AdminEvents, NodeWatch } from './node-watch.ts'
+import { AdminRegions } from './regions.ts'
+
+export interface Health extends ClusterCheckReply {
+  /** `degraded`: there is a warning, or a node did not answer. `critical`: some keys or all changes are unavailable. */
+  readonly status: 'healthy' | 'degraded' | 'critical'
+  readonly nodes: readonly NodeViewMessage[]
+  readonly missing: readonly SilentNode[]
+}
+
+const SAFE_POLL_MS = 500
+
+/**
+ * Calls reject with a CacheError. Those that ask every node name the silent ones in `missing`, and fail only if none
+ * answers. The others go to any node that answers. Reading needs the permission `monitor`; changes and backups need `admin`.
+ */
+export class Admin {
+  readonly regions: AdminRegions
+  readonly backups: AdminBackups
+  /** Scheduled backups and maintenance. */
+  readonly jobs: AdminJobs
+  readonly alerts: AdminAlerts
+  readonly #link: AdminLink
+  readonly #watch: NodeWatch
+  readonly #release: () => void
+  #isClosed = false
+
+  constructor(link: AdminLink, release: () => void = () => {}) {
+    this.#link = link
+    this.#release = release
+    this.#watch = new NodeWatch(link)
+    this.regions = new AdminRegions(link)
+    this.backups = new AdminBackups(link)
+    this.jobs = new AdminJobs(link)
+    this.alerts = new AdminAlerts(link)
+  }
+
+  /** A summary of the cluster, and the raw metrics. */
+  getMetrics(options: MetricOptions = {}): Promise<Metrics> {
+    return metrics(this.#link, options)
+  }
+
+  /** The raw metrics alone. */
+  getMetricFamilies(options: MetricOptions = {}): Promise<MetricFamilies> {
+    return metricFamilies(this.#link, options)
+  }
+
+  /** How memory, keys and partitions are spread over the nodes. */
+  getDistribution(): Promise<Distribution> {
+    return distribution(this.#link)
+  }
+
+  /** Keys with their estimated requests per minute, the hottest first. A key that the caller may not read is `hidden`. */
+  getHotKeys(options: HotKeyOptions = {}): Promise<Listing<HotKey>> {
+    return hotKeys(this.#link, options)
+  }
+
+  /** The biggest values first. Waits until the nodes have searched their entries. */
+  getBigKeys(options: BigKeyOptions = {}): Promise<Listing<BigKey>> {
+    return bigKeys(this.#link, options)
+  }
+
+  /** The newest first. */
+  getSlowCalls(options: InspectionOptions = {}): Promise<Listing<SlowCall>> {
+    return slowCalls(this.#link, options)
+  }
+
+  /** The connected clients, the busiest first. */
+  getClients(options: Pick<InspectionOptions, 'limit'> = {}): Promise<Clients> {
+    return clients(this.#link, options)
+  }
+
+  /** The findings of `check`, and whether each node answers. */
+  async getHealth(): Promise<Health> {
+    const nodes = await this.getNodes()
+    const [check, { missing }] = await Promise.all([
+      this.check(),
+      this.#link.nodes.gather('status', () => ({})),
+    ])
+    const has = (severity: string): boolean => check.findings.some((one) => one.severity === severity)
+    const status = has('critical')
+      ? 'critical'
+      : has('warning') || missing.length > 0
+        ? 'degraded'
+        : 'healthy'
+    return { status, ...check, nodes, missing }
+  }
+
+  /** The overview of `ringcache status`, with the progress of a rebalance. */
+  async getStatus(): Promise<StatusReply & { readonly members: readonly NodeViewMessage[] }> {
+    const status = await this.#link.nodes.any().status({})
+    return { ...status, members: await this.getNodes() }
+  }
+
+  /** The problems of the cluster, the most severe first. */
+  check(): Promise<ClusterCheckReply> {
+    return this.#link.nodes.any().clusterCheck({})
+  }
+
+  /** Whether any one node can stop now without a loss or an outage. With `wait`, it resolves once that is so. */
+  async checkSafe(options: WaitOptions<ClusterSafeReply> = {}): Promise<ClusterSafeReply> {
+    for (;;) {
+      const answer = await this.#link.nodes.any().clusterSafe({})
+      if (answer.safe || options.wait !== true) return answer
+      options.onProgress?.(answer)
+      await sleep(this.#link.scheduler, SAFE_POLL_MS, options.signal)
+    }
+  }
+
+  /** The latest events of all nodes. */
+  async getEvents(options: EventOptions = {}): Promise<Events> {
+    const first = await followEvents(this.#link, options).next()
+    return first.value ?? { events: [], missing: [] }
+  }
+
+  /** Yields the latest events, and then once a second the new ones, if any. It goes on through outages. */
+  followEvents(options: FollowOptions = {}): AsyncIterable<Events> {
+    return followEvents(this.#link, options)
+  }
+
+  /**
+   * Calls `listener` once each time that a node goes down or comes back. Listeners keep the process alive. Returns a
+   * function that removes the listener.
+   */
+  on<E extends keyof AdminEvents>(event: E, listener: (detail: AdminEvents[E]) => void): () => void {
+    if (this.#isClosed) throw closedError()
+    return this.#watch.on(event, listener)
+  }
+
+  getNodes(): Promise<readonly NodeViewMessage[]> {
+    return this.#link.nodes.list()
+  }
+
+  async getNode(nodeId: string): Promise<NodeViewMessage> {
+    return (await this.#link.nodes.any().getNode({ nodeId })).node
+  }
+
+  /**
+   * Hands the primaries of `from` over to `to`, and by default waits for that. Partitions of which `to` has no copy go to
+   * another of their replicas, so no data moves. `from` gets no primaries until `failbackNode`. Both are ids or addresses.
+   */
+  failoverNode(from: string, to: string, options: WaitOptions<FailoverReply> = {}): Promise<FailoverResult> {
+    return failover(this.#link, { action: 'START', from, to }, options)
+  }
+
+  /** Undoes a failover, and by default waits until the node has its primaries again. */
+  failbackNode(node: string, options: WaitOptions<FailoverReply> = {}): Promise<FailoverResult> {
+    return failover(this.#link, { action: 'UNDO', from: node, to: '' }, options)
+  }
+
+  /** Moves all data off a node, which remains a member. */
+  drainNode(nodeId: string, options: LeaveOptions = {}): Promise<NodeViewMessage | undefined> {
+    return leave(this.#link, 'drainNode', nodeId, options)
+  }
+
+  /** Moves all data off a node and removes it. Returns undefined once it has left. */
+  decommissionNode(nodeId: string, options: LeaveOptions = {}): Promise<NodeViewMessage | undefined> {
+    return leave(this.#link, 'decommissionNode', nodeId, options)
+  }
+
+  /** Removes a failed node that will not return. */
+  async removeNode(nodeId: string): Promise<void> {
+    await this.#link.nodes.any().removeNode({ nodeId })
+  }
+
+  /** Moves partitions until each node has its share. Failovers stay in force. */
+  rebalance(options: RebalanceOptions = {}): Promise<RebalanceReply> {
+    return rebalance(this.#link, options)
+  }
+
+  /** No new moves start, but repairs continue. */
+  pauseRebalance(): Promise<RebalanceReply> {
+    return this.#link.nodes.any().rebalance({ action: 'PAUSE', includeDrained: false })
+  }
+
+  resumeRebalance(): Promise<RebalanceReply> {
+    return this.#link.nodes.any().rebalance({ action: 'RESUME', includeDrained: false })
+  }
+
+  /** Data moves back to where it was before the last change. */
+  cancelRebalance(): Promise<RebalanceReply> {
+    return this.#link.nodes.any().rebalance({ action: 'CANCEL', includeDrained: false })
+  }
+
+  /** Restarts partitions that lost too many replicas from the remaining data. */
+  async recover(options: { readonly acceptLoss: true }): Promise<RecoverReply> {
+    if (options?.acceptLoss !== true)
+      throw invalidArgument(
+        'recover loses the writes that only the lost replicas held: give { acceptLoss: true }',
+      )
+    return this.#link.nodes.any().recover({})
+  }
+
+  /** Removes the listeners and closes the connections. Further calls reject with CLOSED. */
+  async close(): Promise<void> {
+    this.#isClosed = true
+    this.#watch.close()
+    this.#link.nodes.close()
+    this.#release()
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+}

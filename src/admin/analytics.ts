@@ -1,0 +1,144 @@
+/** The metrics of all nodes, and what they say of the whole cluster. */
+
+import { refuseUnknown } from '../client/options/client-options.ts'
+import { invalidArgument } from '../kernel/errors.ts'
+import { mergedMetrics } from '../observability/cluster/merged-metrics.ts'
+import type { MetricName } from '../observability/metrics.ts'
+import type { MetricFamilyMessage, MetricSampleMessage } from '../wire/admin-observability.ts'
+import type { SilentNode } from './every-node.ts'
+import type { AdminLink } from './link.ts'
+
+export interface MetricOptions {
+  /** The id of a node. Default: all. */
+  readonly node?: string | undefined
+}
+
+export interface MetricFamilies {
+  /** As Prometheus gets them. Each sample has a `node` label. */
+  readonly families: readonly MetricFamilyMessage[]
+  readonly missing: readonly SilentNode[]
+}
+
+/** Of the nodes that answered. Counts and averages cover the time since each node started. */
+export interface Metrics extends MetricFamilies {
+  /** The percentage of reads that found an entry; 0 without reads. */
+  readonly hitRate: number
+  readonly hits: number
+  readonly misses: number
+  readonly sets: number
+  readonly deletes: number
+  readonly evictions: number
+  /** Each counted once, at its primary. */
+  readonly entries: number
+  readonly memoryBytes: number
+  readonly memoryLimitBytes: number
+  /** Milliseconds from the arrival of an operation at a node to its answer. */
+  readonly avgLatency: number
+  /** Milliseconds for a small admin call from this process to a node and back, measured now. */
+  readonly avgNetworkLatency: number
+  /** Milliseconds: the mean of each node's worst lag in the last 15 s. */
+  readonly avgReplicationLag: number
+}
+
+/** The records are by node id. Only `partitions` includes nodes that did not answer. */
+export interface Distribution {
+  /** The percentage of its memory limit that each node uses. */
+  readonly nodeUtilization: Readonly<Record<string, number>>
+  /** The entries of which each node is primary. */
+  readonly keyDistribution: Readonly<Record<string, number>>
+  readonly partitions: Readonly<Record<string, { readonly primaries: number; readonly backups: number }>>
+  readonly missing: readonly SilentNode[]
+}
+
+export async function metricFamilies({ nodes }: AdminLink, options: MetricOptions): Promise<MetricFamilies> {
+  refuseUnknown(options, ['node'], 'a request for metrics')
+  const { node } = options
+  const known = await nodes.find()
+  if (node !== undefined && !known.some(({ nodeId }) => nodeId === node))
+    throw invalidArgument(
+      `there is no node ${node}; use one of ${known.map(({ nodeId, address }) => nodeId || address).join(', ')}`,
+    )
+  const { answers, missing } = await nodes.ask('getMetrics', ({ nodeId }) =>
+    node === undefined || nodeId === node ? {} : undefined,
+  )
+  return { families: mergedMetrics(answers), missing }
+}
+
+export async function metrics(link: AdminLink, options: MetricOptions): Promise<Metrics> {
+  const all = await metricFamilies(link, options)
+  const total = (name: MetricName, suffix = ''): number =>
+    sum(all, name, (one) => (one.suffix ?? '') === suffix)
+  const hits = total('ringcache_region_hits_total')
+  const misses = total('ringcache_region_misses_total')
+  const duration = 'ringcache_request_duration_seconds'
+  const lags = samplesOf(all, 'ringcache_replication_lag_seconds').map(({ value }) => value)
+  const trips = await Promise.all(nodesIn(all).map((nodeId) => roundTripMs(link, nodeId)))
+  return {
+    hitRate: 100 * ratio(hits, hits + misses),
+    hits,
+    misses,
+    sets: total('ringcache_region_sets_total'),
+    deletes: total('ringcache_region_deletes_total'),
+    evictions: total('ringcache_region_evictions_total'),
+    entries: total('ringcache_region_entries'),
+    memoryBytes: total('ringcache_memory_bytes'),
+    memoryLimitBytes: total('ringcache_memory_limit_bytes'),
+    avgLatency: 1000 * ratio(total(duration, '_sum'), total(duration, '_count')),
+    avgNetworkLatency: mean(trips.filter((ms) => ms !== undefined)),
+    avgReplicationLag: 1000 * mean(lags),
+    ...all,
+  }
+}
+
+export async function distribution(link: AdminLink): Promise<Distribution> {
+  const all = await metricFamilies(link, {})
+  const of = (node: string, name: MetricName): number =>
+    sum(all, name, ({ labels }) => labels['node'] === node)
+  const byNode = (value: (node: string) => number): Record<string, number> =>
+    Object.fromEntries(nodesIn(all).map((node) => [node, value(node)]))
+  return {
+    nodeUtilization: byNode(
+      (node) => 100 * ratio(of(node, 'ringcache_memory_bytes'), of(node, 'ringcache_memory_limit_bytes')),
+    ),
+    keyDistribution: byNode((node) => of(node, 'ringcache_region_entries')),
+    partitions: Object.fromEntries(
+      link.nodes.members.map(({ nodeId, primaries, backups }) => [nodeId, { primaries, backups }]),
+    ),
+    missing: all.missing,
+  }
+}
+
+async function roundTripMs({ nodes, clock }: AdminLink, nodeId: string): Promise<number | undefined> {
+  const startMs = clock.monotonicMs()
+  const { answers } = await nodes.gather('getNode', (node) =>
+    node.nodeId === nodeId ? { nodeId } : undefined,
+  )
+  return answers.length === 0 ? undefined : clock.monotonicMs() - startMs
+}
+
+function nodesIn(all: MetricFamilies): string[] {
+  return samplesOf(all, 'ringcache_node_serving').map(({ labels }) => labels['node'] ?? '')
+}
+
+function samplesOf({ families }: MetricFamilies, name: MetricName): readonly MetricSampleMessage[] {
+  return families.find((family) => family.name === name)?.samples ?? []
+}
+
+function sum(
+  all: MetricFamilies,
+  name: MetricName,
+  counts: (sample: MetricSampleMessage) => boolean,
+): number {
+  return samplesOf(all, name).reduce((total, sample) => total + (counts(sample) ? sample.value : 0), 0)
+}
+
+function mean(values: readonly number[]): number {
+  return ratio(
+    values.reduce((total, value) => total + value, 0),
+    values.length,
+  )
+}
+
+function ratio(part: number, whole: number): number {
+  return whole === 0 ? 0 : part / whole
+}

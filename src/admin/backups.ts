@@ -1,0 +1,157 @@
+/**
+ * Backups of the whole cluster. A run starts on one node, which is polled until the run ends. If that node stops first,
+ * another node is asked to continue. Runs that cannot continue elsewhere fail with an error that says so.
+ */
+
+import { isAbsolute, resolve } from 'node:path'
+import type { BackupManifest } from '../backup/backup-manifest.ts'
+import type { BackupListing } from '../backup/cluster-backups.ts'
+import type { RestoreReport } from '../backup/restore-run.ts'
+import type { Verification } from '../backup/verify-run.ts'
+import { refuseUnknown } from '../client/options/client-options.ts'
+import { backoffMs } from '../kernel/backoff.ts'
+import { CacheError, type ErrorCode, throwIfAborted } from '../kernel/errors.ts'
+import { sleep } from '../kernel/sleep.ts'
+import { type Bytes, parseBytes } from '../kernel/units.ts'
+import type { AdminApi, BackupRunMessage, StartBackupRunRequest } from '../wire/admin.ts'
+import { type AdminLink, checkList } from './link.ts'
+
+export interface BackupOptions {
+  /** A folder that all nodes reach, or `s3://bucket/prefix`. Default: `backup.storage` of cluster.yaml. */
+  readonly to?: string | undefined
+  /** Most bytes per second, such as `'50mb'`. Default: no limit. */
+  readonly rate?: Bytes | undefined
+  /** Cancels the run in the cluster. */
+  readonly signal?: AbortSignal | undefined
+  readonly onProgress?: ((run: BackupRunMessage) => void) | undefined
+}
+
+export interface RestoreOptions extends BackupOptions {
+  /** Which entries to write: those whose key is `'absent'` (default), also `'newer'` ones, or all. */
+  readonly mode?: 'absent' | 'newer' | 'overwrite'
+  /** Default: all. */
+  readonly regions?: readonly string[] | undefined
+  readonly prefix?: string | undefined
+  readonly dryRun?: boolean | undefined
+  readonly skipDamaged?: boolean | undefined
+}
+
+type Wanted = Partial<StartBackupRunRequest> & Pick<StartBackupRunRequest, 'action'>
+
+const POLL_MS = 200
+/** Most nodes tried before the call fails. */
+const STARTS_MAX = 10
+const START_AGAIN_MS = 1000
+/** INVALID_ARGUMENT: another node answered, and does not know the run. */
+const GONE: readonly ErrorCode[] = ['INVALID_ARGUMENT', 'UNAVAILABLE', 'NOT_READY', 'TIMEOUT']
+
+export class AdminBackups {
+  readonly #link: AdminLink
+
+  constructor(link: AdminLink) {
+    this.#link = link
+  }
+
+  /** Backs up the running cluster. The name defaults to the current time; `resume` continues an unfinished backup. */
+  create(
+    name?: string,
+    options: BackupOptions & { readonly resume?: boolean | undefined } = {},
+  ): Promise<BackupManifest> {
+    const { resume = false, ...rest } = options
+    const now = new Date(this.#link.clock.wallMs()).toISOString()
+    const named = name ?? now.slice(0, 19).replace(/[-:]/g, '').replace('T', '-')
+    return this.#run({ action: 'CREATE', name: named, resume }, rest)
+  }
+
+  /** The newest first. */
+  list(options: BackupOptions = {}): Promise<BackupListing[]> {
+    return this.#run({ action: 'LIST' }, options)
+  }
+
+  show(name: string, options: BackupOptions = {}): Promise<BackupManifest> {
+    return this.#run({ action: 'SHOW', name }, options)
+  }
+
+  /** Reads the whole backup. `isGood` of the result tells whether it is intact. */
+  verify(name: string, options: BackupOptions = {}): Promise<Verification> {
+    return this.#run({ action: 'VERIFY', name }, options)
+  }
+
+  /** The report counts the entries that the cluster `refused`, and names `damaged` parts that were skipped. */
+  async restore(name: string, options: RestoreOptions = {}): Promise<RestoreReport> {
+    const {
+      mode = 'absent',
+      regions = [],
+      prefix = '',
+      dryRun = false,
+      skipDamaged = false,
+      ...rest
+    } = options
+    checkList(regions, 'regions')
+    return this.#run({ action: 'RESTORE', name, mode, regions, prefix, dryRun, skipDamaged }, rest)
+  }
+
+  delete(name: string, options: BackupOptions = {}): Promise<object> {
+    return this.#run({ action: 'DELETE', name }, options)
+  }
+
+  async #run<T>(wanted: Wanted, options: BackupOptions): Promise<T> {
+    refuseUnknown(options, ['to', 'rate', 'signal', 'onProgress'], `backups.${wanted.action.toLowerCase()}`)
+    throwIfAborted(options.signal)
+    const api = this.#link.nodes.any()
+    const request = requestOf(wanted, options)
+    // The other actions are safe to repeat, except a deletion.
+    const again = { ...request, resume: request.action === 'CREATE' }
+    for (let start = 1; ; start++) {
+      const run = await this.#attempt(api, start === 1 ? request : again, start > 1, options)
+      if (run?.state === 'failed') throw new CacheError(run.code || 'INTERNAL', run.message)
+      if (run !== undefined) return JSON.parse(run.result)
+      if (request.action === 'DELETE' || start === STARTS_MAX)
+        throw new CacheError(
+          'UNAVAILABLE',
+          'the node that ran this command has stopped: run the command again',
+        )
+      await sleep(this.#link.scheduler, START_AGAIN_MS)
+    }
+  }
+
+  /** Returns undefined when the node stopped, or no longer knows the run. */
+  async #attempt(
+    api: AdminApi,
+    request: StartBackupRunRequest,
+    isAnother: boolean,
+    { signal, onProgress }: BackupOptions,
+  ): Promise<BackupRunMessage | undefined> {
+    let runId = ''
+    try {
+      runId = (await api.startBackupRun(request)).runId
+      for (let polls = 0; ; polls++) {
+        const run = await api.getBackupRun({ runId, cancel: signal?.aborted === true })
+        if (run.state !== 'running') return run
+        onProgress?.(run)
+        await sleep(this.#link.scheduler, backoffMs({ firstMs: 10, maxMs: POLL_MS }, polls))
+      }
+    } catch (error) {
+      // If the first attempt fails, nothing is lost, so its error is reported.
+      const isFirst = runId === '' && !isAnother
+      if (!isFirst && error instanceof CacheError && GONE.includes(error.code) && !signal?.aborted)
+        return undefined
+      throw error
+    }
+  }
+}
+
+function requestOf(wanted: Wanted, { to = '', rate = 0 }: BackupOptions): StartBackupRunRequest {
+  return {
+    name: '',
+    place: to === '' || to.startsWith('s3://') || isAbsolute(to) ? to : resolve(to),
+    bytesPerSecond: parseBytes(rate, 'rate'),
+    resume: false,
+    regions: [],
+    prefix: '',
+    mode: '',
+    dryRun: false,
+    skipDamaged: false,
+    ...wanted,
+  }
+}

@@ -1,0 +1,71 @@
+/** Connects the admin client to the machine's clock and network. */
+
+import { AdminChannel } from '../adapters/grpc/admin-channel.ts'
+import { adminServiceOf, loadProtos } from '../adapters/grpc/proto.ts'
+import { systemClock } from '../adapters/system/clock.ts'
+import { environmentToken } from '../adapters/system/environment-token.ts'
+import { systemRandom } from '../adapters/system/random.ts'
+import { systemScheduler } from '../adapters/system/scheduler.ts'
+import { CertificateFiles } from '../adapters/tls/certificate-files.ts'
+import { TlsConnector } from '../adapters/tls/tls-connector.ts'
+import { type ConnectOptions, refuseUnknown, resolveSettings } from '../client/options/client-options.ts'
+import { resolveTls } from '../client/options/tls-options.ts'
+import { invalidArgument, toCacheError } from '../kernel/errors.ts'
+import { sleep } from '../kernel/sleep.ts'
+import type { Duration } from '../kernel/units.ts'
+import { Admin } from './admin.ts'
+import { AdminTokens } from './admin-tokens.ts'
+import { EveryNode } from './every-node.ts'
+
+/** `nodes`, `tls`, `auth` and `connectTimeout` mean the same as for `connect`, and have the same defaults. */
+export interface AdminOptions extends Pick<ConnectOptions, 'nodes' | 'tls' | 'auth' | 'connectTimeout'> {
+  /** How long to wait for each answer of a node. Default 5 s, at most 30 s. */
+  readonly timeout?: Duration
+}
+
+const TIMEOUT_MS = 5_000
+const RETRY_MS = 200
+
+/**
+ * Connects to a cluster for administration. One reachable node is enough; the client discovers the others.
+ * @throws CacheError INVALID_ARGUMENT for an invalid option, CONFIGURATION for a wrong certificate file, UNAVAILABLE or
+ * TIMEOUT when no node answers within `connectTimeout`, UNAUTHENTICATED, PERMISSION_DENIED without the permission `monitor`.
+ */
+export async function connectAdmin(options: AdminOptions): Promise<Admin> {
+  if (!options?.nodes?.length)
+    throw invalidArgument("connectAdmin needs the address of a node, such as { nodes: ['127.0.0.1:7401'] }")
+  refuseUnknown(options, ['nodes', 'tls', 'auth', 'timeout', 'connectTimeout'], 'connectAdmin')
+  const token = environmentToken(process.env)
+  const settings = resolveSettings({
+    ...options,
+    timeout: options.timeout ?? TIMEOUT_MS,
+    ...(options.auth === undefined && token !== undefined ? { auth: { token } } : {}),
+  })
+  const sources = resolveTls(options.tls, process.env)
+  const tls = sources && new TlsConnector(await CertificateFiles.open(sources))
+  const definition = adminServiceOf(loadProtos())
+  const ports = { clock: systemClock, scheduler: systemScheduler }
+  const tokens = new AdminTokens(settings.token, { ...ports, random: systemRandom })
+  const nodes = new EveryNode(
+    (address) => tokens.renewing(new AdminChannel(address, definition, tls, () => tokens.current())),
+    settings.nodes,
+    settings.timeoutMs,
+  )
+  const admin = new Admin({ ...ports, nodes }, () => tokens.close())
+  const endMs = systemClock.monotonicMs() + settings.connectTimeoutMs
+  for (;;) {
+    // A node that hangs must leave time for the others.
+    const shareMs = Math.min(settings.timeoutMs, settings.connectTimeoutMs / settings.nodes.length)
+    try {
+      await nodes.list(shareMs)
+      return admin
+    } catch (error) {
+      const { code } = toCacheError(error)
+      if ((code !== 'UNAVAILABLE' && code !== 'TIMEOUT') || systemClock.monotonicMs() + RETRY_MS >= endMs) {
+        await admin.close()
+        throw error
+      }
+    }
+    await sleep(systemScheduler, RETRY_MS)
+  }
+}

@@ -1,0 +1,130 @@
+/** The cluster's jobs: their schedules, runs and results. */
+
+import { refuseUnknown } from '../client/options/client-options.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
+import { sleep } from '../kernel/sleep.ts'
+import type { AdminApi } from '../wire/admin.ts'
+import type {
+  EndedRunMessage,
+  JobDefinitionMessage,
+  JobMessage,
+  ListJobsReply,
+  OpenRunMessage,
+} from '../wire/admin-jobs.ts'
+import type { AdminLink, WaitOptions } from './link.ts'
+
+export interface ScheduleChanges {
+  /** A cron expression, such as `'0 3 * * *'`, or `'never'`. */
+  readonly schedule?: string | undefined
+  /** Such as `'Europe/Berlin'`. */
+  readonly timeZone?: string | undefined
+}
+
+export interface DryRunOptions {
+  /** Only tells what would change. */
+  readonly dryRun?: boolean | undefined
+}
+
+const POLL_MS = 500
+
+export class AdminJobs {
+  readonly #link: AdminLink
+
+  constructor(link: AdminLink) {
+    this.#link = link
+  }
+
+  /** The jobs, and the runs that are under way. */
+  list(): Promise<ListJobsReply> {
+    return this.#link.nodes.any().listJobs({})
+  }
+
+  /** The latest finished and missed runs of one job or all, the oldest first. */
+  async history(name = ''): Promise<readonly EndedRunMessage[]> {
+    return (await this.#link.nodes.any().jobHistory({ name })).runs
+  }
+
+  /** Changes when a job runs, in the whole cluster. What is left out stays as it is. */
+  async schedule(name: string, changes: ScheduleChanges): Promise<JobMessage> {
+    if (typeof changes !== 'object' || changes === null)
+      throw invalidArgument("jobs.schedule needs options, such as { schedule: '0 3 * * *' }")
+    refuseUnknown(changes, ['schedule', 'timeZone'], 'jobs.schedule')
+    const api = this.#link.nodes.any()
+    const { definition } = await find(api, name)
+    const { schedule = definition.schedule, timeZone = definition.timeZone } = changes
+    const wanted = { ...definition, schedule: schedule === 'never' ? '' : schedule, timeZone }
+    if (!isSame(wanted, definition)) await api.setJob({ definition: wanted })
+    return find(api, name)
+  }
+
+  /** Starts a run, and returns the time that identifies it in the history. */
+  start(name: string, options: DryRunOptions = {}): Promise<number> {
+    return start(this.#link.nodes.any(), name, options)
+  }
+
+  /** Runs a job now, and returns its result, also if the run failed. */
+  async run(
+    name: string,
+    { signal, onProgress, ...options }: DryRunOptions & Omit<WaitOptions<OpenRunMessage>, 'wait'> = {},
+  ): Promise<EndedRunMessage> {
+    const api = this.#link.nodes.any()
+    const atMs = await start(api, name, options)
+    for (;;) {
+      // In this order, a run that ends between the two calls is found.
+      const open = (await api.listJobs({})).runs.find((run) => run.job === name)
+      const ended = (await api.jobHistory({ name })).runs.find((run) => run.manual && run.atMs === atMs)
+      if (ended !== undefined) return ended
+      if (open === undefined)
+        throw new CacheError('UNAVAILABLE', `the result of that run of ${name} is no longer available`)
+      onProgress?.(open)
+      await sleep(this.#link.scheduler, POLL_MS, signal)
+    }
+  }
+
+  /** Cancels the current run. */
+  async cancel(name: string): Promise<void> {
+    await this.#link.nodes.any().cancelJob({ name })
+  }
+
+  /** Replaces all jobs of the cluster, and returns the names of those that changed. */
+  async apply(
+    wanted: readonly JobDefinitionMessage[],
+    options: DryRunOptions = {},
+  ): Promise<{ set: string[]; dropped: string[] }> {
+    refuseUnknown(options, ['dryRun'], 'jobs.apply')
+    const api = this.#link.nodes.any()
+    const known = (await api.listJobs({})).jobs.map(({ definition }) => definition)
+    const changed = wanted.filter((job) => !known.some((one) => isSame(one, job)))
+    const dropped = known.filter(({ name }) => !wanted.some((job) => job.name === name))
+    if (!options.dryRun) {
+      for (const definition of changed) await api.setJob({ definition })
+      for (const { name } of dropped) await api.dropJob({ name })
+    }
+    return { set: changed.map(({ name }) => name), dropped: dropped.map(({ name }) => name) }
+  }
+
+  /** Removes a job. The cluster creates it again if it is in the configuration file. */
+  async drop(name: string): Promise<void> {
+    await this.#link.nodes.any().dropJob({ name })
+  }
+}
+
+async function start(api: AdminApi, name: string, options: DryRunOptions): Promise<number> {
+  refuseUnknown(options, ['dryRun'], 'a run of a job')
+  return (await api.runJob({ name, dryRun: options.dryRun ?? false })).atMs
+}
+
+async function find(api: AdminApi, name: string): Promise<JobMessage> {
+  const { jobs } = await api.listJobs({})
+  const job = jobs.find(({ definition }) => definition.name === name)
+  if (job !== undefined) return job
+  const known = jobs.map(({ definition }) => definition.name).join(', ')
+  throw invalidArgument(
+    `there is no job ${name}; ${known === '' ? 'define jobs in the `maintenance` or `backup` section of cluster.yaml' : `use one of ${known}`}`,
+  )
+}
+
+function isSame(a: JobDefinitionMessage, b: JobDefinitionMessage): boolean {
+  const fields = ['name', 'kind', 'schedule', 'timeZone', 'timeLimitMs', 'startWithinMs', 'spec'] as const
+  return fields.every((field) => a[field] === b[field])
+}

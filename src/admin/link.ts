@@ -1,0 +1,36 @@
+/** What all parts of the admin client share: the connections, time, and the checks of common options. */
+
+import type { Clock } from '../kernel/clock.ts'
+import { invalidArgument } from '../kernel/errors.ts'
+import type { Scheduler } from '../kernel/scheduler.ts'
+import type { EveryNode } from './every-node.ts'
+
+export interface AdminLink {
+  readonly nodes: EveryNode
+  readonly clock: Clock
+  readonly scheduler: Scheduler
+}
+
+/** Options of a call that may wait for work in the cluster. */
+export interface WaitOptions<Progress> {
+  /** Whether to wait until the work is done. */
+  readonly wait?: boolean | undefined
+  /** Ends the wait with ABORTED. The work goes on. */
+  readonly signal?: AbortSignal | undefined
+  /** Called once or twice a second during the wait. */
+  readonly onProgress?: ((progress: Progress) => void) | undefined
+}
+
+export const WAIT_OPTIONS: readonly string[] = ['wait', 'signal', 'onProgress']
+
+/** The wire would turn anything else into some integer. @throws CacheError INVALID_ARGUMENT */
+export function checkCount(value: number, what: string, min: number): number {
+  if (Number.isSafeInteger(value) && value >= min) return value
+  throw invalidArgument(`${what} is ${String(value)}; give an integer of at least ${min}`)
+}
+
+/** The wire would turn a string into no list, which means all. @throws CacheError INVALID_ARGUMENT */
+export function checkList(value: readonly string[], what: string): readonly string[] {
+  if (Array.isArray(value) && value.every((one) => typeof one === 'string')) return value
+  throw invalidArgument(`${what} must be an array of strings`)
+}

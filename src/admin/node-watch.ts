@@ -1,0 +1,136 @@
+/**
+ * Tells when nodes go down and come back. While there are listeners, it asks all nodes for their list of members and
+ * follows what most of the answers say. So it depends on no single node, and one that lags or is cut off cannot make a
+ * node seem to go down twice. It also works when the cluster has lost its majority and commits nothing.
+ *
+ * For each node, `nodeDown` and `nodeRecovered` alternate. A restart between two polls gives both.
+ */
+
+import { type CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
+import type { Timer } from '../kernel/scheduler.ts'
+import type { ListNodesReply, NodeViewMessage } from '../wire/admin.ts'
+import type { AdminLink } from './link.ts'
+
+/** What listeners of an event receive: the id of the node, or the error. */
+export interface AdminEvents {
+  readonly nodeDown: string
+  readonly nodeRecovered: string
+  /** The nodes refuse to answer, for example because the token has expired. The client keeps asking. */
+  readonly error: CacheError
+}
+
+const EVENTS: readonly string[] = ['nodeDown', 'nodeRecovered', 'error'] satisfies (keyof AdminEvents)[]
+const POLL_MS = 500
+/** A node that hangs delays each poll by this long. */
+const ANSWER_MS = 2000
+/** After so many polls in a row without any answer, all nodes count as down. */
+const SILENT_POLLS = 3
+const DOWN = Symbol('down')
+
+export class NodeWatch {
+  readonly #link: AdminLink
+  readonly #listeners = new Set<{ readonly event: string; readonly listener: (detail: never) => void }>()
+  /** By node: its incarnation while it is up. */
+  readonly #states = new Map<string, string | typeof DOWN>()
+  #timer: Timer | undefined
+  #silentPolls = 0
+  #isRefused = false
+
+  constructor(link: AdminLink) {
+    this.#link = link
+  }
+
+  on<E extends keyof AdminEvents>(event: E, listener: (detail: AdminEvents[E]) => void): () => void {
+    if (!EVENTS.includes(event))
+      throw invalidArgument(`there is no event ${JSON.stringify(event)}; there are: ${EVENTS.join(', ')}`)
+    if (typeof listener !== 'function')
+      throw invalidArgument(`admin.on('${event}', listener) needs a function as listener`)
+    const registration = { event, listener }
+    this.#listeners.add(registration)
+    if (this.#timer === undefined) {
+      // Starts from the last list of members, so that a node that dies before the first poll is not missed.
+      this.#states.clear()
+      this.#observe([{ nodes: this.#link.nodes.members }])
+      this.#pollAfter(0)
+    }
+    return () => {
+      this.#listeners.delete(registration)
+      if (this.#listeners.size === 0) this.close()
+    }
+  }
+
+  close(): void {
+    this.#listeners.clear()
+    this.#timer?.cancel()
+    this.#timer = undefined
+  }
+
+  #pollAfter(delayMs: number): void {
+    const timer = this.#link.scheduler.after(delayMs, () => {
+      void this.#ask()
+        .catch(toCacheError)
+        .then((result) => {
+          if (this.#timer !== timer) return
+          this.#pollAfter(POLL_MS)
+          if (result instanceof Error) this.#failed(result)
+          else this.#observe(result)
+        })
+    })
+    this.#timer = timer
+  }
+
+  async #ask(): Promise<readonly ListNodesReply[]> {
+    const { nodes } = this.#link
+    const listed = await nodes.list(ANSWER_MS)
+    // This process may reach only the addresses that it was given.
+    const all = await nodes.ask('listNodes', () => ({}), ANSWER_MS).catch(() => undefined)
+    return all?.answers ?? [{ nodes: listed }]
+  }
+
+  #observe(answers: readonly ListNodesReply[]): void {
+    this.#silentPolls = 0
+    this.#isRefused = false
+    const views = answers.flatMap(({ nodes }) => nodes)
+    const ids = new Set(views.map(({ nodeId }) => nodeId))
+    for (const nodeId of this.#states.keys()) if (!ids.has(nodeId)) this.#states.delete(nodeId)
+    for (const nodeId of ids) {
+      const votes = views.filter((view) => view.nodeId === nodeId).map(stateOf)
+      const state = votes.find((vote) => 2 * votes.filter((one) => one === vote).length > answers.length)
+      if (state !== undefined) this.#change(nodeId, state)
+    }
+  }
+
+  #failed(error: CacheError): void {
+    if (error.code !== 'UNAVAILABLE' && error.code !== 'TIMEOUT') {
+      if (!this.#isRefused && !this.#emit('error', error))
+        process.emitWarning(`nodes cannot be watched: ${error.message}`, 'CacheWarning')
+      this.#isRefused = true
+    } else if (++this.#silentPolls === SILENT_POLLS) {
+      for (const nodeId of this.#states.keys()) this.#change(nodeId, DOWN)
+    }
+  }
+
+  #change(nodeId: string, state: string | typeof DOWN): void {
+    const before = this.#states.get(nodeId)
+    this.#states.set(nodeId, state)
+    if (before === undefined || before === state) return
+    if (before !== DOWN) this.#emit('nodeDown', nodeId)
+    if (state !== DOWN) this.#emit('nodeRecovered', nodeId)
+  }
+
+  /** An exception of a listener is uncaught, and does not affect the others. @returns whether anyone listens */
+  #emit<E extends keyof AdminEvents>(event: E, detail: AdminEvents[E]): boolean {
+    const listeners = [...this.#listeners].filter((one) => one.event === event)
+    for (const one of listeners) {
+      // `on` registered it for the detail of this event.
+      this.#link.scheduler.endOfTurn(() => this.#listeners.has(one) && one.listener(detail as never))
+    }
+    return listeners.length > 0
+  }
+}
+
+/** Undefined while the node is only suspected, or not heard of. */
+function stateOf({ state, liveness, incarnation }: NodeViewMessage): string | typeof DOWN | undefined {
+  if (state === 'failed' || liveness === 'dead' || liveness === 'left') return DOWN
+  return liveness === 'alive' ? incarnation : undefined
+}

@@ -1,0 +1,210 @@
+/** `ringcache/admin` on four node processes. Each partition has three copies, so every node lacks some. */
+
+import { execFile } from 'node:child_process'
+import { appendFileSync, mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { type NodeProcesses, startNodeProcesses } from '../../scripts/harness/node-processes.ts'
+import { type Admin, connectAdmin } from '../../src/admin/index.ts'
+import type { Cache } from '../../src/client/cache.ts'
+import { connect } from '../../src/client/connect.ts'
+import { silentLog } from '../../src/kernel/log.ts'
+import { CacheNode } from '../../src/node/cache-node.ts'
+import { configure, runCommand } from '../support/launched-command.ts'
+import { PATIENT, PATIENT_COMMAND, until } from '../support/patience.ts'
+import { isFull } from '../support/test-size.ts'
+
+const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+const PORT = 9870
+const FIRST = `127.0.0.1:${PORT}`
+const INVALID = { code: 'INVALID_ARGUMENT' }
+
+let processes: NodeProcesses
+let admin: Admin
+let cache: Cache
+let folder: string
+
+beforeAll(async () => {
+  folder = mkdtempSync(join(tmpdir(), 'ringcache-admin-'))
+  processes = await startNodeProcesses(PORT, 4, {
+    replication: { partitions: 32 },
+    maintenance: { schedule: '0 3 * * *', tasks: [{ type: 'cleanup', olderThan: '1h' }] },
+    log: { level: 'error' },
+  })
+  admin = await connectAdmin({ nodes: [FIRST], ...PATIENT })
+  cache = await connect({ nodes: processes.addresses, name: 'shop', compression: false, ...PATIENT })
+  await admin.checkSafe({ wait: true })
+})
+
+afterAll(async () => {
+  await Promise.all([admin?.close(), cache?.close()])
+  await processes?.[Symbol.asyncDispose]()
+  rmSync(folder, { recursive: true, force: true })
+})
+
+async function command(...words: string[]): Promise<string> {
+  const args = [MAIN, ...words, '-a', processes.addresses.join(), ...PATIENT_COMMAND]
+  return (await promisify(execFile)(process.execPath, args)).stdout
+}
+
+async function primaries(): Promise<Record<string, number>> {
+  return Object.fromEntries((await admin.getNodes()).map((node) => [node.nodeId, node.primaries]))
+}
+
+describe('the admin client', () => {
+  it('sums up the metrics, and shows how keys are spread', async () => {
+    const before = await admin.getMetrics()
+    await cache.mset(Array.from({ length: 90 }, (_, i) => [`key:${i}`, i] as const))
+    await cache.mget(Array.from({ length: 100 }, (_, i) => `key:${i}`))
+    const metrics = await admin.getMetrics()
+    expect(metrics).toMatchObject({ hits: 90, misses: 10, hitRate: 90, sets: before.sets + 90, missing: [] })
+    expect(metrics.avgNetworkLatency).toBeGreaterThan(0)
+    expect(metrics.families.find(({ name }) => name === 'ringcache_entries')?.samples).toHaveLength(4)
+    const { keyDistribution, nodeUtilization } = await admin.getDistribution()
+    expect(Object.values(keyDistribution).map((keys) => keys > 0 && keys < 90)).toEqual([
+      true,
+      true,
+      true,
+      true,
+    ])
+    expect(nodeUtilization['node4']).toBeGreaterThan(0)
+    expect((await admin.getEvents({ kinds: ['node.started'], since: '1h' })).events).toHaveLength(4)
+    expect(await admin.getHealth()).toMatchObject({ status: 'healthy', safe: true, missing: [] })
+  })
+
+  it('names hot keys, big keys and clients', async () => {
+    await cache.set('big', Buffer.alloc(300_000))
+    await until(async () => {
+      await Promise.all(Array.from({ length: 2000 }, () => cache.get('key:7')))
+      return (await admin.getHotKeys({ threshold: 1000, timeWindow: '5m' })).length > 0
+    })
+    const hot = await admin.getHotKeys({ limit: 1 })
+    expect(hot).toMatchObject([{ key: 'key:7', region: 'default', perMinute: expect.any(Number) }])
+    expect(hot.missing).toEqual([])
+    expect(await admin.getHotKeys({ threshold: 1e12 })).toEqual([])
+    expect(await admin.getBigKeys({ threshold: '100kb' })).toMatchObject([{ key: 'big' }])
+    expect((await admin.getClients()).filter(({ name }) => name === 'shop')).toHaveLength(1)
+    expect((await admin.getSlowCalls()).missing).toEqual([])
+  })
+
+  it('manages a region, and restores it from a backup', async () => {
+    await admin.regions.create('carts', { size: '64mb', ttl: '5m' })
+    const altered = await admin.regions.alter('carts', { ttl: 'never' })
+    expect(altered).toMatchObject({ sizeBytes: 64 * 2 ** 20, ttlMs: 0 })
+    await using carts = await connect({ nodes: [FIRST], region: 'carts', ...PATIENT })
+    await carts.set('ann', 3)
+    expect((await admin.regions.list()).find(({ name }) => name === 'carts')?.entries).toBe(1)
+    const { name } = await admin.backups.create(undefined, { to: folder, rate: '50mb' })
+    expect(await admin.backups.list({ to: folder })).toMatchObject([{ name, state: 'complete' }])
+    await carts.delete('ann')
+    expect(await admin.backups.restore(name, { to: folder, regions: ['carts'] })).toMatchObject({
+      written: 1,
+    })
+    expect(await carts.get('ann')).toBe(3)
+    await admin.regions.drop('carts')
+    expect(await admin.regions.get('carts')).toBeUndefined()
+  })
+
+  it('changes a schedule, and runs a job', async () => {
+    const wanted = { schedule: '0 5 * * *', timeZone: 'Europe/Berlin' }
+    expect((await admin.jobs.schedule('cleanup', wanted)).definition).toMatchObject(wanted)
+    expect((await admin.jobs.schedule('cleanup', { schedule: 'never' })).nextMs).toBeUndefined()
+    expect(await admin.jobs.run('cleanup', { dryRun: true })).toMatchObject({ outcome: 'done', dryRun: true })
+  })
+
+  it('changes alerts, also by command', async () => {
+    await admin.alerts.set('slow', { metric: 'replicationLag', threshold: '500ms', for: '5m' })
+    expect(await command('alert', 'set', 'slow', '--threshold', '2s')).toMatch(/slow +replicationLag +2s +5m/)
+    expect((await admin.alerts.remove('slow')).map(({ name }) => name)).not.toContain('slow')
+  })
+
+  it('refuses bad input, and calls after close', async () => {
+    await expect(connectAdmin({})).rejects.toThrow('needs the address of a node')
+    await expect(admin.getHotKeys({ timeWindow: '2h' })).rejects.toThrow("give '1s' to '1h'")
+    await expect(admin.regions.create('x', { size: 'huge' })).rejects.toMatchObject(INVALID)
+    await expect(admin.regions.create('x', { maxEntries: 1.5 })).rejects.toMatchObject(INVALID)
+    await expect(admin.failoverNode('node1', 'node9')).rejects.toThrow('there is no node node9')
+    await expect(admin.failoverNode('node1', FIRST)).rejects.toThrow('from itself')
+    const closed = await connectAdmin({ nodes: [FIRST], auth: { token: async () => 'unused' }, ...PATIENT })
+    await closed.close()
+    await expect(closed.getMetrics()).rejects.toMatchObject({ code: 'CLOSED' })
+  })
+
+  it('fails a node over and back under load, without a failed call or a lost write', async () => {
+    const before = await primaries()
+    let isLoading = true
+    const load = Promise.all(
+      Array.from({ length: 64 }, async (_, i) => {
+        for (let count = 1; isLoading; count++) expect(await cache.increment(`count:${i}`)).toBe(count)
+      }),
+    )
+    const moves = async (): Promise<void> => {
+      const { gained, ...result } = await admin.failoverNode('node1', processes.addresses[1] as string)
+      expect(result).toEqual({ from: 'node1', to: 'node2', primaries: 0, handoversLeft: 0 })
+      expect(gained['node2']).toBeGreaterThan(0)
+      // The rebalancer wants nothing back, and no copy has moved.
+      expect((await admin.rebalance({ wait: true })).loads[0]).toMatchObject({
+        primaries: 0,
+        primariesWanted: 0,
+        copies: 24,
+      })
+      await expect(admin.failoverNode('node3', 'node1')).rejects.toThrow('failed over itself')
+      expect(await command('node', 'failback', 'node1')).toBe(
+        `node1 is primary of ${before['node1']} partitions\n`,
+      )
+    }
+    await Promise.all([load, moves().finally(() => (isLoading = false))])
+    await expect.poll(primaries).toEqual(before)
+  })
+
+  it.runIf(isFull)(
+    'tells once that its only given node went down and came back, still failed over',
+    async () => {
+      const seen: string[] = []
+      admin.on('nodeDown', (nodeId) => seen.push(`${nodeId} down`))
+      admin.on('nodeRecovered', (nodeId) => seen.push(`${nodeId} recovered`))
+      await admin.pauseRebalance()
+      expect(await command('node', 'failover', 'node1', 'node3')).toMatch(/node3 took \d+ primaries/)
+      await admin.resumeRebalance()
+      await processes.kill('node1')
+      await until(() => seen.length > 0)
+      expect(await admin.getHealth()).toMatchObject({ status: 'degraded', missing: [{ nodeId: 'node1' }] })
+      expect((await admin.getHotKeys()).missing).toMatchObject([{ nodeId: 'node1', address: FIRST }])
+      processes.start('node1')
+      await until(() => seen.length > 1)
+      await admin.checkSafe({ wait: true })
+      expect(
+        (await admin.rebalance({ wait: true })).loads.find(({ nodeId }) => nodeId === 'node1'),
+      ).toMatchObject({ primaries: 0, copies: 24 })
+      expect(seen).toEqual(['node1 down', 'node1 recovered'])
+
+      // Without a majority nothing is committed, and at last nobody answers.
+      await Promise.all(['node1', 'node2', 'node3'].map((nodeId) => processes.kill(nodeId)))
+      await until(() => seen.length >= 5)
+      await processes.kill('node4')
+      await until(() => seen.length >= 6)
+      expect(seen.slice(2).sort()).toEqual(['node1 down', 'node2 down', 'node3 down', 'node4 down'])
+    },
+  )
+})
+
+it.runIf(isFull)('the admin client uses TLS, and renews a token that is refused', async () => {
+  using setup = configure(PORT + 5, 1, {})
+  const config = join(setup.folder, 'cluster.yaml')
+  await runCommand(['cert', 'init', '--config', config])
+  const { stdout: token, stderr: steps } = await runCommand(['token', 'create', 'ops', '--role', 'admin'])
+  appendFileSync(config, steps.slice(steps.indexOf('\nauth:')))
+  const ca = join(setup.folder, /RINGCACHE_CA, such as (\S+)\./.exec(steps)?.[1] ?? '')
+  const node = await CacheNode.start({ config, nodeId: 'node1', log: silentLog })
+  await using _ = { [Symbol.asyncDispose]: () => node.close() }
+  const options = { nodes: setup.addresses, tls: { ca }, ...PATIENT }
+  await expect(connectAdmin({ ...options, auth: { token: 'wrong' } })).rejects.toMatchObject({
+    code: 'UNAUTHENTICATED',
+  })
+  const tokens = [token.trim(), 'outdated']
+  await using secured = await connectAdmin({ ...options, auth: { token: () => tokens.pop() ?? '' } })
+  expect(await secured.regions.create('carts')).toMatchObject({ name: 'carts' })
+})
