@@ -39,7 +39,7 @@ const LAYERS = {
     'client',
   ],
   config: ['kernel', 'wire', 'topology', 'security', 'jobs', 'observability'],
-  admin: ['kernel', 'wire', 'topology', 'security', 'observability', 'client', 'config'],
+  admin: ['kernel', 'wire', 'topology', 'security', 'observability', 'client', 'config', 'backup'],
   // Entry points of the package: they choose the real clock themselves.
   integrations: ['kernel', 'client', 'adapters'],
   warming: ['kernel', 'client', 'adapters', 'jobs'],
@@ -72,7 +72,7 @@ const REPLICATION = ['state', 'large-values', 'log', 'followers', 'primary', 'ca
 const NODE_PROCESS = '^src/node/(cache-node\\.ts$|process/|[^/]+/process-module\\.ts$)'
 
 /** Where ports meet their adapters. They may import any layer below cli. */
-const COMPOSITION_ROOTS = `${NODE_PROCESS}|^src/(client/connect\\.ts|cli/)`
+const COMPOSITION_ROOTS = `${NODE_PROCESS}|^src/((client|admin)/connect\\.ts|cli/)`
 
 /** Packages that a layer uses itself, because they compute and touch nothing outside the process. */
 const PACKAGES = {
@@ -149,7 +149,7 @@ module.exports = {
     {
       name: 'composition-roots-below-cli',
       severity: 'error',
-      from: { path: COMPOSITION_ROOTS, pathNot: '^src/cli/' },
+      from: { path: COMPOSITION_ROOTS, pathNot: '^src/(cli|admin)/' },
       to: { path: '^src/(cli|testing|admin)/' },
     },
     {

@@ -18,6 +18,7 @@ const ENTRY_POINTS: Readonly<Record<string, string>> = {
   'ringcache/testing': 'src/testing/index.ts',
   'ringcache/avro': 'src/integrations/avro.ts',
   'ringcache/warming': 'src/warming/index.ts',
+  'ringcache/admin': 'src/admin/index.ts',
   'ringcache/keyv': 'src/integrations/keyv.ts',
   'ringcache/bentocache': 'src/integrations/bentocache.ts',
   'ringcache/express-session': 'src/integrations/express-session.ts',
@@ -29,7 +30,7 @@ const ENTRY_POINTS: Readonly<Record<string, string>> = {
 const LEADING = ['connect', 'ConnectOptions', 'PlaceOptions', 'Cache', 'CacheError', 'createTestCluster']
 
 /** Types from elsewhere are internals of a node, which the page only names. */
-const PUBLIC_FOLDERS = /^src\/(client|integrations)\//
+const PUBLIC_FOLDERS = /^src\/(client|integrations|admin)\//
 
 const INTRODUCTION = `# API
 
@@ -186,7 +187,7 @@ function membersOf(declaration: Declaration): Member[] {
 
 /** The client creates the instances of its classes itself, and the package exports only their types. */
 function isOfClient(declaration: Declaration): boolean {
-  return pathOf(declaration).startsWith('src/client/')
+  return /^src\/(client|admin)\//.test(pathOf(declaration))
 }
 
 function pathOf(declaration: Declaration): string {

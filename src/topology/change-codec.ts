@@ -112,8 +112,8 @@ const STORED_CHANGE = union<StoredChange, 'kind'>('kind', 'kind of topology chan
   'RegionAltered+settings': [40, { region: withLaterSettings(REGION) }],
   AlertSet: [41, { rule: ALERT_RULE }],
   AlertDropped: [42, { name: text(64) }],
-  FailoverBegun: [45, { from: NODE_ID, to: NODE_ID }],
-  FailoverEnded: [46, { from: NODE_ID }],
+  FailoverBegun: [43, { from: NODE_ID, to: NODE_ID }],
+  FailoverEnded: [44, { from: NODE_ID }],
 })
 
 const CHANGE: Layout<TopologyChange> = {

@@ -209,6 +209,8 @@ const TRANSFORMS: TransformOf = {
   Recovered: { kind: 'Recovered', partitions: [at] },
   RingChanged: { kind: 'RingChanged', expected: topology.ring.nodes, nodes: topology.ring.previous },
   RingPaused: { kind: 'RingPaused', paused: true },
+  FailoverBegun: { kind: 'FailoverBegun', from: node.nodeId, to: owner.nodeId },
+  FailoverEnded: { kind: 'FailoverEnded', from: node.nodeId },
   GroupCreated: { kind: 'GroupCreated', group: { name: 'more', replicationFactor: 2, partitionCount: 300 } },
   RegionCreated: { kind: 'RegionCreated', region: newRegion },
   RegionAltered: { kind: 'RegionAltered', region },
@@ -298,6 +300,8 @@ function forClients(record: Topology): Topology {
 export async function topologySamples(): Promise<Sample[]> {
   // It holds the hash of the record that they lead to: the simplest there is, so that no placement is computed.
   const changes: TopologyChange[] = [{ kind: 'RingPaused', paused: false }]
+  const failovers = [{ from: node.nodeId, to: owner.nodeId }]
+  const failedOver = { ...atLevel7, ring: { ...atLevel7.ring, failovers } }
   const value = draftValue(topology, changes).value ?? new Uint8Array(0)
   return [
     {
@@ -311,6 +315,12 @@ export async function topologySamples(): Promise<Sample[]> {
       bytes: encodeTopology(atLevel7, 'node'),
       read: decodeTopology,
       value: atLevel7,
+    },
+    {
+      name: 'record with a failover',
+      bytes: encodeTopology(failedOver, 'node'),
+      read: decodeTopology,
+      value: failedOver,
     },
     {
       name: 'regions for clients at level 7',
