@@ -25,7 +25,7 @@ function listCommand(): Command {
 function setCommand(): Command {
   return new ClusterCommand('set')
     .description('Add or change an alert. Settings that you omit keep their values.')
-    .example('cold --metric hitRatio --threshold 80% --for 5m')
+    .example('cold --metric hitRatio --threshold 0.8 --for 5m')
     .argument('<name>', 'name of the alert')
     .option('--metric <name>', 'memory, evictionRate, hitRatio, replicationLag, eventLoopLag or nodesDown')
     .option('--threshold <value>', 'a percentage, a lag such as 500ms, evictions per second, or nodes')
