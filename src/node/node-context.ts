@@ -4,7 +4,9 @@ import type { ClusterControl } from '../control/cluster-control.ts'
 import type { ControlPlane } from '../control/control-plane.ts'
 import type { NodeOptions } from '../control/node-options.ts'
 import type { Clock } from '../kernel/clock.ts'
+import type { CacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
+import type { MemoryAccount } from '../kernel/memory-account.ts'
 import type { Random } from '../kernel/random.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import type { MetricFamily } from '../observability/metric-families.ts'
@@ -12,6 +14,8 @@ import type { NodeObserver } from '../observability/observer.ts'
 import type { Audit } from '../security/audit.ts'
 import type { Callers } from '../security/callers.ts'
 import type { DataPlane } from '../server/data-plane.ts'
+import type { CallMonitor } from '../server/inspection/call-monitor.ts'
+import type { ClientMessage } from '../wire/admin-inspection.ts'
 import type { NodeJobs } from './jobs/node-jobs.ts'
 
 export interface NodeContext {
@@ -30,8 +34,15 @@ export interface NodeContext {
   /** The control plane as administrative calls use it. */
   readonly admin: ClusterControl
   readonly callers: Callers
+  /** Sampled latencies, refusals, hot keys and slow calls. */
+  readonly calls: CallMonitor
+  /** The open streams of clients. */
+  clients(): readonly ClientMessage[]
   readonly jobs: NodeJobs
   /** The entries and logs of this node. Undefined until the first topology. */
   readonly dataPlane: DataPlane | undefined
+  readonly memory: MemoryAccount
+  /** Why the node cannot continue, if so. */
+  readonly failure: CacheError | undefined
   metrics(): readonly MetricFamily[]
 }

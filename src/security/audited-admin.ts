@@ -68,6 +68,10 @@ const ACTIONS: Actions = {
     details: { nodeId, undo, force },
   }),
   removeNode: ({ nodeId }) => ({ action: 'node.removed', details: { nodeId } }),
+  failoverNode: ({ action, from, to }) =>
+    action === 'SHOW'
+      ? undefined
+      : { action: 'node.failed-over', details: { from, to, undo: action === 'UNDO' } },
   listRegions: nothing,
   createRegion: ({ name, group, settings }) => ({
     action: 'region.created',
@@ -88,6 +92,10 @@ const ACTIONS: Actions = {
     cancel ? { action: 'backup.cancelled', details: { runId } } : undefined,
   // Part of a backup that is recorded already.
   writeParts: nothing,
+  listHotKeys: nothing,
+  listBigKeys: nothing,
+  listSlowCalls: nothing,
+  listClients: nothing,
   listJobs: nothing,
   runJob: ({ name, dryRun }) => (dryRun ? undefined : { action: 'job.run', details: { job: name } }),
   cancelJob: ({ name }) => ({ action: 'job.cancelled', details: { job: name } }),
@@ -96,6 +104,9 @@ const ACTIONS: Actions = {
   dropJob: ({ name }) => ({ action: 'job.dropped', details: { job: name } }),
   listEvents: nothing,
   getMetrics: nothing,
+  listAlerts: nothing,
+  setAlert: (rule) => ({ action: 'alert.set', details: { ...rule } }),
+  removeAlert: ({ name }) => ({ action: 'alert.removed', details: { name } }),
   listAccess: nothing,
   changeAccess: ({ action, rule }) => ({ action: 'access.changed', details: { action, ...rule } }),
   testAccess: nothing,

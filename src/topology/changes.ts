@@ -5,6 +5,7 @@
  */
 
 import type { Epoch, NodeId, PartitionEpoch } from '../kernel/ids.ts'
+import type { AlertChange } from './alerts.ts'
 import type { JobDefinition, OpenRun, RunName } from './jobs.ts'
 import type { ProcessName } from './process-name.ts'
 import type { SecurityChange } from './security-record.ts'
@@ -68,6 +69,9 @@ export type TopologyChange =
       readonly nodes: readonly RingNode[]
     }
   | { readonly kind: 'RingPaused'; readonly paused: boolean }
+  /** `from` is to hand its primaries over, preferably to `to`, and to get none until FailoverEnded. */
+  | { readonly kind: 'FailoverBegun'; readonly from: NodeId; readonly to: NodeId }
+  | { readonly kind: 'FailoverEnded'; readonly from: NodeId }
   /** Every process of the cluster supports this feature level: its features may be used from now on. */
   | {
       readonly kind: 'LevelRaised'
@@ -127,6 +131,7 @@ export type TopologyChange =
       readonly reason: string
     }
   | SecurityChange
+  | AlertChange
 
 const MOVE_STEPS: ReadonlySet<TopologyChange['kind']> = new Set([
   'LearnerAdded',

@@ -1,7 +1,7 @@
 /** `ringcache lock`: lists held locks, and releases them by force. */
 
 import { InvalidArgumentError } from 'commander'
-import { fencingToken, type ListedLock } from '../../wire/locks.ts'
+import { type ClientName, fencingToken, type ListedLock } from '../../wire/locks.ts'
 import { Command } from '../command.ts'
 import { EXIT } from '../exit-codes.ts'
 import { durationText, print, report } from '../terminal/output.ts'
@@ -22,7 +22,7 @@ export function lockCommand(): Command {
 
 function listCommand(): Command {
   return new RegionCommand('list')
-    .description('List the locks that are held in a region.')
+    .description('List the locks that are held in a region, and their holders.')
     .example('--region default')
     .cacheAction(async ({ client }, options) => {
       const locks = (await client.locks.list()).sort((a, b) => (a.key < b.key ? -1 : 1))
@@ -54,21 +54,28 @@ function breakCommand(): Command {
 }
 
 function described(lock: ListedLock): object {
-  const { key, token, leftMs, waiting, holder } = lock
-  return { key, fencingToken: String(fencingToken(token)), leftMs, waiting, client: holder.client }
+  const { key, token, leftMs, waiting, holder, holderName } = lock
+  return { key, fencingToken: String(fencingToken(token)), leftMs, waiting, client: holder.client, holder: holderName }
 }
 
 function lockTable(locks: readonly ListedLock[]): string {
   if (locks.length === 0) return 'no locks are held'
   return table(
-    ['KEY', 'TOKEN', 'ENDS IN', 'WAITING'],
-    locks.map(({ key, token, leftMs, waiting }) => [
+    ['KEY', 'TOKEN', 'ENDS IN', 'WAITING', 'HOLDER'],
+    locks.map(({ key, token, leftMs, waiting, holderName }) => [
       shownText(key),
       String(fencingToken(token)),
       durationText(leftMs),
       String(waiting),
+      holderText(holderName),
     ]),
   )
+}
+
+function holderText(holder: ClientName | undefined): string {
+  if (holder === undefined || holder.address === '') return 'unknown'
+  const address = shownText(holder.address)
+  return holder.name === '' ? address : `${shownText(holder.name)} (${address})`
 }
 
 function tokenNumber(text: string): bigint {

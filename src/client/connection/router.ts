@@ -91,6 +91,7 @@ export class Router {
   readonly #retries: RetryQueue
   readonly #retry: RetryPolicy
   /** By address. */
+  #clientId: string | undefined
   readonly #links = new Map<string, NodeLink>()
   /** In the order of the topology's nodes; undefined for removed nodes. */
   #nodes: readonly (NodeLink | undefined)[] = []
@@ -332,6 +333,10 @@ export class Router {
     if (known !== undefined) return known
     const link = new NodeLink(address, this.#options, {
       clusterId: () => this.#clusterId,
+      clientId: (session) => {
+        this.#clientId ??= session
+        return this.#clientId
+      },
       welcomed: (from, welcome) => this.#welcomed(from, welcome),
       topology: (from, bytes) => this.#heard(from, from.name, this.#topologyCache.decode(bytes)),
       topologyChange: (from, r) =>

@@ -8,6 +8,7 @@
 
 import { LRUCache } from 'lru-cache'
 import type { Clock } from '../../kernel/clock.ts'
+import type { Sampler } from '../../kernel/sampler.ts'
 import type { ReadKind, Topology } from '../../topology/topology.ts'
 import { ReadCode } from '../../wire/operations.ts'
 import type { RegionHandle } from '../calls/target.ts'
@@ -35,6 +36,8 @@ export interface NearCacheParts {
   readonly readsClock: boolean
   readonly values: ValueCodec
   readonly settings: NearSettings
+  /** Picks the hits that nodes learn of. */
+  readonly sampler: Sampler
   /** An entry was read: heartbeats are needed. */
   readonly wasUsed: (leaseMs: number) => void
 }
@@ -81,6 +84,10 @@ export class NearCache implements NearStore {
   /** Whether nodes send new values instead of dropping the old ones. */
   get takesValues(): boolean {
     return this.#parts.settings.takesValues
+  }
+
+  get isHotOnly(): boolean {
+    return this.#parts.settings.isHotOnly
   }
 
   get size(): number {
@@ -144,6 +151,11 @@ export class NearCache implements NearStore {
     }
     this.hits++
     this.hitMs = nowMs
+    const weight = this.#parts.sampler.next()
+    if (weight > 0) {
+      fence.stream.hits.add(entry, weight)
+      this.#parts.sampler.adjust(nowMs)
+    }
     if (!entry.isUsed) {
       fence.stream.used(entry)
       if (!fence.stream.isUsed) {

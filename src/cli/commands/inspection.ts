@@ -1,0 +1,181 @@
+/** `ringcache key hot`, `key big`, `slow` and `client list`: ask every node, and merge the answers. */
+
+import { Option } from 'commander'
+import type { Answers, EveryNode, SilentNode } from '../../admin/every-node.ts'
+import {
+  mergedBigKeys,
+  mergedClients,
+  mergedHotKeys,
+  mergedSlowCalls,
+} from '../../observability/cluster/merged-inspection.ts'
+import type { KeyMessage, ListBigKeysReply, SlowCause } from '../../wire/admin-inspection.ts'
+import { duration, typedDuration } from '../arguments/quantities.ts'
+import { wholeNumber } from '../arguments/whole-number.ts'
+import { Command } from '../command.ts'
+import { ClusterCommand, type SharedOptions, withEveryNode } from '../connection/connection.ts'
+import { EXIT } from '../exit-codes.ts'
+import { durationText, percent, print, report, silenceText, sizeText, timeText } from '../terminal/output.ts'
+import { shownText } from '../terminal/shown-text.ts'
+import { table } from '../terminal/table.ts'
+
+interface ListOptions extends SharedOptions {
+  readonly region?: string
+  readonly limit: number
+}
+
+interface HotOptions extends ListOptions {
+  readonly window: number
+  readonly threshold?: number
+}
+
+interface Listing {
+  readonly json: object
+  readonly missing: readonly SilentNode[]
+  text(): string
+}
+
+/** Sums over nodes need more than the top of each. */
+const ASKED = 1000
+
+const CAUSES: Readonly<Record<SlowCause, string>> = {
+  stall: 'the node stalled',
+  size: 'large value',
+  queue: 'behind other calls',
+  replicas: 'waited for replicas',
+  work: 'its own work',
+}
+
+export function hotKeysCommand(): Command {
+  return inRegions(listing('hot', hotKeys))
+    .description('List the keys with the most requests. The rates are estimates, and include hits in near caches.')
+    .example('--window 5m --threshold 1000')
+    .addOption(windowOption())
+    .option('--threshold <count>', 'show only keys with so many requests per minute', wholeNumber)
+}
+
+export function bigKeysCommand(): Command {
+  return inRegions(listing('big', bigKeys))
+    .description('List the biggest values, at most 100 of each region and node. The nodes keep serving while they search.')
+    .example('--region default --limit 5')
+}
+
+export function slowCommand(): Command {
+  return inRegions(listing('slow', slowCalls))
+    .description('List the latest calls that took a node 10 ms or longer, and why.')
+    .example('--limit 50')
+}
+
+export function clientCommand(): Command {
+  const list = listing('list', clients).description('List the connected clients, the busiest first.')
+  return new Command('client').description('Show the clients of the cluster.').addCommand(list)
+}
+
+function listing<Options extends ListOptions>(
+  name: string,
+  list: (nodes: EveryNode, options: Options) => Promise<Listing>,
+): Command {
+  return new ClusterCommand(name)
+    .option('-n, --limit <count>', 'number of rows to show', wholeNumber, 20)
+    .action((options: Options) =>
+      withEveryNode(options, async (nodes) => {
+        await nodes.find()
+        const { json, missing, text } = await list(nodes, options)
+        print(options, { ...json, missing }, text)
+        for (const silent of missing) report(silenceText(silent))
+        if (missing.length > 0) process.exitCode = EXIT.unreachable
+      }),
+    )
+}
+
+function inRegions(command: Command): Command {
+  return command.option('-r, --region <name>', 'show only this region')
+}
+
+function windowOption(): Option {
+  return new Option('--window <duration>', 'time to look back, from 1s to 1h')
+    .argParser(duration)
+    .default(60_000, '1m')
+}
+
+async function hotKeys(nodes: EveryNode, options: HotOptions): Promise<Listing> {
+  const { region = '', window: windowMs, threshold = 0, limit } = options
+  const { answers, missing } = await nodes.ask('listHotKeys', () => ({ region, windowMs, limit: ASKED }))
+  const keys = mergedHotKeys(answers)
+    .filter(({ perMinute }) => perMinute >= threshold)
+    .slice(0, limit)
+  const rows = keys.map((one) => [
+    keyText(one),
+    one.region,
+    Math.ceil(one.perMinute),
+    percent(one.writesPerMinute, one.perMinute),
+    percent(one.nearHitsPerMinute, one.perMinute),
+    one.nodeId,
+    shownText(one.client),
+  ])
+  const head = ['KEY', 'REGION', 'PER MINUTE', 'WRITES', 'NEAR HITS', 'NODE', 'TOP CLIENT']
+  const none = `no hot keys in the last ${typedDuration(windowMs)}`
+  return { json: { keys }, missing, text: () => (rows.length === 0 ? none : table(head, rows)) }
+}
+
+async function bigKeys(nodes: EveryNode, { region = '', limit }: ListOptions): Promise<Listing> {
+  const replies = new Map<string, ListBigKeysReply>()
+  const missing = new Map<string, SilentNode>()
+  // Each answer takes a second while its node searches.
+  for (let isFirst = true; isFirst || [...replies.values()].some((one) => one.searching); isFirst = false) {
+    const round: Answers<ListBigKeysReply> = await nodes.ask('listBigKeys', ({ nodeId }) =>
+      isFirst || replies.get(nodeId)?.searching ? { region, limit: ASKED } : undefined,
+    )
+    for (const reply of round.answers) replies.set(reply.nodeId, reply)
+    for (const silent of round.missing) {
+      replies.delete(silent.nodeId)
+      missing.set(silent.address, silent)
+    }
+    if (round.answers.length === 0) break
+  }
+  const keys = mergedBigKeys([...replies.values()]).slice(0, limit)
+  const rows = keys.map((one) => [keyText(one), one.region, sizeText(one.bytes), one.nodeId])
+  const text = (): string => (rows.length === 0 ? 'no entries' : table(['KEY', 'REGION', 'SIZE', 'NODE'], rows))
+  return { json: { keys }, missing: [...missing.values()], text }
+}
+
+async function slowCalls(nodes: EveryNode, { region = '', limit }: ListOptions): Promise<Listing> {
+  const { answers, missing } = await nodes.ask('listSlowCalls', () => ({ region, limit: ASKED }))
+  const calls = mergedSlowCalls(answers).slice(0, limit)
+  const rows = calls.map((one) => [
+    timeText(one.timeMs),
+    one.nodeId,
+    one.error === '' ? one.operation : `${one.operation} (${one.error})`,
+    one.region,
+    keyText(one),
+    sizeText(one.bytes),
+    shownText(one.client),
+    Math.round(one.durationMs),
+    CAUSES[one.cause],
+    one.count,
+  ])
+  const head = ['TIME', 'NODE', 'OPERATION', 'REGION', 'KEY', 'SIZE', 'CLIENT', 'MS', 'CAUSE', 'TIMES']
+  return { json: { calls }, missing, text: () => (rows.length === 0 ? 'no slow calls' : table(head, rows)) }
+}
+
+async function clients(nodes: EveryNode, { limit }: ListOptions): Promise<Listing> {
+  const { answers, missing } = await nodes.ask('listClients', () => ({ limit: ASKED }))
+  const all = mergedClients(answers)
+  const shown = all.slice(0, limit)
+  const total = Math.max(all.length, ...answers.map((reply) => reply.total))
+  const rows = shown.map((one) => [
+    one.name === '' ? '-' : shownText(one.name),
+    shownText(one.address),
+    shownText(one.identity),
+    Math.round(one.perSecond),
+    durationText(one.connectedMs),
+  ])
+  const more = total > shown.length ? `\nand ${total - shown.length} more` : ''
+  const head = ['NAME', 'ADDRESS', 'IDENTITY', 'OP/S', 'CONNECTED']
+  const text = (): string => (rows.length === 0 ? 'no clients' : table(head, rows) + more)
+  return { json: { clients: shown, total }, missing, text }
+}
+
+function keyText({ key, hidden }: KeyMessage): string {
+  if (hidden) return '(hidden)'
+  return key === '' ? '-' : shownText(key)
+}
