@@ -46,6 +46,16 @@ describe('a valid file', () => {
         dataDir: `data/${id}`,
       })),
       insecure: false,
+      alerts: {
+        rules: [
+          { name: 'memory', threshold: 0.95, forMs: 30_000 },
+          { name: 'evictionRate', threshold: 1000, forMs: 60_000 },
+          { name: 'hitRatio', threshold: 0.5, forMs: 600_000 },
+          { name: 'replicationLag', threshold: 0.5, forMs: 60_000 },
+          { name: 'eventLoopLag', threshold: 0.25, forMs: 60_000 },
+          { name: 'nodesDown', threshold: 0, forMs: 30_000 },
+        ].map((rule) => ({ ...rule, metric: rule.name, region: '', isEnabled: true })),
+      },
       peers: { secrets: [], isOptional: false },
       access: [],
       auth: { mode: 'required', tokens: [] },
@@ -275,7 +285,7 @@ describe('a mistake', () => {
       'an unknown option that resembles none',
       'cluster: {}',
       '5:1',
-      'cluster is not an option. Allowed here: name, nodes, insecure, ',
+      'cluster is not an option. Allowed here: name, nodes, httpHosts, insecure, ',
     ],
     [
       'an unknown option of a region',

@@ -19,6 +19,7 @@ const VIEWS = [
   'jobHistory',
   'listEvents',
   'getMetrics',
+  'listAlerts',
 ]
 
 const api = Object.fromEntries(
