@@ -28,7 +28,6 @@ it('the commands name the key and the client, as text', async () => {
     ringcache('slow'),
     ringcache('client', 'list'),
   ])
-  console.log(hot, big, slow, clients) // SHOW
   expect(hot).toMatch(/^KEY .*\n"hot\\u001b\[2J" +default +\d+ .* "web\\u001b\[2J"\n$/)
   expect(big).toMatch(/^KEY .*\n"video\\n1" +default +10.0 MiB +\S+\n$/)
   expect(slow).toMatch(/ set +default +"video\\n1" +10.0 MiB +"web\\u001b\[2J" +\d+ /)
