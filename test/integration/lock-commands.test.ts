@@ -80,7 +80,9 @@ it('list shows who has which lock, and how many wait', async () => {
   })
   const { stdout } = await ringcache('list')
   expect(stdout).toMatch(
-    new RegExp(`^KEY +TOKEN +ENDS IN +WAITING +HOLDER\\s+report +${lock.fencingToken} .* 1 +worker \\(127.0.0.1:\\d+\\)\\n$`),
+    new RegExp(
+      `^KEY +TOKEN +ENDS IN +WAITING +HOLDER\\s+report +${lock.fencingToken} .* 1 +worker \\(127.0.0.1:\\d+\\)\\n$`,
+    ),
   )
   expect((await listed('--region', 'jobs')).locks.map(({ key }) => key)).toEqual(['import'])
   await lock.release()

@@ -6,7 +6,11 @@ import type { Cache } from '../../src/client/cache.ts'
 import type { CacheClient } from '../../src/client/cache-client.ts'
 import { InspectionAdmin } from '../../src/node/admin/inspection-admin.ts'
 import type { NodeCore } from '../../src/node/node-core.ts'
-import { mergedBigKeys, mergedClients, mergedSlowCalls } from '../../src/observability/cluster/merged-inspection.ts'
+import {
+  mergedBigKeys,
+  mergedClients,
+  mergedSlowCalls,
+} from '../../src/observability/cluster/merged-inspection.ts'
 import type { Caller } from '../../src/security/audited-admin.ts'
 import type { TestCluster, TestNode } from '../../src/testing/test-cluster.ts'
 import { Opcode, Operation } from '../../src/wire/operations.ts'
@@ -40,7 +44,9 @@ async function keepReading(cluster: TestCluster, cache: Cache, key: string, seco
 
 describe('hot keys', () => {
   it('19 of the top 20 are found under Zipf 0.99', { timeout: 120_000 }, async () => {
-    expect(await topKeysFound(sized(1000, 1_000_000), sized(60_000, 1_000_000), 1)).toBeGreaterThanOrEqual(19)
+    expect(await topKeysFound(sized(10_000, 1_000_000), sized(200_000, 1_000_000), 1)).toBeGreaterThanOrEqual(
+      19,
+    )
   })
 
   it.each([
@@ -53,8 +59,17 @@ describe('hot keys', () => {
   })
 
   it('a key stays hot by its near hits, and leaves the near cache when it has cooled down', async () => {
-    const { cluster, cache, run, time } = await openOwnCluster({ nearCache: 'hot', name: 'web', keyPrefix: 'p:' })
-    await run(cache.mset([['hot', 1], ['cold', 2]]))
+    const { cluster, cache, run, time } = await openOwnCluster({
+      nearCache: 'hot',
+      name: 'web',
+      keyPrefix: 'p:',
+    })
+    await run(
+      cache.mset([
+        ['hot', 1],
+        ['cold', 2],
+      ]),
+    )
     await run(cache.get('cold'))
     await keepReading(cluster, cache, 'hot', 25)
     expect([cache.peek('hot'), cache.peek('cold')]).toEqual([1, undefined])
@@ -80,7 +95,9 @@ describe('hot keys', () => {
 
 it('big keys are listed once, by size and region, and deleted ones are not', async () => {
   const { cluster, cache, run } = await openOwnCluster({ compression: false })
-  await run(cache.mset(Array.from({ length: sized(200, 7000) }, (_, i) => [`k${i}`, Buffer.alloc(i % 100)] as const)))
+  await run(
+    cache.mset(Array.from({ length: sized(200, 7000) }, (_, i) => [`k${i}`, Buffer.alloc(i % 100)] as const)),
+  )
   await run(cache.set('huge', Buffer.alloc(300_000)))
   await run(cache.set('gone', Buffer.alloc(400_000)))
   await run(cache.region('sessions').set('large', Buffer.alloc(5000)))
@@ -106,14 +123,22 @@ describe('slow calls', () => {
     await run(cache.lock('job', { waitTimeout: '1s' }).catch(() => {}))
     const calls = await slowCalls(cluster)
     expect(calls.reduce((sum, { count }) => sum + count, 0)).toBe(3000)
-    expect(calls[0]).toMatchObject({ operation: 'set', region: 'default', bytes: 7, client: 'web', cause: 'replicas' })
+    expect(calls[0]).toMatchObject({
+      operation: 'set',
+      region: 'default',
+      bytes: 7,
+      client: 'web',
+      cause: 'replicas',
+    })
     expect(calls[0]?.key).toMatch(/^k\d+$/)
   })
 
   it('a large value is named as the cause', async () => {
     const { cluster, cache, run } = await openOwnCluster({ compression: false }, FAR)
     await run(cache.set('video', Buffer.alloc(1_000_000)))
-    expect(await slowCalls(cluster)).toMatchObject([{ key: 'video', operation: 'set', bytes: 1_000_000, cause: 'size' }])
+    expect(await slowCalls(cluster)).toMatchObject([
+      { key: 'video', operation: 'set', bytes: 1_000_000, cause: 'size' },
+    ])
   })
 
   it('a read that waited in the socket of a stalled node is found', async () => {

@@ -47,7 +47,9 @@ const CAUSES: Readonly<Record<SlowCause, string>> = {
 
 export function hotKeysCommand(): Command {
   return inRegions(listing('hot', hotKeys))
-    .description('List the keys with the most requests. The rates are estimates, and include hits in near caches.')
+    .description(
+      'List the keys with the most requests. The rates are estimates, and include hits in near caches.',
+    )
     .example('--window 5m --threshold 1000')
     .addOption(windowOption())
     .option('--threshold <count>', 'show only keys with so many requests per minute', wholeNumber)
@@ -55,7 +57,9 @@ export function hotKeysCommand(): Command {
 
 export function bigKeysCommand(): Command {
   return inRegions(listing('big', bigKeys))
-    .description('List the biggest values, at most 100 of each region and node. The nodes keep serving while they search.')
+    .description(
+      'List the biggest values, at most 100 of each region and node. The nodes keep serving while they search.',
+    )
     .example('--region default --limit 5')
 }
 
@@ -134,7 +138,8 @@ async function bigKeys(nodes: EveryNode, { region = '', limit }: ListOptions): P
   }
   const keys = mergedBigKeys([...replies.values()]).slice(0, limit)
   const rows = keys.map((one) => [keyText(one), one.region, sizeText(one.bytes), one.nodeId])
-  const text = (): string => (rows.length === 0 ? 'no entries' : table(['KEY', 'REGION', 'SIZE', 'NODE'], rows))
+  const text = (): string =>
+    rows.length === 0 ? 'no entries' : table(['KEY', 'REGION', 'SIZE', 'NODE'], rows)
   return { json: { keys }, missing: [...missing.values()], text }
 }
 

@@ -55,7 +55,14 @@ function breakCommand(): Command {
 
 function described(lock: ListedLock): object {
   const { key, token, leftMs, waiting, holder, holderName } = lock
-  return { key, fencingToken: String(fencingToken(token)), leftMs, waiting, client: holder.client, holder: holderName }
+  return {
+    key,
+    fencingToken: String(fencingToken(token)),
+    leftMs,
+    waiting,
+    client: holder.client,
+    holder: holderName,
+  }
 }
 
 function lockTable(locks: readonly ListedLock[]): string {

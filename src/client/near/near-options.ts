@@ -55,18 +55,28 @@ const STALENESS_MIN_MS = 10
 const STALENESS_MAX_MS = 86_400_000
 
 /** @throws CacheError INVALID_ARGUMENT naming the option. */
-export function resolveNearCache(given: boolean | 'hot' | NearCacheOptions | undefined): NearSettings | undefined {
+export function resolveNearCache(
+  given: boolean | 'hot' | NearCacheOptions | undefined,
+): NearSettings | undefined {
   if (given === undefined || given === false) return undefined
   const options: unknown = given === true ? {} : given === 'hot' ? { keys: given } : given
   if (typeof options !== 'object' || options === null || Array.isArray(options))
-    throw invalidArgument("nearCache must be true, false, 'hot' or options, such as { maxStaleness: '1s' }")
+    throw invalidArgument(
+      "nearCache must be true, false or options, such as { maxStaleness: '1s' }, or 'hot'",
+    )
   for (const [name, value] of Object.entries(options)) {
     if (value !== undefined && !(OPTIONS as readonly string[]).includes(name))
       throw invalidArgument(
         `nearCache has no option ${JSON.stringify(name)}; there are: ${OPTIONS.join(', ')}`,
       )
   }
-  const { keys = 'all', maxEntries = ENTRIES_DEFAULT, maxBytes, mode, values = 'copy' } = options as NearCacheOptions
+  const {
+    keys = 'all',
+    maxEntries = ENTRIES_DEFAULT,
+    maxBytes,
+    mode,
+    values = 'copy',
+  } = options as NearCacheOptions
   if (!Number.isSafeInteger(maxEntries) || maxEntries < 1 || maxEntries > 10_000_000)
     throw invalidArgument(`nearCache.maxEntries is ${maxEntries}; give a count from 1 to 10,000,000`)
   if (mode !== undefined && mode !== 'invalidate' && mode !== 'update')

@@ -25,8 +25,8 @@ export function adminModule(node: NodeContext, { admin }: ProcessContext): NodeM
   return {
     start: () => {
       admin.register(cluster)
-      admin.register(inspection)
       admin.register(failoverAdmin(control))
+      admin.register(inspection)
       admin.register(new JobsAdmin(node.jobs, ports.clock))
       admin.register(new ObservabilityAdmin(node))
       admin.register(new AccessAdmin({ control, table, areCallersProven: () => node.callers.areProven }))

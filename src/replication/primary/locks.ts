@@ -264,7 +264,14 @@ export class Locks {
   #holderName({ partition }: Replica, { regionId, key }: LockName): ClientName {
     const { engine } = this.#parts
     const region = lockRegionOf(regionId)
-    const entry = engine.find(partition, region, engine.hashKey(region, key, 0, key.length), key, 0, key.length)
+    const entry = engine.find(
+      partition,
+      region,
+      engine.hashKey(region, key, 0, key.length),
+      key,
+      0,
+      key.length,
+    )
     return entry === NO_ENTRY ? NO_NAME : attemptOf(engine, entry).clientName
   }
 
@@ -312,7 +319,8 @@ export class Locks {
     writeAttempt(value, attempt)
     value.varint(ttlMs)
     const { current } = this.#parts.topology
-    if (current !== undefined && isSupported(current, 'lockHolders')) writeClientName(value, waiter.clientName)
+    if (current !== undefined && isSupported(current, 'lockHolders'))
+      writeClientName(value, waiter.clientName)
     try {
       this.#store(replica, lockRegionOf(name.regionId), name.key, outcome)
     } catch (error) {

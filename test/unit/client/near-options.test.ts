@@ -5,6 +5,8 @@ describe('the options of near caches', () => {
   it.each<[unknown, RegExp]>([
     ['yes', /must be true, false or options/],
     [null, /must be true, false or options/],
+    [{ keys: 'warm' }, /give 'all' or 'hot'/],
+    [{ keys: 'hot', mode: 'update' }, /leave out mode/],
     [[], /must be true, false or options/],
     [{ maxStalenes: '1s' }, /no option "maxStalenes"; there are: .*maxStaleness/],
     [{ maxBytes: 0 }, /maxBytes is 0; give a size/],

@@ -29,6 +29,10 @@ it('a key is found behind a flood of others, in bounded memory, and is forgotten
   expect(keys.rates(1000, 1000).length).toBeLessThanOrEqual(2048)
   for (let nowMs = 5000; nowMs <= 600_000; nowMs += 5000) keys.advance(nowMs)
   expect(keys.isHot(0)).toBe(false)
-  expect(keys.rates(600_000, 600_000)[0]).toMatchObject({ key: '0', reads: expect.closeTo(19.9), client: 'web' })
+  expect(keys.rates(600_000, 600_000)[0]).toMatchObject({
+    key: '0',
+    reads: expect.closeTo(19.9),
+    client: 'web',
+  })
   expect(keys.rates(3_600_000, 3_700_000)).toEqual([])
 })
