@@ -55,6 +55,8 @@ const LEVEL_OF = {
   stores: 7,
   /** The record has the alerts that were set at run time (alerts.ts). */
   alerts: 7,
+  /** The entry of a lock has the name and address of its holder. */
+  lockHolders: 7,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF
