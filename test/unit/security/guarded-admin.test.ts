@@ -15,10 +15,15 @@ const VIEWS = [
   'listNodes',
   'getNode',
   'listRegions',
+  'listHotKeys',
+  'listBigKeys',
+  'listSlowCalls',
+  'listClients',
   'listJobs',
   'jobHistory',
   'listEvents',
   'getMetrics',
+  'listAlerts',
 ]
 
 const api = Object.fromEntries(
