@@ -35,6 +35,7 @@ import type { MessageHandler, Subscription } from './messages/subscription.ts'
 import { MISS } from './near/near-cache.ts'
 import type { Invalidation } from './near/near-caches.ts'
 import { warnWithoutNearCache } from './near/near-options.ts'
+import type { ClientMetrics } from './observing/client-meter.ts'
 import { Atomic } from './operations/atomic.ts'
 import { Batch } from './operations/batch.ts'
 import { type Count, CountMutation, IncrementMutation } from './operations/counters.ts'
@@ -43,7 +44,7 @@ import type { Entry } from './operations/entry.ts'
 import { setMany } from './operations/many-entries.ts'
 import { deleteMany, getMany } from './operations/many-keys.ts'
 import { type RateLimitResult, rateLimit } from './operations/rate-limit.ts'
-import { getAtOnce, read } from './operations/reads.ts'
+import { getAtOnce, getTimed, read } from './operations/reads.ts'
 import { changeAndReturn } from './operations/returned-values.ts'
 import { setMutation } from './operations/set.ts'
 import type { Stats } from './operations/stats.ts'
@@ -111,13 +112,10 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   get<T>(key: string, options?: GetOptions<T>): Promise<T | undefined>
   get(key: string, options?: GetOptions<unknown>): Promise<unknown> {
     const stored = this.#stored
-    if (
-      (options === undefined || options === null) &&
-      stored === undefined &&
-      this.#core.ports.callObserver === undefined
-    )
-      return getAtOnce(this.#calls, key)
-    const value = stored?.get(key, options) ?? read(this.#calls, 'get', key, options)
+    const calls = this.#calls
+    if ((options === undefined || options === null) && stored === undefined && !calls.isObserved)
+      return calls.meter.skips() ? getAtOnce(calls, key) : getTimed(calls, key)
+    const value = stored?.get(key, options) ?? read(calls, 'get', key, options)
     return options?.fallback === undefined ? value : withFallback(value, options.fallback)
   }
 
@@ -409,6 +407,11 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close()
+  }
+
+  /** For `clientMetrics`. */
+  get metrics(): ClientMetrics {
+    return this.#core.meter.read(this.#core.near)
   }
 
   /** For tools: the locks of this region. */

@@ -8,6 +8,7 @@ import type { BrokenRules } from '../kernel/rule-switch.ts'
 import { every, type Scheduler, type Timer } from '../kernel/scheduler.ts'
 import { sleep } from '../kernel/sleep.ts'
 import { type Duration, parseDurationMs } from '../kernel/units.ts'
+import type { CallObserver } from '../observability/call-observer.ts'
 import type { KeysFrom } from '../security/key-places.ts'
 import type { KeyRing } from '../security/key-ring.ts'
 import type { LocalNode } from '../wire/local-node.ts'
@@ -29,9 +30,9 @@ import { OwnWaits } from './deadlocks/own-waits.ts'
 import type { WaitGraph } from './deadlocks/wait-graph.ts'
 import { Features } from './features.ts'
 import { NearCaches } from './near/near-caches.ts'
+import { ClientMeter } from './observing/client-meter.ts'
 import { CallOptionsCheck } from './options/call-options.ts'
 import { type CallOptions, type ClientSettings, parseTimeoutMs } from './options/client-options.ts'
-import type { Method } from './options/methods.ts'
 
 /** Time limit for opening one stream, in milliseconds. `connectTimeout` covers several attempts. */
 const DIAL_TIMEOUT_MS = 1_000
@@ -44,15 +45,6 @@ const DRAIN_MS = 10_000
 const DRAIN_LOOKS = 3
 /** The longest delay of a timer. */
 const KEY_REFRESH_MS_MAX = 2 ** 31 - 1
-
-/**
- * Stands around each call of the application, near-cache hits included, for tracing and metrics. It must call `run` once,
- * at once, and settle as that does.
- */
-type CallObserver = <T>(
-  call: { readonly method: Method; readonly region: string; readonly key: string | undefined },
-  run: () => Promise<T>,
-) => Promise<T>
 
 export interface ClientPorts {
   readonly clock: Clock
@@ -67,6 +59,7 @@ export interface ClientPorts {
   readonly keysFrom?: KeysFrom
   /** Finds calls that would wait for themselves. */
   readonly waitGraph?: WaitGraph
+  /** Shows calls, loads and stores to tracers. */
   readonly callObserver?: CallObserver
   /** Rules that a test breaks. */
   readonly brokenRules?: BrokenRules | undefined
@@ -82,6 +75,7 @@ export class ClientCore implements CallServices {
   readonly pending: PendingCount
   readonly turns: LoopTurns
   readonly ownWaits: OwnWaits
+  readonly meter: ClientMeter
   readonly signals: Signals = new Signals()
   readonly status: ConnectionStatus
   readonly options: CallOptionsCheck = new CallOptionsCheck()
@@ -108,6 +102,7 @@ export class ClientCore implements CallServices {
     this.clock = new TurnClock(ports.clock, ports.scheduler)
     this.turns = new LoopTurns(ports.scheduler)
     this.ownWaits = new OwnWaits(ports.waitGraph, () => this.router.topology.clusterId)
+    this.meter = new ClientMeter(ports.clock, ports.callObserver)
     this.status = new ConnectionStatus(ports.scheduler)
     const { localNode } = ports
     const places = localNode && new PendingPlaces()
@@ -157,6 +152,7 @@ export class ClientCore implements CallServices {
       timeoutMs: settings.timeoutMs,
       wallMs: () => this.wallMs(),
       status: this.status,
+      countError: (code) => this.meter.failed(code),
       direct:
         localNode &&
         new DirectReads({

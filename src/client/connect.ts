@@ -8,6 +8,7 @@ import { GrpcDialer } from '../adapters/grpc/dialer.ts'
 import { keysFrom } from '../adapters/keys/key-places.ts'
 import { newContextSlot } from '../adapters/system/async-context.ts'
 import { systemClock } from '../adapters/system/clock.ts'
+import { channelObserver } from '../adapters/system/diagnostics-channels.ts'
 import { environmentToken } from '../adapters/system/environment-token.ts'
 import { SystemProcessHold } from '../adapters/system/process-hold.ts'
 import { systemRandom } from '../adapters/system/random.ts'
@@ -166,5 +167,12 @@ async function keysOf({ encryption }: ClientSettings): Promise<KeyRing | undefin
 }
 
 function machine(): Omit<ClientPorts, 'dialer'> {
-  return { clock: systemClock, scheduler: systemScheduler, random: systemRandom, keysFrom, waitGraph }
+  return {
+    clock: systemClock,
+    scheduler: systemScheduler,
+    random: systemRandom,
+    keysFrom,
+    waitGraph,
+    callObserver: channelObserver,
+  }
 }

@@ -3,7 +3,7 @@
  *
  * ```
  * REQUEST := type(0x02) frameNumber:u32 firstRequestId:u32 firstIncomplete:varint operation*
- * operation := opcode:u8 flags:u8 [timeoutMs:varint] body
+ * operation := [TIMED] opcode:u8 flags:u8 [timeoutMs:varint] body
  * ```
  * The n-th operation of a frame has request id `firstRequestId + n` (mod 2^32). `firstIncomplete` is the session's
  * watermark: every write with a smaller counter is finished at the client.
@@ -92,6 +92,9 @@ export const Opcode = {
   none: 0x7f,
 } as const
 export type Opcode = (typeof Opcode)[keyof typeof Opcode]
+
+/** Before an operation: the node follows its result with its times (`Status.timed`). Protocol version 7. */
+export const TIMED = 0x7e
 
 /** Whether the operation stores a value that it contains. */
 export function hasInlineValue(opcode: number): boolean {

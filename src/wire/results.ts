@@ -79,6 +79,8 @@ export const Status = {
   forgotten: 11,
   /** Not a result: a tag was invalidated in a partition. Payload: varint of the region, text. */
   invalidated: 12,
+  /** Not a result: the times of the result before, whose operation asked for them. Payload: see `writeTimes`. Version 7. */
+  timed: 13,
   /** Lowest error status: 0x80 + the error's wire number. Payload: a string. */
   error: 0x80,
 } as const
@@ -165,6 +167,17 @@ export interface EntryMeta {
 export function writeResult(w: ByteWriter, requestId: number, status: number): void {
   w.uint32(requestId)
   w.uint8(status)
+}
+
+/** Two varints, in microseconds: from the arrival of the frame to the start of the operation, and from there to its result. */
+export function writeTimes(w: ByteWriter, requestId: number, queueMs: number, workMs: number): void {
+  writeResult(w, requestId, Status.timed)
+  w.varint(Math.round(queueMs * 1000))
+  w.varint(Math.round(workMs * 1000))
+}
+
+export function readTimes(r: ByteReader): { readonly queueMs: number; readonly workMs: number } {
+  return { queueMs: r.varint() / 1000, workMs: r.varint() / 1000 }
 }
 
 export function writeErrorResult(w: ByteWriter, requestId: number, code: ErrorCode, message: string): void {

@@ -7,6 +7,7 @@
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import type { NodePart } from '../../observability/call-observer.ts'
 import type { PendingPlaces } from '../connection/pending-places.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
@@ -48,6 +49,8 @@ export interface Call {
   readonly readKind: number
   /** The node to ask regardless of the topology, if any. */
   readonly link: Link | undefined
+  /** Set if the call is traced: gets the times that nodes report for its operations. */
+  timed?: ((part: NodePart) => void) | undefined
   /** Fills in the target of the operation. @throws CacheError when it has none. */
   locate(slot: number, target: Target): void
   /** For a call that only waits until it has a target: called instead of sending it. */

@@ -15,6 +15,8 @@ export const SECURITY_VERSION: number = 5
 export const REWRITE_VERSION: number = 6
 /** From this version on a load that found nothing removes the entry. */
 export const NOT_FOUND_VERSION: number = 7
+/** From this version on a node reports its times for an operation that asks for them. */
+export const TIMED_VERSION: number = 7
 
 /** As `needVersion`, for the version that introduced the operation. */
 export function needOperation(opcode: Opcode, link: Link): void {

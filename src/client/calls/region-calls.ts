@@ -1,14 +1,16 @@
 /**
  * The entry for the calls of one region. Every method of `Cache` that returns a promise goes through `enter`, once. It
- * shows the call to the observer, checks its options, waits for the first topology if the call needs one, and names the
+ * counts the call, shows it to the observer, checks its options, waits for the first topology if the call needs one, and names the
  * call in its errors. The steps of a call reach the router through `send`.
  *
  * The one exception is a `get` without options while nobody observes: `CacheClient` sends that itself.
  */
 
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
+import type { CallObserver } from '../../observability/call-observer.ts'
 import type { ClientCore } from '../client-core.ts'
 import type { NearCache } from '../near/near-cache.ts'
+import type { RegionMeter } from '../observing/region-meter.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { COUNTS_PROGRESS, type Method, NEEDS_TOPOLOGY } from '../options/methods.ts'
 import { type OneCall, PrimaryCall, watchSignal } from './call.ts'
@@ -35,6 +37,8 @@ export class RegionCalls {
   readonly defaults: WriteDefaults
   readonly readKind: number
   readonly near: NearCache | undefined
+  readonly meter: RegionMeter
+  readonly #observer: CallObserver | undefined
 
   constructor(core: ClientCore, region: RegionHandle) {
     const { ttlMs, durability, readKind } = core.settings
@@ -43,6 +47,12 @@ export class RegionCalls {
     this.defaults = { ttlMs, durability }
     this.readKind = readKind
     this.near = core.near?.of(region)
+    this.meter = core.meter.of(region.name)
+    this.#observer = core.ports.callObserver
+  }
+
+  get isObserved(): boolean {
+    return this.#observer?.seesCalls === true
   }
 
   /**
@@ -55,9 +65,8 @@ export class RegionCalls {
     given: O | null | undefined,
     run: Run<T, O>,
   ): Promise<T> {
-    const observer = this.core.ports.callObserver
-    if (observer === undefined) return this.#run(method, key, given, run)
-    return observer({ method, region: this.region.name, key }, () => this.#run(method, key, given, run))
+    if (!this.isObserved && this.meter.skips()) return this.#run(method, key, given, run)
+    return this.#runWatched(method, key, given, run)
   }
 
   /** As `enter`, for a call of several steps: every error of `run` becomes a CacheError that names the call. */
@@ -80,6 +89,7 @@ export class RegionCalls {
   send<T>(step: Step<T>, options: CallOptions | undefined): Promise<T> {
     const { core } = this
     if (options?.signal !== undefined) watchSignal(step, options.signal, core)
+    core.meter.sends(step)
     if (step.submit !== undefined) step.submit()
     else if (!step.isSettled(0)) core.router.submit(step, 0)
     step.isAwaited = true
@@ -103,6 +113,18 @@ export class RegionCalls {
     return errorOfCall(toCacheError(error), { operation: method, key })
   }
 
+  #runWatched<T, O extends CallOptions>(
+    method: Method,
+    key: string | undefined,
+    given: O | null | undefined,
+    run: Run<T, O>,
+  ): Promise<T> {
+    const plain = (): Promise<T> => this.#run(method, key, given, run)
+    const observed = (): Promise<T> =>
+      this.#observer?.call({ method, region: this.region.name, key }, plain) ?? plain()
+    return this.meter.skips() ? observed() : this.meter.time(method, observed)
+  }
+
   #run<T, O extends CallOptions>(
     method: Method,
     key: string | undefined,
@@ -115,9 +137,9 @@ export class RegionCalls {
       return this.#runLocated(method, key, options, run)
     } catch (error) {
       const done = COUNTS_PROGRESS.has(method) ? 0 : undefined
-      return Promise.reject(
-        withStackAbove(errorOfCall(toCacheError(error), { operation: method, key, done }), this.#run),
-      )
+      const own = errorOfCall(toCacheError(error), { operation: method, key, done })
+      this.core.meter.failed(own.code)
+      return Promise.reject(withStackAbove(own, this.#run))
     }
   }
 

@@ -14,7 +14,7 @@ import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { beginFrame, FRAME_HEADROOM, FrameType, finishFrame, sealFrame } from '../../wire/frames.ts'
-import { beginRequest, Opcode } from '../../wire/operations.ts'
+import { beginRequest, Opcode, TIMED } from '../../wire/operations.ts'
 import {
   type Call,
   type FailureStage,
@@ -24,6 +24,7 @@ import {
   PendingRing,
   reserve,
 } from '../calls/pending.ts'
+import { TIMED_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { TurnClock } from './turn-clock.ts'
 
@@ -113,6 +114,7 @@ export class Batcher {
     const w = this.#writer
     const start = w.length
     try {
+      if (call.timed !== undefined && this.#isToTime(call, frame)) w.uint8(TIMED)
       call.encode(slot, w, target, link)
       if (w.length - FRAME_HEADROOM > FRAME_BODY_BYTES_MAX && frame.count > 0)
         this.#move(call, slot, target.partition, start)
@@ -244,6 +246,13 @@ export class Batcher {
     this.#timer?.cancel()
     this.#timer = undefined
     this.hold()
+  }
+
+  /** Of the operations of one call that follow each other in a frame, the first stands for all. */
+  #isToTime(call: Call, frame: Frame): boolean {
+    if (this.#options.link.protocolVersion < TIMED_VERSION) return false
+    const before = frame.count === 0 ? -1 : this.ring.find((this.#nextId - 1) >>> 0)
+    return before < 0 || this.ring.call(before) !== call
   }
 
   #release(at: number): void {

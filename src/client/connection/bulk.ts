@@ -316,6 +316,10 @@ class Transfer implements Call {
   get isWrite(): boolean {
     return this.call.isWrite
   }
+  get timed(): Call['timed'] {
+    // The origin is the call that the application awaits.
+    return (this.call.origin as Partial<Call> | undefined)?.timed
+  }
   get readKind(): number {
     return this.call.readKind
   }

@@ -10,12 +10,13 @@
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
-import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, errorCodeFromWire, toCacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import type { NodePart } from '../../observability/call-observer.ts'
 import { FrameType } from '../../wire/frames.ts'
 import { decodeError, decodeWelcome, encodeToken, type Welcome } from '../../wire/handshake.ts'
-import { readErrorResult, Status } from '../../wire/results.ts'
+import { readErrorResult, readTimes, Status } from '../../wire/results.ts'
 import type { Dialer, FrameHandler, FrameStream } from '../../wire/transport.ts'
 import type { Call, FailureStage, Link, PendingBudget } from '../calls/pending.ts'
 import { SECURITY_VERSION } from '../calls/protocol-version.ts'
@@ -75,6 +76,13 @@ type State =
   | { readonly kind: 'ready' | 'draining'; readonly stream: FrameStream }
   | { readonly kind: 'waiting'; readonly timer: Timer }
   | { readonly kind: 'closed' }
+
+/** The last result of a traced call. The node's times follow it. */
+interface Traced {
+  readonly requestId: number
+  readonly timed: (part: NodePart) => void
+  readonly part: Omit<NodePart, 'queueMs' | 'workMs'>
+}
 
 export class Connection {
   readonly batcher: Batcher
@@ -276,9 +284,15 @@ export class Connection {
     const link = this.#link
     const { near } = this
     near?.begin(this.batcher.sentAtMs)
+    let traced: Traced | undefined
     while (r.at < r.end) {
       const requestId = r.uint32()
       const status = r.uint8()
+      if (status === Status.timed) {
+        const times = readTimes(r)
+        if (traced?.requestId === requestId) traced.timed({ ...traced.part, ...times })
+        continue
+      }
       if (near !== undefined && status >= Status.kept && status < Status.error) {
         near.told(status, requestId, r)
         continue
@@ -292,6 +306,8 @@ export class Connection {
       const call = ring.call(at)
       const slot = ring.slot(at)
       const abandoned = ring.start(at) < 0
+      if (call.timed !== undefined)
+        traced = { requestId, timed: call.timed, part: partOf(link, call, status) }
       if (status >= Status.error) {
         const error = readErrorResult(r, status, link.name)
         this.batcher.finish(at)
@@ -445,6 +461,11 @@ export class Connection {
     const { name, address } = this.#link
     return new CacheError('UNAVAILABLE', `node ${name} (${address}) ${what}`, { node: name })
   }
+}
+
+function partOf({ name, address }: Link, { isWrite }: Call, status: number): Traced['part'] {
+  const refusal = status >= Status.error ? errorCodeFromWire(status - Status.error) : undefined
+  return { node: name, address, isWrite, refusal }
 }
 
 /** Tells the connection's streams apart: an abandoned stream may still report events. */

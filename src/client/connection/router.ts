@@ -36,6 +36,8 @@ export interface RouterOptions extends LinkOptions {
   /** Milliseconds since the Unix epoch. */
   wallMs(): number
   readonly status: ConnectionStatus
+  /** An operation has failed for good. */
+  countError(code: ErrorCode): void
   /** Answers reads without a link, if a node runs in this process. */
   readonly direct?: DirectReads | undefined
   readonly brokenRules?: BrokenRules | undefined
@@ -169,7 +171,7 @@ export class Router {
     if (this.#reachability.isAlert) {
       const refusal = this.#reachability.admit(call.deadlineMs)
       if (refusal !== undefined) {
-        this.#refusals.refuse(call, slot, refusal)
+        this.#refuse(call, slot, refusal)
         return
       }
     }
@@ -198,7 +200,7 @@ export class Router {
       const reason = toCacheError(error)
       // Before the first contact no region is known.
       const isEarly = reason.code === 'UNKNOWN_REGION' && !this.hasTopology
-      if (isNew && this.#isHopeless(call, reason, 'unsent')) this.#refusals.refuse(call, slot, reason)
+      if (isNew && this.#isHopeless(call, reason, 'unsent')) this.#refuse(call, slot, reason)
       else this.failed(call, slot, isEarly ? this.#reachability.error : reason, 'unsent')
     }
   }
@@ -223,7 +225,7 @@ export class Router {
     if (call.isSettled(slot)) return
     if (stage === 'lost' || error.code === 'OUTCOME_UNKNOWN') call.lost(slot)
     if (isTransient(error) && !this.#closed && this.#retryLater(call, slot, error, stage)) return
-    call.reject(slot, finalError(call, slot, error, stage))
+    this.#reject(call, slot, finalError(call, slot, error, stage))
   }
 
   /** The client has another token, or none any more. */
@@ -249,6 +251,16 @@ export class Router {
     }
     for (const link of this.#links.values()) link.close(error)
     this.#links.clear()
+  }
+
+  #refuse(call: Call, slot: number, error: CacheError): void {
+    this.#options.countError(error.code)
+    this.#refusals.refuse(call, slot, error)
+  }
+
+  #reject(call: Call, slot: number, error: CacheError): void {
+    this.#options.countError(error.code)
+    call.reject(slot, error)
   }
 
   #retryLater(call: Call, slot: number, error: CacheError, stage: FailureStage): boolean {
@@ -281,7 +293,7 @@ export class Router {
     if (call.isSettled(slot)) return
     const refusal = this.#reachability.admitAgain(call.deadlineMs)
     if (refusal === undefined) this.#send(call, slot, false)
-    else call.reject(slot, finalError(call, slot, refusal, 'unsent'))
+    else this.#reject(call, slot, finalError(call, slot, refusal, 'unsent'))
   }
 
   #choose(target: Target, readKind: number): NodeLink {

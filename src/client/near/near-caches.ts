@@ -109,6 +109,11 @@ export class NearCaches {
     return cache
   }
 
+  /** The near cache of a region, if it has one yet. */
+  named(name: string): NearCache | undefined {
+    return this.#caches.get(name)
+  }
+
   /** A stream of operations was opened. @param former the one before to the same node */
   opened(connection: NearConnection, former?: NearStream): NearStream {
     const { clock } = this.#ports

@@ -27,6 +27,11 @@ export function getAtOnce({ core, region, readKind, near }: RegionCalls, key: st
   return call.promise
 }
 
+/** A function of its own, so that other calls do not allocate its closure. */
+export function getTimed(calls: RegionCalls, key: string): Promise<unknown> {
+  return calls.meter.time('get', () => getAtOnce(calls, key))
+}
+
 /** @param link the node to ask, whatever the topology says */
 export function read(
   calls: RegionCalls,

@@ -3,6 +3,7 @@ import { test } from 'node:test'
 import { CacheError, connect } from 'ringcache'
 import { cassandraStore } from 'ringcache/cassandra'
 import { CacheNode } from 'ringcache/node'
+import { startTracing } from 'ringcache/otel'
 import { postgresStore } from 'ringcache/postgres'
 import { createTestCluster, dataStoreContract, memoryStore } from 'ringcache/testing'
 
@@ -23,6 +24,15 @@ test('errors are CacheErrors', async () => {
 test('the other entry points load', () => {
   assert.equal(typeof CacheNode.start, 'function')
   assert.equal(typeof createTestCluster, 'function')
+})
+
+test('tracing without OpenTelemetry says what to install', async () => {
+  await assert.rejects(startTracing(), { code: 'CONFIGURATION', message: /npm install @opentelemetry\/api`/ })
+  await assert.rejects(startTracing({ endpoint: 'http://127.0.0.1:1', serviceName: 'shop' }), {
+    code: 'CONFIGURATION',
+    message:
+      /api @opentelemetry\/sdk-trace-node @opentelemetry\/resources @opentelemetry\/exporter-trace-otlp-http`/,
+  })
 })
 
 test('a store without its driver says what to install', async () => {

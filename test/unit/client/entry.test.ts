@@ -27,14 +27,20 @@ function open(options: ConnectOptions = {}): { core: ClientCore; cache: CacheCli
       scheduler: host,
       random: cluster.random,
       dialer: cluster.network.dialer(host),
-      callObserver: ({ method, region, key }, run) => {
-        const note = (outcome: string) => seen.push(`${method} ${region} ${key ?? '-'}: ${outcome}`)
-        const result = run()
-        result.then(
-          () => note('ok'),
-          (error) => note(error.code ?? error.message),
-        )
-        return result
+      callObserver: {
+        seesCalls: true,
+        load: (_, run) => run(),
+        store: (_, run) => run(),
+        send: () => undefined,
+        call: ({ method, region, key }, run) => {
+          const note = (outcome: string) => seen.push(`${method} ${region} ${key ?? '-'}: ${outcome}`)
+          const result = run()
+          result.then(
+            () => note('ok'),
+            (error) => note(error.code ?? error.message),
+          )
+          return result
+        },
       },
     },
     resolveSettings({ nodes: cluster.nodes.map(({ address }) => address), ...options }),

@@ -1,0 +1,86 @@
+/** The counters of one client, since it connected. */
+
+import type { Clock } from '../../kernel/clock.ts'
+import type { ErrorCode } from '../../kernel/errors.ts'
+import type { CallObserver } from '../../observability/call-observer.ts'
+import type { Call } from '../calls/pending.ts'
+import type { NearCaches } from '../near/near-caches.ts'
+import type { DurationHistogram } from './durations.ts'
+import { RegionMeter } from './region-meter.ts'
+
+export interface RegionMetrics {
+  readonly calls: number
+  /** Reads that the near cache answered, and reads for which it had no answer. */
+  readonly nearHits: number
+  readonly nearMisses: number
+  /** Finished runs of loaders and of `store.load`, failed ones included. */
+  readonly loads: DurationHistogram
+  readonly failedLoads: number
+  /** How often `getOrSet`, or a read of a region with a store, returned a value from its grace period. */
+  readonly staleAnswers: number
+  /** By method. Above 1,000 calls per second a sample is timed, and the counts are estimates. */
+  readonly latency: Readonly<Record<string, DurationHistogram>>
+}
+
+export interface ClientMetrics {
+  readonly regions: Readonly<Record<string, RegionMetrics>>
+  /** Wrong arguments, and operations that failed after their last retry, also if a fallback or a loader hid that. */
+  readonly errors: Readonly<Partial<Record<ErrorCode, number>>>
+}
+
+/** Further regions are counted together. */
+const REGIONS_MAX = 256
+const OTHER = '(other)'
+/** Their steps serve several calls, and run in the async context of none. */
+const SHARED: ReadonlySet<string> = new Set(['invalidateTags', 'flush'])
+
+export class ClientMeter {
+  readonly #clock: Clock
+  readonly #observer: CallObserver | undefined
+  readonly #regions = new Map<string, RegionMeter>()
+  readonly #errors: Partial<Record<ErrorCode, number>> = {}
+
+  constructor(clock: Clock, observer: CallObserver | undefined) {
+    this.#clock = clock
+    this.#observer = observer
+  }
+
+  of(name: string): RegionMeter {
+    const known = this.#regions.get(name)
+    if (known !== undefined) return known
+    if (this.#regions.size >= REGIONS_MAX && name !== OTHER) return this.of(OTHER)
+    const meter = new RegionMeter(name, this.#clock, this.#observer)
+    this.#regions.set(name, meter)
+    return meter
+  }
+
+  failed(code: ErrorCode): void {
+    this.#errors[code] = (this.#errors[code] ?? 0) + 1
+  }
+
+  /** Has the nodes time a step, if its call is traced. Call it in the async context of that call, before the step is sent. */
+  sends(step: Call & { readonly operation: string }): void {
+    const timed = this.#observer?.send()
+    if (timed !== undefined && !SHARED.has(step.operation)) step.timed = timed
+  }
+
+  read(near: NearCaches | undefined): ClientMetrics {
+    const regions = [...this.#regions].map(([name, meter]): [string, RegionMetrics] => {
+      const { hits = 0, misses = 0 } = near?.named(name) ?? {}
+      const latency = [...meter.latency].map(([method, durations]) => [method, durations.read()])
+      return [
+        name,
+        {
+          calls: meter.countCalls(),
+          nearHits: hits,
+          nearMisses: misses,
+          loads: meter.loads.read(),
+          failedLoads: meter.failedLoads,
+          staleAnswers: meter.staleAnswers,
+          latency: Object.fromEntries(latency),
+        },
+      ]
+    })
+    return { regions: Object.fromEntries(regions), errors: { ...this.#errors } }
+  }
+}

@@ -1,0 +1,157 @@
+/**
+ * Makes spans of what clients publish on their diagnostics channels.
+ *
+ * - A span holds no key unless asked for, and never a value. Messages of errors may quote both, so a failed span has only the
+ *   code or class of its error.
+ * - The span of a node has the length that the node measured, and ends when its answer arrived. So it needs no common clock
+ *   (docs/internals/decisions).
+ */
+
+import type * as Otel from '@opentelemetry/api'
+import { systemClock } from '../../adapters/system/clock.ts'
+import {
+  callChannel,
+  loadChannel,
+  sendChannel,
+  storeChannel,
+  type WorkChannel,
+} from '../../adapters/system/diagnostics-channels.ts'
+import type { NodePart, SendMessage, WorkMessage } from '../../observability/call-observer.ts'
+
+/** A call of many keys may send thousands of operations. */
+const NODE_SPANS_MAX = 32
+const OPEN = Symbol('ringcache span')
+/** Reads that resolve to `undefined` or `false` if there is no entry. */
+const READS: ReadonlySet<unknown> = new Set(['get', 'getEntry', 'getAndTouch', 'getAndDelete', 'has'])
+
+interface Open {
+  readonly span: Otel.Span
+  /** With `span` as the active one. */
+  context: Otel.Context
+  /** Added to the monotonic clock, it gives the time of day. Nested spans share it: the wall clock has only milliseconds. */
+  readonly originMs: number
+  nodeSpans: number
+}
+
+interface Start {
+  readonly name: string
+  readonly kind: Otel.SpanKind
+  readonly attributes: Otel.Attributes
+  readonly isRoot?: boolean
+}
+
+export class Spans {
+  readonly #api: typeof Otel
+  readonly #tracer: Otel.Tracer
+  readonly #recordsKeys: boolean
+  readonly #open = new WeakMap<WorkMessage, Open>()
+  readonly #stops: (() => void)[] = []
+
+  constructor(api: typeof Otel, tracer: Otel.Tracer, recordsKeys: boolean) {
+    this.#api = api
+    this.#tracer = tracer
+    this.#recordsKeys = recordsKeys
+    const { CLIENT, INTERNAL } = api.SpanKind
+    this.#follow(callChannel, ({ method, region }) => ({
+      name: `${method} ${region}`,
+      kind: CLIENT,
+      attributes: { 'db.system.name': 'ringcache', 'db.operation.name': method, 'db.namespace': region },
+    }))
+    this.#follow(loadChannel, ({ region, keyCount }) => ({
+      name: `loader ${region}`,
+      kind: INTERNAL,
+      attributes: { 'ringcache.key_count': keyCount },
+    }))
+    this.#follow(storeChannel, ({ method, region, keyCount }) => ({
+      name: `store.${method} ${region}`,
+      kind: INTERNAL,
+      attributes: { 'ringcache.key_count': keyCount },
+      // Its context is that of whatever started the timer.
+      isRoot: method === 'flush',
+    }))
+    // Channels do not know the types of their messages.
+    const sends = (message: unknown): void => this.#sends(message as SendMessage)
+    sendChannel.subscribe(sends)
+    this.#stops.push(() => sendChannel.unsubscribe(sends))
+  }
+
+  stop(): void {
+    for (const stop of this.#stops.splice(0)) stop()
+  }
+
+  #follow<M extends WorkMessage>(channel: WorkChannel<M>, describe: (message: M) => Start): void {
+    const start = (message: unknown): void => this.#start(message as M, describe(message as M))
+    const end = (message: unknown): void => this.#end(message as M)
+    channel.start.subscribe(start)
+    channel.asyncStart.subscribe(end)
+    this.#stops.push(() => {
+      channel.start.unsubscribe(start)
+      channel.asyncStart.unsubscribe(end)
+    })
+  }
+
+  #start(message: WorkMessage, { name, kind, attributes, isRoot }: Start): void {
+    const { context, trace, ROOT_CONTEXT } = this.#api
+    const parent = isRoot === true ? ROOT_CONTEXT : context.active()
+    const outer = openIn(parent)
+    const nowMs = systemClock.monotonicMs()
+    const originMs = outer?.span.isRecording() === true ? outer.originMs : systemClock.wallMs() - nowMs
+    if (this.#recordsKeys && typeof message.key === 'string') attributes['ringcache.key'] = message.key
+    const span = this.#tracer.startSpan(name, { kind, attributes, startTime: originMs + nowMs }, parent)
+    const open: Open = { span, context: parent, originMs, nodeSpans: 0 }
+    // Also if the span is not sampled: its children follow that decision.
+    open.context = trace.setSpan(parent, span).setValue(OPEN, open)
+    this.#open.set(message, open)
+    const inner = message.around
+    message.around = (work) => context.with(open.context, inner === undefined ? work : () => inner(work))
+  }
+
+  #end(message: WorkMessage & { readonly method?: string }): void {
+    const open = this.#open.get(message)
+    if (open === undefined) return
+    const { method, result } = message
+    if ('error' in message) this.#fail(open.span, typeOf(message.error))
+    else if (READS.has(method))
+      open.span.setAttribute('ringcache.hit', method === 'has' ? result === true : result !== undefined)
+    open.span.end(open.originMs + systemClock.monotonicMs())
+  }
+
+  #sends(message: SendMessage): void {
+    const open = openIn(this.#api.context.active())
+    if (open?.span.isRecording() !== true || open.nodeSpans >= NODE_SPANS_MAX) return
+    const other = message.timed
+    message.timed = (part) => {
+      other?.(part)
+      if (open.nodeSpans++ < NODE_SPANS_MAX) this.#node(open, part)
+    }
+  }
+
+  #node({ context, originMs }: Open, { node, address, isWrite, queueMs, workMs, refusal }: NodePart): void {
+    const endMs = originMs + systemClock.monotonicMs()
+    const attributes = {
+      'ringcache.node': node,
+      'ringcache.node.address': address,
+      'ringcache.queue_ms': queueMs,
+      'ringcache.work_ms': workMs,
+    }
+    const options = { kind: this.#api.SpanKind.INTERNAL, attributes, startTime: endMs - queueMs - workMs }
+    const span = this.#tracer.startSpan(isWrite ? 'node write' : 'node read', options, context)
+    if (refusal !== undefined) this.#fail(span, refusal)
+    span.end(endMs)
+  }
+
+  #fail(span: Otel.Span, type: string): void {
+    span.setAttribute('error.type', type)
+    span.setStatus({ code: this.#api.SpanStatusCode.ERROR, message: type })
+  }
+}
+
+function openIn(context: Otel.Context): Open | undefined {
+  return context.getValue(OPEN) as Open | undefined
+}
+
+/** `_OTHER` is the name of the semantic conventions for an error without a type. */
+function typeOf(error: unknown): string {
+  if (!(error instanceof Error)) return '_OTHER'
+  return error.name === 'CacheError' && 'code' in error ? String(error.code) : error.name
+}
