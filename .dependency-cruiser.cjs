@@ -41,7 +41,7 @@ const LAYERS = {
   config: ['kernel', 'wire', 'topology', 'security', 'jobs', 'observability'],
   admin: ['kernel', 'wire', 'topology', 'security', 'observability', 'client', 'config'],
   // Entry points of the package: they choose the real clock themselves.
-  integrations: ['kernel', 'client', 'adapters'],
+  integrations: ['kernel', 'observability', 'client', 'adapters'],
   warming: ['kernel', 'client', 'adapters', 'jobs'],
   testing: [
     'kernel',
@@ -81,7 +81,7 @@ const PACKAGES = {
   jobs: ['croner'],
   config: ['yaml'],
   cli: ['commander'],
-  integrations: ['express-session', 'pg', 'cassandra-driver', 'avsc'],
+  integrations: ['express-session', 'pg', 'cassandra-driver', 'avsc', '@opentelemetry'],
 }
 
 /** Modules of Node.js that compute only, so that any layer may use them. */

@@ -26,6 +26,9 @@ export type {
 export type { Lock } from './client/locks/lock.ts'
 export type { ChannelPattern } from './client/messages/messaging-calls.ts'
 export type { Message, MessageHandler, Subscription } from './client/messages/subscription.ts'
+export type { ClientMetrics, RegionMetrics } from './client/observing/client-meter.ts'
+export { clientMetrics, prometheusText } from './client/observing/client-metrics.ts'
+export type { DurationHistogram } from './client/observing/durations.ts'
 export type { Atomic, AtomicExpectation, AtomicResult, RefusedBy } from './client/operations/atomic.ts'
 export type { Batch, BatchResult } from './client/operations/batch.ts'
 export type { Count } from './client/operations/counters.ts'
@@ -73,6 +76,13 @@ export type { Change, KeyPattern, Watch } from './client/watching/watch.ts'
 export { CacheError, type ErrorCode } from './kernel/errors.ts'
 export { compareVersions, type Version } from './kernel/ids.ts'
 export type { Bytes, Duration } from './kernel/units.ts'
+export type {
+  CallMessage,
+  LoadMessage,
+  NodePart,
+  SendMessage,
+  StoreMessage,
+} from './observability/call-observer.ts'
 export type { EncryptionKey, GivenKeys, KeyProvider } from './security/encryption-keys.ts'
 export {
   ConsistentHashRing,

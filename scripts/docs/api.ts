@@ -18,6 +18,7 @@ const ENTRY_POINTS: Readonly<Record<string, string>> = {
   'ringcache/testing': 'src/testing/index.ts',
   'ringcache/avro': 'src/integrations/avro.ts',
   'ringcache/warming': 'src/warming/index.ts',
+  'ringcache/otel': 'src/integrations/otel.ts',
   'ringcache/keyv': 'src/integrations/keyv.ts',
   'ringcache/bentocache': 'src/integrations/bentocache.ts',
   'ringcache/express-session': 'src/integrations/express-session.ts',

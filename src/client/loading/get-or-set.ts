@@ -107,7 +107,7 @@ export class GetOrSet {
     core.router.submit(release, 0)
     // Without it the lease ends by itself.
     release.promise.catch(() => {})
-    return answer.entry.value
+    return this.#stale(call, answer.entry)
   }
 
   async #goOn(call: LoadCall, startMs: number, first: Fetched | CacheError): Promise<unknown> {
@@ -139,10 +139,13 @@ export class GetOrSet {
       } else if (answer.kind === 'granted') {
         return this.#loadWithLease(call, answer, limitMs)
       } else if (answer.entry !== undefined) {
-        if (answer.kind === 'fresh') this.#refreshIfDue(call, answer.entry)
+        if (answer.kind === 'fresh') {
+          this.#refreshIfDue(call, answer.entry)
+          return answer.entry.value
+        }
         // Its own load would store the stale value as a new one.
-        else this.#refuseOwn(call)
-        return answer.entry.value
+        this.#refuseOwn(call)
+        return this.#stale(call, answer.entry)
       } else if (answer.kind === 'fresh') {
         return undefined
       } else {
@@ -201,6 +204,7 @@ export class GetOrSet {
     const isKept = core.near !== undefined && mode !== FetchMode.refresh
     const near = isKept ? new NearRead(core.near.of(region), region, key) : undefined
     const call = new FetchCall(core, region, request, near)
+    core.meter.sends(call)
     core.router.submit(call, 0)
     return call.promise
   }
@@ -221,7 +225,7 @@ export class GetOrSet {
     const loaded = run.take()
     if (loaded !== undefined) return loaded.value
     void run.end.then((late) => this.#failedBehind(call, late))
-    return stale === undefined ? this.#answer(call, tooLate(call.key), undefined) : stale.value
+    return stale === undefined ? this.#answer(call, tooLate(call.key), undefined) : this.#stale(call, stale)
   }
 
   /** What the load comes to, or undefined at the limit. */
@@ -259,11 +263,17 @@ export class GetOrSet {
     if (!end.isFailed) return end.value
     if (stale !== undefined) {
       this.#failedBehind(call, end)
-      return stale.value
+      return this.#stale(call, stale)
     }
     const { fallback } = call.settings.options
     if (fallback === undefined) throw end.error
     return typeof fallback === 'function' ? (fallback as () => unknown)() : fallback
+  }
+
+  /** The caller gets a stale value. */
+  #stale({ region }: LoadCall, { value }: { readonly value: unknown }): unknown {
+    this.#services.core.meter.of(region.name).staleAnswers++
+    return value
   }
 
   /** A load failed whose caller got another value. */
@@ -288,7 +298,7 @@ export class GetOrSet {
     // The row may be older than a write that the cluster holds (R135).
     if (this.#isBehind(call)) return this.#answer(call, failed(cause), stale)
     if (stale !== undefined && (this.#backoffMs.get(region, key) ?? 0) > clock.monotonicMs())
-      return stale.value
+      return this.#stale(call, stale)
     for (;;) {
       const running = this.#alone.get(region, key)
       const isJoined = running !== undefined && clock.monotonicMs() < running.untilMs
@@ -298,7 +308,7 @@ export class GetOrSet {
         const still = this.#staleNearby(call)
         if (still !== undefined) {
           void end.then((late) => this.#failedBehind(call, late))
-          return still.value
+          return this.#stale(call, still)
         }
       }
       let outcome = await this.#endBefore(end, isJoined ? Math.min(waitLimitMs, untilMs) : limitMs)

@@ -91,7 +91,7 @@ export class LoadBatch {
     const timedOut = (): void => breaker.failed(signal.reason)
     signal.addEventListener('abort', timedOut, { once: true })
     try {
-      const loaded = await this.#load(keys, { signal })
+      const loaded = await this.#calls.meter.load(keys, async () => this.#load(keys, { signal }))
       if (!signal.aborted) breaker.succeeded()
       return loaded
     } catch (error) {

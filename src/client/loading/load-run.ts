@@ -88,7 +88,10 @@ export class LoadRun {
     try {
       breaker?.admit()
       isAsked = true
-      const value = await core.ownWaits.run('load', region, [key], () => this.#load())
+      const value = await core.ownWaits.run('load', region, [key], () =>
+        // Batches and stores count their queries themselves, as they ask the breaker.
+        breaker === undefined ? this.#load() : core.meter.of(region.name).load([key], () => this.#load()),
+      )
       breaker?.succeeded()
       const loadMs = clock.monotonicMs() - startMs
       durations.add(region, key, loadMs)
@@ -220,6 +223,7 @@ export class LoadRun {
     const { region, key, settings } = this.#request
     const budget = { deadlineMs: clock.monotonicMs() + settings.cacheMs, timeoutMs: settings.cacheMs }
     const call = new WriteCall(core, region, key, mutation, budget, 'getOrSet')
+    core.meter.sends(call)
     core.router.submit(call, 0)
     return (await call.promise) !== false
   }

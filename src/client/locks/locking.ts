@@ -110,6 +110,7 @@ export class Locking {
   ): Promise<Grant | undefined> {
     const { core } = this.#ports
     if (signal !== undefined) watchSignal(call, signal, core)
+    core.meter.sends(call)
     if (!call.isSettled(0)) core.router.submit(call, 0)
     try {
       return await call.promise

@@ -159,7 +159,7 @@ export class FlushPass {
       }
     }
     try {
-      const refusals = await link.write(rows, signal)
+      const refusals = await link.flush(rows, signal)
       for (const record of written) settlements.push(this.#settlement(record, refusals.get(record.key)))
     } catch (error) {
       this.#storeFailed(

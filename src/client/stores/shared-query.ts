@@ -18,7 +18,7 @@ export interface SharedQueryPorts<Item, Result> {
 interface Batch<Item, Result> {
   readonly items: Map<string, Item>
   readonly result: Promise<Result>
-  readonly resolve: (result: Promise<Result>) => void
+  readonly begin: () => void
   readonly timer: Timer
 }
 
@@ -43,16 +43,17 @@ export class SharedQuery<Item, Result> {
 
   #open(): Batch<Item, Result> {
     const { scheduler } = this.#ports
-    let resolve: Batch<Item, Result>['resolve'] = () => {}
-    const result = new Promise<Result>((settle) => {
-      resolve = settle
-    })
+    let begin = (): void => {}
+    // Through a promise, so that the query runs in the async context of its first caller, and is part of that trace.
+    const result = new Promise<void>((resolve) => {
+      begin = resolve
+    }).then(() => this.#run(batch.items))
     const waitMs = this.#running > 0 ? WAIT_MS_MAX : this.#ports.gatherMs()
     const start = (): void => this.#start(batch)
     const batch: Batch<Item, Result> = {
       items: new Map(),
       result,
-      resolve,
+      begin,
       timer: scheduler.after(waitMs, start),
     }
     // A timer takes a millisecond at least.
@@ -66,10 +67,12 @@ export class SharedQuery<Item, Result> {
     this.#next = undefined
     batch.timer.cancel()
     this.#running++
-    batch.resolve(
-      this.#ports.run(batch.items).finally(() => {
-        if (--this.#running === 0 && this.#next !== undefined) this.#start(this.#next)
-      }),
-    )
+    batch.begin()
+  }
+
+  #run(items: ReadonlyMap<string, Item>): Promise<Result> {
+    return this.#ports.run(items).finally(() => {
+      if (--this.#running === 0 && this.#next !== undefined) this.#start(this.#next)
+    })
   }
 }

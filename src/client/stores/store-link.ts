@@ -8,6 +8,7 @@ import type { Version } from '../../kernel/ids.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import type { ClientCore } from '../client-core.ts'
 import { Breaker } from '../loading/breaker.ts'
+import type { RegionMeter } from '../observing/region-meter.ts'
 import type { StoreRow } from './data-store.ts'
 import { SharedQuery } from './shared-query.ts'
 import type { Owner } from './store-mutations.ts'
@@ -24,6 +25,7 @@ export class StoreLink {
   readonly #core: ClientCore
   readonly #regionName: string
   readonly #breaker: Breaker
+  readonly #meter: RegionMeter
   readonly #loads: SharedQuery<undefined, ReadonlyMap<string, unknown>>
   readonly #writes: SharedQuery<StoreRow<unknown>, Refusals>
   #generation: { readonly owner: string; readonly number: Promise<number> } | undefined
@@ -35,6 +37,7 @@ export class StoreLink {
     this.#core = core
     this.#regionName = regionName
     this.#breaker = new Breaker(core.ports.clock, core.settings.breaker)
+    this.#meter = core.meter.of(regionName)
     this.#loads = new SharedQuery({
       scheduler,
       batchSize,
@@ -56,12 +59,22 @@ export class StoreLink {
 
   /** Loads one row, in a query that it may share with others. */
   async loadOne(key: string): Promise<unknown> {
-    return (await this.#loads.add(key, undefined)).get(key)
+    return (await this.#meter.store('load', [key], () => this.#loads.add(key, undefined))).get(key)
   }
 
   /** Writes one row, in a query that it may share with others. @returns why the database refused it, if it did */
   async writeOne(row: StoreRow<unknown>): Promise<Error | undefined> {
-    return (await this.#writes.add(row.key, row)).get(row.key)
+    return (await this.#meter.store('write', [row.key], () => this.#writes.add(row.key, row))).get(row.key)
+  }
+
+  /** Writes a batch of write-behind. */
+  flush(rows: readonly StoreRow<unknown>[], signal: AbortSignal | undefined): Promise<Refusals> {
+    if (rows.length === 0) return this.write(rows)
+    return this.#meter.store(
+      'flush',
+      rows.map(({ key }) => key),
+      () => this.write(rows, signal),
+    )
   }
 
   /** A refused batch is halved until the offending rows stand alone (R142). @param signal ends the write early */
@@ -113,7 +126,9 @@ export class StoreLink {
     this.#breaker.admit()
     let rows: ReadonlyMap<unknown, unknown>
     try {
-      rows = await this.#call('load', (signal) => this.settings.store.load(keys, signal))
+      rows = await this.#meter.countLoad(() =>
+        this.#call('load', (signal) => this.settings.store.load(keys, signal)),
+      )
       this.#breaker.succeeded()
     } catch (error) {
       this.#breaker.failed(error)
