@@ -20,6 +20,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   locks: () => import('./locks.ts'),
   messages: () => import('./messages.ts'),
   'near-cache': () => import('./near-cache.ts'),
+  overhead: () => import('./overhead.ts'),
   peers: () => import('./peers.ts'),
   rebalance: () => import('./rebalance.ts'),
   restart: () => import('./restart.ts'),

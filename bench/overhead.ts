@@ -1,0 +1,160 @@
+/**
+ * `npm run bench -- overhead --build DIR`: what this build costs more than another, to within a percent. The speed of a shared
+ * machine changes by more than that from second to second, so the two take turns ten times a second. Each pass has new
+ * processes, since V8 does not compile the same code equally well each time. Exit code 1: a limit is exceeded.
+ */
+
+import { fork } from 'node:child_process'
+import { once } from 'node:events'
+import { resolve } from 'node:path'
+import { parseArgs } from 'node:util'
+import { mean, median } from '../scripts/harness/statistics.ts'
+import { runCommand, UsageError, wholeNumberOf } from './command.ts'
+import type { Ask, Turn } from './overhead/client-process.ts'
+import { THIS_BUILD } from './peers/build.ts'
+import { cpuUsOf } from './peers/process-usage.ts'
+import { missingRingcache, startRingcache } from './peers/servers/ringcache.ts'
+
+interface Options {
+  readonly build: string
+  readonly passes: number
+  readonly seconds: number
+  readonly portBase: number
+}
+
+/** A cluster of one build, and its client. */
+interface Subject extends AsyncDisposable {
+  readonly pids: readonly number[]
+  turn(): Promise<Turn>
+}
+
+/** Calls per second, and microseconds of CPU per call. */
+interface Figures {
+  readonly rate: number
+  readonly clientUs: number
+  readonly nodesUs: number
+}
+
+const TURN_MS: Ask = 100
+const WARMUP_SECONDS = 4
+const PORTS_APART = 10
+
+const COSTS: readonly [what: string, limit: number, of: (own: Figures, other: Figures) => number][] = [
+  ['throughput', 3, (own, other) => 1 - own.rate / other.rate],
+  ['CPU of the nodes (metrics, hot keys)', 3, (own, other) => own.nodesUs / other.nodesUs - 1],
+  ['CPU of the client (counters, tracing that is off)', 1, (own, other) => own.clientUs / other.clientUs - 1],
+]
+
+const USAGE = `npm run bench -- overhead --build DIR [options]
+
+  --build DIR    the other checkout, built. With this one (.), the result is the noise of the machine
+  --passes N     (6)
+  --seconds N    of each build per pass, after ${WARMUP_SECONDS} of warm-up (6)
+  --port-base N  first of the loopback ports used (8560)
+`
+
+/** @returns the exit code */
+export function run(args: readonly string[]): Promise<number> {
+  return runCommand(args, { usage: USAGE, parse: optionsOf, run: compare })
+}
+
+async function compare(options: Options): Promise<number> {
+  const problem = missingRingcache() ?? missingRingcache(options.build)
+  if (problem !== undefined) throw new Error(problem)
+  const passes: [Figures, Figures][] = []
+  for (let pass = 0; pass < options.passes; pass++) {
+    await using own = await start(THIS_BUILD, options.portBase)
+    await using other = await start(options.build, options.portBase + PORTS_APART)
+    await inTurns([own, other], WARMUP_SECONDS)
+    const figures = await inTurns([own, other], options.seconds)
+    console.log(`this: ${shown(figures[0])}; other: ${shown(figures[1])}`)
+    passes.push(figures)
+  }
+  let exitCode = 0
+  for (const [what, limit, of] of COSTS) {
+    const costs = passes.map(([own, other]) => 100 * of(own, other))
+    const [cost, average] = [median(costs), mean(costs)]
+    const error = Math.sqrt(mean(costs.map((one) => (one - average) ** 2)) / Math.max(1, costs.length - 1))
+    const verdict = cost > limit ? ' EXCEEDED' : ''
+    console.log(`cost in ${what}: ${cost.toFixed(1)} % ± ${error.toFixed(1)} (limit ${limit} %)${verdict}`)
+    if (cost > limit) exitCode = 1
+  }
+  return exitCode
+}
+
+async function inTurns(subjects: readonly [Subject, Subject], seconds: number): Promise<[Figures, Figures]> {
+  const tally = (subject: Subject) => ({
+    subject,
+    calls: 0,
+    ms: 0,
+    cpuUs: 0,
+    beforeUs: cpuUsOf(subject.pids),
+  })
+  const [own, other] = [tally(subjects[0]), tally(subjects[1])]
+  for (let round = 0; round < (1000 * seconds) / TURN_MS; round++) {
+    for (const sums of [own, other]) {
+      const { calls, ms, cpuUs } = await sums.subject.turn()
+      sums.calls += calls
+      sums.ms += ms
+      sums.cpuUs += cpuUs
+    }
+  }
+  const figures = ({ subject, calls, ms, cpuUs, beforeUs }: typeof own): Figures => ({
+    rate: (1000 * calls) / ms,
+    clientUs: cpuUs / calls,
+    nodesUs: (cpuUsOf(subject.pids) - beforeUs) / calls,
+  })
+  return [figures(own), figures(other)]
+}
+
+async function start(build: string, port: number): Promise<Subject> {
+  const servers = await startRingcache(port, {}, build)
+  const client = fork(new URL('./overhead/client-process.ts', import.meta.url), [build, ...servers.addresses])
+  const gone = new AbortController()
+  client.once('exit', (code) => gone.abort(new Error(`the client of ${build} ended with exit code ${code}`)))
+  const answer = async (): Promise<Turn> => (await once(client, 'message', { signal: gone.signal }))[0]
+  const stop = (): Promise<void> => {
+    client.kill('SIGKILL')
+    return servers.stop()
+  }
+  try {
+    await answer()
+  } catch (error) {
+    await stop()
+    throw error
+  }
+  const turn = (): Promise<Turn> => {
+    client.send(TURN_MS)
+    return answer()
+  }
+  return { pids: servers.pids, turn, [Symbol.asyncDispose]: stop }
+}
+
+function shown({ rate, clientUs, nodesUs }: Figures): string {
+  return `${Math.round(rate).toLocaleString('en-US')} op/s, client ${clientUs.toFixed(2)} µs, nodes ${nodesUs.toFixed(2)} µs`
+}
+
+function optionsOf(args: readonly string[]): Options | 'help' {
+  const text = { type: 'string' } as const
+  const options = {
+    build: text,
+    passes: text,
+    seconds: text,
+    'port-base': text,
+    help: { type: 'boolean' },
+  } as const
+  let values: ReturnType<typeof parseArgs<{ options: typeof options }>>['values']
+  try {
+    values = parseArgs({ args: [...args], options }).values
+  } catch (error) {
+    throw new UsageError((error as Error).message)
+  }
+  if (values.help === true) return 'help'
+  if (values.build === undefined) throw new UsageError('--build is required')
+  return {
+    build: resolve(values.build),
+    passes: wholeNumberOf(values.passes ?? '6', '--passes', 1, 100),
+    seconds: wholeNumberOf(values.seconds ?? '6', '--seconds', 1, 600),
+    portBase: wholeNumberOf(values['port-base'] ?? '8560', '--port-base', 1024, 65_000),
+  }
+}

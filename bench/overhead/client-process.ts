@@ -1,0 +1,49 @@
+/** The application of `bench overhead`: a process for each build, so that V8 compiles the calls for that build alone. */
+
+import { nowMs } from '../../scripts/harness/monotonic.ts'
+import { SeededRandom } from '../../src/kernel/random.ts'
+import { connectRingcache } from '../peers/clients/ringcache.ts'
+import { makeDataSet, type UserRecord } from '../peers/records.ts'
+import { zipf } from '../peers/workload.ts'
+
+/** Sent for each turn, which lasts so many milliseconds. */
+export type Ask = number
+export interface Turn {
+  readonly calls: number
+  readonly ms: number
+  readonly cpuUs: number
+}
+
+const KEYS = 20_000
+const CONCURRENCY = 256
+const DRAWS = 2 ** 18
+/** YCSB's B: one call of so many is an update. */
+const UPDATE_EVERY = 20
+
+const [build = '', ...addresses] = process.argv.slice(2)
+const { keys, records } = makeDataSet(KEYS)
+const draws = Uint32Array.from({ length: DRAWS }, zipf(KEYS, new SeededRandom(1)))
+const cache = await connectRingcache<UserRecord>(addresses, build)
+await cache.mset(keys.map((key, at) => [key, records[at] as UserRecord]))
+let calls = 0
+
+async function work(untilMs: number): Promise<void> {
+  while (nowMs() < untilMs) {
+    const at = draws[++calls % DRAWS] as number
+    const key = keys[at] as string
+    const record = records[at] as UserRecord
+    if (calls % UPDATE_EVERY === 0) await cache.set(key, record)
+    else if ((await cache.get(key))?.id !== record.id) throw new Error(`${key} is not what was stored`)
+  }
+}
+
+async function turn(ms: Ask): Promise<void> {
+  const [startMs, before, cpu] = [nowMs(), calls, process.cpuUsage()]
+  await Promise.all(Array.from({ length: CONCURRENCY }, () => work(startMs + ms)))
+  const { user, system } = process.cpuUsage(cpu)
+  process.send?.({ calls: calls - before, ms: nowMs() - startMs, cpuUs: user + system } satisfies Turn)
+}
+
+process.on('message', (ms: Ask) => void turn(ms))
+process.once('disconnect', () => process.exit())
+process.send?.('ready')
