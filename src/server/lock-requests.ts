@@ -8,7 +8,7 @@ import type { Replicator } from '../replication/replicator.ts'
 import { Outcome } from '../replication/state/clients/outcome.ts'
 import { May } from '../security/access.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
-import { LOCK_TTL_MS_MAX } from '../wire/locks.ts'
+import { HOLDER_NAMES_VERSION, LOCK_TTL_MS_MAX } from '../wire/locks.ts'
 import { Opcode } from '../wire/operations.ts'
 import { Status, writeResult } from '../wire/results.ts'
 import type { OperationContext } from './operation-context.ts'
@@ -48,7 +48,7 @@ export class LockRequests {
       const grants = access.keys(op.regionId)
       writeResult(w, requestId, Status.ok)
       const isShown = (key: Uint8Array): boolean => grants?.allow(May.read, key, 0, key.length) !== false
-      locks.list(replica, op.regionId, op.count, w, isShown)
+      locks.list(replica, op.regionId, op.count, w, isShown, op.clientVersion >= HOLDER_NAMES_VERSION)
       return
     }
     checkKey(op, this.#ports.options.keyBytesMax)
@@ -77,6 +77,7 @@ export class LockRequests {
     if (leaseMs > 0 && !canWait)
       throw new CacheError('OVERLOADED', 'too many operations of this client wait: try again later')
     const waitMs = Math.min(leaseMs, Math.max(lastsMs / 2, lastsMs - ANSWER_MS))
-    locks.lock(replica, name, { attempt, ttlMs, waitMs, outcome, client: context.stream })
+    const { stream: client, client: clientName } = context
+    locks.lock(replica, name, { attempt, ttlMs, waitMs, outcome, client, clientName })
   }
 }

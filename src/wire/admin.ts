@@ -6,6 +6,7 @@
 import type { ErrorCode } from '../kernel/errors.ts'
 import { ACCESS_METHODS, type AccessApi } from './admin-access.ts'
 import { CREDENTIALS_METHODS, type CredentialsApi } from './admin-credentials.ts'
+import { INSPECTION_METHODS, type InspectionApi } from './admin-inspection.ts'
 import { JOBS_METHODS, type JobsApi } from './admin-jobs.ts'
 import { OBSERVABILITY_METHODS, type ObservabilityApi } from './admin-observability.ts'
 
@@ -104,6 +105,22 @@ export interface NodeReply {
 }
 export interface ListNodesReply {
   readonly nodes: readonly NodeViewMessage[]
+}
+
+export interface FailoverRequest {
+  readonly action: 'SHOW' | 'START' | 'UNDO'
+  /** The id or the address of a node. */
+  readonly from: string
+  /** The same, for START. */
+  readonly to: string
+}
+export interface FailoverReply {
+  readonly from: string
+  /** '': the node is not failed over. */
+  readonly to: string
+  /** Partitions of which `from` is primary. */
+  readonly primaries: number
+  readonly handoversLeft: number
 }
 
 export interface RegionMessage {
@@ -209,7 +226,7 @@ export interface BackupRunMessage {
 export type Nothing = Readonly<Record<never, never>>
 
 /** Each throws a CacheError when it fails. */
-export interface AdminApi extends JobsApi, ObservabilityApi, AccessApi, CredentialsApi {
+export interface AdminApi extends JobsApi, InspectionApi, ObservabilityApi, AccessApi, CredentialsApi {
   status(request: Nothing): Promise<StatusReply>
   clusterCheck(request: Nothing): Promise<ClusterCheckReply>
   clusterSafe(request: Nothing): Promise<ClusterSafeReply>
@@ -220,6 +237,7 @@ export interface AdminApi extends JobsApi, ObservabilityApi, AccessApi, Credenti
   drainNode(request: UndoableNodeRequest): Promise<NodeReply>
   decommissionNode(request: UndoableNodeRequest): Promise<NodeReply>
   removeNode(request: NodeRequest): Promise<Nothing>
+  failoverNode(request: FailoverRequest): Promise<FailoverReply>
   listRegions(request: Nothing): Promise<ListRegionsReply>
   createRegion(request: CreateRegionRequest): Promise<RegionReply>
   alterRegion(request: AlterRegionRequest): Promise<RegionReply>
@@ -241,6 +259,7 @@ export const ADMIN_METHODS: readonly (keyof AdminApi)[] = [
   'drainNode',
   'decommissionNode',
   'removeNode',
+  'failoverNode',
   'listRegions',
   'createRegion',
   'alterRegion',
@@ -248,6 +267,7 @@ export const ADMIN_METHODS: readonly (keyof AdminApi)[] = [
   'startBackupRun',
   'getBackupRun',
   'writeParts',
+  ...INSPECTION_METHODS,
   ...JOBS_METHODS,
   ...OBSERVABILITY_METHODS,
   ...ACCESS_METHODS,

@@ -198,9 +198,9 @@ export interface ConnectOptions {
   readonly circuitBreaker?: { readonly failures: number; readonly retryAfter?: Duration }
   /**
    * Keeps answers in the memory of this process, which is told when they change. Hits take no time on the network, and are
-   * at most `maxStaleness` old. Default: off.
+   * at most `maxStaleness` old. `'hot'` keeps only the keys that nodes find hot. Default: off.
    */
-  readonly nearCache?: boolean | NearCacheOptions
+  readonly nearCache?: boolean | 'hot' | NearCacheOptions
   /**
    * Encrypts values in this process (docs/guide/security.md): nodes, disks and backups hold no value in clear. `true` takes the
    * keys from the environment variable RINGCACHE_ENCRYPTION_KEYS. Default: off.
