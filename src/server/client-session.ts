@@ -43,6 +43,7 @@ import type { Dispatcher } from './dispatcher.ts'
 import { Downloads } from './downloads.ts'
 import type { CallMonitor } from './inspection/call-monitor.ts'
 import { CallTimer } from './inspection/call-timer.ts'
+import { TracedCalls } from './inspection/traced-calls.ts'
 import { MessageOutbox } from './messages/message-outbox.ts'
 import { NearFeed } from './near-feed.ts'
 import type { OperationContext } from './operation-context.ts'
@@ -102,6 +103,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
   readonly #out: ByteWriter
   readonly #slice: TimeSlice
   readonly #calls: CallTimer
+  readonly #traced: TracedCalls
   readonly #openedMs: number
   #sliceDue = false
   /** Whether operations are running. A completion in the meantime must not start the next ones. */
@@ -181,6 +183,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
     this.#requests = new RequestQueue(ports.options.operationsMax)
     this.#responses = new ResponseWriter(stream, ports.scheduler)
     this.#out = this.#responses.results
+    this.#traced = new TracedCalls(ports.clock, this.#out)
     this.#topology = new TopologyPush(stream, ports)
     this.#downloads = new Downloads(stream, (requestId) => this.#calls.answered(requestId))
     this.#messages = new MessageOutbox(stream, ports.scheduler, this.host)
@@ -275,6 +278,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
     if (outcome.status === Status.again) this.#calls.forget(outcome.requestId)
     else if (outcome.large === undefined) this.#calls.answered(outcome.requestId)
     this.#writeOutcome(outcome)
+    this.#traced.answered(outcome.requestId)
     this.#written()
     if (outcome.large === undefined) return
     // The result must precede the chunks.
@@ -573,6 +577,8 @@ export class ClientSession implements FrameHandler, OutcomeSink {
   #execute(op: Operation, body: Uint8Array, requestId: number): void {
     const before = this.#out.length
     const downloads = this.#downloads.count
+    const { isTimed, arrivedMs } = this.#requests
+    if (isTimed) this.#traced.begin(requestId, arrivedMs)
     let refusal: ErrorCode | undefined
     try {
       const plane = this.#ports.dataPlane()
@@ -598,6 +604,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
       writeErrorResult(this.#out, requestId, cacheError.code, cacheError.message)
       refusal = cacheError.code
     }
+    if (isTimed && this.#out.length > before) this.#traced.answered(requestId)
     const waits = this.#out.length === before || this.#downloads.count > downloads
     this.#calls.ran(op, body, requestId, refusal, waits, !this.#requests.hasNext)
   }
@@ -706,6 +713,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
   #writeError(requestId: number, error: CacheError): void {
     if (this.#state !== 'open') return
     writeErrorResult(this.#out, requestId, error.code, error.message)
+    this.#traced.answered(requestId)
     this.#calls.answered(requestId, error.code)
     this.#written()
   }

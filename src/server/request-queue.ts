@@ -12,12 +12,14 @@
 import { ByteReader } from '../kernel/bytes.ts'
 import { readAtomicMember } from '../wire/atomic.ts'
 import { FrameType } from '../wire/frames.ts'
-import { Opcode, Operation, readOperation } from '../wire/operations.ts'
+import { Opcode, Operation, readOperation, TIMED } from '../wire/operations.ts'
 
 export class RequestQueue {
   /** The operation that `next` has read. */
   readonly op: Operation = new Operation()
   requestId = 0
+  /** Whether the client wants the times of that operation. */
+  isTimed = false
   /** Number of the current REQUEST. */
   frameNumber = 0
   /** When it arrived, in monotonic milliseconds. */
@@ -85,6 +87,8 @@ export class RequestQueue {
     const { op, reader } = this
     this.requestId = this.#nextRequestId
     this.#nextRequestId = (this.requestId + 1) >>> 0
+    this.isTimed = reader.bytes[reader.at] === TIMED
+    if (this.isTimed) reader.skip(1)
     readOperation(reader, op)
     if (op.opcode === Opcode.atomic) this.#skipMembers(op)
     return op.opcode !== Opcode.none

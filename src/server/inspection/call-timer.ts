@@ -1,5 +1,5 @@
 /**
- * Times the operations of one stream from their arrival to their answer. This is the only place that does.
+ * Times the operations of one stream from their arrival to their answer. This is the only place that samples them.
  *
  * No slow call is missed, though few read the clock: a plain read takes microseconds, so it is slow only if the last operation
  * of its frame is, which stands for it. Operations whose time depends on what is stored are timed one by one, and so are those
