@@ -6,7 +6,6 @@ import { ReadCode } from '../../wire/operations.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
 import type { Router } from '../connection/router.ts'
 import type { TurnClock } from '../connection/turn-clock.ts'
-import type { ClientMeter } from '../observing/client-meter.ts'
 import { errorOfCall, rejectWithCallers, withStackAbove } from './call-error.ts'
 import type { Call, Link } from './pending.ts'
 import type { Signals } from './signals.ts'
@@ -16,7 +15,6 @@ export interface CallServices {
   readonly values: ValueCodec
   readonly clock: TurnClock
   readonly signals: Signals
-  readonly meter: ClientMeter
   /** Milliseconds since the Unix epoch. */
   wallMs(): number
 }

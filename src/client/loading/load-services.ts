@@ -13,6 +13,7 @@ import type { CopyPool } from '../connection/copy-pool.ts'
 import type { LoopTurns } from '../connection/loop-turns.ts'
 import type { OwnWaits } from '../deadlocks/own-waits.ts'
 import type { NearCaches } from '../near/near-caches.ts'
+import type { ClientMeter } from '../observing/client-meter.ts'
 
 /** What loads need of a client. */
 export interface LoadCore extends CallServices {
@@ -21,6 +22,7 @@ export interface LoadCore extends CallServices {
   readonly valueBytesMax: number
   readonly turns: LoopTurns
   readonly ownWaits: OwnWaits
+  readonly meter: ClientMeter
   readonly brokenRules: BrokenRules | undefined
 }
 

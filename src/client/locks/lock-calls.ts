@@ -5,9 +5,9 @@ import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import {
   type Attempt,
+  HOLDER_NAMES_VERSION,
   type ListedLock,
   type LockToken,
-  HOLDER_NAMES_VERSION,
   readClientName,
   readListedLock,
   readToken,
@@ -237,6 +237,9 @@ export class ListLocksCall extends PrimaryCall<LockPage> implements Call {
     const locks: ListedLock[] = []
     for (let left = count; left > 0; left--) locks.push(readListedLock(r))
     const hasNames = link.protocolVersion >= HOLDER_NAMES_VERSION
-    this.resolve({ next, locks: hasNames ? locks.map((lock) => ({ ...lock, holderName: readClientName(r) })) : locks })
+    this.resolve({
+      next,
+      locks: hasNames ? locks.map((lock) => ({ ...lock, holderName: readClientName(r) })) : locks,
+    })
   }
 }

@@ -7,12 +7,13 @@ import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { type Attempt, type LockToken, NO_TOKEN } from '../../wire/locks.ts'
 import { type CallServices, watchSignal } from '../calls/call.ts'
+import type { ClientMeter } from '../observing/client-meter.ts'
 import { type CallOptions, parseTimeoutMs } from '../options/client-options.ts'
 import { HeldLock, type HeldLockServices, type Moment } from './lock.ts'
 import { ExtendCall, type Grant, LockCall, type LockPlace, UnlockCall } from './lock-calls.ts'
 
 export interface LockingPorts {
-  readonly core: CallServices
+  readonly core: CallServices & { readonly meter: ClientMeter }
   readonly clock: Clock
   readonly scheduler: Scheduler
   readonly random: Random

@@ -20,7 +20,7 @@ const COUNTERS: readonly [name: string, help: string, of: (region: RegionMetrics
  * Returns what the client has counted since it connected, for all its regions. It asks no node.
  * @throws CacheError INVALID_ARGUMENT if `cache` is no client
  */
-export function clientMetrics(cache: Cache): ClientMetrics {
+export function clientMetrics<V>(cache: Cache<V>): ClientMetrics {
   if (cache instanceof CacheClient) return cache.metrics
   throw invalidArgument('clientMetrics needs what connect() resolves to, or one of its regions')
 }
@@ -29,7 +29,7 @@ export function clientMetrics(cache: Cache): ClientMetrics {
  * Returns `clientMetrics(cache)` in the text format of Prometheus, to be served as `text/plain; version=0.0.4` or appended to
  * the application's own metrics.
  */
-export function prometheusText(cache: Cache): string {
+export function prometheusText<V>(cache: Cache<V>): string {
   const metrics = clientMetrics(cache)
   const regions = Object.entries(metrics.regions)
   const counter = (name: string, help: string, samples: readonly [Labels, number][]): string =>

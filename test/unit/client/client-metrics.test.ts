@@ -17,6 +17,7 @@ afterAll(() => cluster.close())
 
 it('counts near hits, loads, stale answers and errors, by region', async () => {
   const cache = await openObserved(cluster, { nearCache: true })
+  cache.on('loaderError', () => {})
   const options = { ttl: 100, grace: '1h' } as const
   await cluster.run(cache.getOrSet('k', () => sleep(cluster.time, 40).then(() => 1), options))
   await cluster.run(cache.get('absent'))

@@ -108,7 +108,7 @@ describe('spans', () => {
     const spans = await traced()
     await cluster.run(Promise.all([inSpan('request', () => cache.getOrSet('slow', () => 2)), slow]))
     await cluster.run(cache.set('k', 1))
-    const [waited, wrote] = spans().filter(({ name }) => name.startsWith('node '))
+    const [waited, wrote] = ['node read', 'node write'].map((one) => spans().find(({ name }) => name === one))
     expect(waited?.attributes['ringcache.work_ms']).toBeGreaterThan(190)
     expect(waited?.attributes['ringcache.work_ms']).toBeLessThan(210)
     expect(wrote?.attributes).toMatchObject({ 'ringcache.queue_ms': 0, 'ringcache.work_ms': 2 * LATENCY_MS })
