@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Installs the servers that `npm run test:services` and the benchmarks run ringcache with or beside. ringcache itself needs none.
 #
-#   scripts/install-services.sh [NAME…]      without a name: all
+#   scripts/install-services.sh [NAME…]      without a name: all but collector
 #
 #   redis, memcached   the distribution's packages
 #   postgres           the distribution's PostgreSQL and PgBouncer
 #   cassandra          fetched with Maven into .ringcache/services; runs on Java 11 or 17
 #   s3                 versitygw, a server of the S3 protocol, built with Go into .ringcache/services
+#   collector          an OpenTelemetry Collector, built likewise, which takes minutes
 #
 # Installs only what is missing, side by side, so it can be run again at any time.
 # Exit code 0: all are there. 1: something is missing and could not be installed; the message says what to do. 2: unknown name.
@@ -31,6 +32,18 @@ install_s3() {
   GOBIN="$services/bin" GOFLAGS=-trimpath timeout 900 go install "$module" 2>/dev/null ||
     fail "Go could not build $module; run 'GOBIN=$services/bin go install $module' to see why"
   echo "services: built $module (at $SECONDS s)"
+}
+
+install_collector() {
+  local folder=$services/collector
+  [ ! -x "$services/bin/otelcol" ] || return 0
+  has go || fail "missing the OpenTelemetry Collector; it is built with Go, which is not installed"
+  mkdir -p "$folder"
+  cp "$root"/scripts/harness/collector/{go.mod,main.go} "$folder"
+  # Without optimisation it compiles faster.
+  timeout 900 go build -C "$folder" -mod=mod -trimpath -gcflags=all='-N -l' -ldflags='-s -w' -o ../bin/otelcol . \
+    >"$folder/install.log" 2>&1 || fail "Go could not build the collector; see $folder/install.log"
+  echo "services: built the collector (at $SECONDS s)"
 }
 
 install_cassandra() {
@@ -80,9 +93,10 @@ for name in "$@"; do
       has initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || packages+=(postgresql)
       has pgbouncer || packages+=(pgbouncer)
       ;;
+    collector) steps+=(install_collector) ;;
     cassandra | s3) steps+=("install_$name") ;;
     *)
-      echo "services: unknown name $name; choose from redis, memcached, postgres, cassandra and s3" >&2
+      echo "services: unknown name $name; choose from redis, memcached, postgres, cassandra, collector and s3" >&2
       exit 2
       ;;
   esac

@@ -15,6 +15,7 @@ const PEERS = ['bench-command', 'driver', 'peers', 'shop'].map((name) => `bench/
 const FILES = {
   postgres: ['postgres'],
   cassandra: ['cassandra'],
+  collector: ['services/collector'],
   s3: ['services/s3-', 'services/cluster-backup'],
   redis: PEERS,
   memcached: PEERS,
