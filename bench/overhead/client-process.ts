@@ -16,6 +16,7 @@ export interface Turn {
 
 const KEYS = 20_000
 const CONCURRENCY = 256
+const LOAD_ATTEMPTS = 5
 const DRAWS = 2 ** 18
 /** YCSB's B: one call of so many is an update. */
 const UPDATE_EVERY = 20
@@ -24,7 +25,14 @@ const [build = '', ...addresses] = process.argv.slice(2)
 const { keys, records } = makeDataSet(KEYS)
 const draws = Uint32Array.from({ length: DRAWS }, zipf(KEYS, new SeededRandom(1)))
 const cache = await connectRingcache<UserRecord>(addresses, build)
-await cache.mset(keys.map((key, at) => [key, records[at] as UserRecord]))
+// A cluster that has just started may refuse writes, and `mset` reports that by key.
+let missing = keys.map((key, at) => [key, records[at] as UserRecord] as const)
+for (let attempt = 1; missing.length > 0; attempt++) {
+  const results = await cache.mset(missing)
+  missing = missing.filter(([key]) => results.get(key) instanceof Error)
+  const [first] = missing
+  if (first !== undefined && attempt === LOAD_ATTEMPTS) throw results.get(first[0])
+}
 let calls = 0
 
 async function work(untilMs: number): Promise<void> {
