@@ -1,18 +1,13 @@
-/** `ringcache key hot`, `key big`, `slow` and `client list`: ask every node, and merge the answers. */
+/** `ringcache key hot`, `key big`, `slow` and `client list`. */
 
 import { Option } from 'commander'
-import type { Answers, EveryNode, SilentNode } from '../../admin/every-node.ts'
-import {
-  mergedBigKeys,
-  mergedClients,
-  mergedHotKeys,
-  mergedSlowCalls,
-} from '../../observability/cluster/merged-inspection.ts'
-import type { KeyMessage, ListBigKeysReply, SlowCause } from '../../wire/admin-inspection.ts'
+import type { Admin } from '../../admin/admin.ts'
+import type { SilentNode } from '../../admin/every-node.ts'
+import type { KeyMessage, SlowCause } from '../../wire/admin-inspection.ts'
 import { duration, typedDuration } from '../arguments/quantities.ts'
 import { wholeNumber } from '../arguments/whole-number.ts'
 import { Command } from '../command.ts'
-import { ClusterCommand, type SharedOptions, withEveryNode } from '../connection/connection.ts'
+import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
 import { EXIT } from '../exit-codes.ts'
 import { durationText, percent, print, report, silenceText, sizeText, timeText } from '../terminal/output.ts'
 import { shownText } from '../terminal/shown-text.ts'
@@ -33,9 +28,6 @@ interface Listing {
   readonly missing: readonly SilentNode[]
   text(): string
 }
-
-/** Sums over nodes need more than the top of each. */
-const ASKED = 1000
 
 const CAUSES: Readonly<Record<SlowCause, string>> = {
   stall: 'the node stalled',
@@ -76,19 +68,16 @@ export function clientCommand(): Command {
 
 function listing<Options extends ListOptions>(
   name: string,
-  list: (nodes: EveryNode, options: Options) => Promise<Listing>,
+  list: (admin: Admin, options: Options) => Promise<Listing>,
 ): Command {
   return new ClusterCommand(name)
     .option('-n, --limit <count>', 'number of rows to show', wholeNumber, 20)
-    .action((options: Options) =>
-      withEveryNode(options, async (nodes) => {
-        await nodes.find()
-        const { json, missing, text } = await list(nodes, options)
-        print(options, { ...json, missing }, text)
-        for (const silent of missing) report(silenceText(silent))
-        if (missing.length > 0) process.exitCode = EXIT.unreachable
-      }),
-    )
+    .clientAction(async (admin, options: Options) => {
+      const { json, missing, text } = await list(admin, options)
+      print(options, { ...json, missing }, text)
+      for (const silent of missing) report(silenceText(silent))
+      if (missing.length > 0) process.exitCode = EXIT.unreachable
+    })
 }
 
 function inRegions(command: Command): Command {
@@ -101,12 +90,10 @@ function windowOption(): Option {
     .default(60_000, '1m')
 }
 
-async function hotKeys(nodes: EveryNode, options: HotOptions): Promise<Listing> {
-  const { region = '', window: windowMs, threshold = 0, limit } = options
-  const { answers, missing } = await nodes.ask('listHotKeys', () => ({ region, windowMs, limit: ASKED }))
-  const keys = mergedHotKeys(answers)
-    .filter(({ perMinute }) => perMinute >= threshold)
-    .slice(0, limit)
+async function hotKeys(admin: Admin, options: HotOptions): Promise<Listing> {
+  const { region, window: windowMs, threshold, limit } = options
+  const keys = await admin.getHotKeys({ region, timeWindow: windowMs, threshold, limit })
+  const { missing } = keys
   const rows = keys.map((one) => [
     keyText(one),
     one.region,
@@ -121,31 +108,17 @@ async function hotKeys(nodes: EveryNode, options: HotOptions): Promise<Listing> 
   return { json: { keys }, missing, text: () => (rows.length === 0 ? none : table(head, rows)) }
 }
 
-async function bigKeys(nodes: EveryNode, { region = '', limit }: ListOptions): Promise<Listing> {
-  const replies = new Map<string, ListBigKeysReply>()
-  const missing = new Map<string, SilentNode>()
-  // Each answer takes a second while its node searches.
-  for (let isFirst = true; isFirst || [...replies.values()].some((one) => one.searching); isFirst = false) {
-    const round: Answers<ListBigKeysReply> = await nodes.ask('listBigKeys', ({ nodeId }) =>
-      isFirst || replies.get(nodeId)?.searching ? { region, limit: ASKED } : undefined,
-    )
-    for (const reply of round.answers) replies.set(reply.nodeId, reply)
-    for (const silent of round.missing) {
-      replies.delete(silent.nodeId)
-      missing.set(silent.address, silent)
-    }
-    if (round.answers.length === 0) break
-  }
-  const keys = mergedBigKeys([...replies.values()]).slice(0, limit)
+async function bigKeys(admin: Admin, { region, limit }: ListOptions): Promise<Listing> {
+  const keys = await admin.getBigKeys({ region, limit })
   const rows = keys.map((one) => [keyText(one), one.region, sizeText(one.bytes), one.nodeId])
   const text = (): string =>
     rows.length === 0 ? 'no entries' : table(['KEY', 'REGION', 'SIZE', 'NODE'], rows)
-  return { json: { keys }, missing: [...missing.values()], text }
+  return { json: { keys }, missing: keys.missing, text }
 }
 
-async function slowCalls(nodes: EveryNode, { region = '', limit }: ListOptions): Promise<Listing> {
-  const { answers, missing } = await nodes.ask('listSlowCalls', () => ({ region, limit: ASKED }))
-  const calls = mergedSlowCalls(answers).slice(0, limit)
+async function slowCalls(admin: Admin, { region, limit }: ListOptions): Promise<Listing> {
+  const calls = await admin.getSlowCalls({ region, limit })
+  const { missing } = calls
   const rows = calls.map((one) => [
     timeText(one.timeMs),
     one.nodeId,
@@ -162,11 +135,9 @@ async function slowCalls(nodes: EveryNode, { region = '', limit }: ListOptions):
   return { json: { calls }, missing, text: () => (rows.length === 0 ? 'no slow calls' : table(head, rows)) }
 }
 
-async function clients(nodes: EveryNode, { limit }: ListOptions): Promise<Listing> {
-  const { answers, missing } = await nodes.ask('listClients', () => ({ limit: ASKED }))
-  const all = mergedClients(answers)
-  const shown = all.slice(0, limit)
-  const total = Math.max(all.length, ...answers.map((reply) => reply.total))
+async function clients(admin: Admin, { limit }: ListOptions): Promise<Listing> {
+  const shown = await admin.getClients({ limit })
+  const { missing, total } = shown
   const rows = shown.map((one) => [
     one.name === '' ? '-' : shownText(one.name),
     shownText(one.address),
