@@ -2,7 +2,8 @@
  * Makes dist/lib after tsc: the modules of the package and of the `ringcache` command in a few files, which load in half the
  * time and take a third of the space. What only some uses need is in files of its own, as the modules import it on demand.
  *
- * Two development dependencies are bundled, with their licences: the library that creates certificates, and the AWS SDK.
+ * Some development dependencies are bundled, with their licences: the library that creates certificates, the AWS SDK, and
+ * Preact and uPlot in the dashboard's page.
  * The SDK is one CommonJS file, so that dist/commonjs can load the same copy.
  */
 
@@ -111,5 +112,21 @@ const sdk = await build({
   minifySyntax: true,
   plugins: [],
 })
-const licences = licencesOf(Object.keys({ ...metafile.inputs, ...sdk.metafile.inputs }))
+const dashboard = await build({
+  entryPoints: ['index.html', 'icon.svg', 'main.tsx', 'style.css'].map((name) =>
+    path.join(root, 'src', 'dashboard', name),
+  ),
+  outdir: path.join(target, 'dashboard'),
+  loader: { '.html': 'copy', '.svg': 'copy' },
+  bundle: true,
+  minify: true,
+  metafile: true,
+  format: 'esm',
+  target: ['chrome111', 'firefox115', 'safari16.4'],
+  legalComments: 'none',
+  logLevel: 'warning',
+})
+const licences = licencesOf(
+  Object.keys({ ...metafile.inputs, ...sdk.metafile.inputs, ...dashboard.metafile.inputs }),
+)
 fs.writeFileSync(path.join(target, 'LICENCES.txt'), licences.join(`\n${'-'.repeat(80)}\n\n`))

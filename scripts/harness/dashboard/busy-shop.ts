@@ -1,0 +1,98 @@
+/** The example shop on three node processes with HTTP ports, and customers who keep it busy. */
+
+import { spawn } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { request } from 'node:http'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { createInterface } from 'node:readline'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { parse } from 'yaml'
+import { type NodeProcesses, startNodeProcesses } from '../node-processes.ts'
+
+const ROOT = fileURLToPath(new URL('../../..', import.meta.url))
+const CUSTOMERS = 8
+const PAUSE_MS = 80
+
+export interface BusyShop extends AsyncDisposable {
+  readonly cluster: NodeProcesses
+  /** In the order of the nodes. */
+  readonly dashboards: readonly string[]
+  /** Makes all customers ask for this product without a pause. Undefined ends that. */
+  rush(product: number | undefined): void
+}
+
+/** Takes six ports. @param more options of cluster.yaml, given a folder that is removed at the end */
+export async function startBusyShop(
+  firstPort: number,
+  more: (folder: string) => object = () => ({}),
+): Promise<BusyShop> {
+  const folder = mkdtempSync(join(tmpdir(), 'ringcache-shop-'))
+  const { name, regions } = parse(readFileSync(join(ROOT, 'examples/shop/cluster.yaml'), 'utf8'))
+  const nodes = ['a', 'b', 'c'].map((zone, i) => ({
+    id: `node${i + 1}`,
+    address: `127.0.0.1:${firstPort + i}`,
+    http: `127.0.0.1:${firstPort + 3 + i}`,
+    zone,
+  }))
+  const cluster = await startNodeProcesses(firstPort, 3, {
+    name,
+    regions,
+    nodes,
+    log: { level: 'error' },
+    ...more(folder),
+  })
+  const shop = spawn(process.execPath, ['--import', 'tsx', 'examples/shop/main.ts', ...cluster.addresses], {
+    cwd: ROOT,
+    env: { ...process.env, PORT: '0', SHOP_DATABASE: join(folder, 'shop.db') },
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
+  let rushed: number | undefined
+  let isOpen = true
+  const close = async (): Promise<void> => {
+    isOpen = false
+    shop.kill('SIGKILL')
+    await cluster[Symbol.asyncDispose]()
+    rmSync(folder, { recursive: true, force: true })
+  }
+  const { value: line } = await createInterface(shop.stdout)[Symbol.asyncIterator]().next()
+  const [url] = /http:\S+/.exec(line ?? '') ?? []
+  if (url === undefined) {
+    await close()
+    throw new Error('the shop did not start')
+  }
+  const customer = async (): Promise<void> => {
+    while (isOpen) {
+      const product = rushed ?? Math.ceil(2000 ** Math.random())
+      await visit(`${url}products/${product}`)
+      if (rushed !== undefined) continue
+      if (Math.random() < 0.2) await visit(`${url}cart`, `product=${product}`)
+      if (Math.random() < 0.03) await visit(`${url}products/${product}/price`, 'cents=999')
+      await sleep(PAUSE_MS * 2 * Math.random())
+    }
+  }
+  for (let i = 0; i < CUSTOMERS; i++) void customer()
+  return {
+    cluster,
+    dashboards: nodes.map(({ http }) => `http://${http}/`),
+    rush: (product) => {
+      rushed = product
+    },
+    [Symbol.asyncDispose]: close,
+  }
+}
+
+/** Failures are ignored, because the callers stage them. */
+function visit(url: string, form?: string): Promise<void> {
+  const headers = {
+    'content-type': 'application/x-www-form-urlencoded',
+    'x-forwarded-for': `192.0.2.${Math.ceil(Math.random() * 250)}`,
+  }
+  return new Promise((resolve) => {
+    request(url, { method: form === undefined ? 'GET' : 'POST', headers }, (response) => response.resume())
+      .on('error', () => {})
+      .on('close', resolve)
+      .end(form)
+  })
+}

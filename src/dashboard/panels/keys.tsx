@@ -1,0 +1,161 @@
+/** The view of keys: the inspector, and the hot and big keys, which open in it. */
+
+import type { JSX } from 'preact'
+import { useRef, useState } from 'preact/hooks'
+import { countText, percentText, sizeText } from '../../kernel/figures.ts'
+import { onItsLines } from '../../kernel/one-line.ts'
+import type { KeyMessage } from '../../wire/admin-inspection.ts'
+import type { InspectedKey, Overview } from '../../wire/dashboard.ts'
+import { LONG_TIMEOUT_MS, type Polled, request, usePoll } from '../api.ts'
+import { Gaps, Meter, Name, Panel, Table, Time } from '../parts/elements.tsx'
+
+const PERIOD_MS = 2_000
+
+export function Keys({ overview: { regions, nowMs } }: { overview: Overview }): JSX.Element {
+  const hot = usePoll(() => request('hot'), PERIOD_MS)
+  const big = usePoll(() => request('big'), PERIOD_MS)
+  const [asked, setAsked] = useState({ region: regions[0]?.name ?? '', key: '' })
+  const [found, setFound] = useState<Polled<InspectedKey>>({})
+  const field = useRef<HTMLInputElement>(null)
+  const newest = useRef(0)
+  const inspect = ({ region, key }: typeof asked): void => {
+    const number = ++newest.current
+    setAsked({ region, key })
+    field.current?.focus()
+    void request('key', Object.entries({ region, key }), LONG_TIMEOUT_MS).then((answer) => {
+      if (number === newest.current) setFound(answer)
+    })
+  }
+  const submit = (event: Event): void => {
+    event.preventDefault()
+    inspect(asked)
+  }
+  const link = (row: KeyMessage): JSX.Element =>
+    row.hidden ? (
+      <Name text={undefined} />
+    ) : (
+      <button type="button" class="link" onClick={() => inspect(row)}>
+        <Name text={row.key} />
+      </button>
+    )
+  return (
+    <>
+      <Panel title="Key inspector" aside="A look-up counts as a read">
+        <form class="fields" onSubmit={submit}>
+          <label>
+            Region
+            <select
+              value={asked.region}
+              onChange={(e) => setAsked({ ...asked, region: e.currentTarget.value })}
+            >
+              {regions.map(({ name }) => (
+                <option key={name}>{name}</option>
+              ))}
+            </select>
+          </label>
+          <label class="grows">
+            Key
+            <input
+              ref={field}
+              required
+              spellcheck={false}
+              autocapitalize="off"
+              value={asked.key}
+              onInput={(e) => setAsked({ ...asked, key: e.currentTarget.value })}
+            />
+          </label>
+          <button type="submit" class="primary">
+            Inspect
+          </button>
+        </form>
+        {found.failure && (
+          <p class="gap" role="alert">
+            {found.failure.message}
+          </p>
+        )}
+        {found.data && <Inspected found={found.data} nowMs={nowMs} />}
+      </Panel>
+      <div class="pair">
+        <Panel title="Hot keys" aside="Estimated over 10 s, with near caches">
+          <Gaps of={hot} />
+          <Table
+            label="hot keys"
+            rows={hot.data?.rows}
+            empty="No key is requested often."
+            columns={[
+              ['Key', link, 'prose'],
+              [
+                'Requests/s',
+                ({ perMinute }) => (
+                  <Meter share={perMinute / (hot.data?.rows[0]?.perMinute ?? 1)}>
+                    {countText(perMinute / 60)}
+                  </Meter>
+                ),
+                'number',
+              ],
+              ['Near', (row) => percentText(row.nearHitsPerMinute / (row.perMinute || 1)), 'number'],
+              ['Region', ({ region }) => region],
+              ['Node', ({ nodeId }) => nodeId],
+              ['Client', ({ client }) => <Name text={client} />],
+            ]}
+          />
+        </Panel>
+        <Panel title="Big keys" aside="Values as stored">
+          <Gaps of={big} />
+          <Table
+            label="big keys"
+            rows={big.data?.rows}
+            empty="No entry has been found."
+            columns={[
+              ['Key', link, 'prose'],
+              [
+                'Size',
+                ({ bytes }) => (
+                  <Meter share={bytes / (big.data?.rows[0]?.bytes ?? 1)}>{sizeText(bytes)}</Meter>
+                ),
+                'number',
+              ],
+              ['Region', ({ region }) => region],
+              ['Node', ({ nodeId }) => nodeId],
+            ]}
+          />
+        </Panel>
+      </div>
+    </>
+  )
+}
+
+function Inspected({ found, nowMs }: { found: InspectedKey; nowMs: number }): JSX.Element {
+  const { key, partition, copies, entry } = found
+  const facts = {
+    Key: <Name text={key} />,
+    [`Partition ${partition}`]: copies
+      .map((nodeId, at) => (at === 0 ? `${nodeId} (primary)` : nodeId))
+      .join(', '),
+    ...(entry && {
+      Value: `${sizeText(entry.bytes)}, ${entry.encoding}`,
+      Version: entry.version,
+      Created: <Time ms={entry.createdMs} nowMs={nowMs} />,
+      [entry.isStale ? 'Became stale' : 'Expires']: entry.expiresMs ? (
+        <Time ms={entry.expiresMs} nowMs={nowMs} />
+      ) : (
+        'never'
+      ),
+      Tags: entry.tags.length > 0 ? <Name text={entry.tags.join(', ')} /> : 'none',
+    }),
+  }
+  return (
+    <>
+      <dl class="facts">
+        {Object.entries(facts).map(([title, fact]) => (
+          <div key={title}>
+            <dt>{title}</dt>
+            <dd>{fact}</dd>
+          </div>
+        ))}
+      </dl>
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll a long value */}
+      <pre tabIndex={0}>{entry ? onItsLines(entry.preview) : 'There is no entry with this key.'}</pre>
+    </>
+  )
+}

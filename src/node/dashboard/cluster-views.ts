@@ -1,0 +1,244 @@
+/** Gathers the reports of all nodes, with the caller's permissions, and merges them into what the page shows. */
+
+import { checkCluster } from '../../control/rebalance/cluster-check.ts'
+import {
+  mergedBigKeys,
+  mergedClients,
+  mergedHotKeys,
+  mergedSlowCalls,
+} from '../../observability/cluster/merged-inspection.ts'
+import { ClusterEventFilter } from '../../observability/cluster-events.ts'
+import type { Caller } from '../../security/audited-admin.ts'
+import type { Topology } from '../../topology/topology.ts'
+import type { AdminApi } from '../../wire/admin.ts'
+import type { AlertMessage } from '../../wire/admin-alerts.ts'
+import {
+  type DashboardRoutes,
+  HISTORY_STEPS,
+  type History,
+  type NodeRow,
+  type Overview,
+  type Rows,
+  type Silence,
+  STEP_MS,
+} from '../../wire/dashboard.ts'
+import { checkMemory } from '../admin/memory-check.ts'
+import { gatherMemoryReports } from '../admin/memory-reports.ts'
+import { requireTopology } from '../admin/topology-changes.ts'
+import type { NodeContext } from '../node-context.ts'
+import { diagnose } from './diagnosis.ts'
+import { summed, unpacked } from './load-history.ts'
+import { DASHBOARD, KEYS_MAX, type ReportRequest, type Reports, ROWS_MAX } from './node-reports.ts'
+import { movesOf, partitionsOf } from './ring-view.ts'
+import { type Answer, SharedAnswers } from './shared-answers.ts'
+
+/** After this time without an answer, a node counts as stalled. */
+const TIMEOUT_MS = 1_500
+/** For how long a report is reused. */
+const FRESH_MS: Readonly<Record<keyof Reports, number>> = {
+  summary: 500,
+  history: 2_000,
+  hot: 2_000,
+  big: 3_000,
+  slow: 1_500,
+  clients: 1_500,
+  events: 1_500,
+}
+const MEMORY_FRESH_MS = 10_000
+/** Nodes record a step within this time after its end. */
+const SETTLE_MS = 500
+
+interface Gathering<Reply> {
+  /** By node. */
+  readonly answers: ReadonlyMap<string, Answer<Reply>>
+  readonly replies: readonly Reply[]
+  readonly missing: readonly string[]
+}
+
+export class ClusterViews {
+  readonly #node: NodeContext
+  readonly #admin: AdminApi
+  readonly #shared: SharedAnswers
+
+  /** The HTTP port has checked that each caller has the permission `monitor`. */
+  constructor(node: NodeContext, admin: AdminApi) {
+    this.#node = node
+    this.#admin = admin
+    this.#shared = new SharedAnswers(node.ports)
+  }
+
+  async overview(caller: Caller): Promise<Overview> {
+    const {
+      admin: control,
+      control: { calls },
+      ports,
+    } = this.#node
+    const before = requireTopology(control)
+    const [summaries, hot, big, memory, alerts] = await Promise.all([
+      this.#gather('summary', caller),
+      this.hot(caller),
+      this.big(caller),
+      this.#shared.get('memory', MEMORY_FRESH_MS, async () =>
+        checkMemory(before, await gatherMemoryReports(calls, before)),
+      ),
+      this.#shared.get(
+        'alerts',
+        FRESH_MS.summary,
+        async (): Promise<readonly AlertMessage[]> => (await this.#admin.listAlerts({})).alerts,
+      ),
+    ])
+    const topology = requireTopology(control)
+    const [status, listed, { regions }] = await Promise.all([
+      this.#admin.status({}),
+      this.#admin.listNodes({}),
+      this.#admin.listRegions({}),
+    ])
+    const silences = new Map(
+      listed.nodes.map(({ nodeId }) => [
+        nodeId,
+        this.#silenceOf(topology, nodeId, summaries.answers.get(nodeId)),
+      ]),
+    )
+    const silent = new Set([...silences].flatMap(([nodeId, silence]) => (silence ? nodeId : [])))
+    const nodes = listed.nodes
+      .map((view): NodeRow => {
+        const { load, url } = summaries.answers.get(view.nodeId)?.reply ?? {}
+        return {
+          ...view,
+          ...partitionsOf(topology, view.nodeId, silent),
+          silence: silences.get(view.nodeId),
+          load,
+          url,
+        }
+      })
+      .sort((a, b) => a.nodeId.localeCompare(b.nodeId, 'en', { numeric: true }))
+    const reported = summaries.replies.flatMap((summary) => summary.regions)
+    const rows = regions.map((region) => {
+      const parts = reported.filter(({ name }) => name === region.name)
+      return {
+        ...region,
+        entries: parts.reduce((sum, { entries }) => sum + entries, 0),
+        load: summed(parts.map(({ load }) => load)),
+      }
+    })
+    const problems = diagnose({
+      nodes,
+      stopped: topology.ring.nodes.flatMap(({ nodeId, weight }) =>
+        weight > 0 && !silences.has(nodeId) ? nodeId : [],
+      ),
+      // Whether nodes answer was just tried.
+      findings: [...checkCluster(topology, () => 'alive'), ...(memory.reply ?? [])],
+      hot: hot.rows,
+      big: big.rows,
+      alerts: alerts.reply ?? [],
+      reported: summaries.replies.flatMap((summary) => summary.problems),
+    })
+    const total = summed(rows.map(({ load }) => load))
+    return {
+      nowMs: ports.clock.wallMs(),
+      status,
+      problems,
+      nodes,
+      moves: movesOf(topology),
+      regions: rows,
+      total,
+    }
+  }
+
+  async history(caller: Caller, afterMs: number, regions: readonly string[]): Promise<History> {
+    const lastStep = Math.floor((this.#node.ports.clock.wallMs() - SETTLE_MS) / STEP_MS)
+    const { replies, missing } = await this.#gather('history', caller, { afterMs, regions }, String(lastStep))
+    const firstStep = Math.max(
+      lastStep - HISTORY_STEPS + 1,
+      Math.min(lastStep + 1, ...replies.map((reply) => reply.firstStep)),
+    )
+    const steps = Array.from({ length: lastStep - firstStep + 1 }, (_, at) => {
+      const step = firstStep + at
+      const loads = regions.map((_, region) => {
+        const parts = replies
+          .map((reply) => reply.loads[region]?.[step - reply.firstStep])
+          .filter((part) => part !== undefined)
+        return parts.length === 0 ? null : summed(parts.map(unpacked))
+      })
+      return { atMs: step * STEP_MS, loads }
+    })
+    return { regions, steps, missing }
+  }
+
+  hot(caller: Caller): Promise<DashboardRoutes['hot']> {
+    return this.#rows('hot', caller, KEYS_MAX, mergedHotKeys)
+  }
+
+  big(caller: Caller): Promise<DashboardRoutes['big']> {
+    return this.#rows('big', caller, KEYS_MAX, mergedBigKeys)
+  }
+
+  slow(caller: Caller): Promise<DashboardRoutes['slow']> {
+    return this.#rows('slow', caller, ROWS_MAX, mergedSlowCalls)
+  }
+
+  clients(caller: Caller): Promise<DashboardRoutes['clients']> {
+    return this.#rows('clients', caller, ROWS_MAX, mergedClients)
+  }
+
+  events(caller: Caller): Promise<DashboardRoutes['events']> {
+    return this.#rows('events', caller, ROWS_MAX, (replies) => {
+      const filter = new ClusterEventFilter()
+      return replies
+        .flatMap(({ events }) => events)
+        .sort((a, b) => a.timeMs - b.timeMs)
+        .filter((event) => filter.isFirst(event))
+        .sort((a, b) => b.lastMs - a.lastMs)
+    })
+  }
+
+  async #rows<Report extends keyof Reports, Row>(
+    report: Report,
+    caller: Caller,
+    limit: number,
+    merge: (replies: readonly Reports[Report][]) => readonly Row[],
+  ): Promise<Rows<Row>> {
+    const { replies, missing } = await this.#gather(report, caller)
+    return { rows: merge(replies).slice(0, limit), missing }
+  }
+
+  /** @param version replies of another version are not reused */
+  async #gather<Report extends keyof Reports>(
+    report: Report,
+    { identity, address }: Caller,
+    query: Pick<ReportRequest, 'afterMs' | 'regions'> = {},
+    version = '',
+  ): Promise<Gathering<Reports[Report]>> {
+    const { admin, callers, control } = this.#node
+    const nodes = requireTopology(admin).nodes.filter(({ state }) => state !== 'gone')
+    const ask = async (nodeId: string): Promise<Reports[Report]> => {
+      const request: ReportRequest = { report, token: callers.tokensOf(identity)().token, address, ...query }
+      // NodeReports answers with the report that was named.
+      return (await control.calls.call(nodeId, DASHBOARD, request, {
+        timeoutMs: TIMEOUT_MS,
+      })) as Reports[Report]
+    }
+    const answers = await Promise.all(
+      nodes.map(async ({ nodeId }) => {
+        const name = JSON.stringify([nodeId, report, query, version, identity.roles])
+        return [nodeId, await this.#shared.get(name, FRESH_MS[report], () => ask(nodeId))] as const
+      }),
+    )
+    return {
+      answers: new Map(answers),
+      replies: answers.flatMap(([, { reply }]) => (reply === undefined ? [] : [reply])),
+      missing: answers.flatMap(([nodeId, { reply }]) => (reply === undefined ? nodeId : [])),
+    }
+  }
+
+  #silenceOf(topology: Topology, nodeId: string, answer: Answer<unknown> | undefined): Silence | undefined {
+    if (answer === undefined || answer.reply !== undefined) return undefined
+    if (answer.error === undefined || answer.error.code === 'TIMEOUT') return 'stalled'
+    // Any other error is an answer, such as that of an older release.
+    if (answer.error.code !== 'UNAVAILABLE') return undefined
+    const { control } = this.#node
+    const at = topology.nodes.findIndex((node) => node.nodeId === nodeId && node.state !== 'gone')
+    const isRefused = control.isProvenDead(at) || /ECONNREFUSED/.test(control.linkTo(nodeId).reason ?? '')
+    return topology.nodes[at]?.state === 'failed' && !isRefused ? 'stalled' : 'unreachable'
+  }
+}

@@ -1,0 +1,232 @@
+/** Turns what the nodes report into problems, each with its cause and what to do. Causes come before their effects. */
+
+import type { Finding } from '../../control/rebalance/cluster-check.ts'
+import { countText, durationText, percentText, sizeText } from '../../kernel/figures.ts'
+import { onOneLine, shortened } from '../../kernel/one-line.ts'
+import { majorityOf } from '../../topology/topology.ts'
+import type { AlertMessage } from '../../wire/admin-alerts.ts'
+import type { BigKeyMessage, HotKeyMessage, KeyMessage } from '../../wire/admin-inspection.ts'
+import type { NodeRow, OnNode, Problem } from '../../wire/dashboard.ts'
+
+export interface Symptoms {
+  readonly nodes: readonly NodeRow[]
+  /** Nodes that have stopped in order and are still on the ring. */
+  readonly stopped: readonly string[]
+  readonly findings: readonly Finding[]
+  /** Both with the greatest first. */
+  readonly hot: readonly OnNode<HotKeyMessage>[]
+  readonly big: readonly OnNode<BigKeyMessage>[]
+  readonly alerts: readonly AlertMessage[]
+  /** What the nodes have found themselves. */
+  readonly reported: readonly Problem[]
+}
+
+const PAUSE_MS = 500
+/** A key is hot from this rate and this share of all requests on. */
+const HOT_PER_SECOND = 100
+const HOT_SHARE = 0.25
+const BIG_BYTES = 2 ** 20
+const HUGE_BYTES = 4 * 2 ** 20
+const PROBLEMS_MAX = 6
+const SEVERITIES: readonly Problem['severity'][] = ['critical', 'warning', 'info']
+
+/** The problems of nodes say the same with more detail. */
+const REPLACED = /^(nodes-failed|nodes-silent|voters-lost)$/
+/** These follow from an absent node or from a rebalance. */
+const EFFECTS = /^(partitions-(single|incomplete|unsettled|learning)|voters-tight)$/
+
+/** By the metric of an alert: what to do, and a command. */
+const ALERT_ADVICE: Readonly<Record<string, readonly [string, string]>> = {
+  memory: ['Raise memory.limit, add a node, or give regions a size.', 'ringcache key big'],
+  evictionRate: ['Give the region more room, or shorten its time to live.', 'ringcache region list'],
+  hitRatio: ['Look for evictions, short times to live and frequent invalidations.', 'ringcache region list'],
+  replicationLag: ['Look for a slow node or a slow network.', 'ringcache slow'],
+  eventLoopLag: ['Look for CPU limits and large values.', 'ringcache slow'],
+}
+
+export function diagnose(symptoms: Symptoms): Problem[] {
+  const absent = absentNodes(symptoms)
+  const findings = symptoms.findings.filter(
+    ({ code }) => !(absent.length > 0 && (REPLACED.test(code) || EFFECTS.test(code))),
+  )
+  const problems = [
+    ...lostMajority(symptoms),
+    ...absent,
+    ...pausedNodes(symptoms),
+    ...hotKey(symptoms),
+    ...bigKey(symptoms),
+    ...firingAlerts(symptoms, absent.length > 0),
+    ...new Map(symptoms.reported.map((problem) => [problem.title, problem])).values(),
+    ...fromFindings(findings),
+  ].sort((a, b) => SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity))
+  if (problems.length <= PROBLEMS_MAX) return problems
+  const more = problems.splice(PROBLEMS_MAX - 1)
+  const advice = shortened(more.map(({ title }) => title).join('. '))
+  return [
+    ...problems,
+    { severity: more[0]?.severity ?? 'info', title: `${more.length} more`, advice, commands: [] },
+  ]
+}
+
+/** Without a majority the topology cannot record any failure, so this counts the voters that answer. */
+function lostMajority({ nodes, findings }: Symptoms): Problem[] {
+  const voters = nodes.filter(({ voter }) => voter)
+  const silent = voters.filter(({ silence }) => silence !== undefined)
+  const hasMajority = voters.length - silent.length >= majorityOf(voters.length)
+  if (hasMajority && !findings.some(({ code }) => code === 'voters-lost')) return []
+  const advice =
+    'The cluster cannot fail over, and calls fail wherever most copies are missing. Bring the voters back with their data directories. If they run, this node is cut off: open the dashboard of another one.'
+  return [{ severity: 'critical', title: 'The majority of the voters is gone', advice, commands: [] }]
+}
+
+function absentNodes({ nodes, stopped, findings }: Symptoms): Problem[] {
+  const named = (silence: string): string[] =>
+    nodes.flatMap((node) => (node.silence === silence ? node.nodeId : []))
+  const effect = findings.find(({ code }) => code === 'partitions-single' || code === 'partitions-incomplete')
+  const risk = effect === undefined ? '' : ` ${sentence(effect.message)}.`
+  const start = (nodeId: string): string => `ringcache start --node ${quoted(nodeId)}`
+  const problem = (
+    ids: readonly string[],
+    state: string,
+    advice: string,
+    commands: (id: string) => string[],
+  ): Problem[] =>
+    ids[0] === undefined
+      ? []
+      : [
+          {
+            severity: 'warning',
+            title: `${ids.join(', ')} ${ids.length > 1 ? 'are' : 'is'} ${state}`,
+            advice: `${advice}${risk}`,
+            commands: commands(ids[0]),
+          },
+        ]
+  return [
+    ...problem(
+      named('unreachable'),
+      'down',
+      'Start the process again, or remove the node if it is gone for good.',
+      (id) => [start(id), `ringcache node remove ${quoted(id)}`],
+    ),
+    ...problem(
+      named('stalled'),
+      'stalled',
+      'No answer arrives, and no connection is refused. The process is frozen or lacks CPU or memory, or its machine or network has failed. Restart it if it stays so.',
+      (id) => [`ringcache node info ${quoted(id)}`, start(id)],
+    ),
+    ...problem(
+      stopped,
+      'stopped',
+      'Start the process again, or its copies are rebuilt on the other nodes.',
+      (id) => [start(id)],
+    ),
+  ]
+}
+
+function pausedNodes({ nodes }: Symptoms): Problem[] {
+  return nodes.flatMap(({ nodeId, load }) => {
+    if (load === undefined || load.pauseMs < PAUSE_MS) return []
+    return {
+      severity: 'warning',
+      title: `${nodeId} stalled for ${durationText(load.pauseMs)} within the last minute`,
+      advice:
+        'Its event loop stood still, and calls waited. Look for CPU limits, swapping or other processes on its machine. If it recurs, move its work to the other nodes.',
+      commands: ['ringcache slow', `ringcache node drain ${quoted(nodeId)}`],
+    }
+  })
+}
+
+function hotKey({ hot, nodes }: Symptoms): Problem[] {
+  const near = hot.reduce((sum, key) => sum + key.nearHitsPerMinute / 60, 0)
+  const all = nodes.reduce((sum, { load }) => sum + (load?.perSecond ?? 0), near)
+  const atNodes = (key: HotKeyMessage): number => (key.perMinute - key.nearHitsPerMinute) / 60
+  const isHot = (perSecond: number, of: number): boolean =>
+    perSecond >= Math.max(HOT_PER_SECOND, HOT_SHARE * of)
+  const heavy = hot.find((key) => isHot(atNodes(key), all - near))
+  const key = heavy ?? hot.find(({ perMinute }) => isHot(perMinute / 60, all))
+  if (key === undefined) return []
+  const perSecond = key.perMinute / 60
+  const from = key.client === '' ? '' : `, mainly from the client ${shortened(key.client, 80)}`
+  const remedy =
+    heavy === undefined
+      ? `Near caches answer ${percentText(key.nearHitsPerMinute / key.perMinute)} of them, so ${key.nodeId} is not burdened.`
+      : key.writesPerMinute / 60 > atNodes(key) / 2
+        ? `Most are writes on ${key.nodeId}: spread them over several keys, or write less often.`
+        : `${key.nodeId} serves them. Connect with nearCache: 'hot', so that clients keep the key.`
+  return [
+    {
+      severity: heavy === undefined ? 'info' : 'warning',
+      title: `Hot key: ${nameOf(key)}`,
+      advice: `It gets ${countText(perSecond)} requests a second, ${percentText(Math.min(1, perSecond / all))} of all${from}. ${remedy}`,
+      commands: [`ringcache key hot --region ${quoted(key.region)}`],
+    },
+  ]
+}
+
+function bigKey({ big }: Symptoms): Problem[] {
+  const [key, ...others] = big.filter(({ bytes }) => bytes >= BIG_BYTES)
+  if (key === undefined) return []
+  const region = `--region ${quoted(key.region)}`
+  const canBeTyped = !key.hidden && onOneLine(key.key) === key.key && !key.key.startsWith('-')
+  const more = others.length === 0 ? '' : ` At least ${others.length} more have over ${sizeText(BIG_BYTES)}.`
+  return [
+    {
+      severity: key.bytes >= HUGE_BYTES ? 'warning' : 'info',
+      title: `Big value: ${nameOf(key)} has ${sizeText(key.bytes)}`,
+      advice: `Each read and write of it delays other calls on ${key.nodeId}. Split the value, or keep it out of the cache.${more}`,
+      commands: [
+        `ringcache key big ${region}`,
+        ...(canBeTyped ? [`ringcache key delete ${quoted(key.key)} ${region}`] : []),
+      ],
+    },
+  ]
+}
+
+/** Leaves out the alerts whose cause is named already. */
+function firingAlerts(symptoms: Symptoms, isNodeAbsent: boolean): Problem[] {
+  const isStalled = isNodeAbsent || pausedNodes(symptoms).length > 0
+  return symptoms.alerts.flatMap(({ firing, name, metric, message }) => {
+    if (!firing || (metric === 'nodesDown' && isNodeAbsent) || (metric.endsWith('Lag') && isStalled))
+      return []
+    const [advice, command] = ALERT_ADVICE[metric] ?? ['', 'ringcache status']
+    return {
+      severity: 'warning',
+      title: `The alert ${name} fires`,
+      advice: `${message}. ${advice}`,
+      commands: [command],
+    }
+  })
+}
+
+/** A finding reads "what is wrong: what to do". Of the effects of one cause, the first is enough. */
+function fromFindings(findings: readonly Finding[]): Problem[] {
+  const effect = findings.find(({ code }) => EFFECTS.test(code))
+  return findings
+    .filter((finding) => finding === effect || !EFFECTS.test(finding.code))
+    .map(({ severity, code, message }) => {
+      const [title = '', ...advice] = code.startsWith('nodes-') ? [message] : message.split(/: (?![^(]*\))/)
+      const named = [...message.matchAll(/`(ringcache cluster [^`]+)`/g)].map(([, command = '']) => command)
+      return {
+        severity,
+        title: sentence(title),
+        advice: advice.length === 0 ? '' : `${sentence(advice.join(': ').replaceAll('`', ''))}.`,
+        commands: [
+          code === 'rebalance-paused' ? 'ringcache cluster resume' : 'ringcache cluster check',
+          ...named,
+        ],
+      }
+    })
+}
+
+function nameOf({ key, hidden, region }: KeyMessage): string {
+  return `${hidden ? 'a key that you may not read' : shortened(key, 120)} in region ${region}`
+}
+
+function sentence(text: string): string {
+  return /^\S+ leads /.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1)
+}
+
+/** Users choose keys, and operators paste these commands into a shell. */
+function quoted(word: string): string {
+  return /^[\w:./@+-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`
+}

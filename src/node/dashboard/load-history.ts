@@ -1,0 +1,122 @@
+/**
+ * The last hour of one node's load, by region, in steps of the wall clock, so that the steps of all nodes line up.
+ * Each region has one array of a fixed size (17 kB). Steps that a stalled node missed share what it counted meanwhile.
+ */
+
+import { HISTORY_STEPS, type RegionLoad, STEP_MS } from '../../wire/dashboard.ts'
+
+/** Of a region, since the node started. */
+export interface RegionCounts extends Omit<RegionLoad, 'p99Ms'> {
+  /** The buckets of the latency histogram in ascending order: an upper bound, and the calls that took at most that. */
+  readonly latencies: readonly (readonly [ms: number, calls: number])[]
+}
+
+/** A `RegionLoad` in the order of FIELDS. It takes half the bytes between nodes. */
+export type PackedLoad = readonly number[]
+
+export interface PackedHistory {
+  /** A step has the number of the time at which it ends, divided by STEP_MS. */
+  readonly firstStep: number
+  /** By region, then by step. */
+  readonly loads: readonly (readonly PackedLoad[])[]
+}
+
+const FIELDS = ['hits', 'misses', 'writes', 'evictions', 'p99Ms', 'bytes'] as const
+const NOTHING: RegionCounts = { hits: 0, misses: 0, writes: 0, evictions: 0, bytes: 0, latencies: [] }
+
+export class LoadHistory {
+  #regions = new Map<string, { readonly counts: RegionCounts; readonly values: Float32Array }>()
+  #startStep: number
+  #lastStep: number
+  #lastMs: number
+
+  constructor(nowMs: number) {
+    this.#lastMs = nowMs
+    this.#lastStep = this.#startStep = Math.floor(nowMs / STEP_MS)
+  }
+
+  /** Call it at the end of each step. Regions that are not named are forgotten. */
+  record(nowMs: number, regions: ReadonlyMap<string, RegionCounts>): void {
+    const step = Math.floor(nowMs / STEP_MS)
+    if (step === this.#lastStep) return
+    // The clock was set back.
+    if (step < this.#lastStep) this.#startStep = this.#lastStep = step
+    const seconds = Math.max(1, (nowMs - this.#lastMs) / 1000)
+    const before = this.#regions
+    this.#regions = new Map()
+    for (const [name, counts] of regions) {
+      const known = before.get(name)
+      const values = known?.values ?? new Float32Array(HISTORY_STEPS * FIELDS.length)
+      const load = loadBetween(known?.counts ?? NOTHING, counts, seconds)
+      const packed = FIELDS.map((field) => load[field])
+      for (let at = Math.max(this.#lastStep, step - HISTORY_STEPS) + 1; at <= step; at++)
+        values.set(packed, offsetOf(at))
+      this.#regions.set(name, { counts, values })
+    }
+    this.#lastStep = step
+    this.#lastMs = nowMs
+  }
+
+  newest(region: string): RegionLoad {
+    return unpacked(this.#at(region, this.#lastStep))
+  }
+
+  after(afterMs: number, regions: readonly string[]): PackedHistory {
+    const last = this.#lastStep
+    const firstStep = Math.max(Math.floor(afterMs / STEP_MS), this.#startStep, last - HISTORY_STEPS) + 1
+    const steps = Array.from({ length: last - firstStep + 1 }, (_, at) => firstStep + at)
+    return { firstStep, loads: regions.map((region) => steps.map((step) => this.#at(region, step))) }
+  }
+
+  #at(region: string, step: number): PackedLoad {
+    const values = this.#regions.get(region)?.values.subarray(offsetOf(step), offsetOf(step) + FIELDS.length)
+    return Array.from(values ?? [], (value) => Number(value.toPrecision(4)))
+  }
+}
+
+export function unpacked([
+  hits = 0,
+  misses = 0,
+  writes = 0,
+  evictions = 0,
+  p99Ms = 0,
+  bytes = 0,
+]: PackedLoad): RegionLoad {
+  return { hits, misses, writes, evictions, p99Ms, bytes }
+}
+
+export function summed(loads: readonly RegionLoad[]): RegionLoad {
+  const combined = (field: keyof RegionLoad): number =>
+    loads.reduce((sum, load) => (field === 'p99Ms' ? Math.max(sum, load[field]) : sum + load[field]), 0)
+  return unpacked(FIELDS.map(combined))
+}
+
+function offsetOf(step: number): number {
+  return (step % HISTORY_STEPS) * FIELDS.length
+}
+
+function loadBetween(before: RegionCounts, now: RegionCounts, seconds: number): RegionLoad {
+  const rate = (field: keyof Omit<RegionCounts, 'latencies'>): number =>
+    Math.max(0, now[field] - before[field]) / seconds
+  const latencies = now.latencies.map(
+    ([ms, calls], at) => [ms, calls - (before.latencies[at]?.[1] ?? 0)] as const,
+  )
+  return unpacked([
+    rate('hits'),
+    rate('misses'),
+    rate('writes'),
+    rate('evictions'),
+    p99Of(latencies),
+    now.bytes,
+  ])
+}
+
+/** Interpolates within the bucket, as Prometheus does. */
+function p99Of(latencies: RegionCounts['latencies']): number {
+  const rank = 0.99 * (latencies.at(-1)?.[1] ?? 0)
+  if (rank <= 0) return 0
+  const at = latencies.findIndex(([, calls]) => calls >= rank)
+  const [lowMs, below] = latencies[at - 1] ?? [0, 0]
+  const [highMs, upTo] = latencies[at] ?? [0, 0]
+  return Number.isFinite(highMs) ? lowMs + ((highMs - lowMs) * (rank - below)) / (upTo - below) : lowMs
+}

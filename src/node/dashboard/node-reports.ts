@@ -1,0 +1,216 @@
+/**
+ * What one node tells the node that serves a dashboard. Every node answers, with or without an HTTP port of its own.
+ * While no page is open, the only work is one look at the metrics in each step.
+ */
+
+import type { Timer } from '../../kernel/scheduler.ts'
+import { EVENT_KINDS } from '../../observability/event-kinds.ts'
+import type { MetricFamily, MetricSample } from '../../observability/metric-families.ts'
+import type { MetricName } from '../../observability/metrics.ts'
+import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
+import type * as inspection from '../../wire/admin-inspection.ts'
+import type { EventMessage } from '../../wire/admin-observability.ts'
+import { type NodeLoad, type Problem, type RegionLoad, STEP_MS } from '../../wire/dashboard.ts'
+import type { NodeContext } from '../node-context.ts'
+import { LoadHistory, type PackedHistory, type RegionCounts, summed } from './load-history.ts'
+
+/** The topic of the calls between nodes. */
+export const DASHBOARD = 'dashboard'
+
+export interface Summary {
+  readonly url: string | undefined
+  readonly load: NodeLoad
+  readonly regions: readonly { readonly name: string; readonly entries: number; readonly load: RegionLoad }[]
+  readonly problems: readonly Problem[]
+}
+
+export interface Reports {
+  readonly summary: Summary
+  readonly history: PackedHistory
+  readonly hot: inspection.ListHotKeysReply
+  readonly big: inspection.ListBigKeysReply
+  readonly slow: inspection.ListSlowCallsReply
+  readonly clients: inspection.ListClientsReply
+  readonly events: { readonly events: readonly EventMessage[] }
+}
+
+export interface ReportRequest {
+  readonly report: keyof Reports
+  /** The asking node vouches for the caller. */
+  readonly token: string
+  readonly address: string
+  /** Of the history. */
+  readonly afterMs?: number
+  readonly regions?: readonly string[]
+}
+
+/** With these limits a reply fits into a call between nodes. */
+export const KEYS_MAX = 15
+export const ROWS_MAX = 60
+const HOT_WINDOW_MS = 10_000
+/** The metric holds a pause for 15 s, and these steps extend that to a minute. */
+const PAUSE_STEPS = 9
+/** Failures of these kinds are problems for some time, unless a later event of the kind reports the recovery. */
+const FAILURES = [
+  'snapshot',
+  'backup',
+  'job',
+  'certificate',
+  'audit',
+  'webhook',
+  'cluster.reset',
+  'node.disbelieved',
+]
+const FAILURE_MS = 15 * 60_000
+
+export class NodeReports {
+  readonly #node: NodeContext
+  readonly #admin: CalledAdmin
+  readonly #url: string | undefined
+  readonly #history: LoadHistory
+  #pausesMs: readonly number[] = []
+  #timer: Timer | undefined
+
+  /** @param admin checks the caller's permissions, and hides the keys that it may not read */
+  constructor(node: NodeContext, admin: CalledAdmin, url: string | undefined) {
+    this.#node = node
+    this.#admin = admin
+    this.#url = url
+    this.#history = new LoadHistory(node.ports.clock.wallMs())
+  }
+
+  start(): void {
+    // Only nodes of the cluster make these calls.
+    this.#node.control.calls.serve(DASHBOARD, (request) => this.#answer(request as ReportRequest))
+    this.#planStep()
+  }
+
+  close(): void {
+    this.#timer?.cancel()
+  }
+
+  #planStep(): void {
+    const { clock, scheduler } = this.#node.ports
+    this.#timer = scheduler.after(STEP_MS - (clock.wallMs() % STEP_MS), () => {
+      const metrics = this.#node.metrics()
+      this.#history.record(clock.wallMs(), countsOf(metrics))
+      this.#pausesMs = [...this.#pausesMs.slice(1 - PAUSE_STEPS), pauseMsOf(metrics)]
+      this.#planStep()
+    })
+  }
+
+  async #answer({
+    report,
+    token,
+    address,
+    afterMs = 0,
+    regions = [],
+  }: ReportRequest): Promise<Reports[keyof Reports]> {
+    if (report === 'summary') return this.#summary()
+    if (report === 'history') return this.#history.after(afterMs, regions)
+    const admin = this.#admin
+    const caller: Caller = { identity: await this.#node.callers.identify({ address }, token), address }
+    switch (report) {
+      case 'hot':
+        return admin.listHotKeys({ region: '', limit: KEYS_MAX, windowMs: HOT_WINDOW_MS }, caller)
+      case 'big':
+        return admin.listBigKeys({ region: '', limit: KEYS_MAX }, caller)
+      case 'slow':
+        return admin.listSlowCalls({ region: '', limit: ROWS_MAX }, caller)
+      case 'clients':
+        return admin.listClients({ limit: ROWS_MAX }, caller)
+      case 'events': {
+        const { events } = await admin.listEvents({ afterId: 0, withinMs: 0, kinds: [] }, caller)
+        const newest = events.toSorted((a, b) => a.lastMs - b.lastMs).slice(-ROWS_MAX)
+        return { events: newest.map((event) => ({ ...event, details: '' })) }
+      }
+    }
+  }
+
+  #summary(): Summary {
+    const metrics = this.#node.metrics()
+    const total = (name: MetricName): number => sumOf(samplesOf(metrics, name))
+    const regions = samplesOf(metrics, 'ringcache_region_entries').map(
+      ({ labels: { region = '' }, value }) => ({
+        name: region,
+        entries: value,
+        load: this.#history.newest(region),
+      }),
+    )
+    const { hits, misses, writes } = summed(regions.map(({ load }) => load))
+    const atMs = total('ringcache_snapshot_last_timestamp_seconds') * 1000
+    const snapshot = {
+      atMs,
+      bytes: total('ringcache_snapshot_last_bytes'),
+      entries: total('ringcache_snapshot_last_entries'),
+    }
+    const load = {
+      perSecond: hits + misses + writes,
+      memoryBytes: total('ringcache_memory_bytes'),
+      limitBytes: total('ringcache_memory_limit_bytes'),
+      pauseMs: Math.max(pauseMsOf(metrics), ...this.#pausesMs),
+      snapshot: atMs > 0 ? snapshot : undefined,
+    }
+    return { url: this.#url, load, regions, problems: this.#failures() }
+  }
+
+  #failures(): Problem[] {
+    const { clock, observer } = this.#node.ports
+    return FAILURES.flatMap((kind) => {
+      const events = observer.events.list({ sinceMs: clock.wallMs() - FAILURE_MS, kinds: [kind] })
+      const last = events.toSorted((a, b) => a.lastMs - b.lastMs).at(-1)
+      if (last === undefined || last.severity === 'info') return []
+      const advice = EVENT_KINDS[last.kind].advice.replace(/`|: see \[.*/g, '')
+      return {
+        severity: last.kind === 'snapshot.unfinished' ? 'info' : 'warning',
+        title:
+          last.cause === undefined
+            ? `${last.nodeId} reports ${last.kind}`
+            : `The cluster reports ${last.kind}`,
+        advice: `${last.message}. What to do: ${advice}.`,
+        commands: ['ringcache cluster events'],
+      }
+    })
+  }
+}
+
+function samplesOf(metrics: readonly MetricFamily[], name: MetricName): readonly MetricSample[] {
+  return metrics.find((family) => family.name === name)?.samples ?? []
+}
+
+function sumOf(samples: readonly MetricSample[]): number {
+  return samples.reduce((sum, { value }) => sum + value, 0)
+}
+
+function pauseMsOf(metrics: readonly MetricFamily[]): number {
+  return 1000 * sumOf(samplesOf(metrics, 'ringcache_event_loop_lag_seconds'))
+}
+
+function countsOf(metrics: readonly MetricFamily[]): Map<string, RegionCounts> {
+  const counts = new Map<string, RegionCounts>()
+  for (const {
+    labels: { region = '' },
+    value: bytes,
+  } of samplesOf(metrics, 'ringcache_region_bytes')) {
+    const own = (name: MetricName) =>
+      samplesOf(metrics, name).filter(({ labels }) => labels['region'] === region)
+    // Reads and writes together.
+    const latencies = new Map<number, number>()
+    for (const {
+      labels: { le },
+      value,
+    } of own('ringcache_request_duration_seconds')) {
+      const ms = le === '+Inf' ? Infinity : Number(le) * 1000
+      if (le !== undefined) latencies.set(ms, (latencies.get(ms) ?? 0) + value)
+    }
+    counts.set(region, {
+      hits: sumOf(own('ringcache_region_hits_total')),
+      misses: sumOf(own('ringcache_region_misses_total')),
+      writes: sumOf([...own('ringcache_region_sets_total'), ...own('ringcache_region_deletes_total')]),
+      evictions: sumOf(own('ringcache_region_evictions_total')),
+      bytes,
+      latencies: [...latencies],
+    })
+  }
+  return counts
+}

@@ -1,0 +1,119 @@
+/** Serves the dashboard: its files to everybody, and its data to callers with the permission `monitor`. It changes nothing. */
+
+import { readDashboardFile } from '../../adapters/http/dashboard-files.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import type { Caller } from '../../security/audited-admin.ts'
+import { CHARTED_REGIONS_MAX, type DashboardRoutes, type InspectedKey } from '../../wire/dashboard.ts'
+import { requireTopology } from '../admin/topology-changes.ts'
+import { type HttpRoute, jsonReply } from '../http/http-route.ts'
+import type { NodeContext } from '../node-context.ts'
+import type { NodeModule } from '../node-module.ts'
+import type { ProcessContext } from '../process/process-context.ts'
+import { backupsOf } from './backup-view.ts'
+import { ClusterViews } from './cluster-views.ts'
+import { inspectKey } from './key-inspection.ts'
+import { NodeReports } from './node-reports.ts'
+
+const FILES = {
+  'index.html': 'text/html',
+  'main.js': 'text/javascript',
+  'style.css': 'text/css',
+  'icon.svg': 'image/svg+xml',
+} as const
+
+/** The page may load its own files and data, and its scripts cannot turn text into HTML. */
+const POLICY = [
+  ...['script', 'style', 'img', 'connect'].map((kind) => `${kind}-src 'self'`),
+  ...['default-src', 'base-uri', 'form-action', 'frame-ancestors', 'trusted-types'].map(
+    (name) => `${name} 'none'`,
+  ),
+  "require-trusted-types-for 'script'",
+].join('; ')
+
+const INSPECTIONS_MAX = 4
+const INSPECTION_TIMEOUT_MS = 5_000
+
+type DataRoutes = {
+  readonly [Route in keyof DashboardRoutes]: (
+    caller: Caller,
+    query: URLSearchParams,
+  ) => Promise<DashboardRoutes[Route]>
+}
+
+export function dashboardModule(node: NodeContext, host: ProcessContext): NodeModule {
+  const reports = new NodeReports(node, host.guardedAdmin, urlOf(node, host))
+  const views = new ClusterViews(node, host.admin.api)
+  const data: DataRoutes = {
+    overview: (caller) => views.overview(caller),
+    history: (caller, query) => {
+      const [afterMs, regions] = [Number(query.get('after')), query.getAll('region')]
+      if (!Number.isSafeInteger(afterMs) || regions.length > CHARTED_REGIONS_MAX)
+        throw invalidArgument(`give a time in milliseconds and at most ${CHARTED_REGIONS_MAX} regions`)
+      return views.history(caller, afterMs, regions)
+    },
+    hot: (caller) => views.hot(caller),
+    big: (caller) => views.big(caller),
+    slow: (caller) => views.slow(caller),
+    clients: (caller) => views.clients(caller),
+    events: (caller) => views.events(caller),
+    backups: (caller) => backupsOf(node, host.guardedAdmin, caller),
+    key: keyRoute(node, host),
+  }
+  const routes: HttpRoute[] = [
+    ...Object.entries(FILES).map(
+      ([name, type]): HttpRoute => ({
+        path: name === 'index.html' ? '/' : `/dashboard/${name}`,
+        access: 'page',
+        answer: async () => ({
+          type: `${type}; charset=utf-8`,
+          body: await readDashboardFile(name),
+          headers: { 'content-security-policy': POLICY },
+        }),
+      }),
+    ),
+    ...Object.entries(data).map(
+      ([name, load]): HttpRoute => ({
+        path: `/dashboard/${name}`,
+        access: 'monitor',
+        answer: async (query, caller) => jsonReply(await load(caller, query)),
+      }),
+    ),
+  ]
+  return {
+    start: () => {
+      reports.start()
+      host.serveHttp(routes)
+    },
+    close: () => reports.close(),
+  }
+}
+
+function keyRoute(node: NodeContext, host: ProcessContext): DataRoutes['key'] {
+  let running = 0
+  return async ({ identity }, query): Promise<InspectedKey> => {
+    const topology = requireTopology(node.admin)
+    const region = topology.regions.find(({ name }) => name === query.get('region'))
+    if (region === undefined) throw new CacheError('UNKNOWN_REGION', 'there is no such region')
+    if (running >= INSPECTIONS_MAX)
+      throw new CacheError('OVERLOADED', `${INSPECTIONS_MAX} keys are being read: try again`)
+    const client = host.openClient({
+      name: 'dashboard',
+      token: node.callers.tokensOf(identity),
+      timeoutMs: INSPECTION_TIMEOUT_MS,
+    })
+    running++
+    try {
+      return await inspectKey(client, topology, region, query.get('key') ?? '')
+    } finally {
+      running--
+      await client.close()
+    }
+  }
+}
+
+/** A node that listens on all interfaces is linked by the host of its own address. */
+function urlOf({ options }: NodeContext, { config, tls }: ProcessContext): string | undefined {
+  const { http, address = '' } = config.nodes.find(({ id }) => id === options.nodeId) ?? {}
+  const reachable = http?.replace(/^(0\.0\.0\.0|\[::\])(?=:)/, address.replace(/:\d+$/, ''))
+  return reachable && `${tls === undefined ? 'http' : 'https'}://${reachable}/`
+}

@@ -1,0 +1,73 @@
+/**
+ * Keeps the answers of other nodes for a short time, so that all open pages together cost what one costs.
+ *
+ * - A question has at most one call under way.
+ * - Nobody waits longer than WAIT_MS after that call began. So a node that hangs delays one request, not each.
+ */
+
+import type { Clock } from '../../kernel/clock.ts'
+import { type CacheError, toCacheError } from '../../kernel/errors.ts'
+import type { Scheduler } from '../../kernel/scheduler.ts'
+import { within } from '../../kernel/sleep.ts'
+
+/** Of the last call that has ended. Neither: the first is still under way. */
+export interface Answer<Reply> {
+  readonly reply?: Reply
+  readonly error?: CacheError
+}
+
+interface Question {
+  answer: Answer<unknown>
+  askedMs: number
+  call: Promise<void> | undefined
+}
+
+const WAIT_MS = 400
+const QUESTIONS_MAX = 1024
+/** Older answers are not given out while a new call is under way, and are dropped. */
+const KEPT_MS = 30_000
+
+export class SharedAnswers {
+  readonly #ports: { readonly clock: Clock; readonly scheduler: Scheduler }
+  /** The one that was asked last is last. */
+  readonly #questions = new Map<string, Question>()
+
+  constructor(ports: { readonly clock: Clock; readonly scheduler: Scheduler }) {
+    this.#ports = ports
+  }
+
+  /** @param name must name everything that the reply depends on, the caller's roles included */
+  async get<Reply>(name: string, freshMs: number, ask: () => Promise<Reply>): Promise<Answer<Reply>> {
+    const { clock, scheduler } = this.#ports
+    const nowMs = clock.monotonicMs()
+    this.#forgetOld()
+    const question = this.#questions.get(name) ?? { answer: {}, askedMs: -Infinity, call: undefined }
+    const hasFailed = question.answer.error !== undefined
+    if (question.call === undefined && (hasFailed || nowMs - question.askedMs >= freshMs)) {
+      this.#questions.delete(name)
+      this.#questions.set(name, question)
+      question.askedMs = nowMs
+      question.call = ask()
+        .then(
+          (reply) => ({ reply }),
+          (error: unknown) => ({ error: toCacheError(error) }),
+        )
+        .then((answer) => {
+          question.answer = answer
+          question.call = undefined
+        })
+    }
+    const leftMs = question.answer.error?.code === 'TIMEOUT' ? 0 : question.askedMs + WAIT_MS - nowMs
+    if (question.call !== undefined && leftMs > 0) await within(scheduler, leftMs, question.call, () => {})
+    // The same name stands for the same kind of reply.
+    return question.answer as Answer<Reply>
+  }
+
+  #forgetOld(): void {
+    const oldestMs = this.#ports.clock.monotonicMs() - KEPT_MS
+    for (const [name, { askedMs }] of this.#questions) {
+      if (askedMs > oldestMs && this.#questions.size < QUESTIONS_MAX) return
+      this.#questions.delete(name)
+    }
+  }
+}

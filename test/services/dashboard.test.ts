@@ -1,0 +1,297 @@
+/** The dashboard in Chromium, against node processes and the example shop. DASHBOARD_SHOTS names a folder for screenshots. */
+
+import { randomBytes } from 'node:crypto'
+import { join } from 'node:path'
+import axe from 'axe-core'
+import type { Browser, Locator, Page } from 'playwright-core'
+import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
+import { CHROMIUM, startBrowser } from '../../scripts/harness/dashboard/browser.ts'
+import { type BusyShop, startBusyShop } from '../../scripts/harness/dashboard/busy-shop.ts'
+import { resultOf } from '../../scripts/harness/run-command.ts'
+import { type Cache, connect } from '../../src/index.ts'
+import { CacheNode } from '../../src/node/index.ts'
+import { hashOfToken } from '../../src/security/tokens.ts'
+import { PATIENT, WAIT_MS_MAX } from '../support/patience.ts'
+
+const SHOP_PORT = 21_650
+const SECURED_PORT = 21_660
+const MARKUP = '<img src=x onerror=alert(1)>'
+const VIEWS = ['Overview', 'Keys', 'Slow calls', 'Clients', 'Events', 'Backups']
+const SHOTS = process.env['DASHBOARD_SHOTS']
+
+let browser: Browser
+/** What no page may ever do. */
+const faults: string[] = []
+
+async function open(url: string): Promise<Page> {
+  const page = await browser.newPage({ viewport: { width: 1440, height: 900 } })
+  page.setDefaultTimeout(WAIT_MS_MAX)
+  page.on('pageerror', (error) => faults.push(error.message))
+  page.on('dialog', (dialog) => faults.push(`dialog: ${dialog.message()}`))
+  page.on(
+    'console',
+    (message) => /Content.Security.Policy|Trusted/i.test(message.text()) && faults.push(message.text()),
+  )
+  page.on(
+    'request',
+    (request) =>
+      (!request.url().startsWith(url) || request.url().includes('rct_')) && faults.push(request.url()),
+  )
+  await page.goto(url)
+  return page
+}
+
+const panel = (page: Page, name: string): Locator => page.getByRole('region', { name, exact: true })
+const shows = (page: Page, name: string, text: RegExp | string) =>
+  expect.poll(() => panel(page, name).innerText(), { interval: 100 }).toMatch(text)
+const go = (page: Page, name: string) => page.getByRole('link', { name, exact: true }).press('Enter')
+
+/** Looks at the page wide and light, then narrow and dark. With screenshots, it looks at all four combinations. */
+async function expectAccessible(page: Page, name: string): Promise<void> {
+  await page.evaluate(axe.source)
+  for (const [width, colorScheme] of [
+    [390, 'dark'],
+    ...(SHOTS
+      ? ([
+          [390, 'light'],
+          [1440, 'dark'],
+        ] as const)
+      : []),
+    [1440, 'light'],
+  ] as const) {
+    await page.setViewportSize({ width, height: 900 })
+    await page.emulateMedia({ colorScheme })
+    await page.locator(`html[data-theme=${colorScheme}]`).waitFor()
+    await expect.poll(() => page.evaluate('document.documentElement.scrollWidth')).toBe(width)
+    if (SHOTS)
+      await page.screenshot({ path: join(SHOTS, `${name}-${width}-${colorScheme}.png`), fullPage: true })
+    const { violations } = await page.evaluate<axe.AxeResults>("axe.run({ resultTypes: ['violations'] })")
+    const serious = violations.filter(({ impact }) => impact === 'serious' || impact === 'critical')
+    expect
+      .soft(
+        serious.flatMap(({ id, nodes }) =>
+          nodes.map(({ html }) => `${name}, ${colorScheme}, ${id}: ${html}`),
+        ),
+      )
+      .toEqual([])
+  }
+}
+
+describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
+  beforeAll(async () => {
+    browser = await startBrowser()
+  })
+  afterEach(() => expect(faults.splice(0)).toEqual([]))
+  afterAll(() => browser.close())
+
+  describe('of the shop', () => {
+    let shop: BusyShop
+    let pages: Cache
+    let page: Page
+    const command = (...args: string[]) => resultOf(shop.cluster.addresses, ...args)
+    const signal = (node: number, name: NodeJS.Signals) => shop.cluster.nodes[node - 1]?.child.kill(name)
+
+    beforeAll(async () => {
+      shop = await startBusyShop(SHOP_PORT, (folder) => ({
+        backup: { schedule: '0 3 * * *', storage: { type: 'directory', path: join(folder, 'backups') } },
+        snapshots: { interval: '10s' },
+      }))
+      pages = await connect({
+        nodes: shop.cluster.addresses,
+        region: 'pages',
+        name: '<b>feed</b>',
+        ...PATIENT,
+      })
+      await pages.set(MARKUP, { note: MARKUP, padding: randomBytes(9000).toString('hex') }, { tags: ['<i>'] })
+      await command('jobs', 'run', 'backup')
+      page = await open(shop.dashboards[0] ?? '')
+    })
+    afterAll(async () => {
+      await pages?.close()
+      await shop?.[Symbol.asyncDispose]()
+    })
+
+    it('opens with the ring, the nodes and the load from before it was opened', async () => {
+      await shows(page, 'Ring', /partitions in sync/)
+      await shows(page, 'Nodes', /node1\s+Up.*node2\s+Up.*node3\s+Up.*MiB/s)
+      await shows(page, 'Regions', /pages\s+[1-9]/)
+      for (const chart of ['Operations', 'Hit ratio', 'Latency', 'Memory'])
+        await shows(page, chart, /pages\s*(0\.\d*)?[1-9]/)
+      const other = await fetch(`${shop.dashboards[2]}dashboard/history?region=pages`)
+      expect(await other.json()).toMatchObject({
+        missing: [],
+        steps: expect.arrayContaining([expect.objectContaining({ atMs: expect.any(Number) })]),
+      })
+    })
+
+    it('shows keys, values and names as text', async () => {
+      await go(page, 'Keys')
+      await panel(page, 'Big keys').getByRole('button', { name: MARKUP }).press('Enter')
+      await shows(page, 'Key inspector', `note: '${MARKUP}'`)
+      await shows(page, 'Key inspector', /node\d \(primary\), node\d, node\d.*<i>/s)
+      expect(await page.locator('main img').count()).toBe(0)
+      await go(page, 'Clients')
+      await shows(page, 'Clients', '<b>feed</b>')
+    })
+
+    it('names a hot key', async () => {
+      await go(page, 'Overview')
+      shop.rush(7)
+      try {
+        await shows(page, 'Health', /Hot key: page:7 in region pages.*ringcache key hot/s)
+        await go(page, 'Keys')
+        await shows(page, 'Hot keys', 'page:7')
+      } finally {
+        shop.rush(undefined)
+      }
+    })
+
+    it('names a value of 10 MB', async () => {
+      await go(page, 'Overview')
+      await pages.set('catalogue', randomBytes(10 * 2 ** 20))
+      await shows(
+        page,
+        'Health',
+        /Big value: catalogue in region pages has 10 MiB.*ringcache key delete catalogue --region pages/s,
+      )
+    })
+
+    it('names a node that stalls, during the stall and afterwards', async () => {
+      signal(2, 'SIGSTOP')
+      try {
+        await shows(page, 'Health', 'node2 is stalled')
+        const second = await open(shop.dashboards[2] ?? '')
+        await shows(second, 'Health', 'node2 is stalled')
+        await second.close()
+      } finally {
+        signal(2, 'SIGCONT')
+      }
+      await shows(page, 'Health', /node2 stalled for [\d.]+ s/)
+    })
+
+    it('has data in each view, fits a phone, and has no serious fault of accessibility', async () => {
+      const panels: Record<string, Record<string, RegExp>> = {
+        Overview: { Operations: /pages/ },
+        Keys: { 'Big keys': /catalogue\s+10 MiB/ },
+        'Slow calls': { 'Slow calls': /\d m?s\s.*node\d/ },
+        Clients: { Clients: /127\.0\.0\.1:\d+/ },
+        Events: { Events: /node\.started/ },
+        Backups: {
+          Backups: /backup-\S+\s+complete/,
+          Snapshots: /node1/,
+          'Scheduled jobs': /0 3 \* \* \*/,
+          'Recent runs': /done/,
+        },
+      }
+      for (const view of VIEWS) {
+        await go(page, view)
+        for (const [name, text] of Object.entries(panels[view] ?? {})) await shows(page, name, text)
+        await expectAccessible(page, view)
+      }
+    })
+
+    it('draws the moves of a rebalance', async () => {
+      await go(page, 'Overview')
+      await shows(page, 'Nodes', /node2\s+Up/)
+      await command('cluster', 'pause')
+      await command('node', 'drain', 'node2', '--force')
+      await shows(page, 'Ring', /paused.*node2 → node[13]: \d+/s)
+      expect(await page.locator('.move').count()).toBeGreaterThan(0)
+      if (SHOTS) await page.screenshot({ path: join(SHOTS, 'moves.png') })
+    })
+
+    it('shows a killed node within 3 s', async () => {
+      await shows(page, 'Nodes', /node3\s+Up/)
+      await shop.cluster.kill('node3')
+      await page.getByRole('heading', { name: 'node3 is down' }).waitFor({ timeout: 3000 })
+      await shows(page, 'Health', 'ringcache start --node node3')
+    })
+
+    it('claims no health without a majority, or without its own node', async () => {
+      await shop.cluster.kill('node2')
+      await shows(page, 'Health', /^The majority of the voters is gone.*node2, node3 are down/s)
+      expect(await page.getByRole('status').innerText()).toBe('Critical')
+      await expectAccessible(page, 'majority')
+      await shop.cluster.kill('node1')
+      await shows(page, 'Health', /^node1 does not answer/)
+      expect(await page.getByRole('status').innerText()).toBe('Unknown')
+      if (SHOTS) await page.screenshot({ path: join(SHOTS, 'unanswered.png') })
+    })
+  })
+
+  it('asks for a token on a secured cluster, and shows only the keys that it may read', async () => {
+    const tokenOf = (role: string): string => `rct_${role.padEnd(43, 'x')}`
+    const nodes = [0, 1, 2].map((i) => ({
+      id: `node${i + 1}`,
+      address: `127.0.0.1:${SECURED_PORT + i}`,
+      dataDir: 'none',
+    }))
+    const config = {
+      name: 'secured',
+      // The other nodes report without an HTTP port of their own.
+      nodes: nodes.map((node, i) => (i === 0 ? { ...node, http: `127.0.0.1:${SECURED_PORT + 3}` } : node)),
+      log: { level: 'error' },
+      auth: {
+        secret: 'a secret of the nodes of this test cluster',
+        tokens: ['admin', 'support', 'web'].map((name) => ({
+          name,
+          hash: hashOfToken(tokenOf(name)),
+          roles: [name],
+        })),
+      },
+      access: [
+        { permissions: ['monitor'], roles: ['support'] },
+        { pattern: 'public:*', permissions: ['read'], roles: ['support', 'web'] },
+      ],
+    }
+    const running = await Promise.all(nodes.map(({ id }) => CacheNode.start({ config, nodeId: id })))
+    try {
+      await Promise.all(running.map((node) => node.whenServing(WAIT_MS_MAX)))
+      await using cache = await connect({
+        nodes: nodes.map(({ address }) => address),
+        auth: { token: tokenOf('admin') },
+        ...PATIENT,
+      })
+      for (let i = 0; i < 6; i++)
+        await cache.mset([
+          [`public:${i}`, 'for all'],
+          [`secret:${i}`, 'for few'],
+        ])
+      const url = `http://127.0.0.1:${SECURED_PORT + 3}/`
+      const bigKeys = async (role: string) =>
+        (await fetch(`${url}dashboard/big`, { headers: { authorization: `Bearer ${tokenOf(role)}` } })).text()
+      expect((await fetch(`${url}dashboard/overview`)).status).toBe(401)
+
+      const page = await open(url)
+      const signIn = async (role: string): Promise<void> => {
+        await page.getByLabel('Token', { exact: true }).fill(tokenOf(role))
+        await page.keyboard.press('Enter')
+      }
+      await shows(page, 'This cluster needs a token', 'monitor')
+      await expectAccessible(page, 'sign-in')
+      await signIn('web')
+      await shows(page, 'This cluster needs a token', 'this caller has the roles web')
+      await signIn('support')
+      await shows(page, 'Nodes', /node3\s+Up.*MiB/s)
+      await go(page, 'Keys')
+      await shows(page, 'Big keys', 'public:5')
+      await shows(page, 'Big keys', 'hidden')
+      // The node shares answers between callers, but not between roles.
+      await expect.poll(() => bigKeys('admin')).toContain('secret:5')
+      expect(await bigKeys('support')).not.toContain('secret:')
+      const inspect = async (key: string): Promise<void> => {
+        await page.getByLabel('Key', { exact: true }).fill(key)
+        await page.keyboard.press('Enter')
+      }
+      await inspect('public:1')
+      await shows(page, 'Key inspector', 'for all')
+      await inspect('secret:1')
+      await shows(page, 'Key inspector', 'needs one of the roles admin')
+      await page.getByRole('button', { name: 'Sign out' }).click()
+      await shows(page, 'This cluster needs a token', 'Sign in')
+      await page.close()
+    } finally {
+      await Promise.all(running.map((node) => node.close(500)))
+    }
+  })
+})

@@ -1,0 +1,157 @@
+import { describe, expect, it } from 'vitest'
+import { CacheError } from '../../../src/kernel/errors.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
+import { diagnose, type Symptoms } from '../../../src/node/dashboard/diagnosis.ts'
+import { LoadHistory, type RegionCounts } from '../../../src/node/dashboard/load-history.ts'
+import { SharedAnswers } from '../../../src/node/dashboard/shared-answers.ts'
+import { VirtualTime } from '../../../src/testing/virtual-time.ts'
+import { HISTORY_STEPS, type NodeRow, STEP_MS } from '../../../src/wire/dashboard.ts'
+
+describe('the history of a node', () => {
+  const counts = (hits: number, latencies: RegionCounts['latencies'] = []) =>
+    new Map([['pages', { hits, misses: 0, writes: 0, evictions: 0, bytes: 1, latencies }]])
+  const hitsOf = (history: LoadHistory, afterMs = 0) =>
+    history.after(afterMs, ['pages']).loads[0]?.map(([hits]) => hits)
+
+  it('keeps an hour, and gives out only what is new', () => {
+    const history = new LoadHistory(0)
+    for (let step = 1, hits = 0; step <= 1000; step++) {
+      hits += 5 * step
+      history.record(step * STEP_MS, counts(hits))
+    }
+    expect(hitsOf(history)).toEqual(Array.from({ length: HISTORY_STEPS }, (_, at) => 281 + at))
+    expect(hitsOf(history, 998 * STEP_MS)).toEqual([999, 1000])
+    expect(hitsOf(history, 2000 * STEP_MS)).toEqual([])
+  })
+
+  it('spreads the counts of a stall over its steps, and starts anew when the clock is set back', () => {
+    const history = new LoadHistory(10 * STEP_MS)
+    history.record(13 * STEP_MS, counts(150))
+    expect(hitsOf(history)).toEqual([10, 10, 10])
+    history.record(2 * STEP_MS, counts(200))
+    history.record(3 * STEP_MS, counts(300))
+    expect(hitsOf(history)).toEqual([20])
+  })
+
+  it('takes the p99 from the calls of one step', () => {
+    const history = new LoadHistory(0)
+    const buckets = (fast: number, all: number) => [
+      [1, fast] as const,
+      [11, all] as const,
+      [Infinity, all] as const,
+    ]
+    history.record(STEP_MS, counts(0, buckets(10_000, 10_000)))
+    history.record(2 * STEP_MS, counts(0, buckets(10_090, 10_100)))
+    expect(history.newest('pages').p99Ms).toBe(10)
+  })
+})
+
+describe('shared answers', () => {
+  it('cost one call for all who ask while they are fresh', async () => {
+    const time = new VirtualTime()
+    const shared = new SharedAnswers({ clock: time, scheduler: time })
+    let calls = 0
+    const get = () => shared.get('q', 500, async () => ++calls)
+    expect(await time.until(Promise.all([get(), get()]))).toEqual([{ reply: 1 }, { reply: 1 }])
+    await time.advance(500)
+    expect(await time.until(get())).toEqual({ reply: 2 })
+  })
+
+  it('wait only once for a node that hangs', async () => {
+    const time = new VirtualTime()
+    const shared = new SharedAnswers({ clock: time, scheduler: time })
+    const hang = () => sleep(time, 1500).then(() => Promise.reject(new CacheError('TIMEOUT', 'no answer')))
+    const seen: unknown[] = []
+    for (let poll = 0; poll < 4; poll++) {
+      const askedMs = time.monotonicMs()
+      const { error } = await time.until(shared.get('q', 500, hang))
+      seen.push([time.monotonicMs() - askedMs, error?.code])
+      await time.advance(1000)
+    }
+    expect(seen).toEqual([
+      [400, undefined],
+      [0, undefined],
+      [0, 'TIMEOUT'],
+      [0, 'TIMEOUT'],
+    ])
+  })
+})
+
+describe('the diagnosis', () => {
+  const node = (nodeId: string, more: Partial<NodeRow> = {}): NodeRow => ({
+    ...{
+      nodeId,
+      incarnation: '',
+      address: '',
+      zone: '',
+      state: 'active',
+      liveness: 'alive',
+      drained: false,
+      voter: true,
+    },
+    ...{
+      weight: 1,
+      primaries: 1,
+      backups: 2,
+      learners: 0,
+      incomplete: 0,
+      blocked: 0,
+      silence: undefined,
+      url: undefined,
+    },
+    load: { perSecond: 1000, memoryBytes: 1, limitBytes: 2, pauseMs: 3, snapshot: undefined },
+    ...more,
+  })
+  const problemsOf = (symptoms: Partial<Symptoms>) =>
+    diagnose({
+      nodes: ['a', 'b', 'c'].map((id) => node(id)),
+      stopped: [],
+      findings: [],
+      hot: [],
+      big: [],
+      alerts: [],
+      reported: [],
+      ...symptoms,
+    })
+  const key = { region: 'pages', key: 'k', hidden: false, nodeId: 'b' }
+  const hot = (perSecond: number, near = 0, writes = 0) =>
+    problemsOf({
+      hot: [
+        {
+          ...key,
+          client: 'web',
+          perMinute: perSecond * 60,
+          nearHitsPerMinute: near * 60,
+          writesPerMinute: writes * 60,
+        },
+      ],
+    })
+
+  it('counts the voters that answer, whatever the topology says', () => {
+    const nodes = [node('a'), node('b', { silence: 'stalled' }), node('c', { silence: 'unreachable' })]
+    expect(problemsOf({ nodes }).map(({ severity, title }) => `${severity}: ${title}`)).toEqual([
+      'critical: The majority of the voters is gone',
+      'warning: c is down',
+      'warning: b is stalled',
+    ])
+  })
+
+  it('gives the remedy that fits a hot key', () => {
+    expect(hot(500)).toEqual([])
+    expect(hot(1500)).toMatchObject([
+      { severity: 'warning', advice: expect.stringMatching(/50% of all.*web.*nearCache: 'hot'/) },
+    ])
+    expect(hot(1500, 0, 1400)).toMatchObject([
+      { severity: 'warning', advice: expect.stringContaining('several keys') },
+    ])
+    expect(hot(9000, 8990)).toMatchObject([{ severity: 'info', title: 'Hot key: k in region pages' }])
+  })
+
+  it('quotes keys in commands, and leaves out those that are hidden or cannot be pasted', () => {
+    const commandOf = (more: object) =>
+      problemsOf({ big: [{ ...key, bytes: 2 ** 23, ...more }] })[0]?.commands[1]
+    expect(commandOf({ key: "it's $HOME" })).toBe(`ringcache key delete 'it'\\''s $HOME' --region pages`)
+    for (const more of [{ key: 'a\nb' }, { key: '--match=*' }, { key: '', hidden: true }])
+      expect(commandOf(more)).toBeUndefined()
+  })
+})
