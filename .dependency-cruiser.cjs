@@ -38,6 +38,8 @@ const LAYERS = {
     'observability',
     'client',
   ],
+  // The page that runs in a browser.
+  dashboard: ['kernel', 'wire'],
   config: ['kernel', 'wire', 'topology', 'security', 'jobs', 'observability'],
   admin: ['kernel', 'wire', 'topology', 'security', 'observability', 'client', 'config'],
   // Entry points of the package: they choose the real clock themselves.
@@ -80,6 +82,7 @@ const PACKAGES = {
   snapshot: ['lz4-napi'],
   jobs: ['croner'],
   config: ['yaml'],
+  dashboard: ['preact', 'uplot'],
   cli: ['commander'],
   integrations: ['express-session', 'pg', 'cassandra-driver', 'avsc'],
 }
@@ -210,9 +213,9 @@ module.exports = {
     {
       name: 'no-dev-packages-in-src',
       comment:
-        'An optional peer is a development package too, for the tests. The build bundles the packages of authority.ts and aws-sdk.ts.',
+        'An optional peer is a development package too, for the tests. The build bundles the packages of authority.ts, aws-sdk.ts and the dashboard.',
       severity: 'error',
-      from: { path: '^src/', pathNot: '^src/adapters/(tls/authority|backup/s3/aws-sdk)\\.ts$' },
+      from: { path: '^src/', pathNot: '^src/(dashboard/|adapters/(tls/authority|backup/s3/aws-sdk)\\.ts$)' },
       to: {
         dependencyTypes: ['npm-dev', 'npm-no-pkg', 'npm-unknown'],
         dependencyTypesNot: ['npm-peer'],

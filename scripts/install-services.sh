@@ -6,6 +6,7 @@
 #   redis, memcached   the distribution's packages
 #   postgres           the distribution's PostgreSQL and PgBouncer
 #   cassandra          fetched with Maven into .ringcache/services; runs on Java 11 or 17
+#   dashboard          the distribution's Chromium
 #   s3                 versitygw, a server of the S3 protocol, built with Go into .ringcache/services
 #
 # Installs only what is missing, side by side, so it can be run again at any time.
@@ -75,6 +76,7 @@ steps=()
 for name in "$@"; do
   case $name in
     redis) has redis-server && has redis-cli || packages+=(redis-server) ;;
+    dashboard) has chromium || packages+=(chromium) ;;
     memcached) has memcached || packages+=(memcached) ;;
     postgres)
       has initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || packages+=(postgresql)
@@ -82,7 +84,7 @@ for name in "$@"; do
       ;;
     cassandra | s3) steps+=("install_$name") ;;
     *)
-      echo "services: unknown name $name; choose from redis, memcached, postgres, cassandra and s3" >&2
+      echo "services: unknown name $name; choose from redis, memcached, dashboard, postgres, cassandra and s3" >&2
       exit 2
       ;;
   esac

@@ -139,7 +139,7 @@ function sources() {
     'scripts/build-commonjs.mjs',
   ]
   for (const name of fs.readdirSync(path.join(root, 'src'), { recursive: true })) {
-    if (name.endsWith('.ts')) names.push(path.join('src', name))
+    if (/\.(tsx?|css|html|svg)$/.test(name)) names.push(path.join('src', name))
   }
   names.sort()
   const digest = createHash('sha256')

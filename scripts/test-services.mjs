@@ -16,6 +16,7 @@ const FILES = {
   postgres: ['postgres'],
   cassandra: ['cassandra'],
   s3: ['services/s3-', 'services/cluster-backup'],
+  dashboard: ['services/dashboard'],
   redis: PEERS,
   memcached: PEERS,
 }

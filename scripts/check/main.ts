@@ -46,7 +46,15 @@ const steps: readonly Step[] = [
     what: 'format and lint rules (biome; `npm run format` mends most)',
     run: () => tool('@biomejs/biome/bin/biome', 'check', '--error-on-warnings', '.'),
   },
-  { name: 'types', what: 'types (tsc)', run: () => tool('typescript/bin/tsc', '-p', '.', ...DECLARATIONS) },
+  {
+    name: 'types',
+    what: 'types (tsc)',
+    run: () =>
+      [
+        tool('typescript/bin/tsc', '-p', '.', ...DECLARATIONS),
+        tool('typescript/bin/tsc', '-p', 'src/dashboard'),
+      ].every(Boolean),
+  },
   {
     name: 'layers',
     what: 'which layer imports which (dependency-cruiser)',

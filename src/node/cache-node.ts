@@ -38,6 +38,7 @@ import type { Dialer } from '../wire/transport.ts'
 import { AdminRouter } from './admin/admin-router.ts'
 import { adminModule } from './admin/process-module.ts'
 import { backupModule } from './backup/process-module.ts'
+import { dashboardModule } from './dashboard/process-module.ts'
 import { CompositeDialer } from './gateway/composite-dialer.ts'
 import { GatewayClient } from './gateway/gateway-client.ts'
 import { gatewayModule } from './gateway/process-module.ts'
@@ -77,6 +78,7 @@ const PROCESS_MODULES: readonly ((node: NodeContext, host: ProcessContext) => No
   adminModule,
   backupModule,
   gatewayModule,
+  dashboardModule,
   certificatesModule,
 ]
 
