@@ -16,13 +16,16 @@ import { NO_ENTRY } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
+import { isSupported } from '../../topology/feature-levels/features.ts'
 import {
   type Attempt,
+  type ClientName,
   isSameToken,
   LOCK_TTL_MS_MAX,
   type LockToken,
   NO_TOKEN,
   writeAttempt,
+  writeClientName,
   writeListedLock,
 } from '../../wire/locks.ts'
 import { Status } from '../../wire/results.ts'
@@ -37,7 +40,7 @@ import type { Replica } from '../state/replicas/replica.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
 import { type LockName, LockQueue, type Waiter } from './lock-queue.ts'
 import type { PendingOutcomes } from './pending-outcomes.ts'
-import { attemptOf } from './stored-lock.ts'
+import { attemptOf, NO_NAME } from './stored-lock.ts'
 
 export interface LocksParts extends NodeState {
   readonly log: ReplicationLog
@@ -57,6 +60,8 @@ export interface LockRequest {
   readonly outcome: Outcome
   /** The client's stream. */
   readonly client: object
+  /** Stored with the grant, so that later primaries know it. */
+  readonly clientName: ClientName
 }
 
 const LOCKS_MAX = 65_536
@@ -103,7 +108,7 @@ export class Locks {
 
   /** Grants the lock, perhaps later. Answers `again` if the client has waited for as long as it asked. */
   lock(replica: Replica, name: LockName, request: LockRequest): void {
-    const { attempt, outcome, waitMs, ttlMs, client } = request
+    const { attempt, outcome, waitMs, ttlMs, client, clientName } = request
     const nowMs = this.#parts.clock.monotonicMs()
     const known = this.#find(replica, name)
     if (known?.isHeldBy(attempt) && nowMs < known.endMs) {
@@ -118,7 +123,7 @@ export class Locks {
         `${WAITING_MAX} clients wait for locks of this node: try again later`,
       )
     const lock = known ?? this.#add(new LockQueue(replica, name))
-    const waiter = { attempt, ttlMs, outcome, client, arrivedMs: nowMs, untilMs: nowMs + waitMs }
+    const waiter = { attempt, ttlMs, outcome, client, clientName, arrivedMs: nowMs, untilMs: nowMs + waitMs }
     const former = this.#count(lock, () => lock.join(waiter, this.#keepsPlaces))
     if (former !== undefined) answerAgain(former)
     this.#next(lock, nowMs)
@@ -177,6 +182,7 @@ export class Locks {
     from: number,
     w: ByteWriter,
     isShown: (key: Uint8Array) => boolean,
+    withNames = false,
   ): void {
     this.#readBegun()
     const nowMs = this.#parts.clock.monotonicMs()
@@ -184,15 +190,18 @@ export class Locks {
       ({ name, endMs, isHeld }) => name.regionId === regionId && isHeld && endMs > nowMs && isShown(name.key),
     )
     const listed = new ByteWriter(256)
+    const names = new ByteWriter(256)
     let next = from
-    while (next < held.length && listed.length < LIST_BYTES) {
+    while (next < held.length && listed.length + names.length < LIST_BYTES) {
       const { name, token, holder, endMs, waiting } = held[next++] as LockQueue
       const leftMs = Math.ceil(endMs - nowMs)
       writeListedLock(listed, name.key, { token, holder: holder as Attempt, leftMs, waiting })
+      if (withNames) writeClientName(names, this.#holderName(replica, name))
     }
     w.varint(Math.max(0, next - from))
     w.varint(next < held.length ? next : 0)
     w.raw(listed.bytes, 0, listed.length)
+    w.raw(names.bytes, 0, names.length)
   }
 
   /** This node serves the partition, after another one or after a loss. */
@@ -252,6 +261,13 @@ export class Locks {
     return this.#locks.get(partition)?.get(idOf(name))
   }
 
+  #holderName({ partition }: Replica, { regionId, key }: LockName): ClientName {
+    const { engine } = this.#parts
+    const region = lockRegionOf(regionId)
+    const entry = engine.find(partition, region, engine.hashKey(region, key, 0, key.length), key, 0, key.length)
+    return entry === NO_ENTRY ? NO_NAME : attemptOf(engine, entry).clientName
+  }
+
   /** @throws CacheError OVERLOADED */
   #add(lock: LockQueue): LockQueue {
     if (this.#size >= LOCKS_MAX)
@@ -295,6 +311,8 @@ export class Locks {
     value.clear()
     writeAttempt(value, attempt)
     value.varint(ttlMs)
+    const { current } = this.#parts.topology
+    if (current !== undefined && isSupported(current, 'lockHolders')) writeClientName(value, waiter.clientName)
     try {
       this.#store(replica, lockRegionOf(name.regionId), name.key, outcome)
     } catch (error) {
