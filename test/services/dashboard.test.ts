@@ -43,6 +43,7 @@ async function open(url: string): Promise<Page> {
 
 const panel = (page: Page, name: string): Locator => page.getByRole('region', { name, exact: true })
 const shows = (page: Page, name: string, text: RegExp | string) =>
+  // biome-ignore lint/performance/useDomNodeTextContent: only the rendered text has white space between cells
   expect.poll(() => panel(page, name).innerText(), { interval: 100 }).toMatch(text)
 const go = (page: Page, name: string) => page.getByRole('link', { name, exact: true }).press('Enter')
 
@@ -210,11 +211,11 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     it('claims no health without a majority, or without its own node', async () => {
       await shop.cluster.kill('node2')
       await shows(page, 'Health', /^The majority of the voters is gone.*node2, node3 are down/s)
-      expect(await page.getByRole('status').innerText()).toBe('Critical')
+      expect(await page.getByRole('status').textContent()).toBe('Critical')
       await expectAccessible(page, 'majority')
       await shop.cluster.kill('node1')
       await shows(page, 'Health', /^node1 does not answer/)
-      expect(await page.getByRole('status').innerText()).toBe('Unknown')
+      expect(await page.getByRole('status').textContent()).toBe('Unknown')
       if (SHOTS) await page.screenshot({ path: join(SHOTS, 'unanswered.png') })
     })
   })

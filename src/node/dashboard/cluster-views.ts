@@ -7,7 +7,7 @@ import {
   mergedHotKeys,
   mergedSlowCalls,
 } from '../../observability/cluster/merged-inspection.ts'
-import { ClusterEventFilter } from '../../observability/cluster-events.ts'
+import { ClusterEventFilter } from '../../observability/cluster/cluster-events.ts'
 import type { Caller } from '../../security/audited-admin.ts'
 import type { Topology } from '../../topology/topology.ts'
 import type { AdminApi } from '../../wire/admin.ts'

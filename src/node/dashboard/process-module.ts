@@ -8,6 +8,7 @@ import { requireTopology } from '../admin/topology-changes.ts'
 import { type HttpRoute, jsonReply } from '../http/http-route.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
+import { findNode } from '../process/node-setup.ts'
 import type { ProcessContext } from '../process/process-context.ts'
 import { backupsOf } from './backup-view.ts'
 import { ClusterViews } from './cluster-views.ts'
@@ -113,7 +114,7 @@ function keyRoute(node: NodeContext, host: ProcessContext): DataRoutes['key'] {
 
 /** A node that listens on all interfaces is linked by the host of its own address. */
 function urlOf({ options }: NodeContext, { config, tls }: ProcessContext): string | undefined {
-  const { http, address = '' } = config.nodes.find(({ id }) => id === options.nodeId) ?? {}
-  const reachable = http?.replace(/^(0\.0\.0\.0|\[::\])(?=:)/, address.replace(/:\d+$/, ''))
+  const { http, address } = findNode(config, options.nodeId)
+  const reachable = http?.address.replace(/^(0\.0\.0\.0|\[::\])(?=:)/, address.replace(/:\d+$/, ''))
   return reachable && `${tls === undefined ? 'http' : 'https'}://${reachable}/`
 }
