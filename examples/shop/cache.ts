@@ -29,6 +29,7 @@ export async function openCache(nodes: readonly string[]): Promise<ShopCache> {
   const pages = await connect({
     ...(nodes.length > 0 ? { nodes, nearCache: true } : { embedded: { regions } }),
     region: 'pages',
+    name: 'shop', // as the dashboard shows it
     timeout: '10s', // a customer would rather wait for a failover than see an error
   })
   const limits = pages.region('limits')
