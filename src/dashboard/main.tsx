@@ -72,7 +72,7 @@ function App(): JSX.Element {
         )}
         <div class="tools">
           {overview && <span class="muted wide">Served by {overview.status.nodeId}</span>}
-          <button type="button" onClick={switchTheme} aria-label="Switch between light and dark">
+          <button type="button" onClick={switchTheme} title="Switch between light and dark">
             Theme
           </button>
           {hasToken() && (

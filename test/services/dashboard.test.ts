@@ -103,7 +103,11 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
         name: '<b>feed</b>',
         ...PATIENT,
       })
-      await pages.set(MARKUP, { note: MARKUP, padding: randomBytes(9000).toString('hex') }, { tags: ['<i>'] })
+      await pages.set(
+        MARKUP,
+        { note: MARKUP, padding: randomBytes(40_000).toString('hex') },
+        { tags: ['<i>'] },
+      )
       await command('jobs', 'run', 'backup')
       page = await open(shop.dashboards[0] ?? '')
     })

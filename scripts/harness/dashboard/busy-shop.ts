@@ -46,7 +46,8 @@ export async function startBusyShop(
   const shop = spawn(process.execPath, ['--import', 'tsx', 'examples/shop/main.ts', ...cluster.addresses], {
     cwd: ROOT,
     env: { ...process.env, PORT: '0', SHOP_DATABASE: join(folder, 'shop.db') },
-    stdio: ['ignore', 'pipe', 'inherit'],
+    // The shop prints each request that a staged failure breaks.
+    stdio: ['ignore', 'pipe', 'ignore'],
   })
   let rushed: number | undefined
   let isOpen = true
@@ -60,7 +61,7 @@ export async function startBusyShop(
   const [url] = /http:\S+/.exec(line ?? '') ?? []
   if (url === undefined) {
     await close()
-    throw new Error('the shop did not start')
+    throw new Error('the shop did not start: `npm run shop` shows why')
   }
   const customer = async (): Promise<void> => {
     while (isOpen) {

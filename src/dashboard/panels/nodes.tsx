@@ -23,8 +23,6 @@ export function Nodes({ overview: { nodes, status } }: { overview: Overview }): 
             ),
           ],
           ['State', stateOf],
-          ['Address', ({ address }) => address],
-          ['Zone', ({ zone }) => zone || undefined],
           ['Primary', ({ primaries }) => primaries, 'number'],
           [
             'Backup',
@@ -43,6 +41,8 @@ export function Nodes({ overview: { nodes, status } }: { overview: Overview }): 
               ),
             'number',
           ],
+          ['Address', ({ address }) => address],
+          ['Zone', ({ zone }) => zone || undefined],
         ]}
       />
     </Panel>

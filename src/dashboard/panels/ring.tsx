@@ -61,6 +61,7 @@ export function Ring({ overview: { nodes, moves, status } }: { overview: Overvie
           </g>
         )}
       </svg>
+      {complete < status.partitions && <p class="muted">The inner band marks partitions that lack a copy.</p>}
       {moves.length > 0 && (
         <p class="moves muted">
           {moves.slice(0, 6).map(({ from, to, partitions }) => (

@@ -56,7 +56,7 @@ function optionsOf({ names, text, scale }: ChartProps, width: number): Plot.Opti
     width,
     height: HEIGHT,
     ms: 1,
-    padding: [8, 8, 0, 0],
+    padding: [8, 24, 0, 0],
     cursor: { y: false, drag: { x: false }, sync: { key: 'time' } },
     legend: { markers: { width: 0, fill: (_, series) => `var(--series-${series - 1})` } },
     scales: { y: { range: (_, __, max) => [0, scale === 'share' ? 1 : (max || 1) * 1.15] } },

@@ -66,13 +66,14 @@ export function Time({ ms, nowMs }: { ms: number; nowMs: number }): JSX.Element 
 
 export function Command({ text }: { text: string }): JSX.Element {
   const [copied, setCopied] = useState('')
+  const word = copied === text ? 'Copied' : 'Copy'
   const copy = (): void => void navigator.clipboard.writeText(text).then(() => setCopied(text))
   return (
     <span class="command">
       <code>{text}</code>
       {isSecureContext && (
-        <button type="button" onClick={copy} aria-label={`Copy ${text}`}>
-          {copied === text ? 'Copied' : 'Copy'}
+        <button type="button" onClick={copy} aria-label={`${word} ${text}`}>
+          {word}
         </button>
       )}
     </span>

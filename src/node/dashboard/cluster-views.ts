@@ -1,13 +1,13 @@
 /** Gathers the reports of all nodes, with the caller's permissions, and merges them into what the page shows. */
 
 import { checkCluster } from '../../control/rebalance/cluster-check.ts'
+import { ClusterEventFilter } from '../../observability/cluster/cluster-events.ts'
 import {
   mergedBigKeys,
   mergedClients,
   mergedHotKeys,
   mergedSlowCalls,
 } from '../../observability/cluster/merged-inspection.ts'
-import { ClusterEventFilter } from '../../observability/cluster/cluster-events.ts'
 import type { Caller } from '../../security/audited-admin.ts'
 import type { Topology } from '../../topology/topology.ts'
 import type { AdminApi } from '../../wire/admin.ts'

@@ -45,12 +45,14 @@ const ALERT_ADVICE: Readonly<Record<string, readonly [string, string]>> = {
 }
 
 export function diagnose(symptoms: Symptoms): Problem[] {
-  const absent = absentNodes(symptoms)
+  const lost = lostMajority(symptoms)
+  // Without a majority, no node can be removed.
+  const absent = absentNodes(symptoms).map((one) => (lost.length > 0 ? { ...one, advice: '', commands: [] } : one))
   const findings = symptoms.findings.filter(
     ({ code }) => !(absent.length > 0 && (REPLACED.test(code) || EFFECTS.test(code))),
   )
   const problems = [
-    ...lostMajority(symptoms),
+    ...lost,
     ...absent,
     ...pausedNodes(symptoms),
     ...hotKey(symptoms),
@@ -76,7 +78,8 @@ function lostMajority({ nodes, findings }: Symptoms): Problem[] {
   if (hasMajority && !findings.some(({ code }) => code === 'voters-lost')) return []
   const advice =
     'The cluster cannot fail over, and calls fail wherever most copies are missing. Bring the voters back with their data directories. If they run, this node is cut off: open the dashboard of another one.'
-  return [{ severity: 'critical', title: 'The majority of the voters is gone', advice, commands: [] }]
+  const commands = silent.map(({ nodeId }) => start(nodeId))
+  return [{ severity: 'critical', title: 'The majority of the voters is gone', advice, commands }]
 }
 
 function absentNodes({ nodes, stopped, findings }: Symptoms): Problem[] {
@@ -84,7 +87,6 @@ function absentNodes({ nodes, stopped, findings }: Symptoms): Problem[] {
     nodes.flatMap((node) => (node.silence === silence ? node.nodeId : []))
   const effect = findings.find(({ code }) => code === 'partitions-single' || code === 'partitions-incomplete')
   const risk = effect === undefined ? '' : ` ${sentence(effect.message)}.`
-  const start = (nodeId: string): string => `ringcache start --node ${quoted(nodeId)}`
   const problem = (
     ids: readonly string[],
     state: string,
@@ -205,17 +207,24 @@ function fromFindings(findings: readonly Finding[]): Problem[] {
     .filter((finding) => finding === effect || !EFFECTS.test(finding.code))
     .map(({ severity, code, message }) => {
       const [title = '', ...advice] = code.startsWith('nodes-') ? [message] : message.split(/: (?![^(]*\))/)
+      const waiting = EFFECTS.test(code)
+        ? 'The cluster repairs this by itself. Stop no node until it has.'
+        : ''
       const named = [...message.matchAll(/`(ringcache cluster [^`]+)`/g)].map(([, command = '']) => command)
       return {
         severity,
         title: sentence(title),
-        advice: advice.length === 0 ? '' : `${sentence(advice.join(': ').replaceAll('`', ''))}.`,
+        advice: advice.length === 0 ? waiting : `${sentence(advice.join(': ').replaceAll('`', ''))}.`,
         commands: [
           code === 'rebalance-paused' ? 'ringcache cluster resume' : 'ringcache cluster check',
           ...named,
         ],
       }
     })
+}
+
+function start(nodeId: string): string {
+  return `ringcache start --node ${quoted(nodeId)}`
 }
 
 function nameOf({ key, hidden, region }: KeyMessage): string {

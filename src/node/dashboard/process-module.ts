@@ -115,6 +115,6 @@ function keyRoute(node: NodeContext, host: ProcessContext): DataRoutes['key'] {
 /** A node that listens on all interfaces is linked by the host of its own address. */
 function urlOf({ options }: NodeContext, { config, tls }: ProcessContext): string | undefined {
   const { http, address } = findNode(config, options.nodeId)
-  const reachable = http?.address.replace(/^(0\.0\.0\.0|\[::\])(?=:)/, address.replace(/:\d+$/, ''))
+  const reachable = http?.text.replace(/^(0\.0\.0\.0|\[::\])(?=:)/, address.replace(/:\d+$/, ''))
   return reachable && `${tls === undefined ? 'http' : 'https'}://${reachable}/`
 }

@@ -3,8 +3,8 @@
  * events from 1 again, so all of its events are requested.
  */
 
-import { ClusterEventFilter } from './cluster-events.ts'
 import type { EventMessage, ListEventsReply, ListEventsRequest } from '../../wire/admin-observability.ts'
+import { ClusterEventFilter } from './cluster-events.ts'
 
 export interface FeedOptions {
   /** Maximum age of events in the first poll of each node; 0: no limit. */
