@@ -7,6 +7,7 @@
 #   postgres           the distribution's PostgreSQL and PgBouncer
 #   cassandra          fetched with Maven into .ringcache/services; runs on Java 11 or 17
 #   prometheus         the distribution's package, with promtool; only by name
+#   dashboard          the distribution's Chromium; only by name
 #   s3                 versitygw, a server of the S3 protocol, built with Go into .ringcache/services
 #   collector          an OpenTelemetry Collector, built likewise, which takes minutes
 #
@@ -89,6 +90,7 @@ steps=()
 for name in "$@"; do
   case $name in
     redis) has redis-server && has redis-cli || packages+=(redis-server) ;;
+    dashboard) has chromium || packages+=(chromium) ;;
     memcached) has memcached || packages+=(memcached) ;;
     prometheus) has prometheus && has promtool || packages+=(prometheus) ;;
     postgres)
@@ -97,7 +99,7 @@ for name in "$@"; do
       ;;
     cassandra | collector | s3) steps+=("install_$name") ;;
     *)
-      echo "services: unknown name $name; choose from redis, memcached, postgres, cassandra, prometheus, collector and s3" >&2
+      echo "services: unknown name $name; choose from redis, memcached, postgres, cassandra, prometheus, dashboard, collector and s3" >&2
       exit 2
       ;;
   esac

@@ -18,6 +18,7 @@ const FILES = {
   collector: ['services/collector'],
   s3: ['services/s3-', 'services/cluster-backup'],
   prometheus: ['services/prometheus'],
+  dashboard: ['services/dashboard'],
   redis: PEERS,
   memcached: PEERS,
 }

@@ -41,6 +41,7 @@ import { adminModule } from './admin/process-module.ts'
 import { monitoringModule } from './alerts/process-module.ts'
 import { backupModule } from './backup/process-module.ts'
 import { callMetricsModule } from './call-metrics.ts'
+import { dashboardModule } from './dashboard/process-module.ts'
 import { CompositeDialer } from './gateway/composite-dialer.ts'
 import { GatewayClient } from './gateway/gateway-client.ts'
 import { gatewayModule } from './gateway/process-module.ts'
@@ -81,6 +82,7 @@ const PROCESS_MODULES: readonly ((node: NodeContext, host: ProcessContext) => No
   adminModule,
   backupModule,
   gatewayModule,
+  dashboardModule,
   certificatesModule,
   callMetricsModule,
   monitoringModule,

@@ -4,7 +4,7 @@
  */
 
 import type { EventMessage, ListEventsReply, ListEventsRequest } from '../../wire/admin-observability.ts'
-import { ClusterEventFilter } from '../cluster-events.ts'
+import { ClusterEventFilter } from './cluster-events.ts'
 
 export interface FeedOptions {
   /** Maximum age of events in the first poll of each node; 0: no limit. */
