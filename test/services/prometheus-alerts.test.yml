@@ -19,7 +19,10 @@ tests:
         exp_alerts: []
   - interval: 1m
     input_series:
-      - { series: 'ringcache_memory_bytes{job="ringcache",instance="a",purpose="engine"}', values: '80x4 90x4' }
+      - {
+          series: 'ringcache_memory_bytes{job="ringcache",instance="a",purpose="engine"}',
+          values: '80x4 90x4',
+        }
       - { series: 'ringcache_memory_bytes{job="ringcache",instance="a",purpose="rest"}', values: '9x9' }
       - { series: 'ringcache_memory_limit_bytes{job="ringcache",instance="a"}', values: '100x9' }
     alert_rule_test:

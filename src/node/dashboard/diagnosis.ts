@@ -47,7 +47,9 @@ const ALERT_ADVICE: Readonly<Record<string, readonly [string, string]>> = {
 export function diagnose(symptoms: Symptoms): Problem[] {
   const lost = lostMajority(symptoms)
   // Without a majority, no node can be removed.
-  const absent = absentNodes(symptoms).map((one) => (lost.length > 0 ? { ...one, advice: '', commands: [] } : one))
+  const absent = absentNodes(symptoms).map((one) =>
+    lost.length > 0 ? { ...one, advice: '', commands: [] } : one,
+  )
   const findings = symptoms.findings.filter(
     ({ code }) => !(absent.length > 0 && (REPLACED.test(code) || EFFECTS.test(code))),
   )
