@@ -9,7 +9,7 @@ export async function run(args: readonly string[]): Promise<number> {
   }
   for (const seed of [1, 2, 3])
     console.log(
-      `Zipf 0.99, seed ${seed}: ${await topKeysFound(1_000_000, 2_000_000, seed)} of the top 20 found`,
+      `Zipf 0.99, seed ${seed}: ${await topKeysFound(1_000_000, 20_000, seed)} of the top 20 found`,
     )
   for (const coherent of [false, true]) {
     for (const method of ['get', 'getOrSet'] as const) {

@@ -21,8 +21,8 @@ export async function hotKeysOf(
   return mergedHotKeys(await Promise.all(admins.map((admin) => admin.listHotKeys(request, caller))))
 }
 
-/** Reads keys by Zipf's law with the exponent 0.99, 100,000 a second. @returns how many of the top 20 the nodes name */
-export async function topKeysFound(keys: number, reads: number, seed: number): Promise<number> {
+/** Reads keys by Zipf's law with the exponent 0.99 for a minute. @returns how many of the top 20 the nodes name */
+export async function topKeysFound(keys: number, perSecond: number, seed: number): Promise<number> {
   const random = new SeededRandom(seed)
   const sums = new Float64Array(keys)
   let sum = 0
@@ -43,9 +43,9 @@ export async function topKeysFound(keys: number, reads: number, seed: number): P
   const cluster = await createTestCluster({ seed, network: NETWORK })
   try {
     const cache = await cluster.connect()
-    for (let left = reads; left > 0; left -= 1000) {
+    for (let left = 60 * perSecond; left > 0; left -= 1000) {
       const batch = cache.mget(Array.from({ length: 1000 }, nextKey))
-      await cluster.run(Promise.all([batch, sleep(cluster.clientHost('app'), 10)]))
+      await cluster.run(Promise.all([batch, sleep(cluster.clientHost('app'), 1e6 / perSecond)]))
     }
     const found = await hotKeysOf(cluster, 60_000)
     return found.slice(0, 20).filter(({ key }) => Number(key) < 20).length

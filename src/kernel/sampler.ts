@@ -8,9 +8,10 @@
 
 import { SeededRandom, uniform } from './random.ts'
 
-const SAMPLES_PER_SECOND = 4096
+/** A sample costs as much as a read. More of them would show in the throughput (`bench overhead`). */
+const SAMPLES_PER_SECOND = 512
 /** The rate is adjusted after so many samples, or so much time. */
-const ROUND_SAMPLES = 512
+const ROUND_SAMPLES = 128
 const ROUND_MS = 250
 const WEIGHT_MAX = 1024
 /** A short burst says little about the rate. */

@@ -44,9 +44,7 @@ async function keepReading(cluster: TestCluster, cache: Cache, key: string, seco
 
 describe('hot keys', () => {
   it('19 of the top 20 are found under Zipf 0.99', { timeout: 120_000 }, async () => {
-    expect(await topKeysFound(sized(10_000, 1_000_000), sized(200_000, 1_000_000), 1)).toBeGreaterThanOrEqual(
-      19,
-    )
+    expect(await topKeysFound(sized(10_000, 1_000_000), sized(2000, 10_000), 1)).toBeGreaterThanOrEqual(19)
   })
 
   it.each([

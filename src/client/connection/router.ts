@@ -92,8 +92,8 @@ export class Router {
   readonly #target = new Target(EMPTY)
   readonly #retries: RetryQueue
   readonly #retry: RetryPolicy
-  /** By address. */
   #clientId: string | undefined
+  /** By address. */
   readonly #links = new Map<string, NodeLink>()
   /** In the order of the topology's nodes; undefined for removed nodes. */
   #nodes: readonly (NodeLink | undefined)[] = []

@@ -18,7 +18,7 @@ export interface RegionMetrics {
   readonly failedLoads: number
   /** How often `getOrSet`, or a read of a region with a store, returned a value from its grace period. */
   readonly staleAnswers: number
-  /** By method. Above 1,000 calls per second a sample is timed, and the counts are estimates. */
+  /** By method. Above 100 calls per second a sample is timed, and the counts are estimates. */
   readonly latency: Readonly<Record<string, DurationHistogram>>
 }
 

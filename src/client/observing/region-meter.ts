@@ -2,7 +2,7 @@
  * Counts what a client does in one region, and shows it to the observer.
  *
  * A call costs one decrement. Reading the clock twice would cost more than a hit of the near cache, so only some calls are
- * timed: all while they are few, and about one per millisecond under load. A timed call stands for those that were skipped
+ * timed: all while they are few, and about a hundred a second under load. A timed call stands for those that were skipped
  * before it.
  */
 
@@ -11,7 +11,7 @@ import type { CallObserver, LoadMessage, StoreMessage } from '../../observabilit
 import { Durations } from './durations.ts'
 
 /** Timed calls that follow each other faster than this, in milliseconds, double the stride. */
-const APART_MS = 1
+const APART_MS = 10
 const STRIDE_MAX = 4096
 
 export class RegionMeter {

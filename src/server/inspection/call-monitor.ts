@@ -46,7 +46,7 @@ export class CallMonitor {
     this.hotKeys = new HotKeys(clock.monotonicMs())
   }
 
-  /** Calls `observer` with each sample, a few thousand times a second at most. It must not throw. */
+  /** Calls `observer` with each sample, some hundred times a second. It must not throw. */
   observe(observer: (call: TimedCall) => void): void {
     this.#observers.push(observer)
   }
