@@ -5,6 +5,8 @@
 #
 #   grpcurl -plaintext -d '{"key": "visits"}' 127.0.0.1:7402 ringcache.v1.Cache/Increment
 #
+# The dashboards of the nodes are at http://127.0.0.1:7501, 7502 and 7503.
+#
 # Traffic is neither encrypted nor authenticated (`insecure: true`), so the ports are published on the loopback interface only.
 # To change that, run `ringcache cert init -c docker/cluster.yaml` first, and delete `insecure: true` there. The user of the
 # containers (1000) has to be able to read the keys in docker/certs.

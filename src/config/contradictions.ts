@@ -88,14 +88,16 @@ function nodeContradictions(file: ClusterFile): Problem[] {
 function httpContradictions(file: ClusterFile): Problem[] {
   const exposed = file.insecure ? undefined : exposure(file)
   const taken = new Set(file.nodes.map(({ address }) => key(address)))
-  return file.nodes.flatMap(({ http }, index) => {
+  return file.nodes.flatMap(({ http, address }, index) => {
     if (http === undefined) return []
     const path = ['nodes', index, 'http']
     if (exposed !== undefined && !isLoopback(http.host))
       return [conflict(path, http.text, unprotected(exposed))]
-    if (taken.has(key(http))) return [conflict(path, http.text, 'another `address` or `http` has this port')]
-    // Nodes on different machines may all listen on 0.0.0.0.
-    if (!isWildcard(http.host)) taken.add(key(http))
+    // Nodes on different machines may all listen on 127.0.0.1 or 0.0.0.0.
+    const isOwn = isWildcard(http.host) || (isLoopback(http.host) && !isLoopback(address.host))
+    const port = key(isOwn ? { host: address.host, port: http.port } : http)
+    if (taken.has(port)) return [conflict(path, http.text, 'another `address` or `http` has this port')]
+    taken.add(port)
     return []
   })
 }

@@ -35,7 +35,8 @@ interface Pending {
   end(outcome: object | CacheError): void
 }
 
-const PENDING_MAX = 256
+/** A page of the dashboard asks each of up to 100 nodes four questions at once. */
+const PENDING_MAX = 1024
 const SERVING_MAX = 64
 const TEXT_BYTES_MAX = 256 * 1024
 

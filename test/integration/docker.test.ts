@@ -99,7 +99,10 @@ describe('compose.yaml', () => {
       expect(service.command.slice(-2)).toEqual(['--node', id])
       expect(service.volumes[0]).toBe(`./docker:${path.dirname(service.command[2])}:ro`)
       // Published for this machine only, since nothing is encrypted.
-      expect(service.ports).toEqual([expect.stringMatching(new RegExp(`^127\\.0\\.0\\.1:74\\d\\d:${port}$`))])
+      expect(service.ports).toEqual([
+        expect.stringMatching(new RegExp(`^127\\.0\\.0\\.1:74\\d\\d:${port}$`)),
+        expect.stringMatching(/^127\.0\.0\.1:75\d\d:7501$/),
+      ])
     }
   })
 })

@@ -125,7 +125,8 @@ it('follows events as they come, and names a node that goes once', async () => {
     await cluster.nodes[2]?.close(500)
     await expect.poll(() => said).toMatch(/missing: node3 /)
     await badBackup(OTHER_FILE)
-    await expect.poll(() => kinds().slice(3)).toEqual(['backup.failed', 'backup.failed'])
+    await expect.poll(() => kinds().filter((kind) => kind === 'backup.failed')).toHaveLength(2)
+    await expect.poll(() => kinds().filter((kind) => kind === 'node.down')).toHaveLength(1)
     expect(said.match(/missing: node3/g)).toHaveLength(1)
   } finally {
     tail.kill('SIGINT')

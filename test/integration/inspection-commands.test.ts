@@ -32,5 +32,5 @@ it('the commands name the key and the client, as text', async () => {
   expect(big).toMatch(/^KEY .*\n"video\\n1" +default +10.0 MiB +\S+\n$/)
   expect(slow).toMatch(/ set +default +"video\\n1" +10.0 MiB +"web\\u001b\[2J" +\d+ /)
   expect(clients).toMatch(/^NAME .*\n"web\\u001b\[2J" +127.0.0.1:\d+ +anyone +\d+ .*\n$/)
-  await expect(ringcache('key', 'hot', '--window', '2h')).rejects.toThrow('give 1s to 1h')
+  await expect(ringcache('key', 'hot', '--window', '2h')).rejects.toThrow('Give 1s to 1h')
 })

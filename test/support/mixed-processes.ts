@@ -92,7 +92,11 @@ export class MixedProcesses implements AsyncDisposable {
 
   /** Whether the nodes could do more than the cluster lets them. */
   async isHeldBack(): Promise<boolean> {
-    const { findings } = (await this.command(THIS_RELEASE, 'cluster', 'check')) as { findings: Finding[] }
+    // A passing warning, as after a restart, makes the command exit with code 4.
+    const { findings } = (await this.command(THIS_RELEASE, 'cluster', 'check').catch((error) => {
+      if (error.code !== 4) throw error
+      return JSON.parse(error.stdout)
+    })) as { findings: Finding[] }
     return findings.some(({ code }) => code === 'feature-level')
   }
 

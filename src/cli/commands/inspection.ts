@@ -1,9 +1,9 @@
 /** `ringcache key hot`, `key big`, `slow` and `client list`. */
 
-import { Option } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import type { Admin } from '../../admin/admin.ts'
 import type { SilentNode } from '../../admin/every-node.ts'
-import type { KeyMessage, SlowCause } from '../../wire/admin-inspection.ts'
+import { HOT_WINDOW_MS_MAX, type KeyMessage, type SlowCause } from '../../wire/admin-inspection.ts'
 import { duration, typedDuration } from '../arguments/quantities.ts'
 import { wholeNumber } from '../arguments/whole-number.ts'
 import { Command } from '../command.ts'
@@ -86,7 +86,11 @@ function inRegions(command: Command): Command {
 
 function windowOption(): Option {
   return new Option('--window <duration>', 'time to look back, from 1s to 1h')
-    .argParser(duration)
+    .argParser((text) => {
+      const ms = duration(text)
+      if (ms < 1000 || ms > HOT_WINDOW_MS_MAX) throw new InvalidArgumentError('Give 1s to 1h.')
+      return ms
+    })
     .default(60_000, '1m')
 }
 

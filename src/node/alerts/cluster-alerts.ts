@@ -40,6 +40,8 @@ export class ClusterAlerts implements api.AlertsApi {
   #regions: Reading['regions'] = []
   #state: State = { version: 0, firing: [] }
   #isJudging = false
+  /** The last ones of the nodes that are up, by their ids. */
+  #readings: ReadonlyMap<string, Reading> = new Map()
 
   constructor(node: NodeContext, vitals: VitalSigns, configured: readonly AlertRule[], webhook?: Webhook) {
     this.#node = node
@@ -172,20 +174,23 @@ export class ClusterAlerts implements api.AlertsApi {
     this.#webhook?.send({ cluster: options.clusterName, ...notice, text: `${options.clusterName}: ${text}` })
   }
 
-  /** The readings of the nodes that answer in time. */
+  /** A node that does not answer in time keeps its last reading: the worst node must not drop out of a figure. */
   async #ask({ nodes }: Topology): Promise<Reading[]> {
     const asked = nodes
       .filter(({ state }) => isUp(state))
       .map(async ({ nodeId }) => {
-        const reply = await this.#node.control.calls.call(nodeId, TOPIC, this.#state, {
-          timeoutMs: TIMEOUT_MS,
-        })
+        const reply = await this.#node.control.calls
+          .call(nodeId, TOPIC, this.#state, { timeoutMs: TIMEOUT_MS })
+          .catch(() => undefined)
+        if (reply === undefined) return this.#readings.get(nodeId) ?? []
         // The handler in the constructor made it.
         const { state, reading } = reply as { state: State; reading: Reading }
         this.#learn(state)
         return reading
       })
-    return (await Promise.allSettled(asked)).flatMap((end) => (end.status === 'fulfilled' ? [end.value] : []))
+    const readings = (await Promise.all(asked)).flat()
+    this.#readings = new Map(readings.map((reading) => [reading.nodeId, reading]))
+    return readings
   }
 
   #learn(state: State): void {

@@ -167,11 +167,14 @@ export class BackupControl implements ClusterBackups {
       (result) => {
         run.state = 'done'
         run.result = result
+        // The dashboard lists the backups once a minute.
+        if (run.action === 'LIST') return
         this.#ports.log.info('backup operation finished', { action: run.action, backup: request.name })
       },
       (error: unknown) => {
         run.state = 'failed'
         run.error = toCacheError(error)
+        if (run.action === 'LIST') return
         const { code, message } = run.error
         this.#ports.log.warn('backup operation failed', {
           action: run.action,

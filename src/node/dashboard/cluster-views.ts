@@ -232,8 +232,8 @@ export class ClusterViews {
   }
 
   #silenceOf(topology: Topology, nodeId: string, answer: Answer<unknown> | undefined): Silence | undefined {
-    if (answer === undefined || answer.reply !== undefined) return undefined
-    if (answer.error === undefined || answer.error.code === 'TIMEOUT') return 'stalled'
+    if (answer?.error === undefined) return undefined
+    if (answer.error.code === 'TIMEOUT') return 'stalled'
     // Any other error is an answer, such as that of an older release.
     if (answer.error.code !== 'UNAVAILABLE') return undefined
     const { control } = this.#node

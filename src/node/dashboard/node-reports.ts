@@ -188,12 +188,19 @@ function pauseMsOf(metrics: readonly MetricFamily[]): number {
 
 function countsOf(metrics: readonly MetricFamily[]): Map<string, RegionCounts> {
   const counts = new Map<string, RegionCounts>()
+  const byRegion = new Map<string, MetricSample[]>()
+  for (const { name, samples } of metrics)
+    for (const sample of samples) {
+      const id = `${name} ${sample.labels['region']}`
+      const known = byRegion.get(id)
+      if (known === undefined) byRegion.set(id, [sample])
+      else known.push(sample)
+    }
   for (const {
     labels: { region = '' },
     value: bytes,
   } of samplesOf(metrics, 'ringcache_region_bytes')) {
-    const own = (name: MetricName) =>
-      samplesOf(metrics, name).filter(({ labels }) => labels['region'] === region)
+    const own = (name: MetricName): readonly MetricSample[] => byRegion.get(`${name} ${region}`) ?? []
     // Reads and writes together.
     const latencies = new Map<number, number>()
     for (const {

@@ -504,3 +504,11 @@ describe('a file on disk', () => {
     )
   })
 })
+
+it('lets nodes share an HTTP address only if they run on different machines', () => {
+  const file = (...hosts: string[]) =>
+    `insecure: true\nnodes:\n${hosts.map((host, i) => `  - { id: n${i}, address: '${host}:740${i}', http: '127.0.0.1:7501' }\n`).join('')}`
+  expect(parseClusterConfig(file('10.0.0.1', '10.0.0.2'), 'c.yaml').nodes).toHaveLength(2)
+  for (const host of ['10.0.0.1', '127.0.0.1'])
+    expect(mistakes(file(host, host)).join()).toContain('another `address` or `http` has this port')
+})

@@ -89,7 +89,7 @@ describe('a call', () => {
   it('is refused when too many are under way', async () => {
     const { time, a, b } = pair()
     b.serve('wait', () => new Promise(() => {}))
-    const calls = Array.from({ length: 256 }, () => a.call('b', 'wait', {}, { timeoutMs: 1000 }))
+    const calls = Array.from({ length: 1024 }, () => a.call('b', 'wait', {}, { timeoutMs: 1000 }))
     for (const call of calls) call.catch(() => {})
     await expect(a.call('b', 'wait', {}, limits)).rejects.toMatchObject({ code: 'OVERLOADED' })
     await time.advance(10)
