@@ -24,6 +24,8 @@ export interface AdminOptions extends Pick<ConnectOptions, 'nodes' | 'tls' | 'au
 }
 
 const TIMEOUT_MS = 5_000
+/** Enough for TCP, TLS and one call over a slow link. */
+const SHARE_MS_MIN = 1000
 const RETRY_MS = 200
 
 /**
@@ -55,7 +57,8 @@ export async function connectAdmin(options: AdminOptions): Promise<Admin> {
   const endMs = systemClock.monotonicMs() + settings.connectTimeoutMs
   for (;;) {
     // A node that hangs must leave time for the others.
-    const shareMs = Math.min(settings.timeoutMs, settings.connectTimeoutMs / settings.nodes.length)
+    const evenMs = Math.max(SHARE_MS_MIN, settings.connectTimeoutMs / settings.nodes.length)
+    const shareMs = Math.min(settings.timeoutMs, settings.connectTimeoutMs, evenMs)
     try {
       await nodes.list(shareMs)
       return admin

@@ -576,6 +576,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
 
   #execute(op: Operation, body: Uint8Array, requestId: number): void {
     const before = this.#out.length
+    const waiting = this.#waiting
     const downloads = this.#downloads.count
     const { isTimed, arrivedMs } = this.#requests
     if (isTimed) this.#traced.begin(requestId, arrivedMs)
@@ -604,8 +605,10 @@ export class ClientSession implements FrameHandler, OutcomeSink {
       writeErrorResult(this.#out, requestId, cacheError.code, cacheError.message)
       refusal = cacheError.code
     }
-    if (isTimed && this.#out.length > before) this.#traced.answered(requestId)
-    const waits = this.#out.length === before || this.#downloads.count > downloads
+    // A write that waits may have added notices for the client's near cache.
+    const isOpen = this.#waiting > waiting || this.#out.length === before
+    if (isTimed && !isOpen) this.#traced.answered(requestId)
+    const waits = isOpen || this.#downloads.count > downloads
     this.#calls.ran(op, body, requestId, refusal, waits, !this.#requests.hasNext)
   }
 

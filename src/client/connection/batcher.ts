@@ -250,7 +250,8 @@ export class Batcher {
 
   /** Of the operations of one call that follow each other in a frame, the first stands for all. */
   #isToTime(call: Call, frame: Frame): boolean {
-    if (this.#options.link.protocolVersion < TIMED_VERSION) return false
+    // The next stream may lead to an earlier release.
+    if (this.#send === undefined || this.#options.link.protocolVersion < TIMED_VERSION) return false
     const before = frame.count === 0 ? -1 : this.ring.find((this.#nextId - 1) >>> 0)
     return before < 0 || this.ring.call(before) !== call
   }

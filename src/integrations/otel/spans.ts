@@ -30,6 +30,7 @@ interface Open {
   context: Otel.Context
   /** Added to the monotonic clock, it gives the time of day. Nested spans share it: the wall clock has only milliseconds. */
   readonly originMs: number
+  readonly startMs: number
   nodeSpans: number
 }
 
@@ -98,7 +99,7 @@ export class Spans {
     const originMs = outer?.span.isRecording() === true ? outer.originMs : systemClock.wallMs() - nowMs
     if (this.#recordsKeys && typeof message.key === 'string') attributes['ringcache.key'] = message.key
     const span = this.#tracer.startSpan(name, { kind, attributes, startTime: originMs + nowMs }, parent)
-    const open: Open = { span, context: parent, originMs, nodeSpans: 0 }
+    const open: Open = { span, context: parent, originMs, startMs: originMs + nowMs, nodeSpans: 0 }
     // Also if the span is not sampled: its children follow that decision.
     open.context = trace.setSpan(parent, span).setValue(OPEN, open)
     this.#open.set(message, open)
@@ -126,8 +127,11 @@ export class Spans {
     }
   }
 
-  #node({ context, originMs }: Open, { node, address, isWrite, queueMs, workMs, refusal }: NodePart): void {
+  #node({ context, originMs, startMs }: Open, part: NodePart): void {
+    const { node, address, isWrite, workMs, refusal } = part
     const endMs = originMs + systemClock.monotonicMs()
+    // After a stall, the node knows only an upper bound of the wait.
+    const queueMs = Math.max(0, Math.min(part.queueMs, endMs - startMs - workMs))
     const attributes = {
       'ringcache.node': node,
       'ringcache.node.address': address,
