@@ -62,6 +62,7 @@ async function bundle() {
     legalComments: 'none',
     // Names stay, so that stacks can be read.
     minifyWhitespace: true,
+    minifySyntax: true,
     logLevel: 'warning',
     banner: {
       js: "const moduleUrl = (file) => require('node:url').pathToFileURL(require('node:path').join(__dirname, '..', file)).href",

@@ -91,6 +91,10 @@ const settings = {
   target: 'node20.19',
   chunkNames: '[name]-[hash]',
   charset: 'utf8',
+  // Names stay and lines are short, so that stacks can be read.
+  minifyWhitespace: true,
+  minifySyntax: true,
+  lineLimit: 160,
   legalComments: 'none',
   logLevel: 'warning',
   plugins: [places],
@@ -108,8 +112,6 @@ const sdk = await build({
   conditions: ['module'],
   // Jest has no import() for CommonJS.
   supported: { 'dynamic-import': false },
-  minifyWhitespace: true,
-  minifySyntax: true,
   plugins: [],
 })
 const dashboard = await build({

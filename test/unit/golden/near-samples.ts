@@ -13,7 +13,7 @@ import { NearFeed } from '../../../src/server/near-feed.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { FrameType, openFrame } from '../../../src/wire/frames.ts'
 import { Codec } from '../../../src/wire/operations.ts'
-import { readKept, Status } from '../../../src/wire/results.ts'
+import { readKept, Status, writeTimes } from '../../../src/wire/results.ts'
 import type { Sample } from './golden-file.ts'
 
 const HASH_KEY = { low: 1, high: 2 }
@@ -78,7 +78,9 @@ export function nearSamples(): readonly Sample[] {
     response('kept in a coherent region', () => feed.keep(replica, draft.hash, REQUEST_ID, entry, 0, true)),
   ]
   unacknowledged.close()
-  return [...samples, ...clientSamples(samples)]
+  // Like these notices, it follows a result.
+  const times = response('times of a traced operation', () => writeTimes(results, REQUEST_ID, 0.25, 1.5))
+  return [...samples, ...clientSamples(samples), times]
 }
 
 /** What a client answers that has read this. */

@@ -203,7 +203,7 @@ describe('a stream to another node', () => {
     }
     await bench.refuse(1)
     expect(bench.warnings).toEqual([
-      { node: 'b', lane: 'control', code: 'WRONG_CLUSTER', reason: 'not yours' },
+      { peer: 'b', lane: 'control', code: 'WRONG_CLUSTER', reason: 'not yours' },
     ])
   })
 
