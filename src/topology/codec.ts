@@ -189,7 +189,9 @@ export function writeClientTail(w: ByteWriter, { regions }: Topology): void {
 }
 
 function readClientTail(r: ByteReader, regions: Topology['regions']): Partial<Topology> {
-  return r.remaining === 0 ? {} : { regions: regions.map((one) => ({ ...one, ...LATER_SETTINGS.read(r) })) }
+  if (r.remaining === 0) return {}
+  const whole = regions.map((one) => ({ ...one, ...LATER_SETTINGS.read(r) }))
+  return whole.some(({ write }) => write !== undefined) ? { regions: whole } : {}
 }
 
 function writeJobsPart(w: ByteWriter, topology: Topology): void {

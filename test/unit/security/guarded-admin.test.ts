@@ -65,7 +65,7 @@ describe('administrative calls', () => {
     expect(allowed.sort()).toEqual([...VIEWS].sort())
     expect([...codes]).toEqual(['PERMISSION_DENIED'])
     expect((await called(['monitor'], { action: 'SHOW', cancel: false })).allowed.sort()).toEqual(
-      [...VIEWS, 'rebalance', 'getBackupRun'].sort(),
+      [...VIEWS, 'rebalance', 'failoverNode', 'getBackupRun'].sort(),
     )
     expect((await called(['admin'], CHANGE)).allowed).toEqual(ADMIN_METHODS)
   })
