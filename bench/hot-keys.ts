@@ -8,9 +8,7 @@ export async function run(args: readonly string[]): Promise<number> {
     return args[0] === '--help' ? 0 : 2
   }
   for (const seed of [1, 2, 3])
-    console.log(
-      `Zipf 0.99, seed ${seed}: ${await topKeysFound(1_000_000, 20_000, seed)} of the top 20 found`,
-    )
+    console.log(`Zipf 0.99, seed ${seed}: ${await topKeysFound(1_000_000, 20_000, seed)} of the top 20 found`)
   for (const coherent of [false, true]) {
     for (const method of ['get', 'getOrSet'] as const) {
       const { reads, removed } = await mitigate({ seconds: 10, coherent, method })
