@@ -36,7 +36,8 @@ interface Figures {
 }
 
 const TURN_MS: Ask = 100
-const WARMUP_SECONDS = 4
+/** Four processes on two cores take so long to compile their code. */
+const WARMUP_SECONDS = 10
 const PORTS_APART = 10
 
 const COSTS: readonly [what: string, limit: number, of: (own: Figures, other: Figures) => number][] = [
@@ -63,10 +64,13 @@ async function compare(options: Options): Promise<number> {
   if (problem !== undefined) throw new Error(problem)
   const passes: [Figures, Figures][] = []
   for (let pass = 0; pass < options.passes; pass++) {
-    await using own = await start(THIS_BUILD, options.portBase)
-    await using other = await start(options.build, options.portBase + PORTS_APART)
-    await inTurns([own, other], WARMUP_SECONDS)
-    const figures = await inTurns([own, other], options.seconds)
+    // The processes that start first wait for the others, and V8 shrinks an idle heap.
+    const isOwnFirst = pass % 2 === 0
+    await using first = await start(isOwnFirst ? THIS_BUILD : options.build, options.portBase)
+    await using second = await start(isOwnFirst ? options.build : THIS_BUILD, options.portBase + PORTS_APART)
+    await inTurns([first, second], WARMUP_SECONDS)
+    const figures = await inTurns([first, second], options.seconds)
+    if (!isOwnFirst) figures.reverse()
     console.log(`this: ${shown(figures[0])}; other: ${shown(figures[1])}`)
     passes.push(figures)
   }
@@ -83,26 +87,22 @@ async function compare(options: Options): Promise<number> {
 }
 
 async function inTurns(subjects: readonly [Subject, Subject], seconds: number): Promise<[Figures, Figures]> {
-  const tally = (subject: Subject) => ({
-    subject,
-    calls: 0,
-    ms: 0,
-    cpuUs: 0,
-    beforeUs: cpuUsOf(subject.pids),
-  })
+  const tally = (subject: Subject) => ({ subject, calls: 0, ms: 0, cpuUs: 0, nodesUs: 0 })
   const [own, other] = [tally(subjects[0]), tally(subjects[1])]
   for (let round = 0; round < (1000 * seconds) / TURN_MS; round++) {
     for (const sums of [own, other]) {
+      const beforeUs = cpuUsOf(sums.subject.pids)
       const { calls, ms, cpuUs } = await sums.subject.turn()
+      sums.nodesUs += cpuUsOf(sums.subject.pids) - beforeUs
       sums.calls += calls
       sums.ms += ms
       sums.cpuUs += cpuUs
     }
   }
-  const figures = ({ subject, calls, ms, cpuUs, beforeUs }: typeof own): Figures => ({
+  const figures = ({ calls, ms, cpuUs, nodesUs }: typeof own): Figures => ({
     rate: (1000 * calls) / ms,
     clientUs: cpuUs / calls,
-    nodesUs: (cpuUsOf(subject.pids) - beforeUs) / calls,
+    nodesUs: nodesUs / calls,
   })
   return [figures(own), figures(other)]
 }

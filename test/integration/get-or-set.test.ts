@@ -7,7 +7,9 @@ import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
 import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { RemoteProcess } from '../../scripts/harness/remote-process.ts'
 import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
+import { progressOf, stepsLeft } from '../../src/control/rebalance/progress.ts'
 import type { Asked, LoadingMethods } from '../support/loading-process.ts'
+import { until } from '../support/patience.ts'
 import { SlowDatabase } from '../support/slow-database.ts'
 
 const APPLICATION = fileURLToPath(new URL('../support/loading-process.ts', import.meta.url))
@@ -50,6 +52,8 @@ async function askAll(
     await Promise.all(
       applications.map((one) => one.call('connect', { nodes: processes.addresses, timeout: TIMEOUT_MS })),
     )
+    // A node that starts late is handed its partitions, and each new primary grants a load of its own.
+    await until(() => watch.problem() === undefined && stepsLeft(progressOf(watch.topology)) === 0, 20)
     // Waits for a takeover, however busy the machine is.
     const options = { hardTimeout: HARD_TIMEOUT_MS, cacheTimeout: TIMEOUT_MS }
     const answers = applications.map((one) =>

@@ -64,6 +64,8 @@ it('applies TLS, credentials and permissions, but not to the probes', async () =
   expect(await status('/metrics', withToken('wrong'))).toBe(401)
   expect(await status('/metrics', { ca })).toBe(401)
   expect(await status('/metrics', { headers: withToken(watcher).headers })).toBe(401)
+  expect([await status('/', { ca }), await status('/dashboard/overview', { ca })]).toEqual([200, 401])
+  expect(await status('/dashboard/overview', withToken(watcher))).toBe(200)
   expect([await status('/healthz'), await status('/readyz', { ca })]).toEqual([200, 200])
 })
 

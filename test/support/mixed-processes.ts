@@ -7,8 +7,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
+import { vi } from 'vitest'
 import { stringify } from 'yaml'
-import { PATIENT_COMMAND } from './patience.ts'
+import { PATIENT_COMMAND, WAIT_MS_MAX } from './patience.ts'
 
 export const THIS_RELEASE: string = fileURLToPath(new URL('../..', import.meta.url))
 
@@ -92,11 +93,9 @@ export class MixedProcesses implements AsyncDisposable {
 
   /** Whether the nodes could do more than the cluster lets them. */
   async isHeldBack(): Promise<boolean> {
-    // A passing warning, as after a restart, makes the command exit with code 4.
-    const { findings } = (await this.command(THIS_RELEASE, 'cluster', 'check').catch((error) => {
-      if (error.code !== 4) throw error
-      return JSON.parse(error.stdout)
-    })) as { findings: Finding[] }
+    const check = () => this.command(THIS_RELEASE, 'cluster', 'check') as Promise<{ findings: Finding[] }>
+    // The warnings of a restart must pass.
+    const { findings } = await vi.waitFor(check, { timeout: WAIT_MS_MAX, interval: 500 })
     return findings.some(({ code }) => code === 'feature-level')
   }
 

@@ -29,6 +29,8 @@ export class TopologyEvents {
     if (before === undefined || this.#topology === undefined) return
     if (before.nodes !== topology.nodes) this.#compareNodes(before, topology)
     this.#comparePartitions(before, topology, self)
+    // A short rebalance may begin and end between two ticks.
+    if (this.#steps === 0) this.#checkRebalance()
   }
 
   /** To be called once a second. */

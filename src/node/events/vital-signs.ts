@@ -15,6 +15,8 @@ const WORST_OF_MS = 15_000
 const CONTACT_MS = 3000
 /** In checks, not in time: after a stall of its own, a node first gets the chance to ask the voters. */
 const LOST_AFTER_CHECKS = 8
+/** Looking at all partitions is the largest part of the work, so only one check of so many does. */
+const SCAN_EVERY = 4
 /** Eviction keeps a full cache around its watermark, which is one event. */
 const RELIEVED_SHARE = 0.9
 
@@ -23,7 +25,8 @@ export class VitalSigns {
   readonly #loopLag = new LoopLag(WORST_OF_MS)
   readonly #replicationLag = new LoopLag(WORST_OF_MS)
   /** The end of a log at an earlier check, until all its members have confirmed it. */
-  readonly #marks = new WeakMap<Replica, { sequence: number; epoch: number; atMs: number }>()
+  readonly #marks = new Map<Replica, { sequence: number; epoch: number; atMs: number }>()
+  #checks = 0
   #checkedMs: number | undefined
   #checksWithoutMajority = 0
   #isPressed = false
@@ -47,7 +50,7 @@ export class VitalSigns {
     const { clock } = this.#node.ports
     const nowMs = clock.monotonicMs()
     this.#loopLag.note(nowMs - (this.#checkedMs ?? nowMs) - VITALS_MS, nowMs)
-    for (const replica of this.#node.dataPlane?.replicator.primaries ?? []) this.#checkLag(replica, nowMs)
+    this.#checkLag(nowMs)
     this.#checkMajority()
     this.#checkMemory()
     this.#checkedMs = clock.monotonicMs()
@@ -59,15 +62,18 @@ export class VitalSigns {
     families.set('ringcache_majority_reached', Number(this.hasMajority))
   }
 
-  #checkLag(replica: Replica, nowMs: number): void {
-    const { lastSequence: sequence, partitionEpoch: epoch } = replica
-    let confirmed = sequence
-    for (const { state, acked } of replica.members)
-      if (state !== 'probing') confirmed = Math.min(confirmed, acked)
-    const mark = this.#marks.get(replica)
-    if (mark?.epoch === epoch && confirmed < mark.sequence)
-      this.#replicationLag.note(nowMs - mark.atMs, nowMs)
-    else if (confirmed < sequence) this.#marks.set(replica, { sequence, epoch, atMs: nowMs })
+  #checkLag(nowMs: number): void {
+    for (const [replica, { sequence, epoch, atMs }] of this.#marks) {
+      if (replica.partitionEpoch === epoch && confirmedOf(replica) < sequence)
+        this.#replicationLag.note(nowMs - atMs, nowMs)
+      else this.#marks.delete(replica)
+    }
+    if (this.#checks++ % SCAN_EVERY !== 0) return
+    for (const replica of this.#node.dataPlane?.replicator.primaries ?? []) {
+      const { lastSequence: sequence, partitionEpoch: epoch } = replica
+      if (confirmedOf(replica) < sequence && !this.#marks.has(replica))
+        this.#marks.set(replica, { sequence, epoch, atMs: nowMs })
+    }
   }
 
   #checkMajority(): void {
@@ -100,4 +106,11 @@ export class VitalSigns {
       details: { bytes, limitBytes },
     })
   }
+}
+
+/** How far all members have confirmed the log. */
+function confirmedOf({ lastSequence, members }: Replica): number {
+  let confirmed = lastSequence
+  for (const { state, acked } of members) if (state !== 'probing') confirmed = Math.min(confirmed, acked)
+  return confirmed
 }

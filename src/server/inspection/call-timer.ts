@@ -3,12 +3,11 @@
  *
  * No slow call is missed, though few read the clock: a plain read takes microseconds, so it is slow only if the last operation
  * of its frame is, which stands for it. Operations whose time depends on what is stored are timed one by one, and so are those
- * that wait for their answer. These keep a copy of their key in a slot that is used again, so nothing is allocated for a call
- * that is neither sampled nor slow.
+ * that wait for their answer. These refer to their key from a slot that is used again, so nothing is allocated or copied for a
+ * call that is neither sampled nor slow.
  */
 
 import { NO_ENTRY } from '../../engine/engine.ts'
-import { ByteWriter } from '../../kernel/bytes.ts'
 import type { ErrorCode } from '../../kernel/errors.ts'
 import { KEY_BYTES_MAX } from '../../kernel/key.ts'
 import type { SlowCause } from '../../wire/admin-inspection.ts'
@@ -49,7 +48,10 @@ class Call {
   requestId = -1
   opcode = 0
   regionId = 0
-  readonly key = new ByteWriter(32)
+  /** The frame that holds the key, until the call is finished. */
+  body: Uint8Array | undefined = undefined
+  keyStart = 0
+  keyEnd = 0
   bytes = 0
   weight = 0
   arrivedMs = 0
@@ -142,7 +144,8 @@ export class CallTimer {
 
   /** The operation was cancelled, or has waited on purpose. */
   forget(requestId: number): void {
-    this.#take(requestId)
+    const call = this.#take(requestId)
+    if (call !== undefined) call.body = undefined
   }
 
   perSecond(nowMs: number): number {
@@ -171,8 +174,9 @@ export class CallTimer {
     const isLarge = this.#largeBytes > 0
     call.opcode = opcode
     call.regionId = op.regionId
-    call.key.length = 0
-    if (hasKey(opcode) && keyEnd - keyStart <= KEY_BYTES_MAX) call.key.raw(body, keyStart, keyEnd)
+    call.body = body
+    call.keyStart = keyStart
+    call.keyEnd = keyEnd
     call.bytes = hasInlineValue(opcode) ? op.valueEnd - op.valueStart : this.#largeBytes
     call.arrivedMs = isLarge ? Math.min(this.#largeSinceMs, this.arrivedMs) : this.arrivedMs
     call.begunMs = this.#readMs
@@ -218,6 +222,7 @@ export class CallTimer {
         nowMs,
       )
     if (durationMs >= SLOW_MS) this.#logSlow(call, nowMs, error)
+    call.body = undefined
   }
 
   #logSlow(call: Call, nowMs: number, error: ErrorCode | undefined): void {
@@ -229,7 +234,7 @@ export class CallTimer {
       timeMs: Math.floor(clock.wallMs()),
       operation: NAMES.get(opcode) ?? '',
       regionId: specOf(opcode).subject === 'nothing' ? undefined : regionId,
-      key: call.key.length === 0 ? undefined : call.key.toBytes(),
+      key: keyOf(call),
       bytes: call.bytes || (error === undefined ? this.#bytesRead(call) : 0),
       client: this.#ports.name(),
       address: this.#ports.address,
@@ -251,12 +256,18 @@ export class CallTimer {
     return isOwn && hasWaited ? 'replicas' : 'queue'
   }
 
-  #bytesRead({ opcode, regionId, key }: Call): number {
-    const plane = this.#ports.dataPlane()
-    if (plane === undefined || KINDS[opcode] !== 'read') return 0
-    const entry = entryOf(plane, regionId, key.toBytes())
+  #bytesRead(call: Call): number {
+    const [plane, key] = [this.#ports.dataPlane(), keyOf(call)]
+    if (plane === undefined || key === undefined || KINDS[call.opcode] !== 'read') return 0
+    const entry = entryOf(plane, call.regionId, key)
     return entry === NO_ENTRY ? 0 : plane.engine.valueBytes(entry)
   }
+}
+
+/** A copy. */
+function keyOf({ opcode, body, keyStart, keyEnd }: Call): Uint8Array | undefined {
+  const isValid = hasKey(opcode) && keyEnd > keyStart && keyEnd - keyStart <= KEY_BYTES_MAX
+  return body !== undefined && isValid ? Uint8Array.from(body.subarray(keyStart, keyEnd)) : undefined
 }
 
 /** An atomic group names its first key. */

@@ -22,12 +22,19 @@ async function listed(cache: unknown, state: 'pending' | 'failed') {
 
 describe('write-behind', () => {
   it('stores the last value of each key after the interval, in batches', async () => {
-    const { users, store, run, time } = await open({ rows: { gone: 1 }, options: { batchSize: 40 } })
+    const { users, store, run, time, cluster } = await open({ rows: { gone: 1 }, options: { batchSize: 40 } })
+    const unflushed = () =>
+      cluster.nodes
+        .flatMap(({ core }) => core?.metrics() ?? [])
+        .flatMap(({ name, samples }) => (name === 'ringcache_region_unflushed_writes' ? samples : []))
+        .reduce((sum, { value }) => sum + value, 0)
     await run(users.mset(entries(100, () => 'first')))
     await run(users.mset(entries(100)))
     expect(await run(users.delete('gone'))).toBe(true)
     expect(store.writes).toEqual([])
+    expect(unflushed()).toBe(101)
     await time.advance(5100)
+    expect(unflushed()).toBe(0)
     expect(store.rows).toEqual(new Map(entries(100)))
     expect(store.writes.map(({ length }) => length)).toEqual([40, 40, 21])
     expect(await run(users.get('k7'))).toBe(7)

@@ -1,0 +1,73 @@
+import { expect, it, onTestFinished } from 'vitest'
+import { every } from '../../../src/kernel/scheduler.ts'
+import { TopologyEvents } from '../../../src/node/events/topology-events.ts'
+import { VITALS_MS, VitalSigns } from '../../../src/node/events/vital-signs.ts'
+import type { NodeCore } from '../../../src/node/node-core.ts'
+import { createTestCluster, type TestNode } from '../../../src/testing/index.ts'
+
+async function open() {
+  const cluster = await createTestCluster({ nodes: 3 })
+  onTestFinished(() => cluster.close())
+  const [first, second, third] = cluster.nodes as [TestNode, TestNode, TestNode]
+  const core = first.core as NodeCore
+  const kinds = (...asked: string[]) =>
+    core.ports.observer.events.list({ kinds: asked }).map(({ kind }) => kind)
+  return { cluster, first, second, third, core, kinds }
+}
+
+it('measures the lag of a slow replica and of the event loop, and forgets both', async () => {
+  const { cluster, first, second, core } = await open()
+  const vitals = new VitalSigns(core)
+  every(first.host, VITALS_MS, () => vitals.check())
+  const cache = await cluster.connect()
+  const write = async (ms: number) => {
+    for (let at = 0; at < ms; at += 100) {
+      await cluster.run(cache.mset(Array.from({ length: 12 }, (_, i) => [`k${i}`, at] as const)))
+      await cluster.time.advance(100)
+    }
+  }
+  await write(2000)
+  expect(vitals.lags).toEqual({ eventLoopLag: 0, replicationLag: 0 })
+
+  cluster.network.delay(first.nodeId, second.nodeId, 300)
+  await write(3000)
+  expect(vitals.lags).toEqual({ eventLoopLag: 0, replicationLag: 0.25 })
+
+  cluster.network.delay(first.nodeId, second.nodeId, 0)
+  first.host.pause()
+  await cluster.time.advance(600)
+  first.host.resume()
+  await cluster.time.advance(VITALS_MS)
+  expect(vitals.lags.eventLoopLag).toBeGreaterThanOrEqual(0.35)
+
+  await cluster.time.advance(35_000)
+  expect(vitals.lags).toEqual({ eventLoopLag: 0, replicationLag: 0 })
+})
+
+it('reports memory pressure once while eviction holds a node at its watermark', async () => {
+  const { core, kinds } = await open()
+  const memory = { totalBytes: 0, highBytes: 850, limitBytes: 1000 }
+  const { ports, options, control } = core
+  const vitals = new VitalSigns({ ports, options, control, memory } as NodeCore)
+  for (memory.totalBytes of [800, 860, 820, 855, 800, 700, 870]) vitals.check()
+  expect(kinds('memory')).toEqual(['memory.pressure', 'memory.relieved', 'memory.pressure'])
+})
+
+it('reports a rebalance that begins and ends between two ticks', async () => {
+  const { cluster, third, core, kinds } = await open()
+  const events = new TopologyEvents(core.ports)
+  const follow = async (ms: number) => {
+    for (let at = 0; at < ms; at += 5) {
+      if (core.control.topology !== undefined) events.adopted(core.control.topology, 0)
+      await cluster.time.advance(5)
+    }
+  }
+  cluster.killNode(third)
+  await follow(3000)
+  events.tick()
+  const before = kinds('rebalance').length
+  cluster.startNode(third)
+  await follow(15_000)
+  events.tick()
+  expect(kinds('rebalance').slice(before)).toEqual(['rebalance.started', 'rebalance.finished'])
+})
