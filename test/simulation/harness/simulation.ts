@@ -277,7 +277,9 @@ class Run {
     const host = this.#cluster.clientHost(name)
     host.setClockRate(0.95 + uniform(random) * 0.1)
     const maxStaleness = integerBetween(random, 50, 4000)
-    const nearCache = { maxStaleness, mode: uniform(random) < 0.3 ? 'update' : 'invalidate' } as const
+    const dice = uniform(random)
+    const mode = dice < 0.3 ? 'update' : 'invalidate'
+    const nearCache = { maxStaleness, mode, keys: dice > 0.75 ? 'hot' : 'all' } as const
     const cache = await this.#cluster.connect(
       { region: LOADED, timeout: timeoutMs, connectTimeout: 20_000, nearCache },
       name,
