@@ -52,7 +52,8 @@ export class NodeRun {
         exit(failure.code === 'CONFIGURATION' ? EXIT.usage : EXIT.failed)
         return
       }
-      await node.close()
+      // The next process copies its data from the others, with or without a snapshot.
+      await node.close().catch(report)
       if (this.#stopping) return
       this.#node = undefined
       await sleep(scheduler, AGAIN_AFTER_MS)

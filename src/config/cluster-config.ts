@@ -110,6 +110,7 @@ export interface ClusterConfig {
 export interface SnapshotConfig {
   readonly intervalMs: number
   readonly onStop: boolean
+  readonly stopTimeoutMs: number
   /** Number of full backups to keep, each with its incremental ones. */
   readonly keepFulls: number
   /** 0: no limit. */
@@ -209,10 +210,11 @@ function backupOf({ storage, bytesPerSecond }: NonNullable<ClusterFile['backup']
 function snapshotsOf({
   interval,
   onStop,
+  stopTimeout,
   keep,
   bytesPerSecond,
 }: NonNullable<ClusterFile['snapshots']>): SnapshotConfig {
-  return { intervalMs: interval, onStop, keepFulls: keep, bytesPerSecond }
+  return { intervalMs: interval, onStop, stopTimeoutMs: stopTimeout, keepFulls: keep, bytesPerSecond }
 }
 
 /** Copies of every entry. */

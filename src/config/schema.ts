@@ -74,7 +74,9 @@ export interface ClusterFile {
     timeoutMax: number
   }
   regions: Record<string, RegionOptions>
-  snapshots?: { interval: number; onStop: boolean; keep: number; bytesPerSecond: number } | undefined
+  snapshots?:
+    | { interval: number; onStop: boolean; stopTimeout: number; keep: number; bytesPerSecond: number }
+    | undefined
   backup?: Backup | undefined
   maintenance?: Maintenance | undefined
   audit?: AuditOptions | undefined
@@ -334,9 +336,13 @@ const snapshots = section({
     default: '5m',
   }),
   onStop: option(flag, {
-    description:
-      'Whether a node writes a snapshot during a graceful shutdown, provided that it takes at most 3 s.',
+    description: 'Whether a node writes a snapshot during a graceful shutdown.',
     default: true,
+  }),
+  stopTimeout: option(duration('1s', '1h'), {
+    description:
+      'How long a graceful shutdown waits at most for its snapshot. If the snapshot is not saved, the node exits with an error. Let the process manager wait 10 s longer before it kills the node.',
+    default: '1m',
   }),
   keep: option(wholeNumber(1, 100), {
     description:

@@ -18,6 +18,7 @@ import { TopologyLog } from '../consensus/topology-log.ts'
 import type { Clock } from '../kernel/clock.ts'
 import type { DurableStore } from '../kernel/durable-store.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
+import { QUARANTINE_AFTER_MS } from '../kernel/failure-times.ts'
 import type { Log } from '../kernel/log.ts'
 import type { Random } from '../kernel/random.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
@@ -116,6 +117,8 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   #dispatcher: ControlDispatcher | undefined
   readonly #ticker: ControlTicker
   #adoptedMs = 0
+  /** When this process first became a member, which takes a majority, too. */
+  #admittedMs: number | undefined
   #closed = false
 
   constructor(options: NodeOptions, incarnation: string, ports: ControlPlanePorts) {
@@ -252,6 +255,12 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   /** Monotonic time of the last confirmed contact with a majority of the voters; −∞: there was none. */
   voterContactMs(): number {
     return this.#voterRounds.contactMs
+  }
+
+  /** Whether a majority of the voters has answered lately. Without that, this node serves only stale reads. */
+  get hasMajority(): boolean {
+    const contactMs = Math.max(this.#voterRounds.contactMs, this.#admittedMs ?? Number.NEGATIVE_INFINITY)
+    return this.#ports.clock.monotonicMs() - contactMs <= QUARANTINE_AFTER_MS
   }
 
   /**
@@ -489,6 +498,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     }
     this.#adoptedMs = this.#ports.clock.monotonicMs()
     const { self } = this
+    if (self >= 0) this.#admittedMs ??= this.#adoptedMs
     if (this.#joins.adopted(self)) log.error('this process was removed from the cluster')
     const { clusterId, epoch } = topology
     const details = { clusterId, epoch, changes: last?.changes.map((change) => change.kind) }

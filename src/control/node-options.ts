@@ -29,6 +29,8 @@ export interface SnapshotOptions {
   readonly intervalMs: number
   /** Whether an orderly stop ends with a snapshot. */
   readonly onStop: boolean
+  /** How long the stop waits for it at most. Default: a minute. */
+  readonly stopTimeoutMs?: number
   /** Number of full snapshots to keep, each with the snapshots that build on it. */
   readonly keepFulls: number
   /** Bytes of entries per second; 0: no limit. */

@@ -8,6 +8,9 @@
 
 export type NetworkKind = 'lan' | 'wan' | 'local'
 
+/** A node that has had no contact with a majority of the voters for this long stops serving. */
+export const QUARANTINE_AFTER_MS = 3000
+
 export interface FailureTimes {
   /**
    * A process that was not heard for this long is silent: the other members may replace it in their partitions. Longer

@@ -215,7 +215,10 @@ export class CacheNode implements AsyncDisposable {
     })
   }
 
-  /** Stops in order. Work still pending after `timeoutMs` is aborted. Idempotent. */
+  /**
+   * Stops in order. Operations still pending after `timeoutMs` are aborted. Idempotent.
+   * @throws CacheError STORAGE_FAILED, once the node has stopped, if its last snapshot was not saved
+   */
   close(timeoutMs: number = CLOSE_TIMEOUT_MS): Promise<void> {
     this.#closing ??= this.#close(timeoutMs)
     return this.#closing
@@ -228,16 +231,15 @@ export class CacheNode implements AsyncDisposable {
   async #close(timeoutMs: number): Promise<void> {
     const { core, server, health, dialer, audit, store, logFlushed } = this.#parts
     const { log } = core.ports
-    const deadlineMs = systemClock.monotonicMs() + timeoutMs
     log.info('stopping')
     this.#stateCheck?.cancel()
     health.stop()
     // Running backups and jobs must not delay the last snapshot.
     core.modules.drain()
-    await stopInOrder(core, systemClock, systemScheduler, timeoutMs)
+    const unsaved = await stopInOrder(core, systemClock, systemScheduler, timeoutMs)
     await core.modules.close()
     core.close()
-    await server.close(Math.max(0, Math.min(500, deadlineMs - systemClock.monotonicMs())))
+    await server.close(Math.min(500, timeoutMs))
     dialer.close()
     audit.record({ action: 'node.stopped', outcome: 'done' })
     await audit.close(RELEASE_MS)
@@ -246,6 +248,7 @@ export class CacheNode implements AsyncDisposable {
     })
     log.info('stopped')
     await logFlushed()
+    if (unsaved !== undefined) throw unsaved
   }
 
   #report(): void {
@@ -253,12 +256,15 @@ export class CacheNode implements AsyncDisposable {
     const { failure } = this.#core
     if (failure !== undefined) this.#fail?.(failure)
     const { state } = this.#core.status()
-    health.answering = state === 'serving' || state === 'no-role'
-    health.holdsReplicas = state === 'serving'
+    const { hasMajority } = this.#core.control
+    health.alive = failure === undefined
+    health.answering = hasMajority && failure === undefined
+    health.holdsReplicas = hasMajority && failure === undefined && state === 'serving'
     // A node that joins gets its first partitions a second later. Until then no client waits for it.
     const ring = this.#core.control.topology?.ring
     if (ring?.nodes.every(({ nodeId }) => nodeId !== this.nodeId) === true) server.loadServices()
-    const delayMs = state === 'starting' ? START_CHECK_MS : STATE_CHECK_MS
+    const delayMs =
+      state === 'starting' || (state === 'no-role' && !hasMajority) ? START_CHECK_MS : STATE_CHECK_MS
     this.#stateCheck = systemScheduler.after(delayMs, () => this.#report())
   }
 }

@@ -11,6 +11,7 @@
  */
 
 import type { Clock } from '../kernel/clock.ts'
+import type { CacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import { sleep } from '../kernel/sleep.ts'
 import type { SnapshotKeeper } from './snapshots/snapshot-keeper.ts'
@@ -27,16 +28,20 @@ export interface Stoppable {
 const DRAIN_MS = 1000
 const DRAIN_CHECK_MS = 10
 
-/** Afterwards the node can be closed. Work still pending after `limitMs` is aborted. */
+/**
+ * Afterwards the node can be closed. Operations still pending after `limitMs` are aborted.
+ * @returns why the node's snapshot was not saved
+ */
 export async function stopInOrder(
   node: Stoppable,
   clock: Clock,
   scheduler: Scheduler,
   limitMs: number = DRAIN_MS,
-): Promise<void> {
-  if (node.snapshots !== undefined) await node.snapshots.save()
+): Promise<CacheError | undefined> {
+  let unsaved = node.snapshots && (await node.snapshots.save())
   const untilMs = clock.monotonicMs() + Math.min(limitMs, DRAIN_MS)
   while (!node.drain() && clock.monotonicMs() < untilMs) await sleep(scheduler, DRAIN_CHECK_MS)
-  if (node.snapshots !== undefined) await node.snapshots.saveRest()
+  if (node.snapshots !== undefined) unsaved ??= await node.snapshots.saveRest()
   await node.leave()
+  return unsaved
 }

@@ -11,7 +11,7 @@
 import type { Engine } from '../engine/engine.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
-import { FAILURE_TIMES, type FailureTimes } from '../kernel/failure-times.ts'
+import { FAILURE_TIMES, type FailureTimes, QUARANTINE_AFTER_MS } from '../kernel/failure-times.ts'
 import type { Log } from '../kernel/log.ts'
 import type { MemoryAccount } from '../kernel/memory-account.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
@@ -97,7 +97,6 @@ const HEARTBEAT_MS = 250
 /** Heartbeats between two comparisons of replicas. Few large frames cost less than many small ones. */
 const COMPARE_HEARTBEATS = 20
 const SESSION_SWEEP_MS = 5000
-const QUARANTINE_AFTER_MS = 3000
 /** Partitions in which others catch up from this node at one time, and in which it catches up from others. */
 const SYNC_SESSIONS_OUT_MAX = 16
 const SYNC_SESSIONS_IN_MAX = 64

@@ -235,6 +235,7 @@ export class SnapshotWriter {
       if (seal !== undefined || batch.bytes >= RECORD_BYTES || batch.large.length > 0) {
         await this.#emit(partition, batch, tally, numbers)
         if (seal !== undefined) return seal
+        this.#report()
         batch = this.#takeBatch()
       }
     }

@@ -10,16 +10,25 @@ import type { GrpcService, LateService } from './server.ts'
 const ANSWERS = ['', 'ringcache.v1.Cache'] as const
 /** Serving while the node holds replicas. A node without replicas still answers calls, by forwarding them. */
 const REPLICAS = 'ringcache.replicas'
+/** Serving unless the process must be restarted. A restart would cost a node without a majority its entries. */
+const LIVENESS = 'ringcache.liveness'
 
 /** Every service starts as NOT_SERVING. */
 export class HealthService {
   readonly service: LateService = { path: '/grpc.health.', isUsual: true, load: () => this.#load() }
   /** Undefined before the first check. */
   #health: HealthImplementation | undefined
+  #alive = false
   #answering = false
   #holdsReplicas = false
 
-  /** Whether the node answers calls; this is also the health of the process as a whole. */
+  set alive(serving: boolean) {
+    if (serving === this.#alive) return
+    this.#alive = serving
+    this.#health?.setStatus(LIVENESS, statusOf(serving))
+  }
+
+  /** Whether the node can answer calls; this is also the health of the server as a whole. */
   set answering(serving: boolean) {
     // Every report is sent to all watchers, so only changes are reported.
     if (serving === this.#answering) return
@@ -43,6 +52,7 @@ export class HealthService {
     const health = new HealthImplementation()
     for (const name of ANSWERS) health.setStatus(name, statusOf(this.#answering))
     health.setStatus(REPLICAS, statusOf(this.#holdsReplicas))
+    health.setStatus(LIVENESS, statusOf(this.#alive))
     this.#health = health
     return (server) => health.addToServer(server)
   }

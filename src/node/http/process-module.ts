@@ -23,13 +23,19 @@ export function httpModule(node: NodeContext, host: ProcessContext): NodeModule 
   }
   let port: HttpPort | undefined
   let isStopping = false
-  const isSound = (): boolean => node.failure === undefined
-  const isReady = (): boolean => isSound() && !isStopping && node.dataPlane !== undefined
+  // Without a majority the node is alive: a restart would cost the entries that a recovery needs.
+  const whyDead = (): string | undefined => node.failure && 'the node cannot continue; see its log'
+  const whyUnready = (): string | undefined => {
+    if (isStopping) return 'the node is stopping'
+    if (node.dataPlane === undefined) return 'the node is waiting for its cluster'
+    if (!node.control.hasMajority) return 'no majority of the voters answers; run `ringcache cluster check`'
+    return undefined
+  }
   return {
     async start() {
       host.serveHttp([
-        { path: '/healthz', access: 'probe', answer: () => probe(isSound()) },
-        { path: '/readyz', access: 'probe', answer: () => probe(isReady()) },
+        { path: '/healthz', access: 'probe', answer: () => probe(whyDead()) },
+        { path: '/readyz', access: 'probe', answer: () => probe(whyDead() ?? whyUnready()) },
         {
           path: '/metrics',
           access: 'monitor',
@@ -47,6 +53,8 @@ export function httpModule(node: NodeContext, host: ProcessContext): NodeModule 
   }
 }
 
-function probe(isGood: boolean): HttpReply {
-  return { status: isGood ? 200 : 503, type: 'text/plain', body: isGood ? 'ok\n' : 'unavailable\n' }
+/** Anybody may ask, so the cause names no node. */
+function probe(cause: string | undefined): HttpReply {
+  const body = cause === undefined ? 'ok\n' : `unavailable: ${cause}\n`
+  return { status: cause === undefined ? 200 : 503, type: 'text/plain', body }
 }

@@ -10,7 +10,7 @@
  * - An interval without changes writes nothing. Neither does a node whose loaded data is not confirmed yet: its newest
  *   snapshot holds more than the node does.
  * - An error costs this snapshot, never service. It is logged once until it changes or is over. The same holds for a
- *   disk that hangs: neither start nor stop waits for it.
+ *   disk that hangs: neither start nor stop waits long for it. A stop without its snapshot ends with an error.
  */
 
 import type { SnapshotOptions } from '../../control/node-options.ts'
@@ -32,6 +32,7 @@ import type { SnapshotSource } from '../../snapshot/snapshot-writer.ts'
 import type { NodeIndex, Topology } from '../../topology/topology.ts'
 import type { LoadedPosition } from '../../wire/control-frames.ts'
 import type { NodeModule } from '../node-module.ts'
+import { holdsOnlyCopy, STOP_TIMEOUT_MS, whileItProgresses } from './last-snapshot.ts'
 import { untilTurnMs } from './snapshot-turns.ts'
 import { warmStart } from './warm-start.ts'
 
@@ -79,10 +80,6 @@ const OPEN_MS = 8000
 const PAUSE_MIN_MS = 500
 /** How often the turn is recomputed, because nodes join and leave. Longer than what untilTurnMs skips. */
 const LOOK_MS = 5000
-/** Limit for the snapshot before a stop, while the node serves. */
-const SAVE_MS = 2500
-/** Limit for the rest, while clients wait. */
-const SAVE_REST_MS = 500
 const CLOSE_MS = 1000
 /** Most events about single unusable snapshots; the newest are reported. */
 const UNUSABLE_MAX = 20
@@ -99,6 +96,7 @@ export class SnapshotKeeper implements NodeModule {
   #isHeldBack = false
   #state: SnapshotStatus['state'] = 'opening'
   #isStarted = false
+  #isFounder = false
   #failure: string | undefined
   #last: SnapshotManifest | undefined
   /** Content of this process's last snapshot. */
@@ -109,6 +107,10 @@ export class SnapshotKeeper implements NodeModule {
   #timer: Timer | undefined
   #tellTimer: Timer | undefined
   #told = -1
+  /** Counts the steps of all snapshots. */
+  #progress = 0
+  /** Monotonic time at which a stop gives up its snapshot. Undefined: the node is not stopping, or saves nothing. */
+  #stopByMs: number | undefined
 
   constructor(options: SnapshotOptions, ports: SnapshotKeeperPorts) {
     this.#options = options
@@ -149,19 +151,24 @@ export class SnapshotKeeper implements NodeModule {
   onTopology(_: Topology, self: NodeIndex): void {
     if (this.#isStarted) return
     this.#isStarted = true
+    this.#isFounder = self >= 0
     this.#begin(self >= 0).catch((error: unknown) => this.#failed(error))
   }
 
-  /** Before a stop, while the node serves. */
-  async save(): Promise<void> {
-    if (!this.#options.onStop || this.#state !== 'running') return
-    await this.#within(SAVE_MS, () => this.#cancel())
+  /** Before a stop, while the node serves. @returns why the snapshot was not saved */
+  async save(): Promise<CacheError | undefined> {
+    const { onStop, stopTimeoutMs = STOP_TIMEOUT_MS } = this.#options
+    // A founder serves while its store still opens. Any other node has nothing new before it runs.
+    const hasData = this.#state === 'running' || (this.#state === 'opening' && this.#isFounder)
+    if (!onStop || !hasData) return undefined
+    this.#stopByMs = this.#ports.clock.monotonicMs() + stopTimeoutMs
+    this.#timer?.cancel()
+    return this.#writeLast(this.#stopByMs, false)
   }
 
-  /** Before a stop, when only the logs of other primaries still cause changes. */
-  async saveRest(): Promise<void> {
-    if (!this.#options.onStop || this.#state !== 'running' || this.#failure !== undefined) return
-    await this.#within(SAVE_REST_MS)
+  /** After `save` has succeeded, when only the logs of other primaries still cause changes. @returns as `save` */
+  async saveRest(): Promise<CacheError | undefined> {
+    return this.#stopByMs === undefined ? undefined : this.#writeLast(this.#stopByMs, true)
   }
 
   /** Resolves once another process may open the store, or after `CLOSE_MS` if the disk hangs. */
@@ -248,7 +255,7 @@ export class SnapshotKeeper implements NodeModule {
 
   /** @param latestMs monotonic time by which the next snapshot starts, even if it is not the node's turn */
   #arm(latestMs: number = Number.POSITIVE_INFINITY): void {
-    if (this.#state !== 'running') return
+    if (this.#state !== 'running' || this.#stopByMs !== undefined) return
     const { clock, scheduler } = this.#ports
     const { intervalMs, bytesPerSecond } = this.#options
     const waitMs = Math.min(this.#untilTurnMs(), Math.max(PAUSE_MIN_MS, latestMs - clock.monotonicMs()))
@@ -290,17 +297,39 @@ export class SnapshotKeeper implements NodeModule {
     this.#abort = new AbortController()
   }
 
-  /** Writes without a rate limit, for at most `limitMs`, including `before`. */
-  async #within(limitMs: number, before: () => Promise<void> = async () => {}): Promise<void> {
+  /** Writes without a rate limit, instead of a snapshot that is under way. */
+  async #writeLast(untilMs: number, clientsWait: boolean): Promise<CacheError | undefined> {
+    const { log, plane } = this.#ports
     let isOver = false
-    const work = async (): Promise<void> => {
-      await before()
-      if (!isOver) await this.#write(0, true)
-    }
-    if (await this.#endsWithin(limitMs, work())) return
+    const work = this.#cancel().then(() => !isOver && this.#write(0, true))
+    const waited = await whileItProgresses(
+      work,
+      { untilMs, clientsWait },
+      {
+        ...this.#ports,
+        progress: () => this.#progress,
+        holdsOnlyCopy: () => {
+          const held = plane()
+          return held !== undefined && holdsOnlyCopy(held.topology, held.replicator.self)
+        },
+      },
+    )
+    // A snapshot that is held back is no failure: the one before has more.
+    if (waited === 'ended' && ((await work) || this.#isHeldBack)) return undefined
     isOver = true
     this.#abort.abort()
-    this.#ports.log.warn('the shutdown snapshot timed out and was skipped', { limitMs })
+    if (waited === 'delays') {
+      log.warn('the shutdown snapshot lacks the last changes: other nodes have them, and clients are waiting')
+      return undefined
+    }
+    const reason = {
+      ended: this.#failure ?? 'it was aborted',
+      stalled: 'it made no progress: check the disk',
+      late: 'it took too long: raise snapshots.stopTimeout',
+    }[waited]
+    const what = clientsWait ? 'the last changes were not saved' : 'the shutdown snapshot was not saved'
+    log.error(what, { reason })
+    return new CacheError('STORAGE_FAILED', `${what}: ${reason}`)
   }
 
   /**
@@ -333,7 +362,9 @@ export class SnapshotKeeper implements NodeModule {
     const begunMs = clock.monotonicMs()
     const { clusterId } = plane
     const kind = this.#startsAnew ? 'full' : 'incremental'
-    const manifest = await library.create({ clusterId, node: nodeId, source, kind, bytesPerSecond, signal })
+    const onProgress = (): void => void this.#progress++
+    const options = { clusterId, node: nodeId, source, kind, bytesPerSecond, signal, onProgress } as const
+    const manifest = await library.create(options)
     this.#last = manifest
     this.#startsAnew = false
     this.#content = manifest.skipped.length === 0 ? content : ''
