@@ -11,6 +11,7 @@ import type {
   RecoverReply,
   StatusReply,
 } from '../wire/admin.ts'
+import type { ForceRecoveryReply } from '../wire/admin-recovery.ts'
 import { AdminAlerts } from './alerts.ts'
 import {
   type Distribution,
@@ -59,6 +60,8 @@ export interface Health extends ClusterCheckReply {
 }
 
 const SAFE_POLL_MS = 500
+/** The node waits for silent nodes, for the survivors and for its disk. */
+const RECOVERY_TIMEOUT_MS = 15_000
 
 /**
  * Calls reject with a CacheError. Those that ask every node name the silent ones in `missing`, and fail only if none
@@ -239,6 +242,21 @@ export class Admin {
         'recover loses the writes that only the lost replicas held: give { acceptLoss: true }',
       )
     return this.#link.nodes.any().recover({})
+  }
+
+  /**
+   * Lets the nodes that answer continue without the majority of the voters, and shuts out the others for good. Make sure
+   * that those are stopped. With `dryRun` it only reports what it would do.
+   */
+  async forceRecovery(
+    options: { readonly acceptLoss: true } | { readonly dryRun: true },
+  ): Promise<ForceRecoveryReply> {
+    const { acceptLoss, dryRun }: { acceptLoss?: boolean; dryRun?: boolean } = options ?? {}
+    if (acceptLoss !== true && dryRun !== true)
+      throw invalidArgument(
+        'forceRecovery loses the writes that only the lost nodes held: give { acceptLoss: true } or { dryRun: true }',
+      )
+    return this.#link.nodes.any(RECOVERY_TIMEOUT_MS).forceRecovery({ dryRun: Boolean(dryRun) })
   }
 
   /** Removes the listeners and closes the connections. Further calls reject with CLOSED. */

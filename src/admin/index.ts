@@ -9,6 +9,7 @@ export type {
   KeyMessage,
   SlowCallMessage,
 } from '../wire/admin-inspection.ts'
+export type { ForceRecoveryReply } from '../wire/admin-recovery.ts'
 export type { Admin, Health } from './admin.ts'
 export type { AdminAlerts, AlertChanges } from './alerts.ts'
 export type { Distribution, Metrics } from './analytics.ts'

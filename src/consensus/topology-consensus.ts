@@ -150,6 +150,11 @@ export class TopologyConsensus {
     if (this.#patience === undefined || leastMs < this.#patienceMs) this.#schedule()
   }
 
+  /** Forgets the changes that are not decided yet. */
+  dropAgenda(): void {
+    this.#agenda.clear()
+  }
+
   /** The topology log has advanced. */
   adopted(): void {
     const { topologyLog: chain } = this.#ports

@@ -33,7 +33,7 @@ export class AdminControl implements ClusterControl {
     if (ends.some((end) => end.kind === 'expired'))
       throw new CacheError(
         'OUTCOME_UNKNOWN',
-        'no majority of the voters answered in time: the change may still be made',
+        'no majority of the voters answered in time: the change may still be made; see `ringcache cluster check`',
       )
   }
 
@@ -45,11 +45,16 @@ export class AdminControl implements ClusterControl {
     return chooseRecoveryPrimary(topology, partition, primaries, this.#control.snapshotPositions)
   }
 
+  hasMajority(): boolean {
+    return this.#control.hasMajority
+  }
+
   members(): readonly MemberView[] {
     return this.#members().map((member) => ({
       nodeId: member.nodeId as NodeId,
       incarnation: member.incarnation as Incarnation,
       address: member.address,
+      diskId: this.#control.diskOf(member),
       liveness: member.verdict,
       proven: member.proven,
       sinceMs: member.sinceMs,

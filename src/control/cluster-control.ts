@@ -14,6 +14,8 @@ export interface MemberView {
   readonly nodeId: NodeId
   readonly incarnation: Incarnation
   readonly address: string
+  /** Undefined: no control stream to the process is open. */
+  readonly diskId?: string | undefined
   readonly liveness: 'alive' | 'suspect' | 'dead' | 'left'
   readonly proven: boolean
   /** Start of the current liveness state, in milliseconds of the monotonic clock. */
@@ -39,6 +41,8 @@ export interface ClusterControl {
     partition: number,
     primaries: readonly number[],
   ): NodeIndex | undefined
+  /** Whether a majority of the voters has answered lately. */
+  hasMajority(): boolean
   /** All processes this node knows of, including itself. */
   members(): readonly MemberView[]
 }

@@ -29,7 +29,7 @@ import type { PeerIdentity } from '../membership/peer-stream.ts'
 import { isMoveStep, type ProcessName, type TopologyChange } from '../topology/changes.ts'
 import { encodeTopology } from '../topology/codec.ts'
 import { levelOf } from '../topology/feature-levels/features.ts'
-import type { NodeIndex, Topology } from '../topology/topology.ts'
+import type { NodeIndex, NodeRecord, Topology } from '../topology/topology.ts'
 import { voterName } from '../topology/voters.ts'
 import type { ControlMessage, LoadedPosition } from '../wire/control-frames.ts'
 import { FIRST_LEVEL, type LevelRange, requireLevel } from '../wire/feature-levels.ts'
@@ -49,6 +49,7 @@ import { ControlSession, type ControlSessionHandler } from './links/control-sess
 import { NodeCalls } from './node-calls.ts'
 import { failureTimes, type NodeOptions, ownAddress, ownLevels } from './node-options.ts'
 import { ProposalForwarder } from './proposal-forwarder.ts'
+import { Lineage, lineageOf } from './recovery/lineage.ts'
 import { SnapshotPositions } from './snapshot-positions.ts'
 import { TopologyFeed } from './topology-feed.ts'
 import { VoterRounds } from './voter-rounds.ts'
@@ -76,6 +77,8 @@ export interface ControlPlanePorts {
    * @param self this process's index in it; −1: it has none
    */
   adopted(topology: Topology, self: NodeIndex): void
+  /** The streams that other nodes have opened must end: each has to name its lineage again. */
+  lineageChanged(): void
   /** A node of the cluster sent something that can't be true. */
   refused(nodeId: string, reason: string): void
   /** The node cannot continue. */
@@ -107,6 +110,9 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   readonly identity: PeerIdentity
   /** Requests between nodes, which jobs use. */
   readonly calls: NodeCalls
+  readonly lineage: Lineage
+  /** The forced recovery of the record that was adopted last. */
+  #recovery: string | undefined
   /** Log positions that nodes have loaded from their snapshots. */
   readonly snapshotPositions: SnapshotPositions = new SnapshotPositions()
   /** The positions this node has loaded. Undefined until they are known. */
@@ -138,7 +144,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       levels: ownLevels(options),
       access: ports.access,
       diskId: () => this.diskId,
-      clusterId: () => this.clusterId,
+      clusterId: () => lineageOf(this.topology),
     }
     this.#links = new ControlLinks(options, this.identity, ports, this)
     this.#voterRounds = new VoterRounds({
@@ -165,8 +171,14 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       topologyLog: this.#topologyLog,
       links: this.#links,
       store: () => this.#store,
+      isOtherLineage: (nodeId, lineage) => this.lineage.meet(nodeId, lineage),
       found: () => this.#bootstrap?.stop(),
       adopted: (isKept) => this.#adopted(isKept),
+    })
+    this.lineage = new Lineage({
+      ...ports,
+      topology: () => this.topology,
+      force: (topology) => this.#feed.force(topology),
     })
     this.#proposals = new ProposalForwarder(options.nodeId, {
       ...ports,
@@ -231,8 +243,9 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     return this.#store?.diskId ?? ''
   }
 
-  get clusterId(): string {
-    return this.#topologyLog.topology?.clusterId ?? ''
+  /** This process, as that record would have it. */
+  ownRecord(topology: Topology): Omit<NodeRecord, 'state'> {
+    return this.#joins.asRecord(topology, this.diskId)
   }
 
   /** This process's index in the topology; −1: it has none. */
@@ -244,6 +257,19 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   /** The voter that decides proposals, as this node sees it. */
   get coordinator(): string | undefined {
     return this.#proposals.coordinator
+  }
+
+  /** The disk of a process. Undefined if no stream to it is open. */
+  diskOf({
+    nodeId,
+    incarnation,
+  }: {
+    readonly nodeId: string
+    readonly incarnation: string
+  }): string | undefined {
+    if (incarnation === this.#incarnation) return this.diskId
+    const peer = this.#links.to(nodeId)?.peer
+    return peer?.incarnation === incarnation ? peer.diskId : undefined
   }
 
   /** State of the stream to the node. */
@@ -352,6 +378,8 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
 
   greeted(peer: PeerWelcome): void {
     const { topology } = this.#topologyLog
+    if (this.lineage.meet(peer.nodeId, peer.clusterId))
+      throw new CacheError('UNAVAILABLE', `a forced recovery has parted this node from ${peer.nodeId}`)
     if (topology !== undefined) requireLevel(levelOf(topology), peer.levels ?? FIRST_LEVEL, peer.nodeId)
   }
 
@@ -361,8 +389,9 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       this.#links.drop(link)
       return
     }
-    if (this.clusterId !== '' && peer.clusterId !== '' && peer.clusterId !== this.clusterId) {
-      link.hangUp(`${peer.nodeId} belongs to cluster ${peer.clusterId}, this node to ${this.clusterId}`)
+    const own = this.identity.clusterId()
+    if (own !== '' && peer.clusterId !== '' && peer.clusterId !== own) {
+      link.hangUp(`${peer.nodeId} belongs to cluster ${peer.clusterId}, this node to ${own}`)
       return
     }
     this.#claims.reported(peer, peer.epoch)
@@ -505,6 +534,8 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     // While data moves, there are several commits per second.
     if (last?.changes.every(isMoveStep) === true) log.debug('topology', details)
     else log.info('topology', details)
+    if (topology.recovery !== this.#recovery) this.#leaveLineage()
+    this.#recovery = topology.recovery
     this.#links.update(this.#topologyLog.topology, this.self >= 0)
     this.#proposals.adopted(topology, last?.changes)
     this.#consensus?.adopted()
@@ -520,6 +551,14 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
         stack: stackOf(error),
       })
     }
+  }
+
+  /** Nothing from before a forced recovery may reach the record after it, such as the request of a lost node to join. */
+  #leaveLineage(): void {
+    this.#proposals.drop(() => true)
+    this.#consensus?.dropAgenda()
+    for (const link of [...this.#links.all()]) link.hangUp('the cluster was recovered by force')
+    this.#ports.lineageChanged()
   }
 
   /** How long nothing but rounds of voter contact is due. Undefined: other work may be due at any time. */

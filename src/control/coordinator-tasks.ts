@@ -118,7 +118,7 @@ export class CoordinatorTasks {
       // A serving primary removes lost members itself. One that has yet to take over may wait for them forever.
       const mustWait = !isBlocked(topology, partition) || mayReturn(topology, partition, this.#liveness)
       if (mustWait && nowMs - sinceMs < RETURN_MS) return
-      if (this.#options.snapshots !== undefined && !hasSurvivor(topology, partition)) {
+      if (this.#options.snapshots !== undefined && survivorsOf(topology, partition).length === 0) {
         rememberMs ??= this.#positions.waitMs(topology, this.#contacts.isLinked)
         if (nowMs - sinceMs < rememberMs) return
       }
@@ -142,13 +142,21 @@ function mayReturn(topology: Topology, partition: PartitionRecord, liveness: Liv
   })
 }
 
-function hasSurvivor(topology: Topology, partition: PartitionRecord): boolean {
-  return partition.inSync.some((index) => isUp(topology.nodes[index]?.state))
+/**
+ * The members that are up, of the latest set that has any. A member of an unsettled set still has its data, for example
+ * one that was wrongly declared failed and has returned. Of such a set, its primary has the most.
+ */
+function survivorsOf({ nodes }: Topology, { inSync, unsettled, primary }: PartitionRecord): NodeIndex[] {
+  for (const set of [{ primary, members: inSync }, ...unsettled.toReversed()]) {
+    const up = set.members.filter((index) => isUp(nodes[index]?.state))
+    if (up.length > 0) return up.includes(set.primary) ? [set.primary] : up
+  }
+  return []
 }
 
 /**
- * Chooses, in this order: the primary if it is up, another surviving member, the node that loaded the newest content
- * from its snapshots, the node with the fewest partitions as primary.
+ * Chooses, in this order: the primary if it is up, another survivor, the node that loaded the newest content from its
+ * snapshots, the node with the fewest partitions as primary.
  * @param primaries number of partitions each node is primary of
  */
 export function chooseRecoveryPrimary(
@@ -160,7 +168,7 @@ export function chooseRecoveryPrimary(
   const record = topology.partitions[partition]
   if (record === undefined) return undefined
   if (isUp(topology.nodes[record.primary]?.state)) return record.primary
-  let candidates = record.inSync.filter((index) => isUp(topology.nodes[index]?.state))
+  let candidates = survivorsOf(topology, record)
   if (candidates.length === 0) {
     const active = topology.nodes.flatMap((node, index) => (node.state === 'active' ? [index] : []))
     const holders = memories.newest(topology, partition, active)

@@ -45,7 +45,7 @@ export class JoinRequests {
     if (isUp(record?.state) || isRemoved || this.#isLeaving || nowMs < this.#dueMs) return undefined
     this.#dueMs = nowMs + RETRY_MS
     const { nodeId } = this.#options
-    const node = this.#asRecord(topology, diskId)
+    const node = this.asRecord(topology, diskId)
     const old = topology.nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
     const supporting = isSupported(topology, 'levelInRecord')
       ? { levelMax: ownLevels(this.#options).max }
@@ -56,7 +56,8 @@ export class JoinRequests {
     return { kind: 'NodeRestarted', old: process, node, ...supporting }
   }
 
-  #asRecord(topology: Topology, diskId: string): Omit<NodeRecord, 'state'> {
+  /** This process, as the record would have it. */
+  asRecord(topology: Topology, diskId: string): Omit<NodeRecord, 'state'> {
     const { nodeId, nodes, zone } = this.#options
     const own = nodes.find((node) => node.nodeId === nodeId)
     const before = topology.nodes.find((node) => node.nodeId === nodeId)

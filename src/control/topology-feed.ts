@@ -21,6 +21,7 @@ import type { ControlLink } from './links/control-link.ts'
 import type { ControlLinks } from './links/control-links.ts'
 import type { ControlSession } from './links/control-session.ts'
 import { type NodeOptions, ownLevels } from './node-options.ts'
+import { lineageOf } from './recovery/lineage.ts'
 
 /** What a node that is behind needs to catch up. */
 export type MissedCommit =
@@ -36,6 +37,8 @@ export interface TopologyFeedPorts {
   readonly claims: RecordClaims
   /** Undefined until the disk is open. */
   store(): ConsensusStore | undefined
+  /** See `Lineage.meet`. */
+  isOtherLineage(nodeId: string, lineage: string): boolean
   /** A first record is about to be adopted. */
   found(): void
   /**
@@ -60,6 +63,8 @@ export class TopologyFeed {
   #unacknowledged: (() => void)[] = []
   #spread: Timer | undefined
   #refetch: Timer | undefined
+  /** A forced record is being written. Nothing of the record before it may follow it to the disk. */
+  #isForcing = false
   #closed = false
 
   constructor(options: NodeOptions, ports: TopologyFeedPorts) {
@@ -79,6 +84,7 @@ export class TopologyFeed {
    */
   learn(slot: number, value: Uint8Array, fetch: () => void): void {
     const { topologyLog: chain, log } = this.#ports
+    if (this.#isForcing) return
     switch (chain.learn(slot, value)) {
       case 'learned':
         this.#ports.adopted(false)
@@ -103,6 +109,9 @@ export class TopologyFeed {
   received(from: Claimant, topology: Topology): void {
     if (topology.epoch <= this.#ports.topologyLog.epoch) return
     this.#check(topology)
+    // The stream was opened while one of the two knew no topology.
+    if (this.#ports.isOtherLineage(from.nodeId, lineageOf(topology)))
+      throw new CacheError('WRONG_CLUSTER', `a forced recovery has parted this node from ${from.nodeId}`)
     this.#ports.claims.received(from, topology)
   }
 
@@ -112,7 +121,7 @@ export class TopologyFeed {
    */
   learnRecord(topology: Topology, founded = false): void {
     const { topologyLog: chain } = this.#ports
-    if (topology.epoch <= chain.epoch) return
+    if (topology.epoch <= chain.epoch || this.#isForcing) return
     const store = this.#ports.store()
     if (store === undefined) return
     if (chain.topology !== undefined) {
@@ -132,6 +141,22 @@ export class TopologyFeed {
         },
         (error: unknown) => this.#ports.failed(toCacheError(error)),
       )
+  }
+
+  /**
+   * Adopts the record of a forced recovery, once it is on the disk.
+   * @throws CacheError if it may not be; the node cannot continue then
+   */
+  async force(topology: Topology): Promise<void> {
+    this.#isForcing = true
+    try {
+      await this.#ports.store()?.saveRecord(topology, () => encodeTopology(topology, 'node'), { sync: true })
+    } catch (error) {
+      this.#ports.failed(toCacheError(error))
+      throw error
+    }
+    this.#isForcing = false
+    if (!this.#closed && this.#ports.topologyLog.replace(topology)) this.#ports.adopted(true)
   }
 
   /** A proposal of this node was decided. */

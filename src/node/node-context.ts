@@ -16,6 +16,7 @@ import type { Callers } from '../security/callers.ts'
 import type { DataPlane } from '../server/data-plane.ts'
 import type { CallMonitor } from '../server/inspection/call-monitor.ts'
 import type { ClientMessage } from '../wire/admin-inspection.ts'
+import type { RecoveryApi } from '../wire/admin-recovery.ts'
 import type { NodeJobs } from './jobs/node-jobs.ts'
 
 export interface NodeContext {
@@ -39,6 +40,7 @@ export interface NodeContext {
   /** The open streams of clients. */
   clients(): readonly ClientMessage[]
   readonly jobs: NodeJobs
+  readonly recovery: RecoveryApi
   /** The entries and logs of this node. Undefined until the first topology. */
   readonly dataPlane: DataPlane | undefined
   readonly memory: MemoryAccount

@@ -45,6 +45,7 @@ import { type NodeModule, NodeModules } from './node-module.ts'
 import type { NodeStatus } from './node-status.ts'
 import { PeerLinks } from './peers/peer-links.ts'
 import { PeerSessions } from './peers/peer-sessions.ts'
+import { ForcedRecovery } from './recovery/forced-recovery.ts'
 import { ClusterAuthenticator, IDENTIFY, identifyForOthers } from './security/cluster-authenticator.ts'
 import { falseClaimReporter } from './security/false-claims.ts'
 import { securityFounderModule } from './security/security-founder.ts'
@@ -103,6 +104,7 @@ export class NodeCore implements NodeContext {
   readonly callers: Callers
   readonly calls: CallMonitor
   readonly jobs: NodeJobs
+  readonly recovery: ForcedRecovery
   readonly snapshots: SnapshotKeeper | undefined
   readonly modules: NodeModules
   /** For clients in this process. */
@@ -148,6 +150,7 @@ export class NodeCore implements NodeContext {
 
     this.snapshots = this.#createSnapshots()
     this.jobs = this.#createJobs()
+    this.recovery = new ForcedRecovery(this, { isLoading: () => this.snapshots?.isReady === false })
     this.modules = new NodeModules(ports.log)
     this.modules.add(this.snapshots ?? {}, this.jobs, ...CORE_MODULES.map((create) => create(this)))
   }
@@ -279,6 +282,9 @@ export class NodeCore implements NodeContext {
       isHung: (nodeId) => this.#plane?.replicator.isHung(nodeId) === true,
       streamLost: (nodeId, error) => this.#gossip.streamLost(nodeId, error),
       adopted: (topology, self) => this.#adopted(topology, self),
+      lineageChanged: () => {
+        for (const session of this.#peers.all()) session.close()
+      },
       refused: falseClaimReporter(this.ports),
       failed: (error) => this.#failed(error),
       ...(this.options.snapshots && { mayJoin: () => this.snapshots?.isReady !== false }),

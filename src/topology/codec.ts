@@ -48,6 +48,9 @@ const FORMAT = 2
 /** Format of the record of nodes from feature level 2 on. The level follows the format. */
 const LEVELLED_FORMAT = 3
 
+/** What follows the epoch: no secrets, those of the nodes, or the name of a forced recovery before them. */
+const START = choice<'client' | 'whole' | 'recovered'>(['client', 'whole', 'recovered'], 'kind of record')
+const RECOVERY_BYTES_MAX = 24
 const STATE = choice<NodeRecord['state']>(['active', 'leaving', 'failed', 'gone'], 'state of a node')
 const NODES = list(struct<NodeRecord>({ state: STATE, ...NODE_FIELDS }), 'nodes', NODES_MAX)
 const CLIENT_NODE = struct<NodeRecord>({
@@ -122,8 +125,10 @@ export function writeStart(w: ByteWriter, topology: Topology, audience: Audience
   w.text(topology.clusterName)
   w.varint(topology.epoch)
   const hashKey = audience === 'node' ? topology.hashKey : undefined
-  w.uint8(hashKey === undefined ? 0 : 1)
+  const { recovery } = topology
+  START.write(w, hashKey === undefined ? 'client' : recovery === undefined ? 'whole' : 'recovered')
   if (hashKey === undefined) return
+  if (recovery !== undefined) w.text(recovery)
   w.uint32(hashKey.low)
   w.uint32(hashKey.high)
   w.varint(topology.nextRegionId)
@@ -243,9 +248,12 @@ export function decodeTopology(bytes: Uint8Array, before?: Topology): Topology {
   const clusterId = r.text(64) as ClusterId
   const clusterName = r.text(256)
   const epoch = r.varint() as Epoch
-  const whole = flag.read(r)
+  const start = START.read(r)
+  const whole = start !== 'client'
+  check(start !== 'recovered' || isInLevel(level, 'forcedRecovery'), `a forced recovery at level ${level}`)
   const inner = whole
     ? {
+        ...(start === 'recovered' && { recovery: r.text(RECOVERY_BYTES_MAX) }),
         hashKey: { low: r.uint32(), high: r.uint32() },
         nextRegionId: r.varint(),
         voters: VOTERS.read(r),

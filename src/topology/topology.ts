@@ -134,6 +134,8 @@ export interface Topology {
   readonly clusterId: ClusterId
   readonly clusterName: string
   readonly epoch: Epoch
+  /** Names the last forced recovery; a later one sorts higher. Undefined: there was none. Not sent to clients. */
+  readonly recovery?: string
   /** Seeds key indexes and digests. Secret of the nodes: undefined in what clients receive. */
   readonly hashKey: HashKey | undefined
   readonly nodes: readonly NodeRecord[]

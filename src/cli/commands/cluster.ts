@@ -7,6 +7,7 @@ import { EXIT } from '../exit-codes.ts'
 import { print, progressReporter, progressText } from '../terminal/output.ts'
 import { namedValues, table } from '../terminal/table.ts'
 import { clusterEventsCommand } from './events.ts'
+import { recoverCommand } from './recover.ts'
 
 interface SafeOptions extends SharedOptions {
   readonly wait?: boolean
@@ -95,19 +96,6 @@ function stepCommand(name: 'pause' | 'resume' | 'cancel', description: string): 
     const reply = await admin[`${name}Rebalance`]()
     print(options, reply, () => progressText(reply.progress))
   })
-}
-
-function recoverCommand(): Command {
-  return new ClusterCommand('recover')
-    .description(
-      'Recover partitions that lost too many replicas. They restart from the remaining data, so writes may be lost.',
-    )
-    .example('--accept-loss')
-    .requiredOption('--accept-loss', 'confirm that writes held only by the lost replicas are lost')
-    .clientAction(async (admin, options) => {
-      const reply = await admin.recover({ acceptLoss: true })
-      print(options, reply, () => `${reply.partitions} partitions restart from the remaining data`)
-    })
 }
 
 function loadTable({ loads }: RebalanceReply): string {

@@ -1,5 +1,6 @@
 /** `ringcache status`: an overview of the cluster. */
 
+import { onOneLine } from '../../kernel/one-line.ts'
 import type { NodeViewMessage } from '../../wire/admin.ts'
 import type { Command } from '../command.ts'
 import { ClusterCommand } from '../connection/connection.ts'
@@ -16,7 +17,10 @@ export function statusCommand(): Command {
         const { partitions, partitionsFull, partitionsBlocked, partitionsUnsettled } = status
         const overview = namedValues([
           ['cluster', `${status.clusterName} (${status.clusterId}), epoch ${status.epoch}`],
-          ['nodes', `${status.nodesUp} of ${status.nodes} up; voters ${status.voters.join(', ')}`],
+          [
+            'nodes',
+            `${status.nodesUp} of ${status.nodes} up; voters ${status.voters.join(', ')}${status.majorityLost ? '; no majority' : ''}`,
+          ],
           [
             'partitions',
             `${partitionsFull} of ${partitions} complete, ${partitionsBlocked} blocked, ${partitionsUnsettled} settling`,
@@ -25,7 +29,8 @@ export function statusCommand(): Command {
           ['rebalance', progressText(status.progress)],
           ['safe', status.safe ? 'yes: any one node may stop' : 'no: see `ringcache cluster check`'],
         ])
-        return `${overview}\n\n${nodeTable(status.members)}`
+        const problem = status.problem === '' ? [] : [`critical: ${onOneLine(status.problem)}`]
+        return [overview, nodeTable(status.members), ...problem].join('\n\n')
       })
     })
 }
@@ -47,7 +52,7 @@ export function nodeTable(nodes: readonly NodeViewMessage[]): string {
       node.nodeId,
       node.address,
       node.zone,
-      node.drained && node.state === 'active' ? 'drained' : node.state,
+      stateOf(node),
       node.liveness,
       node.voter ? 'yes' : 'no',
       node.primaries,
@@ -55,4 +60,11 @@ export function nodeTable(nodes: readonly NodeViewMessage[]): string {
       node.learners,
     ]),
   )
+}
+
+/** The record learns of a death only through a majority of the voters. */
+function stateOf({ state, liveness, drained }: NodeViewMessage): string {
+  if (state !== 'failed' && state !== 'gone' && (liveness === 'dead' || liveness === 'left')) return 'down'
+  if (state === 'active' && liveness === 'restarted') return 'waiting'
+  return drained && state === 'active' ? 'drained' : state
 }

@@ -67,7 +67,7 @@ export function checkCluster(topology: Topology, liveness: Liveness): Finding[] 
     true,
     'partitions-lost',
     lost,
-    `${of(lost)} have too few copies to serve: start the failed nodes again, or run \`ringcache cluster recover\` and lose the data that only they held`,
+    `${of(lost)} have too few copies to serve: start the failed nodes again, or run \`ringcache cluster recover --accept-loss\` and lose the data that only they held`,
   )
   add('critical', true, 'partitions-blocked', blocked - lost, `${of(blocked - lost)} wait for a primary`)
   add(

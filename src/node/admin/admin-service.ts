@@ -2,12 +2,7 @@
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
 import { DEFAULT_REGION } from '../../control/node-options.ts'
-import {
-  bySeverity,
-  checkCluster,
-  countPartitions,
-  type Finding,
-} from '../../control/rebalance/cluster-check.ts'
+import { bySeverity, type Finding } from '../../control/rebalance/cluster-check.ts'
 import { EtaEstimator, progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
 import { cancelledRing, drainedRing, fullRing, ringChange } from '../../control/rebalance/ring-change.ts'
 import type { Clock } from '../../kernel/clock.ts'
@@ -16,16 +11,10 @@ import { every, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
 import { levelOf, levelOfChange } from '../../topology/feature-levels/features.ts'
 import { storeDefaults } from '../../topology/region-settings.ts'
-import {
-  isUp,
-  type NodeIndex,
-  type NodeRecord,
-  type RegionRecord,
-  type RingNode,
-  type Topology,
-} from '../../topology/topology.ts'
+import type { NodeIndex, NodeRecord, RegionRecord, RingNode, Topology } from '../../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
 import type * as api from '../../wire/admin.ts'
+import { Availability } from './availability.ts'
 import { checkMemory } from './memory-check.ts'
 import type { MemoryReport } from './memory-reports.ts'
 import { withSettings, writeModeOf } from './region-settings.ts'
@@ -77,21 +66,25 @@ export class AdminService implements Partial<api.AdminApi> {
   async status(): Promise<api.StatusReply> {
     const topology = this.#topology()
     const present = topology.nodes.filter(({ state }) => state !== 'gone')
-    const { all, full, blocked, unsettled } = countPartitions(topology)
+    const availability = this.#availability(topology)
+    const { all, full, blocked, unsettled } = availability.partitions
+    const findings = this.#findings(topology)
     return {
       clusterId: topology.clusterId,
       clusterName: topology.clusterName,
       epoch: topology.epoch,
       nodeId: this.#ports.nodeId,
       nodes: present.length,
-      nodesUp: present.filter(({ state }) => isUp(state)).length,
+      nodesUp: availability.nodesUp,
       partitions: all,
       partitionsFull: full,
       partitionsBlocked: blocked,
       partitionsUnsettled: unsettled,
       voters: topology.voters.map(({ nodeId }) => nodeId),
       regions: topology.regions.map(({ name }) => name),
-      safe: !this.#findings(topology).some(({ unsafe }) => unsafe),
+      safe: !findings.some(({ unsafe }) => unsafe),
+      majorityLost: !availability.hasMajority,
+      problem: findings.find(({ severity }) => severity === 'critical')?.message ?? '',
       progress: this.#progress(topology),
     }
   }
@@ -146,6 +139,7 @@ export class AdminService implements Partial<api.AdminApi> {
   }
 
   async recover(): Promise<api.RecoverReply> {
+    this.#requireMajority()
     let count = 0
     await this.#change((topology) => {
       const partitions = lostPartitions(topology, (partition, load) =>
@@ -160,7 +154,8 @@ export class AdminService implements Partial<api.AdminApi> {
   async listNodes(): Promise<api.ListNodesReply> {
     const topology = this.#topology()
     const present = topology.nodes.filter(({ state }) => state !== 'gone')
-    return { nodes: present.map((node) => this.#view(topology, node)) }
+    const availability = this.#availability(topology)
+    return { nodes: present.map((node) => nodeView(topology, node, availability.liveness(node))) }
   }
 
   async getNode({ nodeId }: api.NodeRequest): Promise<api.NodeReply> {
@@ -202,9 +197,15 @@ export class AdminService implements Partial<api.AdminApi> {
 
   async removeNode({ nodeId }: api.NodeRequest): Promise<api.Nothing> {
     find(this.#topology(), nodeId)
+    this.#requireMajority()
     await this.#change((topology) => {
       const node = topology.nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
       if (node === undefined) return []
+      if (node.state === 'active' && this.#availability(topology).liveness(node) !== 'alive')
+        throw new CacheError(
+          'NOT_READY',
+          `${nodeId} does not answer, but is not declared failed yet: try again`,
+        )
       if (node.state === 'active')
         throw invalidArgument(
           `${nodeId} is up: use \`ringcache node decommission ${nodeId}\`, which moves its data away first`,
@@ -297,15 +298,17 @@ export class AdminService implements Partial<api.AdminApi> {
   }
 
   #findings(topology: Topology): Finding[] {
-    const liveness = (nodeId: string, incarnation: string): string => this.#liveness(nodeId, incarnation)
-    return [...checkCluster(topology, liveness), ...levelFindings(topology)]
+    return [...this.#availability(topology).findings, ...levelFindings(topology)]
   }
 
-  #liveness(nodeId: string, incarnation: string): string {
-    const member = this.#ports.control
-      .members()
-      .find((one) => one.nodeId === nodeId && one.incarnation === incarnation)
-    return member?.liveness ?? (nodeId === this.#ports.nodeId ? 'alive' : 'unknown')
+  #availability(topology: Topology): Availability {
+    return new Availability(this.#ports.control, topology, this.#ports.nodeId)
+  }
+
+  /** @throws CacheError UNAVAILABLE, with the cause and the next step */
+  #requireMajority(): void {
+    const availability = this.#availability(this.#topology())
+    if (!availability.hasMajority) throw new CacheError('UNAVAILABLE', availability.lostMajority)
   }
 
   #progress(topology: Topology): api.ProgressMessage {
@@ -313,7 +316,7 @@ export class AdminService implements Partial<api.AdminApi> {
   }
 
   #view(topology: Topology, node: NodeRecord): api.NodeViewMessage {
-    return nodeView(topology, node, this.#liveness(node.nodeId, node.incarnation))
+    return nodeView(topology, node, this.#availability(topology).liveness(node))
   }
 
   #reply(nodeId: string): api.NodeReply {

@@ -26,6 +26,7 @@ export function adminModule(node: NodeContext, { admin }: ProcessContext): NodeM
     start: () => {
       admin.register(cluster)
       admin.register(failoverAdmin(control))
+      admin.register(node.recovery)
       admin.register(inspection)
       admin.register(new JobsAdmin(node.jobs, ports.clock))
       admin.register(new ObservabilityAdmin(node))

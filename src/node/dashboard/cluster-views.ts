@@ -22,6 +22,7 @@ import {
   type Silence,
   STEP_MS,
 } from '../../wire/dashboard.ts'
+import { Availability } from '../admin/availability.ts'
 import { checkMemory } from '../admin/memory-check.ts'
 import { gatherMemoryReports } from '../admin/memory-reports.ts'
 import { requireTopology } from '../admin/topology-changes.ts'
@@ -127,7 +128,12 @@ export class ClusterViews {
         weight > 0 && !silences.has(nodeId) ? nodeId : [],
       ),
       // Whether nodes answer was just tried.
-      findings: [...checkCluster(topology, () => 'alive'), ...(memory.reply ?? [])],
+      findings: [
+        ...(status.majorityLost
+          ? new Availability(control, topology, status.nodeId).findings
+          : checkCluster(topology, () => 'alive')),
+        ...(memory.reply ?? []),
+      ],
       hot: hot.rows,
       big: big.rows,
       alerts: alerts.reply ?? [],

@@ -31,7 +31,7 @@ const PROBLEMS_MAX = 6
 const SEVERITIES: readonly Problem['severity'][] = ['critical', 'warning', 'info']
 
 /** The problems of nodes say the same with more detail. */
-const REPLACED = /^(nodes-failed|nodes-silent|voters-lost)$/
+const REPLACED = /^(nodes-failed|nodes-silent)$/
 /** These follow from an absent node or from a rebalance. */
 const EFFECTS = /^(partitions-(single|incomplete|unsettled|learning)|voters-tight)$/
 
@@ -51,7 +51,8 @@ export function diagnose(symptoms: Symptoms): Problem[] {
     lost.length > 0 ? { ...one, advice: '', commands: [] } : one,
   )
   const findings = symptoms.findings.filter(
-    ({ code }) => !(absent.length > 0 && (REPLACED.test(code) || EFFECTS.test(code))),
+    ({ code }) =>
+      code !== 'voters-lost' && !(absent.length > 0 && (REPLACED.test(code) || EFFECTS.test(code))),
   )
   const problems = [
     ...lost,
@@ -79,8 +80,11 @@ function lostMajority({ nodes, findings }: Symptoms): Problem[] {
   const hasMajority = voters.length - silent.length >= majorityOf(voters.length)
   if (hasMajority && !findings.some(({ code }) => code === 'voters-lost')) return []
   const advice =
-    'The cluster cannot fail over, and calls fail wherever most copies are missing. Bring the voters back with their data directories. If they run, this node is cut off: open the dashboard of another one.'
-  const commands = silent.map(({ nodeId }) => start(nodeId))
+    'The cluster cannot fail over, and calls fail wherever most copies are missing. Bring the voters back with their data directories. If they run, this node is cut off: open the dashboard of another one. If the directories are lost, keep the other nodes running, and force a recovery.'
+  const commands = [
+    ...silent.map(({ nodeId }) => start(nodeId)),
+    'ringcache cluster recover --force --dry-run',
+  ]
   return [{ severity: 'critical', title: 'The majority of the voters is gone', advice, commands }]
 }
 

@@ -42,6 +42,10 @@ export interface PeerSessionPorts extends PeerAdmissionPorts {
   diskId(): string | undefined
   /** The epoch this node knows; 0: none. */
   epoch(): number
+  /** What this node names as its cluster; empty: it knows none. */
+  lineage(): string
+  /** Whether a forced recovery has parted the two nodes. */
+  isOtherLineage(hello: PeerHello): boolean
   /** Takes over a stream of the lane `control` after PEER_WELCOME. */
   control(stream: FrameStream, hello: PeerHello): FrameHandler
   /** Takes over a stream of the lane `gossip` after its PEER_HELLO was accepted. */
@@ -180,10 +184,19 @@ export class PeerSession implements FrameHandler {
       throw new CacheError('UNAVAILABLE', `${options.nodeId} was started again: this is another process`)
     }
     const plane = this.#ports.dataPlane()
-    if (plane !== undefined && hello.clusterId !== '' && hello.clusterId !== plane.clusterId) {
+    const lineage = this.#ports.lineage()
+    if (this.#ports.isOtherLineage(hello)) {
+      if (hello.lane !== 'control')
+        throw new CacheError('NOT_READY', 'a forced recovery has parted the two nodes')
+      // Unlike an error, the welcome is proved. The other node learns from it whether to follow or to stop.
+      this.#welcome(version, this.#ports.diskId() ?? '', prove)
+      this.close()
+      return
+    }
+    if (lineage !== '' && hello.clusterId !== '' && hello.clusterId !== lineage) {
       throw new CacheError(
         'WRONG_CLUSTER',
-        `this node belongs to cluster ${plane.clusterId}, ${hello.nodeId} to ${hello.clusterId}: to have one of them join the other, move its data directory away`,
+        `this node belongs to cluster ${lineage}, ${hello.nodeId} to ${hello.clusterId}: to have one of them join the other, move its data directory away`,
       )
     }
     if (plane !== undefined) requireLevel(levelOf(plane.topology), hello.levels ?? FIRST_LEVEL, hello.nodeId)
@@ -196,20 +209,7 @@ export class PeerSession implements FrameHandler {
       this.#handler = this.#ports.gossip(this.#stream, hello, prove)
       return
     }
-    this.#stream.send(
-      encodePeerWelcome(
-        {
-          version,
-          nodeId: options.nodeId,
-          incarnation,
-          diskId,
-          clusterId: plane?.clusterId ?? '',
-          epoch: this.#ports.epoch(),
-          levels: ownLevels(options),
-        },
-        prove,
-      ),
-    )
+    this.#welcome(version, diskId, prove)
     // A node may call itself, if a list of addresses contains its own, and learns so who it is. Nothing else comes from it:
     // somebody may send back what this node sends.
     if (hello.incarnation === incarnation) {
@@ -218,6 +218,13 @@ export class PeerSession implements FrameHandler {
     }
     if (hello.lane === 'control') this.#handler = this.#ports.control(this.#stream, hello)
     else if (plane !== undefined) this.adopted(plane)
+  }
+
+  #welcome(version: number, diskId: string, prove: Prove | undefined): void {
+    const { options, incarnation } = this.#ports
+    const own = { nodeId: options.nodeId, incarnation, diskId, levels: ownLevels(options) }
+    const known = { clusterId: this.#ports.lineage(), epoch: this.#ports.epoch() }
+    this.#stream.send(encodePeerWelcome({ version, ...own, ...known }, prove))
   }
 
   #stage(r: ByteReader, body: Uint8Array): void {

@@ -21,6 +21,8 @@ export class PeerSessions {
       dataPlane: () => node.dataPlane,
       diskId: () => (control.diskId === '' ? undefined : control.diskId),
       epoch: () => control.epoch,
+      lineage: () => control.identity.clusterId(),
+      isOtherLineage: ({ nodeId, clusterId }) => control.lineage.meet(nodeId, clusterId),
       control: (stream, hello) => control.accept(stream, hello),
       gossip: (stream, hello, prove) => gossip.adopt(stream, hello, prove),
       addressesOf: (nodeId) => addressesOf(node, nodeId),

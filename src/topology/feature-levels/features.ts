@@ -43,6 +43,8 @@ const LEVEL_OF = {
   locks: 5,
   /** The record has access rules and revoked credentials (security-record.ts). */
   security: 6,
+  /** The record names its last forced recovery, and so do the greetings of nodes (control/recovery/lineage.ts). */
+  forcedRecovery: 7,
   /** Nodes tell primaries how much of their memory these may fill (frame ALLOWANCE). */
   allowances: 7,
   /** The ring names the nodes that an operator has failed over. */
@@ -81,6 +83,10 @@ export function levelOf(topology: Topology): number {
 /** Whether every member of the cluster knows the feature. Only then may it be used. */
 export function isSupported(topology: Topology, feature: Feature): boolean {
   return isInLevel(levelOf(topology), feature)
+}
+
+export function levelFor(feature: Feature): number {
+  return LEVEL_OF[feature]
 }
 
 export function isInLevel(level: number, feature: Feature): boolean {

@@ -23,6 +23,9 @@ export interface Coverage {
   settled: number
   blocked: number
   recovered: number
+  /** Forced recoveries, and former members that stopped when they returned. */
+  forced: number
+  shutOut: number
   answeredFromTable: number
   weakReads: number
   /** Runs of loaders of `getOrSet`. */
@@ -80,6 +83,8 @@ export function noCoverage(): Coverage {
     settled: 0,
     blocked: 0,
     recovered: 0,
+    forced: 0,
+    shutOut: 0,
     answeredFromTable: 0,
     weakReads: 0,
     loads: 0,

@@ -36,6 +36,7 @@ export class Faults {
   readonly #weights: number
   readonly #founders: number
   #over = false
+  #isAside = false
   count = 0
 
   constructor(ports: FaultPorts) {
@@ -82,8 +83,8 @@ export class Faults {
   start(): void {
     const { cluster, random, everyMs } = this.#ports
     cluster.time.after(everyMs * (0.2 + 1.6 * uniform(random)), () => {
-      if (this.#over) return
-      this.#strike()
+      if (this.#over && !this.#isAside) return
+      if (!this.#isAside) this.#strike()
       this.start()
     })
   }
@@ -92,6 +93,7 @@ export class Faults {
   tend(): void {
     const { cluster } = this.#ports
     cluster.time.after(TEND_EVERY_MS, () => {
+      if (this.#isAside) return this.tend()
       for (const node of cluster.nodes) {
         if (node.core?.failure === undefined || node.host.paused) continue
         cluster.killNode(node)
@@ -115,6 +117,16 @@ export class Faults {
       if (node.host.paused) node.host.resume()
       if (node.core === undefined) this.#restart(node)
     }
+  }
+
+  /** Runs a fault that takes several steps and decides itself which processes run. It may cost any disks. */
+  async standAside(fault: () => Promise<void>): Promise<void> {
+    this.end()
+    this.#isAside = true
+    this.#diskLost = true
+    await fault()
+    this.#isAside = false
+    this.#over = false
   }
 
   #strike(): void {
@@ -200,6 +212,7 @@ export class Faults {
   }
 
   #restart(node: TestNode): void {
+    if (this.#isAside) return
     const { cluster, coverage, say } = this.#ports
     // Whoever loses the register's disks of a majority loses the register: only one disk is ever lost in a run.
     const emptied = !this.#diskLost && uniform(this.#ports.random) < 0.2

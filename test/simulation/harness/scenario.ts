@@ -26,6 +26,8 @@ export const LOADED_ID: number = 2
 export const COHERENT: string = 'coherent'
 
 const MIB = 1024 * 1024
+/** Lower seeds are pinned to what they did without it. */
+const FIRST_SEED_WITH_RECOVERY = 100_000_000
 
 export const ANY_SIZE: ScenarioLimits = { nodesMin: 3, nodesMax: 5 }
 
@@ -68,6 +70,8 @@ export interface Scenario {
   readonly primitives: number
   /** How many clients watch entries that they change. */
   readonly watchers: number
+  /** Whether the majority of the voters is lost for good, and a recovery is forced. */
+  readonly losesMajority: boolean
   /** The memory limits of the nodes, in turn, if a client keeps them full; otherwise empty. */
   readonly memoryLimitsBytes: readonly number[]
 }
@@ -99,6 +103,7 @@ function drawScenario(seed: number, limits: ScenarioLimits = ANY_SIZE): Scenario
     faultsMin: 5,
     churn: chance(0.3),
     hasty: chance(0.5),
+    losesMajority: seed >= FIRST_SEED_WITH_RECOVERY && seed % 5 === 0,
     loaders: chance(0.75) ? between(2, 4) : 0,
   }
   const readers = drawn.loaders === 0 ? 0 : between(0, 2)

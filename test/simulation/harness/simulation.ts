@@ -20,6 +20,7 @@ import { Invariants, LEASE_MAX_MS } from './invariants.ts'
 import { LoadingApplication } from './loading-application.ts'
 import { lockState } from './lock-state.ts'
 import { LOCK_TTL_MS, LockingApplication, LockWitness } from './locking-application.ts'
+import { LostMajority } from './lost-majority.ts'
 import { MemoryPressure, PAGES } from './memory-pressure.ts'
 import { MessageWitness, MessagingApplication } from './messaging-application.ts'
 import { NearReader } from './near-reader.ts'
@@ -58,6 +59,8 @@ const HEAL_MS_MAX = 60_000
 const CUT_MS_MAX = 6000
 /** Writing a cluster over takes minutes on the slowest network. */
 const FILL_MS_MAX = 900_000
+/** From the loss of the majority until the lost nodes are replaced. */
+const RECOVERY_MS_MAX = 120_000
 const CHECK_STEPS_MAX = 400_000
 
 export async function simulate(seed: number, options: RunOptions = {}): Promise<SimulationReport> {
@@ -84,6 +87,7 @@ class Run {
   readonly #messages = new MessageWitness(() => this.#cluster.time.monotonicMs())
   readonly #coherentRecorder: HistoryRecorder
   #pressure: MemoryPressure | undefined
+  #lostMajority: LostMajority | undefined
   #coherentValue = 0
   #primitiveValue = 0
   /** When a node was first suspended. */
@@ -131,6 +135,7 @@ class Run {
         // First, since the invariants reset the marks of the nodes on which something ran.
         this.#pressure?.check()
         this.#invariants.check()
+        this.#lostMajority?.check()
         this.#watchClocks()
         this.#locks.check(this.#areLocksDoubtful)
       }
@@ -184,12 +189,17 @@ class Run {
       say: (line) => this.#log.say(line),
     })
     const churning = churn ? await this.#churn() : undefined
+    if (this.#scenario.losesMajority) this.#lostMajority = await this.#loseMajority()
+    const disaster = this.#lostMajority
     faults.start()
     faults.tend()
-    const untilMs = this.#cluster.time.monotonicMs() + RUN_MS_MAX
+    const runMs = RUN_MS_MAX + (disaster === undefined ? 0 : RECOVERY_MS_MAX)
+    const untilMs = this.#cluster.time.monotonicMs() + runMs
     const enough = (): boolean =>
       this.#cluster.time.monotonicMs() > untilMs ||
-      (faults.count >= faultsMin && applications.reduce((sum, one) => sum + one.operations, 0) >= operations)
+      (disaster?.isOver !== false &&
+        faults.count >= faultsMin &&
+        applications.reduce((sum, one) => sum + one.operations, 0) >= operations)
     const work = [
       ...applications,
       ...loading,
@@ -202,7 +212,8 @@ class Run {
     ].map((one) => one.run(enough))
     if (churning !== undefined) work.push(churning.run(enough))
     if (this.#pressure !== undefined) work.push(this.#pressure.run(enough))
-    await this.#cluster.run(Promise.all(work), RUN_MS_MAX + 20_000)
+    if (disaster !== undefined) work.push(disaster.run(faults))
+    await this.#cluster.run(Promise.all(work), runMs + 20_000)
     faults.end()
     this.#log.say('FAULTS ARE OVER')
     for (const { loads, changes } of loading) {
@@ -424,6 +435,21 @@ class Run {
     await cluster.run(this.#pressure.fill(), FILL_MS_MAX)
   }
 
+  async #loseMajority(): Promise<LostMajority> {
+    const cluster = this.#cluster
+    const disaster = new LostMajority({
+      cluster,
+      cache: await cluster.connect({ timeout: 2000, connectTimeout: 20_000 }, 'ledger'),
+      random: new SeededRandom(this.#scenario.seed ^ 0x10_57ed),
+      watch: this.#watch,
+      coverage: this.#coverage,
+      log: this.#log,
+      partitions: this.#scenario.partitions,
+    })
+    await cluster.run(disaster.prepare())
+    return disaster
+  }
+
   async #churn(): Promise<Churn> {
     const cache = await this.#cluster.connect({ region: 'churn', timeout: 1000 }, 'churner')
     return new Churn(
@@ -450,6 +476,8 @@ class Run {
     if (!answered && problems.length === 0) this.#log.violation('a key can not be read after all has healed')
     if (problems.length === 0 && this.#pressure !== undefined)
       await this.#cluster.run(this.#pressure.finish(), FILL_MS_MAX)
+    if (problems.length === 0 && this.#lostMajority !== undefined)
+      await this.#cluster.run(this.#lostMajority.finish(), 120_000)
     const others =
       this.#loaders.length + this.#messengers.length + this.#lockers.length + this.#watchers.length
     if (problems.length > 0 || others === 0) return

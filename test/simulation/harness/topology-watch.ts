@@ -17,6 +17,7 @@ export class TopologyWatch {
   #newest: Topology | undefined
   /** Partitions that started over, and when first: what was acknowledged there before may be lost. */
   readonly recovered: Map<number, number> = new Map()
+  readonly lastRecovered: Map<number, number> = new Map()
   readonly #nowMs: () => number
 
   constructor(coverage: Coverage, log: RunLog, nowMs: () => number) {
@@ -53,7 +54,7 @@ export class TopologyWatch {
     after.partitions.forEach((partition, index) => {
       const earlier = before.partitions[index]
       if (earlier === undefined || partition === earlier) return
-      this.#compareOne(before, index, earlier, partition, changes)
+      this.#compareOne(before, index, earlier, partition, changes, after.recovery !== before.recovery)
       if (isUp(after.nodes[earlier.primary]?.state) && !partition.inSync.includes(earlier.primary))
         this.#coverage.replaced++
       if (isBlocked(after, partition) && !isBlocked(before, earlier)) this.#coverage.blocked++
@@ -68,6 +69,7 @@ export class TopologyWatch {
     earlier: PartitionRecord,
     partition: PartitionRecord,
     changes: string[],
+    isForced: boolean,
   ): void {
     const coverage = this.#coverage
     if (partition.primary !== earlier.primary) coverage.takeovers++
@@ -83,7 +85,8 @@ export class TopologyWatch {
     if (partition.recoveredAt > earlier.recoveredAt) {
       coverage.recovered++
       if (!this.recovered.has(index)) this.recovered.set(index, this.#nowMs())
-      if (!lacksValidSet(before, earlier))
+      this.lastRecovered.set(index, this.#nowMs())
+      if (!isForced && !lacksValidSet(before, earlier))
         this.#log.violation(`partition ${index} started over though it had a valid set`)
     }
     if (text(partition) !== text(earlier)) changes.push(`p${index} ${text(partition)}`)

@@ -1,0 +1,90 @@
+/**
+ * Keeps the nodes from before a forced recovery apart from those after it.
+ *
+ * The cluster keeps its id, so that clients, snapshots and stores go on. But towards each other, nodes name their
+ * *lineage*: the id with the last recovery. Nodes of two lineages exchange nothing but their greetings. The one with the
+ * earlier lineage then stops, unless it was prepared for that recovery: then it takes the prepared record.
+ *
+ * So a recovery has one commit point: the write of the record to the disk of the node that began it.
+ */
+
+import type { Clock } from '../../kernel/clock.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import type { Topology } from '../../topology/topology.ts'
+
+export interface LineagePorts {
+  readonly clock: Clock
+  topology(): Topology | undefined
+  /** Writes the record to the disk, and adopts it. @throws CacheError if the disk fails; the node then stops */
+  force(topology: Topology): Promise<void>
+  failed(error: CacheError): void
+}
+
+type State =
+  | { readonly is: 'idle' }
+  | { readonly is: 'prepared'; readonly record: Topology; readonly sinceMs: number }
+  | { readonly is: 'writing' }
+  | { readonly is: 'shut-out' }
+
+/** For this long a prepared node takes part in no other recovery. */
+const RESERVED_MS = 10_000
+
+/** What a node names as its cluster towards other nodes. Empty: it knows none. A later lineage sorts higher. */
+export function lineageOf(topology: Topology | undefined): string {
+  if (topology?.recovery === undefined) return topology?.clusterId ?? ''
+  return `${topology.clusterId}/${topology.recovery}`
+}
+
+export class Lineage {
+  readonly #ports: LineagePorts
+  #state: State = { is: 'idle' }
+
+  constructor(ports: LineagePorts) {
+    this.#ports = ports
+  }
+
+  /** @throws CacheError NOT_READY while another recovery is under way */
+  prepare(record: Topology): void {
+    const state = this.#state
+    const nowMs = this.#ports.clock.monotonicMs()
+    if (state.is !== 'idle' && (state.is !== 'prepared' || nowMs - state.sinceMs < RESERVED_MS))
+      throw new CacheError('NOT_READY', 'another forced recovery is under way: try again in 10 s')
+    this.#state = { is: 'prepared', record, sinceMs: nowMs }
+  }
+
+  /** Takes the prepared record. @throws CacheError NOT_READY if another one was prepared since, or as `force` */
+  async commit(lineage: string): Promise<void> {
+    const state = this.#state
+    if (state.is !== 'prepared' || lineageOf(state.record) !== lineage)
+      throw new CacheError('NOT_READY', 'another forced recovery came in between: see `ringcache status`')
+    this.#state = { is: 'writing' }
+    await this.#ports.force(state.record)
+    this.#state = { is: 'idle' }
+  }
+
+  /**
+   * An admitted node has named its lineage.
+   * @returns whether it is another one of this cluster; the stream must not be used then
+   */
+  meet(nodeId: string, theirs: string): boolean {
+    const topology = this.#ports.topology()
+    const own = lineageOf(topology)
+    if (theirs === own || theirs.split('/')[0] !== topology?.clusterId) return false
+    const state = this.#state
+    if (theirs < own || state.is === 'writing' || state.is === 'shut-out') return true
+    // `force` reports its own failure.
+    if (state.is === 'prepared' && lineageOf(state.record) === theirs) this.commit(theirs).catch(() => {})
+    else this.#shutOut(nodeId)
+    return true
+  }
+
+  #shutOut(by: string): void {
+    this.#state = { is: 'shut-out' }
+    this.#ports.failed(
+      new CacheError(
+        'CONFIGURATION',
+        `this node is shut out: ${by} went on without it after a forced recovery. Move its data directory away and start it again, and it joins as a new node`,
+      ),
+    )
+  }
+}

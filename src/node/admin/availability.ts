@@ -1,0 +1,99 @@
+/**
+ * What can be served now, as far as this node can tell. The record alone does not show that: only a majority of the
+ * voters can enter a failure there. So the record is combined with the verdicts of gossip and the contact with the voters.
+ */
+
+import type { ClusterControl } from '../../control/cluster-control.ts'
+import {
+  checkCluster,
+  countPartitions,
+  type Finding,
+  type PartitionCounts,
+} from '../../control/rebalance/cluster-check.ts'
+import {
+  isUp,
+  majorityOf,
+  type NodeRecord,
+  type Topology,
+  type VoterRecord,
+} from '../../topology/topology.ts'
+
+export class Availability {
+  readonly hasMajority: boolean
+  readonly #nodeId: string
+  readonly #members: ReturnType<ClusterControl['members']>
+  /** The record, in which the processes that are known to be dead have failed. */
+  readonly #seen: Topology
+
+  /** Describes this moment. @param nodeId of this node */
+  constructor(control: ClusterControl, topology: Topology, nodeId: string) {
+    this.#nodeId = nodeId
+    this.#members = control.members()
+    // A voter whose process has ended does not answer, although the last contact is still recent.
+    const ended = topology.voters.filter((voter) => this.#hasEnded(voter))
+    const { length } = topology.voters
+    this.hasMajority = control.hasMajority() && length - ended.length >= majorityOf(length)
+    const isDown = (node: NodeRecord): boolean => isUp(node.state) && this.#isDown(node)
+    this.#seen = topology.nodes.some(isDown)
+      ? {
+          ...topology,
+          nodes: topology.nodes.map((node) => (isDown(node) ? { ...node, state: 'failed' } : node)),
+        }
+      : topology
+  }
+
+  /** The nodes that run, with or without a role. */
+  get nodesUp(): number {
+    const isWaiting = (node: NodeRecord): boolean =>
+      !this.hasMajority && node.state !== 'gone' && this.liveness(node) === 'restarted'
+    return this.#seen.nodes.filter((node) => isUp(node.state) || isWaiting(node)).length
+  }
+
+  get partitions(): PartitionCounts {
+    const counts = countPartitions(this.#seen)
+    return this.hasMajority ? counts : { ...counts, full: 0, blocked: counts.all }
+  }
+
+  /** The most severe first. Without a majority, the advice of all other findings could not be followed. */
+  get findings(): Finding[] {
+    if (this.hasMajority)
+      return checkCluster(this.#seen, (nodeId, incarnation) => this.liveness({ nodeId, incarnation }))
+    const count = Math.max(1, this.#seen.voters.filter((voter) => !this.#answers(voter)).length)
+    return [{ severity: 'critical', unsafe: true, code: 'voters-lost', count, message: this.lostMajority }]
+  }
+
+  /** The cause and the next step. */
+  get lostMajority(): string {
+    const { voters } = this.#seen
+    const missing = voters.filter((voter) => !this.#answers(voter)).map(({ nodeId }) => nodeId)
+    const who = missing.length === 0 ? '' : ` (missing: ${missing.join(', ')})`
+    return `${this.#nodeId} reaches no majority of the ${voters.length} voters${who}, so it serves no calls and nothing can be changed: start the missing voters with their data directories, or mend the network. If those directories are lost, do not restart the nodes that are left, and see \`ringcache cluster recover --force --dry-run\``
+  }
+
+  /** The verdict of gossip; `restarted` if a later process of the node runs, which the record does not have yet. */
+  liveness({ nodeId, incarnation }: { readonly nodeId: string; readonly incarnation: string }): string {
+    const known = this.#members.filter((member) => member.nodeId === nodeId)
+    const verdict = known.find((member) => member.incarnation === incarnation)?.liveness
+    if (verdict !== 'alive' && known.some(({ liveness }) => liveness === 'alive')) return 'restarted'
+    return verdict ?? (nodeId === this.#nodeId ? 'alive' : 'unknown')
+  }
+
+  /** With a majority, a node that is only suspected still has its roles. */
+  #isDown(node: NodeRecord): boolean {
+    const liveness = this.liveness(node)
+    return liveness !== 'alive' && !(this.hasMajority && (liveness === 'suspect' || liveness === 'unknown'))
+  }
+
+  #hasEnded(voter: VoterRecord): boolean {
+    const known = this.#members.filter(({ nodeId }) => nodeId === voter.nodeId)
+    return known.length > 0 && known.every(({ proven, liveness }) => proven || liveness === 'left')
+  }
+
+  /** A node that has returned with another disk is not that voter. */
+  #answers({ nodeId, diskId }: VoterRecord): boolean {
+    return this.#members.some(
+      (member) =>
+        member.nodeId === nodeId && member.liveness === 'alive' && (member.diskId ?? diskId) === diskId,
+    )
+  }
+}

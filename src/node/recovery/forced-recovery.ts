@@ -1,0 +1,146 @@
+/**
+ * Recovers a cluster whose majority is lost, from the nodes that still answer (docs/internals/replication.md, "Forced
+ * recovery"). The node that the operator asks does three things:
+ *
+ * 1. It asks every node of its record where its copies end, and chooses the longest log of each partition.
+ * 2. It has every node that answered prepare the new record. If one fails to, nothing has changed.
+ * 3. It takes the record. The others follow when they next greet it (control/recovery/lineage.ts).
+ */
+
+import { ownLevels } from '../../control/node-options.ts'
+import { forcedRecord, type RecoveryPlan, type Survivor } from '../../control/recovery/forced-record.ts'
+import { lineageOf } from '../../control/recovery/lineage.ts'
+import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
+import { randomHex } from '../../kernel/random.ts'
+import { isInLevel } from '../../topology/feature-levels/features.ts'
+import { majorityOf, type Topology } from '../../topology/topology.ts'
+import type { ForceRecoveryReply, ForceRecoveryRequest, RecoveryApi } from '../../wire/admin-recovery.ts'
+import { requireTopology } from '../admin/topology-changes.ts'
+import type { NodeContext } from '../node-context.ts'
+import { bestCopies, type Copy, copyOf } from './copies.ts'
+
+export interface ForcedRecoveryPorts {
+  /** Whether the node is still loading its snapshots. */
+  isLoading(): boolean
+}
+
+interface Report {
+  readonly node: Survivor
+  /** By partition. */
+  readonly copies: readonly (Copy | null)[]
+}
+
+interface Question {
+  readonly epoch: number
+  /** The first partition of the page. */
+  readonly from: number
+}
+
+const SURVEY = 'recovery.survey'
+const PREPARE = 'recovery.prepare'
+/** Partitions per answer, so that it fits a call between nodes. */
+const PAGE = 4096
+const CALL = { timeoutMs: 2000 }
+
+export class ForcedRecovery implements RecoveryApi {
+  readonly #node: NodeContext
+  readonly #ports: ForcedRecoveryPorts
+
+  constructor(node: NodeContext, ports: ForcedRecoveryPorts) {
+    this.#node = node
+    this.#ports = ports
+    // The casts hold because only `forceRecovery` of an admitted node sends these topics.
+    node.control.calls.serve(SURVEY, async (question) => this.#report(question as Question))
+    node.control.calls.serve(PREPARE, async (plan) => this.#prepare(plan as RecoveryPlan))
+  }
+
+  async forceRecovery({ dryRun }: ForceRecoveryRequest): Promise<ForceRecoveryReply> {
+    const { admin, control, options, ports } = this.#node
+    const topology = requireTopology(admin)
+    const members = topology.nodes.filter(({ state }) => state !== 'gone')
+    const names = new Set<string>([...members, ...topology.voters].map(({ nodeId }) => nodeId))
+    names.delete(options.nodeId)
+    const [own, ...answers] = await Promise.all(
+      [options.nodeId, ...names].map((nodeId) => this.#survey(nodeId, topology)),
+    )
+    if (own === undefined) throw new CacheError('NOT_READY', `${options.nodeId} is stalled: try again`)
+    const others = answers.filter((report) => report !== undefined)
+    const reports = [own, ...others]
+    requireNoMajority(topology, reports)
+    const { heirs, counts } = bestCopies(reports.map(({ copies }) => copies))
+    const survivors = reports.map(({ node }): string => node.nodeId)
+    const reply = { survivors, lost: [...names].filter((name) => !survivors.includes(name)), ...counts }
+    if (dryRun) return reply
+    const plan: RecoveryPlan = {
+      epoch: topology.epoch,
+      nonce: randomHex(ports.random, 8),
+      survivors: [own.node, ...others.map(({ node }) => node)],
+      heirs,
+    }
+    await Promise.all(survivors.map((nodeId) => control.calls.call(nodeId, PREPARE, plan, CALL)))
+    await control.lineage.commit(lineageOf(forcedRecord(topology, plan)))
+    ports.log.warn('the recovery of the cluster was forced', { ...reply })
+    return reply
+  }
+
+  /** @returns undefined if the node does not answer */
+  async #survey(nodeId: string, { epoch, partitions }: Topology): Promise<Report | undefined> {
+    let report: Report | undefined
+    try {
+      for (let from = 0; from < partitions.length; from += PAGE) {
+        // The answer of `#report`.
+        const page = (await this.#node.control.calls.call(nodeId, SURVEY, { epoch, from }, CALL)) as Report
+        report = { ...page, copies: [...(report?.copies ?? []), ...page.copies] }
+      }
+      return report
+    } catch (error) {
+      const { code } = toCacheError(error)
+      if (code === 'UNAVAILABLE' || code === 'TIMEOUT') return undefined
+      if (code === 'UNSUPPORTED')
+        throw new CacheError(code, `${nodeId} runs a release without forced recovery: upgrade it, or stop it`)
+      throw error
+    }
+  }
+
+  #report({ epoch, from }: Question): Report {
+    const { control, dataPlane, options } = this.#node
+    if (!isInLevel(ownLevels(options).max, 'forcedRecovery'))
+      throw new CacheError('UNSUPPORTED', 'the feature level is too low')
+    if (control.hasMajority) throw hasMajority()
+    const topology = this.#topologyAt(epoch)
+    if (this.#ports.isLoading() || dataPlane === undefined)
+      throw new CacheError('NOT_READY', `${options.nodeId} is loading its snapshots: try again shortly`)
+    const { replicator } = dataPlane
+    const { loaded } = replicator.roles
+    const copies = topology.partitions
+      .slice(from, from + PAGE)
+      .map((_, i) => copyOf(replicator.replica(from + i), loaded.get(from + i)))
+    return { node: control.ownRecord(topology), copies }
+  }
+
+  #prepare(plan: RecoveryPlan): object {
+    const { control, incarnation, options } = this.#node
+    if (!plan.survivors.some((survivor) => survivor.incarnation === incarnation))
+      throw new CacheError('NOT_READY', `${options.nodeId} has just restarted: try again`)
+    control.lineage.prepare(forcedRecord(this.#topologyAt(plan.epoch), plan))
+    return {}
+  }
+
+  #topologyAt(epoch: number): Topology {
+    const { control, options } = this.#node
+    if (control.topology?.epoch === epoch) return control.topology
+    throw new CacheError('NOT_READY', `${options.nodeId} has another topology than its peers: try again`)
+  }
+}
+
+/** Voters that have only just returned have had no contact yet. */
+function requireNoMajority({ voters }: Topology, reports: readonly Report[]): void {
+  const present = voters.filter(({ diskId }) => reports.some(({ node }) => node.diskId === diskId))
+  if (present.length >= majorityOf(voters.length)) throw hasMajority()
+}
+
+function hasMajority(): CacheError {
+  return invalidArgument(
+    'a majority of the voters has answered within the last seconds, so there is nothing to force: see `ringcache cluster check`',
+  )
+}

@@ -1,0 +1,260 @@
+/**
+ * The majority of the voters is lost for good, an operator forces a recovery, and the lost nodes return.
+ *
+ * Before the loss, the survivors may have been cut off, so that the others went on without them. The lost nodes die,
+ * lose power or stand still, and some are replaced before the recovery. A survivor may restart.
+ *
+ * Invariants, beside all those of any run:
+ * 1. A recovery is refused while a majority answers, and succeeds once none does.
+ * 2. Each partition continues with the longest log that a survivor holds, and entries of such a log are read.
+ * 3. Regions stay, and all epochs are above those that any node had before.
+ * 4. A former member never is a member or a voter again, and it stops when it returns.
+ * 5. What is acknowledged after the recovery is kept.
+ */
+
+import { isDeepStrictEqual } from 'node:util'
+import type { Cache } from '../../../src/client/cache.ts'
+import { toCacheError } from '../../../src/kernel/errors.ts'
+import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
+import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
+import { majorityOf, type Topology } from '../../../src/topology/topology.ts'
+import type { Coverage } from './coverage.ts'
+import type { Faults } from './faults.ts'
+import { partitionOfKey } from './partition-history.ts'
+import type { RunLog } from './run-log.ts'
+import type { TopologyWatch } from './topology-watch.ts'
+
+export interface LostMajorityPorts {
+  readonly cluster: TestCluster
+  readonly cache: Cache
+  readonly random: SeededRandom
+  readonly watch: TopologyWatch
+  readonly coverage: Coverage
+  readonly log: RunLog
+  readonly partitions: number
+}
+
+const KEYS = 16
+/** Faults that were under way end within this time. */
+const CALM_MS = 6500
+const WAIT_MS_MAX = 25_000
+
+export class LostMajority {
+  readonly #ports: LostMajorityPorts
+  /** Keys that must be readable, unless their partition starts over after this time. */
+  readonly #kept = new Map<string, number>()
+  /** The disks of the nodes that were lost. */
+  readonly #formerDisks = new Set<string>()
+  #checked: Topology | undefined
+  isOver = false
+
+  constructor(ports: LostMajorityPorts) {
+    this.#ports = ports
+  }
+
+  /** Before any fault. */
+  async prepare(): Promise<void> {
+    const { cluster, log } = this.#ports
+    await this.#write('before')
+    await this.#pause(500)
+    const outcome = await cluster.nodes[0]?.core?.recovery
+      .forceRecovery({ dryRun: false })
+      .catch(toCacheError)
+    if (!(outcome instanceof Error)) log.violation('a recovery was forced beside a majority')
+  }
+
+  async run(faults: Faults): Promise<void> {
+    await this.#pause(this.#between(0, 3000))
+    await faults.standAside(() => this.#strike())
+    await Promise.all([this.#write('after'), this.#pause(this.#between(1000, 4000))])
+    this.isOver = true
+  }
+
+  /** To be called after each event. */
+  check(): void {
+    const { newest } = this.#ports.watch
+    if (newest?.recovery === undefined || newest === this.#checked) return
+    this.#checked = newest
+    for (const { nodeId, diskId } of [
+      ...newest.voters,
+      ...newest.nodes.filter(({ state }) => state !== 'gone'),
+    ])
+      if (this.#formerDisks.has(diskId)) this.#ports.log.violation(`the former member ${nodeId} is back`)
+  }
+
+  /** Once all has healed. */
+  async finish(): Promise<void> {
+    const { cache, watch, log } = this.#ports
+    for (const [key, sinceMs] of this.#kept) {
+      const value = await cache.get(key, { timeout: 20_000 })
+      const isExcused = (watch.lastRecovered.get(this.#partitionOf(key)) ?? -1) > sinceMs
+      if (value !== key && !isExcused) log.violation(`${key} did not outlive the forced recovery`)
+    }
+  }
+
+  async #strike(): Promise<void> {
+    const { cluster, watch, log } = this.#ports
+    // The survivors must know the cluster, and no earlier fault may resume a node that is lost.
+    await this.#pause(CALM_MS)
+    for (const node of cluster.nodes.filter(({ core }) => core === undefined || core.failure !== undefined)) {
+      cluster.killNode(node)
+      cluster.startNode(node)
+    }
+    await this.#until('the cluster is whole', () => this.#isWhole())
+    const lost = this.#chooseLost(watch.newest as Topology)
+    const survivors = cluster.nodes.filter((node) => !lost.includes(node))
+    log.say(`FAULT the majority is lost: ${lost.map(({ nodeId }) => nodeId).join(', ')}`)
+    const isCutOff = this.#chance(0.4)
+    if (isCutOff) {
+      for (const { nodeId: a } of survivors)
+        for (const { nodeId: b } of lost) {
+          cluster.network.cut(a, b)
+          cluster.network.cut(b, a)
+        }
+      await this.#pause(this.#between(200, 6000))
+    }
+    for (const node of lost) {
+      this.#formerDisks.add(node.core?.control.diskId ?? '')
+      if (this.#chance(0.25)) node.host.pause()
+      else cluster.killNode(node, { what: this.#chance(0.4) ? 'power' : 'process' })
+    }
+    cluster.network.healAll()
+    const replaced = lost.filter(({ core }) => core === undefined && this.#chance(0.3))
+    for (const node of replaced) cluster.startNode(node, { disk: 'empty' })
+    const restarted = survivors.find(() => this.#chance(0.15))
+    if (restarted !== undefined) {
+      cluster.killNode(restarted)
+      cluster.startNode(restarted)
+    }
+    await this.#pause(this.#between(3500, 5000))
+    await this.#force(survivors)
+    for (const node of lost) if (!replaced.includes(node)) await this.#bringBack(node)
+    for (const node of cluster.nodes.filter(({ core }) => core?.failure !== undefined)) this.#replace(node)
+    await this.#until('the lost nodes are replaced', () => this.#isWhole())
+  }
+
+  /** So many voters that no majority is left, and perhaps further nodes. */
+  #chooseLost({ voters }: Topology): TestNode[] {
+    const left = [...this.#ports.cluster.nodes]
+    const lost: TestNode[] = []
+    const votersLeft = (): number =>
+      left.filter((node) => voters.some((v) => v.nodeId === node.nodeId)).length
+    while (left.length > 1 && (votersLeft() >= majorityOf(voters.length) || this.#chance(0.2)))
+      lost.push(...left.splice(this.#between(0, left.length - 1), 1))
+    return lost
+  }
+
+  async #force(survivors: readonly TestNode[]): Promise<void> {
+    const { watch, log, coverage, cluster } = this.#ports
+    const asked = survivors[this.#between(0, survivors.length - 1)] as TestNode
+    const before = watch.newest as Topology
+    const longest = before.partitions.map((_, p) => Math.max(...survivors.map((node) => logEnd(node, p))))
+    const whole = [...this.#kept.keys()].filter((key) => {
+      const p = this.#partitionOf(key)
+      return (longest[p] ?? -1) > 0 && !watch.recovered.has(p)
+    })
+    // As an operator would: until all that run are named, and the command succeeds.
+    const running = cluster.nodes.filter(({ core, host }) => core !== undefined && !host.paused)
+    for (let attempt = 0; ; attempt++) {
+      try {
+        const plan = await asked.core?.recovery.forceRecovery({ dryRun: true })
+        if (plan?.survivors.length !== running.length) throw new Error(`only ${plan?.survivors} answer`)
+        await asked.core?.recovery.forceRecovery({ dryRun: false })
+        break
+      } catch (error) {
+        if (attempt === 20) throw error
+        log.say(`the recovery is refused: ${String(error)}`)
+        await this.#pause(1000)
+      }
+    }
+    coverage.forced++
+    const after = asked.core?.control.topology as Topology
+    log.say(`${asked.nodeId} has forced a recovery`)
+    if (!isDeepStrictEqual(after.regions, before.regions)) log.violation('regions have changed')
+    if (after.epoch <= before.epoch) log.violation(`the epoch ${after.epoch} is not new`)
+    after.partitions.forEach(({ partitionEpoch, primary }, p) => {
+      if (partitionEpoch <= (before.partitions[p]?.partitionEpoch ?? 0) + 1)
+        log.violation(`partition ${p}: the epoch ${partitionEpoch} is not new`)
+      const heir = cluster.nodes.find(({ nodeId }) => nodeId === after.nodes[primary]?.nodeId) as TestNode
+      if (logEnd(heir, p) < (longest[p] ?? -1)) log.violation(`partition ${p} does not keep its longest log`)
+    })
+    await this.#until('the survivors follow', () =>
+      running.every(({ core }) => core?.control.topology?.recovery === after.recovery),
+    )
+    this.#kept.clear()
+    for (const key of whole) this.#kept.set(key, cluster.time.monotonicMs())
+  }
+
+  /** One at a time: a majority of them that returns at once is a cluster of its own until it meets a survivor. */
+  async #bringBack(node: TestNode): Promise<void> {
+    const { cluster, coverage, log } = this.#ports
+    await this.#pause(this.#between(0, 2500))
+    if (node.host.paused || this.#chance(0.6)) {
+      log.say(`the former member ${node.nodeId} returns`)
+      if (node.host.paused) node.host.resume()
+      else cluster.startNode(node)
+      await this.#until(`${node.nodeId} stops`, () => node.core?.failure !== undefined)
+      coverage.shutOut++
+    }
+    this.#replace(node)
+  }
+
+  #replace(node: TestNode): void {
+    const { cluster, log } = this.#ports
+    log.say(`${node.nodeId} starts with an empty disk`)
+    cluster.killNode(node)
+    cluster.startNode(node, { disk: 'empty' })
+  }
+
+  /** Every node is a member, and every voter has its disk. */
+  #isWhole(): boolean {
+    const { cluster, watch } = this.#ports
+    const { voters = [], epoch } = watch.newest ?? {}
+    return (
+      cluster.nodes.every(({ core }) => core?.status().state === 'serving' && core.control.epoch === epoch) &&
+      voters.length >= Math.min(3, cluster.nodes.length) &&
+      voters.every(({ diskId }) => cluster.nodes.some(({ core }) => core?.control.diskId === diskId))
+    )
+  }
+
+  async #write(prefix: string): Promise<void> {
+    const { cache, cluster } = this.#ports
+    const write = async (key: string): Promise<void> => {
+      const begunMs = cluster.time.monotonicMs()
+      await cache.set(key, key)
+      this.#kept.set(key, begunMs)
+    }
+    await Promise.allSettled(Array.from({ length: KEYS }, (_, i) => write(`${prefix}-${i}`)))
+  }
+
+  #partitionOf(key: string): number {
+    return partitionOfKey(key, this.#ports.partitions)
+  }
+
+  async #until(what: string, holds: () => boolean): Promise<void> {
+    for (let waitedMs = 0; !holds(); waitedMs += 20) {
+      if (waitedMs > WAIT_MS_MAX) throw new Error(`it did not come about that ${what}`)
+      await this.#pause(20)
+    }
+  }
+
+  #pause(ms: number): Promise<void> {
+    return sleep(this.#ports.cluster.time, ms)
+  }
+
+  #between(min: number, max: number): number {
+    return integerBetween(this.#ports.random, min, max)
+  }
+
+  #chance(share: number): boolean {
+    return uniform(this.#ports.random) < share
+  }
+}
+
+/** Where the node's complete copy of the partition ends, as one number; −1: it has none. */
+function logEnd({ core }: TestNode, partition: number): number {
+  const replica = core?.dataPlane?.replicator.replica(partition)
+  if (replica === undefined || replica.role === 'learner') return -1
+  return replica.lastEpoch * 2 ** 30 + replica.lastSequence
+}
