@@ -26,6 +26,7 @@ const actions = {
   'cluster.rebalanced': 'a rebalance was started, paused, resumed or cancelled',
   'cluster.recovered':
     'partitions that had lost all their valid copies were released to serve from their remaining copies',
+  'cluster.recovery-forced': 'the nodes that were left went on without the majority of the voters',
   'region.created': 'a region was created',
   'region.altered': 'the settings of a region were changed',
   'region.dropped': 'a region was dropped with its entries',

@@ -60,6 +60,7 @@ const ACTIONS: Actions = {
   rebalance: ({ action, includeDrained }) =>
     REBALANCES[action] ? { action: 'cluster.rebalanced', details: { action, includeDrained } } : undefined,
   recover: () => ({ action: 'cluster.recovered' }),
+  forceRecovery: ({ dryRun }) => (dryRun ? undefined : { action: 'cluster.recovery-forced' }),
   listNodes: nothing,
   getNode: nothing,
   drainNode: ({ nodeId, undo, force }) => ({ action: 'node.drained', details: { nodeId, undo, force } }),

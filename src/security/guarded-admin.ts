@@ -23,6 +23,7 @@ const NEEDS: Needs = {
   clusterSafe: look,
   rebalance: ({ action }) => (action === 'SHOW' || action === 'DRY_RUN' ? 'monitor' : 'admin'),
   recover: change,
+  forceRecovery: ({ dryRun }) => (dryRun ? 'monitor' : 'admin'),
   listNodes: look,
   getNode: look,
   drainNode: change,

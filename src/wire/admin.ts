@@ -10,6 +10,7 @@ import { CREDENTIALS_METHODS, type CredentialsApi } from './admin-credentials.ts
 import { INSPECTION_METHODS, type InspectionApi } from './admin-inspection.ts'
 import { JOBS_METHODS, type JobsApi } from './admin-jobs.ts'
 import { OBSERVABILITY_METHODS, type ObservabilityApi } from './admin-observability.ts'
+import type { RecoveryApi } from './admin-recovery.ts'
 
 export interface ProgressMessage {
   readonly state: 'idle' | 'running' | 'paused'
@@ -38,6 +39,10 @@ export interface StatusReply {
   readonly voters: readonly string[]
   readonly regions: readonly string[]
   readonly safe: boolean
+  /** Whether the node that answered reaches no majority of the voters. It then serves nothing. */
+  readonly majorityLost: boolean
+  /** Why calls fail, and what to do. Empty: nothing critical is known. */
+  readonly problem: string
   readonly progress: ProgressMessage
 }
 
@@ -229,6 +234,7 @@ export type Nothing = Readonly<Record<never, never>>
 /** Each throws a CacheError when it fails. */
 export interface AdminApi
   extends AlertsApi,
+    RecoveryApi,
     JobsApi,
     InspectionApi,
     ObservabilityApi,
@@ -261,6 +267,7 @@ export const ADMIN_METHODS: readonly (keyof AdminApi)[] = [
   'clusterSafe',
   'rebalance',
   'recover',
+  'forceRecovery',
   'listNodes',
   'getNode',
   'drainNode',
