@@ -1,0 +1,162 @@
+/**
+ * An operator's drill: node processes in a folder with a cluster.yaml, the shop under load on them, and the commands of
+ * the guide, run as they are written. The shop is started once.
+ */
+
+import { type ChildProcess, execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { delimiter, join, resolve } from 'node:path'
+import { parse, stringify } from 'yaml'
+import { examples } from '../unit/house/guide-examples.ts'
+import { Customers } from './customers.ts'
+import { MAIN, type Printed } from './launched-command.ts'
+import { until, WAIT_MS_MAX } from './patience.ts'
+
+const ROOT = resolve(import.meta.dirname, '../..')
+
+/** Options of cluster.yaml. They replace those of the shop's file, section by section. */
+export interface DrillConfig {
+  /** How many nodes the file lists: `node1` and so on, with their data in `data/node1`. */
+  readonly nodes: number
+  readonly [option: string]: unknown
+}
+
+export class Drill implements AsyncDisposable {
+  /** Where cluster.yaml is, and where commands run. */
+  readonly folder: string = mkdtempSync(join(tmpdir(), 'ringcache-drill-'))
+  readonly customers: Customers = new Customers()
+  readonly #firstPort: number
+  readonly #nodes = new Map<string, ChildProcess>()
+  readonly #logs = new Map<string, string>()
+  #shop: ChildProcess | undefined
+
+  private constructor(firstPort: number) {
+    this.#firstPort = firstPort
+    mkdirSync(join(this.folder, 'bin'))
+    const script = `#!/bin/sh\nexec "${process.execPath}" "${MAIN}" "$@"\n`
+    writeFileSync(join(this.folder, 'bin/ringcache'), script, { mode: 0o755 })
+  }
+
+  /** Starts the nodes and the shop, and resolves once customers are served. Each node takes one port. */
+  static async start(firstPort: number, config: DrillConfig): Promise<Drill> {
+    const drill = new Drill(firstPort)
+    try {
+      const nodes = drill.configure(config)
+      for (const { id } of nodes) drill.startNode(id)
+      await until(async () => (await drill.run('ringcache key set drill 1')).code === 0, 100)
+      await drill.#openShop(nodes.map(({ address }) => address))
+      await drill.customers.served()
+      return drill
+    } catch (error) {
+      await drill[Symbol.asyncDispose]()
+      throw error
+    }
+  }
+
+  /** Writes cluster.yaml, and returns its nodes. */
+  configure({ nodes: count, ...options }: DrillConfig): { id: string; address: string }[] {
+    const nodes = Array.from({ length: count }, (_, i) => ({
+      id: `node${i + 1}`,
+      address: `127.0.0.1:${this.#firstPort + i}`,
+    }))
+    const shop = parse(readFileSync(join(ROOT, 'examples/shop/cluster.yaml'), 'utf8'))
+    const file = { ...shop, nodes, replication: { partitions: 32 }, ...options }
+    writeFileSync(join(this.folder, 'cluster.yaml'), stringify(file))
+    return nodes
+  }
+
+  /**
+   * Runs each line of an `sh` block of the guide, such as `operation: Restarting nodes 1`, and returns what they printed.
+   * `ringcache start` runs in the background, as if on another machine.
+   * @throws Error if a command fails
+   */
+  async follow(block: string): Promise<string> {
+    const code = examples('sh').find(({ name }) => name === block)?.code
+    if (code === undefined) throw new Error(`the guide has no sh block "${block}"`)
+    let printed = ''
+    for (const line of code.replaceAll('\\\n', '').trim().split('\n')) {
+      const nodeId = /^ringcache start .*--node (\S+)/.exec(line)?.[1]
+      if (nodeId !== undefined) {
+        this.startNode(nodeId, line)
+        continue
+      }
+      const { code, stdout, stderr } = await this.run(line)
+      if (code !== 0) throw new Error(`${line} ended with ${code}:\n${stdout}${stderr}`)
+      printed += stdout + stderr
+    }
+    return printed
+  }
+
+  /** Runs a line of the shell to its end, with `ringcache` on the PATH. */
+  run(line: string): Promise<Printed> {
+    return new Promise((done) => {
+      execFile('sh', ['-c', line], { ...this.#shell(), timeout: WAIT_MS_MAX }, (error, stdout, stderr) =>
+        done({ code: error === null ? 0 : Number(error.code ?? -1), stdout, stderr }),
+      )
+    })
+  }
+
+  startNode(nodeId: string, line: string = `ringcache start --node ${nodeId}`): void {
+    if (isRunning(this.#nodes.get(nodeId))) throw new Error(`${nodeId} is running`)
+    const child = spawn('sh', ['-c', `exec ${line}`], { ...this.#shell(), stdio: ['ignore', 'pipe', 'pipe'] })
+    this.#nodes.set(nodeId, child)
+    for (const output of [child.stdout, child.stderr])
+      output.on('data', (text) => this.#logs.set(nodeId, this.log(nodeId) + text))
+  }
+
+  /** Ends the process of a node, and resolves with its exit code. */
+  kill(nodeId: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<number | null> {
+    return end(this.#nodes.get(nodeId), signal)
+  }
+
+  /** Kills a node and deletes its data directory. */
+  async loseDisk(nodeId: string): Promise<void> {
+    await this.kill(nodeId)
+    rmSync(join(this.folder, 'data', nodeId), { recursive: true, force: true })
+  }
+
+  /** What all processes of this node have printed. */
+  log(nodeId: string): string {
+    return this.#logs.get(nodeId) ?? ''
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    const stopped = this.customers.stop()
+    await Promise.all([this.#shop, ...this.#nodes.values()].map((child) => end(child, 'SIGKILL')))
+    await stopped
+    rmSync(this.folder, { recursive: true, force: true })
+  }
+
+  #shell(): { cwd: string; env: NodeJS.ProcessEnv } {
+    const PATH = `${join(this.folder, 'bin')}${delimiter}${process.env['PATH']}`
+    return { cwd: this.folder, env: { ...process.env, PATH } }
+  }
+
+  async #openShop(addresses: readonly string[]): Promise<void> {
+    const shop = spawn(process.execPath, ['--import', 'tsx', 'examples/shop/main.ts', ...addresses], {
+      cwd: ROOT,
+      env: { ...process.env, PORT: '0', SHOP_DATABASE: join(this.folder, 'shop.db') },
+      stdio: ['ignore', 'pipe', 'pipe'],
+    })
+    this.#shop = shop
+    for (const output of [shop.stdout, shop.stderr])
+      output.on('data', (text) => this.#logs.set('shop', this.log('shop') + text))
+    const url = (): string | undefined => /The shop is at (\S+) /.exec(this.log('shop'))?.[1]
+    await until(() => url() !== undefined || !isRunning(shop), 20)
+    if (!isRunning(shop)) throw new Error(this.log('shop'))
+    this.customers.start(url() ?? '')
+  }
+}
+
+function isRunning(child: ChildProcess | undefined): boolean {
+  return child !== undefined && child.exitCode === null && child.signalCode === null
+}
+
+async function end(child: ChildProcess | undefined, signal: NodeJS.Signals): Promise<number | null> {
+  if (child === undefined || !isRunning(child)) return child?.exitCode ?? null
+  const gone = once(child, 'exit')
+  child.kill(signal)
+  return (await gone)[0]
+}
