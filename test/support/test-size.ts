@@ -33,6 +33,8 @@ export const FULL_ONLY_FILES: readonly string[] = [
   'integration/rolling-restart.test.ts',
   'integration/snapshot-faults.test.ts',
   'integration/snapshot-kills.test.ts',
+  // Operators' drills under the running shop.
+  'integration/drill-*.test.ts',
   // They build an earlier release.
   'integration/change-over.test.ts',
   'integration/upgrade.test.ts',
