@@ -3,6 +3,8 @@
  * their full size.
  */
 
+import { readdirSync } from 'node:fs'
+
 const asked = process.env['RINGCACHE_TESTS'] ?? 'quick'
 if (asked !== 'quick' && asked !== 'full') throw new Error(`RINGCACHE_TESTS is ${asked}; give quick or full`)
 
@@ -34,7 +36,9 @@ export const FULL_ONLY_FILES: readonly string[] = [
   'integration/snapshot-faults.test.ts',
   'integration/snapshot-kills.test.ts',
   // Operators' drills under the running shop.
-  'integration/drill-*.test.ts',
+  ...readdirSync(new URL('../integration', import.meta.url))
+    .filter((file) => file.startsWith('drill-'))
+    .map((file) => `integration/${file}`),
   // They build an earlier release.
   'integration/change-over.test.ts',
   'integration/upgrade.test.ts',
