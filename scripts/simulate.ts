@@ -8,6 +8,8 @@
  * which schedules detect it (test/simulation/rules), and how many seeds random runs need. A rule that neither detects
  * is a failure.
  *
+ * From seed 100,000,000 on, every fifth run also loses its majority and is recovered by force.
+ *
  * With `--stores`, each run is a region with a database behind it, whose applications and database fail, too.
  *
  * `npm run simulate -- --traces 1..10`: prints one line for each of these seeds, with a hash of all events of its run.

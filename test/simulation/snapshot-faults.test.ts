@@ -4,6 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import type { SnapshotOptions } from '../../src/control/node-options.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
+import { stopInOrder } from '../../src/node/orderly-stop.ts'
 import { idOfKey, manifestKey } from '../../src/snapshot/layout.ts'
 import type { SimulatedDisk } from '../../src/testing/simulated-disk.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
@@ -267,4 +268,52 @@ it('a snapshot that takes longer than an interval is followed by the next at onc
   const gaps = times.slice(1).map((ms, i) => ms - (times[i] as number))
   expect(Math.max(...gaps)).toBeGreaterThan(5500)
   expect(Math.max(...gaps)).toBeLessThan(9500)
+})
+
+describe('the snapshot of an orderly stop', () => {
+  /** Stops a single node with 200 entries, after `harm` has been done to its disk. */
+  async function stop(harm: (disk: SimulatedDisk) => void, stopTimeoutMs = 60_000) {
+    const snapshots = { ...SNAPSHOTS, intervalMs: 3_600_000, stopTimeoutMs }
+    cluster = await createTestCluster({ nodes: 1, node: { snapshots } })
+    cache = await cluster.connect()
+    await fill('a')
+    harm(diskOf(at(0)))
+    const { core, host } = at(0)
+    if (core === undefined) throw new Error('the node does not run')
+    const begunMs = cluster.time.monotonicMs()
+    const unsaved = await cluster.run(stopInOrder(core, host, host), 120_000)
+    return { unsaved, tookMs: cluster.time.monotonicMs() - begunMs }
+  }
+
+  const slow = (disk: SimulatedDisk): void => {
+    disk.slowness = 2000
+  }
+
+  it('is awaited on a slow disk', async () => {
+    const { unsaved, tookMs } = await stop(slow)
+    expect(unsaved).toBeUndefined()
+    expect(tookMs).toBeGreaterThan(3000)
+    expect(statusOf(at(0))?.entries).toBe(200)
+  })
+
+  it('is given up at the configured limit, with an error that names the option', async () => {
+    const { unsaved, tookMs } = await stop(slow, 1000)
+    expect(unsaved).toMatchObject({ code: 'STORAGE_FAILED', message: expect.stringContaining('stopTimeout') })
+    expect(tookMs).toBeLessThan(2000)
+  })
+
+  it('is given up long before the limit if the disk hangs', async () => {
+    const { unsaved, tookMs } = await stop((disk) => {
+      disk.hangs = true
+    })
+    expect(unsaved?.code).toBe('STORAGE_FAILED')
+    expect(tookMs).toBeLessThan(25_000)
+  })
+
+  it('reports a full disk', async () => {
+    const { unsaved } = await stop((disk) => {
+      disk.full = true
+    })
+    expect(unsaved?.message).toMatch(/^the shutdown snapshot was not saved: .*(full|space)/i)
+  })
 })

@@ -12,7 +12,6 @@ import { report } from './report.ts'
 export const VITALS_MS = 250
 /** As long as a usual scrape interval, so that a short stall is not missed. */
 const WORST_OF_MS = 15_000
-const CONTACT_MS = 3000
 /** In checks, not in time: after a stall of its own, a node first gets the chance to ask the voters. */
 const LOST_AFTER_CHECKS = 8
 /** Eviction keeps a full cache around its watermark, which is one event. */
@@ -33,7 +32,7 @@ export class VitalSigns {
   }
 
   get hasMajority(): boolean {
-    return this.#node.ports.clock.monotonicMs() - this.#node.control.voterContactMs() < CONTACT_MS
+    return this.#node.control.hasMajority
   }
 
   /** In seconds. */

@@ -11,7 +11,9 @@ import { ownLevels } from '../../control/node-options.ts'
 import { forcedRecord, type RecoveryPlan, type Survivor } from '../../control/recovery/forced-record.ts'
 import { lineageOf } from '../../control/recovery/lineage.ts'
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
+import { QUARANTINE_AFTER_MS } from '../../kernel/failure-times.ts'
 import { randomHex } from '../../kernel/random.ts'
+import { sleep } from '../../kernel/sleep.ts'
 import { isInLevel } from '../../topology/feature-levels/features.ts'
 import { majorityOf, type Topology } from '../../topology/topology.ts'
 import type { ForceRecoveryReply, ForceRecoveryRequest, RecoveryApi } from '../../wire/admin-recovery.ts'
@@ -26,6 +28,7 @@ export interface ForcedRecoveryPorts {
 
 interface Report {
   readonly node: Survivor
+  readonly hasMajority: boolean
   /** By partition. */
   readonly copies: readonly (Copy | null)[]
 }
@@ -60,13 +63,8 @@ export class ForcedRecovery implements RecoveryApi {
     const members = topology.nodes.filter(({ state }) => state !== 'gone')
     const names = new Set<string>([...members, ...topology.voters].map(({ nodeId }) => nodeId))
     names.delete(options.nodeId)
-    const [own, ...answers] = await Promise.all(
-      [options.nodeId, ...names].map((nodeId) => this.#survey(nodeId, topology)),
-    )
-    if (own === undefined) throw new CacheError('NOT_READY', `${options.nodeId} is stalled: try again`)
-    const others = answers.filter((report) => report !== undefined)
-    const reports = [own, ...others]
-    requireNoMajority(topology, reports)
+    const reports = await this.#surveyAll([...names], topology)
+    const [own, ...others] = reports
     const { heirs, counts } = bestCopies(reports.map(({ copies }) => copies))
     const survivors = reports.map(({ node }): string => node.nodeId)
     const reply = { survivors, lost: [...names].filter((name) => !survivors.includes(name)), ...counts }
@@ -81,6 +79,31 @@ export class ForcedRecovery implements RecoveryApi {
     await control.lineage.commit(lineageOf(forcedRecord(topology, plan)))
     ports.log.warn('the recovery of the cluster was forced', { ...reply })
     return reply
+  }
+
+  /** @returns the reports of the nodes that answer, this node's first */
+  async #surveyAll(
+    others: readonly string[],
+    topology: Topology,
+    mayWait = true,
+  ): Promise<[Report, ...Report[]]> {
+    const { options, ports } = this.#node
+    const [own, ...answers] = await Promise.all(
+      [options.nodeId, ...others].map((id) => this.#survey(id, topology)),
+    )
+    if (own === undefined) throw new CacheError('NOT_READY', `${options.nodeId} is stalled: try again`)
+    const reports: [Report, ...Report[]] = [own, ...answers.filter((report) => report !== undefined)]
+    const { voters } = topology
+    const present = voters.filter(({ diskId }) => reports.some(({ node }) => node.diskId === diskId))
+    const lacksVoters = present.length < majorityOf(voters.length)
+    if (lacksVoters && !reports.some(({ hasMajority }) => hasMajority)) return reports
+    if (!lacksVoters || !mayWait)
+      throw invalidArgument(
+        'a majority of the voters answers, so there is nothing to force: see `ringcache cluster check`',
+      )
+    // Either the majority was lost a moment ago, or another survivor still reaches it.
+    await sleep(ports.scheduler, QUARANTINE_AFTER_MS)
+    return this.#surveyAll(others, topology, false)
   }
 
   /** @returns undefined if the node does not answer */
@@ -106,7 +129,6 @@ export class ForcedRecovery implements RecoveryApi {
     const { control, dataPlane, options } = this.#node
     if (!isInLevel(ownLevels(options).max, 'forcedRecovery'))
       throw new CacheError('UNSUPPORTED', 'the feature level is too low')
-    if (control.hasMajority) throw hasMajority()
     const topology = this.#topologyAt(epoch)
     if (this.#ports.isLoading() || dataPlane === undefined)
       throw new CacheError('NOT_READY', `${options.nodeId} is loading its snapshots: try again shortly`)
@@ -115,7 +137,7 @@ export class ForcedRecovery implements RecoveryApi {
     const copies = topology.partitions
       .slice(from, from + PAGE)
       .map((_, i) => copyOf(replicator.replica(from + i), loaded.get(from + i)))
-    return { node: control.ownRecord(topology), copies }
+    return { node: control.ownRecord(topology), hasMajority: control.hasMajority, copies }
   }
 
   #prepare(plan: RecoveryPlan): object {
@@ -131,16 +153,4 @@ export class ForcedRecovery implements RecoveryApi {
     if (control.topology?.epoch === epoch) return control.topology
     throw new CacheError('NOT_READY', `${options.nodeId} has another topology than its peers: try again`)
   }
-}
-
-/** Voters that have only just returned have had no contact yet. */
-function requireNoMajority({ voters }: Topology, reports: readonly Report[]): void {
-  const present = voters.filter(({ diskId }) => reports.some(({ node }) => node.diskId === diskId))
-  if (present.length >= majorityOf(voters.length)) throw hasMajority()
-}
-
-function hasMajority(): CacheError {
-  return invalidArgument(
-    'a majority of the voters has answered within the last seconds, so there is nothing to force: see `ringcache cluster check`',
-  )
 }

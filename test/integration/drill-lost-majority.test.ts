@@ -1,0 +1,40 @@
+/** Two of three disks are lost under the running shop, and an operator follows the guide. */
+
+import { renameSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, it } from 'vitest'
+import { Drill } from '../support/drill.ts'
+import { until } from '../support/patience.ts'
+
+const PORT = 22_000
+const SECTION = 'operation: Recovering from a lost majority'
+
+it('the survivor tells the truth, is recovered with its entries, and shuts out a former member', async () => {
+  await using drill = await Drill.start(PORT, { nodes: 3 })
+  await drill.run('ringcache key set kept by-the-survivor')
+  await drill.run('ringcache cluster safe --wait')
+  await Promise.all([drill.loseDisk('node2'), drill.kill('node3')])
+  const data = join(drill.folder, 'data')
+  renameSync(join(data, 'node3'), join(data, 'former'))
+
+  await until(() => drill.log('node1').includes('no majority of the voters answers'), 50)
+  const [status, check, refused] = await Promise.all([
+    drill.run('ringcache status'),
+    drill.run('ringcache cluster check'),
+    drill.run('ringcache cluster recover --accept-loss'),
+  ])
+  expect(status.stdout).toMatch(/1 of 3 up.*no majority.*0 of 32 complete, 32 blocked/s)
+  expect(check).toMatchObject({ code: 4, stdout: expect.stringMatching(/^critical.*missing: node2, node3/) })
+  expect(refused).toMatchObject({ code: 2, stderr: expect.stringContaining('recover --force --dry-run') })
+
+  expect(await drill.follow(`${SECTION} 1`)).toMatch(/shut out +node2, node3\nkept +32 of 32 partitions/)
+  expect(await drill.follow(`${SECTION} 2`)).toContain('The cluster is recovered')
+  await drill.customers.served(8)
+  expect((await drill.run('ringcache key get kept')).stdout).toContain('by-the-survivor')
+
+  await drill.loseDisk('node3')
+  renameSync(join(data, 'former'), join(data, 'node3'))
+  const returned = await drill.run('ringcache start --node node3')
+  expect(returned).toMatchObject({ code: 1, stderr: expect.stringContaining('this node is shut out') })
+  expect((await drill.run('ringcache key get kept')).stdout).toContain('by-the-survivor')
+})
