@@ -11,8 +11,9 @@ const SECTION = 'operation: Recovering from a lost majority'
 
 it('the survivor tells the truth, is recovered with its entries, and shuts out a former member', async () => {
   await using drill = await Drill.start(PORT, { nodes: 3 })
-  await drill.run('ringcache key set kept by-the-survivor')
-  await drill.run('ringcache cluster safe --wait')
+  const carts = [...drill.customers.carts]
+  // Meanwhile these carts reach node1, too.
+  expect((await drill.run('ringcache cluster safe --wait')).code).toBe(0)
   await Promise.all([drill.loseDisk('node2'), drill.kill('node3')])
   const data = join(drill.folder, 'data')
   renameSync(join(data, 'node3'), join(data, 'former'))
@@ -29,12 +30,11 @@ it('the survivor tells the truth, is recovered with its entries, and shuts out a
 
   expect(await drill.follow(`${SECTION} 1`)).toMatch(/shut out +node2, node3\nkept +32 of 32 partitions/)
   expect(await drill.follow(`${SECTION} 2`)).toContain('The cluster is recovered')
-  await drill.customers.served(8)
-  expect((await drill.run('ringcache key get kept')).stdout).toContain('by-the-survivor')
+  expect(await drill.customers.lost(carts)).toEqual([])
 
   await drill.loseDisk('node3')
   renameSync(join(data, 'former'), join(data, 'node3'))
   const returned = await drill.run('ringcache start --node node3')
   expect(returned).toMatchObject({ code: 1, stderr: expect.stringContaining('this node is shut out') })
-  expect((await drill.run('ringcache key get kept')).stdout).toContain('by-the-survivor')
+  expect(await drill.customers.lost(carts)).toEqual([])
 })

@@ -175,7 +175,7 @@ describe('a forced recovery', () => {
     })
     expect(fromMemory).toBeLessThan(16)
     await cluster.waitFor(() => core(1).control.topology?.voters.length === 2)
-    expect(new Set(await values())).toEqual(new Set(['a', null]))
+    expect(new Set(await values())).toEqual(new Set(['a', undefined]))
   })
 
   it('continues from the snapshots of a survivor that has restarted', async () => {
@@ -185,6 +185,7 @@ describe('a forced recovery', () => {
     cluster.startNode(node(1))
     await cluster.time.advance(90_000)
     expect(await force(1)).toMatchObject({ fromMemory: 0, fromSnapshots: 8 })
+    await cluster.time.advance(5000)
     expect(await values()).toEqual(KEYS.map(() => 'a'))
   })
 

@@ -29,10 +29,10 @@ export class Availability {
   constructor(control: ClusterControl, topology: Topology, nodeId: string) {
     this.#nodeId = nodeId
     this.#members = control.members()
-    // A voter whose process has ended does not answer, although the last contact is still recent.
-    const ended = topology.voters.filter((voter) => this.#hasEnded(voter))
+    // The last contact may still be recent when voters have just died.
+    const away = topology.voters.filter((voter) => this.#isAway(voter))
     const { length } = topology.voters
-    this.hasMajority = control.hasMajority() && length - ended.length >= majorityOf(length)
+    this.hasMajority = control.hasMajority() && length - away.length >= majorityOf(length)
     const isDown = (node: NodeRecord): boolean => isUp(node.state) && this.#isDown(node)
     this.#seen = topology.nodes.some(isDown)
       ? {
@@ -84,9 +84,12 @@ export class Availability {
     return liveness !== 'alive' && !(this.hasMajority && (liveness === 'suspect' || liveness === 'unknown'))
   }
 
-  #hasEnded(voter: VoterRecord): boolean {
+  /** Gossip misses it, and its control stream is broken, too. A lone survivor never gets a proof of death. */
+  #isAway(voter: VoterRecord): boolean {
     const known = this.#members.filter(({ nodeId }) => nodeId === voter.nodeId)
-    return known.length > 0 && known.every(({ proven, liveness }) => proven || liveness === 'left')
+    return (
+      known.length > 0 && known.every(({ liveness, diskId }) => liveness !== 'alive' && diskId === undefined)
+    )
   }
 
   /** A node that has returned with another disk is not that voter. */

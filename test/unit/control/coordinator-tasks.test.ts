@@ -1,7 +1,7 @@
 /** What the coordinator proposes on its own. */
 
 import { expect, it } from 'vitest'
-import { CoordinatorTasks } from '../../../src/control/coordinator-tasks.ts'
+import { CoordinatorTasks, chooseRecoveryPrimary } from '../../../src/control/coordinator-tasks.ts'
 import { SINGLE_NODE } from '../../../src/control/node-options.ts'
 import { SnapshotPositions } from '../../../src/control/snapshot-positions.ts'
 import type { Liveness } from '../../../src/membership/liveness.ts'
@@ -30,4 +30,15 @@ it('a silent node gets no copies, even if nobody suspects it yet', async () => {
   expect(await copies()).toEqual([])
   isHung = false
   expect(await copies()).toEqual([{ kind: 'LearnerAdded', learners: [expect.objectContaining({ node: 2 })] }])
+})
+
+it('a partition starts over on a node that was wrongly declared failed, rather than on an empty one', () => {
+  // Node 0 is back, but node 2, which took over from it, has died since.
+  const before = withPartition(makeTopology({ nodes: 3 }), 0, {
+    primary: 2,
+    inSync: [2],
+    unsettled: [{ primary: 0, members: [0, 2] }],
+  })
+  const nodes = before.nodes.map((node, i) => (i === 2 ? { ...node, state: 'failed' as const } : node))
+  expect(chooseRecoveryPrimary({ ...before, nodes }, 0, [5, 0, 0], new SnapshotPositions())).toBe(0)
 })
