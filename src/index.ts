@@ -68,6 +68,13 @@ export type {
 } from './client/options/methods.ts'
 export type { KeyVersion, RegionOptions } from './client/options/region-options.ts'
 export type { TlsOptions } from './client/options/tls-options.ts'
+export {
+  type Partitioner,
+  type PartitionerOptions,
+  type PlacedRegion,
+  type PlacingOptions,
+  partitioner,
+} from './client/partitioner.ts'
 export type { InvalidationStrategy } from './client/searches/invalidation.ts'
 export type { Scan } from './client/searches/scan.ts'
 export { type DataStore, StoreRefusal, type StoreRow } from './client/stores/data-store.ts'

@@ -24,6 +24,7 @@ import {
 import { AdminBackups } from './backups.ts'
 import { type EventOptions, type Events, type FollowOptions, followEvents } from './events.ts'
 import { closedError, type SilentNode } from './every-node.ts'
+import { AdminGroups } from './groups.ts'
 import {
   type BigKey,
   type BigKeyOptions,
@@ -66,6 +67,8 @@ const SAFE_POLL_MS = 500
  */
 export class Admin {
   readonly regions: AdminRegions
+  /** Placement groups, and with them the replication factor. */
+  readonly groups: AdminGroups
   readonly backups: AdminBackups
   /** Scheduled backups and maintenance. */
   readonly jobs: AdminJobs
@@ -80,6 +83,7 @@ export class Admin {
     this.#release = release
     this.#watch = new NodeWatch(link)
     this.regions = new AdminRegions(link)
+    this.groups = new AdminGroups(link)
     this.backups = new AdminBackups(link)
     this.jobs = new AdminJobs(link)
     this.alerts = new AdminAlerts(link)

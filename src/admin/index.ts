@@ -2,6 +2,7 @@
 
 export type { FailoverReply, NodeViewMessage, RebalanceReply, RegionMessage } from '../wire/admin.ts'
 export type { AlertMessage } from '../wire/admin-alerts.ts'
+export type { GroupMessage } from '../wire/admin-groups.ts'
 export type {
   BigKeyMessage,
   ClientMessage,
@@ -16,6 +17,7 @@ export type { AdminBackups, BackupOptions, RestoreOptions } from './backups.ts'
 export { type AdminOptions, connectAdmin } from './connect.ts'
 export type { ClusterEvent, Events } from './events.ts'
 export type { SilentNode } from './every-node.ts'
+export type { AdminGroups, GroupChanges, NewGroup } from './groups.ts'
 export type { BigKey, Clients, HotKey, HotKeyOptions, Listing, SlowCall } from './inspection.ts'
 export type { AdminJobs } from './jobs.ts'
 export type { FailoverResult } from './moves.ts'

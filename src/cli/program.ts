@@ -20,6 +20,7 @@ const COMMANDS: Readonly<Record<string, () => Promise<Command>>> = {
   auth: async () => (await import('./commands/auth.ts')).authCommand(),
   node: async () => (await import('./commands/node.ts')).nodeCommand(),
   region: async () => (await import('./commands/region.ts')).regionCommand(),
+  group: async () => (await import('./commands/group.ts')).groupCommand(),
   key: async () => (await import('./commands/key/key.ts')).keyCommand(),
   tag: async () => (await import('./commands/tag.ts')).tagCommand(),
   slow: async () => (await import('./commands/inspection.ts')).slowCommand(),

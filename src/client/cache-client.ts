@@ -404,6 +404,11 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     return this.close()
   }
 
+  /** For `partitioner`. */
+  get core(): ClientCore {
+    return this.#core
+  }
+
   /** For `clientMetrics`. */
   get metrics(): ClientMetrics {
     return this.#core.meter.read(this.#core.near)

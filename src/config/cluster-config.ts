@@ -11,11 +11,13 @@ import {
   storeDefaults,
 } from '../topology/region-settings.ts'
 import type { AccessRule } from '../topology/security-record.ts'
+import type { NewGroup } from '../topology/topology.ts'
 import { rulesOf } from './access.ts'
 import { type AlertsConfig, alertsConfigOf } from './alerts.ts'
 import { type AuditConfig, auditOf } from './audit.ts'
 import { type AuthConfig, authOf, needsTokens } from './auth.ts'
 import { type EncryptionConfig, encryptionOf } from './encryption.ts'
+import { factorOf, groupsOf } from './groups.ts'
 import { jobsOf } from './jobs.ts'
 import type { NamedAddress } from './kinds.ts'
 import type { ClusterFile, LogLevel } from './schema.ts'
@@ -73,6 +75,8 @@ export interface LimitsConfig {
 
 export interface RegionConfig extends RegionSettings {
   readonly name: string
+  /** Undefined: `default`. */
+  readonly group?: string
 }
 
 export interface ClusterConfig {
@@ -92,6 +96,8 @@ export interface ClusterConfig {
   readonly limits: LimitsConfig
   /** `default` first, the others in the order of the file. */
   readonly regions: readonly RegionConfig[]
+  /** In the same order. */
+  readonly groups: readonly NewGroup[]
   /** Undefined: no snapshots. */
   readonly snapshots?: SnapshotConfig
   readonly backup?: BackupConfig
@@ -135,7 +141,6 @@ export type StorageConfig =
 
 /** The region used when none is named. It always exists. */
 const DEFAULT_REGION = 'default'
-const FACTOR_DEFAULT = 3
 const NO_FOLDER = 'none'
 
 /** Fills in the defaults of a valid file. */
@@ -184,6 +189,7 @@ export function complete(file: ClusterFile, warnings: readonly string[]): Cluste
       timeoutMaxMs: limits.timeoutMax,
     },
     regions: regionsOf(file),
+    groups: groupsOf(file),
     ...(file.snapshots === undefined ? {} : { snapshots: snapshotsOf(file.snapshots) }),
     ...(file.backup === undefined ? {} : { backup: backupOf(file.backup) }),
     jobs: jobsOf(file),
@@ -215,19 +221,15 @@ function snapshotsOf({
   return { intervalMs: interval, onStop, keepFulls: keep, bytesPerSecond }
 }
 
-/** Copies of every entry. */
-export function factorOf(file: ClusterFile): number {
-  return file.replication.factor ?? Math.min(FACTOR_DEFAULT, file.nodes.length)
-}
-
 function regionsOf(file: ClusterFile): RegionConfig[] {
   const others = Object.keys(file.regions).filter((region) => region !== DEFAULT_REGION)
   return [DEFAULT_REGION, ...others].map((region) => {
     const { replication } = file
     const own = file.regions[region]
-    const store = own?.write === undefined ? undefined : storeDefaults(own.write, factorOf(file))
+    const store = own?.write === undefined ? undefined : storeDefaults(own.write, factorOf(file, own.group))
     return {
       name: region,
+      ...(own?.group === undefined ? {} : { group: own.group }),
       sizeBytes: own?.size ?? 0,
       maxEntries: own?.maxEntries ?? own?.policy.maxItems ?? 0,
       ttlMs: own?.ttl || (store?.ttlMs ?? 0),

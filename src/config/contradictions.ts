@@ -4,10 +4,11 @@ import { isLoopback, isWildcard } from '../kernel/address.ts'
 import { accessContradictions } from './access.ts'
 import { alertContradictions } from './alerts.ts'
 import { authContradictions, needsTokens } from './auth.ts'
-import { backlogOf, factorOf } from './cluster-config.ts'
+import { backlogOf } from './cluster-config.ts'
 import { correctionOf } from './corrections.ts'
 import { encryptionContradictions } from './encryption.ts'
 import { type Exposure, exposure } from './exposure.ts'
+import { factorOf, groupContradictions } from './groups.ts'
 import { jobContradictions } from './jobs.ts'
 import { name as nameKind } from './kinds.ts'
 import { conflict, type Problem } from './problems.ts'
@@ -21,6 +22,7 @@ export function contradictions(file: ClusterFile): Problem[] {
     ...httpContradictions(file),
     ...alertContradictions(file.alerts),
     ...replicationContradictions(file),
+    ...groupContradictions(file),
     ...regionContradictions(file),
     ...backupContradictions(file),
     ...jobContradictions(file),
@@ -139,7 +141,6 @@ function replicationContradictions(file: ClusterFile): Problem[] {
 }
 
 function regionContradictions(file: ClusterFile): Problem[] {
-  const factor = factorOf(file)
   const problems: Problem[] = []
   const names = Object.keys(file.regions)
   if (names.length > REGIONS_MAX) {
@@ -162,8 +163,14 @@ function regionContradictions(file: ClusterFile): Problem[] {
         hint: correctionOf(nameKind, name),
       })
     }
-    if (region.minInSync !== undefined && region.minInSync > factor) {
-      problems.push(conflict([...path, 'minInSync'], region.minInSync, aboveFactor(factor)))
+    const { group = 'default', minInSync } = region
+    const factor = factorOf(file, group)
+    const needed = minInSync ?? file.replication.minInSync
+    if (group !== 'default' && needed > factor) {
+      const reason = `its factor is ${factor} and minInSync is ${needed}, so quorum writes would always be rejected; lower the region's minInSync`
+      problems.push(conflict([...path, 'group'], group, reason))
+    } else if (minInSync !== undefined && minInSync > factor) {
+      problems.push(conflict([...path, 'minInSync'], minInSync, aboveFactor(factor)))
     }
     if (region.maxEntries !== undefined && region.policy.maxItems !== undefined) {
       const message = 'maxEntries is also set and means the same; remove one of them'

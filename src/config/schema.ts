@@ -11,6 +11,7 @@ import { type AlertsSection, alertsSchema } from './alerts.ts'
 import { type AuditOptions, auditSchema } from './audit.ts'
 import { type AuthSection, auth } from './auth.ts'
 import { type EncryptionSection, encryptionSchema } from './encryption.ts'
+import { type GroupSection, groupsSchema } from './groups.ts'
 import {
   address,
   choice,
@@ -73,6 +74,7 @@ export interface ClusterFile {
     operations: number
     timeoutMax: number
   }
+  groups: Record<string, GroupSection>
   regions: Record<string, RegionOptions>
   snapshots?: { interval: number; onStop: boolean; keep: number; bytesPerSecond: number } | undefined
   backup?: Backup | undefined
@@ -120,6 +122,7 @@ export interface MaintenanceTask {
 }
 
 interface RegionOptions {
+  group?: string | undefined
   size: number
   maxEntries?: number | undefined
   ttl: number
@@ -177,7 +180,7 @@ const node = section({
 const replication = section({
   factor: inherited(replicas, {
     description:
-      'The number of replicas of each entry, including the primary. It cannot exceed the number of nodes.',
+      'The number of replicas of each entry, including the primary. It cannot exceed the number of nodes. In a running cluster, change it with `ringcache group alter default --factor`.',
     otherwise: '3, or the number of nodes when there are fewer',
   }),
   partitions: option(wholeNumber(1, PARTITIONS_MAX), {
@@ -270,6 +273,11 @@ const limits = section({
 const maxEntries = orNone(wholeNumber(1, 1_000_000_000_000))
 
 const region = section({
+  group: inherited(name, {
+    description:
+      'The placement group, which decides the nodes and the number of replicas. It is fixed when the region is created.',
+    otherwise: 'default',
+  }),
   size: option(orNone(size('64kb', '1048576gb')), {
     description:
       'The cluster-wide size limit of the region. It counts keys, values and their overhead, but not replicas. Above the limit, entries are evicted.',
@@ -479,6 +487,7 @@ export const clusterSchema: Schema<ClusterFile> = section(
     replication,
     memory,
     limits,
+    groups: groupsSchema,
     regions: named(region),
     snapshots: optional(snapshots),
     backup: optional(backup),

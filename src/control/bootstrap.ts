@@ -15,7 +15,14 @@ import type { ClusterId, Epoch, Incarnation, NodeId, RegionId } from '../kernel/
 import { type Random, randomHex } from '../kernel/random.ts'
 import { isInLevel } from '../topology/feature-levels/features.ts'
 import { firstPartitions, firstRing } from '../topology/placement/placement.ts'
-import type { GroupRecord, NodeRecord, RegionRecord, Topology, VoterRecord } from '../topology/topology.ts'
+import type {
+  GroupRecord,
+  NewGroup,
+  NodeRecord,
+  RegionRecord,
+  Topology,
+  VoterRecord,
+} from '../topology/topology.ts'
 import { votersWanted } from '../topology/voters.ts'
 import type { LevelRange } from '../wire/feature-levels.ts'
 import { highestCommonLevel } from './level-watch.ts'
@@ -128,12 +135,6 @@ export class Bootstrap {
 
   #draw(): Topology {
     const options = this.#options
-    const group: GroupRecord = {
-      name: 'default',
-      replicationFactor: options.replicationFactor,
-      firstPartition: 0,
-      partitionCount: options.partitionCount,
-    }
     const nodes = options.nodes.map((node): NodeRecord => {
       const founder = node.nodeId === options.nodeId ? this.#self : this.#met.get(node.nodeId)
       return {
@@ -146,11 +147,12 @@ export class Bootstrap {
         state: 'active',
       }
     })
+    const level = highestCommonLevel([this.#self, ...this.#met.values()].map(({ levels }) => levels))
+    const groups = firstGroups(options, level)
     const ring = firstRing(
       nodes.map(({ nodeId, weight, zone }) => ({ nodeId, weight, zone })),
-      [group],
+      groups,
     )
-    const level = highestCommonLevel([this.#self, ...this.#met.values()].map(({ levels }) => levels))
     return {
       clusterId: randomHex(this.#random, 32) as ClusterId,
       clusterName: options.clusterName,
@@ -159,11 +161,11 @@ export class Bootstrap {
       nodes,
       voters: firstVoters(nodes),
       ring,
-      groups: [group],
+      groups,
       regions: options.regions.map(({ coherent, write, maxPendingBytes = 0, ...region }, i): RegionRecord => {
         const isCoherent = coherent === true && isInLevel(level, 'coherentRegions')
         const writes = write !== undefined && isInLevel(level, 'stores') ? { write, maxPendingBytes } : {}
-        const record = { ...region, ...writes, regionId: i as RegionId, group: group.name }
+        const record = { ...region, ...writes, regionId: i as RegionId, group: region.group ?? 'default' }
         return isCoherent ? { ...record, coherent: true } : record
       }),
       nextRegionId: options.regions.length,
@@ -172,6 +174,23 @@ export class Bootstrap {
       ...(level > 1 ? { featureLevel: level } : {}),
     }
   }
+}
+
+function firstGroups(
+  { groups, replicationFactor, partitionCount }: NodeOptions,
+  level: number,
+): GroupRecord[] {
+  const given: readonly NewGroup[] = groups ?? [{ name: 'default', replicationFactor, partitionCount }]
+  let end = 0
+  return given.map(({ nodes, ...group }) => {
+    const firstPartition = end
+    end += group.partitionCount
+    return {
+      ...group,
+      firstPartition,
+      ...(nodes !== undefined && isInLevel(level, 'groupPlacing') && { nodes }),
+    }
+  })
 }
 
 function firstVoters(nodes: readonly NodeRecord[]): VoterRecord[] {

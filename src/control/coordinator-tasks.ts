@@ -10,6 +10,7 @@
 import type { Clock } from '../kernel/clock.ts'
 import type { Liveness } from '../membership/liveness.ts'
 import type { NodeAt, TopologyChange } from '../topology/changes.ts'
+import { groupOfPartition } from '../topology/placement/groups.ts'
 import { isUp, type NodeIndex, type PartitionRecord, type Topology } from '../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../topology/validity.ts'
 import { nextVoterChange } from '../topology/voters.ts'
@@ -148,7 +149,7 @@ function hasSurvivor(topology: Topology, partition: PartitionRecord): boolean {
 
 /**
  * Chooses, in this order: the primary if it is up, another surviving member, the node that loaded the newest content
- * from its snapshots, the node with the fewest partitions as primary.
+ * from its snapshots, a node of the partition's group, the node with the fewest partitions as primary.
  * @param primaries number of partitions each node is primary of
  */
 export function chooseRecoveryPrimary(
@@ -164,7 +165,10 @@ export function chooseRecoveryPrimary(
   if (candidates.length === 0) {
     const active = topology.nodes.flatMap((node, index) => (node.state === 'active' ? [index] : []))
     const holders = memories.newest(topology, partition, active)
-    candidates = holders.length > 0 ? holders : active
+    const own = groupOfPartition(topology, partition)?.nodes ?? []
+    const able = holders.length > 0 ? holders : active
+    const ofGroup = able.filter((index) => own.some((nodeId) => nodeId === topology.nodes[index]?.nodeId))
+    candidates = ofGroup.length > 0 ? ofGroup : able
   }
   let best: NodeIndex | undefined
   for (const index of candidates) {

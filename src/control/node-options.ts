@@ -7,6 +7,7 @@ import type { MembershipOptions } from '../membership/options.ts'
 import type { JobDefinition } from '../topology/jobs.ts'
 import type { RegionSettings } from '../topology/region-settings.ts'
 import type { AccessRule } from '../topology/security-record.ts'
+import type { NewGroup } from '../topology/topology.ts'
 import { type LevelRange, SUPPORTED_LEVELS } from '../wire/feature-levels.ts'
 import type { RebalanceOptions } from './rebalance/rebalance-driver.ts'
 
@@ -21,6 +22,8 @@ export interface BootstrapNode {
 
 export interface BootstrapRegion extends RegionSettings {
   readonly name: string
+  /** Its placement group. Default `default`. */
+  readonly group?: string
 }
 
 /** When and how a node writes snapshots of its data. */
@@ -61,6 +64,8 @@ export interface NodeOptions {
   readonly regions: readonly BootstrapRegion[]
   readonly partitionCount: number
   readonly replicationFactor: number
+  /** All placement groups of the first topology. Default: only `default`, on all nodes and with the two options above. */
+  readonly groups?: readonly NewGroup[]
   readonly memoryLimitBytes: number
   /** Share of the memory limit at which eviction begins, 0..1. */
   readonly memoryHighShare: number

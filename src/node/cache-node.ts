@@ -6,6 +6,7 @@
  * or node could mistake the refused connection of an orderly stop for a crash.
  */
 
+import { resolve as resolvePath } from 'node:path'
 import { GrpcDialer } from '../adapters/grpc/dialer.ts'
 import { HealthService } from '../adapters/grpc/health.ts'
 import { GrpcServer, type LateService } from '../adapters/grpc/server.ts'
@@ -90,7 +91,7 @@ const PROCESS_MODULES: readonly ((node: NodeContext, host: ProcessContext) => No
 ]
 
 /** The parts that outlive the modules, because the core uses them until it is closed. */
-interface Parts extends Pick<ProcessContext, 'config' | 'tls' | 'compression'> {
+interface Parts extends Pick<ProcessContext, 'config' | 'configPath' | 'tls' | 'compression'> {
   readonly core: NodeCore
   readonly dialer: GrpcDialer
   readonly audit: NodeAudit
@@ -279,7 +280,7 @@ function openLog(config: ClusterConfig, { log, nodeId }: CacheNodeOptions, obser
 async function createParts(
   config: ClusterConfig,
   node: NodeConfig,
-  { join, isEmbedded = false }: CacheNodeOptions,
+  { config: source, join, isEmbedded = false }: CacheNodeOptions,
   given: { readonly log: Log; readonly observer: NodeObserver; readonly store: DurableStore },
 ): Promise<Parts> {
   const { log } = given
@@ -303,7 +304,8 @@ async function createParts(
     uncompress: (stored) => decompress(new ByteReader(stored), config.limits.valueBytesMax),
     processMemory: isEmbedded ? undefined : processMemory(),
   })
-  return { config, core, dialer, audit, tls, compression }
+  const configPath = typeof source === 'string' ? resolvePath(source) : undefined
+  return { config, configPath, core, dialer, audit, tls, compression }
 }
 
 /** Starts the modules, then opens the port with the services that they added. A failure closes the modules. */
@@ -338,6 +340,7 @@ function processContext(parts: Parts, services: LateService[]): ProcessContext {
   const guarded = guardedAdmin(admin.api, () => core.dataPlane?.access)
   return {
     config,
+    configPath: parts.configPath,
     tls,
     compression,
     admin,

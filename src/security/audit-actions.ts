@@ -29,6 +29,8 @@ const actions = {
   'region.created': 'a region was created',
   'region.altered': 'the settings of a region were changed',
   'region.dropped': 'a region was dropped with its entries',
+  'group.created': 'a placement group was created',
+  'group.altered': 'the replication factor or the nodes of a placement group were changed',
   'backup.created': 'a backup of the cluster was started',
   'backup.restored': 'a restore of a backup was started',
   'backup.deleted': 'the deletion of a backup was started',

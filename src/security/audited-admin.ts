@@ -82,6 +82,15 @@ const ACTIONS: Actions = {
     details: { region: name, settings: settings && settingsIn(settings) },
   }),
   dropRegion: ({ name }) => ({ action: 'region.dropped', details: { region: name } }),
+  listGroups: nothing,
+  createGroup: ({ name, factor, partitions, nodes }) => ({
+    action: 'group.created',
+    details: { group: name, factor, partitions, nodes },
+  }),
+  alterGroup: ({ name, factor, nodes, allNodes }) => ({
+    action: 'group.altered',
+    details: { group: name, factor, nodes, allNodes },
+  }),
   startBackupRun: ({ action, name, place, regions, prefix, mode, dryRun }) => {
     const recorded = dryRun ? undefined : BACKUPS[action]
     if (recorded === undefined) return undefined

@@ -33,6 +33,9 @@ const NEEDS: Needs = {
   createRegion: change,
   alterRegion: change,
   dropRegion: change,
+  listGroups: look,
+  createGroup: change,
+  alterGroup: change,
   // Whoever names the place of a backup makes nodes open it.
   startBackupRun: change,
   getBackupRun: ({ cancel }) => (cancel ? 'admin' : 'monitor'),

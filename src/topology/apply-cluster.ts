@@ -1,26 +1,14 @@
 /** Changes of what belongs to the whole cluster: voters, the ring, placement groups and regions. */
 
 import type { RegionId } from '../kernel/ids.ts'
+import { alterGroup, createGroup } from './apply-groups.ts'
 import type { TopologyChange } from './changes.ts'
 import { raiseLevel } from './feature-levels/raise-level.ts'
 import { type ChangeOutcome, refuse } from './outcome.ts'
 import { withFailover } from './placement/failovers.ts'
-import {
-  firstPartitions,
-  isSameRing,
-  nextPlacement,
-  placeOnRing,
-  wantedPlacement,
-} from './placement/placement.ts'
-import {
-  GROUPS_MAX,
-  isWeight,
-  PARTITIONS_MAX,
-  REGION_ID_END,
-  REGIONS_MAX,
-  VOTERS_MAX,
-} from './record-codec.ts'
-import type { Failover, GroupRecord, RegionRecord, RingNode, Topology, VoterRecord } from './topology.ts'
+import { isSameRing, nextPlacement } from './placement/placement.ts'
+import { isWeight, REGION_ID_END, REGIONS_MAX, VOTERS_MAX } from './record-codec.ts'
+import type { Failover, RegionRecord, RingNode, Topology, VoterRecord } from './topology.ts'
 
 export type ClusterChange = Extract<
   TopologyChange,
@@ -34,6 +22,7 @@ export type ClusterChange = Extract<
       | 'FailoverEnded'
       | 'LevelRaised'
       | 'GroupCreated'
+      | 'GroupAltered'
       | 'RegionCreated'
       | 'RegionAltered'
       | 'RegionDropped'
@@ -67,6 +56,8 @@ export function applyToCluster(topology: Topology, transform: ClusterChange): Ch
       return raiseLevel(topology, transform)
     case 'GroupCreated':
       return createGroup(topology, transform.group)
+    case 'GroupAltered':
+      return alterGroup(topology, transform)
     case 'RegionCreated':
       return createRegion(topology, transform.region)
     case 'RegionAltered': {
@@ -138,27 +129,6 @@ function beginFailover(topology: Topology, { from, to }: Failover): ChangeOutcom
   if (ring.failovers?.some((one) => one.from === to))
     return refuse(`${to} is failed over itself: undo that first, or name another node`)
   return { ...topology, ring: withFailover(ring, from, to) }
-}
-
-function createGroup(topology: Topology, created: Omit<GroupRecord, 'firstPartition'>): ChangeOutcome {
-  const { groups, partitions } = topology
-  const group: GroupRecord = { ...created, firstPartition: partitions.length }
-  if (group.name === '' || groups.some(({ name }) => name === group.name))
-    return refuse(`the group ${group.name} exists already`)
-  if (groups.length >= GROUPS_MAX) return refuse(`there are ${GROUPS_MAX} groups, no more are allowed`)
-  if (group.partitionCount < 1 || group.replicationFactor < 1) return refuse(`group ${group.name} is empty`)
-  if (partitions.length + group.partitionCount > PARTITIONS_MAX)
-    return refuse(`a cluster has ${PARTITIONS_MAX} partitions at most`)
-  const { ring } = topology
-  const added = placeOnRing(ring.nodes, [group]).slice(group.firstPartition)
-  const before = placeOnRing(ring.previous, [group]).slice(group.firstPartition)
-  const placement = [...ring.placement, ...added]
-  const previousPlacement = [...ring.previousPlacement, ...before]
-  const grown = { ...topology, groups: [...groups, group], ring: { ...ring, placement, previousPlacement } }
-  const placed = wantedPlacement(grown).slice(partitions.length)
-  const active = placed.map((places) => places.filter((node) => topology.nodes[node]?.state === 'active'))
-  if (active.some((places) => places.length === 0)) return refuse('too few nodes of the ring are active')
-  return { ...grown, partitions: [...partitions, ...firstPartitions(active)] }
 }
 
 function createRegion(topology: Topology, created: Omit<RegionRecord, 'regionId'>): ChangeOutcome {

@@ -25,10 +25,12 @@ import { ALERT_RULE } from './alerts.ts'
 import type { NodeAt, PartitionAt, TopologyChange } from './changes.ts'
 import { JOB_CHANGES } from './jobs-codec.ts'
 import {
+  GROUP_NODES,
   LATER_SETTINGS,
   type LaterSettings,
   NODE_FIELDS,
   NODE_ID,
+  NODE_IDS,
   NODES_MAX,
   PARTITIONS_MAX,
   PROCESS,
@@ -39,6 +41,7 @@ import {
   VOTER,
 } from './record-codec.ts'
 import { SECURITY_CHANGES } from './security-codec.ts'
+import type { GroupPlacing } from './topology.ts'
 
 /** Maximum number of changes in one list. */
 export const TRANSFORMS_MAX = 10_000
@@ -52,6 +55,7 @@ type StoredChange =
   | TopologyChange
   | Extended<'NodeJoined', 'level'>
   | Extended<'NodeRestarted', 'level'>
+  | Extended<'GroupCreated', 'nodes'>
   | Extended<'RegionCreated', 'coherent'>
   | Extended<'RegionCreated', 'settings'>
   | Extended<'RegionAltered', 'settings'>
@@ -74,6 +78,8 @@ const NODE_AT: Fields<NodeAt> = {
 }
 const NODES_AT = items<NodeAt>(NODE_AT)
 const SESSIONS_AT = items<NodeAt & { readonly session: Epoch }>({ ...NODE_AT, session: id() })
+const GROUP_FIELDS = { name: text(256), replicationFactor: varint, partitionCount: varint }
+const PLACING = struct<GroupPlacing>({ replicationFactor: varint, nodes: NODE_IDS })
 
 /** The codes are on the wire and on disk, and are never reused. A new one needs a feature level: see features.ts. */
 const STORED_CHANGE = union<StoredChange, 'kind'>('kind', 'kind of topology change', {
@@ -94,10 +100,9 @@ const STORED_CHANGE = union<StoredChange, 'kind'>('kind', 'kind of topology chan
   Recovered: [14, { partitions: NODES_AT }],
   RingChanged: [15, { expected: RING_NODES, nodes: RING_NODES }],
   RingPaused: [16, { paused: flag }],
-  GroupCreated: [
-    17,
-    { group: struct({ name: text(256), replicationFactor: varint, partitionCount: varint }) },
-  ],
+  GroupCreated: [17, { group: struct(GROUP_FIELDS) }],
+  'GroupCreated+nodes': [50, { group: struct({ ...GROUP_FIELDS, nodes: GROUP_NODES }) }],
+  GroupAltered: [51, { name: text(256), expected: PLACING, placing: PLACING }],
   RegionCreated: [18, { region: struct(REGION_FIELDS) }],
   RegionAltered: [19, { region: REGION }],
   RegionDropped: [20, { regionId: REGION_ID }],
@@ -143,6 +148,8 @@ function stored(change: TopologyChange): StoredChange {
     return { ...change, kind: 'NodeJoined+level' }
   if (change.kind === 'NodeRestarted' && change.levelMax !== undefined)
     return { ...change, kind: 'NodeRestarted+level' }
+  if (change.kind === 'GroupCreated' && change.group.nodes !== undefined)
+    return { ...change, kind: 'GroupCreated+nodes' }
   if (change.kind === 'RegionCreated' && change.region.write !== undefined)
     return { ...change, kind: 'RegionCreated+settings' }
   if (change.kind === 'RegionAltered' && change.region.write !== undefined)

@@ -9,7 +9,15 @@ import type { AlertChange } from './alerts.ts'
 import type { JobDefinition, OpenRun, RunName } from './jobs.ts'
 import type { ProcessName } from './process-name.ts'
 import type { SecurityChange } from './security-record.ts'
-import type { GroupRecord, NodeIndex, NodeRecord, RegionRecord, RingNode, VoterRecord } from './topology.ts'
+import type {
+  GroupPlacing,
+  NewGroup,
+  NodeIndex,
+  NodeRecord,
+  RegionRecord,
+  RingNode,
+  VoterRecord,
+} from './topology.ts'
 
 export type { ProcessName } from './process-name.ts'
 
@@ -80,7 +88,14 @@ export type TopologyChange =
       /** The processes that announced it. */
       readonly members: readonly ProcessName[]
     }
-  | { readonly kind: 'GroupCreated'; readonly group: Omit<GroupRecord, 'firstPartition'> }
+  | { readonly kind: 'GroupCreated'; readonly group: NewGroup }
+  /** The group gets another factor or other nodes. Its data follows as after a change of the ring. */
+  | {
+      readonly kind: 'GroupAltered'
+      readonly name: string
+      readonly expected: GroupPlacing
+      readonly placing: GroupPlacing
+    }
   | { readonly kind: 'RegionCreated'; readonly region: Omit<RegionRecord, 'regionId'> }
   | { readonly kind: 'RegionAltered'; readonly region: RegionRecord }
   | { readonly kind: 'RegionDropped'; readonly regionId: number }

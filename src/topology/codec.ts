@@ -9,7 +9,18 @@ import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { ClusterId, Epoch, PartitionEpoch } from '../kernel/ids.ts'
 import { requireLevel, SUPPORTED_LEVELS } from '../wire/feature-levels.ts'
-import { checked, choice, constant, flag, list, readList, struct, text, varint } from '../wire/layouts.ts'
+import {
+  checked,
+  choice,
+  constant,
+  flag,
+  type Layout,
+  list,
+  readList,
+  struct,
+  text,
+  varint,
+} from '../wire/layouts.ts'
 import { ALERT_RULES } from './alerts.ts'
 import { isInLevel, isSupported, levelOf } from './feature-levels/features.ts'
 import { NOTE_TO_OLDER_RELEASES, startOfRecord } from './feature-levels/older-releases.ts'
@@ -17,6 +28,7 @@ import { JOBS } from './jobs-codec.ts'
 import {
   check,
   FAILOVERS,
+  GROUP_NODES,
   GROUPS_MAX,
   LATER_SETTINGS,
   NODE_FIELDS,
@@ -58,15 +70,31 @@ const CLIENT_NODE = struct<NodeRecord>({
 })
 const CLIENT_NODES = list(CLIENT_NODE, 'nodes', NODES_MAX)
 const VOTERS = list(VOTER, 'voters', VOTERS_MAX)
-const GROUP = struct<GroupRecord>({
+const GROUP = struct<Omit<GroupRecord, 'nodes'>>({
   name: text(256),
   replicationFactor: varint,
   firstPartition: varint,
   partitionCount: varint,
 })
+/** A group with nodes of its own starts with an empty name, which no group has, and its nodes. */
+const GROUP_WITH_NODES: Layout<GroupRecord> = {
+  write(w, group) {
+    if (group.nodes !== undefined) {
+      w.text('')
+      GROUP_NODES.write(w, group.nodes)
+    }
+    GROUP.write(w, group)
+  },
+  read(r) {
+    const start = r.at
+    if (r.text(256) === '') return { nodes: GROUP_NODES.read(r), ...GROUP.read(r) }
+    r.at = start
+    return GROUP.read(r)
+  },
+}
 const GROUPS = list(
   checked(
-    GROUP,
+    GROUP_WITH_NODES,
     (group) => group.partitionCount > 0 && group.replicationFactor > 0,
     ({ name }) => `group ${name} is empty`,
   ),
@@ -111,7 +139,7 @@ export function writeHead(w: ByteWriter, topology: Topology, audience: Audience,
   }
   const nodes = whole ? NODES : CLIENT_NODES
   nodes.write(w, topology.nodes)
-  writeHeadPart(w, 'groups', topology)
+  GROUPS.write(w, whole ? topology.groups : topology.groups.map(({ nodes: _, ...group }) => group))
   writeRegions(w, topology, whole)
   w.varint(topology.partitions.length)
 }

@@ -68,6 +68,18 @@ export const RING_NODES: Layout<readonly RingNode[]> = distinct(
   'the ring names a node twice',
 )
 
+export const NODE_IDS: Layout<readonly NodeId[]> = checked(
+  list(NODE_ID, 'nodes of a group', NODES_MAX),
+  (all) => new Set(all).size === all.length,
+  () => 'a group names a node twice',
+)
+
+export const GROUP_NODES: Layout<readonly NodeId[]> = checked(
+  NODE_IDS,
+  (all) => all.length > 0,
+  () => 'the list of the nodes of a group is empty',
+)
+
 export const FAILOVERS: Layout<readonly Failover[]> = checked(
   list(struct<Failover>({ from: NODE_ID, to: NODE_ID }), 'failovers', NODES_MAX),
   (all) => all.length > 0,

@@ -128,6 +128,17 @@ export interface GroupRecord {
   readonly replicationFactor: number
   readonly firstPartition: number
   readonly partitionCount: number
+  /** The nodes that hold its partitions (placement/groups.ts). Undefined: all. Not sent to clients. */
+  readonly nodes?: readonly NodeId[]
+}
+
+export type NewGroup = Omit<GroupRecord, 'firstPartition'>
+
+/** The settings of a group that can change. */
+export interface GroupPlacing {
+  readonly replicationFactor: number
+  /** Empty: all. */
+  readonly nodes: readonly NodeId[]
 }
 
 export interface Topology {

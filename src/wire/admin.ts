@@ -7,6 +7,7 @@ import type { ErrorCode } from '../kernel/errors.ts'
 import { ACCESS_METHODS, type AccessApi } from './admin-access.ts'
 import { ALERTS_METHODS, type AlertsApi } from './admin-alerts.ts'
 import { CREDENTIALS_METHODS, type CredentialsApi } from './admin-credentials.ts'
+import { GROUPS_METHODS, type GroupsApi } from './admin-groups.ts'
 import { INSPECTION_METHODS, type InspectionApi } from './admin-inspection.ts'
 import { JOBS_METHODS, type JobsApi } from './admin-jobs.ts'
 import { OBSERVABILITY_METHODS, type ObservabilityApi } from './admin-observability.ts'
@@ -229,6 +230,7 @@ export type Nothing = Readonly<Record<never, never>>
 /** Each throws a CacheError when it fails. */
 export interface AdminApi
   extends AlertsApi,
+    GroupsApi,
     JobsApi,
     InspectionApi,
     ObservabilityApi,
@@ -276,6 +278,7 @@ export const ADMIN_METHODS: readonly (keyof AdminApi)[] = [
   'writeParts',
   ...INSPECTION_METHODS,
   ...ALERTS_METHODS,
+  ...GROUPS_METHODS,
   ...JOBS_METHODS,
   ...OBSERVABILITY_METHODS,
   ...ACCESS_METHODS,

@@ -1,6 +1,6 @@
 /**
  * Parses durations and sizes of the command line as cluster.yaml and the client do: a string with a unit (`30s`, `64mb`),
- * or a bare number of milliseconds or bytes. The text functions write them in the same form.
+ * or a bare number of milliseconds or bytes.
  */
 
 import { InvalidArgumentError } from 'commander'
@@ -9,20 +9,6 @@ import { type Bytes, type Duration, parseBytes, parseDurationMs } from '../../ke
 /** A smaller bare number is probably meant in seconds. */
 const NUMBER_MIN = 1000
 const NONE: readonly string[] = ['0', 'none', 'never']
-
-const MS_PER_UNIT: readonly (readonly [string, number])[] = [
-  ['d', 86_400_000],
-  ['h', 3_600_000],
-  ['m', 60_000],
-  ['s', 1000],
-  ['ms', 1],
-]
-const BYTES_PER_UNIT: readonly (readonly [string, number])[] = [
-  ['gb', 1024 ** 3],
-  ['mb', 1024 ** 2],
-  ['kb', 1024],
-  ['b', 1],
-]
 
 /** Milliseconds. */
 export function duration(text: string): number {
@@ -50,22 +36,6 @@ export function size(text: string): number {
   return parsed(parseBytes, text)
 }
 
-/** In the largest unit that gives a whole number, such as `90s`; below 1 ms rounded up. */
-export function typedDuration(ms: number): string {
-  return typed(Math.ceil(ms), MS_PER_UNIT)
-}
-
-/** In the largest unit that gives a whole number, such as `1536mb`. */
-export function typedSize(bytes: number): string {
-  return typed(bytes, BYTES_PER_UNIT)
-}
-
-/** With one decimal at most, such as `1.5mb`. */
-export function roundedSize(bytes: number): string {
-  const [name, factor] = BYTES_PER_UNIT.find(([, unit]) => bytes >= unit) ?? ['b', 1]
-  return `${Math.round((10 * bytes) / factor) / 10}${name}`
-}
-
 function parsed(parse: (value: Duration & Bytes) => number, text: string): number {
   try {
     return parse(isNumber(text) ? Number(text) : text)
@@ -76,9 +46,4 @@ function parsed(parse: (value: Duration & Bytes) => number, text: string): numbe
 
 function isNumber(text: string): boolean {
   return /^\s*\d+\s*$/.test(text)
-}
-
-function typed(value: number, units: readonly (readonly [string, number])[]): string {
-  const [name, factor] = units.find(([, unit]) => value % unit === 0 && value >= unit) ?? ['', 1]
-  return `${value / factor}${name}`
 }

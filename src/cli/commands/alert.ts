@@ -1,8 +1,9 @@
 /** `ringcache alert`: lists and changes the alerts of a running cluster. */
 
 import type { AlertChanges } from '../../admin/alerts.ts'
+import { typedDuration } from '../../kernel/unit-text.ts'
 import type { AlertMessage } from '../../wire/admin-alerts.ts'
-import { timeToLive, typedDuration } from '../arguments/quantities.ts'
+import { timeToLive } from '../arguments/quantities.ts'
 import { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
 import { print, timeText } from '../terminal/output.ts'

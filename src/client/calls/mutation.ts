@@ -25,6 +25,7 @@ import { durabilityCode, type SetOptions, type WriteOptions } from '../options/c
 import type { CallServices } from './call.ts'
 import type { Link } from './pending.ts'
 import { expectStatus } from './read-call.ts'
+import { durabilityFor, replicationOf } from './replication.ts'
 import type { SetResult } from './shown-entry.ts'
 import type { RegionHandle, Target } from './target.ts'
 
@@ -48,6 +49,8 @@ export interface WriteDefaults {
 export class Mutation {
   readonly opcode: Opcode
   flags = 0
+  /** Copies that must hold it; 0: the durability in `flags` decides. */
+  replication: number
   /** −1: none given. */
   ttlMs = -1
   conditionEpoch = 0
@@ -60,6 +63,7 @@ export class Mutation {
     const durability =
       options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
     this.flags = durability << 2
+    this.replication = replicationOf(options)
   }
 
   /** The protocol version that a node needs for this write. */
@@ -105,7 +109,11 @@ export class Mutation {
     uploadId: number,
     link: Link,
   ): void {
-    const flags = session === undefined ? this.flags : this.flags | Flag.session
+    let flags = session === undefined ? this.flags : this.flags | Flag.session
+    if (this.replication > 0) {
+      const durability = durabilityFor(this.replication, (flags & Flag.durability) >> 2, target)
+      flags = (flags & ~Flag.durability) | (durability << 2)
+    }
     writeOperationStart(w, uploadId < 0 ? this.opcode : this.uploadedOpcode, flags, timeoutMs)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
     writeOperationId(w, counter, session)

@@ -9,6 +9,7 @@ import type { OperationIds } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
 import { needOperation, needVersion } from './protocol-version.ts'
 import { expectStatus } from './read-call.ts'
+import { durabilityFor } from './replication.ts'
 import type { RegionHandle, Target } from './target.ts'
 
 /** Buckets per partition. A scan's cursor lies between two buckets. */
@@ -149,13 +150,27 @@ abstract class PartitionWrite<T> extends PrimaryCall<T> implements Call {
 /** Deletes the entries under the region's prefix from one partition. */
 export class ClearCall extends PartitionWrite<number> {
   readonly operation = 'clear'
-  protected readonly head: readonly [Opcode, number]
+  protected head: readonly [Opcode, number] = [Opcode.clear, 0]
   readonly #prefix: Uint8Array
+  readonly #durability: number
+  readonly #replication: number
 
-  constructor(region: RegionHandle, partition: number, durability: number, deadline: Deadline) {
+  constructor(
+    region: RegionHandle,
+    partition: number,
+    durability: number,
+    deadline: Deadline,
+    replication = 0,
+  ) {
     super(region, partition, deadline)
-    this.head = [Opcode.clear, durability << 2]
     this.#prefix = region.prefixBytes
+    this.#durability = durability
+    this.#replication = replication
+  }
+
+  override encode(slot: number, w: ByteWriter, target: Target, link: Link): void {
+    this.head = [Opcode.clear, durabilityFor(this.#replication, this.#durability, target) << 2]
+    super.encode(slot, w, target, link)
   }
 
   protected writeRest(w: ByteWriter): void {

@@ -46,10 +46,10 @@ const TRANSIENT: ReadonlySet<ErrorCode> = new Set([
 ])
 
 /**
- * Retried only when a node reports them: the node is stopping, or lost its primary role before it knew the outcome.
- * From the client itself they are final.
+ * Retried only when a node reports them: the node is stopping, lost its primary role before it knew the outcome, or has
+ * not heard of a new region yet. From the client itself they are final.
  */
-const SAID_BY_NODES: ReadonlySet<ErrorCode> = new Set(['CLOSED', 'OUTCOME_UNKNOWN'])
+const SAID_BY_NODES: ReadonlySet<ErrorCode> = new Set(['CLOSED', 'OUTCOME_UNKNOWN', 'UNKNOWN_REGION'])
 
 /** Whether the failure may be temporary. */
 export function isTransient(error: CacheError): boolean {

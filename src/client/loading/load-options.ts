@@ -2,6 +2,7 @@
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import { type Duration, parseDurationMs } from '../../kernel/units.ts'
+import { replicationOf } from '../calls/replication.ts'
 import type { Entry } from '../operations/entry.ts'
 import { parseGraceMs, parseTtlMs, type SetOptions } from '../options/client-options.ts'
 
@@ -97,6 +98,7 @@ function settingsOf(given: GetOrSetOptions, timeoutMs: number): LoadSettings {
   if (beta !== undefined && !(typeof beta === 'number' && beta >= 0 && beta < Number.POSITIVE_INFINITY))
     throw invalidArgument(`earlyExpiration is ${String(beta)}; give a number of at least 0, such as 1`)
   // Wrong options are reported at once, not after the load.
+  replicationOf(given)
   if (given.ttl !== undefined) parseTtlMs(given.ttl)
   if (given.negativeTtl !== undefined) parseTtlMs(given.negativeTtl)
   const hardMs = positiveMs(given.hardTimeout, 'hardTimeout', Number.POSITIVE_INFINITY)

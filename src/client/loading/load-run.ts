@@ -181,6 +181,7 @@ export class LoadRun {
         ...(tags === undefined ? {} : { tags }),
         accessControl,
         ...(options.durability === undefined ? {} : { durability: options.durability }),
+        ...(options.replication === undefined ? {} : { replication: options.replication }),
         ...(encryption === undefined ? {} : { encryption }),
       }
       const mutation = setMutation(

@@ -18,6 +18,7 @@ import type { Call, Link } from '../calls/pending.ts'
 import { needVersion, SECURITY_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
+import { durabilityFor, replicationOf } from '../calls/replication.ts'
 import { type RegionHandle, Target } from '../calls/target.ts'
 import { LateValue } from '../codecs/late-value.ts'
 import type { NearCaches } from '../near/near-caches.ts'
@@ -188,6 +189,7 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
       const mutation = make(this.#calls.core.options.check(method, given))
       // The durability is that of the group.
       mutation.flags &= ~Flag.durability
+      mutation.replication = 0
       this.#writes.push({ key, mutation })
     })
   }
@@ -232,6 +234,7 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
   readonly #checks: readonly Check[]
   readonly #writes: readonly Write[]
   readonly #durability: number
+  readonly #replication: number
   readonly #timeoutMs: number
   readonly #member: Target
   #counter = 0
@@ -253,6 +256,7 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
     this.#writes = writes
     this.#durability =
       options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
+    this.#replication = replicationOf(options)
     this.#timeoutMs = deadline.timeoutMs
     this.#member = new Target(services.router.topology)
   }
@@ -284,7 +288,8 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
       this.#ids = link.ids
     }
     const session = this.#ids === link.ids ? undefined : this.#ids.session
-    const flags = (this.#durability << 2) | (session === undefined ? 0 : Flag.session)
+    const durability = durabilityFor(this.#replication, this.#durability, target)
+    const flags = (durability << 2) | (session === undefined ? 0 : Flag.session)
     writeOperationStart(w, Opcode.atomic, flags, this.#timeoutMs)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
     writeOperationId(w, this.#counter, session)

@@ -5,6 +5,7 @@ import type { Topology } from '../../topology/topology.ts'
 import { errorOfCall } from '../calls/call-error.ts'
 import { ClearCall, StatsCall } from '../calls/partition-calls.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
+import { replicationOf } from '../calls/replication.ts'
 import { type CallOptions, durabilityCode, type WriteOptions } from '../options/client-options.ts'
 import { allAnswers, partitionsOf, partitionsWithKeys } from '../searches/search.ts'
 import { type NodeStats, parseNodeStats, type Stats, sumStats } from './stats.ts'
@@ -32,15 +33,16 @@ export async function clearRegion(calls: RegionCalls, options: WriteOptions | un
   try {
     const durability =
       options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
+    const replication = replicationOf(options)
     const all = partitionsOf(calls)
-    // One step costs less than a search, and keeps its place among the calls of this client.
+    // One step costs less than a search, and keeps its place among the calls of this client. A search counts no copies.
     const partitions =
-      all.length <= CLEAR_STEPS.partitions
+      all.length <= CLEAR_STEPS.partitions || replication > 0
         ? all
         : await partitionsWithKeys(calls, 'clear', region.prefixBytes, durability, options)
     await onPartitions(calls, partitions, CLEAR_STEPS, async (partition) => {
       const count = await calls.send(
-        new ClearCall(region, partition, durability, core.deadline(options)),
+        new ClearCall(region, partition, durability, core.deadline(options), replication),
         options,
       )
       removed += count

@@ -78,6 +78,11 @@ export interface WriteOptions extends CallOptions {
    * region's.
    */
   readonly durability?: Durability
+  /**
+   * The call resolves once at least this many replicas hold the write. It never lowers the region's durability. Rejects
+   * with NOT_ENOUGH_REPLICAS while fewer are in sync, and with INVALID_ARGUMENT above the replication factor.
+   */
+  readonly replication?: number
 }
 
 /** Options of calls that store or send a value. */

@@ -171,7 +171,7 @@ function all<O>(): <N extends keyof O & string>(names: AllOf<O, N>) => ReadonlyS
 
 const CALL = all<CallOptions>()(['timeout', 'signal'])
 const READ = all<ReadOptions>()([...CALL, 'read', 'allowStale', 'tags', 'maxStaleness'])
-const WRITE = all<WriteOptions>()([...CALL, 'durability'])
+const WRITE = all<WriteOptions>()([...CALL, 'durability', 'replication'])
 const SCAN = all<ScanOptions>()([...CALL, 'batchSize', 'cursor'])
 const ENTRY = all<LoadedOptions>()(['ttl', 'grace', 'tags', 'accessControl', 'encryption'])
 const SET = all<SetOptions>()([...WRITE, ...ENTRY, 'when'])
@@ -218,7 +218,12 @@ export const WRITES: Readonly<Record<WriteMethod, ReadonlySet<string>>> = {
   invalidateTags: all<InvalidateTagsOptions>()([...CALL, 'mode', 'expireAfter']),
   set: SET,
   mset: SET,
-  'an entry of mset': all<Omit<SetOptions, keyof CallOptions>>()(['durability', ...ENTRY, 'when']),
+  'an entry of mset': all<Omit<SetOptions, keyof CallOptions>>()([
+    'durability',
+    'replication',
+    ...ENTRY,
+    'when',
+  ]),
   delete: all<DeleteOptions>()([...WRITE, 'when', 'mode']),
   mdelete: WRITE,
   clear: WRITE,
@@ -233,7 +238,7 @@ export const WRITES: Readonly<Record<WriteMethod, ReadonlySet<string>>> = {
   decrement: INCREMENT,
   count: all<CountOptions>()([...WRITE, ...COUNT]),
   rateLimit: all<RateLimitOptions>()([...WRITE, ...LIMIT, 'whenUnavailable']),
-  'batch.execute': all<ReadOptions & GetAndTouchOptions>()([...READ, 'durability', 'ttl']),
+  'batch.execute': all<ReadOptions & GetAndTouchOptions>()([...READ, 'durability', 'replication', 'ttl']),
   'atomic.execute': WRITE,
   'atomic.set': all<Omit<LoadedOptions, 'grace'>>()(['ttl', 'tags', 'accessControl', 'encryption']),
   'atomic.increment': all<Omit<IncrementOptions, keyof WriteOptions>>()(['initial', 'ttl']),

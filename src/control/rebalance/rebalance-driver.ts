@@ -19,7 +19,8 @@
 
 import { isNamed } from '../../topology/apply-nodes.ts'
 import type { TopologyChange } from '../../topology/changes.ts'
-import type { NodeIndex, RingNode, Topology } from '../../topology/topology.ts'
+import { takersOf } from '../../topology/placement/groups.ts'
+import type { GroupRecord, NodeIndex, RingNode, Topology } from '../../topology/topology.ts'
 import { Absence, type AbsenceOptions } from './absence.ts'
 import { nextMoves, type TransferLimits } from './plan.ts'
 import { fullRing, ringChange } from './ring-change.ts'
@@ -110,12 +111,18 @@ export class RebalanceDriver {
     return kept.some(({ weight }) => weight > 0) ? kept : ring.nodes
   }
 
-  /** Removes nodes that have been absent for long, as long as the remaining ones can hold all copies. */
+  /**
+   * Removes nodes that have been absent for long, if a group can then place all its copies on the remaining ones. A
+   * group that cannot must not keep the others from being repaired.
+   */
   #withoutAbsent(topology: Topology, ring: readonly RingNode[], nowMs: number): readonly RingNode[] {
-    const copies = Math.max(1, ...topology.groups.map(({ replicationFactor }) => replicationFactor))
     const gone = ring.filter(({ nodeId, weight }) => weight > 0 && this.#absence.isOver(nodeId, nowMs))
+    if (gone.length === 0) return ring
     const stay = ring.filter((node) => !gone.includes(node))
-    return stay.filter(({ weight }) => weight > 0).length >= copies ? stay : ring
+    const isRepairable = (group: GroupRecord): boolean =>
+      takersOf(ring, group).some((node) => gone.includes(node)) &&
+      takersOf(stay, group).length >= group.replicationFactor
+    return topology.groups.some(isRepairable) ? stay : ring
   }
 }
 

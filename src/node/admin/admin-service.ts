@@ -8,6 +8,7 @@ import {
   countPartitions,
   type Finding,
 } from '../../control/rebalance/cluster-check.ts'
+import { checkGroups } from '../../control/rebalance/group-check.ts'
 import { EtaEstimator, progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
 import { cancelledRing, drainedRing, fullRing, ringChange } from '../../control/rebalance/ring-change.ts'
 import type { Clock } from '../../kernel/clock.ts'
@@ -15,6 +16,7 @@ import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { every, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
 import { levelOf, levelOfChange } from '../../topology/feature-levels/features.ts'
+import { ownTakersOf, starvedGroup } from '../../topology/placement/groups.ts'
 import { storeDefaults } from '../../topology/region-settings.ts'
 import {
   isUp,
@@ -26,6 +28,7 @@ import {
 } from '../../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
 import type * as api from '../../wire/admin.ts'
+import { findGroup } from './groups-admin.ts'
 import { checkMemory } from './memory-check.ts'
 import type { MemoryReport } from './memory-reports.ts'
 import { withSettings, writeModeOf } from './region-settings.ts'
@@ -47,6 +50,8 @@ export interface AdminPorts {
   readonly scheduler: Scheduler
   /** Undefined: memory is not checked. */
   readonly memoryReports?: (topology: Topology) => Promise<ReadonlyMap<NodeIndex, MemoryReport>>
+  /** Where the node's cluster.yaml differs from the topology. Undefined: it has no file. */
+  readonly configFindings?: ((topology: Topology) => Promise<Finding[]>) | undefined
 }
 
 const PACE_MS = 1000
@@ -99,7 +104,12 @@ export class AdminService implements Partial<api.AdminApi> {
   async clusterCheck(): Promise<api.ClusterCheckReply> {
     const topology = this.#topology()
     const reports = (await this.#ports.memoryReports?.(topology)) ?? new Map()
-    const findings = bySeverity([...this.#findings(topology), ...checkMemory(topology, reports)])
+    const placement = [...checkGroups(topology), ...((await this.#ports.configFindings?.(topology)) ?? [])]
+    const findings = bySeverity([
+      ...this.#findings(topology),
+      ...checkMemory(topology, reports),
+      ...placement,
+    ])
     return {
       safe: !findings.some(({ unsafe }) => unsafe),
       findings: findings.map(({ severity, code, message, count }) => ({ severity, code, message, count })),
@@ -223,7 +233,7 @@ export class AdminService implements Partial<api.AdminApi> {
       throw invalidArgument(`the region ${name} exists already; \`region alter\` changes it`)
     const write = writeModeOf(settings)
     const place = { name, group: group || 'default' }
-    const factor = this.#topology().groups.find((one) => one.name === place.group)?.replicationFactor ?? 1
+    const factor = findGroup(this.#topology(), place.group).replicationFactor
     const region = withSettings(
       { ...DEFAULT_REGION, ...(write && storeDefaults(write, factor)), ...place },
       settings,
@@ -278,6 +288,11 @@ export class AdminService implements Partial<api.AdminApi> {
     const start = this.#topology()
     if (progressOf(start).copiesTotal === 0) throw invalidArgument('there is no rebalance to cancel')
     const target = cancelledRing(start)
+    const starved = starvedGroup(start, target)
+    if (starved !== undefined)
+      throw invalidArgument(
+        `the earlier nodes cannot hold the ${starved.replicationFactor} copies of the group ${starved.name}: first change it with \`ringcache group alter\``,
+      )
     await this.#change((topology) => {
       // Do not revert a change that another operator made since.
       if (topology.ring.nodes !== start.ring.nodes) {
@@ -329,12 +344,12 @@ export class AdminService implements Partial<api.AdminApi> {
 
 /** @throws CacheError INVALID_ARGUMENT when the other nodes could not hold all copies of a partition */
 function requireEnough(topology: Topology, nodeId: string): void {
-  const copies = Math.max(1, ...topology.groups.map(({ replicationFactor }) => replicationFactor))
-  const takers = topology.ring.nodes.filter(({ weight }) => weight > 0)
-  const left = takers.filter((node) => node.nodeId !== nodeId)
-  if (left.length === takers.length || left.length >= copies) return
+  const next = topology.ring.nodes.filter((node) => node.nodeId !== nodeId)
+  const group = starvedGroup(topology, next)
+  if (group === undefined) return
+  const ofGroup = topology.groups.length > 1 ? ` of the group ${group.name}` : ''
   throw invalidArgument(
-    `without ${nodeId} there are ${left.length} nodes for ${copies} copies of each partition: add a node first, or use --force to continue with fewer copies`,
+    `without ${nodeId} there are ${ownTakersOf(next, group).length} nodes for ${group.replicationFactor} copies of each partition${ofGroup}: add a node first, or use --force to continue with fewer copies`,
   )
 }
 

@@ -2,23 +2,27 @@
 
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
+import { ConfigWatch } from '../process/config-watch.ts'
 import type { ProcessContext } from '../process/process-context.ts'
 import { AccessAdmin } from './access-admin.ts'
 import { AdminService } from './admin-service.ts'
 import { CredentialsAdmin } from './credentials-admin.ts'
 import { failoverAdmin } from './failover-admin.ts'
+import { groupsAdmin } from './groups-admin.ts'
 import { InspectionAdmin } from './inspection-admin.ts'
 import { JobsAdmin } from './jobs-admin.ts'
 import { gatherMemoryReports } from './memory-reports.ts'
 import { ObservabilityAdmin } from './observability-admin.ts'
 
-export function adminModule(node: NodeContext, { admin }: ProcessContext): NodeModule {
+export function adminModule(node: NodeContext, { admin, config, configPath }: ProcessContext): NodeModule {
   const { admin: control, ports } = node
+  const file = configPath === undefined ? undefined : new ConfigWatch(node, config, configPath)
   const cluster = new AdminService({
     ...ports,
     control,
     nodeId: node.options.nodeId,
     memoryReports: (topology) => gatherMemoryReports(node.control.calls, topology),
+    configFindings: file && ((topology) => file.findings(topology)),
   })
   const inspection = new InspectionAdmin(node)
   const table = () => node.dataPlane?.access
@@ -26,6 +30,7 @@ export function adminModule(node: NodeContext, { admin }: ProcessContext): NodeM
     start: () => {
       admin.register(cluster)
       admin.register(failoverAdmin(control))
+      admin.register(groupsAdmin(control))
       admin.register(inspection)
       admin.register(new JobsAdmin(node.jobs, ports.clock))
       admin.register(new ObservabilityAdmin(node))
@@ -33,7 +38,9 @@ export function adminModule(node: NodeContext, { admin }: ProcessContext): NodeM
       admin.register(new CredentialsAdmin(control, ports.clock))
       cluster.start()
     },
+    onTopology: (topology) => file?.adopted(topology),
     close: () => {
+      file?.close()
       inspection.close()
       cluster.close()
     },

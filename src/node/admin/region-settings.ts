@@ -17,8 +17,7 @@ type Settings = Omit<RegionRecord, 'regionId'>
 /** @throws CacheError INVALID_ARGUMENT when a setting or the name is out of range */
 export function withSettings(region: Settings, given: RegionSettingsMessage | null): Settings {
   const { name, group } = region
-  if (!/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name))
-    throw invalidArgument(`invalid region name "${name}": use 1 to 64 letters, digits, ., _ or -`)
+  checkName('region', name)
   const settings = given ?? {}
   const { coherent = region.coherent === true } = settings
   return {
@@ -34,6 +33,12 @@ export function withSettings(region: Settings, given: RegionSettingsMessage | nu
     read: choice('read', settings.read, region.read, READ_KINDS),
     minInSync: count('minInSync', settings.minInSync, region.minInSync, 7),
   }
+}
+
+/** @throws CacheError INVALID_ARGUMENT */
+export function checkName(kind: 'region' | 'group', name: string): void {
+  if (!/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name))
+    throw invalidArgument(`invalid ${kind} name "${name}": use 1 to 64 letters, digits, ., _ or -`)
 }
 
 /** @throws CacheError INVALID_ARGUMENT when it is no write mode */

@@ -88,6 +88,7 @@ export function nodeOptions(
     onMajorityLoss: replication.onMajorityLoss,
     partitionCount: replication.partitions,
     replicationFactor: replication.factor,
+    groups: config.groups,
     memoryLimitBytes: memory.limitBytes,
     memoryHighShare: memory.highWatermark,
     backlogBytes: replication.backlogBytes,

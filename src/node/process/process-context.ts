@@ -12,6 +12,8 @@ import type { HttpRoute } from '../http/http-route.ts'
 
 export interface ProcessContext {
   readonly config: ClusterConfig
+  /** The file from which `config` was read. Undefined: it was given as an object. */
+  readonly configPath?: string | undefined
   readonly tls: NodeTls | undefined
   /** Compresses the records of snapshots and backups, and encrypts them if the configuration has keys. */
   readonly compression: Compression

@@ -47,6 +47,8 @@ const LEVEL_OF = {
   allowances: 7,
   /** The ring names the nodes that an operator has failed over. */
   failovers: 7,
+  /** A placement group may have nodes of its own, and its factor and nodes may change. */
+  groupPlacing: 7,
   /** Nodes order invalidations of tags by marks, which they tell each other, and entries have stamps. */
   tagMarks: 7,
   /** A key holds a state for each of its rate limits (replication/primary/key-limits.ts). */
@@ -64,6 +66,7 @@ export type Feature = keyof typeof LEVEL_OF
 /** Kinds of changes that some releases do not know. */
 const FEATURE_OF_CHANGE: Partial<Record<TopologyChange['kind'], Feature>> = {
   SilentRemoved: 'silentRemoved',
+  GroupAltered: 'groupPlacing',
   FailoverBegun: 'failovers',
   FailoverEnded: 'failovers',
   AccessRulesChanged: 'security',
@@ -92,6 +95,7 @@ export function levelOfChange(change: TopologyChange): number {
   if (change.kind === 'LevelRaised') return change.to
   if ('region' in change && change.region.write !== undefined) return LEVEL_OF.stores
   if (change.kind === 'RegionCreated' && change.region.coherent === true) return LEVEL_OF.coherentRegions
+  if (change.kind === 'GroupCreated' && change.group.nodes !== undefined) return LEVEL_OF.groupPlacing
   const feature = FEATURE_OF_CHANGE[change.kind]
   if (feature !== undefined) return LEVEL_OF[feature]
   return 'levelMax' in change && change.levelMax !== undefined ? LEVEL_OF.levelInRecord : 1

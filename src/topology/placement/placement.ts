@@ -10,6 +10,7 @@ import type { PartitionEpoch } from '../../kernel/ids.ts'
 import type { GroupRecord, NodeIndex, PartitionRecord, RingNode, RingRecord, Topology } from '../topology.ts'
 import { placeBounded } from './bounded-placement.ts'
 import { standIn } from './failovers.ts'
+import { takersOf } from './groups.ts'
 import { ConsistentHashRing } from './hash-ring.ts'
 
 /** By cluster-wide partition: indexes in the list of ring nodes, the primary's first. */
@@ -21,23 +22,23 @@ export interface PlacedRing {
   readonly placement: RingPlacement
 }
 
-/** Places the partitions of all groups on these nodes. Nodes of weight 0 get none. */
+/** Places the partitions of each group on its share of these nodes. Nodes of weight 0 get none. */
 export function placeOnRing(
   nodes: readonly RingNode[],
   groups: readonly GroupRecord[],
   earlier?: PlacedRing,
 ): number[][] {
-  const takers = nodes.flatMap((node, i) => (node.weight > 0 ? [i] : []))
-  const ring = new ConsistentHashRing(
-    takers.map((i) => {
-      const { nodeId, weight, zone } = nodes[i] as RingNode
-      return { id: nodeId, weight, zone }
-    }),
-  )
-  const memberOf = new Map(takers.map((i, member) => [(nodes[i] as RingNode).nodeId, member]))
+  const placeOf = new Map(nodes.map(({ nodeId }, place) => [nodeId, place]))
+  // Groups with the same nodes share a hash ring, which takes long to build.
+  const rings = new Map<string, ConsistentHashRing>()
   const placement: number[][] = []
   for (const group of groups) {
     const { name, firstPartition, partitionCount, replicationFactor } = group
+    const members = takersOf(nodes, group).map(({ nodeId, weight, zone }) => ({ id: nodeId, weight, zone }))
+    const takers = members.map(({ id }) => placeOf.get(id))
+    const ring = rings.get(takers.join()) ?? new ConsistentHashRing(members)
+    rings.set(takers.join(), ring)
+    const memberOf = new Map(members.map(({ id }, member) => [id, member]))
     const keys = Array.from({ length: partitionCount }, (_, p) => `${name}/${p}`)
     const kept = earlier?.placement
       .slice(firstPartition, firstPartition + partitionCount)

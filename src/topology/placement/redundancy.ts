@@ -3,6 +3,7 @@
  */
 
 import { isUp, type PartitionRecord, type Topology } from '../topology.ts'
+import { groupOfPartition } from './groups.ts'
 
 /** Whether as many in-sync members are up as the group requires. */
 export function hasAllCopies(topology: Topology, partition: number): boolean {
@@ -10,17 +11,11 @@ export function hasAllCopies(topology: Topology, partition: number): boolean {
   if (record === undefined) return false
   let copies = 0
   for (const node of record.inSync) if (isUp(topology.nodes[node]?.state)) copies++
-  for (const { firstPartition, partitionCount, replicationFactor } of topology.groups) {
-    if (partition >= firstPartition && partition < firstPartition + partitionCount)
-      return copies >= replicationFactor
-  }
-  return false
+  return copies >= (groupOfPartition(topology, partition)?.replicationFactor ?? Number.POSITIVE_INFINITY)
 }
 
 /** Whether fewer nodes than the group requires are replicas or learners of the partition. */
 export function lacksReplica(topology: Topology, record: PartitionRecord, partition: number): boolean {
-  const group = topology.groups.find(
-    (one) => partition >= one.firstPartition && partition < one.firstPartition + one.partitionCount,
-  )
+  const group = groupOfPartition(topology, partition)
   return record.inSync.length + record.learners.length < (group?.replicationFactor ?? 0)
 }

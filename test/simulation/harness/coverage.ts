@@ -47,6 +47,10 @@ export interface Coverage {
   missed: number
   /** Entries evicted for lack of memory. */
   evictions: number
+  /** Changes of a group's factor, changes of its nodes, and operations in groups that were created under faults. */
+  factors: number
+  movedGroups: number
+  grouped: number
   checks: number
   events: number
   virtualMs: number
@@ -95,6 +99,9 @@ export function noCoverage(): Coverage {
     resumed: 0,
     missed: 0,
     evictions: 0,
+    factors: 0,
+    movedGroups: 0,
+    grouped: 0,
     checks: 0,
     events: 0,
     virtualMs: 0,

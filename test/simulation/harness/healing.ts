@@ -1,6 +1,7 @@
 /** Whether a cluster has healed: every partition fully replicated, settled and served, and every node of one mind. */
 
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
+import { expectedOf } from './regrouping.ts'
 
 /** What is still missing; empty once all has healed. */
 export function unhealed(cluster: TestCluster): string[] {
@@ -15,9 +16,12 @@ export function unhealed(cluster: TestCluster): string[] {
       problems.push(`${nodeId} is at epoch ${status.epoch} of ${topology.epoch}`)
   }
   if (problems.length > 0) return problems
-  const copies = Math.min(cluster.nodes.length, topology.groups[0]?.replicationFactor ?? 0)
+  const wanted = topology.groups.flatMap((group) =>
+    Array<number>(group.partitionCount).fill(expectedOf(topology, group).copies),
+  )
   topology.partitions.forEach((partition, index) => {
     const { inSync, learners, unsettled } = partition
+    const copies = wanted[index] ?? 0
     if (inSync.length < copies || learners.length > 0 || unsettled.length > 0) {
       problems.push(
         `partition ${index}: ${inSync.length} of ${copies} in sync, ${learners.length} learners, ${unsettled.length} unsettled`,

@@ -16,7 +16,7 @@ export interface LockState {
 export function lockState(cluster: TestCluster, key: string): LockState {
   for (const { nodeId, core } of cluster.nodes) {
     const { replicator } = core?.dataPlane ?? {}
-    const partitions = replicator?.topology?.partitions.length
+    const partitions = replicator?.topology?.groups[0]?.partitionCount
     if (replicator === undefined || partitions === undefined) continue
     const replica = replicator.replica(partitionOfKey(key, partitions))
     if (replica?.role !== 'primary') continue

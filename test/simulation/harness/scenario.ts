@@ -27,6 +27,9 @@ export const COHERENT: string = 'coherent'
 
 const MIB = 1024 * 1024
 
+/** Two of three seeds from this one on change placement groups. Lower ones are pinned for other things. */
+export const FIRST_REGROUPING_SEED: number = 100_000_000
+
 export const ANY_SIZE: ScenarioLimits = { nodesMin: 3, nodesMax: 5 }
 
 export interface Scenario {
@@ -70,6 +73,8 @@ export interface Scenario {
   readonly watchers: number
   /** The memory limits of the nodes, in turn, if a client keeps them full; otherwise empty. */
   readonly memoryLimitsBytes: readonly number[]
+  /** Whether an operator changes factors, and creates and moves placement groups. */
+  readonly regroups: boolean
 }
 
 /** The same seed and limits draw the same scenario. */
@@ -97,6 +102,7 @@ function drawScenario(seed: number, limits: ScenarioLimits = ANY_SIZE): Scenario
     keys: between(3, 6),
     faultEveryMs: between(120, 700),
     faultsMin: 5,
+    regroups: seed >= FIRST_REGROUPING_SEED && seed % 3 !== 0,
     churn: chance(0.3),
     hasty: chance(0.5),
     loaders: chance(0.75) ? between(2, 4) : 0,

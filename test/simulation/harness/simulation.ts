@@ -3,6 +3,7 @@
  * healed, the histories of all keys. The seed decides everything, so a failing run is replayed by its seed alone.
  */
 
+import type { Cache } from '../../../src/client/cache.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { type HistoryOperation, HistoryRecorder } from '../../../src/testing/history.ts'
 import { checkLinearizability, describeViolation } from '../../../src/testing/linearizability.ts'
@@ -25,6 +26,7 @@ import { MessageWitness, MessagingApplication } from './messaging-application.ts
 import { NearReader } from './near-reader.ts'
 import { before, partitionOfKey } from './partition-history.ts'
 import { PrimitivesApplication } from './primitives-application.ts'
+import { GROUPED, misplaced, Regrouping } from './regrouping.ts'
 import { RunLog } from './run-log.ts'
 import {
   COHERENT,
@@ -83,6 +85,9 @@ class Run {
   readonly #locks = new LockWitness((what) => this.#log.violation(what))
   readonly #messages = new MessageWitness(() => this.#cluster.time.monotonicMs())
   readonly #coherentRecorder: HistoryRecorder
+  /** The application in the group that is created under faults, with its history. */
+  #grouped: Application | undefined
+  readonly #groupedRecorder = new HistoryRecorder(() => this.#cluster.time.monotonicMs() * 1e6)
   #pressure: MemoryPressure | undefined
   #coherentValue = 0
   #primitiveValue = 0
@@ -141,6 +146,7 @@ class Run {
     }
     this.#recorder.close()
     this.#coherentRecorder.close()
+    this.#groupedRecorder.close()
     this.#checkHistory()
     return this.#report()
   }
@@ -184,6 +190,10 @@ class Run {
       say: (line) => this.#log.say(line),
     })
     const churning = churn ? await this.#churn() : undefined
+    const { regroups, timeoutMs } = this.#scenario
+    const grouped = regroups
+      ? await this.#cluster.connect({ timeout: timeoutMs, connectTimeout: 20_000 }, GROUPED)
+      : undefined
     faults.start()
     faults.tend()
     const untilMs = this.#cluster.time.monotonicMs() + RUN_MS_MAX
@@ -200,6 +210,7 @@ class Run {
       ...locking,
       ...watching,
     ].map((one) => one.run(enough))
+    if (grouped !== undefined) work.push(this.#regroup(grouped, enough))
     if (churning !== undefined) work.push(churning.run(enough))
     if (this.#pressure !== undefined) work.push(this.#pressure.run(enough))
     await this.#cluster.run(Promise.all(work), RUN_MS_MAX + 20_000)
@@ -249,6 +260,44 @@ class Run {
       violation: (what) => this.#log.violation(what),
       say: this.#log.isRead ? (line) => this.#log.say(line) : undefined,
     })
+  }
+
+  /** Changes groups until `enough` says so, and uses the new group as soon as its client knows it. */
+  async #regroup(client: Cache, enough: () => boolean): Promise<void> {
+    const { seed, minInSync, timeoutMs, thinkMaxMs, keys } = this.#scenario
+    const cluster = this.#cluster
+    const random = new SeededRandom(seed ^ 0x6a0b_5e17)
+    const operator = new Regrouping({ cluster, random, minInSync, say: (line) => this.#log.say(line) })
+    operator.start()
+    const host = cluster.clientHost(GROUPED)
+    const cache = client.region(GROUPED)
+    const isKnown = (): Promise<boolean> =>
+      cache.has('key').then(
+        () => true,
+        () => false,
+      )
+    while (!enough() && !(await isKnown())) await new Promise<void>((resolve) => host.after(50, resolve))
+    if (!enough()) {
+      this.#grouped = new Application({
+        process: 0,
+        cache,
+        host,
+        random: new SeededRandom(random.uint32()),
+        recorder: this.#groupedRecorder,
+        keys: new KeySpace(keys),
+        thinkMaxMs,
+        timeoutMs,
+        violation: (what) => this.#log.violation(`${GROUPED}: ${what}`),
+        say: undefined,
+      })
+      await this.#grouped.run(enough)
+      this.#coverage.grouped = this.#grouped.operations
+    }
+    operator.end()
+  }
+
+  #unhealed(): string[] {
+    return [...unhealed(this.#cluster), ...(this.#scenario.regroups ? misplaced(this.#watch.newest) : [])]
   }
 
   async #loading(name: string): Promise<LoadingApplication> {
@@ -437,10 +486,10 @@ class Run {
   /** Invariant 7: everything is replicated, settled and served again, within a bound; then each key is read once more. */
   async #heal(): Promise<void> {
     const startMs = this.#cluster.time.monotonicMs()
-    let problems = unhealed(this.#cluster)
+    let problems = this.#unhealed()
     while (problems.length > 0 && this.#cluster.time.monotonicMs() - startMs < HEAL_MS_MAX) {
       await this.#cluster.time.advance(100)
-      problems = unhealed(this.#cluster)
+      problems = this.#unhealed()
     }
     for (const problem of problems.slice(0, 5)) this.#log.violation(`not healed: ${problem}`)
     if (problems.length === 0)
@@ -448,6 +497,12 @@ class Run {
     const reader = await this.#application(this.#scenario.clients)
     const answered = await this.#cluster.run(reader.readAll(), 120_000)
     if (!answered && problems.length === 0) this.#log.violation('a key can not be read after all has healed')
+    if (
+      problems.length === 0 &&
+      this.#grouped &&
+      !(await this.#cluster.run(this.#grouped.readAll(), 120_000))
+    )
+      this.#log.violation(`a key of ${GROUPED} can not be read after all has healed`)
     if (problems.length === 0 && this.#pressure !== undefined)
       await this.#cluster.run(this.#pressure.finish(), FILL_MS_MAX)
     const others =
@@ -495,6 +550,14 @@ class Run {
       return before(operation, Math.min(recoveredMs ?? Number.POSITIVE_INFINITY, this.#doubtfulMs) * 1e6)
     })
     this.#checkOne(coherent)
+    const { groups: [, group] = [], regions = [] } = this.#watch.newest ?? {}
+    if (group === undefined) return
+    const grouped = this.#groupedRecorder.operations.flatMap((operation) => {
+      const partition = partitionOfKey(operation.key, group.partitionCount, regions.at(-1)?.regionId)
+      const recoveredMs = this.#watch.recovered.get(group.firstPartition + partition)
+      return recoveredMs === undefined ? [operation] : before(operation, recoveredMs * 1e6)
+    })
+    this.#checkOne(grouped)
   }
 
   #checkOne(operations: readonly HistoryOperation[]): void {

@@ -49,6 +49,10 @@ export class TopologyWatch {
 
   #compare(before: Topology, after: Topology): void {
     this.#coverage.epochs += after.epoch - before.epoch
+    before.groups.forEach(({ replicationFactor, nodes }, i) => {
+      if (after.groups[i]?.replicationFactor !== replicationFactor) this.#coverage.factors++
+      if (after.groups[i]?.nodes?.join() !== nodes?.join()) this.#coverage.movedGroups++
+    })
     const changes: string[] = []
     after.partitions.forEach((partition, index) => {
       const earlier = before.partitions[index]

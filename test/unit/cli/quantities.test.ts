@@ -2,15 +2,8 @@
 
 import { InvalidArgumentError } from 'commander'
 import { describe, expect, it } from 'vitest'
-import {
-  duration,
-  entryTimeToLive,
-  roundedSize,
-  size,
-  timeToLive,
-  typedDuration,
-  typedSize,
-} from '../../../src/cli/arguments/quantities.ts'
+import { duration, entryTimeToLive, size, timeToLive } from '../../../src/cli/arguments/quantities.ts'
+import { roundedSize, typedDuration, typedSize } from '../../../src/kernel/unit-text.ts'
 
 describe('a duration', () => {
   it.each([

@@ -212,6 +212,12 @@ const TRANSFORMS: TransformOf = {
   FailoverBegun: { kind: 'FailoverBegun', from: node.nodeId, to: owner.nodeId },
   FailoverEnded: { kind: 'FailoverEnded', from: node.nodeId },
   GroupCreated: { kind: 'GroupCreated', group: { name: 'more', replicationFactor: 2, partitionCount: 300 } },
+  GroupAltered: {
+    kind: 'GroupAltered',
+    name: 'more',
+    expected: { replicationFactor: 2, nodes: [] },
+    placing: { replicationFactor: 1, nodes: [node.nodeId] },
+  },
   RegionCreated: { kind: 'RegionCreated', region: newRegion },
   RegionAltered: { kind: 'RegionAltered', region },
   RegionDropped: { kind: 'RegionDropped', regionId: 300 },

@@ -1,0 +1,85 @@
+/** Lists, creates and alters the placement groups of a running cluster. */
+
+import { refuseUnknown } from '../client/options/client-options.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
+import { sleep } from '../kernel/sleep.ts'
+import { FACTOR_MAX } from '../topology/placement/groups.ts'
+import { PARTITIONS_MAX } from '../topology/record-codec.ts'
+import type { GroupMessage } from '../wire/admin-groups.ts'
+import { type AdminLink, checkCount, checkList, WAIT_OPTIONS, type WaitOptions } from './link.ts'
+
+export interface GroupChanges {
+  /** Copies of each entry, 1 to 7. A new group has that of `default`, or one for each of its nodes if that is less. */
+  readonly factor?: number | undefined
+  /** The ids of the nodes that hold its data. A new group has `'all'`. */
+  readonly nodes?: readonly string[] | 'all' | undefined
+}
+
+export interface NewGroup extends GroupChanges {
+  /** Default 128. It cannot be changed. */
+  readonly partitions?: number | undefined
+}
+
+const POLL_MS = 500
+
+export class AdminGroups {
+  readonly #link: AdminLink
+
+  constructor(link: AdminLink) {
+    this.#link = link
+  }
+
+  async list(): Promise<readonly GroupMessage[]> {
+    return (await this.#link.nodes.any().listGroups({})).groups
+  }
+
+  /** Creates a group without regions. It cannot be dropped. */
+  async create(name: string, options: NewGroup = {}): Promise<GroupMessage> {
+    refuseUnknown(options, ['factor', 'nodes', 'partitions'], 'groups.create')
+    const partitions = countOf(options.partitions, 'partitions', PARTITIONS_MAX)
+    return this.#link.nodes.any().createGroup({ name, partitions, ...placingOf(options) })
+  }
+
+  /**
+   * Changes the factor or the nodes of a group. The data follows while the cluster serves. A wait ends with UNAVAILABLE
+   * if one of the nodes fails or the rebalance is paused; the change stays in force.
+   */
+  async alter(
+    name: string,
+    changes: GroupChanges,
+    options: WaitOptions<GroupMessage> = {},
+  ): Promise<GroupMessage> {
+    refuseUnknown(changes ?? {}, ['factor', 'nodes'], 'groups.alter')
+    refuseUnknown(options, WAIT_OPTIONS, 'groups.alter')
+    const api = this.#link.nodes.any()
+    let group = await api.alterGroup({
+      name,
+      ...placingOf(changes ?? {}),
+      allNodes: changes?.nodes === 'all',
+    })
+    while (options.wait === true && group.partitionsLeft > 0) {
+      if (group.obstacle !== '')
+        throw new CacheError(
+          'UNAVAILABLE',
+          `the group ${name} is changed, but ${group.partitionsLeft} partitions are not in place, and ${group.obstacle}: see \`ringcache cluster check\``,
+        )
+      options.onProgress?.(group)
+      await sleep(this.#link.scheduler, POLL_MS, options.signal)
+      group = (await api.listGroups({})).groups.find((one) => one.name === name) ?? group
+    }
+    return group
+  }
+}
+
+function placingOf({ factor, nodes = 'all' }: GroupChanges): { factor: number; nodes: readonly string[] } {
+  if (nodes !== 'all' && checkList(nodes, 'nodes').length === 0)
+    throw invalidArgument("nodes is empty; name some nodes, or give 'all'")
+  return { factor: countOf(factor, 'factor', FACTOR_MAX), nodes: nodes === 'all' ? [] : nodes }
+}
+
+/** 0 on the wire: not given. */
+function countOf(value: number | undefined, what: string, max: number): number {
+  if (value === undefined) return 0
+  if (checkCount(value, what, 1) > max) throw invalidArgument(`${what} is ${value}; give at most ${max}`)
+  return value
+}

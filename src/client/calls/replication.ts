@@ -1,0 +1,49 @@
+/**
+ * The option `replication: n` of a write: it is acknowledged at n copies or more.
+ *
+ * Copies belong to partitions, so a write cannot have its own number of them. For each attempt, the client picks the
+ * lowest durability that reaches n members of the partition's in-sync set. The attempt names the epoch of that set, and
+ * the primary refuses it under any other.
+ */
+
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { groupOf, majorityOf } from '../../topology/topology.ts'
+import { DurabilityCode } from '../../wire/operations.ts'
+import type { WriteOptions } from '../options/client-options.ts'
+import type { Target } from './target.ts'
+
+/** @returns 0 if none is asked for. @throws CacheError INVALID_ARGUMENT */
+export function replicationOf(options: WriteOptions | undefined): number {
+  const copies = options?.replication
+  if (copies === undefined) return 0
+  if (Number.isSafeInteger(copies) && copies >= 1) return copies
+  throw invalidArgument(
+    "replication must be a number of copies, such as 2; to wait for all copies in sync, use durability: 'all'",
+  )
+}
+
+/**
+ * The DurabilityCode of one attempt. With `copies`, it is never below the given one or the region's.
+ * @throws CacheError INVALID_ARGUMENT above the factor, NOT_ENOUGH_REPLICAS above the size of the in-sync set
+ */
+export function durabilityFor(
+  copies: number,
+  given: number,
+  { topology, regionId, partition }: Target,
+): number {
+  const region = copies === 0 ? undefined : topology.regions.find((one) => one.regionId === regionId)
+  if (region === undefined) return given
+  const { name, replicationFactor } = groupOf(topology, region)
+  if (copies > replicationFactor)
+    throw invalidArgument(
+      `replication is ${copies}, and the factor of the region ${region.name} is ${replicationFactor}: ask for fewer copies, or run \`ringcache group alter ${name} --factor ${copies}\``,
+    )
+  const members = topology.partitions[partition]?.inSync.length ?? 0
+  if (copies > members)
+    throw new CacheError(
+      'NOT_ENOUGH_REPLICAS',
+      `replication needs ${copies} replicas in sync, and the partition has ${members}: bring nodes back, or ask for fewer copies`,
+    )
+  const needed = copies === 1 ? 'one' : copies <= majorityOf(members) ? 'quorum' : 'all'
+  return Math.max(given, DurabilityCode[region.durability], DurabilityCode[needed])
+}

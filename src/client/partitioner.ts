@@ -1,0 +1,222 @@
+/**
+ * Sends each key to the region that a function of the application names. With a placement group for each region, that
+ * decides which nodes hold a key. The partitioner has no state in the cluster: all processes need the same function.
+ */
+
+import { type CacheError, invalidArgument, quoteKey } from '../kernel/errors.ts'
+import type { Version } from '../kernel/ids.ts'
+import type { Cache } from './cache.ts'
+import { CacheClient } from './cache-client.ts'
+import type { ClientCore } from './client-core.ts'
+import {
+  type ReadOptions,
+  refuseUnknown,
+  type SetOptions,
+  type WriteOptions,
+} from './options/client-options.ts'
+
+const KEYED = [
+  'get',
+  'getEntry',
+  'has',
+  'ttl',
+  'getOrSet',
+  'set',
+  'delete',
+  'expire',
+  'touch',
+  'getAndDelete',
+  'getAndTouch',
+  'increment',
+  'decrement',
+  'count',
+  'rateLimit',
+  'lock',
+  'tryLock',
+  'withLock',
+] as const
+
+type Keyed = (typeof KEYED)[number]
+
+/** The calls of `Cache` that name keys, each sent to the region of its key. */
+export interface Partitioner<V = unknown> extends Pick<Cache<V>, Keyed | 'mget' | 'mset'> {
+  /** Deletes any number of keys and returns how many existed; not atomic. */
+  mdelete(keys: Iterable<string>, options?: WriteOptions): Promise<number>
+  /** Returns the region of a key, for all other calls. */
+  regionOf(key: string): Cache<V>
+}
+
+export interface PartitionerOptions {
+  /** Returns the name of the region of a key. */
+  readonly partitionKey: (key: string) => string
+}
+
+/** A region in a placement group of the same name. */
+export interface PlacedRegion {
+  readonly name: string
+  /** The ids of the nodes that hold it. */
+  readonly nodes: readonly string[]
+  /** Copies of each entry. Default: that of the group `default`, or the number of `nodes` if that is less. */
+  readonly factor?: number
+}
+
+export interface PlacingOptions extends PartitionerOptions {
+  /** Those that the cluster lacks are created. Existing groups and regions stay as they are. */
+  readonly partitions: readonly PlacedRegion[]
+  /** What `connectAdmin` of `ringcache/admin` resolves to. */
+  readonly admin: {
+    readonly groups: {
+      list(): Promise<readonly { readonly name: string }[]>
+      create(name: string, options: Omit<PlacedRegion, 'name'>): Promise<unknown>
+    }
+    readonly regions: {
+      get(name: string): Promise<{ readonly group: string } | undefined>
+      create(name: string, options: { readonly group: string }): Promise<unknown>
+    }
+  }
+}
+
+/** More are a sign that `partitionKey` returns a part of the key. */
+const REGIONS_MAX = 1000
+const POLL_MS = 20
+
+/** Creates the missing groups and regions first, and resolves once the client can use them. */
+export function partitioner<V = unknown>(cache: Cache<V>, options: PlacingOptions): Promise<Partitioner<V>>
+/**
+ * Returns an object that sends each call to the region that `partitionKey` names.
+ * @throws CacheError INVALID_ARGUMENT
+ */
+export function partitioner<V = unknown>(cache: Cache<V>, options: PartitionerOptions): Partitioner<V>
+export function partitioner<V>(
+  cache: Cache<V>,
+  options: PartitionerOptions & Partial<PlacingOptions>,
+): Partitioner<V> | Promise<Partitioner<V>> {
+  if (!(cache instanceof CacheClient) || typeof options?.partitionKey !== 'function')
+    throw invalidArgument(
+      'partitioner needs what connect() resolves to, and { partitionKey: (key) => region }',
+    )
+  refuseUnknown(options, ['partitionKey', 'partitions', 'admin'], 'partitioner')
+  const { partitionKey, partitions, admin } = options
+  const routed = route<V>(cache, partitionKey)
+  if (partitions === undefined && admin === undefined) return routed
+  if (!Array.isArray(partitions) || admin?.groups === undefined)
+    throw invalidArgument(
+      'to create groups, partitioner needs both partitions: [{ name, nodes }] and admin, a client of ringcache/admin',
+    )
+  return place(cache, partitions, admin).then(() => routed)
+}
+
+function route<V>(cache: Cache<V>, partitionKey: (key: string) => string): Partitioner<V> {
+  const regions = new Map<string, Cache<V>>()
+  const regionOf = (key: string): Cache<V> => {
+    if (typeof key !== 'string') throw invalidArgument(`a key must be a string, not of type ${typeof key}`)
+    const name = partitionKey(key)
+    const known = regions.get(name)
+    if (known !== undefined) return known
+    if (typeof name !== 'string' || name === '' || regions.size >= REGIONS_MAX)
+      throw invalidArgument(
+        `partitionKey must return the name of one of at most ${REGIONS_MAX} regions, and did not for ${quoteKey(key)}`,
+      )
+    const region = cache.region(name)
+    regions.set(name, region)
+    return region
+  }
+  /** Calls `run` once for each region with its items, and waits for all before it fails. */
+  const split = async <Item, Result>(
+    items: readonly Item[],
+    keyOf: (item: Item) => string,
+    run: (region: Cache<V>, items: Item[]) => Promise<Result>,
+  ): Promise<Result[]> => {
+    const parts = new Map<Cache<V>, Item[]>()
+    for (const item of items) {
+      const region = regionOf(keyOf(item))
+      if (parts.get(region)?.push(item) === undefined) parts.set(region, [item])
+    }
+    const results = [...parts].map(([region, part]) => run(region, part))
+    await Promise.allSettled(results)
+    return Promise.all(results)
+  }
+  const keyed = KEYED.map((method) => [
+    method,
+    async (key: string, ...rest: unknown[]) => {
+      const region = regionOf(key)
+      return Reflect.apply(region[method], region, [key, ...rest])
+    },
+  ])
+  return {
+    ...Object.fromEntries(keyed),
+    regionOf,
+    async mget(keys: Iterable<string>, options?: ReadOptions) {
+      const all = listOf(keys)
+      const values = new Map<string, V | undefined>()
+      await split(all, itself, async (region, part) => {
+        const found = await region.mget(part, options)
+        for (const [i, key] of part.entries()) values.set(key, found[i])
+      })
+      return all.map((key) => values.get(key))
+    },
+    async mset(entries: Parameters<Cache<V>['mset']>[0], options?: SetOptions & { readonly when?: never }) {
+      const isMap = typeof entries === 'object' && entries !== null && !(Symbol.iterator in entries)
+      // Each region checks the entries.
+      const all = listOf((isMap ? Object.entries(entries) : entries) as Iterable<readonly [string, V]>)
+      const results = await split(
+        all,
+        (entry) => entry?.[0],
+        (region, part) => region.mset(part, options),
+      )
+      return new Map<string, Version | CacheError>(results.flatMap((result) => [...result]))
+    },
+    async mdelete(keys: Iterable<string>, options?: WriteOptions) {
+      const counts = await split(listOf(keys), itself, (region, part) => region.mdelete(part, options))
+      return counts.reduce((sum, count) => sum + count, 0)
+    },
+  }
+}
+
+function itself(key: string): string {
+  return key
+}
+
+function listOf<T>(items: Iterable<T>): T[] {
+  if (typeof items === 'object' && items !== null && Symbol.iterator in items) return [...items]
+  throw invalidArgument('a call of many keys takes a list, such as an array')
+}
+
+async function place<V>(
+  cache: CacheClient<V>,
+  partitions: readonly PlacedRegion[],
+  { groups, regions }: PlacingOptions['admin'],
+): Promise<void> {
+  for (const { name, ...placing } of partitions) {
+    const hasRegion = async (): Promise<boolean> => {
+      const { group } = (await regions.get(name)) ?? {}
+      if (group === undefined || group === name) return group !== undefined
+      throw invalidArgument(
+        `the region ${name} is in the group ${group}, and cannot change it: choose another name`,
+      )
+    }
+    if (!(await hasRegion())) {
+      const hasGroup = async (): Promise<boolean> =>
+        (await groups.list()).some((group) => group.name === name)
+      if (!(await hasGroup())) await create(groups.create(name, placing), hasGroup)
+      await create(regions.create(name, { group: name }), hasRegion)
+    }
+    await whenKnown(cache.core, name)
+  }
+}
+
+/** Another process may be first. */
+async function create(creating: Promise<unknown>, exists: () => Promise<boolean>): Promise<void> {
+  try {
+    await creating
+  } catch (error) {
+    if (!(await exists())) throw error
+  }
+}
+
+/** Nodes tell their clients of a new region a moment after it is created. Waits for that at most as long as a call. */
+async function whenKnown(core: ClientCore, region: string): Promise<void> {
+  const { deadlineMs } = core.deadline(undefined)
+  const isKnown = (): boolean => core.router.topology.regions.some(({ name }) => name === region)
+  while (core.router.hasTopology && !isKnown() && core.clock.nowMs() < deadlineMs) await core.rest(POLL_MS)
+}

@@ -1,0 +1,240 @@
+/**
+ * Where cluster.yaml differs from what the cluster uses. The file seeds groups, regions, jobs and access rules when the
+ * cluster is created; after that, commands change them. Each difference names the command that applies the file.
+ *
+ * A difference is a warning if the cluster lacks something that the file promises: a region, a group, a copy. The others
+ * are the usual result of a command, after which the file is merely out of date.
+ */
+
+import { isDeepStrictEqual } from 'node:util'
+import { typedDuration, typedSize } from '../kernel/unit-text.ts'
+import { isSameNodes } from '../topology/placement/groups.ts'
+import type { RegionSettings } from '../topology/region-settings.ts'
+import type { NewGroup, Topology } from '../topology/topology.ts'
+import type { FindingMessage } from '../wire/admin.ts'
+import type { ClusterConfig, RegionConfig } from './cluster-config.ts'
+import { DEFAULT_GROUP } from './groups.ts'
+
+export interface Difference extends Pick<FindingMessage, 'severity'> {
+  /** Continues "cluster.yaml ". */
+  readonly text: string
+}
+
+/** The options of `region alter` that give a region these settings. */
+const REGION_FLAGS: readonly ((region: RegionSettings) => string)[] = [
+  ({ sizeBytes }) => `--size ${typedSize(sizeBytes)}`,
+  ({ maxEntries }) => `--entries ${maxEntries}`,
+  ({ ttlMs }) => `--ttl ${typedDuration(ttlMs)}`,
+  ({ policy }) => `--policy ${policy}`,
+  ({ durability }) => `--durability ${durability}`,
+  ({ read }) => `--read ${read}`,
+  ({ minInSync }) => `--min-in-sync ${minInSync}`,
+  ({ maxPendingBytes = 0 }) => `--max-pending-bytes ${typedSize(maxPendingBytes)}`,
+]
+
+/** What `region create` gives a region by itself. */
+const USUAL: RegionSettings = {
+  sizeBytes: 0,
+  maxEntries: 0,
+  ttlMs: 0,
+  policy: 'lru',
+  durability: 'quorum',
+  read: 'primary',
+  minInSync: 1,
+}
+
+/** Sections that a node reads when it starts. */
+const READ_AT_START = [
+  'insecure',
+  'httpHosts',
+  'auth',
+  'tls',
+  'memory',
+  'limits',
+  'snapshots',
+  'backup',
+  'audit',
+  'encryption',
+  'alerts',
+  'log',
+] as const
+const REPLICATION_AT_START = ['network', 'replicaTimeoutMs', 'backlogBytes', 'onMajorityLoss'] as const
+
+const NAMES_MAX = 10
+
+export function differences(config: ClusterConfig, topology: Topology): Difference[] {
+  return [
+    ...nodeDifferences(config, topology),
+    ...config.groups.flatMap((group) => groupDifferences(group, topology)),
+    ...config.regions.flatMap((region) => regionDifferences(region, topology)),
+    ...lacking('groups', config.groups, topology.groups),
+    ...lacking('regions', config.regions, topology.regions),
+    ...ruleDifferences(config, topology),
+  ]
+}
+
+/** What was edited since a node started with `started`. Values are left out, because some are secrets. */
+export function edits(config: ClusterConfig, started: ClusterConfig, nodeId: string): Difference[] {
+  const own = ({ nodes }: ClusterConfig): unknown => nodes.find(({ id }) => id === nodeId)
+  const edited: string[] = READ_AT_START.filter((name) => !isDeepStrictEqual(config[name], started[name]))
+  if (REPLICATION_AT_START.some((name) => config.replication[name] !== started.replication[name]))
+    edited.push('replication')
+  if (!isDeepStrictEqual(own(config), own(started))) edited.push('nodes')
+  if (edited.length === 0) return []
+  return [
+    info(
+      `was edited in ${edited.join(', ')} since ${nodeId} started: restart the nodes one at a time, each after \`ringcache cluster safe --wait\``,
+    ),
+  ]
+}
+
+function nodeDifferences(config: ClusterConfig, { nodes, ring }: Topology): Difference[] {
+  const members = nodes.filter(({ state }) => state !== 'gone').map(({ nodeId }) => ({ name: nodeId }))
+  const listed = config.nodes.map(({ id }) => ({ name: id }))
+  const found = config.nodes.flatMap(({ id, weight, zone }) => {
+    if (!members.some(({ name }) => name === id))
+      return [
+        info(
+          `lists ${id}, which is no member: run \`ringcache start --node ${id}\`, or remove it from the file`,
+        ),
+      ]
+    const placed = ring.nodes.find(({ nodeId }) => nodeId === id)
+    if (placed === undefined || placed.weight === 0 || (placed.weight === weight && placed.zone === zone))
+      return []
+    return [
+      info(
+        `gives ${id} the weight ${weight} and the zone ${zone}, and the cluster uses ${placed.weight} and ${placed.zone}: restart ${id}, then run \`ringcache cluster rebalance\``,
+      ),
+    ]
+  })
+  return [...found, ...lacking('nodes', listed, members)]
+}
+
+function groupDifferences(group: NewGroup, { groups }: Topology): Difference[] {
+  const { name, replicationFactor: factor, partitionCount, nodes = [] } = group
+  const used = groups.find((one) => one.name === name)
+  const nodesFlag = nodes.length === 0 ? [] : [`--nodes ${nodes.join(',')}`]
+  if (used === undefined)
+    return [missing('group', name, [`--factor ${factor}`, `--partitions ${partitionCount}`, ...nodesFlag])]
+  const found: Difference[] = []
+  const flags = [
+    ...(factor === used.replicationFactor ? [] : [`--factor ${factor}`]),
+    ...(isSameNodes(nodes, used.nodes ?? []) ? [] : [nodesFlag[0] ?? '--all-nodes']),
+  ]
+  if (flags.length > 0)
+    found.push({
+      severity: factor > used.replicationFactor ? 'warning' : 'info',
+      text: `gives the group ${name} ${placingText(group)}, and the cluster uses ${placingText(used)}: ${remedy(`group alter ${name}`, flags)}`,
+    })
+  if (partitionCount !== used.partitionCount)
+    found.push(
+      info(
+        `gives the group ${name} ${partitionCount} partitions, and the cluster uses ${used.partitionCount}: the number is fixed, so correct the file, or make another group with \`ringcache group create\``,
+      ),
+    )
+  return found
+}
+
+function placingText({ replicationFactor, nodes }: NewGroup): string {
+  return `the factor ${replicationFactor} on ${nodes?.join(',') ?? 'all nodes'}`
+}
+
+function regionDifferences(region: RegionConfig, { regions }: Topology): Difference[] {
+  const { name } = region
+  const used = regions.find((one) => one.name === name)
+  if (used === undefined) {
+    // With `write`, the default of minInSync follows the factor.
+    const usual = region.write === undefined ? USUAL : { ...USUAL, minInSync: 0 }
+    return [missing('region', name, [...fixedFlags(region), ...flagsFrom(usual, region)])]
+  }
+  const [fixed, fixedNow] = [region, used].map((one) => fixedFlags(one).join(' ') || 'no such option')
+  if (fixed !== fixedNow)
+    return [
+      {
+        severity: 'warning',
+        text: `gives the region ${name} settings that are fixed at its creation (${fixed}; the cluster has ${fixedNow}): correct the file, or make another region with \`ringcache region create\``,
+      },
+    ]
+  const flags = flagsFrom(used, region)
+  if (flags.length === 0) return []
+  return [
+    info(
+      `gives the region ${name} other settings than the cluster uses (${flagsFrom(region, used).join(' ')}): ${remedy(`region alter ${name}`, flags)}`,
+    ),
+  ]
+}
+
+function flagsFrom(before: RegionSettings, after: RegionSettings): string[] {
+  return REGION_FLAGS.filter((flag) => flag(before) !== flag(after)).map((flag) => flag(after))
+}
+
+function fixedFlags({ group = DEFAULT_GROUP, coherent, write }: RegionConfig): string[] {
+  return [
+    ...(group === DEFAULT_GROUP ? [] : [`--group ${group}`]),
+    ...(coherent === true ? ['--coherent'] : []),
+    ...(write === undefined ? [] : [`--write ${write}`]),
+  ]
+}
+
+/** The cluster creates missing jobs by itself, and uses the access rules of the file until it has its own. */
+function ruleDifferences({ jobs, access, alerts }: ClusterConfig, topology: Topology): Difference[] {
+  const found: Difference[] = []
+  const otherJobs = (topology.jobs?.jobs ?? []).filter((used) => !jobs.some((job) => isPartOf(job, used)))
+  if (otherJobs.length > 0)
+    found.push(
+      info(`differs from the cluster in the jobs ${namesOf(otherJobs)}: ${remedy('jobs apply', [])}`),
+    )
+  const rules = topology.security?.rules ?? []
+  const isInFile = access.every((rule) => rules.some((used) => isPartOf(rule, used)))
+  if (rules.length > 0 && !(isInFile && access.length === rules.length))
+    found.push(
+      info(
+        'has other access rules than `ringcache access list` shows: change them with `ringcache access allow` and `deny`, or edit the file',
+      ),
+    )
+  const otherAlerts = (topology.alerts ?? []).filter(
+    (used) => !alerts.rules.some((rule) => isPartOf(rule, used)),
+  )
+  if (otherAlerts.length > 0)
+    found.push(
+      info(
+        `differs from the cluster in the alerts ${namesOf(otherAlerts)}: undo them with \`ringcache alert remove\`, or edit the file`,
+      ),
+    )
+  return found
+}
+
+function isPartOf(part: object, whole: object): boolean {
+  return isDeepStrictEqual({ ...whole, ...part }, { ...whole })
+}
+
+type Named = readonly { readonly name: string }[]
+
+function lacking(section: string, listed: Named, used: Named): Difference[] {
+  const known = new Set(listed.map(({ name }) => name))
+  const others = used.filter(({ name }) => !known.has(name))
+  if (others.length === 0) return []
+  return [
+    info(
+      `lacks ${section} that the cluster has (${namesOf(others)}): add those that a new cluster should have`,
+    ),
+  ]
+}
+
+function namesOf(all: Named): string {
+  const names = all.slice(0, NAMES_MAX).map(({ name }) => name)
+  return names.join(', ') + (all.length > NAMES_MAX ? ` and ${all.length - NAMES_MAX} more` : '')
+}
+
+function missing(kind: 'group' | 'region', name: string, flags: readonly string[]): Difference {
+  const text = `has the ${kind} ${name}, which the cluster lacks: ${remedy(`${kind} create ${name}`, flags)}`
+  return { severity: 'warning', text }
+}
+
+function remedy(command: string, flags: readonly string[]): string {
+  return `run \`${['ringcache', command, ...flags].join(' ')}\`, or edit the file`
+}
+
+function info(text: string): Difference {
+  return { severity: 'info', text }
+}

@@ -1,0 +1,150 @@
+/** Serves the admin calls for placement groups. The rebalancer moves the data. */
+
+import type { ClusterControl } from '../../control/cluster-control.ts'
+import { fullRing, ringChange } from '../../control/rebalance/ring-change.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import type { NodeId } from '../../kernel/ids.ts'
+import type { TopologyChange } from '../../topology/changes.ts'
+import { isSupported } from '../../topology/feature-levels/features.ts'
+import { FACTOR_MAX, GROUP_PARTITIONS, isSamePlacing, placingOf } from '../../topology/placement/groups.ts'
+import { wantedPlacement } from '../../topology/placement/placement.ts'
+import { PARTITIONS_MAX } from '../../topology/record-codec.ts'
+import type { GroupPlacing, GroupRecord, NodeRecord, Topology } from '../../topology/topology.ts'
+import type { GroupMessage, GroupsApi } from '../../wire/admin-groups.ts'
+import { checkName } from './region-settings.ts'
+import { commitChanges, requireTopology } from './topology-changes.ts'
+
+export function groupsAdmin(control: ClusterControl): GroupsApi {
+  const reply = (name: string): GroupMessage => {
+    const topology = requireTopology(control)
+    return groupView(topology, findGroup(topology, name))
+  }
+  return {
+    async listGroups() {
+      const topology = requireTopology(control)
+      return { groups: topology.groups.map((group) => groupView(topology, group)) }
+    },
+
+    async createGroup({ name, factor, partitions, nodes }) {
+      checkName('group', name)
+      const partitionCount = checkRange('partitions', partitions || GROUP_PARTITIONS, PARTITIONS_MAX)
+      const start = requireTopology(control)
+      const exists = invalidArgument(`the group ${name} exists already; \`ringcache group alter\` changes it`)
+      if (start.groups.some((group) => group.name === name)) throw exists
+      const usual = findGroup(start, 'default').replicationFactor
+      const replicationFactor = factor || Math.min(usual, new Set(nodes).size || usual)
+      const placing = { replicationFactor, nodes: nodeIdsOf(start, nodes) }
+      checkPlacing(start, name, placing)
+      const group = {
+        name,
+        replicationFactor,
+        partitionCount,
+        ...(nodes.length > 0 && { nodes: placing.nodes }),
+      }
+      await commitChanges(control, (topology) => {
+        const known = topology.groups.find((one) => one.name === name)
+        if (known === undefined) return [joined(topology) ?? { kind: 'GroupCreated', group }]
+        if (known.partitionCount !== partitionCount || !isSamePlacing(placingOf(known), placing)) throw exists
+        return []
+      })
+      return reply(name)
+    },
+
+    async alterGroup({ name, factor, nodes, allNodes }) {
+      if (allNodes && nodes.length > 0) throw invalidArgument('give either some nodes or all nodes')
+      await commitChanges(control, (topology) => {
+        const expected = placingOf(findGroup(topology, name))
+        const placing = {
+          replicationFactor: factor || expected.replicationFactor,
+          nodes: allNodes || nodes.length > 0 ? nodeIdsOf(topology, nodes) : expected.nodes,
+        }
+        if (isSamePlacing(expected, placing)) return []
+        checkPlacing(topology, name, placing)
+        return [joined(topology) ?? { kind: 'GroupAltered', name, expected, placing }]
+      })
+      return reply(name)
+    },
+  }
+}
+
+/** @throws CacheError INVALID_ARGUMENT that names the groups */
+export function findGroup({ groups }: Topology, name: string): GroupRecord {
+  const group = groups.find((one) => one.name === name)
+  if (group !== undefined) return group
+  throw invalidArgument(`there is no group ${name}; there are ${groups.map((one) => one.name).join(', ')}`)
+}
+
+/** Puts nodes that have just joined on the ring. Without them, a group that names them would drop copies meanwhile. */
+function joined(topology: Topology): TopologyChange | undefined {
+  const listed = new Set(topology.ring.nodes.map(({ nodeId }) => nodeId))
+  const isComplete = ableNodes(topology, []).every(({ nodeId }) => listed.has(nodeId))
+  return isComplete ? undefined : ringChange(topology, fullRing(topology, 'keep'))
+}
+
+function nodeIdsOf({ nodes }: Topology, names: readonly string[]): NodeId[] {
+  const known = nodes.filter(({ state }) => state !== 'gone').map(({ nodeId }) => nodeId)
+  return [...new Set(names)].map((name) => {
+    const nodeId = known.find((one) => one === name)
+    if (nodeId === undefined) throw invalidArgument(`there is no node ${name}; there are ${known.join(', ')}`)
+    return nodeId
+  })
+}
+
+/** @throws CacheError UNSUPPORTED during an upgrade, INVALID_ARGUMENT if the group could not keep its promises */
+function checkPlacing(topology: Topology, name: string, placing: GroupPlacing): void {
+  if (!isSupported(topology, 'groupPlacing'))
+    throw new CacheError(
+      'UNSUPPORTED',
+      'groups can be created and changed once every node runs a release that supports it: finish the upgrade',
+    )
+  const factor = checkRange('factor', placing.replicationFactor, FACTOR_MAX)
+  const able = ableNodes(topology, placing.nodes).map(({ nodeId }) => nodeId)
+  if (able.length < factor)
+    throw invalidArgument(
+      `the group ${name} needs ${factor} nodes for its copies, and ${able.join(', ') || 'none'} can take data: add nodes, or lower the factor`,
+    )
+  const strict = topology.regions.find(({ group, minInSync }) => group === name && minInSync > factor)
+  if (strict !== undefined)
+    throw invalidArgument(
+      `the region ${strict.name} needs ${strict.minInSync} replicas in sync, and would refuse writes: first run \`ringcache region alter ${strict.name} --min-in-sync ${factor}\``,
+    )
+}
+
+/** Those of the nodes that are up and not drained. */
+function ableNodes({ nodes, ring }: Topology, named: readonly NodeId[]): NodeRecord[] {
+  return nodes.filter(
+    ({ nodeId, state }) =>
+      state === 'active' &&
+      (named.length === 0 || named.includes(nodeId)) &&
+      !ring.nodes.some((one) => one.nodeId === nodeId && one.weight === 0),
+  )
+}
+
+function checkRange(what: string, value: number, max: number): number {
+  if (Number.isSafeInteger(value) && value >= 1 && value <= max) return value
+  throw invalidArgument(`${what} is ${value}; use an integer from 1 to ${max}`)
+}
+
+function groupView(topology: Topology, group: GroupRecord): GroupMessage {
+  const { name, replicationFactor, firstPartition, partitionCount, nodes = [] } = group
+  const end = firstPartition + partitionCount
+  const wanted = wantedPlacement(topology).slice(firstPartition, end)
+  const left = wanted.filter((places, p) => {
+    const { primary, inSync = [] } = topology.partitions[firstPartition + p] ?? {}
+    const isHeld = inSync.length === places.length && places.every((node) => inSync.includes(node))
+    return !isHeld || primary !== places[0]
+  })
+  const failed = topology.nodes.find(
+    ({ state }, node) => state === 'failed' && left.some((one) => one.includes(node)),
+  )
+  const isPaused = topology.ring.paused && left.length > 0
+  return {
+    name,
+    factor: replicationFactor,
+    partitions: partitionCount,
+    nodes,
+    regions: topology.regions.filter((region) => region.group === name).map((region) => region.name),
+    partitionsLeft: left.length,
+    obstacle: failed ? `${failed.nodeId} has failed` : isPaused ? 'the rebalance is paused' : '',
+  }
+}

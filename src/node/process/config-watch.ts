@@ -1,0 +1,89 @@
+/**
+ * Compares this node's cluster.yaml with what the cluster uses, for `cluster check` and for the log.
+ *
+ * The file is read again for each comparison. A node outlives edits of its file, and with the text of its start it would
+ * advise the operator to undo what was just done.
+ */
+
+import type { ClusterConfig } from '../../config/cluster-config.ts'
+import { type Difference, differences, edits } from '../../config/differences.ts'
+import { loadClusterConfig } from '../../config/load.ts'
+import type { Finding } from '../../control/rebalance/cluster-check.ts'
+import type { Timer } from '../../kernel/scheduler.ts'
+import { within } from '../../kernel/sleep.ts'
+import type { Topology } from '../../topology/topology.ts'
+import type { NodeContext } from '../node-context.ts'
+
+/** The log waits this long after a change, since a command is often followed by another, or by an edit of the file. */
+const LOG_AFTER_MS = 2000
+const READ_MS_MAX = 2000
+const FINDINGS_MAX = 20
+const COMPARED = ['groups', 'regions', 'ring', 'security', 'alerts', 'jobs'] as const
+
+export class ConfigWatch {
+  readonly #node: NodeContext
+  readonly #started: ClusterConfig
+  readonly #path: string
+  /** One read at a time, so that a disk that hangs holds one thread only. */
+  #reading: Promise<ClusterConfig | undefined> | undefined
+  #seen: Topology | undefined
+  #logged = new Set<string>()
+  #timer: Timer | undefined
+
+  constructor(node: NodeContext, started: ClusterConfig, path: string) {
+    this.#node = node
+    this.#started = started
+    this.#path = path
+  }
+
+  async findings(topology: Topology): Promise<Finding[]> {
+    const found = await this.#compare(topology)
+    const worstFirst = found.toSorted(
+      (a, b) => Number(b.severity === 'warning') - Number(a.severity === 'warning'),
+    )
+    return worstFirst.slice(0, FINDINGS_MAX).map(({ severity, text }) => {
+      const message = `the cluster.yaml of ${this.#node.options.nodeId} ${text}`
+      return { severity, unsafe: false, code: 'config-differs', count: 1, message }
+    })
+  }
+
+  adopted(topology: Topology): void {
+    const seen = this.#seen
+    this.#seen = topology
+    if (COMPARED.every((part) => seen?.[part] === topology[part])) return
+    this.#timer ??= this.#node.ports.scheduler.after(
+      LOG_AFTER_MS,
+      () => void this.#log(this.#seen ?? topology),
+    )
+  }
+
+  close(): void {
+    this.#timer?.cancel()
+  }
+
+  /** Logs each difference once while it lasts. */
+  async #log(topology: Topology): Promise<void> {
+    this.#timer = undefined
+    const findings = await this.findings(topology)
+    const { log } = this.#node.ports
+    for (const { severity, message } of findings)
+      if (!this.#logged.has(message)) log[severity === 'info' ? 'info' : 'warn'](message)
+    this.#logged = new Set(findings.map(({ message }) => message))
+  }
+
+  async #compare(topology: Topology): Promise<Difference[]> {
+    const { ports, options } = this.#node
+    this.#reading ??= loadClusterConfig(this.#path)
+      // The reason may quote a secret, and the caller may only be a monitor.
+      .catch(() => undefined)
+      .finally(() => {
+        this.#reading = undefined
+      })
+    const config = await within(ports.scheduler, READ_MS_MAX, this.#reading, () => undefined)
+    if (config !== undefined)
+      return [...differences(config, topology), ...edits(config, this.#started, options.nodeId)]
+    const text =
+      'cannot be read or has mistakes, so the node could not start again: `ringcache status --config` with that file names them'
+    return [{ severity: 'info', text }]
+  }
+}

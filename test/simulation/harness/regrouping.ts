@@ -1,0 +1,119 @@
+/**
+ * An operator who changes placement groups while faults strike: changes the factor, moves a group to other nodes, and
+ * creates a group with a region. No change may lose an acknowledged write, which the histories show.
+ *
+ * Invariant: once all has healed, each partition has exactly the copies that its group asks for, on the group's nodes.
+ */
+
+import { DEFAULT_REGION } from '../../../src/control/node-options.ts'
+import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import type { TestCluster } from '../../../src/testing/test-cluster.ts'
+import type { TopologyChange } from '../../../src/topology/changes.ts'
+import { placingOf } from '../../../src/topology/placement/groups.ts'
+import type { GroupPlacing, GroupRecord, Topology } from '../../../src/topology/topology.ts'
+
+/** The name of the group that is created, and of its region. */
+export const GROUPED: string = 'grouped'
+
+export interface RegroupingPorts {
+  readonly cluster: TestCluster
+  readonly random: SeededRandom
+  /** No group gets fewer copies. */
+  readonly minInSync: number
+  say(line: string): void
+}
+
+export class Regrouping {
+  readonly #ports: RegroupingPorts
+  #isOver = false
+
+  constructor(ports: RegroupingPorts) {
+    this.#ports = ports
+  }
+
+  start(): void {
+    this.#ports.cluster.time.after(this.#between(100, 2500), () => {
+      if (this.#isOver) return
+      this.#strike()
+      this.start()
+    })
+  }
+
+  end(): void {
+    this.#isOver = true
+  }
+
+  /** Asks any node, whose topology may be out of date. */
+  #strike(): void {
+    const { nodes } = this.#ports.cluster
+    const { core, host } = nodes[this.#between(0, nodes.length - 1)] ?? {}
+    const topology = core?.control.topology
+    if (topology === undefined || host?.paused === true) return
+    for (const change of this.#changes(topology)) {
+      this.#ports.say(`FAULT ${JSON.stringify(change)}`)
+      core?.control.propose(change)
+    }
+  }
+
+  #changes(topology: Topology): TopologyChange[] {
+    const { groups, regions } = topology
+    const placing = this.#placing(topology)
+    if (!regions.some(({ name }) => name === GROUPED) && this.#chance(0.6)) {
+      const { replicationFactor, nodes } = placing
+      const group = { name: GROUPED, replicationFactor, partitionCount: this.#between(1, 4) }
+      return [
+        { kind: 'GroupCreated', group: { ...group, ...(nodes.length > 0 && { nodes }) } },
+        { kind: 'RegionCreated', region: { ...DEFAULT_REGION, name: GROUPED, group: GROUPED } },
+      ]
+    }
+    const group = groups[this.#between(0, groups.length - 1)] as GroupRecord
+    return [{ kind: 'GroupAltered', name: group.name, expected: placingOf(group), placing }]
+  }
+
+  #placing({ nodes: records }: Topology): GroupPlacing {
+    const { minInSync } = this.#ports
+    const nodes = records.filter(({ state }) => state !== 'gone').map(({ nodeId }) => nodeId)
+    const replicationFactor = this.#chance(0.15) ? minInSync : this.#between(2, Math.max(2, nodes.length))
+    if (this.#chance(0.4)) return { replicationFactor, nodes: [] }
+    // One of them may be drained, and writes must still find `minInSync` copies.
+    const count = minInSync > 1 ? Math.max(3, replicationFactor) : replicationFactor
+    while (nodes.length > count) nodes.splice(this.#between(0, nodes.length - 1), 1)
+    return { replicationFactor, nodes }
+  }
+
+  #chance(share: number): boolean {
+    return uniform(this.#ports.random) < share
+  }
+
+  #between(min: number, max: number): number {
+    return integerBetween(this.#ports.random, min, max)
+  }
+}
+
+/** The nodes that may hold a group once all have returned, and how many of them hold each partition. */
+export function expectedOf(topology: Topology, group: GroupRecord): { nodes: string[]; copies: number } {
+  const isDrained = (id: string): boolean =>
+    topology.ring.nodes.some(({ nodeId, weight }) => nodeId === id && weight === 0)
+  const all = topology.nodes
+    .filter(({ nodeId, state }) => state !== 'gone' && !isDrained(nodeId))
+    .map(({ nodeId }) => nodeId)
+  const own = all.filter((nodeId) => group.nodes?.includes(nodeId))
+  const nodes = own.length > 0 ? own : all
+  return { nodes, copies: Math.min(nodes.length, group.replicationFactor) }
+}
+
+/** The partitions that break the invariant. */
+export function misplaced(topology: Topology | undefined): string[] {
+  if (topology === undefined) return []
+  return topology.groups.flatMap((group) => {
+    const { nodes, copies } = expectedOf(topology, group)
+    const { name, firstPartition, partitionCount } = group
+    return topology.partitions
+      .slice(firstPartition, firstPartition + partitionCount)
+      .flatMap(({ inSync }, p) => {
+        const holders = inSync.map((node) => topology.nodes[node]?.nodeId ?? '')
+        if (holders.length === copies && holders.every((nodeId) => nodes.includes(nodeId))) return []
+        return [`partition ${p} of ${name} is on ${holders.join()}, not on ${copies} of ${nodes.join()}`]
+      })
+  })
+}
