@@ -153,7 +153,7 @@ describe('a placement group', () => {
 
   it('holds every invariant while it is created, moved and given other factors under faults', async () => {
     const sum = noCoverage()
-    for (const offset of sized([1], [0, 1, 3, 4])) {
+    for (const offset of sized([21], [0, 1, 3, 21])) {
       const { violations, coverage } = await simulate(FIRST_REGROUPING_SEED + offset)
       expect(violations).toEqual([])
       addCoverage(sum, coverage)
@@ -187,8 +187,8 @@ describe('a partitioner', () => {
       's:1',
       's:2',
     ])
-    expect(await run(routed.increment('s:1', 4))).toBe(5)
-    expect(await run(routed.mget(['s:2', 'a', 'b', 's:1', 'a']))).toEqual([3, 2, undefined, 5, 2])
+    expect(await run(routed.getOrSet('s:1', () => 9))).toBe(1)
+    expect(await run(routed.mget(['s:2', 'a', 'b', 's:1', 'a']))).toEqual([3, 2, undefined, 1, 2])
     expect(await run(cache.keys())).toEqual(['a'])
     expect(routed.regionOf('s:9').regionName).toBe('sessions')
     expect(await run(routed.mdelete(['s:1', 'a', 'b']))).toBe(2)

@@ -285,6 +285,10 @@ const WITH_LEVELS: readonly TopologyChange[] = [
 const WITH_SETTINGS: readonly TopologyChange[] = [
   { kind: 'RegionCreated', region: { ...newRegion, coherent: true, ...WRITES } },
   { kind: 'RegionAltered', region: { ...region, ...WRITES } },
+  {
+    kind: 'GroupCreated',
+    group: { name: 'more', replicationFactor: 1, partitionCount: 300, nodes: [node.nodeId] },
+  },
 ]
 
 export const TRANSFORM_COUNT: number =

@@ -15,6 +15,7 @@ const VIEWS = [
   'listNodes',
   'getNode',
   'listRegions',
+  'listGroups',
   'listHotKeys',
   'listBigKeys',
   'listSlowCalls',
