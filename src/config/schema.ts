@@ -42,6 +42,7 @@ export interface ClusterFile {
   nodes: {
     id: string
     address: NamedAddress
+    listen?: NamedAddress | undefined
     http?: NamedAddress | undefined
     zone: string
     weight: number
@@ -150,8 +151,13 @@ const node = section({
   ),
   address: required(
     address,
-    'The address that the node listens on, and that clients and other nodes connect to. A non-loopback address requires `tls` and authentication, or `insecure: true`.',
+    'The address that the node advertises: clients and other nodes connect to it. A non-loopback address requires `tls` and authentication, or `insecure: true`.',
   ),
+  listen: inherited(address, {
+    description:
+      'The address that the node listens on, such as `0.0.0.0:7401` in a container or behind a port mapping. A non-loopback address has the same requirements as `address`.',
+    otherwise: 'the same as `address`',
+  }),
   http: inherited(address, {
     description:
       'The address of the HTTP port, with the dashboard, `/metrics`, `/healthz` and `/readyz`. A non-loopback address has the same requirements as `address`.',
