@@ -26,10 +26,12 @@ const BACKLOG_BYTES = 64 * 1024 * 1024
 
 export interface NodeConfig {
   readonly id: string
-  /** `host:port` */
+  /** `host:port`, as advertised to clients and other nodes. */
   readonly address: string
   readonly host: string
   readonly port: number
+  /** Undefined: the node listens on `address`. */
+  readonly listen?: NamedAddress
   /** Undefined: the node has no HTTP port. */
   readonly http?: NamedAddress
   readonly zone: string
@@ -144,11 +146,12 @@ export function complete(file: ClusterFile, warnings: readonly string[]): Cluste
   const audit = auditOf(file)
   return {
     name: file.name,
-    nodes: file.nodes.map(({ id, address, http, zone, weight, dataDir }) => ({
+    nodes: file.nodes.map(({ id, address, listen, http, zone, weight, dataDir }) => ({
       id,
       address: address.text,
       host: address.host,
       port: address.port,
+      ...(listen && { listen }),
       ...(http && { http }),
       zone,
       weight,

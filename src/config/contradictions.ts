@@ -18,7 +18,7 @@ import { tlsContradictions } from './tls.ts'
 export function contradictions(file: ClusterFile): Problem[] {
   return [
     ...nodeContradictions(file),
-    ...httpContradictions(file),
+    ...portContradictions(file),
     ...alertContradictions(file.alerts),
     ...replicationContradictions(file),
     ...regionContradictions(file),
@@ -75,8 +75,8 @@ function nodeContradictions(file: ClusterFile): Problem[] {
     if (sameId < index) problems.push(conflict(['nodes', index, 'id'], node.id, duplicate(sameId, 'id')))
     const sameAddress = nodes.findIndex(({ address }) => key(address) === key(node.address))
     if (sameAddress < index) problems.push(conflict(path, text, duplicate(sameAddress, 'address')))
-    if (nodes.length > 1 && isWildcard(host)) {
-      const reason = `clients and other nodes cannot connect to a wildcard address. Use the host name or IP address of the machine, such as 10.0.0.5:${port}, or 127.0.0.1:${port} if all nodes run on one machine`
+    if ((nodes.length > 1 || node.listen !== undefined) && isWildcard(host)) {
+      const reason = `clients and other nodes cannot connect to a wildcard address. Use the host name or IP address of the machine, such as 10.0.0.5:${port}, or 127.0.0.1:${port} if all nodes run on one machine. To listen on all addresses, add \`listen: ${text}\``
       problems.push(conflict(path, text, reason))
     } else if (exposed !== undefined && !isLoopback(host)) {
       problems.push(conflict(path, text, unprotected(exposed)))
@@ -85,21 +85,28 @@ function nodeContradictions(file: ClusterFile): Problem[] {
   return problems
 }
 
-function httpContradictions(file: ClusterFile): Problem[] {
+/** Checks the sockets that nodes open besides `address`, or in its place. */
+function portContradictions(file: ClusterFile): Problem[] {
   const exposed = file.insecure ? undefined : exposure(file)
-  const taken = new Set(file.nodes.map(({ address }) => key(address)))
-  return file.nodes.flatMap(({ http, address }, index) => {
-    if (http === undefined) return []
-    const path = ['nodes', index, 'http']
-    if (exposed !== undefined && !isLoopback(http.host))
-      return [conflict(path, http.text, unprotected(exposed))]
-    // Nodes on different machines may all listen on 127.0.0.1 or 0.0.0.0.
-    const isOwn = isWildcard(http.host) || (isLoopback(http.host) && !isLoopback(address.host))
-    const port = key(isOwn ? { host: address.host, port: http.port } : http)
-    if (taken.has(port)) return [conflict(path, http.text, 'another `address` or `http` has this port')]
-    taken.add(port)
-    return []
-  })
+  const taken = new Set(file.nodes.flatMap(({ address, listen }) => (listen ? [] : [key(address)])))
+  return file.nodes.flatMap((node, index) =>
+    (['listen', 'http'] as const).flatMap((option) => {
+      const socket = node[option]
+      if (socket === undefined) return []
+      const path = ['nodes', index, option]
+      if (exposed !== undefined && !isLoopback(socket.host))
+        return [conflict(path, socket.text, unprotected(exposed))]
+      // Nodes on different machines may all listen on 127.0.0.1 or 0.0.0.0.
+      const isOwn = isWildcard(socket.host) || (isLoopback(socket.host) && !isLoopback(node.address.host))
+      // So may containers behind the ports of one machine.
+      const machine = node.listen === undefined ? node.address.host : node.address.text
+      const port = key(isOwn ? { host: machine, port: socket.port } : socket)
+      if (taken.has(port))
+        return [conflict(path, socket.text, 'another `address`, `listen` or `http` has this port')]
+      taken.add(port)
+      return []
+    }),
+  )
 }
 
 function unprotected({ what, advice }: Exposure): string {

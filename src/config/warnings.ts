@@ -29,7 +29,9 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
   const exposed = exposure(file)
   if (
     exposed !== undefined &&
-    nodes.some(({ address, http = address }) => !isLoopback(address.host) || !isLoopback(http.host))
+    nodes.some(({ address, listen, http }) =>
+      [address, listen, http].some((one) => one && !isLoopback(one.host)),
+    )
   )
     warnings.push({
       path: ['insecure'],
@@ -41,7 +43,7 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
       warnings.push({
         path: ['nodes', i, 'address'],
         found: address.text,
-        message: `: the node advertises this address, but clients on other machines cannot connect to it. Use the host name or IP address of the machine, such as 10.0.0.5:${address.port}`,
+        message: `: the node advertises this address, but clients on other machines cannot connect to it. Use the host name or IP address of the machine, such as 10.0.0.5:${address.port}, and add \`listen: ${address.text}\``,
       })
   }
   for (const [name, { ttl }] of Object.entries(regions)) {

@@ -155,10 +155,12 @@ export class CacheNode implements AsyncDisposable {
     try {
       const parts = await createParts(config, node, options, { log, observer, store })
       const health = new HealthService()
-      const server = await startAndListen(parts, node.address, health)
+      const listen = node.listen?.text
+      const server = await startAndListen(parts, listen ?? node.address, health)
       const { core, audit } = parts
       core.start()
-      log.info('listening', { address: node.address, incarnation: core.incarnation, pid: process.pid })
+      const addresses = { address: node.address, ...(listen && { listen }) }
+      log.info('listening', { ...addresses, incarnation: core.incarnation, pid: process.pid })
       audit.record(startEntry(config, node))
       return new CacheNode({ ...parts, server, health, store, logFlushed })
     } catch (error) {

@@ -31,8 +31,10 @@ export interface EmbeddedOptions {
    * serves other clients. The cluster defines the regions, so `regions` is not allowed.
    */
   readonly join?: readonly string[]
-  /** Required with `join`: the address where this node listens and the other nodes reach it, `host:port`. */
+  /** Required with `join`: the address where clients and the other nodes reach this node, `host:port`. */
   readonly address?: string
+  /** With `join`: the address on which this node listens, such as `0.0.0.0:7405`. Default: `address`. */
+  readonly listen?: string
   /**
    * With `join`: the node's name, unique in the cluster and stable across restarts. Default: derived from `address`.
    */
@@ -86,6 +88,7 @@ export interface EmbeddedRegionSettings {
 
 const MEMBER_OPTIONS = [
   'address',
+  'listen',
   'nodeId',
   'cluster',
   'zone',
@@ -118,7 +121,7 @@ export function resolveRegions(embedded: EmbeddedOptions): EmbeddedRegionSetting
  * Returns undefined when the node is a cluster of its own. @throws CacheError INVALID_ARGUMENT naming the wrong option.
  */
 export function resolveMember(embedded: EmbeddedOptions, tls?: TlsSources): MemberSettings | undefined {
-  const { join, address, cluster, zone, dataDir, auth, insecure } = embedded
+  const { join, address, listen, cluster, zone, dataDir, auth, insecure } = embedded
   const { clients = auth === undefined ? 'required' : 'optional' } = embedded
   if (join === undefined) return undefined
   refuseUnknown(embedded, EMBEDDED_OPTIONS, 'embedded')
@@ -145,7 +148,15 @@ export function resolveMember(embedded: EmbeddedOptions, tls?: TlsSources): Memb
     join,
     config: {
       ...(cluster === undefined ? {} : { name: cluster }),
-      nodes: [{ id: nodeId, address, dataDir: dataDir ?? 'none', ...(zone === undefined ? {} : { zone }) }],
+      nodes: [
+        {
+          id: nodeId,
+          address,
+          dataDir: dataDir ?? 'none',
+          ...(listen === undefined ? {} : { listen }),
+          ...(zone === undefined ? {} : { zone }),
+        },
+      ],
       ...(insecure === undefined ? {} : { insecure }),
       ...(tls === undefined ? {} : { tls: { ...tls, clients } }),
       ...(auth === undefined ? {} : { auth }),
