@@ -12,8 +12,12 @@ const { version } = JSON.parse(readFileSync(new URL('../../package.json', import
 
 /** In the order of the help. A command loads its own modules only. */
 const COMMANDS: Readonly<Record<string, () => Promise<Command>>> = {
+  init: async () => (await import('./commands/init.ts')).initCommand(),
+  up: async () => (await import('./commands/up.ts')).upCommand(),
+  down: async () => (await import('./commands/up.ts')).downCommand(),
   start: async () => (await import('./commands/start.ts')).startCommand(),
   status: async () => (await import('./commands/status.ts')).statusCommand(),
+  health: async () => (await import('./commands/health.ts')).healthCommand(),
   cluster: async () => (await import('./commands/cluster.ts')).clusterCommand(),
   cert: async () => (await import('./commands/cert/cert.ts')).certCommand(),
   token: async () => (await import('./commands/token.ts')).tokenCommand(),
@@ -42,6 +46,8 @@ export async function createProgram(name = ''): Promise<Command> {
     .description('Run and administer ringcache, a distributed, replicated in-memory cache.')
     .version(version, '-V, --version', 'show the version')
     .example(
+      'init',
+      'up --detach',
       'start --config cluster.yaml --node node1',
       'status',
       'key get user:1',

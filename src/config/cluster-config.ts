@@ -34,6 +34,8 @@ export interface NodeConfig {
   readonly listen?: NamedAddress
   /** Undefined: the node has no HTTP port. */
   readonly http?: NamedAddress
+  /** Where browsers reach `http`, if not at that address. */
+  readonly httpUrl?: string
   readonly zone: string
   /** Share of the data, relative to the other nodes. */
   readonly weight: number
@@ -146,13 +148,14 @@ export function complete(file: ClusterFile, warnings: readonly string[]): Cluste
   const audit = auditOf(file)
   return {
     name: file.name,
-    nodes: file.nodes.map(({ id, address, listen, http, zone, weight, dataDir }) => ({
+    nodes: file.nodes.map(({ id, address, listen, http, httpUrl, zone, weight, dataDir }) => ({
       id,
       address: address.text,
       host: address.host,
       port: address.port,
       ...(listen && { listen }),
       ...(http && { http }),
+      ...(httpUrl && { httpUrl }),
       zone,
       weight,
       dataDir: dataDir === NO_FOLDER ? undefined : (dataDir ?? `data/${id}`),

@@ -44,6 +44,7 @@ export interface ClusterFile {
     address: NamedAddress
     listen?: NamedAddress | undefined
     http?: NamedAddress | undefined
+    httpUrl?: string | undefined
     zone: string
     weight: number
     dataDir?: string | undefined
@@ -136,7 +137,7 @@ interface RegionOptions {
 type Read = 'primary' | 'replica' | 'nearest'
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent'
 
-const NODES_MAX = 100
+export const NODES_MAX = 100
 /** Most regions in one file. */
 export const REGIONS_MAX = 1000
 
@@ -162,6 +163,11 @@ const node = section({
     description:
       'The address of the HTTP port, with the dashboard, `/metrics`, `/healthz` and `/readyz`. A non-loopback address has the same requirements as `address`.',
     otherwise: 'no HTTP port',
+  }),
+  httpUrl: inherited(url, {
+    description:
+      'The URL at which a browser reaches the HTTP port, if that is behind a port mapping or a proxy. The dashboards of the other nodes link to it.',
+    otherwise: 'derived from `http` and `address`',
   }),
   zone: option(name, {
     description:
@@ -471,7 +477,7 @@ export const clusterSchema: Schema<ClusterFile> = section(
     nodes: list(node, NODES_MAX),
     httpHosts: inherited(hostNames, {
       description:
-        'Further names under which the HTTP ports may be called, such as that of a proxy. IP addresses, `localhost` and the hosts in `address` and `http` of a node are always accepted.',
+        'Further names under which the HTTP ports may be called, such as that of a proxy. IP addresses, `localhost` and the hosts in `address`, `http` and `httpUrl` of a node are always accepted.',
       otherwise: 'none',
     }),
     insecure: option(flag, {

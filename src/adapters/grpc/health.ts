@@ -9,7 +9,7 @@ import type { GrpcService, LateService } from './server.ts'
 /** Service names whose health can be requested. */
 const ANSWERS = ['', 'ringcache.v1.Cache'] as const
 /** Serving while the node holds replicas. A node without replicas still answers calls, by forwarding them. */
-const REPLICAS = 'ringcache.replicas'
+export const REPLICAS = 'ringcache.replicas'
 
 /** Every service starts as NOT_SERVING. */
 export class HealthService {

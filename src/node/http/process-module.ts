@@ -12,12 +12,13 @@ import { answerHttp } from './http-router.ts'
 const EXPOSITION = 'text/plain; version=0.0.4; charset=utf-8'
 
 export function httpModule(node: NodeContext, host: ProcessContext): NodeModule {
-  const { http, host: name } = findNode(host.config, node.options.nodeId)
+  const { http, httpUrl, host: name } = findNode(host.config, node.options.nodeId)
   if (http === undefined) return {}
+  const linked = httpUrl?.replace(/^.*\/\/|(:\d+)?\/?$/g, '') ?? name
   const ports = {
     ...node.ports,
     routes: host.httpRoutes,
-    names: [name, http.host, ...(host.config.httpHosts ?? [])],
+    names: [name, http.host, linked, ...(host.config.httpHosts ?? [])],
     callers: node.callers,
     table: () => node.dataPlane?.access,
   }
