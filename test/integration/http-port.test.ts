@@ -23,7 +23,10 @@ async function status(path: string, options: RequestOptions = {}): Promise<numbe
 }
 
 it('serves metrics and probes, to its own names only', async () => {
-  await using _cluster = await startNodeCluster(PORT, 1, { nodes: [node], httpHosts: ['cache.test'] })
+  await using _cluster = await startNodeCluster(PORT, 1, {
+    nodes: [{ ...node, httpUrl: 'https://proxy.test:8443' }],
+    httpHosts: ['cache.test'],
+  })
   const response = await fetch(`http://${HTTP.text}/metrics`)
   expect(response.headers.get('content-type')).toBe('text/plain; version=0.0.4; charset=utf-8')
   expect(await response.text()).toContain('ringcache_nodes{state="up"} 1\n')
@@ -31,6 +34,10 @@ it('serves metrics and probes, to its own names only', async () => {
   expect(await status('/nothing')).toBe(404)
   expect(await status('/metrics', { method: 'POST' })).toBe(405)
   expect(await status('/metrics', { headers: { host: 'cache.test:80' } })).toBe(200)
+  expect(await status('/metrics', { headers: { host: 'proxy.test:8443' } })).toBe(200)
+  await expect
+    .poll(async () => (await fetch(`http://${HTTP.text}/dashboard/overview`)).json())
+    .toMatchObject({ nodes: [{ url: 'https://proxy.test:8443/' }] })
   expect(await status('/metrics', { headers: { host: 'other.test' } })).toBe(403)
   const other = { ...node, address: `127.0.0.1:${PORT + 2}` }
   await expect(startNodeCluster(PORT, 1, { nodes: [other] })).rejects.toThrow(

@@ -1,6 +1,7 @@
 /** Serves the dashboard: its files to everybody, and its data to callers with the permission `monitor`. It changes nothing. */
 
 import { readDashboardFile } from '../../adapters/http/dashboard-files.ts'
+import { dashboardUrl } from '../../config/http-url.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Caller } from '../../security/audited-admin.ts'
 import { CHARTED_REGIONS_MAX, type DashboardRoutes, type InspectedKey } from '../../wire/dashboard.ts'
@@ -42,7 +43,8 @@ type DataRoutes = {
 }
 
 export function dashboardModule(node: NodeContext, host: ProcessContext): NodeModule {
-  const reports = new NodeReports(node, host.guardedAdmin, urlOf(node, host))
+  const url = dashboardUrl(findNode(host.config, node.options.nodeId), host.config)
+  const reports = new NodeReports(node, host.guardedAdmin, url)
   const views = new ClusterViews(node, host.admin.api)
   const data: DataRoutes = {
     overview: (caller) => views.overview(caller),
@@ -110,11 +112,4 @@ function keyRoute(node: NodeContext, host: ProcessContext): DataRoutes['key'] {
       await client.close()
     }
   }
-}
-
-/** A node that listens on all interfaces is linked by the host of its own address. */
-function urlOf({ options }: NodeContext, { config, tls }: ProcessContext): string | undefined {
-  const { http, address } = findNode(config, options.nodeId)
-  const reachable = http?.text.replace(/^(0\.0\.0\.0|\[::\])(?=:)/, address.replace(/:\d+$/, ''))
-  return reachable && `${tls === undefined ? 'http' : 'https'}://${reachable}/`
 }
