@@ -11,6 +11,7 @@ import { isFull } from '../support/test-size.ts'
 
 const ROOT = path.resolve(import.meta.dirname, '../..')
 const FIRST_PORT = 7600
+const HTTP_PORT = 22_440
 
 interface Run {
   readonly code: number | null
@@ -24,7 +25,10 @@ describe('launcher', () => {
   beforeEach(() => {
     folder = mkdtempSync(path.join(tmpdir(), 'ringcache-launcher-'))
     config = path.join(folder, 'cluster.yaml')
-    const nodes = [1, 2, 3].map((n) => `  - { id: node${n}, address: '127.0.0.1:${FIRST_PORT + n}' }`)
+    const nodes = [1, 2, 3].map(
+      (n) =>
+        `  - { id: node${n}, address: '127.0.0.1:${FIRST_PORT + n}', http: '127.0.0.1:${HTTP_PORT + n}' }`,
+    )
     writeFileSync(config, `name: test\nnodes:\n${nodes.join('\n')}\nreplication: { partitions: 64 }\n`)
   })
   afterEach(async () => {
@@ -133,6 +137,7 @@ describe('launcher', () => {
     const start = new Start(config)
     await start.until(/^ready {2}3 nodes of test serve/m)
     expect(start.output).toContain("connect({ nodes: ['127.0.0.1:7601'] })")
+    expect(start.output).toContain(`Dashboard: http://127.0.0.1:${HTTP_PORT + 1}/`)
     const pids = ['node1', 'node2', 'node3'].map(pidOf)
     expect(await run('scripts/start.mjs', '--config', config)).toMatchObject({
       code: 1,

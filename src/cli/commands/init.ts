@@ -1,0 +1,77 @@
+/** `ringcache init`: writes the configuration of a cluster on this machine. */
+
+import { writeFile } from 'node:fs/promises'
+import { NODES_MAX } from '../../config/schema.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import { wholeNumberUpTo } from '../arguments/whole-number.ts'
+import { Command } from '../command.ts'
+import { DEFAULT_CONFIG, withConfig } from '../launcher/command-line.ts'
+import { shownText } from '../terminal/shown-text.ts'
+
+interface InitOptions {
+  readonly config: string
+  readonly nodes: number
+  readonly port: number
+}
+
+/** The HTTP ports follow the ports of the largest cluster. */
+const HTTP_OFFSET = NODES_MAX
+const PORT_MAX = 65_535 - HTTP_OFFSET - NODES_MAX
+
+export function initCommand(): Command {
+  return new Command('init')
+    .description('Write the configuration of a cluster on this machine. An existing file is never replaced.')
+    .example('', '--nodes 5 --port 8401')
+    .option('-n, --nodes <count>', 'number of nodes', wholeNumberUpTo(NODES_MAX), 3)
+    .option(
+      '-p, --port <port>',
+      `port of the first node; its HTTP port is ${HTTP_OFFSET} higher`,
+      wholeNumberUpTo(PORT_MAX),
+      7401,
+    )
+    .option('-c, --config <file>', 'file to write', DEFAULT_CONFIG)
+    .action(async (options: InitOptions) => {
+      const { config, nodes } = options
+      await writeFile(config, configText(options), { flag: 'wx' }).catch((cause: NodeJS.ErrnoException) => {
+        const reason =
+          cause.code === 'EEXIST'
+            ? 'already exists: edit it, delete it, or name another file with --config'
+            : `cannot be written (${cause.message}): name another file with --config`
+        throw new CacheError('CONFIGURATION', `${config} ${reason}`, { cause })
+      })
+      console.log(`Wrote ${shownText(config)} with ${nodes === 1 ? '1 node' : `${nodes} nodes`}.
+The nodes keep their files in data/ and .ringcache/ next to it. Exclude both from version control.
+
+Next: ${shownText(withConfig('npx ringcache up', config))}`)
+    })
+}
+
+function configText({ nodes, port }: InitOptions): string {
+  const lines = Array.from(
+    { length: nodes },
+    (_, i) =>
+      `  - { id: node${i + 1}, address: '127.0.0.1:${port + i}', http: '127.0.0.1:${port + HTTP_OFFSET + i}' }`,
+  )
+  return `# A cluster on this machine: \`ringcache up\` runs it.
+# Every option, its range and its default: node_modules/ringcache/docs/reference/configuration.md
+
+name: ringcache
+
+# Clients connect to \`address\`. The \`http\` port has the dashboard, /metrics, /healthz and /readyz.
+nodes:
+${lines.join('\n')}
+
+# What one node may use, including the copies that it holds for others.
+memory:
+  limit: 1gb
+
+# The nodes save their entries at this interval and when they stop, and load them when they start.
+snapshots:
+  interval: 5m
+
+# Each region has its own size limit, time to live and eviction policy.
+regions:
+  default: {}
+  # sessions: { size: 64mb, ttl: 30m }
+`
+}

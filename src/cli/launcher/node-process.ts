@@ -1,0 +1,191 @@
+/**
+ * One node as a process on this machine. Its pid file and its log are in the folder `.ringcache` next to the
+ * configuration. Pids are reused, so the command line of a process is compared before it gets a signal.
+ */
+
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import * as fs from 'node:fs'
+import { basename, dirname, join, resolve, sep } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { systemClock } from '../../adapters/system/clock.ts'
+import { systemScheduler } from '../../adapters/system/scheduler.ts'
+import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import { sleep } from '../../kernel/sleep.ts'
+import { DEFAULT_CONFIG } from './command-line.ts'
+
+/** Where the launcher keeps the files of one configuration. */
+export interface Home {
+  /** The folder of the configuration, without symbolic links. */
+  readonly base: string
+  readonly folder: string
+}
+
+const MAIN = fileURLToPath(new URL('../main.js', import.meta.url))
+/** The young generation of Node.js 24 would take up to 128 MB of memory.limit. */
+const NODE_FLAGS = ['--max-semi-space-size=16']
+const POLL_MS = 20
+const LOG_END_BYTES = 64 * 1024
+
+export function homeOf(configFile: string): Home {
+  const given = dirname(resolve(configFile))
+  const base = fs.existsSync(given) ? fs.realpathSync(given) : given
+  const name = basename(configFile)
+  return { base, folder: join(base, '.ringcache', name === DEFAULT_CONFIG ? '' : `${name}.d`) }
+}
+
+/** The nodes that run, including those that the configuration does not list. */
+export function runningIn(home: Home): NodeProcess[] {
+  const names = fs.existsSync(home.folder) ? fs.readdirSync(home.folder) : []
+  return names
+    .filter((name) => name.endsWith('.pid'))
+    .map((name) => new NodeProcess(home, basename(name, '.pid')))
+    .filter((node) => node.pid() !== undefined)
+}
+
+export class NodeProcess {
+  readonly id: string
+  readonly logFile: string
+  readonly #home: Home
+  readonly #pidFile: string
+  /** Undefined if another process has started the node. */
+  #child: ChildProcess | undefined
+
+  constructor(home: Home, id: string) {
+    this.id = id
+    this.logFile = join(home.folder, `${id}.log`)
+    this.#home = home
+    this.#pidFile = join(home.folder, `${id}.pid`)
+  }
+
+  /** Undefined: the node does not run. */
+  pid(): number | undefined {
+    if (this.#child?.exitCode === null && this.#child.signalCode === null) return this.#child.pid
+    let pid: number
+    try {
+      pid = Number(fs.readFileSync(this.#pidFile, 'utf8'))
+    } catch {
+      return undefined
+    }
+    const command = (Number.isInteger(pid) && pid > 0 && commandOf(pid)) || ''
+    const isOwn = command.includes(join(this.#home.base, sep)) && command.endsWith(` --node ${this.id}`)
+    return isOwn ? pid : undefined
+  }
+
+  /** Whether the node has ended without a command of the launcher. */
+  hasCrashed(): boolean {
+    return this.pid() === undefined && fs.existsSync(this.#pidFile)
+  }
+
+  /** @param isTied whether the node stops when this process ends, for whatever reason */
+  async start(configFile: string, isTied: boolean): Promise<void> {
+    try {
+      fs.mkdirSync(this.#home.folder, { recursive: true })
+      fs.rmSync(this.logFile, { force: true })
+      const log = fs.openSync(this.logFile, 'a')
+      const args = [...NODE_FLAGS, MAIN, 'start', '--config', configFile, '--node', this.id]
+      const child = spawn(process.execPath, args, {
+        cwd: this.#home.base,
+        // A node stops when its IPC channel closes.
+        stdio: ['ignore', log, log, ...(isTied ? (['ipc'] as const) : [])],
+        // In a process group of its own, the node does not get the terminal's Ctrl-C in addition to the launcher's signal.
+        detached: true,
+        windowsHide: true,
+      })
+      fs.closeSync(log)
+      await once(child, 'spawn')
+      this.#child = child
+      fs.writeFileSync(this.#pidFile, `${child.pid}\n`)
+      if (!isTied) child.unref()
+    } catch (cause) {
+      const message = `${this.id} could not be started: ${toCacheError(cause).message}`
+      throw new CacheError('CONFIGURATION', message, { cause })
+    }
+  }
+
+  /**
+   * Stops the node gracefully, and kills it after `limitMs`.
+   * @returns what went wrong, if anything
+   */
+  async stop(limitMs: number): Promise<string | undefined> {
+    if (this.pid() === undefined) return undefined
+    const logBytes = this.#logBytes()
+    if (!(await this.#end('SIGTERM', limitMs))) {
+      await this.kill()
+      return `${this.id} did not stop within ${limitMs / 1000} s and was killed. See ${this.logFile}.`
+    }
+    // Only a parent learns the exit code. A node that fails prints the reason as text, between its JSON lines.
+    const reason = this.#linesFrom(logBytes).find((line) => !/^\{|\}$/.test(line))
+    return reason && `${this.id} stopped with an error: ${reason}\nSee ${this.logFile}.`
+  }
+
+  /** Ends the node as a crash does. */
+  async kill(): Promise<void> {
+    await this.#end('SIGKILL', Number.POSITIVE_INFINITY)
+  }
+
+  lastLines(count: number): string {
+    return this.#linesFrom(0).slice(-count).join('\n') || '(it has no log)'
+  }
+
+  /** @returns whether the process has ended in time */
+  async #end(signal: NodeJS.Signals, limitMs: number): Promise<boolean> {
+    const pid = this.pid()
+    if (pid === undefined) return true
+    try {
+      process.kill(pid, signal)
+    } catch (cause) {
+      if (commandOf(pid) !== undefined) {
+        const message = `${this.id} (pid ${pid}) cannot be stopped: run the command as the user who started it`
+        throw new CacheError('CONFIGURATION', message, { cause })
+      }
+    }
+    const giveUpAtMs = systemClock.monotonicMs() + limitMs
+    while (commandOf(pid) !== undefined) {
+      if (systemClock.monotonicMs() > giveUpAtMs) return false
+      await sleep(systemScheduler, POLL_MS)
+    }
+    this.#child = undefined
+    fs.rmSync(this.#pidFile, { force: true })
+    return true
+  }
+
+  #logBytes(): number {
+    return fs.statSync(this.logFile, { throwIfNoEntry: false })?.size ?? 0
+  }
+
+  /** Reads only the end of a long log. */
+  #linesFrom(offset: number): string[] {
+    const size = this.#logBytes()
+    if (size <= offset) return []
+    const bytes = Buffer.alloc(Math.min(size - offset, LOG_END_BYTES))
+    const file = fs.openSync(this.logFile, 'r')
+    fs.readSync(file, bytes, 0, bytes.length, size - bytes.length)
+    fs.closeSync(file)
+    return bytes.toString().split('\n').filter(Boolean)
+  }
+}
+
+/** The command line of a process. Undefined if it has ended, even if its parent has not collected it yet. */
+function commandOf(pid: number): string | undefined {
+  if (process.platform === 'win32') {
+    const query = `(Get-CimInstance Win32_Process -Filter 'ProcessId = ${pid}').CommandLine`
+    return outputOf('powershell', ['-NoProfile', '-Command', query]) || undefined
+  }
+  if (process.platform !== 'linux') {
+    const line = outputOf('ps', ['-ww', '-o', 'stat=,command=', '-p', String(pid)])
+    return line === '' || line.startsWith('Z') ? undefined : line
+  }
+  // Slim container images have no `ps`.
+  try {
+    if (/\) Z [^)]*$/.test(fs.readFileSync(`/proc/${pid}/stat`, 'utf8'))) return undefined
+    return fs.readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ').trim()
+  } catch {
+    return undefined
+  }
+}
+
+/** Empty if the program is missing. */
+export function outputOf(program: string, args: readonly string[]): string {
+  return spawnSync(program, args, { encoding: 'utf8', windowsHide: true }).stdout?.trim() ?? ''
+}

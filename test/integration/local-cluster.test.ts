@@ -1,0 +1,159 @@
+/** `ringcache init`, `up`, `down` and `health` in an empty folder, as a user meets them. */
+
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest'
+import { loadClusterConfig } from '../../src/config/load.ts'
+import { launch, MAIN, type Printed, runCommand } from '../support/launched-command.ts'
+import { PATIENT_COMMAND } from '../support/patience.ts'
+import { isFull } from '../support/test-size.ts'
+
+const PORT = 22_401
+
+let folder: string
+let config: string
+const ringcache = (...args: string[]): Promise<Printed> => runCommand([...args, '--config', config])
+const init = (nodes: number): Promise<Printed> =>
+  ringcache('init', '--nodes', `${nodes}`, '--port', `${PORT}`)
+const health = (...args: string[]): Promise<Printed> => ringcache('health', ...args, ...PATIENT_COMMAND)
+const pidOf = (node: string): number => Number(readFileSync(join(folder, `.ringcache/${node}.pid`), 'utf8'))
+
+beforeEach(() => {
+  folder = mkdtempSync(join(tmpdir(), 'ringcache local-'))
+  config = join(folder, 'cluster.yaml')
+})
+afterEach(async () => {
+  await ringcache('down')
+  rmSync(folder, { recursive: true, force: true })
+})
+
+it('init writes three nodes with dashboards and snapshots, and never replaces a file', async () => {
+  expect(await ringcache('up')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('`ringcache init`'),
+  })
+  expect(await ringcache('init')).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining(`up --config '${config}'`),
+  })
+  expect(await init(5)).toMatchObject({ code: 1, stderr: expect.stringContaining('already exists') })
+  expect(await loadClusterConfig(config)).toMatchObject({
+    nodes: [1, 2, 3].map((n) => ({ address: `127.0.0.1:740${n}`, http: { text: `127.0.0.1:750${n}` } })),
+    snapshots: { onStop: true },
+  })
+})
+
+it.runIf(isFull)('up --detach serves until down, and the next up has the values', async () => {
+  await init(3)
+  const up = await ringcache('up', '--detach')
+  expect(up).toMatchObject({ code: 0, stdout: expect.stringMatching(/^ready {2}3 nodes/) })
+  const [, dashboard = ''] = /Dashboard: (\S+)/.exec(up.stdout) ?? []
+  expect((await fetch(dashboard)).headers.get('content-type')).toContain('text/html')
+  expect((await health('--member')).code).toBe(0)
+  expect((await ringcache('key', 'set', 'greeting', '"hello"', ...PATIENT_COMMAND)).code).toBe(0)
+  expect(await ringcache('up')).toMatchObject({ code: 1, stderr: expect.stringContaining('already running') })
+
+  const first = pidOf('node1')
+  process.kill(pidOf('node3'), 'SIGKILL')
+  await expect
+    .poll(() => health())
+    .toMatchObject({ code: 2, stdout: expect.stringMatching(/22403 +unreachable/) })
+  await expect.poll(async () => (await health('--node', 'node1')).code).toBe(0)
+  expect((await ringcache('up', '--detach')).code).toBe(0)
+  expect(pidOf('node1')).toBe(first)
+
+  const text = readFileSync(config)
+  appendFileSync(config, 'a mistake: [')
+  expect(await ringcache('down')).toMatchObject({ code: 0, stdout: '3 nodes stopped\n' })
+  writeFileSync(config, text)
+  expect((await ringcache('up', '--detach')).code).toBe(0)
+  expect((await ringcache('key', 'get', 'greeting', ...PATIENT_COMMAND)).stdout).toContain('hello')
+})
+
+it.runIf(isFull).each([
+  ['down', 0],
+  ['a crash', 3],
+])('up ends after %s of all its nodes, with code %i', async (cause, code) => {
+  await init(1)
+  const { child, ended } = launch(['up', '--config', config], ['ignore', 'pipe', 'ignore'])
+  let said = ''
+  child.stdout?.on('data', (text) => {
+    said += text
+  })
+  await expect.poll(() => said).toMatch(/^ready {2}1 node /m)
+  if (cause === 'down') await ringcache('down')
+  else process.kill(pidOf('node1'), 'SIGKILL')
+  expect((await ended).code).toBe(code)
+})
+
+it.runIf(isFull)('health tells a node that waits for its cluster from one that does not run', async () => {
+  await init(3)
+  expect((await health('--node', 'node1')).code).toBe(2)
+  expect(await health('--node', 'node9')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('it has node1'),
+  })
+  const { child, ended } = launch(['start', '--config', config, '--node', 'node1'], 'ignore')
+  onTestFinished(async () => void (child.kill('SIGKILL') && (await ended)))
+  await expect
+    .poll(() => health('--node', 'node1'))
+    .toMatchObject({ code: 3, stdout: expect.stringContaining('not serving') })
+
+  // It answers like a node of this cluster, but the launcher has not started it.
+  expect(await ringcache('up', '--detach')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining(`Port ${PORT} for node1 is already in use`),
+  })
+})
+
+it.runIf(isFull)('up shows why a node ended, and leaves no other one running', async () => {
+  await init(3)
+  mkdirSync(join(folder, 'data'))
+  writeFileSync(join(folder, 'data/node2'), '')
+  expect(await ringcache('up', '--detach')).toMatchObject({
+    code: 3,
+    stderr: expect.stringMatching(/node2 ended while it started:\n.*is not a folder/s),
+  })
+  expect((await ringcache('down')).stdout).toBe('no node was running\n')
+})
+
+it('down leaves a process alone that has the pid of a former node', async () => {
+  const other = spawn(process.execPath, ['-e', 'process.stdin.resume()', '--', '--node', 'node1'])
+  onTestFinished(() => void other.kill())
+  mkdirSync(join(folder, '.ringcache'))
+  writeFileSync(join(folder, '.ringcache/node1.pid'), `${other.pid}\n`)
+  expect((await ringcache('down')).stdout).toBe('no node was running\n')
+})
+
+/** Each starts the command in its arguments, and exits with its code. */
+const MANAGERS = {
+  'a shell or systemd':
+    "require('child_process').spawn(process.execPath, process.argv.slice(2), { stdio: 'inherit' })",
+  'a parent with an IPC channel': "require('child_process').fork(process.argv[2], process.argv.slice(3))",
+  'the cluster module, as in PM2':
+    "require('cluster').setupPrimary({ exec: process.argv[2], args: process.argv.slice(3) }); require('cluster').fork()",
+}
+
+it.runIf(isFull).for(Object.entries(MANAGERS))(
+  'a node names its taken port under %s',
+  async ([, program]) => {
+    await init(1)
+    const manager = join(folder, 'manager.cjs')
+    writeFileSync(manager, `${program}.on('exit', (code) => process.exit(code))`)
+    for (const port of [PORT, PORT + 100]) {
+      await using blocker = createServer().listen(port, '127.0.0.1')
+      await once(blocker, 'listening')
+      const child = spawn(process.execPath, [manager, MAIN, 'start', '--config', config, '--node', 'node1'])
+      let said = ''
+      child.stderr.on('data', (text) => {
+        said += text
+      })
+      expect(await once(child, 'close')).toEqual([1, null])
+      expect(said).toMatch(new RegExp(`^port ${port} is already in use[^\\n]*\\n$`))
+    }
+  },
+)

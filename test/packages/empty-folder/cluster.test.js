@@ -1,0 +1,43 @@
+/** From an empty folder to a value from a cluster, with the package alone. */
+
+import assert from 'node:assert/strict'
+import { execSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { test } from 'node:test'
+
+test('init and up give a cluster that returns a value, also after Ctrl-C and another up', async (t) => {
+  const cwd = mkdtempSync(path.join(tmpdir(), 'ringcache-empty-folder-'))
+  const run = (command) => execSync(command, { cwd, encoding: 'utf8' })
+  run(`npm install --offline "${process.env.RINGCACHE_TARBALL}"`)
+  t.after(() => {
+    run('npx ringcache down')
+    rmSync(cwd, { recursive: true, force: true })
+  })
+  // The default ports may be those of a developer's cluster.
+  run('npx ringcache init --port 22421')
+
+  // A process group of its own, which gets Ctrl-C as a whole.
+  const up = spawn('npx', ['ringcache', 'up'], { cwd, detached: true, stdio: ['ignore', 'pipe', 'inherit'] })
+  const closed = once(up, 'close')
+  let said = ''
+  await new Promise((resolve) => {
+    up.on('close', resolve).stdout.on('data', (text) => {
+      said += text
+      if (said.includes('stop: Ctrl-C')) resolve()
+    })
+  })
+  assert.match(said, /^Dashboard: http:\/\/127\.0\.0\.1:22521\/$/m)
+  writeFileSync(path.join(cwd, 'try.mjs'), /^ {2}import .*close\(\)$/ms.exec(said)[0])
+  assert.equal(run('node try.mjs'), "{ name: 'Ada' }\n")
+  process.kill(-up.pid, 'SIGINT')
+  await closed
+  assert.match(said, /\nstopped\n$/)
+
+  run('npx ringcache up --detach')
+  run('npx ringcache health --timeout 30s')
+  assert.match(run('npx ringcache key get user:1 --timeout 30s'), /Ada/)
+  assert.equal(run('npx ringcache down'), '3 nodes stopped\n')
+})
