@@ -9,28 +9,31 @@ COPY package.json package-lock.json .npmrc ./
 RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY tsconfig.json tsconfig.build.json ./
 COPY src ./src
-COPY scripts/build-lib.mjs ./scripts/build-lib.mjs
+COPY scripts/build-lib.mjs scripts/image-packages.mjs ./scripts/
 RUN npx tsc -p tsconfig.build.json && node scripts/build-lib.mjs
+RUN node scripts/image-packages.mjs
 RUN npm prune --omit=dev --ignore-scripts --no-audit --no-fund
 
 FROM node:24-bookworm-slim
 ENV NODE_ENV=production
+ENV PATH=/app/bin:$PATH
 WORKDIR /app
 COPY --from=build /app/node_modules ./node_modules
 COPY --from=build /app/dist ./dist
 COPY package.json LICENSE ./
 COPY proto ./proto
 COPY scripts/healthcheck.mjs ./scripts/healthcheck.mjs
+RUN mkdir bin && ln -s ../dist/cli/main.js bin/ringcache && chmod +x dist/cli/main.js
 # Whoever the container runs as can write here, and nobody removes what belongs to others.
 RUN mkdir data && chmod 1777 data
 USER node
 EXPOSE 7401 7501
 VOLUME /app/data
 # A node listens at its own name; set RINGCACHE_ADDRESS where that is not the name of the container.
-HEALTHCHECK --interval=5s --timeout=4s --start-period=20s --retries=3 \
-  CMD node scripts/healthcheck.mjs "${RINGCACHE_ADDRESS:-$(hostname):7401}"
-# SIGTERM stops the node in order; give it more time than it takes itself (5 s).
+HEALTHCHECK --interval=5s --timeout=5s --start-period=20s --retries=3 \
+  CMD ringcache health --timeout 3s --address "${RINGCACHE_ADDRESS:-$(hostname):7401}"
+# SIGTERM stops the node in order; give it 10 s more than `snapshots.stopTimeout`.
 STOPSIGNAL SIGTERM
 # The young generation of Node.js 24 would take up to 128 MB of memory.limit.
-ENTRYPOINT ["node", "--max-semi-space-size=16", "dist/cli/main.js"]
+ENTRYPOINT ["node", "--max-semi-space-size=16", "/app/dist/cli/main.js"]
 CMD ["start", "--config", "/etc/ringcache/cluster.yaml", "--node", "node1"]

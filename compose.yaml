@@ -1,7 +1,7 @@
 # Three nodes in one network: `docker compose up --build --wait`.
 #
-# Applications that use the TypeScript client have to reach every node under the name in docker/cluster.yaml: run them in the
-# same network and connect to node1:7401. From the host, the published ports answer unary calls for any key:
+# Applications in the same network connect to node1:7401. On the host, give the client all three published addresses,
+# 127.0.0.1:7401 to 7403. Each of them also answers unary calls for any key:
 #
 #   grpcurl -plaintext -d '{"key": "visits"}' 127.0.0.1:7402 ringcache.v1.Cache/Increment
 #
@@ -19,23 +19,33 @@ x-node: &node
   restart: unless-stopped
   # Passes signals on from the first moment; Node.js itself needs some milliseconds until it can take one as the first process.
   init: true
-  stop_grace_period: 10s
-  volumes:
-    - ./docker:/etc/ringcache:ro
+  # A node waits up to a minute for its last snapshot (`snapshots.stopTimeout`).
+  stop_grace_period: 70s
+  # Commands find cluster.yaml here: `docker compose exec node1 ringcache status`.
+  working_dir: /etc/ringcache
 
 services:
   node1:
     <<: *node
     hostname: node1
     command: [start, --config, /etc/ringcache/cluster.yaml, --node, node1]
+    volumes: ['./docker:/etc/ringcache:ro', 'node1:/app/data']
     ports: ['127.0.0.1:7401:7401', '127.0.0.1:7501:7501']
   node2:
     <<: *node
     hostname: node2
     command: [start, --config, /etc/ringcache/cluster.yaml, --node, node2]
+    volumes: ['./docker:/etc/ringcache:ro', 'node2:/app/data']
     ports: ['127.0.0.1:7402:7401', '127.0.0.1:7502:7501']
   node3:
     <<: *node
     hostname: node3
     command: [start, --config, /etc/ringcache/cluster.yaml, --node, node3]
+    volumes: ['./docker:/etc/ringcache:ro', 'node3:/app/data']
     ports: ['127.0.0.1:7403:7401', '127.0.0.1:7503:7501']
+
+# The topology and the snapshots outlive the containers. `docker compose down --volumes` deletes them.
+volumes:
+  node1:
+  node2:
+  node3:

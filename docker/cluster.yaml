@@ -6,13 +6,32 @@ name: ringcache
 # Between containers nothing is encrypted or authenticated: whoever is in this network may read and change everything.
 insecure: true
 
+# `httpUrl` is where compose.yaml publishes the dashboard.
 nodes:
-  - { id: node1, address: 'node1:7401', http: '0.0.0.0:7501', zone: a, dataDir: /app/data }
-  - { id: node2, address: 'node2:7401', http: '0.0.0.0:7501', zone: b, dataDir: /app/data }
-  - { id: node3, address: 'node3:7401', http: '0.0.0.0:7501', zone: c, dataDir: /app/data }
+  - id: node1
+    address: node1:7401
+    http: 0.0.0.0:7501
+    httpUrl: http://127.0.0.1:7501
+    zone: a
+    dataDir: /app/data
+  - id: node2
+    address: node2:7401
+    http: 0.0.0.0:7501
+    httpUrl: http://127.0.0.1:7502
+    zone: b
+    dataDir: /app/data
+  - id: node3
+    address: node3:7401
+    http: 0.0.0.0:7501
+    httpUrl: http://127.0.0.1:7503
+    zone: c
+    dataDir: /app/data
 
 memory:
   limit: 1gb
+
+snapshots:
+  interval: 5m
 
 regions:
   default: {}

@@ -9,8 +9,9 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
+import { dashboardUrl } from '../../src/config/http-url.ts'
 import { parseClusterConfig } from '../../src/config/load.ts'
-import { buildStages, type Stage } from '../support/dockerfile.ts'
+import { buildStages, inImage, type Stage } from '../support/dockerfile.ts'
 import { isFull, sized } from '../support/test-size.ts'
 
 const ROOT = path.resolve(import.meta.dirname, '../..')
@@ -49,7 +50,7 @@ describe('Dockerfile', () => {
 
   it('holds what a node needs and nothing else', () => {
     expect(readdirSync(app).sort()).toEqual(
-      ['LICENSE', 'data', 'dist', 'node_modules', 'package.json', 'proto', 'scripts'].sort(),
+      ['LICENSE', 'bin', 'data', 'dist', 'node_modules', 'package.json', 'proto', 'scripts'].sort(),
     )
   })
 
@@ -59,10 +60,20 @@ describe('Dockerfile', () => {
     for (const name of ['typescript', 'vitest', 'tsx', 'knip']) expect(packages).not.toContain(name)
   })
 
+  it.runIf(isFull)('can start tracing with an exporter', () => {
+    const program = `const { startTracing } = await import('ringcache/otel')
+      await (await startTracing({ endpoint: 'http://127.0.0.1:${PORT}', serviceName: 'image' })).stop()
+      console.log('traced')`
+    const options = { cwd: app, encoding: 'utf8' } as const
+    expect(execFileSync(process.execPath, ['--input-type=module', '-e', program], options)).toBe('traced\n')
+  })
+
   it('runs a node that its health check finds healthy, and that SIGTERM stops in order', async () => {
     const config = path.join(folder, 'cluster.yaml')
-    writeFileSync(config, `nodes:\n  - { id: node1, address: '127.0.0.1:${PORT}' }\n`)
-    const [command = '', ...args] = image.entrypoint
+    // Such a node needs the package jose.
+    const auth = `auth: { jwt: { secret: ${'s'.repeat(32)} } }`
+    writeFileSync(config, `nodes:\n  - { id: node1, address: '127.0.0.1:${PORT}' }\n${auth}\n`)
+    const [command = '', ...args] = image.entrypoint.map((word) => inImage(image, word))
     expect(image.cmd).toEqual(['start', '--config', '/etc/ringcache/cluster.yaml', '--node', 'node1'])
     const cmd = image.cmd.map((word) => (word === '/etc/ringcache/cluster.yaml' ? config : word))
     const env = { ...process.env, ...image.env, RINGCACHE_ADDRESS: `127.0.0.1:${PORT}` }
@@ -77,6 +88,8 @@ describe('Dockerfile', () => {
     expect(healthy()).toBe(2)
     node = spawn(command, [...args, ...cmd], { cwd: app, env, stdio: ['ignore', 'pipe', 'inherit'] })
     await expect.poll(healthy, { interval: 200 }).toBe(0)
+    const script = ['scripts/healthcheck.mjs', env.RINGCACHE_ADDRESS]
+    await expect.poll(() => execFileSync(process.execPath, script, { cwd: app }).toString()).toBe('serving\n')
     const exit = new Promise((resolve) => node?.once('exit', (code) => resolve(code)))
     node.kill('SIGTERM')
     expect(await exit).toBe(0)
@@ -93,16 +106,35 @@ describe('compose.yaml', () => {
     )
     expect(config.insecure).toBe(true)
     expect(Object.keys(compose.services)).toEqual(config.nodes.map(({ id }) => id))
-    for (const { id, host, port } of config.nodes) {
+    for (const node of config.nodes) {
+      const { id, host, port } = node
       const service = compose.services[id]
       expect(service.hostname).toBe(host)
       expect(service.command.slice(-2)).toEqual(['--node', id])
       expect(service.volumes[0]).toBe(`./docker:${path.dirname(service.command[2])}:ro`)
+      expect(service.volumes[1]).toBe(`${id}:${node.dataDir}`)
+      expect(compose.volumes).toHaveProperty(id)
+      expect(Number.parseInt(service.stop_grace_period, 10) * 1000).toBeGreaterThan(
+        config.snapshots?.stopTimeoutMs ?? Number.NaN,
+      )
+      expect(dashboardUrl(node, config)).toBe(`http://${service.ports[1].replace(/:\d+$/, '')}/`)
       // Published for this machine only, since nothing is encrypted.
       expect(service.ports).toEqual([
         expect.stringMatching(new RegExp(`^127\\.0\\.0\\.1:74\\d\\d:${port}$`)),
         expect.stringMatching(/^127\.0\.0\.1:75\d\d:7501$/),
       ])
     }
+  })
+})
+
+/** test/services/kubernetes.test.ts installs it. */
+describe('the Helm chart', () => {
+  const read = (file: string) => parse(readFileSync(path.join(ROOT, file), 'utf8'))
+
+  it('is for this release, and its default configuration is valid', () => {
+    expect(read('deploy/helm/Chart.yaml').appVersion).toBe(read('package.json').version)
+    const rest = { nodes: [{ id: 'a', address: 'a:7401' }], tls: { clients: 'certificate-or-token' } }
+    const text = JSON.stringify({ ...read('deploy/helm/values.yaml').config, ...rest })
+    expect(parseClusterConfig(text, 'cluster.yaml').access).toHaveLength(2)
   })
 })

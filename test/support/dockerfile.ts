@@ -73,6 +73,11 @@ export function buildStages(context: string, into: string, built?: string): Stag
   return stages.at(-1) as Stage
 }
 
+/** A word of a command, with a path below /app turned into that of the stage's folder. */
+export function inImage(stage: Stage, word: string): string {
+  return word.startsWith('/app/') ? stage.root + word : word
+}
+
 interface Surroundings {
   readonly context: string
   readonly included: (file: string) => boolean
@@ -88,7 +93,7 @@ function perform(stage: Stage, keyword: string, rest: string, around: Surroundin
       return
     case 'ENV': {
       const [name = '', value = ''] = rest.split('=')
-      stage.env[name] = value
+      stage.env[name] = inImage(stage, value).replace('$PATH', process.env['PATH'] ?? '')
       return
     }
     case 'COPY':

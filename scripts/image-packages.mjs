@@ -1,0 +1,15 @@
+/**
+ * A step of the Dockerfile. It turns the optional packages for `auth.jwt` and for tracing into dependencies, in the
+ * versions of the lockfile, so that `npm prune --omit=dev` keeps them.
+ */
+
+import fs from 'node:fs'
+
+const manifest = JSON.parse(fs.readFileSync('package.json', 'utf8'))
+for (const name of Object.keys(manifest.peerDependencies)) {
+  if (name !== 'jose' && !name.startsWith('@opentelemetry/')) continue
+  manifest.dependencies[name] = manifest.devDependencies[name]
+  for (const list of ['devDependencies', 'peerDependencies', 'peerDependenciesMeta'])
+    delete manifest[list][name]
+}
+fs.writeFileSync('package.json', JSON.stringify(manifest, undefined, 2))
