@@ -8,6 +8,7 @@
 #   cassandra          fetched with Maven into .ringcache/services; runs on Java 11 or 17
 #   prometheus         the distribution's package, with promtool; only by name
 #   dashboard          the distribution's Chromium; only by name
+#   kubernetes         kube-apiserver, etcd and Helm, fetched from conda-forge with micromamba; only by name
 #   s3                 versitygw, a server of the S3 protocol, built with Go into .ringcache/services
 #   collector          an OpenTelemetry Collector, built likewise, which takes minutes
 #
@@ -46,6 +47,16 @@ install_collector() {
   timeout 900 go build -C "$folder" -mod=mod -trimpath -gcflags=all='-N -l' -ldflags='-s -w' -o ../bin/otelcol . \
     >"$folder/install.log" 2>&1 || fail "Go could not build the collector; see $folder/install.log"
   echo "services: built the collector (at $SECONDS s)"
+}
+
+install_kubernetes() {
+  local folder=$services/kubernetes
+  [ ! -x "$folder/bin/kube-apiserver" ] || return 0
+  has micromamba || fail "missing kube-apiserver, etcd and helm; install micromamba, or put them into $folder/bin"
+  mkdir -p "$services"
+  timeout 900 micromamba create --yes --prefix "$folder" --override-channels --channel conda-forge \
+    kubernetes-server kubernetes-helm etcd >"$folder.log" 2>&1 || fail "micromamba could not fetch Kubernetes; see $folder.log"
+  echo "services: fetched kube-apiserver, etcd and Helm (at $SECONDS s)"
 }
 
 install_cassandra() {
@@ -97,9 +108,9 @@ for name in "$@"; do
       has initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || packages+=(postgresql)
       has pgbouncer || packages+=(pgbouncer)
       ;;
-    cassandra | collector | s3) steps+=("install_$name") ;;
+    cassandra | collector | kubernetes | s3) steps+=("install_$name") ;;
     *)
-      echo "services: unknown name $name; choose from redis, memcached, postgres, cassandra, prometheus, dashboard, collector and s3" >&2
+      echo "services: unknown name $name; choose from redis, memcached, postgres, cassandra, prometheus, dashboard, collector, kubernetes and s3" >&2
       exit 2
       ;;
   esac

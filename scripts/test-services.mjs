@@ -19,6 +19,7 @@ const FILES = {
   s3: ['services/s3-', 'services/cluster-backup'],
   prometheus: ['services/prometheus'],
   dashboard: ['services/dashboard'],
+  kubernetes: ['services/kubernetes'],
   redis: PEERS,
   memcached: PEERS,
 }

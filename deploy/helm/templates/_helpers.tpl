@@ -1,0 +1,61 @@
+{{/* The name of the StatefulSet and its Service. Kubernetes appends up to 11 characters to it in a label of 63. */}}
+{{- define "ringcache.name" -}}
+{{- $name := ternary .Release.Name (printf "%s-ringcache" .Release.Name) (contains "ringcache" .Release.Name) -}}
+{{- if gt (len $name) 52 }}{{ fail "the name of the release is too long: use at most 42 characters" }}{{ end -}}
+{{- $name -}}
+{{- end }}
+
+{{/* Each pod has a name in this domain. */}}
+{{- define "ringcache.domain" -}}
+{{ include "ringcache.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "ringcache.selector" -}}
+app.kubernetes.io/name: ringcache
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "ringcache.labels" -}}
+{{ include "ringcache.selector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{- define "ringcache.tlsSecret" -}}
+{{ .Values.secrets.tls | default (printf "%s-tls" (include "ringcache.name" .)) }}
+{{- end }}
+
+{{- define "ringcache.authSecret" -}}
+{{ .Values.secrets.auth | default (printf "%s-auth" (include "ringcache.name" .)) }}
+{{- end }}
+
+{{/* What all containers share. */}}
+{{- define "ringcache.container" -}}
+{{- $repository := required "set image.repository to the image that you built from the Dockerfile" .Values.image.repository -}}
+image: {{ printf "%s:%v" $repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+{{- end }}
+
+{{/* cluster.yaml without its nodes. A change of it restarts the pods, which a change of their number must not. */}}
+{{- define "ringcache.settings" -}}
+{{- $config := deepCopy (.Values.config | default dict) -}}
+{{- range list "nodes" "tls" "insecure" -}}
+  {{- if hasKey $config . }}{{ fail (printf "config.%s cannot be set: the chart lists the nodes and requires TLS" .) }}{{ end -}}
+{{- end -}}
+{{- $tokens := dig "auth" "tokens" list $config -}}
+{{- range list "admin" "app" "monitor" -}}
+  {{- $tokens = append $tokens (dict "name" . "roles" (list .) "hash" (printf "${%s_HASH}" (upper .))) -}}
+{{- end -}}
+{{- $own := dict
+  "memory" (dict "limit" (printf "%dmb" (int .Values.memoryMiB)))
+  "auth" (dict "tokens" $tokens "secret" "${NODE_SECRET}")
+  "tls" (dict "ca" "/etc/ringcache/tls/ca.crt" "cert" "/etc/ringcache/tls/tls.crt" "key" "/etc/ringcache/tls/tls.key" "clients" "certificate-or-token") -}}
+{{- if $config.snapshots -}}
+  {{- $_ := set $config.snapshots "stopTimeout" (printf "%ds" (int .Values.stopTimeoutSeconds)) -}}
+{{- end -}}
+{{- mergeOverwrite (dict "name" (include "ringcache.name" .)) $config $own | toYaml -}}
+{{- end }}

@@ -1,0 +1,173 @@
+{{- $name := include "ringcache.name" . -}}
+{{- $memory := printf "%dMi" (add .Values.memoryMiB 256) -}}
+{{- $isRedundant := and (ge (int .Values.replicas) 3) (ge (int (dig "replication" "factor" 3 (.Values.config | default dict))) 2) -}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels: {{- include "ringcache.labels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  # Nodes must find each other before any of them can be ready.
+  publishNotReadyAddresses: true
+  selector: {{- include "ringcache.selector" . | nindent 4 }}
+  ports:
+    - { name: grpc, port: {{ .Values.ports.grpc }}, appProtocol: tcp }
+    - { name: http, port: {{ .Values.ports.http }}, appProtocol: https }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}
+  labels: {{- include "ringcache.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "ringcache.selector" . | nindent 6 }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{- include "ringcache.labels" . | nindent 4 }}
+spec:
+  serviceName: {{ $name }}
+  replicas: {{ .Values.replicas }}
+  # The first start needs all nodes. Updates still replace one pod at a time.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "ringcache.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "ringcache.labels" . | nindent 8 }}
+      annotations:
+        checksum/config: {{ print (include "ringcache.settings" .) .Values.listenHost .Values.clusterDomain | sha256sum | quote }}
+        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+    spec:
+      {{- if .Values.zones.enabled }}
+      serviceAccountName: {{ $name }}
+      {{- end }}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ add .Values.stopTimeoutSeconds 10 }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+      nodeSelector: {{ toJson .Values.nodeSelector }}
+      tolerations: {{ toJson .Values.tolerations }}
+      affinity:
+        {{- if .Values.affinity }}{{ toYaml .Values.affinity | nindent 8 }}{{ else }}
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- include "ringcache.selector" . | nindent 20 }}
+        {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: {{ .Values.zones.label }}
+          maxSkew: 1
+          whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" .Values.zones.enabled }}
+          labelSelector:
+            matchLabels: {{- include "ringcache.selector" . | nindent 14 }}
+      {{- if .Values.zones.enabled }}
+      initContainers:
+        - name: zones
+          {{- include "ringcache.container" . | nindent 10 }}
+          command: [node, /etc/ringcache/template/zones.mjs, /etc/ringcache/template/cluster.yaml, /etc/ringcache/config/cluster.yaml]
+          env:
+            - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            - { name: ZONE_LABEL, value: {{ quote .Values.zones.label }} }
+            - { name: DATA_DIR, value: /var/lib/ringcache/data }
+            - { name: TOKEN_FILE, value: /etc/ringcache/api/token }
+            - { name: NODE_EXTRA_CA_CERTS, value: /etc/ringcache/api/ca.crt }
+          resources:
+            requests: { cpu: 100m, memory: 128Mi }
+            limits: { memory: 128Mi }
+          volumeMounts:
+            - { name: template, mountPath: /etc/ringcache/template, readOnly: true }
+            - { name: api, mountPath: /etc/ringcache/api, readOnly: true }
+            - { name: config, mountPath: /etc/ringcache/config }
+            - { name: data, mountPath: /var/lib/ringcache, readOnly: true }
+      {{- end }}
+      containers:
+        - name: ringcache
+          {{- include "ringcache.container" . | nindent 10 }}
+          args: [start, --node, $(POD_NAME)]
+          # The node and the commands of `kubectl exec` find cluster.yaml here.
+          workingDir: /etc/ringcache/config
+          env:
+            - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: RINGCACHE_ADDRESS, value: '$(POD_NAME).{{ include "ringcache.domain" . }}:{{ .Values.ports.grpc }}' }
+            - { name: RINGCACHE_CA, value: /etc/ringcache/tls/ca.crt }
+            - { name: RINGCACHE_TOKEN_FILE, value: /etc/ringcache/auth/admin-token }
+            {{- range list "node-secret" "admin-hash" "app-hash" "monitor-hash" }}
+            - name: {{ . | replace "-" "_" | upper }}
+              valueFrom: { secretKeyRef: { name: {{ include "ringcache.authSecret" $ | quote }}, key: {{ . }} } }
+            {{- end }}
+            {{- with .Values.env }}{{ toYaml . | nindent 12 }}{{ end }}
+          ports:
+            - { name: grpc, containerPort: {{ .Values.ports.grpc }} }
+            - { name: http, containerPort: {{ .Values.ports.http }} }
+          # A pod counts as started once it has its copies back, so that an update or an eviction does not take the next
+          # one too early. The node serves meanwhile, and is never restarted for this.
+          startupProbe:
+            exec:
+              command: [sh, -c, 'ringcache health --member{{ if $isRedundant }} && ringcache cluster safe{{ end }}']
+            periodSeconds: 5
+            timeoutSeconds: 15
+            failureThreshold: 10000000
+          readinessProbe:
+            httpGet: { path: /readyz, port: http, scheme: HTTPS }
+            periodSeconds: 5
+            timeoutSeconds: 3
+          # It also succeeds without a majority: a restart would cost a survivor its entries.
+          livenessProbe:
+            httpGet: { path: /healthz, port: http, scheme: HTTPS }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          resources:
+            requests: { cpu: {{ quote .Values.cpu }}, memory: {{ $memory }} }
+            limits: { memory: {{ $memory }} }
+          volumeMounts:
+            - { name: config, mountPath: /etc/ringcache/config, readOnly: true }
+            - { name: tls, mountPath: /etc/ringcache/tls, readOnly: true }
+            - { name: auth, mountPath: /etc/ringcache/auth, readOnly: true }
+            - { name: data, mountPath: /var/lib/ringcache }
+      volumes:
+        - name: tls
+          secret: { secretName: {{ include "ringcache.tlsSecret" . | quote }}, defaultMode: 288 } # 0440
+        - name: auth
+          secret:
+            secretName: {{ include "ringcache.authSecret" . | quote }}
+            defaultMode: 288
+            items: [{ key: admin-token, path: admin-token }]
+        {{- if .Values.zones.enabled }}
+        - { name: template, configMap: { name: {{ $name }} } }
+        - { name: config, emptyDir: {} }
+        - name: api
+          projected:
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt }
+        {{- else }}
+        - { name: config, configMap: { name: {{ $name }} } }
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: { storage: {{ quote .Values.storage.size }} }

@@ -1,0 +1,29 @@
+{{- if .Values.zones.enabled }}
+{{- $name := include "ringcache.name" . }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}
+  labels: {{- include "ringcache.labels" . | nindent 4 }}
+{{- /* A ClusterRole has no namespace, so its name includes that of the release. */ -}}
+{{- range $kind, $resource := dict "Role" "pods" "ClusterRole" "nodes" }}
+{{- $role := ternary $name (printf "%s.%s" $name $.Release.Namespace) (eq $kind "Role") }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $kind }}
+metadata:
+  name: {{ $role }}
+  labels: {{- include "ringcache.labels" $ | nindent 4 }}
+rules:
+  - { apiGroups: [''], resources: [{{ $resource }}], verbs: [get] }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $kind }}Binding
+metadata:
+  name: {{ $role }}
+  labels: {{- include "ringcache.labels" $ | nindent 4 }}
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: {{ $kind }}, name: {{ $role }} }
+subjects:
+  - { kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote $.Release.Namespace }} }
+{{- end }}
+{{- end }}

@@ -1,0 +1,65 @@
+# docs/guide/kubernetes.md explains how to install, scale and upgrade.
+
+# Decommission the last nodes before you lower this number.
+replicas: 3
+
+# No image is published: build the Dockerfile and push it to your registry.
+image:
+  repository: ''
+  tag: '' # default: the chart's appVersion
+  pullPolicy: IfNotPresent
+  pullSecrets: [] # such as [{ name: registry }]
+
+# `memory.limit` of each node. Its container gets 256 MiB more, for probes and commands.
+memoryMiB: 1024
+cpu: 500m
+
+# How long a stopping node may take for its last snapshot.
+stopTimeoutSeconds: 60
+
+# Each node's volume. Snapshots need three times the data of a node.
+storage:
+  size: 4Gi
+  className: ''
+
+# Further sections of cluster.yaml. The chart sets `nodes`, `tls`, `memory.limit`, `snapshots.stopTimeout` and
+# `auth.secret`, and adds its three tokens to `auth.tokens`.
+config:
+  snapshots:
+    interval: 5m
+  access:
+    - { pattern: '*', channels: ['*'], permissions: [read, write, delete], roles: [app] }
+    - { permissions: [monitor], roles: [monitor] }
+
+# Names of your own Secrets. By default the chart generates both, and keeps them across upgrades.
+secrets:
+  # ca.crt, tls.crt and tls.key. The certificate is for *.<service>.<namespace>.svc.<clusterDomain>.
+  tls: ''
+  # node-secret, and admin-token, app-token and monitor-token, each with its hash: admin-hash and so on.
+  auth: ''
+
+# Places the copies of an entry in different zones. An init container reads the zones from the Kubernetes API, for which
+# the chart creates a ClusterRole that may get nodes.
+zones:
+  enabled: false
+  label: topology.kubernetes.io/zone
+
+# Needs the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  interval: 15s
+  labels: {}
+
+clusterDomain: cluster.local
+listenHost: 0.0.0.0 # '[::]' with IPv6
+ports:
+  grpc: 7401
+  http: 7501
+
+# Further variables of the nodes, such as the credentials for backups.
+env: []
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+# Default: different machines where possible.
+affinity: {}

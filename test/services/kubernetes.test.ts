@@ -1,0 +1,235 @@
+/** The Helm chart, installed into a real kube-apiserver. What that then holds runs as processes: no pod is run. */
+
+import { execFile } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
+import { buildStages, type Stage } from '../support/dockerfile.ts'
+import { type ApiObject, ApiServer, hasKubernetes } from '../support/kubernetes/api-server.ts'
+import { Pod, podNetwork, type Site, secretOf, statusOf } from '../support/kubernetes/pod.ts'
+import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
+
+const ROOT = resolve(import.meta.dirname, '../..')
+const CHART = join(ROOT, 'deploy/helm')
+const PORTS = { grpc: 22_450, http: 22_451 }
+const SET = 'ringcache'
+
+/** The pods share one machine, so each listens on its own address. */
+const VALUES = {
+  image: { repository: 'registry.test/ringcache' },
+  ports: PORTS,
+  // biome-ignore lint/suspicious/noTemplateCurlyInString: a variable of cluster.yaml
+  listenHost: '${POD_IP}',
+  env: [{ name: 'POD_IP', valueFrom: { fieldRef: { fieldPath: 'status.podIP' } } }],
+  config: { replication: { partitions: 64 } },
+}
+
+describe.skipIf(!hasKubernetes)('the Helm chart', () => {
+  let api: ApiServer
+  let folder: string
+  let image: Stage
+
+  beforeAll(async () => {
+    folder = mkdtempSync(join(tmpdir(), 'ringcache-chart-'))
+    writeFileSync(join(folder, 'values.json'), JSON.stringify(VALUES))
+    image = buildStages(ROOT, join(folder, 'image'), ROOT)
+    api = new ApiServer(22_452)
+    await api.start()
+  })
+  afterAll(async () => {
+    await api.stop()
+    rmSync(folder, { recursive: true, force: true })
+  })
+
+  /** A namespace that admits only pods of the restricted security standard. */
+  async function siteIn(namespace: string): Promise<Site> {
+    const labels = { 'pod-security.kubernetes.io/enforce': 'restricted' }
+    await api.call('/api/v1/namespaces', { metadata: { name: namespace, labels } })
+    const path = `/api/v1/namespaces/${namespace}`
+    // What the controllers of a cluster would add.
+    await api.call(`${path}/serviceaccounts`, { metadata: { name: 'default' } })
+    await api.call(`${path}/configmaps`, {
+      metadata: { name: 'kube-root-ca.crt' },
+      data: { 'ca.crt': api.certificate },
+    })
+    return { api, image, namespace, set: SET, folder: join(folder, namespace) }
+  }
+
+  function install({ namespace }: Site, ...settings: string[]): Promise<string> {
+    const values = ['-f', join(folder, 'values.json'), ...settings.flatMap((one) => ['--set', one])]
+    return api.helm('upgrade', '--install', SET, CHART, '-n', namespace, ...values)
+  }
+
+  const templateOf = async ({ namespace }: Site): Promise<ApiObject> =>
+    (await api.call(`/apis/apps/v1/namespaces/${namespace}/statefulsets/${SET}`)).spec.template
+
+  it('runs a secured cluster that is updated, grows and shrinks, and keeps its entries', async () => {
+    const site = await siteIn('life')
+    const notes = await install(site)
+    const [first, second, third, fourth] = podsOf(site, 4) as [Pod, Pod, Pod, Pod]
+    const three = [first, second, third]
+    for (const pod of three) await pod.schedule('machine')
+    await first.start()
+    await expect.poll(() => first.passes('liveness')).toBe(true)
+    expect([await first.passes('startup'), await first.passes('readiness')]).toEqual([false, false])
+    await run([second, third])
+    await first.untilReady()
+
+    const nodes = notes.match(/\S+\.svc\.cluster\.local:\d+/g) ?? []
+    const env = {
+      RINGCACHE_CA: (await secretOf(site, `${SET}-tls`))['ca.crt'],
+      RINGCACHE_TOKEN: (await secretOf(site, `${SET}-auth`))['app-token'],
+    }
+    const count = (): Promise<string> =>
+      application(site, nodes, env, 'console.log((await cache.mget(keys)).filter(Boolean).length)')
+    await application(site, nodes, env, 'await cache.mset(keys.map((key) => [key, key]))')
+    await expect(application(site, nodes, { RINGCACHE_CA: env.RINGCACHE_CA })).rejects.toThrow(
+      'UNAUTHENTICATED',
+    )
+    await expect(application(site, nodes, {})).rejects.toThrow('UNAUTHENTICATED')
+    const asApplication = ['env', '-u', 'RINGCACHE_TOKEN_FILE', `RINGCACHE_TOKEN=${env.RINGCACHE_TOKEN}`]
+    await expect(first.exec(...asApplication, 'ringcache', 'cluster', 'pause')).rejects.toThrow('permission')
+
+    // A rolling update, in which only the probes say when the next pod may stop, and no snapshot helps.
+    const before = await templateOf(site)
+    await install(site, 'config.snapshots=null')
+    const updated = await templateOf(site)
+    expect(updated).not.toEqual(before)
+    for (const pod of three.toReversed()) {
+      expect(await pod.stop()).toBe(0)
+      await run([pod])
+      expect(await statusAt(pod)).toMatchObject({ nodesUp: 3, partitionsFull: 64 })
+    }
+    expect(await count()).toBe('200')
+
+    await install(site, 'config.snapshots=null', 'replicas=4')
+    expect(await templateOf(site)).toEqual(updated)
+    await run([fourth])
+    await expect
+      .poll(async () => (await statusAt(first)).members[3]?.primaries, { interval: 500 })
+      .toBeGreaterThan(0)
+
+    await command(first, `kubectl exec ${first.name} -- ringcache node decommission ${fourth.name} --wait`)
+    await install(site, 'config.snapshots=null', 'replicas=3')
+    expect(await fourth.stop()).toBe(0)
+    await first.exec('ringcache', 'cluster', 'safe', '--wait', ...PATIENT_COMMAND)
+    expect(await statusAt(first)).toMatchObject({ nodes: 3, nodesUp: 3 })
+    expect(await count()).toBe('200')
+
+    // The survivor of a lost majority is not ready, and is not restarted.
+    for (const pod of [second, third]) await pod.stop('SIGKILL')
+    await expect.poll(() => first.passes('readiness')).toBe(false)
+    expect(await first.passes('liveness')).toBe(true)
+  })
+
+  it('gives each node the zone of its machine, and Prometheus what it needs to scrape', async () => {
+    const site = await siteIn('zones')
+    await api.call('/apis/apiextensions.k8s.io/v1/customresourcedefinitions', SERVICE_MONITORS)
+    const monitors = '/apis/monitoring.coreos.com/v1/namespaces/zones/servicemonitors'
+    await expect.poll(() => api.call(monitors)).toBeDefined()
+    await install(site, 'zones.enabled=true', 'serviceMonitor.enabled=true')
+    const pods = podsOf(site, 3)
+    const [first] = pods as [Pod]
+    const zones = ['north', 'south', '3']
+    // The founder waits for pods that are scheduled later.
+    const founder = first.start()
+    for (const [i, zone] of zones.entries()) {
+      await api.call('/api/v1/nodes', {
+        metadata: { name: `m${i}`, labels: { 'topology.kubernetes.io/zone': zone } },
+      })
+      await pods[i]?.schedule(`m${i}`)
+    }
+    await founder
+    await run(pods.slice(1))
+    expect((await statusAt(first)).members.map(({ zone }: ApiObject) => zone)).toEqual(zones)
+
+    const [{ port, scheme, tlsConfig, authorization }] = (await api.call(`${monitors}/${SET}`)).spec.endpoints
+    const { ports } = (await api.call(`/api/v1/namespaces/zones/services/${SET}`)).spec
+    const selected = async ({ name, key }: ApiObject) => (await secretOf(site, name))[key]
+    const url = `${scheme}://${first.ip}:${ports.find(({ name }: ApiObject) => name === port).port}/metrics`
+    const tls = { ca: await selected(tlsConfig.ca.secret), servername: tlsConfig.serverName }
+    const headers = { authorization: `Bearer ${await selected(authorization.credentials)}` }
+    expect([await statusOf(url, { ...tls, headers }), await statusOf(url, tls)]).toEqual([200, 401])
+  })
+
+  it('runs a single node with the Secrets of the operator', async () => {
+    const site = await siteIn('own')
+    await install(site)
+    for (const kind of ['tls', 'auth']) {
+      const stringData = await secretOf(site, `${SET}-${kind}`)
+      await api.call('/api/v1/namespaces/own/secrets', { metadata: { name: `my-${kind}` }, stringData })
+    }
+    await install(site, 'replicas=1', 'secrets.tls=my-tls', 'secrets.auth=my-auth')
+    await expect(secretOf(site, `${SET}-auth`)).rejects.toThrow('not found')
+    const [pod] = podsOf(site, 1) as [Pod]
+    await run([pod])
+    expect(await statusAt(pod)).toMatchObject({ nodesUp: 1 })
+  })
+
+  it.each([
+    ['image.repository=', 'set image.repository'],
+    ['replicas=0', 'replicas must be from 1 to 100'],
+    ['config.insecure=true', 'config.insecure cannot be set'],
+    ['ports.grpc=99999', 'must be between 1 and 65535'],
+  ])('refuses %s', async (setting, reason) => {
+    const site = await siteIn(setting.replace(/\W.*/, ''))
+    await expect(install(site, setting)).rejects.toThrow(reason)
+  })
+})
+
+/** Accepts any fields: the definition of the Prometheus Operator is not at hand. */
+const SERVICE_MONITORS = {
+  metadata: { name: 'servicemonitors.monitoring.coreos.com' },
+  spec: {
+    group: 'monitoring.coreos.com',
+    scope: 'Namespaced',
+    names: { plural: 'servicemonitors', kind: 'ServiceMonitor' },
+    versions: [
+      {
+        name: 'v1',
+        served: true,
+        storage: true,
+        schema: { openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true } },
+      },
+    ],
+  },
+}
+
+function podsOf(site: Site, count: number): Pod[] {
+  const pods = Array.from({ length: count }, (_, ordinal) => new Pod(site, ordinal))
+  onTestFinished(async () => void (await Promise.all(pods.map((pod) => pod.stop('SIGKILL')))))
+  return pods
+}
+
+async function run(pods: readonly Pod[]): Promise<void> {
+  for (const pod of pods) await pod.start()
+  for (const pod of pods) await pod.untilReady()
+}
+
+async function statusAt(pod: Pod): Promise<ApiObject> {
+  return JSON.parse(await pod.exec('ringcache', 'status', '-o', 'json', ...PATIENT_COMMAND))
+}
+
+/** Runs a `kubectl exec` that stands in the guide. */
+function command(pod: Pod, line: string): Promise<string> {
+  expect(readFileSync(join(ROOT, 'docs/guide/kubernetes.md'), 'utf8')).toContain(line)
+  return pod.exec(...(line.split(' -- ')[1] ?? '').split(' '), ...PATIENT_COMMAND)
+}
+
+/** Runs `code` in a process of its own, with `cache` and 200 `keys`. */
+async function application(site: Site, nodes: readonly string[], env: object, code = ''): Promise<string> {
+  const program = `import { connect } from 'ringcache'
+    const cache = await connect(${JSON.stringify({ nodes, ...PATIENT })})
+    const keys = Array.from({ length: 200 }, (_, i) => 'key:' + i)
+    ${code}
+    await cache.close()`
+  const options = { cwd: ROOT, env: { ...env, ...podNetwork(site) } }
+  const { stdout } = await promisify(execFile)(
+    process.execPath,
+    ['--input-type=module', '-e', program],
+    options,
+  )
+  return stdout.trim()
+}
