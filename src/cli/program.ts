@@ -70,6 +70,8 @@ export async function run(): Promise<void> {
     if (!(error instanceof CacheError)) throw error
     report(error.message)
     process.exitCode = exitCodeOf(error.code)
+    // A process manager may have loaded code that keeps the process alive, and would show the node as running.
+    if (name === 'start') process.exit()
   }
 }
 

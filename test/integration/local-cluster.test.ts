@@ -1,11 +1,10 @@
 /** `ringcache init`, `up`, `down` and `health` in an empty folder, as a user meets them. */
 
 import { spawn } from 'node:child_process'
-import { once } from 'node:events'
 import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest'
 import { loadClusterConfig } from '../../src/config/load.ts'
 import { launch, MAIN, type Printed, runCommand } from '../support/launched-command.ts'
@@ -66,10 +65,10 @@ it.runIf(isFull)('up --detach serves until down, and the next up has the values'
   expect((await ringcache('up', '--detach')).code).toBe(0)
   expect(pidOf('node1')).toBe(first)
 
-  const text = readFileSync(config)
+  const valid = readFileSync(config)
   appendFileSync(config, 'a mistake: [')
   expect(await ringcache('down')).toMatchObject({ code: 0, stdout: '3 nodes stopped\n' })
-  writeFileSync(config, text)
+  writeFileSync(config, valid)
   expect((await ringcache('up', '--detach')).code).toBe(0)
   expect((await ringcache('key', 'get', 'greeting', ...PATIENT_COMMAND)).stdout).toContain('hello')
 })
@@ -81,8 +80,8 @@ it.runIf(isFull).each([
   await init(1)
   const { child, ended } = launch(['up', '--config', config], ['ignore', 'pipe', 'ignore'])
   let said = ''
-  child.stdout?.on('data', (text) => {
-    said += text
+  child.stdout?.on('data', (part) => {
+    said += part
   })
   await expect.poll(() => said).toMatch(/^ready {2}1 node /m)
   if (cause === 'down') await ringcache('down')
@@ -102,6 +101,10 @@ it.runIf(isFull)('health tells a node that waits for its cluster from one that d
   await expect
     .poll(() => health('--node', 'node1'))
     .toMatchObject({ code: 3, stdout: expect.stringContaining('not serving') })
+  expect(await health('--node', 'node1', '--live')).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining('alive'),
+  })
 
   // It answers like a node of this cluster, but the launcher has not started it.
   expect(await ringcache('up', '--detach')).toMatchObject({
@@ -129,31 +132,34 @@ it('down leaves a process alone that has the pid of a former node', async () => 
   expect((await ringcache('down')).stdout).toBe('no node was running\n')
 })
 
-/** Each starts the command in its arguments, and exits with its code. */
+/** Each `start()` runs the command in `args`. A manager may keep its children alive, to hear from them. */
 const MANAGERS = {
-  'a shell or systemd':
-    "require('child_process').spawn(process.execPath, process.argv.slice(2), { stdio: 'inherit' })",
-  'a parent with an IPC channel': "require('child_process').fork(process.argv[2], process.argv.slice(3))",
-  'the cluster module, as in PM2':
-    "require('cluster').setupPrimary({ exec: process.argv[2], args: process.argv.slice(3) }); require('cluster').fork()",
+  'a shell or systemd': "const start = () => spawn(process.execPath, args, { stdio: 'inherit' })",
+  'a manager that loads its own code into the node':
+    "const start = () => fork(args[0], args.slice(1), { execArgv: ['--import', 'data:text/javascript,setInterval(() => {}, 1000)'] })",
+  'the cluster module':
+    'cluster.setupPrimary({ exec: args[0], args: args.slice(1) }); const start = () => cluster.fork().process',
 }
 
 it.runIf(isFull).for(Object.entries(MANAGERS))(
-  'a node names its taken port under %s',
-  async ([, program]) => {
-    await init(1)
+  'a node exits and names its taken port under %s',
+  async ([, start]) => {
+    writeFileSync(config, `nodes: [{ id: node1, address: '127.0.0.1:${PORT}', dataDir: none }]`)
     const manager = join(folder, 'manager.cjs')
-    writeFileSync(manager, `${program}.on('exit', (code) => process.exit(code))`)
-    for (const port of [PORT, PORT + 100]) {
-      await using blocker = createServer().listen(port, '127.0.0.1')
-      await once(blocker, 'listening')
-      const child = spawn(process.execPath, [manager, MAIN, 'start', '--config', config, '--node', 'node1'])
-      let said = ''
-      child.stderr.on('data', (text) => {
-        said += text
-      })
-      expect(await once(child, 'close')).toEqual([1, null])
-      expect(said).toMatch(new RegExp(`^port ${port} is already in use[^\\n]*\\n$`))
-    }
+    writeFileSync(
+      manager,
+      `const [{ fork, spawn }, cluster, args] = [require('child_process'), require('cluster'), process.argv.slice(2)]
+    ${start}
+    const children = [start(), start()]
+    const end = () => children.forEach((child) => child.kill())
+    process.once('SIGTERM', end)
+    for (const child of children) child.on('exit', (code) => { process.exitCode ??= code; end() })`,
+    )
+    const child = spawn(process.execPath, [manager, MAIN, 'start', '--config', config, '--node', 'node1'])
+    onTestFinished(() => void child.kill())
+    const said = text(child.stderr)
+    child.stdout.resume()
+    await expect.poll(() => child.exitCode).toBe(1)
+    expect(await said).toMatch(new RegExp(`^port ${PORT} is already in use[^\\n]*\\n$`))
   },
 )

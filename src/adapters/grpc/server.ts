@@ -128,7 +128,8 @@ export class GrpcServer {
         reject(listenError(error, address, port))
       }
       server.#listener.once('error', failed)
-      server.#listener.listen(port, host, () => {
+      // Workers of Node.js's cluster module would otherwise share the port, each with a part of its connections.
+      server.#listener.listen({ port, host, exclusive: true }, () => {
         server.#listener.removeListener('error', failed)
         resolve()
       })

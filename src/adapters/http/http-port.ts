@@ -55,7 +55,7 @@ export class HttpPort {
   listen({ host, port, text }: Address & { readonly text: string }): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#listener.on('error', (error) => reject(listenError(error, text, port, '`http` ')))
-      this.#listener.listen(port, host, resolve)
+      this.#listener.listen({ port, host, exclusive: true }, resolve)
     })
   }
 
