@@ -54,7 +54,7 @@ command('kill <node>', 'Kill a node to simulate a crash.', 'node2').action(async
 })
 
 command('restart [node]', 'Stop a node gracefully and start it again.', 'node2')
-  .option('-a, --all', 'restart all nodes at once, which loses their data')
+  .option('-a, --all', 'restart all nodes at once')
   .action(async (id, { all }) => {
     const cluster = await load(program.opts())
     if ((id === undefined) === (all === undefined))

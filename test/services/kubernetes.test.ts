@@ -90,7 +90,9 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     )
     await expect(application(site, nodes, {})).rejects.toThrow('UNAUTHENTICATED')
     const asApplication = ['env', '-u', 'RINGCACHE_TOKEN_FILE', `RINGCACHE_TOKEN=${env.RINGCACHE_TOKEN}`]
-    await expect(first.exec(...asApplication, 'ringcache', 'cluster', 'pause')).rejects.toThrow('permission')
+    await expect(first.exec(...asApplication, 'ringcache', 'cluster', 'pause')).rejects.toThrow(
+      'needs one of the roles admin',
+    )
 
     // A rolling update, in which only the probes say when the next pod may stop, and no snapshot helps.
     const before = await templateOf(site)

@@ -1,6 +1,7 @@
 /** `ringcache health`: probes nodes, for people and for the health checks of containers. */
 
-import { REPLICAS } from '../../adapters/grpc/health.ts'
+import { Option } from 'commander'
+import { LIVENESS, REPLICAS } from '../../adapters/grpc/health.ts'
 import { checkHealth } from '../../adapters/grpc/health-check.ts'
 import { loadClusterConfig } from '../../config/load.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
@@ -13,6 +14,7 @@ import { namedValues } from '../terminal/table.ts'
 interface HealthOptions extends SharedOptions {
   readonly node?: string
   readonly member?: boolean
+  readonly live?: boolean
 }
 
 const TEXTS = {
@@ -29,15 +31,21 @@ export function healthCommand(): Command {
     .example('', '--node node1', '--address 127.0.0.1:7401')
     .option('-n, --node <id>', 'ask only this node of the configuration')
     .option('--member', 'also require that the cluster has admitted the node')
+    .addOption(
+      new Option('--live', 'require only that the process works, even without a majority').conflicts(
+        'member',
+      ),
+    )
     .action(async (options: HealthOptions) => {
-      const service = options.member === true ? REPLICAS : ''
+      const service = options.member === true ? REPLICAS : options.live === true ? LIVENESS : ''
       const nodes = await Promise.all(
         (await chosenAddresses(options)).map(async (address) => ({
           address,
           health: await checkHealth(address, options.timeout, service),
         })),
       )
-      print(options, nodes, () => namedValues(nodes.map(({ address, health }) => [address, TEXTS[health]])))
+      const texts = options.live === true ? { ...TEXTS, serving: 'alive' } : TEXTS
+      print(options, nodes, () => namedValues(nodes.map(({ address, health }) => [address, texts[health]])))
       if (nodes.some(({ health }) => health === 'unreachable')) process.exitCode = EXIT.unreachable
       else if (nodes.some(({ health }) => health !== 'serving')) process.exitCode = EXIT.failed
     })

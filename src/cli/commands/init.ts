@@ -72,6 +72,6 @@ snapshots:
 # Each region has its own size limit, time to live and eviction policy.
 regions:
   default: {}
-  # sessions: { size: 64mb, ttl: 30m }
+  sessions: { size: 64mb, ttl: 30m }
 `
 }

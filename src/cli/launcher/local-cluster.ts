@@ -25,7 +25,10 @@ export type LocalState = 'serving' | 'joining' | 'not serving' | 'stopped'
 
 /** Includes the time to load snapshots. */
 const START_MS_MAX = 120_000
-const STOP_MS_MAX = 10_000
+/** What a stop may take besides its snapshot. */
+const STOP_MARGIN_MS = 10_000
+/** For a configuration that cannot be read. */
+const SNAPSHOT_MS_USUAL = 60_000
 const PROBE_MS_MAX = 2000
 const POLL_MS = 100
 
@@ -123,8 +126,8 @@ async function stopAll(nodes: readonly NodeProcess[], config: ClusterConfig | un
   if (failures.length > 0) throw new CacheError('INTERNAL', failures.join('\n'))
 }
 
-function stopLimitMs(_config: ClusterConfig | undefined): number {
-  return STOP_MS_MAX
+function stopLimitMs(config: ClusterConfig | undefined): number {
+  return STOP_MARGIN_MS + (config === undefined ? SNAPSHOT_MS_USUAL : (config.snapshots?.stopTimeoutMs ?? 0))
 }
 
 async function untilServing(nodes: readonly LocalNode[], signal: AbortSignal | undefined): Promise<void> {
