@@ -30,7 +30,7 @@ export interface Database {
   stock(id: number, token: bigint): Promise<number>
   /** @throws if a later holder of the product's lock has been here. */
   setStock(id: number, token: bigint, stock: number): Promise<void>
-  /** Fencing tokens of different caches cannot be compared, so a new cache needs a fresh start. */
+  /** A newer cache has higher fencing tokens. Forgetting them lets the shop go back to an older cluster. */
   forgetTokens(): Promise<void>
 }
 

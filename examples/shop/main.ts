@@ -39,7 +39,6 @@ const database =
     mkdirSync(dirname(SHOP_DATABASE), { recursive: true })
     return new SqliteDatabase(SHOP_DATABASE, PRODUCTS)
   }, `Set SHOP_DATABASE to another file than ${SHOP_DATABASE}.`))
-if (nodes.length === 0) await database.forgetTokens()
 const warmed = await attempt(
   async () => postgres && cache.carts && warmCarts(cache.carts, await postgres.recentCarts(WARMED_CARTS_MAX)),
   'The cluster needs the regions of examples/shop/cluster.yaml.',
@@ -60,6 +59,7 @@ await Promise.race([once(process, 'SIGINT'), once(process, 'SIGTERM')])
 server.close()
 server.closeAllConnections()
 await cache.close()
+if (nodes.length === 0) await database.forgetTokens()
 await database.close()
 
 async function attempt<T>(step: () => Promise<T>, advice: string): Promise<T> {

@@ -8,11 +8,13 @@
  *
  * Invariant: a proposal is committed only while every node that accepted it still runs the process that accepted.
  *
- * This is a state machine without clock or network: the caller performs the effects it returns.
+ * This is a state machine without timers or network: the caller performs the effects it returns.
  */
 
-import type { ClusterId, Epoch, Incarnation, NodeId, RegionId } from '../kernel/ids.ts'
-import { type Random, randomHex } from '../kernel/random.ts'
+import type { Clock } from '../kernel/clock.ts'
+import type { Epoch, Incarnation, NodeId, RegionId } from '../kernel/ids.ts'
+import type { Random } from '../kernel/random.ts'
+import { newClusterId } from '../topology/cluster-id.ts'
 import { isInLevel } from '../topology/feature-levels/features.ts'
 import { firstPartitions, firstRing } from '../topology/placement/placement.ts'
 import type { GroupRecord, NodeRecord, RegionRecord, Topology, VoterRecord } from '../topology/topology.ts'
@@ -42,14 +44,16 @@ export class Bootstrap {
   readonly #options: NodeOptions
   readonly #self: Founder
   readonly #random: Random
+  readonly #clock: Clock
   readonly #met = new Map<string, Met>()
   #proposal: Topology | undefined
   #done = false
 
-  constructor(options: NodeOptions, self: Founder, random: Random) {
+  constructor(options: NodeOptions, self: Founder, random: Random, clock: Clock) {
     this.#options = options
     this.#self = self
     this.#random = random
+    this.#clock = clock
   }
 
   /** Call once at the start. A cluster of one node is founded at once. */
@@ -152,7 +156,10 @@ export class Bootstrap {
     )
     const level = highestCommonLevel([this.#self, ...this.#met.values()].map(({ levels }) => levels))
     return {
-      clusterId: randomHex(this.#random, 32) as ClusterId,
+      clusterId: newClusterId(
+        this.#random,
+        isInLevel(level, 'foundingTime') ? this.#clock.wallMs() : undefined,
+      ),
       clusterName: options.clusterName,
       epoch: 1 as Epoch,
       hashKey: { low: this.#random.uint32(), high: this.#random.uint32() },

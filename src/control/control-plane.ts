@@ -416,7 +416,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       this.#topologyLog.replace(kept)
     }
     const self = { incarnation: this.#incarnation, diskId: store.diskId, levels: ownLevels(options) }
-    this.#bootstrap = new Bootstrap(options, self, ports.random)
+    this.#bootstrap = new Bootstrap(options, self, ports.random, ports.clock)
     this.#consensus = new TopologyConsensus(options.nodeId, this.#incarnation, {
       ...ports,
       store,

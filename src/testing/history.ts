@@ -45,8 +45,8 @@ export interface HistoryOutput {
   /** The value that a failed condition found; absent: not reported. */
   readonly found?: HistoryValue
   readonly foundVersion?: string
-  /** Fencing token of a lock; each is higher than all before. */
-  readonly token?: number
+  /** Fencing token of a lock; each is higher than all before. A string of digits holds one of any size. */
+  readonly token?: number | string
 }
 
 export interface HistoryOperation {

@@ -17,7 +17,7 @@ export interface KeyState {
   readonly floor: string | undefined
   /** The owner of the lock with this name. */
   readonly owner: string | undefined
-  readonly token: number
+  readonly token: number | string
 }
 
 export const EMPTY_KEY: KeyState = {
@@ -110,7 +110,7 @@ function lock(state: KeyState, operation: HistoryOperation): KeyState | undefine
   if (!applied) return state
   if (!taking) return { ...state, owner: undefined }
   const token = operation.output.token ?? state.token
-  if (operation.output.token !== undefined && token <= state.token) return undefined
+  if (operation.output.token !== undefined && BigInt(token) <= BigInt(state.token)) return undefined
   return { ...state, owner, token }
 }
 

@@ -15,7 +15,7 @@ export interface Attempt {
   readonly number: number
 }
 
-/** The version of the grant. It rises with each grant of a key. */
+/** The version of the grant, with the cluster's founding time added to its epoch. It rises with each grant of a key. */
 export interface LockToken {
   readonly epoch: number
   readonly sequence: number

@@ -86,6 +86,6 @@ function holderText(holder: ClientName | undefined): string {
 }
 
 function tokenNumber(text: string): bigint {
-  if (/^\d{1,20}$/.test(text)) return BigInt(text)
+  if (/^\d{1,32}$/.test(text)) return BigInt(text)
   throw new InvalidArgumentError('Use the token that `ringcache lock list` shows.')
 }

@@ -16,7 +16,7 @@ import type { CallOptions } from '../options/client-options.ts'
 export interface Lock extends AsyncDisposable {
   readonly key: string
   /**
-   * Rises with each grant of the lock, also when nodes fail. Pass it to what the lock guards, which refuses a token that is
+   * Rises with each grant of the lock, also when nodes fail or the cluster is created anew. Pass it to what the lock guards, which refuses a token that is
    * lower than the highest it has seen.
    */
   readonly fencingToken: bigint

@@ -1,8 +1,8 @@
 /**
  * Grants locks at the primary (docs/internals/replication.md, "Locks").
  *
- * - A grant is a logged entry of a hidden region. Its version is the fencing token (R85). It is answered once a quorum
- *   holds it (R86).
+ * - A grant is a logged entry of a hidden region. Its version, counted from the founding of the cluster, is the fencing
+ *   token (R85). It is answered once a quorum holds it (R86).
  * - Who has the lock, until when, and who waits is in memory. Extensions are not logged: a new primary gives each lock its
  *   whole time again (R87, R88).
  * - After a loss of the partition no lock is granted for `LOCK_TTL_MS_MAX` (R89).
@@ -16,6 +16,7 @@ import { NO_ENTRY } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
+import { foundedMsOf } from '../../topology/cluster-id.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import {
   type Attempt,
@@ -329,7 +330,9 @@ export class Locks {
       return false
     }
     const { partitionEpoch: epoch, lastSequence: sequence } = replica
-    const token = this.#numbersByVersion ? { epoch, sequence } : { epoch: 1, sequence: ++this.#grants }
+    const token = this.#numbersByVersion
+      ? this.#tokenOf(epoch, sequence)
+      : { epoch: 1, sequence: ++this.#grants }
     this.#count(lock, () => {
       lock.leave(attempt)
       lock.hold(attempt, token, ttlMs, nowMs + ttlMs)
@@ -340,6 +343,11 @@ export class Locks {
     if (this.#answersAtQuorum) this.#parts.reads.admit(replica, outcome, 'lease')
     else outcome.complete()
     return true
+  }
+
+  /** Epochs rise more slowly than milliseconds, so a later cluster starts above every token of an earlier one. */
+  #tokenOf(epoch: number, sequence: number): LockToken {
+    return { epoch: foundedMsOf(this.#parts.topology.current?.clusterId ?? '') + epoch, sequence }
   }
 
   /** Passes the lock on, or removes it. */
@@ -435,11 +443,12 @@ export class Locks {
         const key = new ByteWriter(64)
         engine.copyKey(entry, key)
         const { attempt, ttlMs } = attemptOf(engine, entry)
-        const token = { epoch: engine.versionEpoch(entry), sequence: engine.versionSequence(entry) }
+        const epoch = engine.versionEpoch(entry)
+        const token = this.#tokenOf(epoch, engine.versionSequence(entry))
         const grantedMs = engine.createdAtMs(entry) - replica.clock.offsetMs
         const sinceMs = this.#renewsAll ? replica.servesSinceMs : grantedMs
         // What was granted before a loss is void: others may have been granted since.
-        const isVoid = token.epoch < this.#lostAt(replica.partition)
+        const isVoid = epoch < this.#lostAt(replica.partition)
         const lock = new LockQueue(replica, { regionId: ownerOf(regionId), key: key.toBytes() })
         lock.hold(attempt, token, ttlMs, isVoid ? Number.NEGATIVE_INFINITY : sinceMs + ttlMs)
         this.#add(lock)

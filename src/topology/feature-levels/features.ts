@@ -53,6 +53,8 @@ const LEVEL_OF = {
   severalLimits: 7,
   /** Regions may write to a database: the record says how, and the log has pending records and staged batches. */
   stores: 7,
+  /** The id of a cluster founded at this level tells when that was, and fencing tokens start from there (cluster-id.ts). */
+  foundingTime: 7,
   /** The entry of a lock has the name and address of its holder. */
   lockHolders: 7,
   /** The record has the alerts that were set at run time (alerts.ts). */

@@ -19,9 +19,6 @@ const STEP_MS = 5
 /** Process numbers of these workers are apart from those of a client's others by this. */
 const FIRST_PROCESS = 500_000
 const PROCESSES_PER_CLIENT = 1_000_000
-const SEQUENCE_BITS = 48n
-/** Tokens are numbers in the history, in which no sequence comes as far as this. */
-const SEQUENCES = 2 ** 40
 
 export class LockWorkload {
   readonly #cache: Cache
@@ -76,7 +73,7 @@ export class LockWorkload {
         locking.fail()
         continue
       }
-      locking.ok({ applied: true, token: tokenNumber(lock.fencingToken) })
+      locking.ok({ applied: true, token: String(lock.fencingToken) })
       this.count++
       const heldNs = await this.#hold(lock)
       const unlocking = this.#recorder.begin(process, key, 'unlock', { owner }, heldNs)
@@ -105,9 +102,4 @@ export class LockWorkload {
       if (lookedNs >= untilNs) return heldNs
     }
   }
-}
-
-/** As one number that rises with the token. */
-function tokenNumber(token: bigint): number {
-  return Number(token >> SEQUENCE_BITS) * SEQUENCES + Number(token & ((1n << SEQUENCE_BITS) - 1n))
 }

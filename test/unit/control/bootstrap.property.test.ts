@@ -7,6 +7,7 @@ import { describe, expect, it } from 'vitest'
 import { Bootstrap, type BootstrapEffect, type Founder } from '../../../src/control/bootstrap.ts'
 import { type NodeOptions, SINGLE_NODE } from '../../../src/control/node-options.ts'
 import { integerBetween, randomHex, SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 import { sized } from '../../support/test-size.ts'
 
@@ -47,7 +48,7 @@ class Process {
       nodes: IDS.map((nodeId) => ({ nodeId, address: `${nodeId}:1`, zone: '' })),
       partitionCount: 3,
     }
-    this.bootstrap = new Bootstrap(options, this, random)
+    this.bootstrap = new Bootstrap(options, this, random, new VirtualTime())
   }
 }
 
@@ -218,7 +219,7 @@ describe('the beginning of a cluster', () => {
   })
 
   it('of a cluster of one is at once', () => {
-    const bootstrap = new Bootstrap(SINGLE_NODE, founder('a'), new SeededRandom(1))
+    const bootstrap = new Bootstrap(SINGLE_NODE, founder('a'), new SeededRandom(1), new VirtualTime())
     expect(bootstrap.start()?.kind).toBe('found')
     expect(bootstrap.start()).toBeUndefined()
   })
