@@ -1,7 +1,9 @@
 /** What one address or one connection can take of a node's port, and that others still get theirs. */
 
+import { once } from 'node:events'
+import { connect } from 'node:http2'
 import { platform } from 'node:os'
-import { afterEach, describe, expect, it } from 'vitest'
+import { afterEach, describe, expect, it, onTestFinished } from 'vitest'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
 import { GrpcServer, type GrpcServerOptions } from '../../src/adapters/grpc/server.ts'
 import { until } from '../support/patience.ts'
@@ -92,6 +94,19 @@ describe('the port of a node', () => {
     }
     expect(accepted).toHaveLength(16)
     await expectServed(accepted)
+  })
+
+  it('takes as many streams on one connection as it announces', async () => {
+    const accepted = await listen({ streamsMax: { cache: 1000, cluster: 1 } })
+    const session = connect(`http://127.0.0.1:${PORT}`).on('error', () => {})
+    onTestFinished(() => session.destroy())
+    const [{ maxConcurrentStreams }] = await once(session, 'remoteSettings')
+    const headers = { ':method': 'POST', ':path': EXCHANGE, 'content-type': 'application/grpc' }
+    const streams = Array.from({ length: maxConcurrentStreams }, () =>
+      session.request(headers).on('error', () => {}),
+    )
+    await Promise.all(streams.map((stream) => once(stream, 'response')))
+    expect(accepted).toHaveLength(256)
   })
 
   it('ends a connection that begins calls only to cancel them', async () => {

@@ -12,7 +12,7 @@ import type { StreamService } from '../../wire/transport.ts'
 export interface AdmissionOptions {
   /** Most open Exchange streams per service, so that clients cannot crowd out other nodes. */
   readonly streamsMax: Readonly<Record<StreamService, number>>
-  /** Most open Exchange streams on one connection. Default 16. */
+  /** Most open Exchange streams on one connection. Default: as many as HTTP/2 announces. */
   readonly streamsPerConnectionMax?: number
   /** Most open connections. Default 4,096, or four for each stream of clients if that is more. */
   readonly connectionsMax?: number
@@ -22,7 +22,8 @@ export interface AdmissionOptions {
 
 const CONNECTIONS_MAX = 4096
 const CONNECTIONS_PER_STREAM = 4
-const STREAMS_PER_CONNECTION_MAX = 16
+/** A proxy may carry the streams of many clients on one connection, up to the number that the node announces. */
+export const STREAMS_PER_CONNECTION_MAX = 256
 
 export class Admission {
   readonly #options: AdmissionOptions

@@ -15,7 +15,7 @@ import { encodeError } from '../../wire/handshake.ts'
 import type { Accept, FrameHandler, Remote } from '../../wire/transport.ts'
 import { listenError } from '../system/listen-error.ts'
 import { TlsPort, type TlsPortOptions } from '../tls/tls-port.ts'
-import { Admission, type AdmissionOptions, goAway } from './admission.ts'
+import { Admission, type AdmissionOptions, goAway, STREAMS_PER_CONNECTION_MAX } from './admission.ts'
 import {
   BULK_STREAMS_WIDE,
   BULK_WINDOW_BYTES,
@@ -54,7 +54,6 @@ export interface LateService {
 
 /** A node serves by then, and gets its former partitions back later. */
 const LOAD_AFTER_MS = 3_000
-const HTTP2_STREAMS_PER_CONNECTION = 256
 const MIB = 1024 * 1024
 const SESSION_MIB_MIN = 32
 /** A refused connection is cut after this time if the client does not close it. */
@@ -82,7 +81,7 @@ export class GrpcServer {
     const messageBytesMax = options.messageBytesMax ?? 32 * 1024 * 1024
     this.#server = new Server({
       'grpc.enable_channelz': 0,
-      'grpc.max_concurrent_streams': HTTP2_STREAMS_PER_CONNECTION,
+      'grpc.max_concurrent_streams': STREAMS_PER_CONNECTION_MAX,
       'grpc.max_receive_message_length': messageBytesMax,
       // Answers that wait because the client does not read them. While they take more, no new call begins on the connection.
       'grpc-node.max_session_memory': SESSION_MIB_MIN + Math.ceil((2 * messageBytesMax) / MIB),
