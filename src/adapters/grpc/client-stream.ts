@@ -31,9 +31,12 @@ import { errorOfStatus } from './status.ts'
 import { statusText } from './status-text.ts'
 
 const CONNECT_TIMEOUT_MS = 1_000
+/** Leaves the first call after a freeze enough of its default timeout to connect again. */
+const THAWED_PING_MS = 500
 
 export class GrpcClientStream extends ExchangeStream implements Watched {
   readonly #address: string
+  readonly #isOfClient: boolean
   readonly #onClosed: (stream: GrpcClientStream) => void
   #session: ClientHttp2Session | undefined
   #pingDeadline: NodeJS.Timeout | undefined
@@ -56,6 +59,7 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
   ) {
     super('connecting', () => true)
     this.#address = address
+    this.#isOfClient = options.service === 'cache'
     this.#onClosed = onClosed
     this.#connect(options, handler, tls)
   }
@@ -238,17 +242,29 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     return heard
   }
 
-  ping(): void {
+  /** Nodes judge each other by gossip, which allows for their own pauses. */
+  thawed(): void {
+    if (!this.#isOfClient) return
+    clearTimeout(this.#pingDeadline)
+    this.#pingDeadline = undefined
+    this.ping(THAWED_PING_MS)
+  }
+
+  ping(timeoutMs: number = KEEPALIVE_TIMEOUT_MS): void {
     const session = this.#session
     if (session === undefined || session.destroyed || session.connecting || this.#pingDeadline !== undefined)
       return
-    this.#pingDeadline = setTimeout(() => {
-      const message = `${this.#address} did not answer a ping within ${KEEPALIVE_TIMEOUT_MS} ms`
+    const giveUp = (): void => {
+      if (this.#pingDeadline !== deadline || session.destroyed) return
+      const message = `${this.#address} did not answer a ping within ${timeoutMs} ms`
       this.abort(new CacheError('UNAVAILABLE', message, { node: this.#address, failure: 'timeout' }))
-    }, KEEPALIVE_TIMEOUT_MS)
+    }
+    // After a stall of the event loop, timers run before pending input is read. Read it first.
+    const deadline: NodeJS.Timeout = setTimeout(() => setImmediate(giveUp), timeoutMs)
+    this.#pingDeadline = deadline
     session.ping(() => {
-      clearTimeout(this.#pingDeadline)
-      this.#pingDeadline = undefined
+      clearTimeout(deadline)
+      if (this.#pingDeadline === deadline) this.#pingDeadline = undefined
       this.heard = true
     })
   }
