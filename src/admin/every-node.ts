@@ -1,6 +1,8 @@
 /**
  * Queries all nodes of a cluster in parallel, for data that only each node itself has. One reachable node lists the
  * others. Nodes that do not answer are reported; the answers of the others still count.
+ *
+ * A node that does not answer at the address that it advertises is asked at the given address that leads to it, if any.
  */
 
 import { CacheError, type ErrorCode, toCacheError } from '../kernel/errors.ts'
@@ -26,6 +28,8 @@ type Request<Method extends keyof AdminApi> = Parameters<AdminApi[Method]>[0]
 type Reply<Method extends keyof AdminApi> = Awaited<ReturnType<AdminApi[Method]>>
 
 const SILENCE: readonly ErrorCode[] = ['UNAVAILABLE', 'TIMEOUT', 'NOT_READY']
+/** How long an advertised address has to answer, in milliseconds, before a given one is preferred. */
+const ADVERTISED_MS = 1000
 
 export class EveryNode {
   readonly #open: (address: string) => AdminChannelPort
@@ -35,6 +39,8 @@ export class EveryNode {
   readonly #channels = new Map<string, AdminChannelPort>()
   /** Addresses at which the last call got no answer. They are tried last. */
   readonly #silent = new Set<string>()
+  /** By advertised address: where its node was found. */
+  readonly #routes = new Map<string, string>()
   #members: readonly NodeViewMessage[] = []
   #isClosed = false
 
@@ -67,6 +73,7 @@ export class EveryNode {
       channel.close()
       this.#channels.delete(address)
       this.#silent.delete(address)
+      this.#routes.delete(address)
     }
     return nodes
   }
@@ -118,7 +125,8 @@ export class EveryNode {
         const request = requestFor(node)
         if (request === undefined) return
         try {
-          answers.push((await this.#call(node.address, method, request, timeoutMs)) as Reply<Method>)
+          const address = await this.#routeTo(node, timeoutMs)
+          answers.push((await this.#call(address, method, request, timeoutMs)) as Reply<Method>)
         } catch (error) {
           const failure = toCacheError(error)
           if (!SILENCE.includes(failure.code)) refusal ??= failure
@@ -138,6 +146,34 @@ export class EveryNode {
   #asked(): readonly AskedNode[] {
     if (this.#members.length === 0) return this.#addresses.map((address) => ({ nodeId: '', address }))
     return this.#members.map(({ nodeId, address }) => ({ nodeId, address }))
+  }
+
+  async #routeTo(node: AskedNode, timeoutMs: number): Promise<string> {
+    const others = this.#addresses.filter((given) => this.#asked().every(({ address }) => address !== given))
+    if (others.length === 0) return node.address
+    const known = this.#routes.get(node.address)
+    if (known === undefined) return this.#locate(node, others, timeoutMs)
+    // For the next call. This one should not wait twice for a node that is down.
+    if (this.#silent.has(known)) void this.#locate(node, others, timeoutMs)
+    return known
+  }
+
+  /** The advertised address comes first, because a given one may be that of a load balancer. Never rejects. */
+  async #locate(
+    { nodeId, address }: AskedNode,
+    others: readonly string[],
+    timeoutMs: number,
+  ): Promise<string> {
+    const tryAt = async (one: string, limitMs: number): Promise<string> => {
+      const reply = (await this.#call(one, 'status', {}, limitMs)) as Reply<'status'>
+      if (reply.nodeId !== nodeId) throw new CacheError('UNAVAILABLE', `${one} leads to ${reply.nodeId}`)
+      return one
+    }
+    const found = await tryAt(address, Math.min(timeoutMs, ADVERTISED_MS))
+      .catch(() => Promise.any(others.map((one) => tryAt(one, timeoutMs))))
+      .catch(() => this.#routes.get(address) ?? address)
+    this.#routes.set(address, found)
+    return found
   }
 
   async #call(address: string, method: keyof AdminApi, request: object, timeoutMs: number): Promise<object> {

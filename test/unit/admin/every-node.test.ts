@@ -11,6 +11,8 @@ class Places {
   readonly down = new Set<string>()
   nodes: { nodeId: string; address: string }[] = []
   isStarting = false
+  /** Further addresses, with the nodes that they lead to. */
+  readonly forwarded = new Map<string, string>()
 
   readonly channelTo = (address: string): AdminChannelPort => {
     this.open.add(address)
@@ -19,6 +21,11 @@ class Places {
       call: async (method) => {
         if (this.down.has(address)) throw new CacheError('UNAVAILABLE', `no answer from ${address}`)
         if (method === 'listNodes' && this.isStarting) throw new CacheError('NOT_READY', 'starting')
+        if (method === 'status')
+          return {
+            nodeId:
+              this.forwarded.get(address) ?? this.nodes.find((node) => node.address === address)?.nodeId,
+          }
         return method === 'listNodes' ? { nodes: this.nodes } : { from: address }
       },
       close: () => this.open.delete(address),
@@ -61,6 +68,16 @@ describe('every node', () => {
       { nodeId: 'n1', address: 'a', reason: 'no answer from a' },
       { nodeId: 'n3', address: 'c', reason: 'no answer from c' },
     ])
+  })
+
+  it('is asked at a given address only if it does not answer at its own', async () => {
+    const places = new Places()
+    places.nodes = three
+    places.down.add('b').add('c')
+    places.forwarded.set('x', 'n1').set('y', 'n2')
+    const { answers, missing } = await every(places, 'x', 'y').askAll('getMetrics', {})
+    expect(answers).toEqual([{ from: 'a' }, { from: 'y' }])
+    expect(missing).toEqual([{ nodeId: 'n3', address: 'c', reason: 'no answer from c' }])
   })
 
   it('but those nobody asks for', async () => {

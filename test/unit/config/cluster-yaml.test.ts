@@ -510,5 +510,34 @@ it('lets nodes share an HTTP address only if they run on different machines', ()
     `insecure: true\nnodes:\n${hosts.map((host, i) => `  - { id: n${i}, address: '${host}:740${i}', http: '127.0.0.1:7501' }\n`).join('')}`
   expect(parseClusterConfig(file('10.0.0.1', '10.0.0.2'), 'c.yaml').nodes).toHaveLength(2)
   for (const host of ['10.0.0.1', '127.0.0.1'])
-    expect(mistakes(file(host, host)).join()).toContain('another `address` or `http` has this port')
+    expect(mistakes(file(host, host)).join()).toContain('another `address`, `listen` or `http` has this port')
+})
+
+describe('the address that a node listens on', () => {
+  const file = (...nodes: string[]) =>
+    `nodes:\n${nodes.map((node, i) => `  - { id: n${i}, ${node} }\n`).join('')}`
+
+  it('may be the same in containers behind the ports of one machine', () => {
+    const nodes = [7401, 7402].map(
+      (port) => `address: '10.0.0.1:${port}', listen: '0.0.0.0:7401', http: '0.0.0.0:7501'`,
+    )
+    expect(parseClusterConfig(`insecure: true\n${file(...nodes)}`, 'c.yaml').nodes).toMatchObject([
+      { address: '10.0.0.1:7401', listen: { text: '0.0.0.0:7401' } },
+      { address: '10.0.0.1:7402', listen: { text: '0.0.0.0:7401' } },
+    ])
+  })
+
+  it('needs protection beyond loopback, whatever the node advertises', () => {
+    const open = file("address: '127.0.0.1:7401', listen: '0.0.0.0:7401'")
+    expect(mistakes(open).join()).toMatch(/listen.*not a loopback address/)
+    expect(parseClusterConfig(`insecure: true\n${open}`, 'c.yaml').warnings.join()).toContain('non-loopback')
+  })
+
+  it('is not that of another socket', () => {
+    for (const nodes of [
+      ["address: '127.0.0.1:1', listen: '127.0.0.1:2'", "address: '127.0.0.1:2'"],
+      ["address: '127.0.0.1:1', listen: '127.0.0.1:2', http: '127.0.0.1:2'"],
+    ])
+      expect(mistakes(file(...nodes)).join()).toContain('has this port')
+  })
 })
