@@ -385,7 +385,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     return this.#core.status.state
   }
 
-  on(event: ConnectionEvent, listener: () => void): () => void
+  on(event: ConnectionEvent | 'newCluster', listener: () => void): () => void
   on(event: 'loaderError', listener: (failure: LoaderError) => void): () => void
   on(event: 'notStored', listener: (what: NotStored) => void): () => void
   on(event: 'mismatch', listener: (what: Mismatch) => void): () => void

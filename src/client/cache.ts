@@ -266,6 +266,8 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   readonly status: ConnectionState
   /** Calls `listener` when `status` changes to this state. Returns a function that removes the listener. */
   on(event: ConnectionEvent, listener: () => void): () => void
+  /** Calls `listener` when the client has adopted a cluster that was created anew. */
+  on(event: 'newCluster', listener: () => void): () => void
   /** Calls `listener` when `getOrSet` fails in the background. */
   on(event: 'loaderError', listener: (failure: LoaderError) => void): () => void
   /** Calls `listener` when `getOrSet` has loaded a value and could not store it. */

@@ -152,6 +152,12 @@ export class ClientCore implements CallServices {
       timeoutMs: settings.timeoutMs,
       wallMs: () => this.wallMs(),
       status: this.status,
+      adoptsNewCluster: settings.adoptsNewCluster,
+      clusterReplaced: () => {
+        this.near?.flush()
+        this.features.clusterReplaced()
+        this.status.clusterReplaced()
+      },
       countError: (code) => this.meter.failed(code),
       direct:
         localNode &&
@@ -228,6 +234,8 @@ export class ClientCore implements CallServices {
         reject(error)
       }
       timer = this.ports.scheduler.after(connectTimeoutMs, () => {
+        // Only some of the addresses have not answered yet.
+        if (this.router.hasTopology) return resolve()
         const greeted = nodes.filter((address) => this.router.isGreeted(address))
         const reasons = nodes.map((address) => {
           if (greeted.includes(address)) return `${address}: the cluster is still starting`

@@ -3,8 +3,10 @@
  * when the feature is first used, so the core knows none of them and an unused one costs nothing.
  */
 
-/** What the state of a feature may do when its client ends. */
+/** What the state of a feature may do when its client or its cluster ends. */
 export interface FeatureHooks {
+  /** The client has adopted a cluster that was created anew. */
+  clusterReplaced?(): void
   /** `close({ drain: true })` was called: ends what would never end by itself. */
   drain?(): void
   /**
@@ -32,6 +34,10 @@ export class Features<Core> {
       this.#open.set(open, state)
     }
     return state as T
+  }
+
+  clusterReplaced(): void {
+    for (const state of this.#open.values()) state.clusterReplaced?.()
   }
 
   drain(): void {

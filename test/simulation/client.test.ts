@@ -172,13 +172,14 @@ describe('the real client on a simulated cluster', () => {
     expect(await outcome(cache.set('a', 2))).toBe('ok')
   })
 
-  it('refuses what another cluster has to say after all nodes lost their disks', async () => {
+  it('goes on with the new cluster after all nodes lost their disks', async () => {
     const cache = await connected(6)
     await cluster.run(cache.set('a', 1))
     for (const node of cluster.nodes) cluster.killNode(node)
     for (const node of cluster.nodes) cluster.startNode(node, { disk: 'empty' })
     await cluster.waitFor(() => cluster.isServing())
-    expect(await outcome(cache.get('a', { timeout: 3000 }))).toBe('WRONG_CLUSTER')
+    expect(await cluster.run(cache.get('a'))).toBeUndefined()
+    expect(await outcome(cache.set('a', 2))).toBe('ok')
   })
 
   it('is refused a write by a replica set that has lost its majority, without doing it', async () => {

@@ -54,6 +54,8 @@ export interface EventDetails {
   readonly degraded: undefined
   readonly disconnected: undefined
   readonly closed: undefined
+  /** The client has adopted a cluster that was created anew. */
+  readonly newCluster: undefined
   readonly loaderError: LoaderError
   readonly notStored: NotStored
   readonly mismatch: Mismatch
@@ -73,6 +75,7 @@ const EVENTS: readonly string[] = [
   'invalidation',
   'mismatch',
   'storeError',
+  'newCluster',
 ] satisfies (keyof EventDetails)[]
 /** More listeners of one event than this are probably a leak. The same number as EventEmitter's. */
 const LISTENERS_EXPECTED = 10
@@ -136,6 +139,10 @@ export class ConnectionStatus {
     if (state !== 'closed') return
     // The last flush is still under way, and may fail.
     for (const event of this.#listeners.keys()) if (event !== 'storeError') this.#listeners.delete(event)
+  }
+
+  clusterReplaced(): void {
+    this.#emit('newCluster')
   }
 
   loaderFailed(detail: LoaderError): void {

@@ -49,6 +49,8 @@ export interface ConnectionEvents {
   tokenRefused(token: string): boolean
   /** The HELLO for the next stream. */
   hello(lane: 'operations' | 'bulk', token: string): Uint8Array
+  /** The node has refused the cluster that HELLO named. @returns the error of the stream */
+  wrongCluster(error: CacheError): CacheError
   /** @throws CacheError when the node must not be used (it belongs to another cluster). */
   welcomed(welcome: Welcome): void
   /** The stream is open and accepts frames. */
@@ -366,6 +368,7 @@ export class Connection {
 
   /** The reason why the node ends the stream. What another token may change is not final. */
   #refusal(error: CacheError, kind: State['kind']): CacheError {
+    if (error.code === 'WRONG_CLUSTER') return this.#events.wrongCluster(error)
     if (error.code !== 'UNAUTHENTICATED') return error
     const isReplaced = this.#events.tokenRefused(this.#token)
     if (kind === 'connecting' && !isReplaced) return error

@@ -35,8 +35,10 @@ export interface LinkOptions {
 }
 
 export interface LinkEvents {
-  /** The cluster that this client belongs to; '' before the first contact. */
-  clusterId(): string
+  /** The cluster that the client expects on the next stream; '': any. */
+  clusterId(link: NodeLink, lane: 'operations' | 'bulk'): string
+  /** The node belongs to another one. @returns the error of the stream */
+  wrongCluster(link: NodeLink, error: CacheError): CacheError
   /** Names the client at all nodes: the session of the first link that asks. */
   clientId(session: string): string
   /** @throws CacheError when the node must not be used. */
@@ -55,6 +57,8 @@ export class NodeLink implements BulkHost {
   readonly bulk: BulkTransfers
   /** The node's configured name; its address until the name is known. */
   name: string
+  /** The node of the client's cluster that answers on the present stream of operations, if any. */
+  answersAs: string | undefined
   /** The incarnation of the process there, from its last WELCOME; '' before that. */
   incarnation = ''
   /**
@@ -194,7 +198,9 @@ export class NodeLink implements BulkHost {
       token: () => this.#options.credentials.current,
       tokenRefused: (token) => this.#options.credentials.refused(token),
       hello: (_, token) => this.#hello(lane, token),
+      wrongCluster: (error) => this.#events.wrongCluster(this, error),
       welcomed: (welcome) => {
+        if (lane === 'bulk') this.#requireSameNode(welcome)
         this.#options.credentials.accepted()
         this.incarnation = welcome.incarnation
         this.protocolVersion = welcome.version
@@ -226,11 +232,20 @@ export class NodeLink implements BulkHost {
       lost: (error) => {
         transfers?.lost(error)
         if (lane !== 'operations') return
+        this.answersAs = undefined
         this.#closeNear()
         this.#absentSinceMs ??= Math.min(this.clock.nowMs(), this.operations.batcher.leftUnansweredMs)
         this.#events.lost(this, error)
       },
     })
+  }
+
+  /** A load balancer may lead each stream to another node. Giving up makes the client try the node's own address. */
+  #requireSameNode({ nodeId }: Welcome): void {
+    if (this.answersAs === undefined || this.answersAs === nodeId) return
+    const why = `${this.address} leads to several nodes: give the client an address for each node`
+    this.operations.giveUp(why)
+    throw new CacheError('UNAVAILABLE', why)
   }
 
   #openNear(): void {
@@ -264,7 +279,7 @@ export class NodeLink implements BulkHost {
       lane,
       session: this.ids.session,
       streamNumber: ++this.#streams,
-      clusterId: this.#events.clusterId(),
+      clusterId: this.#events.clusterId(this, lane),
       clientName: this.#options.clientName,
       token,
       timeoutMs: this.#options.timeoutMs,

@@ -2,7 +2,7 @@
  * Routes each operation to a node by the topology, and retries or rejects those that fail.
  *
  * The topology arrives with the first contact and is pushed when it changes. The first one fixes the cluster's id:
- * nodes of another cluster are refused. There is one link per node; links to removed nodes are closed.
+ * nodes of another cluster are refused, until that one replaces it (succession.ts). Each node has one link (link-table.ts).
  *
  * The topology names each node with its incarnation. A restarted node has no role until a topology names its new
  * process. Until then it receives only operations addressed to it by name.
@@ -22,9 +22,11 @@ import { defaultRetryPolicy, isTransient, type RetryPolicy, RetryQueue } from '.
 import { type RegionHandle, Target } from '../calls/target.ts'
 import type { ConnectionStatus } from './connection-status.ts'
 import type { DirectReads } from './direct-reads.ts'
+import { LinkTable } from './link-table.ts'
 import { type LinkOptions, NodeLink } from './node-link.ts'
 import { exceedsTimeout, Reachability } from './reachability.ts'
 import { Refusals } from './refusals.ts'
+import { Succession } from './succession.ts'
 import { TopologyCache } from './topology-cache.ts'
 import type { TurnClock } from './turn-clock.ts'
 
@@ -36,6 +38,9 @@ export interface RouterOptions extends LinkOptions {
   /** Milliseconds since the Unix epoch. */
   wallMs(): number
   readonly status: ConnectionStatus
+  readonly adoptsNewCluster: boolean
+  /** The topology is that of a new cluster. Nothing that is known of the old one holds. */
+  clusterReplaced(): void
   /** An operation has failed for good. */
   countError(code: ErrorCode): void
   /** Answers reads without a link, if a node runs in this process. */
@@ -93,13 +98,10 @@ export class Router {
   readonly #retries: RetryQueue
   readonly #retry: RetryPolicy
   #clientId: string | undefined
-  /** By address. */
-  readonly #links = new Map<string, NodeLink>()
-  /** In the order of the topology's nodes; undefined for removed nodes. */
-  #nodes: readonly (NodeLink | undefined)[] = []
+  readonly #links = new LinkTable((address) => this.#createLink(address))
+  readonly #succession: Succession
   /** By partition. */
   #primaries: (NodeLink | undefined)[] = []
-  #clusterId = ''
   readonly #topologyCache = new TopologyCache()
   readonly #reachability: Reachability
   readonly #refusals: Refusals
@@ -113,6 +115,7 @@ export class Router {
     this.#options = options
     this.#retry = options.retry ?? defaultRetryPolicy(options.random)
     this.#retries = new RetryQueue(options.scheduler, (call, slot) => this.#submitAgain(call, slot))
+    this.#succession = new Succession(options, this.#links)
     this.#refusals = new Refusals(options.scheduler)
     this.#reachability = new Reachability({
       clock: options.clock,
@@ -120,7 +123,7 @@ export class Router {
       wallMs: () => options.wallMs(),
       timeoutMs: options.timeoutMs,
       status: options.status,
-      nodes: () => (this.hasTopology ? this.nodes : [...this.#links.values()]),
+      nodes: () => (this.hasTopology ? this.nodes : this.#links.all),
     })
   }
 
@@ -134,7 +137,7 @@ export class Router {
 
   /** One link per node of the cluster, in the topology's order. */
   get nodes(): readonly NodeLink[] {
-    return this.#nodes.filter((link) => link !== undefined)
+    return this.#links.ofNodes.filter((link) => link !== undefined)
   }
 
   /** The link to the primary of a partition, if it has one. */
@@ -144,7 +147,7 @@ export class Router {
 
   /** The link to a node by its configured name. */
   link(nodeId: string): NodeLink | undefined {
-    return this.#nodes.find((link) => link?.name === nodeId)
+    return this.#links.ofNodes.find((link) => link?.name === nodeId)
   }
 
   /**
@@ -156,13 +159,14 @@ export class Router {
     onContact: (error: CacheError | undefined, address: string) => void,
   ): void {
     this.#onContact = onContact
-    for (const address of addresses) this.#linkTo(address).operations.connect()
+    this.#links.given = addresses
+    for (const address of addresses) this.#links.to(address).operations.connect()
     this.#reachability.watch()
   }
 
   /** Whether a node answers at this address, even if it has no topology yet. */
   isGreeted(address: string): boolean {
-    return this.#links.get(address)?.operations.isReady === true
+    return this.#links.all.some((link) => link.address === address && link.operations.isReady)
   }
 
   /** Sends the operation, unless the cluster is away. Errors are reported to the call. */
@@ -233,12 +237,12 @@ export class Router {
   renew(): void {
     const { current } = this.#options.credentials
     const token = typeof current === 'string' ? current : undefined
-    for (const link of this.#links.values()) link.renew(token)
+    for (const link of this.#links.all) link.renew(token)
   }
 
   /** Abandons every operation of this call. */
   abandon(call: Call, error: CacheError): void {
-    for (const link of this.#links.values()) link.abandon(call, error)
+    for (const link of this.#links.all) link.abandon(call, error)
   }
 
   close(): void {
@@ -250,18 +254,17 @@ export class Router {
       this.#options.ports.budget.count--
       this.failed(call, slot, error, 'unsent')
     }
-    for (const link of this.#links.values()) link.close(error)
-    this.#links.clear()
+    this.#links.clear(error)
   }
 
   #refuse(call: Call, slot: number, error: CacheError): void {
     this.#options.countError(error.code)
-    this.#refusals.refuse(call, slot, error)
+    this.#refusals.refuse(call, slot, this.#links.explain(error))
   }
 
   #reject(call: Call, slot: number, error: CacheError): void {
     this.#options.countError(error.code)
-    call.reject(slot, error)
+    call.reject(slot, this.#links.explain(error))
   }
 
   #retryLater(call: Call, slot: number, error: CacheError, stage: FailureStage): boolean {
@@ -289,10 +292,12 @@ export class Router {
     }
   }
 
-  #submitAgain(call: Call, slot: number): void {
+  /** @param ended why a write that may have been applied must not be sent again */
+  #submitAgain(call: Call, slot: number, ended?: CacheError): void {
     this.#options.ports.budget.count--
     if (call.isSettled(slot)) return
-    const refusal = this.#reachability.admitAgain(call.deadlineMs)
+    const isEnded = ended !== undefined && call.isWrite && call.wasLost(slot)
+    const refusal = isEnded ? ended : this.#reachability.admitAgain(call.deadlineMs)
     if (refusal === undefined) this.#send(call, slot, false)
     else this.#reject(call, slot, finalError(call, slot, refusal, 'unsent'))
   }
@@ -320,7 +325,7 @@ export class Router {
     const first = this.#turn++
     let fallback: NodeLink | undefined
     for (let i = 0; i < indexes.length; i++) {
-      const link = this.#nodes[indexes[(first + i) % indexes.length] as number]
+      const link = this.#links.ofNodes[indexes[(first + i) % indexes.length] as number]
       if (link?.hasRole !== true) continue
       if (link.operations.isReady) return link
       if (link.operations.downError === undefined) fallback ??= link
@@ -332,7 +337,7 @@ export class Router {
     let best = this.#anyOf(indexes)
     if (best === undefined || !best.operations.isReady) return best
     for (const index of indexes) {
-      const link = this.#nodes[index]
+      const link = this.#links.ofNodes[index]
       if (link?.hasRole !== true || !link.operations.isReady) continue
       // Smaller differences are noise; round-robin decides then.
       if (link.operations.batcher.latencyMs < best.operations.batcher.latencyMs * 0.75) best = link
@@ -340,15 +345,15 @@ export class Router {
     return best
   }
 
-  #linkTo(address: string): NodeLink {
-    const known = this.#links.get(address)
-    if (known !== undefined) return known
-    const link = new NodeLink(address, this.#options, {
-      clusterId: () => this.#clusterId,
+  #createLink(address: string): NodeLink {
+    return new NodeLink(address, this.#options, {
+      clusterId: (link, lane) =>
+        lane === 'operations' && this.#succession.isForeign(link) ? '' : this.topology.clusterId,
       clientId: (session) => {
         this.#clientId ??= session
         return this.#clientId
       },
+      wrongCluster: (from, error) => this.#succession.refused(from, error),
       welcomed: (from, welcome) => this.#welcomed(from, welcome),
       topology: (from, bytes) => this.#heard(from, from.name, this.#topologyCache.decode(bytes)),
       topologyChange: (from, r) =>
@@ -359,34 +364,78 @@ export class Router {
         this.listener?.streamLost(from)
         this.#reachability.lost()
         this.#onContact?.(error, from.address)
+        this.#relink()
       },
     })
-    this.#links.set(address, link)
-    return link
   }
 
   #welcomed(link: NodeLink, welcome: Welcome): void {
+    if (welcome.topology.length > 0) {
+      this.#heard(link, welcome.nodeId, this.#topologyCache.decode(welcome.topology))
+      return
+    }
+    this.#succession.starting(link)
     // A node without a topology may still receive one that names it. It answers NOT_READY until then.
-    if (welcome.topology.length === 0) link.hasRole = true
-    else this.#heard(link, welcome.nodeId, this.#topologyCache.decode(welcome.topology))
+    link.hasRole = true
+    this.#tellContact()
   }
 
   /** Handles the topology that a node sent. */
   #heard(link: NodeLink, nodeId: string, topology: Topology): void {
-    if (this.#clusterId !== '' && topology.clusterId !== this.#clusterId) {
-      throw new CacheError(
-        'WRONG_CLUSTER',
-        `node ${nodeId} belongs to cluster ${topology.clusterId}, this client to ${this.#clusterId}: if the cluster was created again, close this client and connect again`,
-        { node: nodeId },
-      )
+    if (this.hasTopology && topology.clusterId !== this.topology.clusterId) {
+      this.#succession.admit(link, topology, this.topology)
+      this.#replaceCluster(topology)
+      return
     }
+    this.#succession.confirmed(link)
+    const isNews = link.answersAs === undefined && link.operations.isOpen
     link.name = nodeId
+    if (isNews) link.answersAs = nodeId
     this.#adopt(topology)
+    if (isNews) this.#relink()
     this.#judgeRole(link)
     // A cluster that restarted as a whole has no roles at first, and serves nothing.
-    if (!link.hasRole) return
+    if (!link.hasRole || !this.#links.ofNodes.includes(link)) return
     link.present()
     this.#reachability.answered()
+  }
+
+  /**
+   * Starts over with new links, so that nothing that was encoded for the old cluster is sent. A write that the old one may
+   * have applied is not repeated: the new one does not know its id, but may get its effect from a backup.
+   */
+  #replaceCluster(topology: Topology): void {
+    const error = new CacheError('UNAVAILABLE', 'the cluster was created anew')
+    this.#links.clear(error)
+    this.#links.ofNodes = []
+    this.#primaries = []
+    this.#setTopology(topology, EMPTY)
+    this.#options.clusterReplaced()
+    for (const { call, slot } of this.#retries.takeAll()) this.#submitAgain(call, slot, error)
+    this.listener?.topologyChanged()
+  }
+
+  /** A link was lost, or has told who answers there: a node may be better reached by another one. */
+  #relink(): void {
+    if (!this.hasTopology || this.#closed) return
+    const { topology } = this
+    if (this.#links.assign(topology.nodes)) {
+      const replaced = new Set<NodeLink>()
+      this.#followLinks(topology, replaced)
+      for (const link of replaced) this.#moveUnanswered(link)
+      for (const link of this.nodes) link.operations.connect()
+      this.#retries.topologyChanged()
+      this.listener?.topologyChanged()
+    }
+    this.#links.explore(topology.nodes)
+    this.#tellContact()
+  }
+
+  /** The first calls should find the links that lead to their nodes. */
+  #tellContact(): void {
+    if (this.#onContact === undefined || !this.hasTopology || this.#links.isExploring) return
+    this.#onContact(undefined, '')
+    this.#onContact = undefined
   }
 
   /**
@@ -396,8 +445,8 @@ export class Router {
   #judgeRole(link: NodeLink): void {
     const { nodes } = this.topology
     const isNamed = (node: NodeRecord, index: number): boolean =>
-      this.#nodes[index] === link && node.incarnation === link.incarnation
-    link.hasRole = link.incarnation === '' || !this.#nodes.includes(link) || nodes.some(isNamed)
+      this.#links.ofNodes[index] === link && node.incarnation === link.incarnation
+    link.hasRole = link.incarnation === '' || !this.#links.ofNodes.includes(link) || nodes.some(isNamed)
   }
 
   #adopt(topology: Topology): void {
@@ -405,21 +454,25 @@ export class Router {
     if (topology === former || this.#closed) return
     const mayGoBack = keeps(this.#options.brokenRules, 'client-drops-disproved-record')
     if (topology.epoch <= former.epoch && !(mayGoBack && disproves(topology, former))) return
-    this.#clusterId = topology.clusterId
+    this.#setTopology(topology, former)
+    this.#retries.topologyChanged()
+    this.listener?.topologyChanged()
+    this.#tellContact()
+  }
+
+  #setTopology(topology: Topology, former: Topology): void {
     this.#target.topology = topology
     this.#adoptedMs = this.#options.clock.nowMs()
     const replaced = new Set<NodeLink>()
     if (topology.nodes === former.nodes) {
       // Most changes concern a few partitions only; the records of the others are the same objects.
       topology.partitions.forEach((partition, p) => {
-        if (partition !== former.partitions[p]) this.#lead(p, this.#nodes[partition.primary], replaced)
+        if (partition !== former.partitions[p])
+          this.#lead(p, this.#links.ofNodes[partition.primary], replaced)
       })
     } else this.#adoptNodes(topology, former.nodes, replaced)
     if (keeps(this.#options.brokenRules, 'unanswered-calls-move'))
       for (const link of replaced) this.#moveUnanswered(link)
-    this.#retries.topologyChanged()
-    this.listener?.topologyChanged()
-    this.#onContact?.(undefined, '')
   }
 
   /** Sets the primary of a partition. @param replaced receives the former one */
@@ -429,27 +482,17 @@ export class Router {
     this.#primaries[partition] = link
   }
 
-  #adoptNodes(topology: Topology, former: readonly NodeRecord[], replaced: Set<NodeLink>): void {
-    const before = [...this.#links.values()]
-    this.#nodes = topology.nodes.map((node) => {
-      if (node.state === 'gone') return undefined
-      // A seed address may be another name for the node's address.
-      const link =
-        before.find((other) => other.name === node.nodeId && other.operations.isOpen) ??
-        this.#linkTo(node.address)
-      link.name = node.nodeId
-      return link
-    })
+  #followLinks({ partitions }: Topology, replaced: Set<NodeLink>): void {
     for (const link of this.nodes) this.#judgeRole(link)
-    for (const [p, { primary }] of topology.partitions.entries())
-      this.#lead(p, this.#nodes[primary], replaced)
-    for (const [address, link] of [...this.#links]) {
-      if (this.#nodes.includes(link)) continue
-      this.#links.delete(address)
-      link.close(new CacheError('UNAVAILABLE', `node ${link.name} left the cluster`, { node: link.name }))
-    }
+    for (const [p, { primary }] of partitions.entries()) this.#lead(p, this.#links.ofNodes[primary], replaced)
+  }
+
+  #adoptNodes(topology: Topology, former: readonly NodeRecord[], replaced: Set<NodeLink>): void {
+    this.#links.assign(topology.nodes)
+    this.#followLinks(topology, replaced)
+    this.#links.explore(topology.nodes)
     topology.nodes.forEach((node, i) => {
-      const link = this.#nodes[i]
+      const link = this.#links.ofNodes[i]
       // Unanswered operations move to the nodes that took over.
       if (node.state === 'failed') link?.giveUp(`node ${node.nodeId} was declared dead by the cluster`)
       // The node may get partitions back before the next scheduled reconnect.
@@ -484,7 +527,7 @@ export class Router {
     const members = isOfPrimary(call.readKind, target)
       ? []
       : target.topology.partitions[target.partition]?.inSync
-    return members?.some((node) => this.#nodes[node] === link) ?? false
+    return members?.some((node) => this.#links.ofNodes[node] === link) ?? false
   }
 }
 

@@ -55,6 +55,8 @@ export class LoadRun {
   readonly end: Promise<LoadEnd>
   readonly #services: LoadServices
   readonly #request: LoadRequest
+  /** The cluster that gave the lease. Another one may give the same token to another load. */
+  readonly #clusterId: string
   readonly #abort = new AbortController()
   /** What the loader asked for. */
   readonly #stored: LoadedOptions = {}
@@ -69,6 +71,7 @@ export class LoadRun {
   constructor(services: LoadServices, request: LoadRequest) {
     this.#services = services
     this.#request = request
+    this.#clusterId = services.core.router.topology.clusterId
     this.#hasLease = request.token > 0
     this.end = this.#run()
   }
@@ -221,6 +224,10 @@ export class LoadRun {
   async #write(mutation: Mutation): Promise<boolean> {
     const { core, clock } = this.#services
     const { region, key, settings } = this.#request
+    if (core.router.topology.clusterId !== this.#clusterId) {
+      mutation.copy?.release()
+      return false
+    }
     const budget = { deadlineMs: clock.monotonicMs() + settings.cacheMs, timeoutMs: settings.cacheMs }
     const call = new WriteCall(core, region, key, mutation, budget, 'getOrSet')
     core.meter.sends(call)
@@ -267,6 +274,7 @@ export class LoadRun {
   #lease(isOver: boolean, tags?: Uint8Array): Promise<boolean> {
     const { core, clock } = this.#services
     const { region, key, token, settings } = this.#request
+    if (core.router.topology.clusterId !== this.#clusterId) return Promise.resolve(false)
     const call = new LeaseCall(region, key, token, isOver, clock.monotonicMs() + settings.cacheMs, tags)
     core.router.submit(call, 0)
     return call.promise

@@ -76,6 +76,10 @@ export class Locking {
     return [...this.#held.values()].some((held) => held.key === key && held.region.name === region.name)
   }
 
+  clusterReplaced(): void {
+    for (const lock of [...this.#held.keys()]) lock.lose('the cluster was created anew')
+  }
+
   close(): void {
     this.#isClosed = true
     for (const lock of this.#held.keys()) lock.lose('the client was closed')
@@ -141,10 +145,13 @@ export class Locking {
   ): Promise<Moment | undefined> {
     const since = this.#since(call, waitedMs)
     if (waitedMs < ttlMs) return since
+    const { router } = this.#ports.core
+    const { clusterId } = router.topology
     try {
       return await this.#extend(place, token, Math.min(timeoutMs, ttlMs), signal)
     } catch (error) {
-      if (signal?.aborted !== true && !this.#isClosed) return since
+      if (signal?.aborted !== true && !this.#isClosed)
+        return router.topology.clusterId === clusterId ? since : undefined
       this.#giveBack(place, attempt, token)
       throw new CacheError(this.#isClosed ? 'CLOSED' : 'ABORTED', 'the wait for the lock was ended', {
         cause: error,

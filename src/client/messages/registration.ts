@@ -66,6 +66,7 @@ export class Registration implements Subscribing {
   #hasGap = false
   #isRenewing = false
   isClosed = false
+  #clusterId = ''
   #regionId = -1
   #timer: Timer | undefined
 
@@ -182,8 +183,9 @@ export class Registration implements Subscribing {
   #partitions(): number[] {
     const { topology } = this.#services.router
     const { regionId } = this.region.record(topology)
-    if (regionId !== this.#regionId) {
-      // The region was dropped, and another one of its name created.
+    if (regionId !== this.#regionId || topology.clusterId !== this.#clusterId) {
+      // The region or the cluster was replaced by another one of its name.
+      this.#clusterId = topology.clusterId
       this.#regionId = regionId
       this.#covers.clear()
       this.#terms.clear()

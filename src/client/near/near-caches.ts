@@ -180,6 +180,12 @@ export class NearCaches {
     for (const tag of found) listener?.({ kind: 'tag', region: region.name, tag, source: 'client' })
   }
 
+  /** No answer holds any more. */
+  flush(): void {
+    for (const cache of this.#caches.values()) cache.wroteMany()
+    this.#tell('flush', undefined, {})
+  }
+
   close(): void {
     this.#beat.cancel()
     this.#leaseBeat.cancel()

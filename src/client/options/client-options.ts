@@ -159,7 +159,7 @@ export interface ScanOptions extends CallOptions {
 }
 
 export interface ConnectOptions {
-  /** Addresses of nodes, `host:port`. One reachable node is enough; the client discovers the others. */
+  /** Addresses of nodes, `host:port`. One is enough; the client discovers the others. Behind port mappings, give one for each node. */
   readonly nodes?: readonly string[]
   /** The region that the client uses. Default `default`. */
   readonly region?: string
@@ -180,6 +180,11 @@ export interface ConnectOptions {
   readonly timeout?: Duration
   /** Time limit of `connect`. Default 5 s. */
   readonly connectTimeout?: Duration
+  /**
+   * What the client does when its cluster is gone and a new one of the same name answers at one of `nodes`: `'adopt'` (default)
+   * goes on with that one, `'refuse'` ends calls with WRONG_CLUSTER.
+   */
+  readonly newCluster?: 'adopt' | 'refuse'
   /** Replaces the default retry policy. It is called only for operations that are safe to repeat. */
   readonly retry?: RetryPolicy
   /** Most pending operations; further ones reject with OVERLOADED. Default 65,536, at most 1,048,576. */
@@ -234,6 +239,7 @@ export interface ClientSettings {
   readonly readKind: number
   readonly timeoutMs: number
   readonly connectTimeoutMs: number
+  readonly adoptsNewCluster: boolean
   readonly retry: RetryPolicy | undefined
   readonly maxPending: number
   readonly serializer: 'msgpack' | 'json' | Serializer
@@ -256,6 +262,7 @@ export const CONNECT_OPTIONS: readonly (keyof ConnectOptions)[] = [
   'read',
   'timeout',
   'connectTimeout',
+  'newCluster',
   'retry',
   'maxPending',
   'serializer',
@@ -289,6 +296,9 @@ export function resolveSettings(options: ConnectOptions): ClientSettings {
   const longKeys: unknown = options.longKeys ?? 'refuse'
   if (longKeys !== 'refuse' && longKeys !== 'hash')
     throw invalidArgument(`longKeys is ${JSON.stringify(longKeys)}; give 'refuse' or 'hash'`)
+  const newCluster: unknown = options.newCluster ?? 'adopt'
+  if (newCluster !== 'adopt' && newCluster !== 'refuse')
+    throw invalidArgument(`newCluster is ${JSON.stringify(newCluster)}; give 'adopt' or 'refuse'`)
   const maxPending = options.maxPending ?? PENDING_DEFAULT
   if (!Number.isInteger(maxPending) || maxPending < 1 || maxPending > PENDING_LIMIT) {
     throw invalidArgument(`maxPending is ${maxPending}; give an integer from 1 to ${PENDING_LIMIT}`)
@@ -303,6 +313,7 @@ export function resolveSettings(options: ConnectOptions): ClientSettings {
     readKind: readCode(options.read),
     timeoutMs: options.timeout === undefined ? TIMEOUT_DEFAULT_MS : parseTimeoutMs(options.timeout),
     connectTimeoutMs: positive(options.connectTimeout ?? CONNECT_TIMEOUT_DEFAULT_MS, 'connectTimeout'),
+    adoptsNewCluster: newCluster === 'adopt',
     retry: options.retry,
     maxPending,
     serializer: options.serializer ?? 'msgpack',

@@ -8,7 +8,7 @@
  */
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
-import { type CacheError, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import type { WriteMode } from '../../topology/region-settings.ts'
 import { LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
@@ -62,6 +62,13 @@ export class Flusher {
   hurry(): void {
     this.#isHurried = true
     if (this.#state === 'waiting') this.#wait(EARLY_MS, 'early')
+  }
+
+  /** Pending records end with their cluster. Whether another process has flushed them is not known. */
+  clusterReplaced(): void {
+    if (this.#written === this.#flushed) return
+    const text = 'the cluster was created anew: writes that had not reached the store by then are lost'
+    this.#parts.report([], new CacheError('DATA_LOSS', text))
   }
 
   /** Stores all earlier writes. @throws CacheError of the cluster or the store, or one that names refused rows */

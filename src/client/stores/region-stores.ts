@@ -82,6 +82,10 @@ export class RegionStores implements FeatureHooks {
     return opened
   }
 
+  clusterReplaced(): void {
+    for (const { flusher } of this.#byName.values()) flusher?.clusterReplaced()
+  }
+
   /** What is not flushed stays in the cluster for other processes. It is an error only if the cluster ends with this client. */
   async beforeClose(): Promise<void> {
     const { router, ports } = this.#core

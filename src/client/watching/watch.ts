@@ -189,11 +189,11 @@ export class OpenWatch implements Watch {
     for (const group of this.#groups([...this.#idle.keys()])) void this.#poll(group)
   }
 
-  /** The region may have been dropped, and another one of its name created. */
+  /** The region or the cluster may have been replaced by another one of its name. */
   #followRegion(): void {
     try {
       const { scope, positions } = this.#start()
-      if (scope.regionId === this.#scope.regionId) return
+      if (scope.regionId === this.#scope.regionId && scope.clusterId === this.#scope.clusterId) return
       this.#scope = scope
       this.#trail = new Trail(scope)
       this.#idle.clear()
@@ -204,15 +204,17 @@ export class OpenWatch implements Watch {
   }
 
   async #poll(group: readonly LogPosition[]): Promise<void> {
-    const { clock } = this.#services
-    const { regionId } = this.#scope
+    const { clock, router } = this.#services
+    const scope = this.#scope
     for (const { partition } of group) this.#idle.delete(partition)
     const begunMs = clock.nowMs()
     let away: number[] = []
     let restMs = 0
     try {
       const sections = await this.#ask(group, WAIT_MS, this.#services.deadline(undefined))
-      if (this.#closed || regionId !== this.#scope.regionId) return
+      // The positions meant nothing to the cluster that answered.
+      if (router.topology.clusterId !== scope.clusterId) this.#followRegion()
+      if (this.#closed || scope !== this.#scope) return this.#goOn()
       this.#failures = 0
       away = elsewhere(sections)
       for (const position of group)
@@ -224,12 +226,12 @@ export class OpenWatch implements Watch {
       const { code, node } = toCacheError(error)
       // A client that was closed. It also closes its watches.
       if (code === 'CLOSED' && node === undefined) await this.close()
-      if (this.#closed || regionId !== this.#scope.regionId) return
+      if (this.#closed || scope !== this.#scope) return
       away = group.map(({ partition }) => partition)
       restMs = backoffMs(RETRY, this.#failures++, this.#services.random)
     }
     if (restMs > 0) await this.#rest(restMs)
-    if (regionId === this.#scope.regionId)
+    if (scope === this.#scope)
       for (const position of group)
         if (away.includes(position.partition)) this.#idle.set(position.partition, position)
     this.#goOn()

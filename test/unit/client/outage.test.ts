@@ -157,8 +157,8 @@ describe('once no node has answered for a whole timeout', () => {
     expect(cache.status).toBe('connected')
   })
 
-  it('a cluster that was created anew is refused at once, with what to do', async () => {
-    const bench = await openBench({}, { nodes: 2 })
+  it('a cluster that was created anew is refused at once by a client that adopts none', async () => {
+    const bench = await openBench({ newCluster: 'refuse' }, { nodes: 2 })
     const { cache, cluster, time } = bench
     for (const i of [0, 1]) cluster.kill(i)
     await time.advance(3_000)

@@ -423,8 +423,8 @@ describe('connecting', () => {
     await bench.run(cache.set(alive as string, 1))
   })
 
-  it('refuses a cluster that was started anew', async () => {
-    const { cache, run, failure, cluster, time } = await openBench({}, { nodes: 1 })
+  it('refuses a cluster that was started anew, if it is told to', async () => {
+    const { cache, run, failure, cluster, time } = await openBench({ newCluster: 'refuse' }, { nodes: 1 })
     await run(cache.set('k', 1))
     cluster.topology = {
       ...cluster.topology,
@@ -439,7 +439,7 @@ describe('connecting', () => {
 
   for (const epoch of [1, 2]) {
     it(`refuses one that says so only with a topology of epoch ${epoch}, after WELCOME`, async () => {
-      const { cache, run, failure, cluster, time } = await openBench({}, { nodes: 1 })
+      const { cache, run, failure, cluster, time } = await openBench({ newCluster: 'refuse' }, { nodes: 1 })
       const node = only(cluster.nodes)
       await run(cache.set('k', 1))
       node.notReady = true

@@ -1,0 +1,91 @@
+/**
+ * The links of one client by address, and the choice of a link for each node.
+ *
+ * A node may be reached at the address that it advertises, or at one that the client was given: another name, a port
+ * mapping, a proxy, a load balancer. Only the node's answer tells who is behind a given address. So while a node is not
+ * connected, all addresses that may lead to it are tried, and the first link on which it answers is used.
+ *
+ * Invariants: a link on which its node answers is never replaced. While all nodes answer, there is one link for each.
+ */
+
+import { CacheError } from '../../kernel/errors.ts'
+import { isUp, type NodeRecord } from '../../topology/topology.ts'
+import type { NodeLink } from './node-link.ts'
+
+export class LinkTable {
+  /** The addresses that the application named. */
+  given: readonly string[] = []
+  /** In the order of the topology's nodes; undefined for removed nodes. */
+  ofNodes: readonly (NodeLink | undefined)[] = []
+  readonly #create: (address: string) => NodeLink
+  readonly #byAddress = new Map<string, NodeLink>()
+
+  constructor(create: (address: string) => NodeLink) {
+    this.#create = create
+  }
+
+  get all(): NodeLink[] {
+    return [...this.#byAddress.values()]
+  }
+
+  /** Whether the first attempt at an address is under way, which may lead to a node that is not connected. */
+  get isExploring(): boolean {
+    const isNew = (link: NodeLink): boolean =>
+      link.incarnation === '' && link.operations.lastError === undefined
+    return this.all.some((link) => isNew(link) && !this.ofNodes.includes(link))
+  }
+
+  to(address: string): NodeLink {
+    const link = this.#byAddress.get(address) ?? this.#create(address)
+    this.#byAddress.set(address, link)
+    return link
+  }
+
+  /** Chooses a link for each node. @returns whether any has another one than before */
+  assign(nodes: readonly NodeRecord[]): boolean {
+    const before = this.ofNodes
+    const used = before.filter((link) => link !== undefined)
+    const candidates = [...used, ...this.all]
+    this.ofNodes = nodes.map(({ nodeId, address, state }) => {
+      if (state === 'gone') return undefined
+      const link =
+        candidates.find(({ answersAs }) => answersAs === nodeId) ??
+        used.find((one) => one.name === nodeId && this.given.includes(one.address)) ??
+        this.to(address)
+      link.name = link.answersAs ?? nodeId
+      return link
+    })
+    return this.ofNodes.some((link, i) => link !== before[i])
+  }
+
+  /** Opens the further links that may lead to a node that is not connected, and closes those that nobody needs. */
+  explore(nodes: readonly NodeRecord[]): void {
+    const missing = nodes.filter(
+      ({ nodeId, state }, i) => isUp(state) && this.ofNodes[i]?.answersAs !== nodeId,
+    )
+    const wanted = missing.length === 0 ? [] : [...this.given, ...missing.map(({ address }) => address)]
+    for (const link of this.all) {
+      if (this.ofNodes.includes(link) || wanted.includes(link.address)) continue
+      this.#byAddress.delete(link.address)
+      link.close(new CacheError('UNAVAILABLE', `node ${link.name} left the cluster`, { node: link.name }))
+    }
+    for (const address of wanted) if (!this.#byAddress.has(address)) this.to(address).operations.connect()
+  }
+
+  /** Adds advice to an error of a node that has never answered at the address that it advertises. */
+  explain(error: CacheError): CacheError {
+    const { code, message, node } = error
+    if ((code !== 'UNAVAILABLE' && code !== 'TIMEOUT') || node === undefined) return error
+    const link = this.ofNodes.find((one) => one?.name === node)
+    if (link === undefined || link.incarnation !== '' || this.given.includes(link.address)) return error
+    const advice = `This client has never reached ${link.address}, which ${node} advertises (\`address\` in cluster.yaml): if the node runs, add an address that forwards to it to the client's nodes`
+    return new CacheError(code, `${message}. ${advice}`, { node, cause: error })
+  }
+
+  /** Closes all links. */
+  clear(error: CacheError): void {
+    const { all } = this
+    this.#byAddress.clear()
+    for (const link of all) link.close(error)
+  }
+}

@@ -1,0 +1,271 @@
+/** Applications outlive a cluster that is created anew at the same addresses. */
+
+import { describe, expect, it, onTestFinished } from 'vitest'
+import type { Change } from '../../src/client/watching/watch.ts'
+import type { NodeOptions } from '../../src/control/node-options.ts'
+import { type CacheError, toCacheError } from '../../src/kernel/errors.ts'
+import { createTestCluster, memoryStore, type TestCluster, type TestNode } from '../../src/testing/index.ts'
+import { foundedMsOf } from '../../src/topology/cluster-id.ts'
+import { openOwnCluster } from '../support/client-on-cluster.ts'
+import { sized } from '../support/test-size.ts'
+
+const LONG = { timeout: '30s' } as const
+
+function killAll(cluster: TestCluster): void {
+  for (const node of cluster.nodes) cluster.killNode(node)
+}
+
+async function createAnew(cluster: TestCluster): Promise<void> {
+  killAll(cluster)
+  for (const node of cluster.nodes) cluster.startNode(node, { disk: 'empty' })
+  await cluster.waitFor(() => cluster.isServing())
+}
+
+/** A cluster whose nodes get the options that `changed` has when they start. */
+async function changeable(changed: Record<string, Partial<NodeOptions>>) {
+  return openOwnCluster({}, { eachNode: (nodeId) => ({ ...changed['all'], ...changed[nodeId] }) })
+}
+
+describe('a client whose cluster is created anew', () => {
+  it.for([1, 3])('goes on with the new one within a call, with %i nodes', async (nodes) => {
+    const { cluster, cache, run, connect } = await openOwnCluster({ nodes: ['10.0.0.1:7401'] }, { nodes })
+    let adoptions = 0
+    cache.on('newCluster', () => adoptions++)
+    await run(cache.set('old', 1))
+    await createAnew(cluster)
+    expect(await run(cache.increment('new'))).toBe(1)
+    expect(await run(cache.get('old'))).toBeUndefined()
+    expect(await run((await connect()).get('new'))).toBe(1)
+    expect([adoptions, cache.status]).toEqual([1, 'connected'])
+  })
+
+  it('recovers without a call, after a long outage, with other partitions and region numbers', async () => {
+    const changed: Record<string, Partial<NodeOptions>> = {}
+    const { cluster, cache, run, time, connect } = await changeable(changed)
+    const regions = cluster.nodes[0]?.core?.options.regions.toReversed() ?? []
+    killAll(cluster)
+    await time.advance(60_000)
+    expect(cache.status).toBe('disconnected')
+    changed['all'] = { partitionCount: 5, regions }
+    await createAnew(cluster)
+    await cluster.waitFor(() => cache.status === 'connected')
+    const entries = Array.from({ length: 20 }, (_, i) => [`k${i}`, i] as const)
+    await run(cache.mset(entries))
+    expect(await run((await connect()).mget(entries.map(([key]) => key)))).toEqual(
+      entries.map(([, value]) => value),
+    )
+  })
+
+  it('refuses it with the option, and one of another name without', async () => {
+    const changed: Record<string, Partial<NodeOptions>> = {}
+    const { cluster, cache, failure, connect, time } = await changeable(changed)
+    const refusing = await connect({ newCluster: 'refuse' })
+    await createAnew(cluster)
+    await time.advance(5000)
+    expect(await failure(refusing.get('k'))).toMatchObject({ code: 'WRONG_CLUSTER' })
+    changed['all'] = { clusterName: 'staging' }
+    await createAnew(cluster)
+    await time.advance(5000)
+    expect(await failure(cache.get('k'))).toMatchObject({
+      code: 'WRONG_CLUSTER',
+      message: expect.stringMatching(/cluster staging .* this client to test .*correct the address/),
+    })
+  })
+
+  it('stays with its cluster while that answers, also if a stray node is the first after an outage', async () => {
+    const changed: Record<string, Partial<NodeOptions>> = {}
+    const { cluster, cache, run, time } = await changeable(changed)
+    let adoptions = 0
+    cache.on('newCluster', () => adoptions++)
+    await run(cache.set('k', 1))
+    const stray = cluster.nodes[0] as TestNode
+    changed[stray.nodeId] = {
+      nodes: [{ nodeId: stray.nodeId, address: stray.address, zone: '' }],
+      replicationFactor: 1,
+    }
+    cluster.killNode(stray)
+    for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, stray.nodeId)
+    cluster.startNode(stray, { disk: 'empty' })
+    await time.advance(15_000)
+    expect(stray.core?.status().state).toBe('serving')
+    expect(await run(cache.get('k'))).toBe(1)
+    for (const { nodeId } of cluster.nodes) {
+      cluster.network.cut('app', nodeId)
+      cluster.network.reset('app', nodeId)
+    }
+    await time.advance(20_000)
+    // The others follow as soon as the stray node has answered.
+    cluster.network.onDelivery = (from, to) => {
+      if (from === stray.nodeId && to === 'app')
+        for (const { nodeId } of cluster.nodes) cluster.network.heal('app', nodeId)
+    }
+    cluster.network.heal('app', stray.nodeId)
+    await time.advance(10_000)
+    expect([await run(cache.get('k')), adoptions]).toEqual([1, 0])
+  })
+
+  it('does not repeat a write that the old one may have applied, and sends one that was not sent', async () => {
+    const { cluster, cache, run, failure, time, connect } = await openOwnCluster()
+    const other = await connect()
+    for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, 'app')
+    const sent = cache.increment('sent', 1, LONG)
+    sent.catch(() => {})
+    await time.advance(10)
+    expect(await run(other.get('sent'))).toBe(1)
+    killAll(cluster)
+    cluster.network.healAll()
+    await time.advance(10)
+    const unsent = cache.increment('unsent', 1, LONG)
+    await createAnew(cluster)
+    expect(await failure(sent)).toMatchObject({
+      code: 'OUTCOME_UNKNOWN',
+      message: expect.stringContaining('created anew'),
+    })
+    expect(await run(unsent)).toBe(1)
+    expect(await run(cache.get('sent'))).toBeUndefined()
+  })
+
+  it('applies each write at most once under load, whenever the cluster ends', async () => {
+    for (let seed = 1; seed <= sized(1, 20); seed++) {
+      const cluster = await createTestCluster({ seed })
+      onTestFinished(() => cluster.close())
+      const cache = await cluster.connect(LONG)
+      const ends = new Map<string, number | CacheError>()
+      let isOver = false
+      const lanes = Array.from({ length: 8 }, async (_, lane) => {
+        for (let i = 0; !isOver; i++)
+          ends.set(`${lane}:${i}`, await cache.increment(`${lane}:${i}`).catch(toCacheError))
+      })
+      await cluster.time.advance(10 + 3 * seed)
+      await createAnew(cluster)
+      await cluster.run(cache.get('adopted'))
+      await cluster.time.advance(20)
+      isOver = true
+      await cluster.run(Promise.all(lanes))
+      const values = await cluster.run(cache.mget(ends.keys()))
+      const counts = new Map([...ends.keys()].map((key, i) => [key, values[i]]))
+      expect(new Set(values), `seed ${seed}`).toEqual(new Set([undefined, 1]))
+      const unknown = [...ends].filter(([, end]) => end !== 1)
+      expect(unknown.length, `seed ${seed}`).toBeGreaterThan(0)
+      for (const [key, end] of unknown)
+        expect([end, counts.get(key)], `seed ${seed}`).toMatchObject([{ code: 'OUTCOME_UNKNOWN' }, undefined])
+      await cluster.run(cache.close())
+    }
+  })
+
+  it('empties its near cache, and keeps answers of the new one', async () => {
+    const { cluster, cache, run, connect } = await openOwnCluster({ nearCache: { maxStaleness: '1m' } })
+    const kinds: string[] = []
+    await run(cache.set('k', 'old'))
+    await run(cache.get('k'))
+    cache.on('invalidation', ({ kind }) => kinds.push(kind))
+    await createAnew(cluster)
+    await cluster.waitFor(() => kinds.includes('flush'), 3000)
+    expect(await run(cache.get('k'))).toBeUndefined()
+    const other = await connect()
+    await run(other.set('k', 'first'))
+    expect(await run(cache.get('k'))).toBe('first')
+    await run(other.set('k', 'new'))
+    await cluster.waitFor(() => kinds.includes('key'))
+    expect(await run(cache.get('k'))).toBe('new')
+  })
+
+  it('does not store a value that it began to load for the old one', async () => {
+    const { cluster, cache, run, connect, time } = await openOwnCluster({}, { nodes: 1 })
+    const loads: ((value: string) => void)[] = []
+    const load = () => new Promise<string>((resolve) => loads.push(resolve))
+    const first = cache.getOrSet('k', load)
+    await time.advance(10)
+    await createAnew(cluster)
+    await run(cache.get('adopted'))
+    const second = (await connect()).getOrSet('k', load)
+    await time.advance(10)
+    loads[0]?.('old')
+    await run(first)
+    loads[1]?.('new')
+    await run(second)
+    expect(await run(cache.get('k'))).toBe('new')
+  })
+
+  it('tells the holders of locks, and gets higher fencing tokens', async () => {
+    const { cluster, cache, run } = await openOwnCluster()
+    for (let i = 0; i < 20; i++) await run(cache.withLock('account', () => {}))
+    const before = await run(cache.lock('account', { ttl: '30s' }))
+    await createAnew(cluster)
+    await cluster.waitFor(() => before.signal.aborted, 3000)
+    expect(before.signal.reason).toMatchObject({
+      code: 'LOCK_LOST',
+      message: expect.stringContaining('created anew'),
+    })
+    const after = await run(cache.lock('account'))
+    expect(after.fencingToken).toBeGreaterThan(before.fencingToken)
+    await run(before.release())
+    await run(after.extend())
+  })
+
+  it('reports the gap to subscriptions and watches, which go on', async () => {
+    const changed: Record<string, Partial<NodeOptions>> = {}
+    const { cluster, cache, run, time, connect } = await changeable(changed)
+    const heard: Record<string, unknown[]> = { channel: [], pattern: [], key: [], keys: [] }
+    for (const [name, what] of [
+      ['channel', 'news'],
+      ['pattern', { pattern: 'n*' }],
+    ] as const)
+      await run(
+        cache.subscribe(what, (message) => void heard[name]?.push(message), {
+          onMissed: () => void heard[name]?.push('missed'),
+        }),
+      )
+    const collect = async (name: string, watch: AsyncIterable<Change>): Promise<void> => {
+      for await (const change of watch) heard[name]?.push(change.type === 'set' ? change.value : change.type)
+    }
+    void collect('key', await run(cache.watch('news')))
+    void collect('keys', await run(cache.watch({ pattern: 'n*' })))
+    const announce = async (text: string): Promise<void> => {
+      const other = await connect()
+      await run(Promise.all([other.publish('news', text), other.set('news', text)]))
+      await time.advance(100)
+    }
+    await announce('before')
+    for (const partitionCount of [8, 3]) {
+      changed['all'] = { partitionCount }
+      await createAnew(cluster)
+      await time.advance(5000)
+      await announce(`with ${partitionCount}`)
+    }
+    for (const [name, all] of Object.entries(heard))
+      expect(
+        all.filter((one, i) => one !== 'missed' || all[i - 1] !== one),
+        name,
+      ).toEqual(['before', 'missed', 'with 8', 'missed', 'with 3'])
+  })
+
+  it('reports write-behinds that were lost, and stores later ones over earlier ones', async () => {
+    const { cluster, cache, run } = await openOwnCluster(
+      {},
+      { regions: [{}, { name: 'carts', write: 'behind' }] },
+    )
+    const store = memoryStore<number>()
+    const carts = cache.region('carts', { store, flushInterval: '1h' })
+    const codes: string[] = []
+    carts.on('storeError', ({ error }) => codes.push(error.code))
+    for (let i = 1; i <= 5; i++) await run(carts.set('cart', i))
+    await run(carts.flush())
+    await run(carts.set('cart', 6))
+    await createAnew(cluster)
+    expect(await run(carts.get('cart'))).toBe(5)
+    expect(codes).toEqual(['DATA_LOSS'])
+    await run(carts.set('cart', 7))
+    await run(carts.flush())
+    expect(store.rows.get('cart')).toBe(7)
+  })
+})
+
+it('a cluster with a founder of an earlier release counts fencing tokens as that release does', async () => {
+  const { cluster, cache, run } = await openOwnCluster(
+    {},
+    { eachNode: (nodeId) => (nodeId === 'node-2' ? { featureLevels: { min: 1, max: 6 } } : {}) },
+  )
+  expect(foundedMsOf(cluster.nodes[0]?.core?.status().clusterId ?? '')).toBe(0)
+  expect((await run(cache.lock('k'))).fencingToken >> 48n).toBe(1n)
+})
