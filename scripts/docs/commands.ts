@@ -35,7 +35,7 @@ A command can use any node of the cluster. It takes the addresses from the first
 4. \`127.0.0.1:7401\`
 
 Commands that read or write entries connect to the primary of each key, so they must be able to reach every node at its
-configured address. [admin.proto](../../proto/admin.proto) defines the gRPC calls behind the administrative commands.
+configured address or at one in \`--address\`. [admin.proto](../../proto/admin.proto) defines the gRPC calls behind the administrative commands.
 You can safely repeat an administrative command, because it does not change what is already in the requested state.
 
 All commands except ${new Intl.ListFormat('en-GB').format(local.map((group) => `\`${group.name()}\``))} accept these options:
