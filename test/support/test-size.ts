@@ -3,6 +3,8 @@
  * their full size.
  */
 
+import { readdirSync } from 'node:fs'
+
 const asked = process.env['RINGCACHE_TESTS'] ?? 'quick'
 if (asked !== 'quick' && asked !== 'full') throw new Error(`RINGCACHE_TESTS is ${asked}; give quick or full`)
 
@@ -33,6 +35,10 @@ export const FULL_ONLY_FILES: readonly string[] = [
   'integration/rolling-restart.test.ts',
   'integration/snapshot-faults.test.ts',
   'integration/snapshot-kills.test.ts',
+  // Operators' drills under the running shop.
+  ...readdirSync(new URL('../integration', import.meta.url))
+    .filter((file) => file.startsWith('drill-'))
+    .map((file) => `integration/${file}`),
   // They build an earlier release.
   'integration/change-over.test.ts',
   'integration/upgrade.test.ts',
