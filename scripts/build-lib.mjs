@@ -107,6 +107,9 @@ const sdk = await build({
   entryPoints: [path.join(dist, 'adapters', 'backup', 's3', 'aws-sdk.js')],
   format: 'cjs',
   outExtension: { '.js': '.cjs' },
+  // Shortens variables only: functions and classes keep their names.
+  minifyIdentifiers: true,
+  keepNames: true,
   // Only from the SDK's ECMAScript modules can unused code be dropped.
   mainFields: ['module', 'main'],
   conditions: ['module'],
