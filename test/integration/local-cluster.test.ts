@@ -124,6 +124,17 @@ it.runIf(isFull)('up shows why a node ended, and leaves no other one running', a
   expect((await ringcache('down')).stdout).toBe('no node was running\n')
 })
 
+it.runIf(isFull)('down fails if a node could not save its last snapshot', async () => {
+  await init(1)
+  mkdirSync(join(folder, 'data/node1'), { recursive: true })
+  writeFileSync(join(folder, 'data/node1/snapshots'), 'not a folder')
+  expect((await ringcache('up', '--detach')).code).toBe(0)
+  expect(await ringcache('down')).toMatchObject({
+    code: 3,
+    stderr: expect.stringMatching(/^node1 stopped with an error: .*snapshot was not saved/),
+  })
+})
+
 it('down leaves a process alone that has the pid of a former node', async () => {
   const other = spawn(process.execPath, ['-e', 'process.stdin.resume()', '--', '--node', 'node1'])
   onTestFinished(() => void other.kill())
