@@ -28,12 +28,16 @@ const BACKLOG_BYTES = 64 * 1024 * 1024
 
 export interface NodeConfig {
   readonly id: string
-  /** `host:port` */
+  /** `host:port`, as advertised to clients and other nodes. */
   readonly address: string
   readonly host: string
   readonly port: number
+  /** Undefined: the node listens on `address`. */
+  readonly listen?: NamedAddress
   /** Undefined: the node has no HTTP port. */
   readonly http?: NamedAddress
+  /** Where browsers reach `http`, if not at that address. */
+  readonly httpUrl?: string
   readonly zone: string
   /** Share of the data, relative to the other nodes. */
   readonly weight: number
@@ -116,6 +120,7 @@ export interface ClusterConfig {
 export interface SnapshotConfig {
   readonly intervalMs: number
   readonly onStop: boolean
+  readonly stopTimeoutMs: number
   /** Number of full backups to keep, each with its incremental ones. */
   readonly keepFulls: number
   /** 0: no limit. */
@@ -149,12 +154,14 @@ export function complete(file: ClusterFile, warnings: readonly string[]): Cluste
   const audit = auditOf(file)
   return {
     name: file.name,
-    nodes: file.nodes.map(({ id, address, http, zone, weight, dataDir }) => ({
+    nodes: file.nodes.map(({ id, address, listen, http, httpUrl, zone, weight, dataDir }) => ({
       id,
       address: address.text,
       host: address.host,
       port: address.port,
+      ...(listen && { listen }),
       ...(http && { http }),
+      ...(httpUrl && { httpUrl }),
       zone,
       weight,
       dataDir: dataDir === NO_FOLDER ? undefined : (dataDir ?? `data/${id}`),
@@ -215,10 +222,11 @@ function backupOf({ storage, bytesPerSecond }: NonNullable<ClusterFile['backup']
 function snapshotsOf({
   interval,
   onStop,
+  stopTimeout,
   keep,
   bytesPerSecond,
 }: NonNullable<ClusterFile['snapshots']>): SnapshotConfig {
-  return { intervalMs: interval, onStop, keepFulls: keep, bytesPerSecond }
+  return { intervalMs: interval, onStop, stopTimeoutMs: stopTimeout, keepFulls: keep, bytesPerSecond }
 }
 
 function regionsOf(file: ClusterFile): RegionConfig[] {

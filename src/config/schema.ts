@@ -43,7 +43,9 @@ export interface ClusterFile {
   nodes: {
     id: string
     address: NamedAddress
+    listen?: NamedAddress | undefined
     http?: NamedAddress | undefined
+    httpUrl?: string | undefined
     zone: string
     weight: number
     dataDir?: string | undefined
@@ -76,7 +78,9 @@ export interface ClusterFile {
   }
   groups: Record<string, GroupSection>
   regions: Record<string, RegionOptions>
-  snapshots?: { interval: number; onStop: boolean; keep: number; bytesPerSecond: number } | undefined
+  snapshots?:
+    | { interval: number; onStop: boolean; stopTimeout: number; keep: number; bytesPerSecond: number }
+    | undefined
   backup?: Backup | undefined
   maintenance?: Maintenance | undefined
   audit?: AuditOptions | undefined
@@ -138,7 +142,7 @@ interface RegionOptions {
 type Read = 'primary' | 'replica' | 'nearest'
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent'
 
-const NODES_MAX = 100
+export const NODES_MAX = 100
 /** Most regions in one file. */
 export const REGIONS_MAX = 1000
 
@@ -153,12 +157,22 @@ const node = section({
   ),
   address: required(
     address,
-    'The address that the node listens on, and that clients and other nodes connect to. A non-loopback address requires `tls` and authentication, or `insecure: true`.',
+    'The address that the node advertises: clients and other nodes connect to it. A non-loopback address requires `tls` and authentication, or `insecure: true`.',
   ),
+  listen: inherited(address, {
+    description:
+      'The address that the node listens on, such as `0.0.0.0:7401` in a container or behind a port mapping. A non-loopback address has the same requirements as `address`.',
+    otherwise: 'the same as `address`',
+  }),
   http: inherited(address, {
     description:
       'The address of the HTTP port, with the dashboard, `/metrics`, `/healthz` and `/readyz`. A non-loopback address has the same requirements as `address`.',
     otherwise: 'no HTTP port',
+  }),
+  httpUrl: inherited(url, {
+    description:
+      'The URL at which a browser reaches the HTTP port, if that is behind a port mapping or a proxy. The dashboards of the other nodes link to it.',
+    otherwise: 'derived from `http` and `address`',
   }),
   zone: option(name, {
     description:
@@ -342,9 +356,13 @@ const snapshots = section({
     default: '5m',
   }),
   onStop: option(flag, {
-    description:
-      'Whether a node writes a snapshot during a graceful shutdown, provided that it takes at most 3 s.',
+    description: 'Whether a node writes a snapshot during a graceful shutdown.',
     default: true,
+  }),
+  stopTimeout: option(duration('1s', '1h'), {
+    description:
+      'How long a graceful shutdown waits at most for its snapshot. If the snapshot is not saved, the node exits with an error. Let the process manager wait 10 s longer before it kills the node.',
+    default: '1m',
   }),
   keep: option(wholeNumber(1, 100), {
     description:
@@ -473,7 +491,7 @@ export const clusterSchema: Schema<ClusterFile> = section(
     nodes: list(node, NODES_MAX),
     httpHosts: inherited(hostNames, {
       description:
-        'Further names under which the HTTP ports may be called, such as that of a proxy. IP addresses, `localhost` and the hosts in `address` and `http` of a node are always accepted.',
+        'Further names under which the HTTP ports may be called, such as that of a proxy. IP addresses, `localhost` and the hosts in `address`, `http` and `httpUrl` of a node are always accepted.',
       otherwise: 'none',
     }),
     insecure: option(flag, {

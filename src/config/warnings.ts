@@ -29,11 +29,19 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
   const exposed = exposure(file)
   if (
     exposed !== undefined &&
-    nodes.some(({ address, http = address }) => !isLoopback(address.host) || !isLoopback(http.host))
+    nodes.some(({ address, listen, http }) =>
+      [address, listen, http].some((one) => one && !isLoopback(one.host)),
+    )
   )
     warnings.push({
       path: ['insecure'],
       message: ` is true, and nodes listen on non-loopback addresses, where ${exposed.what}. ${exposed.advice}`,
+    })
+  if (nodes.length === 2)
+    warnings.push({
+      path: ['nodes'],
+      message:
+        ' lists two nodes. Such a cluster cannot survive the loss of either: the other one has no majority, and stops serving until the first is back or you force a recovery. Run three nodes',
     })
   for (const [i, { address, dataDir }] of nodes.entries()) {
     warnings.push(...pathWarnings(['nodes', i, 'dataDir'], dataDir))
@@ -41,7 +49,7 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
       warnings.push({
         path: ['nodes', i, 'address'],
         found: address.text,
-        message: `: the node advertises this address, but clients on other machines cannot connect to it. Use the host name or IP address of the machine, such as 10.0.0.5:${address.port}`,
+        message: `: the node advertises this address, but clients on other machines cannot connect to it. Use the host name or IP address of the machine, such as 10.0.0.5:${address.port}, and add \`listen: ${address.text}\``,
       })
   }
   for (const [name, { ttl }] of Object.entries(regions)) {

@@ -11,6 +11,7 @@ import { GROUPS_METHODS, type GroupsApi } from './admin-groups.ts'
 import { INSPECTION_METHODS, type InspectionApi } from './admin-inspection.ts'
 import { JOBS_METHODS, type JobsApi } from './admin-jobs.ts'
 import { OBSERVABILITY_METHODS, type ObservabilityApi } from './admin-observability.ts'
+import type { RecoveryApi } from './admin-recovery.ts'
 
 export interface ProgressMessage {
   readonly state: 'idle' | 'running' | 'paused'
@@ -39,6 +40,10 @@ export interface StatusReply {
   readonly voters: readonly string[]
   readonly regions: readonly string[]
   readonly safe: boolean
+  /** Whether the node that answered reaches no majority of the voters. It then serves nothing. */
+  readonly majorityLost: boolean
+  /** Why calls fail, and what to do. Empty: nothing critical is known. */
+  readonly problem: string
   readonly progress: ProgressMessage
 }
 
@@ -231,6 +236,7 @@ export type Nothing = Readonly<Record<never, never>>
 export interface AdminApi
   extends AlertsApi,
     GroupsApi,
+    RecoveryApi,
     JobsApi,
     InspectionApi,
     ObservabilityApi,
@@ -263,6 +269,7 @@ export const ADMIN_METHODS: readonly (keyof AdminApi)[] = [
   'clusterSafe',
   'rebalance',
   'recover',
+  'forceRecovery',
   'listNodes',
   'getNode',
   'drainNode',

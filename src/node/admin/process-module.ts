@@ -31,6 +31,7 @@ export function adminModule(node: NodeContext, { admin, config, configPath }: Pr
       admin.register(cluster)
       admin.register(failoverAdmin(control))
       admin.register(groupsAdmin(control))
+      admin.register(node.recovery)
       admin.register(inspection)
       admin.register(new JobsAdmin(node.jobs, ports.clock))
       admin.register(new ObservabilityAdmin(node))
