@@ -47,6 +47,7 @@ export class LostMajority {
   /** The disks of the nodes that were lost. */
   readonly #formerDisks = new Set<string>()
   #checked: Topology | undefined
+  isStriking = false
   isOver = false
 
   constructor(ports: LostMajorityPorts) {
@@ -66,7 +67,9 @@ export class LostMajority {
 
   async run(faults: Faults): Promise<void> {
     await this.#pause(this.#between(0, 3000))
+    this.isStriking = true
     await faults.standAside(() => this.#strike())
+    this.isStriking = false
     await Promise.all([this.#write('after'), this.#pause(this.#between(1000, 4000))])
     this.isOver = true
   }

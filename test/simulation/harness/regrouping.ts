@@ -3,6 +3,7 @@
  * creates a group with a region. No change may lose an acknowledged write, which the histories show.
  *
  * Invariant: once all has healed, each partition has exactly the copies that its group asks for, on the group's nodes.
+ * Its former primary may still be there too: a node that was often silent gets no primaries for up to ten minutes (R69).
  */
 
 import { DEFAULT_REGION } from '../../../src/control/node-options.ts'
@@ -20,6 +21,8 @@ export interface RegroupingPorts {
   readonly random: SeededRandom
   /** No group gets fewer copies. */
   readonly minInSync: number
+  /** Whether a majority is about to be lost, and with it the changes that it would decide alone. */
+  isHeld(): boolean
   say(line: string): void
 }
 
@@ -34,7 +37,7 @@ export class Regrouping {
   start(): void {
     this.#ports.cluster.time.after(this.#between(100, 2500), () => {
       if (this.#isOver) return
-      this.#strike()
+      if (!this.#ports.isHeld()) this.#strike()
       this.start()
     })
   }
@@ -102,8 +105,8 @@ export function expectedOf(topology: Topology, group: GroupRecord): { nodes: str
   return { nodes, copies: Math.min(nodes.length, group.replicationFactor) }
 }
 
-/** The partitions that break the invariant. */
-export function misplaced(topology: Topology | undefined): string[] {
+/** The partitions that break the invariant. @param mayWait whether a former primary may still lead a partition */
+export function misplaced(topology: Topology | undefined, mayWait = false): string[] {
   if (topology === undefined) return []
   return topology.groups.flatMap((group) => {
     const { nodes, copies } = expectedOf(topology, group)
@@ -112,7 +115,9 @@ export function misplaced(topology: Topology | undefined): string[] {
       .slice(firstPartition, firstPartition + partitionCount)
       .flatMap(({ inSync }, p) => {
         const holders = inSync.map((node) => topology.nodes[node]?.nodeId ?? '')
-        if (holders.length === copies && holders.every((nodeId) => nodes.includes(nodeId))) return []
+        const isRight = (held: string[]): boolean =>
+          held.length === copies && held.every((id) => nodes.includes(id))
+        if (isRight(holders) || (mayWait && isRight(holders.slice(1)))) return []
         return [`partition ${p} of ${name} is on ${holders.join()}, not on ${copies} of ${nodes.join()}`]
       })
   })

@@ -278,7 +278,14 @@ class Run {
     const { seed, minInSync, timeoutMs, thinkMaxMs, keys } = this.#scenario
     const cluster = this.#cluster
     const random = new SeededRandom(seed ^ 0x6a0b_5e17)
-    const operator = new Regrouping({ cluster, random, minInSync, say: (line) => this.#log.say(line) })
+    const isHeld = (): boolean => this.#lostMajority?.isStriking === true
+    const operator = new Regrouping({
+      cluster,
+      random,
+      minInSync,
+      isHeld,
+      say: (line) => this.#log.say(line),
+    })
     operator.start()
     const host = cluster.clientHost(GROUPED)
     const cache = client.region(GROUPED)
@@ -308,7 +315,10 @@ class Run {
   }
 
   #unhealed(): string[] {
-    return [...unhealed(this.#cluster), ...(this.#scenario.regroups ? misplaced(this.#watch.newest) : [])]
+    return [
+      ...unhealed(this.#cluster),
+      ...(this.#scenario.regroups ? misplaced(this.#watch.newest, true) : []),
+    ]
   }
 
   async #loading(name: string): Promise<LoadingApplication> {
