@@ -46,6 +46,7 @@ describe('a valid file', () => {
         dataDir: `data/${id}`,
       })),
       insecure: false,
+      groups: [{ name: 'default', replicationFactor: 3, partitionCount: 1024 }],
       alerts: {
         rules: [
           { name: 'memory', threshold: 0.95, forMs: 30_000 },
