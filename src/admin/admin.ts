@@ -25,6 +25,7 @@ import {
 import { AdminBackups } from './backups.ts'
 import { type EventOptions, type Events, type FollowOptions, followEvents } from './events.ts'
 import { closedError, type SilentNode } from './every-node.ts'
+import { AdminGroups } from './groups.ts'
 import {
   type BigKey,
   type BigKeyOptions,
@@ -69,6 +70,8 @@ const RECOVERY_TIMEOUT_MS = 15_000
  */
 export class Admin {
   readonly regions: AdminRegions
+  /** Placement groups, and with them the replication factor. */
+  readonly groups: AdminGroups
   readonly backups: AdminBackups
   /** Scheduled backups and maintenance. */
   readonly jobs: AdminJobs
@@ -83,6 +86,7 @@ export class Admin {
     this.#release = release
     this.#watch = new NodeWatch(link)
     this.regions = new AdminRegions(link)
+    this.groups = new AdminGroups(link)
     this.backups = new AdminBackups(link)
     this.jobs = new AdminJobs(link)
     this.alerts = new AdminAlerts(link)
