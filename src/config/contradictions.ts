@@ -4,10 +4,11 @@ import { isLoopback, isWildcard } from '../kernel/address.ts'
 import { accessContradictions } from './access.ts'
 import { alertContradictions } from './alerts.ts'
 import { authContradictions, needsTokens } from './auth.ts'
-import { backlogOf, factorOf } from './cluster-config.ts'
+import { backlogOf } from './cluster-config.ts'
 import { correctionOf } from './corrections.ts'
 import { encryptionContradictions } from './encryption.ts'
 import { type Exposure, exposure } from './exposure.ts'
+import { factorOf, groupContradictions } from './groups.ts'
 import { jobContradictions } from './jobs.ts'
 import { name as nameKind } from './kinds.ts'
 import { conflict, type Problem } from './problems.ts'
@@ -18,9 +19,10 @@ import { tlsContradictions } from './tls.ts'
 export function contradictions(file: ClusterFile): Problem[] {
   return [
     ...nodeContradictions(file),
-    ...httpContradictions(file),
+    ...portContradictions(file),
     ...alertContradictions(file.alerts),
     ...replicationContradictions(file),
+    ...groupContradictions(file),
     ...regionContradictions(file),
     ...backupContradictions(file),
     ...jobContradictions(file),
@@ -75,8 +77,8 @@ function nodeContradictions(file: ClusterFile): Problem[] {
     if (sameId < index) problems.push(conflict(['nodes', index, 'id'], node.id, duplicate(sameId, 'id')))
     const sameAddress = nodes.findIndex(({ address }) => key(address) === key(node.address))
     if (sameAddress < index) problems.push(conflict(path, text, duplicate(sameAddress, 'address')))
-    if (nodes.length > 1 && isWildcard(host)) {
-      const reason = `clients and other nodes cannot connect to a wildcard address. Use the host name or IP address of the machine, such as 10.0.0.5:${port}, or 127.0.0.1:${port} if all nodes run on one machine`
+    if ((nodes.length > 1 || node.listen !== undefined) && isWildcard(host)) {
+      const reason = `clients and other nodes cannot connect to a wildcard address. Use the host name or IP address of the machine, such as 10.0.0.5:${port}, or 127.0.0.1:${port} if all nodes run on one machine. To listen on all addresses, add \`listen: ${text}\``
       problems.push(conflict(path, text, reason))
     } else if (exposed !== undefined && !isLoopback(host)) {
       problems.push(conflict(path, text, unprotected(exposed)))
@@ -85,21 +87,28 @@ function nodeContradictions(file: ClusterFile): Problem[] {
   return problems
 }
 
-function httpContradictions(file: ClusterFile): Problem[] {
+/** Checks the sockets that nodes open besides `address`, or in its place. */
+function portContradictions(file: ClusterFile): Problem[] {
   const exposed = file.insecure ? undefined : exposure(file)
-  const taken = new Set(file.nodes.map(({ address }) => key(address)))
-  return file.nodes.flatMap(({ http, address }, index) => {
-    if (http === undefined) return []
-    const path = ['nodes', index, 'http']
-    if (exposed !== undefined && !isLoopback(http.host))
-      return [conflict(path, http.text, unprotected(exposed))]
-    // Nodes on different machines may all listen on 127.0.0.1 or 0.0.0.0.
-    const isOwn = isWildcard(http.host) || (isLoopback(http.host) && !isLoopback(address.host))
-    const port = key(isOwn ? { host: address.host, port: http.port } : http)
-    if (taken.has(port)) return [conflict(path, http.text, 'another `address` or `http` has this port')]
-    taken.add(port)
-    return []
-  })
+  const taken = new Set(file.nodes.flatMap(({ address, listen }) => (listen ? [] : [key(address)])))
+  return file.nodes.flatMap((node, index) =>
+    (['listen', 'http'] as const).flatMap((option) => {
+      const socket = node[option]
+      if (socket === undefined) return []
+      const path = ['nodes', index, option]
+      if (exposed !== undefined && !isLoopback(socket.host))
+        return [conflict(path, socket.text, unprotected(exposed))]
+      // Nodes on different machines may all listen on 127.0.0.1 or 0.0.0.0.
+      const isOwn = isWildcard(socket.host) || (isLoopback(socket.host) && !isLoopback(node.address.host))
+      // So may containers behind the ports of one machine.
+      const machine = node.listen === undefined ? node.address.host : node.address.text
+      const port = key(isOwn ? { host: machine, port: socket.port } : socket)
+      if (taken.has(port))
+        return [conflict(path, socket.text, 'another `address`, `listen` or `http` has this port')]
+      taken.add(port)
+      return []
+    }),
+  )
 }
 
 function unprotected({ what, advice }: Exposure): string {
@@ -139,7 +148,6 @@ function replicationContradictions(file: ClusterFile): Problem[] {
 }
 
 function regionContradictions(file: ClusterFile): Problem[] {
-  const factor = factorOf(file)
   const problems: Problem[] = []
   const names = Object.keys(file.regions)
   if (names.length > REGIONS_MAX) {
@@ -162,8 +170,14 @@ function regionContradictions(file: ClusterFile): Problem[] {
         hint: correctionOf(nameKind, name),
       })
     }
-    if (region.minInSync !== undefined && region.minInSync > factor) {
-      problems.push(conflict([...path, 'minInSync'], region.minInSync, aboveFactor(factor)))
+    const { group = 'default', minInSync } = region
+    const factor = factorOf(file, group)
+    const needed = minInSync ?? file.replication.minInSync
+    if (group !== 'default' && needed > factor) {
+      const reason = `its factor is ${factor} and minInSync is ${needed}, so quorum writes would always be rejected; lower the region's minInSync`
+      problems.push(conflict([...path, 'group'], group, reason))
+    } else if (minInSync !== undefined && minInSync > factor) {
+      problems.push(conflict([...path, 'minInSync'], minInSync, aboveFactor(factor)))
     }
     if (region.maxEntries !== undefined && region.policy.maxItems !== undefined) {
       const message = 'maxEntries is also set and means the same; remove one of them'

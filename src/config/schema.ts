@@ -11,6 +11,7 @@ import { type AlertsSection, alertsSchema } from './alerts.ts'
 import { type AuditOptions, auditSchema } from './audit.ts'
 import { type AuthSection, auth } from './auth.ts'
 import { type EncryptionSection, encryptionSchema } from './encryption.ts'
+import { type GroupSection, groupsSchema } from './groups.ts'
 import {
   address,
   choice,
@@ -42,7 +43,9 @@ export interface ClusterFile {
   nodes: {
     id: string
     address: NamedAddress
+    listen?: NamedAddress | undefined
     http?: NamedAddress | undefined
+    httpUrl?: string | undefined
     zone: string
     weight: number
     dataDir?: string | undefined
@@ -73,6 +76,7 @@ export interface ClusterFile {
     operations: number
     timeoutMax: number
   }
+  groups: Record<string, GroupSection>
   regions: Record<string, RegionOptions>
   snapshots?:
     | { interval: number; onStop: boolean; stopTimeout: number; keep: number; bytesPerSecond: number }
@@ -122,6 +126,7 @@ export interface MaintenanceTask {
 }
 
 interface RegionOptions {
+  group?: string | undefined
   size: number
   maxEntries?: number | undefined
   ttl: number
@@ -137,7 +142,7 @@ interface RegionOptions {
 type Read = 'primary' | 'replica' | 'nearest'
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent'
 
-const NODES_MAX = 100
+export const NODES_MAX = 100
 /** Most regions in one file. */
 export const REGIONS_MAX = 1000
 
@@ -152,12 +157,22 @@ const node = section({
   ),
   address: required(
     address,
-    'The address that the node listens on, and that clients and other nodes connect to. A non-loopback address requires `tls` and authentication, or `insecure: true`.',
+    'The address that the node advertises: clients and other nodes connect to it. A non-loopback address requires `tls` and authentication, or `insecure: true`.',
   ),
+  listen: inherited(address, {
+    description:
+      'The address that the node listens on, such as `0.0.0.0:7401` in a container or behind a port mapping. A non-loopback address has the same requirements as `address`.',
+    otherwise: 'the same as `address`',
+  }),
   http: inherited(address, {
     description:
       'The address of the HTTP port, with the dashboard, `/metrics`, `/healthz` and `/readyz`. A non-loopback address has the same requirements as `address`.',
     otherwise: 'no HTTP port',
+  }),
+  httpUrl: inherited(url, {
+    description:
+      'The URL at which a browser reaches the HTTP port, if that is behind a port mapping or a proxy. The dashboards of the other nodes link to it.',
+    otherwise: 'derived from `http` and `address`',
   }),
   zone: option(name, {
     description:
@@ -179,7 +194,7 @@ const node = section({
 const replication = section({
   factor: inherited(replicas, {
     description:
-      'The number of replicas of each entry, including the primary. It cannot exceed the number of nodes.',
+      'The number of replicas of each entry, including the primary. It cannot exceed the number of nodes. In a running cluster, change it with `ringcache group alter default --factor`.',
     otherwise: '3, or the number of nodes when there are fewer',
   }),
   partitions: option(wholeNumber(1, PARTITIONS_MAX), {
@@ -272,6 +287,11 @@ const limits = section({
 const maxEntries = orNone(wholeNumber(1, 1_000_000_000_000))
 
 const region = section({
+  group: inherited(name, {
+    description:
+      'The placement group, which decides the nodes and the number of replicas. It is fixed when the region is created.',
+    otherwise: 'default',
+  }),
   size: option(orNone(size('64kb', '1048576gb')), {
     description:
       'The cluster-wide size limit of the region. It counts keys, values and their overhead, but not replicas. Above the limit, entries are evicted.',
@@ -471,7 +491,7 @@ export const clusterSchema: Schema<ClusterFile> = section(
     nodes: list(node, NODES_MAX),
     httpHosts: inherited(hostNames, {
       description:
-        'Further names under which the HTTP ports may be called, such as that of a proxy. IP addresses, `localhost` and the hosts in `address` and `http` of a node are always accepted.',
+        'Further names under which the HTTP ports may be called, such as that of a proxy. IP addresses, `localhost` and the hosts in `address`, `http` and `httpUrl` of a node are always accepted.',
       otherwise: 'none',
     }),
     insecure: option(flag, {
@@ -485,6 +505,7 @@ export const clusterSchema: Schema<ClusterFile> = section(
     replication,
     memory,
     limits,
+    groups: groupsSchema,
     regions: named(region),
     snapshots: optional(snapshots),
     backup: optional(backup),

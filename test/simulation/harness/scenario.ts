@@ -29,6 +29,9 @@ const MIB = 1024 * 1024
 /** Lower seeds are pinned to what they did without it. */
 const FIRST_SEED_WITH_RECOVERY = 100_000_000
 
+/** Two of three seeds from this one on change placement groups. Lower ones are pinned for other things. */
+export const FIRST_REGROUPING_SEED: number = 100_000_000
+
 export const ANY_SIZE: ScenarioLimits = { nodesMin: 3, nodesMax: 5 }
 
 export interface Scenario {
@@ -74,6 +77,8 @@ export interface Scenario {
   readonly losesMajority: boolean
   /** The memory limits of the nodes, in turn, if a client keeps them full; otherwise empty. */
   readonly memoryLimitsBytes: readonly number[]
+  /** Whether an operator changes factors, and creates and moves placement groups. */
+  readonly regroups: boolean
 }
 
 /** The same seed and limits draw the same scenario. */
@@ -101,6 +106,7 @@ function drawScenario(seed: number, limits: ScenarioLimits = ANY_SIZE): Scenario
     keys: between(3, 6),
     faultEveryMs: between(120, 700),
     faultsMin: 5,
+    regroups: seed >= FIRST_REGROUPING_SEED && seed % 3 !== 0,
     churn: chance(0.3),
     hasty: chance(0.5),
     losesMajority: seed >= FIRST_SEED_WITH_RECOVERY && seed % 5 === 0,
