@@ -9,7 +9,9 @@ it('the shop outlives the loss of all disks, and has the carts of the backup aga
   await using drill = await Drill.start(PORT, { nodes: 3 })
   const { customers } = drill
   const saved = [...customers.carts]
-  expect(await drill.run('ringcache snapshot create before-upgrade --to ./backups')).toMatchObject({ code: 0 })
+  expect(await drill.run('ringcache snapshot create before-upgrade --to ./backups')).toMatchObject({
+    code: 0,
+  })
   const backedUp = customers.carts.length
   await customers.served(20)
   // Those that were under way at the end of the backup may be in it.
