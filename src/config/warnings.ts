@@ -37,12 +37,6 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
       path: ['insecure'],
       message: ` is true, and nodes listen on non-loopback addresses, where ${exposed.what}. ${exposed.advice}`,
     })
-  if (nodes.length === 2)
-    warnings.push({
-      path: ['nodes'],
-      message:
-        ' lists two nodes. Such a cluster cannot survive the loss of either: the other one has no majority, and stops serving until the first is back or you force a recovery. Run three nodes',
-    })
   for (const [i, { address, dataDir }] of nodes.entries()) {
     warnings.push(...pathWarnings(['nodes', i, 'dataDir'], dataDir))
     if (isWildcard(address.host))

@@ -6,7 +6,7 @@ import { CacheError } from '../kernel/errors.ts'
 import type { Incarnation, NodeId } from '../kernel/ids.ts'
 import type { MemberView as GossipMember } from '../membership/events.ts'
 import type { TopologyChange } from '../topology/changes.ts'
-import type { NodeIndex, Topology } from '../topology/topology.ts'
+import { majorityOf, type NodeIndex, type Topology } from '../topology/topology.ts'
 import type { ClusterControl, MemberView } from './cluster-control.ts'
 import type { ControlPlane } from './control-plane.ts'
 import { chooseRecoveryPrimary } from './coordinator-tasks.ts'
@@ -46,7 +46,17 @@ export class AdminControl implements ClusterControl {
   }
 
   hasMajority(): boolean {
-    return this.#control.hasMajority
+    const voters = this.#control.topology?.voters ?? []
+    const members = this.members()
+    // The last contact is still recent when voters have just died, and a lone survivor never gets a proof of death.
+    const away = voters.filter((voter) => {
+      const known = members.filter(({ nodeId }) => nodeId === voter.nodeId)
+      return (
+        known.length > 0 &&
+        known.every(({ liveness, diskId }) => liveness !== 'alive' && diskId === undefined)
+      )
+    })
+    return this.#control.hasMajority && voters.length - away.length >= majorityOf(voters.length)
   }
 
   members(): readonly MemberView[] {

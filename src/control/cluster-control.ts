@@ -41,7 +41,7 @@ export interface ClusterControl {
     partition: number,
     primaries: readonly number[],
   ): NodeIndex | undefined
-  /** Whether a majority of the voters has answered lately. */
+  /** Whether a majority of the voters has answered lately, and is not known to be away since. */
   hasMajority(): boolean
   /** All processes this node knows of, including itself. */
   members(): readonly MemberView[]

@@ -114,6 +114,8 @@ const STREAMS_PER_PEER = 8
 /** Leaves room for nodes that join. */
 const PEERS_MIN = 16
 const MIB = 1024 * 1024
+const TWO_NODES =
+  'a cluster of two nodes cannot survive the loss of either: the other one has no majority, and stops serving until the first is back or you force a recovery. Run three nodes'
 
 export class CacheNode implements AsyncDisposable {
   readonly #core: NodeCore
@@ -152,6 +154,7 @@ export class CacheNode implements AsyncDisposable {
     const observer = new NodeObserver(nodeId, systemClock)
     const { log, logFlushed } = openLog(config, options, observer)
     for (const warning of config.warnings) log.warn(warning)
+    if (config.nodes.length === 2 && options.join === undefined) log.warn(TWO_NODES)
     const store = node.dataDir === undefined ? new MemoryStore() : await LevelStore.open(node.dataDir)
     try {
       const parts = await createParts(config, node, options, { log, observer, store })

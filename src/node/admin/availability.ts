@@ -10,13 +10,7 @@ import {
   type Finding,
   type PartitionCounts,
 } from '../../control/rebalance/cluster-check.ts'
-import {
-  isUp,
-  majorityOf,
-  type NodeRecord,
-  type Topology,
-  type VoterRecord,
-} from '../../topology/topology.ts'
+import { isUp, type NodeRecord, type Topology, type VoterRecord } from '../../topology/topology.ts'
 
 export class Availability {
   readonly hasMajority: boolean
@@ -29,10 +23,7 @@ export class Availability {
   constructor(control: ClusterControl, topology: Topology, nodeId: string) {
     this.#nodeId = nodeId
     this.#members = control.members()
-    // The last contact may still be recent when voters have just died.
-    const away = topology.voters.filter((voter) => this.#isAway(voter))
-    const { length } = topology.voters
-    this.hasMajority = control.hasMajority() && length - away.length >= majorityOf(length)
+    this.hasMajority = control.hasMajority()
     const isDown = (node: NodeRecord): boolean => isUp(node.state) && this.#isDown(node)
     this.#seen = topology.nodes.some(isDown)
       ? {
@@ -82,14 +73,6 @@ export class Availability {
   #isDown(node: NodeRecord): boolean {
     const liveness = this.liveness(node)
     return liveness !== 'alive' && !(this.hasMajority && (liveness === 'suspect' || liveness === 'unknown'))
-  }
-
-  /** Gossip misses it, and its control stream is broken, too. A lone survivor never gets a proof of death. */
-  #isAway(voter: VoterRecord): boolean {
-    const known = this.#members.filter(({ nodeId }) => nodeId === voter.nodeId)
-    return (
-      known.length > 0 && known.every(({ liveness, diskId }) => liveness !== 'alive' && diskId === undefined)
-    )
   }
 
   /** A node that has returned with another disk is not that voter. */
