@@ -2,6 +2,7 @@
 
 export type { FailoverReply, NodeViewMessage, RebalanceReply, RegionMessage } from '../wire/admin.ts'
 export type { AlertMessage } from '../wire/admin-alerts.ts'
+export type { GroupMessage } from '../wire/admin-groups.ts'
 export type {
   BigKeyMessage,
   ClientMessage,
@@ -9,6 +10,7 @@ export type {
   KeyMessage,
   SlowCallMessage,
 } from '../wire/admin-inspection.ts'
+export type { ForceRecoveryReply } from '../wire/admin-recovery.ts'
 export type { Admin, Health } from './admin.ts'
 export type { AdminAlerts, AlertChanges } from './alerts.ts'
 export type { Distribution, Metrics } from './analytics.ts'
@@ -16,6 +18,7 @@ export type { AdminBackups, BackupOptions, RestoreOptions } from './backups.ts'
 export { type AdminOptions, connectAdmin } from './connect.ts'
 export type { ClusterEvent, Events } from './events.ts'
 export type { SilentNode } from './every-node.ts'
+export type { AdminGroups, GroupChanges, NewGroup } from './groups.ts'
 export type { BigKey, Clients, HotKey, HotKeyOptions, Listing, SlowCall } from './inspection.ts'
 export type { AdminJobs } from './jobs.ts'
 export type { FailoverResult } from './moves.ts'

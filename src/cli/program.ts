@@ -12,14 +12,19 @@ const { version } = JSON.parse(readFileSync(new URL('../../package.json', import
 
 /** In the order of the help. A command loads its own modules only. */
 const COMMANDS: Readonly<Record<string, () => Promise<Command>>> = {
+  init: async () => (await import('./commands/init.ts')).initCommand(),
+  up: async () => (await import('./commands/up.ts')).upCommand(),
+  down: async () => (await import('./commands/up.ts')).downCommand(),
   start: async () => (await import('./commands/start.ts')).startCommand(),
   status: async () => (await import('./commands/status.ts')).statusCommand(),
+  health: async () => (await import('./commands/health.ts')).healthCommand(),
   cluster: async () => (await import('./commands/cluster.ts')).clusterCommand(),
   cert: async () => (await import('./commands/cert/cert.ts')).certCommand(),
   token: async () => (await import('./commands/token.ts')).tokenCommand(),
   auth: async () => (await import('./commands/auth.ts')).authCommand(),
   node: async () => (await import('./commands/node.ts')).nodeCommand(),
   region: async () => (await import('./commands/region.ts')).regionCommand(),
+  group: async () => (await import('./commands/group.ts')).groupCommand(),
   key: async () => (await import('./commands/key/key.ts')).keyCommand(),
   tag: async () => (await import('./commands/tag.ts')).tagCommand(),
   slow: async () => (await import('./commands/inspection.ts')).slowCommand(),
@@ -42,6 +47,8 @@ export async function createProgram(name = ''): Promise<Command> {
     .description('Run and administer ringcache, a distributed, replicated in-memory cache.')
     .version(version, '-V, --version', 'show the version')
     .example(
+      'init',
+      'up --detach',
       'start --config cluster.yaml --node node1',
       'status',
       'key get user:1',
@@ -64,6 +71,8 @@ export async function run(): Promise<void> {
     if (!(error instanceof CacheError)) throw error
     report(error.message)
     process.exitCode = exitCodeOf(error.code)
+    // A process manager may have loaded code that keeps the process alive, and would show the node as running.
+    if (name === 'start') process.exit()
   }
 }
 

@@ -6,7 +6,7 @@ import { CacheError } from '../kernel/errors.ts'
 import type { Incarnation, NodeId } from '../kernel/ids.ts'
 import type { MemberView as GossipMember } from '../membership/events.ts'
 import type { TopologyChange } from '../topology/changes.ts'
-import type { NodeIndex, Topology } from '../topology/topology.ts'
+import { majorityOf, type NodeIndex, type Topology } from '../topology/topology.ts'
 import type { ClusterControl, MemberView } from './cluster-control.ts'
 import type { ControlPlane } from './control-plane.ts'
 import { chooseRecoveryPrimary } from './coordinator-tasks.ts'
@@ -33,7 +33,7 @@ export class AdminControl implements ClusterControl {
     if (ends.some((end) => end.kind === 'expired'))
       throw new CacheError(
         'OUTCOME_UNKNOWN',
-        'no majority of the voters answered in time: the change may still be made',
+        'no majority of the voters answered in time: the change may still be made; see `ringcache cluster check`',
       )
   }
 
@@ -45,11 +45,26 @@ export class AdminControl implements ClusterControl {
     return chooseRecoveryPrimary(topology, partition, primaries, this.#control.snapshotPositions)
   }
 
+  hasMajority(): boolean {
+    const voters = this.#control.topology?.voters ?? []
+    const members = this.members()
+    // The last contact is still recent when voters have just died, and a lone survivor never gets a proof of death.
+    const away = voters.filter((voter) => {
+      const known = members.filter(({ nodeId }) => nodeId === voter.nodeId)
+      return (
+        known.length > 0 &&
+        known.every(({ liveness, diskId }) => liveness !== 'alive' && diskId === undefined)
+      )
+    })
+    return this.#control.hasMajority && voters.length - away.length >= majorityOf(voters.length)
+  }
+
   members(): readonly MemberView[] {
     return this.#members().map((member) => ({
       nodeId: member.nodeId as NodeId,
       incarnation: member.incarnation as Incarnation,
       address: member.address,
+      diskId: this.#control.diskOf(member),
       liveness: member.verdict,
       proven: member.proven,
       sinceMs: member.sinceMs,

@@ -8,14 +8,23 @@
  *
  * Invariant: a proposal is committed only while every node that accepted it still runs the process that accepted.
  *
- * This is a state machine without clock or network: the caller performs the effects it returns.
+ * This is a state machine without timers or network: the caller performs the effects it returns.
  */
 
-import type { ClusterId, Epoch, Incarnation, NodeId, RegionId } from '../kernel/ids.ts'
-import { type Random, randomHex } from '../kernel/random.ts'
+import type { Clock } from '../kernel/clock.ts'
+import type { Epoch, Incarnation, NodeId, RegionId } from '../kernel/ids.ts'
+import type { Random } from '../kernel/random.ts'
+import { newClusterId } from '../topology/cluster-id.ts'
 import { isInLevel } from '../topology/feature-levels/features.ts'
 import { firstPartitions, firstRing } from '../topology/placement/placement.ts'
-import type { GroupRecord, NodeRecord, RegionRecord, Topology, VoterRecord } from '../topology/topology.ts'
+import type {
+  GroupRecord,
+  NewGroup,
+  NodeRecord,
+  RegionRecord,
+  Topology,
+  VoterRecord,
+} from '../topology/topology.ts'
 import { votersWanted } from '../topology/voters.ts'
 import type { LevelRange } from '../wire/feature-levels.ts'
 import { highestCommonLevel } from './level-watch.ts'
@@ -42,14 +51,16 @@ export class Bootstrap {
   readonly #options: NodeOptions
   readonly #self: Founder
   readonly #random: Random
+  readonly #clock: Clock
   readonly #met = new Map<string, Met>()
   #proposal: Topology | undefined
   #done = false
 
-  constructor(options: NodeOptions, self: Founder, random: Random) {
+  constructor(options: NodeOptions, self: Founder, random: Random, clock: Clock) {
     this.#options = options
     this.#self = self
     this.#random = random
+    this.#clock = clock
   }
 
   /** Call once at the start. A cluster of one node is founded at once. */
@@ -128,12 +139,6 @@ export class Bootstrap {
 
   #draw(): Topology {
     const options = this.#options
-    const group: GroupRecord = {
-      name: 'default',
-      replicationFactor: options.replicationFactor,
-      firstPartition: 0,
-      partitionCount: options.partitionCount,
-    }
     const nodes = options.nodes.map((node): NodeRecord => {
       const founder = node.nodeId === options.nodeId ? this.#self : this.#met.get(node.nodeId)
       return {
@@ -146,24 +151,28 @@ export class Bootstrap {
         state: 'active',
       }
     })
+    const level = highestCommonLevel([this.#self, ...this.#met.values()].map(({ levels }) => levels))
+    const groups = firstGroups(options, level)
     const ring = firstRing(
       nodes.map(({ nodeId, weight, zone }) => ({ nodeId, weight, zone })),
-      [group],
+      groups,
     )
-    const level = highestCommonLevel([this.#self, ...this.#met.values()].map(({ levels }) => levels))
     return {
-      clusterId: randomHex(this.#random, 32) as ClusterId,
+      clusterId: newClusterId(
+        this.#random,
+        isInLevel(level, 'foundingTime') ? this.#clock.wallMs() : undefined,
+      ),
       clusterName: options.clusterName,
       epoch: 1 as Epoch,
       hashKey: { low: this.#random.uint32(), high: this.#random.uint32() },
       nodes,
       voters: firstVoters(nodes),
       ring,
-      groups: [group],
+      groups,
       regions: options.regions.map(({ coherent, write, maxPendingBytes = 0, ...region }, i): RegionRecord => {
         const isCoherent = coherent === true && isInLevel(level, 'coherentRegions')
         const writes = write !== undefined && isInLevel(level, 'stores') ? { write, maxPendingBytes } : {}
-        const record = { ...region, ...writes, regionId: i as RegionId, group: group.name }
+        const record = { ...region, ...writes, regionId: i as RegionId, group: region.group ?? 'default' }
         return isCoherent ? { ...record, coherent: true } : record
       }),
       nextRegionId: options.regions.length,
@@ -172,6 +181,23 @@ export class Bootstrap {
       ...(level > 1 ? { featureLevel: level } : {}),
     }
   }
+}
+
+function firstGroups(
+  { groups, replicationFactor, partitionCount }: NodeOptions,
+  level: number,
+): GroupRecord[] {
+  const given: readonly NewGroup[] = groups ?? [{ name: 'default', replicationFactor, partitionCount }]
+  let end = 0
+  return given.map(({ nodes, ...group }) => {
+    const firstPartition = end
+    end += group.partitionCount
+    return {
+      ...group,
+      firstPartition,
+      ...(nodes !== undefined && isInLevel(level, 'groupPlacing') && { nodes }),
+    }
+  })
 }
 
 function firstVoters(nodes: readonly NodeRecord[]): VoterRecord[] {

@@ -6,6 +6,7 @@
  * or node could mistake the refused connection of an orderly stop for a crash.
  */
 
+import { resolve as resolvePath } from 'node:path'
 import { GrpcDialer } from '../adapters/grpc/dialer.ts'
 import { HealthService } from '../adapters/grpc/health.ts'
 import { GrpcServer, type LateService } from '../adapters/grpc/server.ts'
@@ -90,7 +91,7 @@ const PROCESS_MODULES: readonly ((node: NodeContext, host: ProcessContext) => No
 ]
 
 /** The parts that outlive the modules, because the core uses them until it is closed. */
-interface Parts extends Pick<ProcessContext, 'config' | 'tls' | 'compression'> {
+interface Parts extends Pick<ProcessContext, 'config' | 'configPath' | 'tls' | 'compression'> {
   readonly core: NodeCore
   readonly dialer: GrpcDialer
   readonly audit: NodeAudit
@@ -113,6 +114,8 @@ const STREAMS_PER_PEER = 8
 /** Leaves room for nodes that join. */
 const PEERS_MIN = 16
 const MIB = 1024 * 1024
+const TWO_NODES =
+  'a cluster of two nodes cannot survive the loss of either: the other one has no majority, and stops serving until the first is back or you force a recovery. Run three nodes'
 
 export class CacheNode implements AsyncDisposable {
   readonly #core: NodeCore
@@ -151,14 +154,17 @@ export class CacheNode implements AsyncDisposable {
     const observer = new NodeObserver(nodeId, systemClock)
     const { log, logFlushed } = openLog(config, options, observer)
     for (const warning of config.warnings) log.warn(warning)
+    if (config.nodes.length === 2 && options.join === undefined) log.warn(TWO_NODES)
     const store = node.dataDir === undefined ? new MemoryStore() : await LevelStore.open(node.dataDir)
     try {
       const parts = await createParts(config, node, options, { log, observer, store })
       const health = new HealthService()
-      const server = await startAndListen(parts, node.address, health)
+      const listen = node.listen?.text
+      const server = await startAndListen(parts, listen ?? node.address, health)
       const { core, audit } = parts
       core.start()
-      log.info('listening', { address: node.address, incarnation: core.incarnation, pid: process.pid })
+      const addresses = { address: node.address, ...(listen && { listen }) }
+      log.info('listening', { ...addresses, incarnation: core.incarnation, pid: process.pid })
       audit.record(startEntry(config, node))
       return new CacheNode({ ...parts, server, health, store, logFlushed })
     } catch (error) {
@@ -215,7 +221,10 @@ export class CacheNode implements AsyncDisposable {
     })
   }
 
-  /** Stops in order. Work still pending after `timeoutMs` is aborted. Idempotent. */
+  /**
+   * Stops in order. Operations still pending after `timeoutMs` are aborted. Idempotent.
+   * @throws CacheError STORAGE_FAILED, once the node has stopped, if its last snapshot was not saved
+   */
   close(timeoutMs: number = CLOSE_TIMEOUT_MS): Promise<void> {
     this.#closing ??= this.#close(timeoutMs)
     return this.#closing
@@ -228,16 +237,15 @@ export class CacheNode implements AsyncDisposable {
   async #close(timeoutMs: number): Promise<void> {
     const { core, server, health, dialer, audit, store, logFlushed } = this.#parts
     const { log } = core.ports
-    const deadlineMs = systemClock.monotonicMs() + timeoutMs
     log.info('stopping')
     this.#stateCheck?.cancel()
     health.stop()
     // Running backups and jobs must not delay the last snapshot.
     core.modules.drain()
-    await stopInOrder(core, systemClock, systemScheduler, timeoutMs)
+    const unsaved = await stopInOrder(core, systemClock, systemScheduler, timeoutMs)
     await core.modules.close()
     core.close()
-    await server.close(Math.max(0, Math.min(500, deadlineMs - systemClock.monotonicMs())))
+    await server.close(Math.min(500, timeoutMs))
     dialer.close()
     audit.record({ action: 'node.stopped', outcome: 'done' })
     await audit.close(RELEASE_MS)
@@ -246,6 +254,7 @@ export class CacheNode implements AsyncDisposable {
     })
     log.info('stopped')
     await logFlushed()
+    if (unsaved !== undefined) throw unsaved
   }
 
   #report(): void {
@@ -253,12 +262,15 @@ export class CacheNode implements AsyncDisposable {
     const { failure } = this.#core
     if (failure !== undefined) this.#fail?.(failure)
     const { state } = this.#core.status()
-    health.answering = state === 'serving' || state === 'no-role'
-    health.holdsReplicas = state === 'serving'
+    const { hasMajority } = this.#core.control
+    health.alive = failure === undefined
+    health.answering = hasMajority && failure === undefined
+    health.holdsReplicas = hasMajority && failure === undefined && state === 'serving'
     // A node that joins gets its first partitions a second later. Until then no client waits for it.
     const ring = this.#core.control.topology?.ring
     if (ring?.nodes.every(({ nodeId }) => nodeId !== this.nodeId) === true) server.loadServices()
-    const delayMs = state === 'starting' ? START_CHECK_MS : STATE_CHECK_MS
+    const delayMs =
+      state === 'starting' || (state === 'no-role' && !hasMajority) ? START_CHECK_MS : STATE_CHECK_MS
     this.#stateCheck = systemScheduler.after(delayMs, () => this.#report())
   }
 }
@@ -279,7 +291,7 @@ function openLog(config: ClusterConfig, { log, nodeId }: CacheNodeOptions, obser
 async function createParts(
   config: ClusterConfig,
   node: NodeConfig,
-  { join, isEmbedded = false }: CacheNodeOptions,
+  { config: source, join, isEmbedded = false }: CacheNodeOptions,
   given: { readonly log: Log; readonly observer: NodeObserver; readonly store: DurableStore },
 ): Promise<Parts> {
   const { log } = given
@@ -303,7 +315,8 @@ async function createParts(
     uncompress: (stored) => decompress(new ByteReader(stored), config.limits.valueBytesMax),
     processMemory: isEmbedded ? undefined : processMemory(),
   })
-  return { config, core, dialer, audit, tls, compression }
+  const configPath = typeof source === 'string' ? resolvePath(source) : undefined
+  return { config, configPath, core, dialer, audit, tls, compression }
 }
 
 /** Starts the modules, then opens the port with the services that they added. A failure closes the modules. */
@@ -338,6 +351,7 @@ function processContext(parts: Parts, services: LateService[]): ProcessContext {
   const guarded = guardedAdmin(admin.api, () => core.dataPlane?.access)
   return {
     config,
+    configPath: parts.configPath,
     tls,
     compression,
     admin,

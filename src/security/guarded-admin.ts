@@ -23,6 +23,7 @@ const NEEDS: Needs = {
   clusterSafe: look,
   rebalance: ({ action }) => (action === 'SHOW' || action === 'DRY_RUN' ? 'monitor' : 'admin'),
   recover: change,
+  forceRecovery: ({ dryRun }) => (dryRun ? 'monitor' : 'admin'),
   listNodes: look,
   getNode: look,
   drainNode: change,
@@ -33,6 +34,9 @@ const NEEDS: Needs = {
   createRegion: change,
   alterRegion: change,
   dropRegion: change,
+  listGroups: look,
+  createGroup: change,
+  alterGroup: change,
   // Whoever names the place of a backup makes nodes open it.
   startBackupRun: change,
   getBackupRun: ({ cancel }) => (cancel ? 'admin' : 'monitor'),

@@ -9,7 +9,18 @@ import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { ClusterId, Epoch, PartitionEpoch } from '../kernel/ids.ts'
 import { requireLevel, SUPPORTED_LEVELS } from '../wire/feature-levels.ts'
-import { checked, choice, constant, flag, list, readList, struct, text, varint } from '../wire/layouts.ts'
+import {
+  checked,
+  choice,
+  constant,
+  flag,
+  type Layout,
+  list,
+  readList,
+  struct,
+  text,
+  varint,
+} from '../wire/layouts.ts'
 import { ALERT_RULES } from './alerts.ts'
 import { isInLevel, isSupported, levelOf } from './feature-levels/features.ts'
 import { NOTE_TO_OLDER_RELEASES, startOfRecord } from './feature-levels/older-releases.ts'
@@ -17,6 +28,7 @@ import { JOBS } from './jobs-codec.ts'
 import {
   check,
   FAILOVERS,
+  GROUP_NODES,
   GROUPS_MAX,
   LATER_SETTINGS,
   NODE_FIELDS,
@@ -48,6 +60,9 @@ const FORMAT = 2
 /** Format of the record of nodes from feature level 2 on. The level follows the format. */
 const LEVELLED_FORMAT = 3
 
+/** What follows the epoch: no secrets, those of the nodes, or the name of a forced recovery before them. */
+const START = choice<'client' | 'whole' | 'recovered'>(['client', 'whole', 'recovered'], 'kind of record')
+const RECOVERY_BYTES_MAX = 24
 const STATE = choice<NodeRecord['state']>(['active', 'leaving', 'failed', 'gone'], 'state of a node')
 const NODES = list(struct<NodeRecord>({ state: STATE, ...NODE_FIELDS }), 'nodes', NODES_MAX)
 const CLIENT_NODE = struct<NodeRecord>({
@@ -58,15 +73,31 @@ const CLIENT_NODE = struct<NodeRecord>({
 })
 const CLIENT_NODES = list(CLIENT_NODE, 'nodes', NODES_MAX)
 const VOTERS = list(VOTER, 'voters', VOTERS_MAX)
-const GROUP = struct<GroupRecord>({
+const GROUP = struct<Omit<GroupRecord, 'nodes'>>({
   name: text(256),
   replicationFactor: varint,
   firstPartition: varint,
   partitionCount: varint,
 })
+/** A group with nodes of its own starts with an empty name, which no group has, and its nodes. */
+const GROUP_WITH_NODES: Layout<GroupRecord> = {
+  write(w, group) {
+    if (group.nodes !== undefined) {
+      w.text('')
+      GROUP_NODES.write(w, group.nodes)
+    }
+    GROUP.write(w, group)
+  },
+  read(r) {
+    const start = r.at
+    if (r.text(256) === '') return { nodes: GROUP_NODES.read(r), ...GROUP.read(r) }
+    r.at = start
+    return GROUP.read(r)
+  },
+}
 const GROUPS = list(
   checked(
-    GROUP,
+    GROUP_WITH_NODES,
     (group) => group.partitionCount > 0 && group.replicationFactor > 0,
     ({ name }) => `group ${name} is empty`,
   ),
@@ -111,7 +142,7 @@ export function writeHead(w: ByteWriter, topology: Topology, audience: Audience,
   }
   const nodes = whole ? NODES : CLIENT_NODES
   nodes.write(w, topology.nodes)
-  writeHeadPart(w, 'groups', topology)
+  GROUPS.write(w, whole ? topology.groups : topology.groups.map(({ nodes: _, ...group }) => group))
   writeRegions(w, topology, whole)
   w.varint(topology.partitions.length)
 }
@@ -122,8 +153,10 @@ export function writeStart(w: ByteWriter, topology: Topology, audience: Audience
   w.text(topology.clusterName)
   w.varint(topology.epoch)
   const hashKey = audience === 'node' ? topology.hashKey : undefined
-  w.uint8(hashKey === undefined ? 0 : 1)
+  const { recovery } = topology
+  START.write(w, hashKey === undefined ? 'client' : recovery === undefined ? 'whole' : 'recovered')
   if (hashKey === undefined) return
+  if (recovery !== undefined) w.text(recovery)
   w.uint32(hashKey.low)
   w.uint32(hashKey.high)
   w.varint(topology.nextRegionId)
@@ -243,9 +276,12 @@ export function decodeTopology(bytes: Uint8Array, before?: Topology): Topology {
   const clusterId = r.text(64) as ClusterId
   const clusterName = r.text(256)
   const epoch = r.varint() as Epoch
-  const whole = flag.read(r)
+  const start = START.read(r)
+  const whole = start !== 'client'
+  check(start !== 'recovered' || isInLevel(level, 'forcedRecovery'), `a forced recovery at level ${level}`)
   const inner = whole
     ? {
+        ...(start === 'recovered' && { recovery: r.text(RECOVERY_BYTES_MAX) }),
         hashKey: { low: r.uint32(), high: r.uint32() },
         nextRegionId: r.varint(),
         voters: VOTERS.read(r),

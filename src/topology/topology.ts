@@ -128,12 +128,25 @@ export interface GroupRecord {
   readonly replicationFactor: number
   readonly firstPartition: number
   readonly partitionCount: number
+  /** The nodes that hold its partitions (placement/groups.ts). Undefined: all. Not sent to clients. */
+  readonly nodes?: readonly NodeId[]
+}
+
+export type NewGroup = Omit<GroupRecord, 'firstPartition'>
+
+/** The settings of a group that can change. */
+export interface GroupPlacing {
+  readonly replicationFactor: number
+  /** Empty: all. */
+  readonly nodes: readonly NodeId[]
 }
 
 export interface Topology {
   readonly clusterId: ClusterId
   readonly clusterName: string
   readonly epoch: Epoch
+  /** Names the last forced recovery; a later one sorts higher. Undefined: there was none. Not sent to clients. */
+  readonly recovery?: string
   /** Seeds key indexes and digests. Secret of the nodes: undefined in what clients receive. */
   readonly hashKey: HashKey | undefined
   readonly nodes: readonly NodeRecord[]

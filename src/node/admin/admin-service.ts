@@ -2,12 +2,8 @@
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
 import { DEFAULT_REGION } from '../../control/node-options.ts'
-import {
-  bySeverity,
-  checkCluster,
-  countPartitions,
-  type Finding,
-} from '../../control/rebalance/cluster-check.ts'
+import { bySeverity, type Finding } from '../../control/rebalance/cluster-check.ts'
+import { checkGroups } from '../../control/rebalance/group-check.ts'
 import { EtaEstimator, progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
 import { cancelledRing, drainedRing, fullRing, ringChange } from '../../control/rebalance/ring-change.ts'
 import type { Clock } from '../../kernel/clock.ts'
@@ -15,17 +11,13 @@ import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { every, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
 import { levelOf, levelOfChange } from '../../topology/feature-levels/features.ts'
+import { ownTakersOf, starvedGroup } from '../../topology/placement/groups.ts'
 import { storeDefaults } from '../../topology/region-settings.ts'
-import {
-  isUp,
-  type NodeIndex,
-  type NodeRecord,
-  type RegionRecord,
-  type RingNode,
-  type Topology,
-} from '../../topology/topology.ts'
+import type { NodeIndex, NodeRecord, RegionRecord, RingNode, Topology } from '../../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
 import type * as api from '../../wire/admin.ts'
+import { Availability } from './availability.ts'
+import { findGroup } from './groups-admin.ts'
 import { checkMemory } from './memory-check.ts'
 import type { MemoryReport } from './memory-reports.ts'
 import { withSettings, writeModeOf } from './region-settings.ts'
@@ -47,6 +39,8 @@ export interface AdminPorts {
   readonly scheduler: Scheduler
   /** Undefined: memory is not checked. */
   readonly memoryReports?: (topology: Topology) => Promise<ReadonlyMap<NodeIndex, MemoryReport>>
+  /** Where the node's cluster.yaml differs from the topology. Undefined: it has no file. */
+  readonly configFindings?: ((topology: Topology) => Promise<Finding[]>) | undefined
 }
 
 const PACE_MS = 1000
@@ -77,21 +71,25 @@ export class AdminService implements Partial<api.AdminApi> {
   async status(): Promise<api.StatusReply> {
     const topology = this.#topology()
     const present = topology.nodes.filter(({ state }) => state !== 'gone')
-    const { all, full, blocked, unsettled } = countPartitions(topology)
+    const availability = this.#availability(topology)
+    const { all, full, blocked, unsettled } = availability.partitions
+    const findings = this.#findings(topology)
     return {
       clusterId: topology.clusterId,
       clusterName: topology.clusterName,
       epoch: topology.epoch,
       nodeId: this.#ports.nodeId,
       nodes: present.length,
-      nodesUp: present.filter(({ state }) => isUp(state)).length,
+      nodesUp: availability.nodesUp,
       partitions: all,
       partitionsFull: full,
       partitionsBlocked: blocked,
       partitionsUnsettled: unsettled,
       voters: topology.voters.map(({ nodeId }) => nodeId),
       regions: topology.regions.map(({ name }) => name),
-      safe: !this.#findings(topology).some(({ unsafe }) => unsafe),
+      safe: !findings.some(({ unsafe }) => unsafe),
+      majorityLost: !availability.hasMajority,
+      problem: findings.find(({ severity }) => severity === 'critical')?.message ?? '',
       progress: this.#progress(topology),
     }
   }
@@ -99,7 +97,12 @@ export class AdminService implements Partial<api.AdminApi> {
   async clusterCheck(): Promise<api.ClusterCheckReply> {
     const topology = this.#topology()
     const reports = (await this.#ports.memoryReports?.(topology)) ?? new Map()
-    const findings = bySeverity([...this.#findings(topology), ...checkMemory(topology, reports)])
+    const placement = [...checkGroups(topology), ...((await this.#ports.configFindings?.(topology)) ?? [])]
+    const findings = bySeverity([
+      ...this.#findings(topology),
+      ...checkMemory(topology, reports),
+      ...placement,
+    ])
     return {
       safe: !findings.some(({ unsafe }) => unsafe),
       findings: findings.map(({ severity, code, message, count }) => ({ severity, code, message, count })),
@@ -146,6 +149,7 @@ export class AdminService implements Partial<api.AdminApi> {
   }
 
   async recover(): Promise<api.RecoverReply> {
+    this.#requireMajority()
     let count = 0
     await this.#change((topology) => {
       const partitions = lostPartitions(topology, (partition, load) =>
@@ -160,7 +164,8 @@ export class AdminService implements Partial<api.AdminApi> {
   async listNodes(): Promise<api.ListNodesReply> {
     const topology = this.#topology()
     const present = topology.nodes.filter(({ state }) => state !== 'gone')
-    return { nodes: present.map((node) => this.#view(topology, node)) }
+    const availability = this.#availability(topology)
+    return { nodes: present.map((node) => nodeView(topology, node, availability.liveness(node))) }
   }
 
   async getNode({ nodeId }: api.NodeRequest): Promise<api.NodeReply> {
@@ -202,9 +207,15 @@ export class AdminService implements Partial<api.AdminApi> {
 
   async removeNode({ nodeId }: api.NodeRequest): Promise<api.Nothing> {
     find(this.#topology(), nodeId)
+    this.#requireMajority()
     await this.#change((topology) => {
       const node = topology.nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
       if (node === undefined) return []
+      if (node.state === 'active' && this.#availability(topology).liveness(node) !== 'alive')
+        throw new CacheError(
+          'NOT_READY',
+          `${nodeId} does not answer, but is not declared failed yet: try again`,
+        )
       if (node.state === 'active')
         throw invalidArgument(
           `${nodeId} is up: use \`ringcache node decommission ${nodeId}\`, which moves its data away first`,
@@ -223,7 +234,7 @@ export class AdminService implements Partial<api.AdminApi> {
       throw invalidArgument(`the region ${name} exists already; \`region alter\` changes it`)
     const write = writeModeOf(settings)
     const place = { name, group: group || 'default' }
-    const factor = this.#topology().groups.find((one) => one.name === place.group)?.replicationFactor ?? 1
+    const factor = findGroup(this.#topology(), place.group).replicationFactor
     const region = withSettings(
       { ...DEFAULT_REGION, ...(write && storeDefaults(write, factor)), ...place },
       settings,
@@ -278,6 +289,11 @@ export class AdminService implements Partial<api.AdminApi> {
     const start = this.#topology()
     if (progressOf(start).copiesTotal === 0) throw invalidArgument('there is no rebalance to cancel')
     const target = cancelledRing(start)
+    const starved = starvedGroup(start, target)
+    if (starved !== undefined)
+      throw invalidArgument(
+        `the earlier nodes cannot hold the ${starved.replicationFactor} copies of the group ${starved.name}: first change it with \`ringcache group alter\``,
+      )
     await this.#change((topology) => {
       // Do not revert a change that another operator made since.
       if (topology.ring.nodes !== start.ring.nodes) {
@@ -297,15 +313,17 @@ export class AdminService implements Partial<api.AdminApi> {
   }
 
   #findings(topology: Topology): Finding[] {
-    const liveness = (nodeId: string, incarnation: string): string => this.#liveness(nodeId, incarnation)
-    return [...checkCluster(topology, liveness), ...levelFindings(topology)]
+    return [...this.#availability(topology).findings, ...levelFindings(topology)]
   }
 
-  #liveness(nodeId: string, incarnation: string): string {
-    const member = this.#ports.control
-      .members()
-      .find((one) => one.nodeId === nodeId && one.incarnation === incarnation)
-    return member?.liveness ?? (nodeId === this.#ports.nodeId ? 'alive' : 'unknown')
+  #availability(topology: Topology): Availability {
+    return new Availability(this.#ports.control, topology, this.#ports.nodeId)
+  }
+
+  /** @throws CacheError UNAVAILABLE, with the cause and the next step */
+  #requireMajority(): void {
+    const availability = this.#availability(this.#topology())
+    if (!availability.hasMajority) throw new CacheError('UNAVAILABLE', availability.lostMajority)
   }
 
   #progress(topology: Topology): api.ProgressMessage {
@@ -313,7 +331,7 @@ export class AdminService implements Partial<api.AdminApi> {
   }
 
   #view(topology: Topology, node: NodeRecord): api.NodeViewMessage {
-    return nodeView(topology, node, this.#liveness(node.nodeId, node.incarnation))
+    return nodeView(topology, node, this.#availability(topology).liveness(node))
   }
 
   #reply(nodeId: string): api.NodeReply {
@@ -329,12 +347,12 @@ export class AdminService implements Partial<api.AdminApi> {
 
 /** @throws CacheError INVALID_ARGUMENT when the other nodes could not hold all copies of a partition */
 function requireEnough(topology: Topology, nodeId: string): void {
-  const copies = Math.max(1, ...topology.groups.map(({ replicationFactor }) => replicationFactor))
-  const takers = topology.ring.nodes.filter(({ weight }) => weight > 0)
-  const left = takers.filter((node) => node.nodeId !== nodeId)
-  if (left.length === takers.length || left.length >= copies) return
+  const next = topology.ring.nodes.filter((node) => node.nodeId !== nodeId)
+  const group = starvedGroup(topology, next)
+  if (group === undefined) return
+  const ofGroup = topology.groups.length > 1 ? ` of the group ${group.name}` : ''
   throw invalidArgument(
-    `without ${nodeId} there are ${left.length} nodes for ${copies} copies of each partition: add a node first, or use --force to continue with fewer copies`,
+    `without ${nodeId} there are ${ownTakersOf(next, group).length} nodes for ${group.replicationFactor} copies of each partition${ofGroup}: add a node first, or use --force to continue with fewer copies`,
   )
 }
 

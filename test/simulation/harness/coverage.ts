@@ -23,6 +23,9 @@ export interface Coverage {
   settled: number
   blocked: number
   recovered: number
+  /** Forced recoveries, and former members that stopped when they returned. */
+  forced: number
+  shutOut: number
   answeredFromTable: number
   weakReads: number
   /** Runs of loaders of `getOrSet`. */
@@ -47,6 +50,10 @@ export interface Coverage {
   missed: number
   /** Entries evicted for lack of memory. */
   evictions: number
+  /** Changes of a group's factor, changes of its nodes, and operations in groups that were created under faults. */
+  factors: number
+  movedGroups: number
+  grouped: number
   checks: number
   events: number
   virtualMs: number
@@ -80,6 +87,8 @@ export function noCoverage(): Coverage {
     settled: 0,
     blocked: 0,
     recovered: 0,
+    forced: 0,
+    shutOut: 0,
     answeredFromTable: 0,
     weakReads: 0,
     loads: 0,
@@ -95,6 +104,9 @@ export function noCoverage(): Coverage {
     resumed: 0,
     missed: 0,
     evictions: 0,
+    factors: 0,
+    movedGroups: 0,
+    grouped: 0,
     checks: 0,
     events: 0,
     virtualMs: 0,

@@ -26,6 +26,11 @@ export const LOADED_ID: number = 2
 export const COHERENT: string = 'coherent'
 
 const MIB = 1024 * 1024
+/** Lower seeds are pinned to what they did without it. */
+const FIRST_SEED_WITH_RECOVERY = 100_000_000
+
+/** Two of three seeds from this one on change placement groups. Lower ones are pinned for other things. */
+export const FIRST_REGROUPING_SEED: number = 100_000_000
 
 export const ANY_SIZE: ScenarioLimits = { nodesMin: 3, nodesMax: 5 }
 
@@ -68,8 +73,12 @@ export interface Scenario {
   readonly primitives: number
   /** How many clients watch entries that they change. */
   readonly watchers: number
+  /** Whether the majority of the voters is lost for good, and a recovery is forced. */
+  readonly losesMajority: boolean
   /** The memory limits of the nodes, in turn, if a client keeps them full; otherwise empty. */
   readonly memoryLimitsBytes: readonly number[]
+  /** Whether an operator changes factors, and creates and moves placement groups. */
+  readonly regroups: boolean
 }
 
 /** The same seed and limits draw the same scenario. */
@@ -97,8 +106,10 @@ function drawScenario(seed: number, limits: ScenarioLimits = ANY_SIZE): Scenario
     keys: between(3, 6),
     faultEveryMs: between(120, 700),
     faultsMin: 5,
+    regroups: seed >= FIRST_REGROUPING_SEED && seed % 3 !== 0,
     churn: chance(0.3),
     hasty: chance(0.5),
+    losesMajority: seed >= FIRST_SEED_WITH_RECOVERY && seed % 5 === 0,
     loaders: chance(0.75) ? between(2, 4) : 0,
   }
   const readers = drawn.loaders === 0 ? 0 : between(0, 2)

@@ -3,6 +3,7 @@
  * healed, the histories of all keys. The seed decides everything, so a failing run is replayed by its seed alone.
  */
 
+import type { Cache } from '../../../src/client/cache.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { type HistoryOperation, HistoryRecorder } from '../../../src/testing/history.ts'
 import { checkLinearizability, describeViolation } from '../../../src/testing/linearizability.ts'
@@ -20,11 +21,13 @@ import { Invariants, LEASE_MAX_MS } from './invariants.ts'
 import { LoadingApplication } from './loading-application.ts'
 import { lockState } from './lock-state.ts'
 import { LOCK_TTL_MS, LockingApplication, LockWitness } from './locking-application.ts'
+import { LostMajority } from './lost-majority.ts'
 import { MemoryPressure, PAGES } from './memory-pressure.ts'
 import { MessageWitness, MessagingApplication } from './messaging-application.ts'
 import { NearReader } from './near-reader.ts'
 import { before, partitionOfKey } from './partition-history.ts'
 import { PrimitivesApplication } from './primitives-application.ts'
+import { GROUPED, misplaced, Regrouping } from './regrouping.ts'
 import { RunLog } from './run-log.ts'
 import {
   COHERENT,
@@ -58,6 +61,8 @@ const HEAL_MS_MAX = 60_000
 const CUT_MS_MAX = 6000
 /** Writing a cluster over takes minutes on the slowest network. */
 const FILL_MS_MAX = 900_000
+/** From the loss of the majority until the lost nodes are replaced. */
+const RECOVERY_MS_MAX = 120_000
 const CHECK_STEPS_MAX = 400_000
 
 export async function simulate(seed: number, options: RunOptions = {}): Promise<SimulationReport> {
@@ -83,7 +88,11 @@ class Run {
   readonly #locks = new LockWitness((what) => this.#log.violation(what))
   readonly #messages = new MessageWitness(() => this.#cluster.time.monotonicMs())
   readonly #coherentRecorder: HistoryRecorder
+  /** The application in the group that is created under faults, with its history. */
+  #grouped: Application | undefined
+  readonly #groupedRecorder = new HistoryRecorder(() => this.#cluster.time.monotonicMs() * 1e6)
   #pressure: MemoryPressure | undefined
+  #lostMajority: LostMajority | undefined
   #coherentValue = 0
   #primitiveValue = 0
   /** When a node was first suspended. */
@@ -131,6 +140,7 @@ class Run {
         // First, since the invariants reset the marks of the nodes on which something ran.
         this.#pressure?.check()
         this.#invariants.check()
+        this.#lostMajority?.check()
         this.#watchClocks()
         this.#locks.check(this.#areLocksDoubtful)
       }
@@ -141,6 +151,7 @@ class Run {
     }
     this.#recorder.close()
     this.#coherentRecorder.close()
+    this.#groupedRecorder.close()
     this.#checkHistory()
     return this.#report()
   }
@@ -184,12 +195,21 @@ class Run {
       say: (line) => this.#log.say(line),
     })
     const churning = churn ? await this.#churn() : undefined
+    const { regroups, timeoutMs } = this.#scenario
+    const grouped = regroups
+      ? await this.#cluster.connect({ timeout: timeoutMs, connectTimeout: 20_000 }, GROUPED)
+      : undefined
+    if (this.#scenario.losesMajority) this.#lostMajority = await this.#loseMajority()
+    const disaster = this.#lostMajority
     faults.start()
     faults.tend()
-    const untilMs = this.#cluster.time.monotonicMs() + RUN_MS_MAX
+    const runMs = RUN_MS_MAX + (disaster === undefined ? 0 : RECOVERY_MS_MAX)
+    const untilMs = this.#cluster.time.monotonicMs() + runMs
     const enough = (): boolean =>
       this.#cluster.time.monotonicMs() > untilMs ||
-      (faults.count >= faultsMin && applications.reduce((sum, one) => sum + one.operations, 0) >= operations)
+      (disaster?.isOver !== false &&
+        faults.count >= faultsMin &&
+        applications.reduce((sum, one) => sum + one.operations, 0) >= operations)
     const work = [
       ...applications,
       ...loading,
@@ -200,9 +220,11 @@ class Run {
       ...locking,
       ...watching,
     ].map((one) => one.run(enough))
+    if (grouped !== undefined) work.push(this.#regroup(grouped, enough))
     if (churning !== undefined) work.push(churning.run(enough))
     if (this.#pressure !== undefined) work.push(this.#pressure.run(enough))
-    await this.#cluster.run(Promise.all(work), RUN_MS_MAX + 20_000)
+    if (disaster !== undefined) work.push(disaster.run(faults))
+    await this.#cluster.run(Promise.all(work), runMs + 20_000)
     faults.end()
     this.#log.say('FAULTS ARE OVER')
     for (const { loads, changes } of loading) {
@@ -249,6 +271,54 @@ class Run {
       violation: (what) => this.#log.violation(what),
       say: this.#log.isRead ? (line) => this.#log.say(line) : undefined,
     })
+  }
+
+  /** Changes groups until `enough` says so, and uses the new group as soon as its client knows it. */
+  async #regroup(client: Cache, enough: () => boolean): Promise<void> {
+    const { seed, minInSync, timeoutMs, thinkMaxMs, keys } = this.#scenario
+    const cluster = this.#cluster
+    const random = new SeededRandom(seed ^ 0x6a0b_5e17)
+    const isHeld = (): boolean => this.#lostMajority?.isStriking === true
+    const operator = new Regrouping({
+      cluster,
+      random,
+      minInSync,
+      isHeld,
+      say: (line) => this.#log.say(line),
+    })
+    operator.start()
+    const host = cluster.clientHost(GROUPED)
+    const cache = client.region(GROUPED)
+    const isKnown = (): Promise<boolean> =>
+      cache.has('key').then(
+        () => true,
+        () => false,
+      )
+    while (!enough() && !(await isKnown())) await new Promise<void>((resolve) => host.after(50, resolve))
+    if (!enough()) {
+      this.#grouped = new Application({
+        process: 0,
+        cache,
+        host,
+        random: new SeededRandom(random.uint32()),
+        recorder: this.#groupedRecorder,
+        keys: new KeySpace(keys),
+        thinkMaxMs,
+        timeoutMs,
+        violation: (what) => this.#log.violation(`${GROUPED}: ${what}`),
+        say: undefined,
+      })
+      await this.#grouped.run(enough)
+      this.#coverage.grouped = this.#grouped.operations
+    }
+    operator.end()
+  }
+
+  #unhealed(): string[] {
+    return [
+      ...unhealed(this.#cluster),
+      ...(this.#scenario.regroups ? misplaced(this.#watch.newest, true) : []),
+    ]
   }
 
   async #loading(name: string): Promise<LoadingApplication> {
@@ -426,6 +496,21 @@ class Run {
     await cluster.run(this.#pressure.fill(), FILL_MS_MAX)
   }
 
+  async #loseMajority(): Promise<LostMajority> {
+    const cluster = this.#cluster
+    const disaster = new LostMajority({
+      cluster,
+      cache: await cluster.connect({ timeout: 2000, connectTimeout: 20_000 }, 'ledger'),
+      random: new SeededRandom(this.#scenario.seed ^ 0x10_57ed),
+      watch: this.#watch,
+      coverage: this.#coverage,
+      log: this.#log,
+      partitions: this.#scenario.partitions,
+    })
+    await cluster.run(disaster.prepare())
+    return disaster
+  }
+
   async #churn(): Promise<Churn> {
     const cache = await this.#cluster.connect({ region: 'churn', timeout: 1000 }, 'churner')
     return new Churn(
@@ -439,10 +524,10 @@ class Run {
   /** Invariant 7: everything is replicated, settled and served again, within a bound; then each key is read once more. */
   async #heal(): Promise<void> {
     const startMs = this.#cluster.time.monotonicMs()
-    let problems = unhealed(this.#cluster)
+    let problems = this.#unhealed()
     while (problems.length > 0 && this.#cluster.time.monotonicMs() - startMs < HEAL_MS_MAX) {
       await this.#cluster.time.advance(100)
-      problems = unhealed(this.#cluster)
+      problems = this.#unhealed()
     }
     for (const problem of problems.slice(0, 5)) this.#log.violation(`not healed: ${problem}`)
     if (problems.length === 0)
@@ -450,8 +535,16 @@ class Run {
     const reader = await this.#application(this.#scenario.clients)
     const answered = await this.#cluster.run(reader.readAll(), 120_000)
     if (!answered && problems.length === 0) this.#log.violation('a key can not be read after all has healed')
+    if (
+      problems.length === 0 &&
+      this.#grouped &&
+      !(await this.#cluster.run(this.#grouped.readAll(), 120_000))
+    )
+      this.#log.violation(`a key of ${GROUPED} can not be read after all has healed`)
     if (problems.length === 0 && this.#pressure !== undefined)
       await this.#cluster.run(this.#pressure.finish(), FILL_MS_MAX)
+    if (problems.length === 0 && this.#lostMajority !== undefined)
+      await this.#cluster.run(this.#lostMajority.finish(), 120_000)
     const others =
       this.#loaders.length + this.#messengers.length + this.#lockers.length + this.#watchers.length
     if (problems.length > 0 || others === 0) return
@@ -497,6 +590,14 @@ class Run {
       return before(operation, Math.min(recoveredMs ?? Number.POSITIVE_INFINITY, this.#doubtfulMs) * 1e6)
     })
     this.#checkOne(coherent)
+    const { groups: [, group] = [], regions = [] } = this.#watch.newest ?? {}
+    if (group === undefined) return
+    const grouped = this.#groupedRecorder.operations.flatMap((operation) => {
+      const partition = partitionOfKey(operation.key, group.partitionCount, regions.at(-1)?.regionId)
+      const recoveredMs = this.#watch.recovered.get(group.firstPartition + partition)
+      return recoveredMs === undefined ? [operation] : before(operation, recoveredMs * 1e6)
+    })
+    this.#checkOne(grouped)
   }
 
   #checkOne(operations: readonly HistoryOperation[]): void {

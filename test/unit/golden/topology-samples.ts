@@ -212,6 +212,12 @@ const TRANSFORMS: TransformOf = {
   FailoverBegun: { kind: 'FailoverBegun', from: node.nodeId, to: owner.nodeId },
   FailoverEnded: { kind: 'FailoverEnded', from: node.nodeId },
   GroupCreated: { kind: 'GroupCreated', group: { name: 'more', replicationFactor: 2, partitionCount: 300 } },
+  GroupAltered: {
+    kind: 'GroupAltered',
+    name: 'more',
+    expected: { replicationFactor: 2, nodes: [] },
+    placing: { replicationFactor: 1, nodes: [node.nodeId] },
+  },
   RegionCreated: { kind: 'RegionCreated', region: newRegion },
   RegionAltered: { kind: 'RegionAltered', region },
   RegionDropped: { kind: 'RegionDropped', regionId: 300 },
@@ -279,6 +285,10 @@ const WITH_LEVELS: readonly TopologyChange[] = [
 const WITH_SETTINGS: readonly TopologyChange[] = [
   { kind: 'RegionCreated', region: { ...newRegion, coherent: true, ...WRITES } },
   { kind: 'RegionAltered', region: { ...region, ...WRITES } },
+  {
+    kind: 'GroupCreated',
+    group: { name: 'more', replicationFactor: 1, partitionCount: 300, nodes: [node.nodeId] },
+  },
 ]
 
 export const TRANSFORM_COUNT: number =

@@ -1,0 +1,176 @@
+/** `ringcache init`, `up`, `down` and `health` in an empty folder, as a user meets them. */
+
+import { spawn } from 'node:child_process'
+import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest'
+import { loadClusterConfig } from '../../src/config/load.ts'
+import { launch, MAIN, type Printed, runCommand } from '../support/launched-command.ts'
+import { PATIENT_COMMAND } from '../support/patience.ts'
+import { isFull } from '../support/test-size.ts'
+
+const PORT = 22_401
+
+let folder: string
+let config: string
+const ringcache = (...args: string[]): Promise<Printed> => runCommand([...args, '--config', config])
+const init = (nodes: number): Promise<Printed> =>
+  ringcache('init', '--nodes', `${nodes}`, '--port', `${PORT}`)
+const health = (...args: string[]): Promise<Printed> => ringcache('health', ...args, ...PATIENT_COMMAND)
+const pidOf = (node: string): number => Number(readFileSync(join(folder, `.ringcache/${node}.pid`), 'utf8'))
+
+beforeEach(() => {
+  folder = mkdtempSync(join(tmpdir(), 'ringcache local-'))
+  config = join(folder, 'cluster.yaml')
+})
+afterEach(async () => {
+  await ringcache('down')
+  rmSync(folder, { recursive: true, force: true })
+})
+
+it('init writes three nodes with dashboards and snapshots, and never replaces a file', async () => {
+  expect(await ringcache('up')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('`ringcache init`'),
+  })
+  expect(await ringcache('init')).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining(`up --config '${config}'`),
+  })
+  expect(await init(5)).toMatchObject({ code: 1, stderr: expect.stringContaining('already exists') })
+  expect(await loadClusterConfig(config)).toMatchObject({
+    nodes: [1, 2, 3].map((n) => ({ address: `127.0.0.1:740${n}`, http: { text: `127.0.0.1:750${n}` } })),
+    snapshots: { onStop: true },
+  })
+})
+
+it.runIf(isFull)('up --detach serves until down, and the next up has the values', async () => {
+  await init(3)
+  const up = await ringcache('up', '--detach')
+  expect(up).toMatchObject({ code: 0, stdout: expect.stringMatching(/^ready {2}3 nodes/) })
+  const [, dashboard = ''] = /Dashboard: (\S+)/.exec(up.stdout) ?? []
+  expect((await fetch(dashboard)).headers.get('content-type')).toContain('text/html')
+  expect((await health('--member')).code).toBe(0)
+  expect((await ringcache('key', 'set', 'greeting', '"hello"', ...PATIENT_COMMAND)).code).toBe(0)
+  expect(await ringcache('up')).toMatchObject({ code: 1, stderr: expect.stringContaining('already running') })
+
+  const first = pidOf('node1')
+  process.kill(pidOf('node3'), 'SIGKILL')
+  await expect
+    .poll(() => health())
+    .toMatchObject({ code: 2, stdout: expect.stringMatching(/22403 +unreachable/) })
+  await expect.poll(async () => (await health('--node', 'node1')).code).toBe(0)
+  expect((await ringcache('up', '--detach')).code).toBe(0)
+  expect(pidOf('node1')).toBe(first)
+
+  const valid = readFileSync(config)
+  appendFileSync(config, 'a mistake: [')
+  expect(await ringcache('down')).toMatchObject({ code: 0, stdout: '3 nodes stopped\n' })
+  writeFileSync(config, valid)
+  expect((await ringcache('up', '--detach')).code).toBe(0)
+  expect((await ringcache('key', 'get', 'greeting', ...PATIENT_COMMAND)).stdout).toContain('hello')
+})
+
+it.runIf(isFull).each([
+  ['down', 0],
+  ['a crash', 3],
+])('up ends after %s of all its nodes, with code %i', async (cause, code) => {
+  await init(1)
+  const { child, ended } = launch(['up', '--config', config], ['ignore', 'pipe', 'ignore'])
+  let said = ''
+  child.stdout?.on('data', (part) => {
+    said += part
+  })
+  await expect.poll(() => said).toMatch(/^ready {2}1 node /m)
+  if (cause === 'down') await ringcache('down')
+  else process.kill(pidOf('node1'), 'SIGKILL')
+  expect((await ended).code).toBe(code)
+})
+
+it.runIf(isFull)('health tells a node that waits for its cluster from one that does not run', async () => {
+  await init(3)
+  expect((await health('--node', 'node1')).code).toBe(2)
+  expect(await health('--node', 'node9')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('it has node1'),
+  })
+  const { child, ended } = launch(['start', '--config', config, '--node', 'node1'], 'ignore')
+  onTestFinished(async () => void (child.kill('SIGKILL') && (await ended)))
+  await expect
+    .poll(() => health('--node', 'node1'))
+    .toMatchObject({ code: 3, stdout: expect.stringContaining('not serving') })
+  expect(await health('--node', 'node1', '--live')).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining('alive'),
+  })
+
+  // It answers like a node of this cluster, but the launcher has not started it.
+  expect(await ringcache('up', '--detach')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining(`Port ${PORT} for node1 is already in use`),
+  })
+})
+
+it.runIf(isFull)('up shows why a node ended, and leaves no other one running', async () => {
+  await init(3)
+  mkdirSync(join(folder, 'data'))
+  writeFileSync(join(folder, 'data/node2'), '')
+  expect(await ringcache('up', '--detach')).toMatchObject({
+    code: 3,
+    stderr: expect.stringMatching(/node2 ended while it started:\n.*is not a folder/s),
+  })
+  expect((await ringcache('down')).stdout).toBe('no node was running\n')
+})
+
+it.runIf(isFull)('down fails if a node could not save its last snapshot', async () => {
+  await init(1)
+  mkdirSync(join(folder, 'data/node1'), { recursive: true })
+  writeFileSync(join(folder, 'data/node1/snapshots'), 'not a folder')
+  expect((await ringcache('up', '--detach')).code).toBe(0)
+  expect(await ringcache('down')).toMatchObject({
+    code: 3,
+    stderr: expect.stringMatching(/^node1 stopped with an error: .*snapshot was not saved/),
+  })
+})
+
+it('down leaves a process alone that has the pid of a former node', async () => {
+  const other = spawn(process.execPath, ['-e', 'process.stdin.resume()', '--', '--node', 'node1'])
+  onTestFinished(() => void other.kill())
+  mkdirSync(join(folder, '.ringcache'))
+  writeFileSync(join(folder, '.ringcache/node1.pid'), `${other.pid}\n`)
+  expect((await ringcache('down')).stdout).toBe('no node was running\n')
+})
+
+/** Each `start()` runs the command in `args`. A manager may keep its children alive, to hear from them. */
+const MANAGERS = {
+  'a shell or systemd': "const start = () => spawn(process.execPath, args, { stdio: 'inherit' })",
+  'a manager that loads its own code into the node':
+    "const start = () => fork(args[0], args.slice(1), { execArgv: ['--import', 'data:text/javascript,setInterval(() => {}, 1000)'] })",
+  'the cluster module':
+    'cluster.setupPrimary({ exec: args[0], args: args.slice(1) }); const start = () => cluster.fork().process',
+}
+
+it.runIf(isFull).for(Object.entries(MANAGERS))(
+  'a node exits and names its taken port under %s',
+  async ([, start]) => {
+    writeFileSync(config, `nodes: [{ id: node1, address: '127.0.0.1:${PORT}', dataDir: none }]`)
+    const manager = join(folder, 'manager.cjs')
+    writeFileSync(
+      manager,
+      `const [{ fork, spawn }, cluster, args] = [require('child_process'), require('cluster'), process.argv.slice(2)]
+    ${start}
+    const children = [start(), start()]
+    const end = () => children.forEach((child) => child.kill())
+    process.once('SIGTERM', end)
+    for (const child of children) child.on('exit', (code) => { process.exitCode ??= code; end() })`,
+    )
+    const child = spawn(process.execPath, [manager, MAIN, 'start', '--config', config, '--node', 'node1'])
+    onTestFinished(() => void child.kill())
+    const said = text(child.stderr)
+    child.stdout.resume()
+    await expect.poll(() => child.exitCode).toBe(1)
+    expect(await said).toMatch(new RegExp(`^port ${PORT} is already in use[^\\n]*\\n$`))
+  },
+)
