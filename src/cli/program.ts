@@ -10,35 +10,40 @@ const { version } = JSON.parse(readFileSync(new URL('../../package.json', import
   version: string
 }
 
-/** In the order of the help. A command loads its own modules only. */
+// Each import on demand divides the bundle further, and a node's start loads the parts one by one. So commands that need
+// the same modules share one.
+const adminCommands = () => import('./commands/admin-commands.ts')
+const dataCommands = () => import('./commands/data-commands.ts')
+
+/** In the order of the help. */
 const COMMANDS: Readonly<Record<string, () => Promise<Command>>> = {
   init: async () => (await import('./commands/init.ts')).initCommand(),
   up: async () => (await import('./commands/up.ts')).upCommand(),
   down: async () => (await import('./commands/up.ts')).downCommand(),
   start: async () => (await import('./commands/start.ts')).startCommand(),
-  status: async () => (await import('./commands/status.ts')).statusCommand(),
+  status: async () => (await adminCommands()).statusCommand(),
   health: async () => (await import('./commands/health.ts')).healthCommand(),
-  cluster: async () => (await import('./commands/cluster.ts')).clusterCommand(),
+  cluster: async () => (await adminCommands()).clusterCommand(),
   cert: async () => (await import('./commands/cert/cert.ts')).certCommand(),
   token: async () => (await import('./commands/token.ts')).tokenCommand(),
-  auth: async () => (await import('./commands/auth.ts')).authCommand(),
-  node: async () => (await import('./commands/node.ts')).nodeCommand(),
-  region: async () => (await import('./commands/region.ts')).regionCommand(),
-  group: async () => (await import('./commands/group.ts')).groupCommand(),
-  key: async () => (await import('./commands/key/key.ts')).keyCommand(),
-  tag: async () => (await import('./commands/tag.ts')).tagCommand(),
-  slow: async () => (await import('./commands/inspection.ts')).slowCommand(),
-  client: async () => (await import('./commands/inspection.ts')).clientCommand(),
-  lock: async () => (await import('./commands/lock.ts')).lockCommand(),
-  message: async () => (await import('./commands/message.ts')).messageCommand(),
-  store: async () => (await import('./commands/store.ts')).storeCommand(),
+  auth: async () => (await adminCommands()).authCommand(),
+  node: async () => (await adminCommands()).nodeCommand(),
+  region: async () => (await adminCommands()).regionCommand(),
+  group: async () => (await adminCommands()).groupCommand(),
+  key: async () => (await dataCommands()).keyCommand(),
+  tag: async () => (await dataCommands()).tagCommand(),
+  slow: async () => (await adminCommands()).slowCommand(),
+  client: async () => (await adminCommands()).clientCommand(),
+  lock: async () => (await dataCommands()).lockCommand(),
+  message: async () => (await dataCommands()).messageCommand(),
+  store: async () => (await dataCommands()).storeCommand(),
   snapshot: async () => (await import('./commands/snapshot/snapshot.ts')).snapshotCommand(),
-  jobs: async () => (await import('./commands/jobs.ts')).jobsCommand(),
-  events: async () => (await import('./commands/events.ts')).eventsCommand(),
-  alert: async () => (await import('./commands/alert.ts')).alertCommand(),
-  access: async () => (await import('./commands/access.ts')).accessCommand(),
-  audit: async () => (await import('./commands/audit.ts')).auditCommand(),
-  metrics: async () => (await import('./commands/metrics.ts')).metricsCommand(),
+  jobs: async () => (await adminCommands()).jobsCommand(),
+  events: async () => (await adminCommands()).eventsCommand(),
+  alert: async () => (await adminCommands()).alertCommand(),
+  access: async () => (await adminCommands()).accessCommand(),
+  audit: async () => (await adminCommands()).auditCommand(),
+  metrics: async () => (await adminCommands()).metricsCommand(),
 }
 
 /** Builds the command tree. If `name` is a command, only that one is loaded; help and misspelt names need all. */

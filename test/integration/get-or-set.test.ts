@@ -7,8 +7,8 @@ import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
 import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { RemoteProcess } from '../../scripts/harness/remote-process.ts'
 import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
-import { progressOf, stepsLeft } from '../../src/control/rebalance/progress.ts'
 import type { Asked, LoadingMethods } from '../support/loading-process.ts'
+import { ObservedNode } from '../support/observed-node.ts'
 import { until } from '../support/patience.ts'
 import { SlowDatabase } from '../support/slow-database.ts'
 
@@ -53,7 +53,9 @@ async function askAll(
       applications.map((one) => one.call('connect', { nodes: processes.addresses, timeout: TIMEOUT_MS })),
     )
     // A node that starts late is handed its partitions, and each new primary grants a load of its own.
-    await until(() => watch.problem() === undefined && stepsLeft(progressOf(watch.topology)) === 0, 20)
+    using node = new ObservedNode(processes.addresses[0] as string)
+    const rebalance = () => node.admin.rebalance({ action: 'SHOW', includeDrained: false })
+    await until(async () => watch.problem() === undefined && (await rebalance()).progress.state === 'idle', 50)
     // Waits for a takeover, however busy the machine is.
     const options = { hardTimeout: HARD_TIMEOUT_MS, cacheTimeout: TIMEOUT_MS }
     const answers = applications.map((one) =>

@@ -34,7 +34,7 @@ it('loads no module at the start that only ordinary calls, backups or other comm
   const among = (part: string): string[] => loaded.filter((module) => module.includes(part))
   expect(among('/dist/lib/cache-node-')).toHaveLength(1)
   // Hundreds of modules take longer to load than all the rest of a start.
-  expect(among('/dist/lib/').length).toBeLessThan(75)
+  expect(among('/dist/lib/').length).toBeLessThan(50)
   expect(among('/dist/cli/')).toHaveLength(1)
   expect(among('/node_modules/@grpc/grpc-js/')).not.toEqual([])
   for (const part of [
@@ -45,7 +45,8 @@ it('loads no module at the start that only ordinary calls, backups or other comm
     '/dist/lib/s3-store-',
     '/dist/lib/aws-sdk',
     '/dist/lib/snapshot-',
-    '/dist/lib/status-',
+    '/dist/lib/admin-commands-',
+    '/dist/lib/data-commands-',
   ])
     expect(among(part)).toEqual([])
 })

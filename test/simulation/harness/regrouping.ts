@@ -1,6 +1,6 @@
 /**
- * An operator who changes placement groups while faults strike: changes the factor, moves a group to other nodes, and
- * creates a group with a region. No change may lose an acknowledged write, which the histories show.
+ * An operator who changes placement groups while faults strike: changes the factor, moves a group to other nodes,
+ * creates a group with a region, and fails nodes over. No change may lose an acknowledged write, which the histories show.
  *
  * Invariant: once all has healed, each partition has exactly the copies that its group asks for, on the group's nodes.
  * Its former primary may still be there too: a node that was often silent gets no primaries for up to ten minutes (R69).
@@ -10,8 +10,9 @@ import { DEFAULT_REGION } from '../../../src/control/node-options.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
+import { failoverOf } from '../../../src/topology/placement/failovers.ts'
 import { placingOf } from '../../../src/topology/placement/groups.ts'
-import type { GroupPlacing, GroupRecord, Topology } from '../../../src/topology/topology.ts'
+import type { GroupPlacing, GroupRecord, NodeRecord, Topology } from '../../../src/topology/topology.ts'
 
 /** The name of the group that is created, and of its region. */
 export const GROUPED: string = 'grouped'
@@ -60,6 +61,7 @@ export class Regrouping {
 
   #changes(topology: Topology): TopologyChange[] {
     const { groups, regions } = topology
+    if (this.#chance(0.15)) return [this.#failover(topology)]
     const placing = this.#placing(topology)
     if (!regions.some(({ name }) => name === GROUPED) && this.#chance(0.6)) {
       const { replicationFactor, nodes } = placing
@@ -71,6 +73,14 @@ export class Regrouping {
     }
     const group = groups[this.#between(0, groups.length - 1)] as GroupRecord
     return [{ kind: 'GroupAltered', name: group.name, expected: placingOf(group), placing }]
+  }
+
+  #failover(topology: Topology): TopologyChange {
+    const { nodes } = topology
+    const undone = nodes.find((_, at) => failoverOf(topology, at) !== undefined)
+    if (undone !== undefined) return { kind: 'FailoverEnded', from: undone.nodeId }
+    const anyNode = () => (nodes[this.#between(0, nodes.length - 1)] as NodeRecord).nodeId
+    return { kind: 'FailoverBegun', from: anyNode(), to: anyNode() }
   }
 
   #placing({ nodes: records }: Topology): GroupPlacing {

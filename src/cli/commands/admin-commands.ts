@@ -1,0 +1,15 @@
+/** The commands that use the admin API. They are loaded together. */
+
+export { accessCommand } from './access.ts'
+export { alertCommand } from './alert.ts'
+export { auditCommand } from './audit.ts'
+export { authCommand } from './auth.ts'
+export { clusterCommand } from './cluster.ts'
+export { eventsCommand } from './events.ts'
+export { groupCommand } from './group.ts'
+export { clientCommand, slowCommand } from './inspection.ts'
+export { jobsCommand } from './jobs.ts'
+export { metricsCommand } from './metrics.ts'
+export { nodeCommand } from './node.ts'
+export { regionCommand } from './region.ts'
+export { statusCommand } from './status.ts'
