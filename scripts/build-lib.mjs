@@ -43,19 +43,46 @@ for (const name of fs.readdirSync(dist, { recursive: true })) {
     programs[program] = path.join(path.dirname(file), `${program}.js`)
 }
 
-/** Programs are in dist/lib, too. Other files are found from the place of the module in dist. */
+/** The text of a module. Programs are in dist/lib, too. Other files are found from the place of the module in dist. */
+function placed(file) {
+  const place = JSON.stringify(path.relative(target, file).split(path.sep).join('/'))
+  return fs
+    .readFileSync(file, 'utf8')
+    .replaceAll(PROGRAM, "new URL('./$1.js', import.meta.own)")
+    .replaceAll('import.meta.url', `new URL(${place}, import.meta.url).href`)
+    .replaceAll('import.meta.own', 'import.meta.url')
+}
+
 const places = {
   name: 'places',
   setup({ onLoad, onResolve }) {
     onResolve({ filter: /\/aws-sdk\.js$/ }, () => ({ path: './aws-sdk.cjs', external: true }))
+    onLoad({ filter: /\.js$/ }, ({ path: file }) => ({ contents: placed(file), loader: 'js' }))
+  },
+}
+
+/**
+ * esbuild makes a file for each set of entry points that share a module. Small modules that nearly everything uses would
+ * take twenty files, so every entry point imports them all, and they take one. None of them may import a package.
+ */
+const COMMON = /^(kernel\W|adapters\Wsystem\W(?!log)|wire\Wfeature-levels|config\Whttp-url).*\.js$/
+const commonImports = fs
+  .readdirSync(dist, { recursive: true })
+  .filter((name) => COMMON.test(name))
+  .sort()
+  .map((name) => `import ${JSON.stringify(path.join(dist, name))}`)
+const common = {
+  name: 'common',
+  setup({ onLoad, onResolve }) {
+    onResolve({ filter: /^common:$/ }, () => ({ path: 'all', namespace: 'common' }))
+    onLoad({ filter: /^all$/, namespace: 'common' }, () => ({
+      contents: commonImports.join('\n'),
+      resolveDir: dist,
+    }))
     onLoad({ filter: /\.js$/ }, ({ path: file }) => {
-      const place = JSON.stringify(path.relative(target, file).split(path.sep).join('/'))
-      const contents = fs
-        .readFileSync(file, 'utf8')
-        .replaceAll(PROGRAM, "new URL('./$1.js', import.meta.own)")
-        .replaceAll('import.meta.url', `new URL(${place}, import.meta.url).href`)
-        .replaceAll('import.meta.own', 'import.meta.url')
-      return { contents, loader: 'js' }
+      const name = path.relative(dist, file)
+      if (COMMON.test(name) || name.startsWith('..')) return undefined
+      return { contents: `${placed(file)}\nimport 'common:'`, loader: 'js' }
     })
   },
 }
@@ -99,7 +126,12 @@ const settings = {
   logLevel: 'warning',
   plugins: [places],
 }
-const { metafile } = await build({ ...settings, entryPoints: modules, splitting: true })
+const { metafile } = await build({
+  ...settings,
+  entryPoints: modules,
+  splitting: true,
+  plugins: [common, places],
+})
 // Each is one file: parts that it shared would divide those of all other uses.
 await build({ ...settings, entryPoints: programs })
 const sdk = await build({

@@ -55,7 +55,10 @@ async function askAll(
     // A node that starts late is handed its partitions, and each new primary grants a load of its own.
     using node = new ObservedNode(processes.addresses[0] as string)
     const rebalance = () => node.admin.rebalance({ action: 'SHOW', includeDrained: false })
-    await until(async () => watch.problem() === undefined && (await rebalance()).progress.state === 'idle', 50)
+    await until(
+      async () => watch.problem() === undefined && (await rebalance()).progress.state === 'idle',
+      50,
+    )
     // Waits for a takeover, however busy the machine is.
     const options = { hardTimeout: HARD_TIMEOUT_MS, cacheTimeout: TIMEOUT_MS }
     const answers = applications.map((one) =>
