@@ -7,7 +7,7 @@ import { type CacheError, toCacheError } from '../../src/kernel/errors.ts'
 import { createTestCluster, memoryStore, type TestCluster, type TestNode } from '../../src/testing/index.ts'
 import { foundedMsOf } from '../../src/topology/cluster-id.ts'
 import { openOwnCluster } from '../support/client-on-cluster.ts'
-import { sized } from '../support/test-size.ts'
+import { isFull, sized } from '../support/test-size.ts'
 
 const LONG = { timeout: '30s' } as const
 
@@ -72,37 +72,40 @@ describe('a client whose cluster is created anew', () => {
     })
   })
 
-  it('stays with its cluster while that answers, also if a stray node is the first after an outage', async () => {
-    const changed: Record<string, Partial<NodeOptions>> = {}
-    const { cluster, cache, run, time } = await changeable(changed)
-    let adoptions = 0
-    cache.on('newCluster', () => adoptions++)
-    await run(cache.set('k', 1))
-    const stray = cluster.nodes[0] as TestNode
-    changed[stray.nodeId] = {
-      nodes: [{ nodeId: stray.nodeId, address: stray.address, zone: '' }],
-      replicationFactor: 1,
-    }
-    cluster.killNode(stray)
-    for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, stray.nodeId)
-    cluster.startNode(stray, { disk: 'empty' })
-    await time.advance(15_000)
-    expect(stray.core?.status().state).toBe('serving')
-    expect(await run(cache.get('k'))).toBe(1)
-    for (const { nodeId } of cluster.nodes) {
-      cluster.network.cut('app', nodeId)
-      cluster.network.reset('app', nodeId)
-    }
-    await time.advance(20_000)
-    // The others follow as soon as the stray node has answered.
-    cluster.network.onDelivery = (from, to) => {
-      if (from === stray.nodeId && to === 'app')
-        for (const { nodeId } of cluster.nodes) cluster.network.heal('app', nodeId)
-    }
-    cluster.network.heal('app', stray.nodeId)
-    await time.advance(10_000)
-    expect([await run(cache.get('k')), adoptions]).toEqual([1, 0])
-  })
+  it.runIf(isFull)(
+    'stays with its cluster while that answers, also if a stray node is the first after an outage',
+    async () => {
+      const changed: Record<string, Partial<NodeOptions>> = {}
+      const { cluster, cache, run, time } = await changeable(changed)
+      let adoptions = 0
+      cache.on('newCluster', () => adoptions++)
+      await run(cache.set('k', 1))
+      const stray = cluster.nodes[0] as TestNode
+      changed[stray.nodeId] = {
+        nodes: [{ nodeId: stray.nodeId, address: stray.address, zone: '' }],
+        replicationFactor: 1,
+      }
+      cluster.killNode(stray)
+      for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, stray.nodeId)
+      cluster.startNode(stray, { disk: 'empty' })
+      await time.advance(15_000)
+      expect(stray.core?.status().state).toBe('serving')
+      expect(await run(cache.get('k'))).toBe(1)
+      for (const { nodeId } of cluster.nodes) {
+        cluster.network.cut('app', nodeId)
+        cluster.network.reset('app', nodeId)
+      }
+      await time.advance(20_000)
+      // The others follow as soon as the stray node has answered.
+      cluster.network.onDelivery = (from, to) => {
+        if (from === stray.nodeId && to === 'app')
+          for (const { nodeId } of cluster.nodes) cluster.network.heal('app', nodeId)
+      }
+      cluster.network.heal('app', stray.nodeId)
+      await time.advance(10_000)
+      expect([await run(cache.get('k')), adoptions]).toEqual([1, 0])
+    },
+  )
 
   it('does not repeat a write that the old one may have applied, and sends one that was not sent', async () => {
     const { cluster, cache, run, failure, time, connect } = await openOwnCluster()
@@ -125,8 +128,8 @@ describe('a client whose cluster is created anew', () => {
     expect(await run(cache.get('sent'))).toBeUndefined()
   })
 
-  it('applies each write at most once under load, whenever the cluster ends', async () => {
-    for (let seed = 1; seed <= sized(1, 20); seed++) {
+  it.runIf(isFull)('applies each write at most once under load, whenever the cluster ends', async () => {
+    for (let seed = 1; seed <= 20; seed++) {
       const cluster = await createTestCluster({ seed })
       onTestFinished(() => cluster.close())
       const cache = await cluster.connect(LONG)
@@ -151,6 +154,21 @@ describe('a client whose cluster is created anew', () => {
         expect([end, counts.get(key)], `seed ${seed}`).toMatchObject([{ code: 'OUTCOME_UNKNOWN' }, undefined])
       await cluster.run(cache.close())
     }
+  })
+
+  it('fails a condition with a version of the old one, although the numbers match', async () => {
+    const { cluster, cache, run } = await openOwnCluster({}, { nodes: 1 })
+    const written = await run(cache.set('k', 'old'))
+    const read = (await run(cache.getEntry('k')))?.version ?? written
+    await createAnew(cluster)
+    const present = await run(cache.set('k', 'new'))
+    expect([written, read]).toStrictEqual([present, present])
+    for (const when of [{ version: written }, { version: read }, { valueVersion: read }]) {
+      expect(await run(cache.set('k', 'stale', { when }))).toMatchObject({ ok: false })
+      expect(await run(cache.atomic().check('k', when).delete('k').execute())).toMatchObject({ ok: false })
+    }
+    const when = { version: { ...present } }
+    expect(await run(cache.set('k', 'newer', { when }))).toMatchObject({ ok: true })
   })
 
   it('empties its near cache, and keeps answers of the new one', async () => {
@@ -227,7 +245,8 @@ describe('a client whose cluster is created anew', () => {
       await time.advance(100)
     }
     await announce('before')
-    for (const partitionCount of [8, 3]) {
+    const counts = sized([3], [8, 3])
+    for (const partitionCount of counts) {
       changed['all'] = { partitionCount }
       await createAnew(cluster)
       await time.advance(5000)
@@ -237,7 +256,7 @@ describe('a client whose cluster is created anew', () => {
       expect(
         all.filter((one, i) => one !== 'missed' || all[i - 1] !== one),
         name,
-      ).toEqual(['before', 'missed', 'with 8', 'missed', 'with 3'])
+      ).toEqual(['before', ...counts.flatMap((count) => ['missed', `with ${count}`])])
   })
 
   it('reports write-behinds that were lost, and stores later ones over earlier ones', async () => {

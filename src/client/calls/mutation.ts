@@ -21,6 +21,7 @@ import {
 } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import type { PooledCopy } from '../connection/copy-pool.ts'
+import { clusterOf } from '../operations/version-origin.ts'
 import { durabilityCode, type SetOptions, type WriteOptions } from '../options/client-options.ts'
 import type { CallServices } from './call.ts'
 import type { Link } from './pending.ts'
@@ -55,6 +56,8 @@ export class Mutation {
   ttlMs = -1
   conditionEpoch = 0
   conditionSequence = 0
+  /** The cluster that gave the version of the condition, if that is known. */
+  conditionCluster: string | undefined
   /** The pooled buffer that holds a large value, which is uploaded; released when the write has finished. */
   copy: PooledCopy | undefined
 
@@ -88,6 +91,7 @@ export class Mutation {
       }
       this.conditionEpoch = version.partitionEpoch + (isOfValue ? OF_VALUE : 0)
       this.conditionSequence = version.sequence
+      this.conditionCluster = clusterOf(version)
       this.flags |= ConditionCode.version << 4
     } else if (when === 'absent' || when === 'present') {
       this.flags |= ConditionCode[when] << 4
@@ -119,7 +123,7 @@ export class Mutation {
     writeOperationId(w, counter, session)
     if (flags & Flag.ttl) w.varint(this.ttlMs)
     if ((flags & Flag.condition) >> 4 === ConditionCode.version) {
-      w.varint(epochFor(this.conditionEpoch, link))
+      w.varint(epochFor(this.conditionEpoch, this.conditionCluster, target, link))
       w.varint(this.conditionSequence)
     }
     this.writeFields(w, uploadId)
@@ -151,9 +155,15 @@ export class Mutation {
 
 /**
  * The epoch of a condition for the node. Nodes of earlier releases report the version of an entry as that of its value, and
- * compare that.
+ * compare that. A version of another cluster gets epoch 0, which no entry has.
  */
-export function epochFor(conditionEpoch: number, { protocolVersion }: Link): number {
+export function epochFor(
+  conditionEpoch: number,
+  clusterId: string | undefined,
+  { topology }: Target,
+  { protocolVersion }: Link,
+): number {
+  if (clusterId !== undefined && clusterId !== topology.clusterId) return 0
   return conditionEpoch >= OF_VALUE && protocolVersion < VALUES_VERSION
     ? conditionEpoch - OF_VALUE
     : conditionEpoch

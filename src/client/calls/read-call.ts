@@ -221,7 +221,10 @@ export class LargeRead implements BulkCall {
     if (status === Status.absent) {
       this.#receiver.receive(this.#receiverSlot, undefined)
     } else if (status === Status.chunked) {
-      this.#head = this.#opcode === Opcode.getEntry ? readEntryHead(r) : undefined
+      this.#head =
+        this.#opcode === Opcode.getEntry
+          ? readEntryHead(r, this.#services.router.topology.clusterId)
+          : undefined
       this.#codec = r.uint8()
       this.downloadBytes = r.varint()
     } else {
@@ -233,7 +236,7 @@ export class LargeRead implements BulkCall {
 
   lateResult(_slot: number, status: number, r: ByteReader): void {
     if (status === Status.absent) return
-    if (this.#opcode === Opcode.getEntry) readEntryHead(r)
+    if (this.#opcode === Opcode.getEntry) readEntryHead(r, '')
     r.uint8()
     const length = r.varint()
     if (status !== Status.chunked) r.skip(length)
@@ -328,7 +331,7 @@ export function readValue(
   key: string,
   near?: NearRead,
 ): void {
-  const head = opcode === Opcode.getEntry ? readEntryHead(r) : undefined
+  const head = opcode === Opcode.getEntry ? readEntryHead(r, services.router.topology.clusterId) : undefined
   const codec = r.uint8()
   const length = r.varint()
   const start = r.skip(length)

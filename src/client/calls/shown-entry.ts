@@ -53,7 +53,7 @@ export function readShownEntry(
   const presence = r.uint8()
   if (presence === 0) return undefined
   if (presence > 2) throw new CacheError('PROTOCOL_ERROR', `a result shows an entry as ${presence}`)
-  const head = readEntryHead(r)
+  const head = readEntryHead(r, services?.router.topology.clusterId ?? '')
   const codec = r.uint8()
   if (presence === 2) return SHOWN_IS_LARGE
   const length = r.varint()

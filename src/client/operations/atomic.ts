@@ -68,7 +68,7 @@ export interface RefusedBy extends RateLimitResult {
 
 interface Check {
   readonly key: string
-  readonly check: AtomicCheck
+  readonly check: AtomicCheck & { readonly clusterId?: string | undefined }
 }
 
 interface Write {
@@ -203,7 +203,7 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
     return this
   }
 
-  #checkOf(expected: AtomicExpectation<V>): AtomicCheck {
+  #checkOf(expected: AtomicExpectation<V>): Check['check'] {
     if (expected === 'absent' || expected === 'present') return { kind: expected }
     if (typeof expected === 'object' && expected !== null) {
       if (
@@ -212,7 +212,8 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
       ) {
         const probe = new DeleteMutation(undefined, this.#defaults)
         probe.setCondition(expected)
-        return { kind: 'version', partitionEpoch: probe.conditionEpoch, sequence: probe.conditionSequence }
+        const { conditionEpoch: partitionEpoch, conditionSequence: sequence, conditionCluster } = probe
+        return { kind: 'version', partitionEpoch, sequence, clusterId: conditionCluster }
       }
       if ('value' in expected) {
         const { values } = this.#calls.core
@@ -298,7 +299,9 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
     for (const { key, check } of this.#checks) {
       member.setKey(this.#region, key)
       const known =
-        check.kind === 'version' ? { ...check, partitionEpoch: epochFor(check.partitionEpoch, link) } : check
+        check.kind === 'version'
+          ? { ...check, partitionEpoch: epochFor(check.partitionEpoch, check.clusterId, target, link) }
+          : check
       writeAtomicCheck(w, member.regionId, member.partitionEpoch, member.key, 0, member.keyEnd, known)
     }
     for (const { key, mutation } of this.#writes) {

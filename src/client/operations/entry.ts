@@ -3,6 +3,7 @@
 import type { ByteReader } from '../../kernel/bytes.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { type EntryMeta, OLDER_VALUE, readEntryMeta, readRoleList, readTagList } from '../../wire/results.ts'
+import { newVersion } from './version-origin.ts'
 
 /** Who may use an entry. */
 export interface AccessControl {
@@ -38,25 +39,27 @@ export interface EntryHead {
   readonly roles: readonly string[]
   /** undefined: that of the entry. */
   readonly valueVersion: Version | undefined
+  /** The cluster that answered. */
+  readonly clusterId: string
 }
 
-export function readEntryHead(r: ByteReader): EntryHead {
+export function readEntryHead(r: ByteReader, clusterId: string): EntryHead {
   const meta = readEntryMeta(r)
   const count = r.varint()
   const isOlder = count >= OLDER_VALUE
   const tagCount = isOlder ? count - OLDER_VALUE : count
   const roles = readRoleList(r, tagCount)
   const tags = readTagList(r, tagCount - roles.length)
-  return { meta, tags, roles, valueVersion: isOlder ? readVersion(r) : undefined }
+  return { meta, tags, roles, valueVersion: isOlder ? readVersion(r, clusterId) : undefined, clusterId }
 }
 
-export function readVersion(r: ByteReader): Version {
-  return { partitionEpoch: r.varint(), sequence: r.varint() }
+export function readVersion(r: ByteReader, clusterId: string): Version {
+  return newVersion(r.varint(), r.varint(), clusterId)
 }
 
 export function makeEntry<V>(head: EntryHead, value: V, wallMs: number): Entry<V> {
   const { meta, tags, roles, valueVersion } = head
-  const version = { partitionEpoch: meta.partitionEpoch, sequence: meta.sequence }
+  const version = newVersion(meta.partitionEpoch, meta.sequence, head.clusterId)
   // A node keeps a stale entry for its grace period. To callers it expires when it becomes stale.
   const endMs = meta.staleAtMs === 0 ? meta.expiresAtMs : meta.staleAtMs
   const expires = endMs !== 0

@@ -70,7 +70,7 @@ export class SetMutation extends Mutation {
     const isConditional = (this.flags & Flag.condition) !== 0
     if (status === Status.conditionFailed && isConditional) return readCurrent(r, services, region, key)
     expectStatus(status, Status.ok)
-    const version = readVersion(r)
+    const version = readVersion(r, services.router.topology.clusterId)
     return isConditional ? { ok: true, version } : version
   }
 

@@ -183,7 +183,7 @@ class PageCall extends PrimaryCall<Page> implements Call {
     for (let left = r.varint(); left > 0; left--) {
       const key = r.text()
       const isInline = r.uint8() === 1
-      const head = readEntryHead(r)
+      const head = readEntryHead(r, this.#request.owner.clusterId)
       const codec = r.uint8()
       const start = isInline ? r.skip(r.varint()) : r.at
       // The records of other prefixes belong to the stores of other clients.

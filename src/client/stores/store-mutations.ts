@@ -120,7 +120,7 @@ export class SettleMutation extends Mutation {
     r: ByteReader,
     ...rest: [CallServices, RegionHandle, string]
   ): WriteOutcome | CacheError {
-    return status === Status.ok ? readVersion(r) : super.readResult(status, r, ...rest)
+    return status === Status.ok ? readVersion(r, this.#owner.clusterId) : super.readResult(status, r, ...rest)
   }
 
   protected override writeFields(w: ByteWriter): void {

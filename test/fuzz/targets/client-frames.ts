@@ -126,7 +126,7 @@ const shown = target({
   read: (body) => {
     const r = new ByteReader(body)
     readShownEntry(r, undefined, REGION, 'key')
-    return r.remaining > 0 ? [readVersion(r), readTagList(r)] : []
+    return r.remaining > 0 ? [readVersion(r, ''), readTagList(r)] : []
   },
 })
 
