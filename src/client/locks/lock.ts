@@ -17,7 +17,7 @@ export interface Lock extends AsyncDisposable {
   readonly key: string
   /**
    * Rises with each grant of the lock, also when nodes fail or the cluster is created anew. Pass it to what the lock guards, which refuses a token that is
-   * lower than the highest it has seen.
+   * lower than the highest it has seen. It does not fit into 64 bits or a `number`.
    */
   readonly fencingToken: bigint
   /**
