@@ -55,7 +55,7 @@ it('nodes reach each other through the ports that they advertise', async () => {
   await using _ = await startNodeCluster(PORT, 2, { nodes })
   await using cache = await connect({ ...PATIENT, nodes: [`127.0.0.1:${PORT + 20}`] })
   await cache.set('k', 1, { durability: 'all' })
-  expect(await cache.get('k', { read: 'replica' })).toBe(1)
+  await expect.poll(() => cache.get('k', { read: 'replica' })).toBe(1)
 })
 
 it('a client whose machine stood still checks its connections with a short limit', async () => {

@@ -6,12 +6,11 @@ import { Drill } from '../support/drill.ts'
 const PORT = 22250
 
 it('the shop outlives the loss of all disks, and has the carts of the backup again', async () => {
-  await using drill = await Drill.start(PORT, { nodes: 3 })
+  // On a busy machine, no node may be declared dead.
+  await using drill = await Drill.start(PORT, { nodes: 3, replication: { partitions: 16, network: 'wan' } })
   const { customers } = drill
   const saved = [...customers.carts]
-  expect(await drill.run('ringcache snapshot create before-upgrade --to ./backups')).toMatchObject({
-    code: 0,
-  })
+  await drill.succeed('ringcache snapshot create before-upgrade --to ./backups --timeout 30s')
   const backedUp = customers.carts.length
   await customers.served(20)
   // Those that were under way at the end of the backup may be in it.

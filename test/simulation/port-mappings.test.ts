@@ -7,9 +7,10 @@ import { toCacheError } from '../../src/kernel/errors.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
 import { createTestCluster, type TestNode } from '../../src/testing/index.ts'
 import type { Dialer } from '../../src/wire/transport.ts'
+import { isFull, sized } from '../support/test-size.ts'
 
 const PORTS = ['host:1', 'host:2', 'host:3']
-const KEYS = Array.from({ length: 30 }, (_, i) => `k${i}`)
+const KEYS = Array.from({ length: sized(12, 30) }, (_, i) => `k${i}`)
 const LARGE = Buffer.from(Array.from({ length: 100_000 }, (_, i) => (i * i) % 251))
 
 /** @param route where an address leads. `refusing` and `silent` lead to no node. */
@@ -51,12 +52,12 @@ it.for(['refusing', 'silent'])(
     expect(await failures()).toEqual([])
     expect(await failures(LARGE)).toEqual([])
     dialled.length = 0
-    await cluster.time.advance(10_000)
+    await cluster.time.advance(sized(3000, 10_000))
     expect([cache.status, dialled]).toEqual(['connected', []])
   },
 )
 
-it('finds nodes again that restart, swap their ports, or form a new cluster', async () => {
+it.runIf(isFull)('finds nodes again that restart, swap their ports, or form a new cluster', async () => {
   let route = mapped('refusing')
   const { cluster, failures } = await behind((address) => route(address))
   for (const disk of ['kept', 'empty'] as const) {
@@ -70,7 +71,7 @@ it('finds nodes again that restart, swap their ports, or form a new cluster', as
   }
 })
 
-it('finds a node that was down when the client connected', async () => {
+it.runIf(isFull)('finds a node that was down when the client connected', async () => {
   let isDown = true
   const route = mapped('refusing')
   const { cluster, cache, failures } = await behind((address) =>

@@ -45,7 +45,7 @@ export class Drill implements AsyncDisposable {
     try {
       const nodes = drill.configure(config)
       for (const { id } of nodes) drill.startNode(id)
-      await until(async () => (await drill.run('ringcache key set drill 1')).code === 0, 100)
+      await drill.#whenServing()
       await drill.#openShop(nodes.map(({ address }) => address))
       await drill.customers.served()
       return drill
@@ -82,11 +82,16 @@ export class Drill implements AsyncDisposable {
         this.startNode(nodeId, line)
         continue
       }
-      const { code, stdout, stderr } = await this.run(line)
-      if (code !== 0) throw new Error(`${line} ended with ${code}:\n${stdout}${stderr}`)
-      printed += stdout + stderr
+      printed += await this.succeed(line)
     }
     return printed
+  }
+
+  /** Like `run`, and returns what it printed. @throws Error with that if it fails */
+  async succeed(line: string): Promise<string> {
+    const { code, stdout, stderr } = await this.run(line)
+    if (code !== 0) throw new Error(`${line} ended with ${code}:\n${stdout}${stderr}`)
+    return stdout + stderr
   }
 
   /** Runs a line of the shell to its end, with `ringcache` on the PATH. */
@@ -134,6 +139,16 @@ export class Drill implements AsyncDisposable {
     return { cwd: this.folder, env: { ...process.env, PATH } }
   }
 
+  /** One answer does not show that all nodes are up. One that has ended, as over a taken port, is reported. */
+  async #whenServing(): Promise<void> {
+    await until(async () => {
+      const { code } = await this.run('ringcache health --member')
+      for (const [nodeId, child] of this.#nodes)
+        if (!isRunning(child)) throw new Error(`${nodeId} has ended:\n${this.log(nodeId)}`)
+      return code === 0
+    }, 100)
+  }
+
   async #openShop(addresses: readonly string[]): Promise<void> {
     const shop = spawn(process.execPath, ['--import', 'tsx', 'examples/shop/main.ts', ...addresses], {
       cwd: ROOT,
@@ -145,7 +160,8 @@ export class Drill implements AsyncDisposable {
       output.on('data', (text) => this.#logs.set('shop', this.log('shop') + text))
     const url = (): string | undefined => /The shop is at (\S+) /.exec(this.log('shop'))?.[1]
     await until(() => url() !== undefined || !isRunning(shop), 20)
-    if (!isRunning(shop)) throw new Error(this.log('shop'))
+    if (!isRunning(shop))
+      throw new Error(`the shop has ended with ${shop.signalCode ?? shop.exitCode}:\n${this.log('shop')}`)
     this.customers.start(url() ?? '')
   }
 }
