@@ -22,7 +22,9 @@ const program = launcherCommand('node scripts/cluster.mjs')
 
 command('up', 'Start the stopped nodes and wait until all are ready.', '--nodes 5').action(async () => {
   const cluster = await load(program.opts())
-  await cluster.start(false)
+  const states = await Promise.all(cluster.nodes.map(stateOf))
+  const own = cluster.nodes.filter((_, i) => states[i] !== 'foreign')
+  await cluster.start(false, undefined, own)
   await printStatus(cluster)
 })
 
@@ -77,7 +79,7 @@ function command(usage, description, exampleArgs = '') {
 async function printStatus(cluster) {
   const states = await Promise.all(cluster.nodes.map(stateOf))
   console.log(stateTable(cluster, states))
-  return states.every((state) => state === 'serving')
+  return states.every((state) => state === 'serving' || state === 'foreign')
 }
 
 function find(cluster, id) {

@@ -1,11 +1,21 @@
 /** `ringcache init`, `up`, `down` and `health` in an empty folder, as a user meets them. */
 
-import { spawn } from 'node:child_process'
-import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import {
+  appendFileSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest'
+import { stopCluster } from '../../src/cli/launcher/local-cluster.ts'
 import { loadClusterConfig } from '../../src/config/load.ts'
 import { launch, MAIN, type Printed, runCommand } from '../support/launched-command.ts'
 import { PATIENT_COMMAND } from '../support/patience.ts'
@@ -16,17 +26,21 @@ const PORT = 22_401
 let folder: string
 let config: string
 const ringcache = (...args: string[]): Promise<Printed> => runCommand([...args, '--config', config])
-const init = (nodes: number): Promise<Printed> =>
-  ringcache('init', '--nodes', `${nodes}`, '--port', `${PORT}`)
 const health = (...args: string[]): Promise<Printed> => ringcache('health', ...args, ...PATIENT_COMMAND)
 const pidOf = (node: string): number => Number(readFileSync(join(folder, `.ringcache/${node}.pid`), 'utf8'))
 
+/** With few partitions, nodes start and stop faster. */
+async function init(nodes: number): Promise<void> {
+  expect((await ringcache('init', '--nodes', `${nodes}`, '--port', `${PORT}`)).code).toBe(0)
+  appendFileSync(config, 'replication: { partitions: 8 }\n')
+}
+
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache local-'))
+  folder = realpathSync(mkdtempSync(join(tmpdir(), 'ringcache local-')))
   config = join(folder, 'cluster.yaml')
 })
 afterEach(async () => {
-  await ringcache('down')
+  await stopCluster(config)
   rmSync(folder, { recursive: true, force: true })
 })
 
@@ -39,11 +53,17 @@ it('init writes three nodes with dashboards and snapshots, and never replaces a 
     code: 0,
     stdout: expect.stringContaining(`up --config '${config}'`),
   })
-  expect(await init(5)).toMatchObject({ code: 1, stderr: expect.stringContaining('already exists') })
+  expect(await ringcache('init', '--nodes', '5')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('already exists'),
+  })
   expect(await loadClusterConfig(config)).toMatchObject({
     nodes: [1, 2, 3].map((n) => ({ address: `127.0.0.1:740${n}`, http: { text: `127.0.0.1:750${n}` } })),
     snapshots: { onStop: true },
   })
+  const other = join(folder, 'other.yaml')
+  await runCommand(['init', '--config', other])
+  expect((await loadClusterConfig(other)).nodes[0]?.dataDir).toBe(join(folder, 'data/other/node1'))
 })
 
 it.runIf(isFull)('up --detach serves until down, and the next up has the values', async () => {
@@ -111,10 +131,13 @@ it.runIf(isFull)('health tells a node that waits for its cluster from one that d
     code: 1,
     stderr: expect.stringContaining(`Port ${PORT} for node1 is already in use`),
   })
+  // The script of a clone leaves such a node alone.
+  const script = [resolve(import.meta.dirname, '../../scripts/cluster.mjs'), '--config', config, 'status']
+  await expect.poll(() => spawnSync(process.execPath, script).stdout.toString()).toMatch(/node1 .* foreign/)
 })
 
 it.runIf(isFull)('up shows why a node ended, and leaves no other one running', async () => {
-  await init(3)
+  await init(2)
   mkdirSync(join(folder, 'data'))
   writeFileSync(join(folder, 'data/node2'), '')
   expect(await ringcache('up', '--detach')).toMatchObject({
@@ -136,11 +159,23 @@ it.runIf(isFull)('down fails if a node could not save its last snapshot', async 
 })
 
 it('down leaves a process alone that has the pid of a former node', async () => {
-  const other = spawn(process.execPath, ['-e', 'process.stdin.resume()', '--', '--node', 'node1'])
-  onTestFinished(() => void other.kill())
+  const [main, flag] = [join(folder, 'main.js'), '--max-semi-space-size=16']
+  writeFileSync(main, 'console.log(); process.stdin.resume()')
   mkdirSync(join(folder, '.ringcache'))
-  writeFileSync(join(folder, '.ringcache/node1.pid'), `${other.pid}\n`)
-  expect((await ringcache('down')).stdout).toBe('no node was running\n')
+  const stopsProcess = async (...args: string[]): Promise<number> => {
+    const other = spawn(process.execPath, [...args, '--node', 'node1'])
+    onTestFinished(() => void other.kill())
+    await once(other.stdout, 'data')
+    writeFileSync(join(folder, '.ringcache/node1.pid'), `${other.pid}\n`)
+    return stopCluster(config)
+  }
+  expect(await stopsProcess(main, 'health')).toBe(0)
+  expect(await stopsProcess(main, 'start', '--config', config)).toBe(0)
+  expect(await stopsProcess(flag, main, 'start', '--config', join(folder, 'other.yaml'))).toBe(0)
+  expect(await stopsProcess(flag, main, 'start', '--config', join(folder, 'inner/cluster.yaml'))).toBe(0)
+  // As the launcher starts it, also for another number of nodes.
+  for (const file of [config, join(folder, '.ringcache/5-nodes.yaml')])
+    expect(await stopsProcess(flag, main, 'start', '--config', file)).toBe(1)
 })
 
 /** Each `start()` runs the command in `args`. A manager may keep its children alive, to hear from them. */

@@ -1,6 +1,7 @@
 /** `ringcache init`: writes the configuration of a cluster on this machine. */
 
 import { writeFile } from 'node:fs/promises'
+import { parse } from 'node:path'
 import { NODES_MAX } from '../../config/schema.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { wholeNumberUpTo } from '../arguments/whole-number.ts'
@@ -46,11 +47,15 @@ Next: ${shownText(withConfig('npx ringcache up', config))}`)
     })
 }
 
-function configText({ nodes, port }: InitOptions): string {
+function configText({ config, nodes, port }: InitOptions): string {
+  // Two clusters in one folder must not share their data directories.
+  const { base, name } = parse(config)
+  const dataDir = (id: string): string =>
+    base === DEFAULT_CONFIG ? '' : `, dataDir: ${JSON.stringify(`data/${name}/${id}`)}`
   const lines = Array.from(
     { length: nodes },
     (_, i) =>
-      `  - { id: node${i + 1}, address: '127.0.0.1:${port + i}', http: '127.0.0.1:${port + HTTP_OFFSET + i}' }`,
+      `  - { id: node${i + 1}, address: '127.0.0.1:${port + i}', http: '127.0.0.1:${port + HTTP_OFFSET + i}'${dataDir(`node${i + 1}`)} }`,
   )
   return `# A cluster on this machine: \`ringcache up\` runs it.
 # Every option, its range and its default: node_modules/ringcache/docs/reference/configuration.md

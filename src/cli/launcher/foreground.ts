@@ -34,7 +34,8 @@ export async function runInForeground(cluster: LocalCluster, options: Foreground
   } catch (error) {
     if (!signal.aborted) throw error
   }
-  await stopCluster(options.file)
+  // Otherwise all nodes have ended, and any that run by now belong to another `up`.
+  if (signal.aborted) await stopCluster(options.file)
   console.log('stopped')
 }
 

@@ -2,7 +2,6 @@
 
 import { existsSync } from 'node:fs'
 import { createServer } from 'node:net'
-import { basename, join } from 'node:path'
 import { REPLICAS } from '../../adapters/grpc/health.ts'
 import { checkHealth } from '../../adapters/grpc/health-check.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
@@ -20,8 +19,13 @@ export interface LocalNode extends NodeConfig {
   readonly process: NodeProcess
 }
 
-/** `joining`: the node forwards calls, but the cluster has not admitted it yet. */
-export type LocalState = 'serving' | 'joining' | 'not serving' | 'stopped'
+/**
+ * - `starting`: the process does not answer yet.
+ * - `waiting`: it answers, but has no cluster or no majority.
+ * - `joining`: it forwards calls, but the cluster has not admitted it yet.
+ * - `foreign`: a node that the launcher has not started answers at the address.
+ */
+export type LocalState = 'starting' | 'waiting' | 'joining' | 'serving' | 'stopped' | 'foreign'
 
 /** Includes the time to load snapshots. */
 const START_MS_MAX = 120_000
@@ -53,7 +57,7 @@ export class LocalCluster {
         `${file} cannot be read, because it does not exist: \`ringcache init\` writes a configuration`,
       )
     const home = homeOf(file)
-    const original = join(home.base, basename(file))
+    const original = home.file
     const config = await loadClusterConfig(original)
     if (count === undefined || count === config.nodes.length) return new LocalCluster(original, config, home)
     const resized = writeResized(original, config, home, count)
@@ -115,10 +119,11 @@ export async function stopCluster(file: string): Promise<number> {
 }
 
 export async function stateOf({ address, process }: LocalNode): Promise<LocalState> {
-  if (process.pid() === undefined) return 'stopped'
-  if ((await checkHealth(address, PROBE_MS_MAX, REPLICAS)) === 'serving') return 'serving'
-  if ((await checkHealth(address, PROBE_MS_MAX)) === 'serving') return 'joining'
-  return process.pid() === undefined ? 'stopped' : 'not serving'
+  const isOwn = process.pid() !== undefined
+  const member = await checkHealth(address, PROBE_MS_MAX, REPLICAS)
+  if (process.pid() === undefined) return isOwn || member === 'unreachable' ? 'stopped' : 'foreign'
+  if (member !== 'not serving') return member === 'serving' ? 'serving' : 'starting'
+  return (await checkHealth(address, PROBE_MS_MAX)) === 'serving' ? 'joining' : 'waiting'
 }
 
 async function stopAll(nodes: readonly NodeProcess[], config: ClusterConfig | undefined): Promise<void> {
@@ -134,7 +139,7 @@ async function untilServing(nodes: readonly LocalNode[], signal: AbortSignal | u
   const giveUpAtMs = systemClock.monotonicMs() + START_MS_MAX
   for (let waiting = nodes; ; await sleep(systemScheduler, POLL_MS, signal)) {
     const states = await Promise.all(waiting.map(stateOf))
-    const ended = waiting[states.indexOf('stopped')]
+    const ended = waiting.find(({ process }) => process.pid() === undefined)
     if (ended !== undefined)
       throw new CacheError('INTERNAL', `${ended.id} ended while it started:\n${ended.process.lastLines(5)}`)
     waiting = waiting.filter((_, i) => states[i] !== 'serving')

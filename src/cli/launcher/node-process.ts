@@ -6,7 +6,7 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import * as fs from 'node:fs'
-import { basename, dirname, join, resolve, sep } from 'node:path'
+import { basename, dirname, join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { systemClock } from '../../adapters/system/clock.ts'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
@@ -18,12 +18,16 @@ import { DEFAULT_CONFIG } from './command-line.ts'
 export interface Home {
   /** The folder of the configuration, without symbolic links. */
   readonly base: string
+  /** The configuration in that folder. */
+  readonly file: string
   readonly folder: string
 }
 
 const MAIN = fileURLToPath(new URL('../main.js', import.meta.url))
 /** The young generation of Node.js 24 would take up to 128 MB of memory.limit. */
 const NODE_FLAGS = ['--max-semi-space-size=16']
+/** The command line that `start` gives a node, from any installation. Windows quotes paths with spaces. */
+const STARTED = new RegExp(` ${NODE_FLAGS.join(' ')} .+main\\.js"? start --config "?(.+?)"? --node (\\S+)$`)
 const POLL_MS = 20
 const LOG_END_BYTES = 64 * 1024
 
@@ -31,7 +35,8 @@ export function homeOf(configFile: string): Home {
   const given = dirname(resolve(configFile))
   const base = fs.existsSync(given) ? fs.realpathSync(given) : given
   const name = basename(configFile)
-  return { base, folder: join(base, '.ringcache', name === DEFAULT_CONFIG ? '' : `${name}.d`) }
+  const folder = join(base, '.ringcache', name === DEFAULT_CONFIG ? '' : `${name}.d`)
+  return { base, file: join(base, name), folder }
 }
 
 /** The nodes that run, including those that the configuration does not list. */
@@ -68,13 +73,15 @@ export class NodeProcess {
       return undefined
     }
     const command = (Number.isInteger(pid) && pid > 0 && commandOf(pid)) || ''
-    const isOwn = command.includes(join(this.#home.base, sep)) && command.endsWith(` --node ${this.id}`)
+    const [, file = '', id] = STARTED.exec(command) ?? []
+    // A configuration for another number of nodes is in the launcher's folder.
+    const isOwn = id === this.id && (file === this.#home.file || dirname(file) === this.#home.folder)
     return isOwn ? pid : undefined
   }
 
-  /** Whether the node has ended without a command of the launcher. */
+  /** Whether the node has ended neither in order nor by a command of the launcher. */
   hasCrashed(): boolean {
-    return this.pid() === undefined && fs.existsSync(this.#pidFile)
+    return this.#child?.exitCode !== 0 && this.pid() === undefined && fs.existsSync(this.#pidFile)
   }
 
   /** @param isTied whether the node stops when this process ends, for whatever reason */
