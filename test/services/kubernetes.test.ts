@@ -77,14 +77,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     await run([second, third])
     await first.untilReady()
 
-    const nodes = notes.match(/\S+\.svc\.cluster\.local:\d+/g) ?? []
-    const env = {
-      RINGCACHE_CA: (await secretOf(site, `${SET}-tls`))['ca.crt'],
-      RINGCACHE_TOKEN: (await secretOf(site, `${SET}-auth`))['app-token'],
-    }
-    const count = (): Promise<string> =>
-      application(site, nodes, env, 'console.log((await cache.mget(keys)).filter(Boolean).length)')
-    await application(site, nodes, env, 'await cache.mset(keys.map((key) => [key, key]))')
+    const { nodes, env, count } = await fill(site, notes)
     await expect(application(site, nodes, { RINGCACHE_CA: env.RINGCACHE_CA })).rejects.toThrow(
       'UNAUTHENTICATED',
     )
@@ -119,11 +112,41 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     await first.exec('ringcache', 'cluster', 'safe', '--wait', ...PATIENT_COMMAND)
     expect(await statusAt(first)).toMatchObject({ nodes: 3, nodesUp: 3 })
     expect(await count()).toBe('200')
+  })
 
-    // The survivor of a lost majority is not ready, and is not restarted.
-    for (const pod of [second, third]) await pod.stop('SIGKILL')
+  it('comes back after all pods are lost, and after two of three volumes are', async () => {
+    const site = await siteIn('loss')
+    const notes = await install(site)
+    const pods = podsOf(site, 3)
+    const [first, ...others] = pods as [Pod, Pod, Pod]
+    await run(pods)
+    const { count } = await fill(site, notes)
+    expect(await Promise.all(pods.map((pod) => pod.stop()))).toEqual([0, 0, 0])
+    await run(pods)
+
+    await Promise.all(others.map((pod) => pod.stop('SIGKILL')))
+    // Kubernetes starts the pods again before an operator looks.
+    for (const pod of others) {
+      pod.loseVolume()
+      await pod.start()
+    }
+    for (const pod of others) await expect.poll(() => pod.passes('liveness')).toBe(true)
+    // The survivor is not ready, and is not restarted.
     await expect.poll(() => first.passes('readiness')).toBe(false)
     expect(await first.passes('liveness')).toBe(true)
+    await command(first, `kubectl exec ${first.name} -- ringcache cluster recover --force --accept-loss`)
+    for (const pod of pods) await pod.untilReady()
+    expect(await count()).toBe('200')
+  })
+
+  it.each([
+    ['config.groups.pages.factor=2', true],
+    ['config.groups.pages.factor=1', false],
+    ['config.groups.pages.nodes={ringcache-0}', false],
+  ])('with %s, a pod waits for a safe cluster: %s', async (setting, waits) => {
+    const values = ['-f', join(folder, 'values.json'), '--set', setting]
+    const rendered = await api.helm('template', SET, CHART, ...values)
+    expect(rendered.includes('ringcache cluster safe')).toBe(waits)
   })
 
   it('gives each node the zone of its machine, and Prometheus what it needs to scrape', async () => {
@@ -218,6 +241,19 @@ async function statusAt(pod: Pod): Promise<ApiObject> {
 function command(pod: Pod, line: string): Promise<string> {
   expect(readFileSync(join(ROOT, 'docs/guide/kubernetes.md'), 'utf8')).toContain(line)
   return pod.exec(...(line.split(' -- ')[1] ?? '').split(' '), ...PATIENT_COMMAND)
+}
+
+/** Writes 200 entries as an application that follows the notes of Helm. */
+async function fill(site: Site, notes: string) {
+  const nodes = notes.match(/\S+\.svc\.cluster\.local:\d+/g) ?? []
+  const env = {
+    RINGCACHE_CA: (await secretOf(site, `${SET}-tls`))['ca.crt'],
+    RINGCACHE_TOKEN: (await secretOf(site, `${SET}-auth`))['app-token'],
+  }
+  await application(site, nodes, env, 'await cache.mset(keys.map((key) => [key, key]))')
+  const count = (): Promise<string> =>
+    application(site, nodes, env, 'console.log((await cache.mget(keys)).filter(Boolean).length)')
+  return { nodes, env, count }
 }
 
 /** Runs `code` in a process of its own, with `cache` and 200 `keys`. */

@@ -1,6 +1,10 @@
 {{- $name := include "ringcache.name" . -}}
 {{- $memory := printf "%dMi" (add .Values.memoryMiB 256) -}}
 {{- $isRedundant := and (ge (int .Values.replicas) 3) (ge (int (dig "replication" "factor" 3 (.Values.config | default dict))) 2) -}}
+{{- range dig "groups" dict (.Values.config | default dict) -}}
+  {{- $group := . | default dict -}}
+  {{- if or (eq (int $group.factor) 1) (eq (len ($group.nodes | default list)) 1) }}{{ $isRedundant = false }}{{ end -}}
+{{- end -}}
 apiVersion: v1
 kind: Service
 metadata:

@@ -5,7 +5,7 @@
 
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { get } from 'node:https'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -79,6 +79,10 @@ export class Pod {
   async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<number | null> {
     if (this.#child?.kill(signal)) await once(this.#child, 'exit')
     return this.#child?.exitCode ?? null
+  }
+
+  loseVolume(): void {
+    rmSync(this.#mounted('/var/lib/ringcache'), { recursive: true })
   }
 
   /** As `kubectl exec`. Rejects unless the exit code is 0. */
