@@ -3,12 +3,26 @@
  * serves, 3 when it answers but does not serve, and 2 when it does not answer.
  */
 
-const [address] = process.argv.slice(2)
-if (address === undefined) {
-  console.error('usage: node scripts/healthcheck.mjs HOST:PORT')
-  process.exit(1)
+import { realpathSync } from 'node:fs'
+import { fileURLToPath } from 'node:url'
+
+/**
+ * @public
+ * @returns {Promise<'serving' | 'starting' | 'unreachable'>}
+ */
+export async function health(address, timeoutMs = 1000, service = '') {
+  const { checkHealth } = await import(new URL('../dist/adapters/grpc/health-check.js', import.meta.url).href)
+  const state = await checkHealth(address, timeoutMs, service)
+  return state === 'not serving' ? 'starting' : state
 }
-const { checkHealth } = await import(new URL('../dist/adapters/grpc/health-check.js', import.meta.url).href)
-const health = await checkHealth(address, 3000)
-console.log(health === 'not serving' ? 'starting' : health)
-process.exit({ serving: 0, 'not serving': 3, unreachable: 2 }[health])
+
+if (process.argv[1] !== undefined && realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
+  const [address] = process.argv.slice(2)
+  if (address === undefined) {
+    console.error('usage: node scripts/healthcheck.mjs HOST:PORT')
+    process.exit(1)
+  }
+  const state = await health(address, 3000)
+  console.log(state)
+  process.exit({ serving: 0, starting: 3, unreachable: 2 }[state])
+}
