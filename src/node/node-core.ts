@@ -331,6 +331,7 @@ export class NodeCore implements NodeContext {
     return new SnapshotKeeper(options.snapshots, {
       ...ports,
       medium: ports.snapshots,
+      calls: this.control.calls,
       nodeId: options.nodeId,
       plane: () => this.#plane,
       loaded: (partitions) => this.control.announceLoaded(partitions),

@@ -316,4 +316,28 @@ describe('the snapshot of an orderly stop', () => {
     })
     expect(unsaved?.message).toMatch(/^the shutdown snapshot was not saved: .*(full|space)/i)
   })
+
+  /** Stops the first nodes of three on slow disks, with a write that arrives during their first snapshot. */
+  async function stopUnderLoad(count: number) {
+    await start(1, { intervalMs: 3_600_000 })
+    await fill('a')
+    const stops = cluster.nodes.slice(0, count).map((node) => {
+      diskOf(node).slowness = 1000
+      return node.core && stopInOrder(node.core, node.host, node.host)
+    })
+    await soon(() => cluster.nodes.slice(0, count).every((node) => diskOf(node).unsynced > 0))
+    await cluster.time.advance(100)
+    await fill('b', 400)
+    expect(await cluster.run(Promise.all(stops), 120_000)).toEqual(stops.map(() => undefined))
+    return lines.filter(({ message }) => message.includes('lacks the last changes'))
+  }
+
+  it('does not keep clients waiting for the last changes while other nodes stay', async () => {
+    expect(await stopUnderLoad(1)).toHaveLength(1)
+  })
+
+  it('has the last changes if the other nodes are stopping, too', async () => {
+    expect(await stopUnderLoad(3)).toEqual([])
+    expect(cluster.nodes.map((node) => statusOf(node)?.entries)).toEqual([400, 400, 400])
+  })
 })

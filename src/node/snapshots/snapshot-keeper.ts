@@ -13,6 +13,7 @@
  *   disk that hangs: neither start nor stop waits long for it. A stop without its snapshot ends with an error.
  */
 
+import type { NodeCalls } from '../../control/node-calls.ts'
 import type { SnapshotOptions } from '../../control/node-options.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
@@ -32,7 +33,7 @@ import type { SnapshotSource } from '../../snapshot/snapshot-writer.ts'
 import type { NodeIndex, Topology } from '../../topology/topology.ts'
 import type { LoadedPosition } from '../../wire/control-frames.ts'
 import type { NodeModule } from '../node-module.ts'
-import { holdsOnlyCopy, STOP_TIMEOUT_MS, whileItProgresses } from './last-snapshot.ts'
+import { holdsOnlyCopy, IS_STOPPING, STOP_TIMEOUT_MS, whileItProgresses } from './last-snapshot.ts'
 import { untilTurnMs } from './snapshot-turns.ts'
 import { warmStart } from './warm-start.ts'
 
@@ -51,6 +52,7 @@ export interface SnapshotKeeperPorts {
   readonly random: Random
   readonly log: Log
   readonly observer: Observer
+  readonly calls: Pick<NodeCalls, 'call' | 'serve'>
   readonly brokenRules?: BrokenRules | undefined
   plane(): DataPlane | undefined
   /** Loading is complete; called again when less of the loaded data is left. */
@@ -115,6 +117,7 @@ export class SnapshotKeeper implements NodeModule {
   constructor(options: SnapshotOptions, ports: SnapshotKeeperPorts) {
     this.#options = options
     this.#ports = ports
+    ports.calls.serve(IS_STOPPING, async () => ({ isStopping: this.#stopByMs !== undefined }))
   }
 
   /** Whether the node may ask for a role. */
@@ -299,7 +302,7 @@ export class SnapshotKeeper implements NodeModule {
 
   /** Writes without a rate limit, instead of a snapshot that is under way. */
   async #writeLast(untilMs: number, clientsWait: boolean): Promise<CacheError | undefined> {
-    const { log, plane } = this.#ports
+    const { calls, log, plane } = this.#ports
     let isOver = false
     const work = this.#cancel().then(() => !isOver && this.#write(0, true))
     const waited = await whileItProgresses(
@@ -308,9 +311,9 @@ export class SnapshotKeeper implements NodeModule {
       {
         ...this.#ports,
         progress: () => this.#progress,
-        holdsOnlyCopy: () => {
+        holdsOnlyCopy: async () => {
           const held = plane()
-          return held !== undefined && holdsOnlyCopy(held.topology, held.replicator.self)
+          return held !== undefined && holdsOnlyCopy(held.topology, held.replicator.self, calls)
         },
       },
     )
