@@ -18,7 +18,9 @@ it('the survivor tells the truth, is recovered with its entries, and shuts out a
   const data = join(drill.folder, 'data')
   renameSync(join(data, 'node3'), join(data, 'former'))
 
+  // The log may say so from a slow start, too.
   await until(() => drill.log('node1').includes('no majority of the voters answers'), 50)
+  await until(async () => /1 of 3 up.*no majority/.test((await drill.run('ringcache status')).stdout), 100)
   const [status, check, refused] = await Promise.all([
     drill.run('ringcache status'),
     drill.run('ringcache cluster check'),
