@@ -19,7 +19,7 @@ import type { ControlMessage, Vote } from '../wire/control-frames.ts'
 import { Acceptor } from './acceptor.ts'
 import { pauseMs } from './commit-batching.ts'
 import type { ConsensusStore } from './consensus-store.ts'
-import { changeKey, draftValue } from './decided-value.ts'
+import { changeKey, decodeValue, draftValue } from './decided-value.ts'
 import { Proposer, type ProposerStep } from './proposer.ts'
 import type { TopologyLog } from './topology-log.ts'
 
@@ -91,6 +91,12 @@ export class TopologyConsensus {
   get acceptedRecord(): Topology | undefined {
     const { accepted } = this.#acceptor.state
     return accepted && this.#ports.topologyLog.successor(accepted.value)
+  }
+
+  /** The changes that lead to `acceptedRecord`. */
+  get acceptedChanges(): readonly TopologyChange[] {
+    const { accepted } = this.#acceptor.state
+    return accepted && this.acceptedRecord ? decodeValue(accepted.value).changes : []
   }
 
   /** Whether its votes are durable. */

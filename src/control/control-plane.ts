@@ -319,6 +319,10 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     return this.#consensus?.acceptedRecord
   }
 
+  acceptedChanges(): readonly TopologyChange[] {
+    return this.#consensus?.acceptedChanges ?? []
+  }
+
   refused(nodeId: string, reason: string): void {
     this.#ports.refused(nodeId, reason)
   }

@@ -125,6 +125,32 @@ describe('a forced recovery', () => {
     expect(await values()).toEqual(KEYS.map(() => 'a'))
   })
 
+  it('keeps an acknowledged revocation of which the survivor has only its vote on the disk', async () => {
+    await start()
+    const revoked = { kind: 'CredentialRevoked', revocation: { id: 'old', untilMs: 0 }, nowMs: 0 } as const
+    await cluster.run(core(1).admin.propose([revoked]))
+    node(1).disk.crash(0)
+    await lose(1, 2, 3)
+    cluster.startNode(node(1))
+    await cluster.time.advance(4000)
+    expect(core(1).control.topology?.security?.revoked ?? []).toEqual([])
+    await force(1)
+    expect(core(1).control.topology?.security?.revoked).toHaveLength(1)
+  })
+
+  it('works in the middle of an upgrade, but only on survivors of this release', async () => {
+    await start({
+      nodes: 5,
+      eachNode: (id) => (id === 'node-1' ? {} : { featureLevels: { min: 1, max: 6 } }),
+    })
+    await lose(3, 4, 5)
+    await expect(force(1)).rejects.toThrow('node-2 runs a release without forced recovery')
+    await lose(2)
+    const { fromMemory } = await force(1)
+    expect(fromMemory).toBeGreaterThan(0)
+    expect(await values()).toContain('a')
+  })
+
   it('is refused while a majority answers, or answers another survivor', async () => {
     await start({ nodes: 5 })
     await expect(force(1)).rejects.toThrow('a majority of the voters answers')

@@ -8,7 +8,9 @@
  */
 
 import type { Epoch, PartitionEpoch } from '../../kernel/ids.ts'
-import { applyChange, isRefused } from '../../topology/apply-change.ts'
+import { applyAll, applyChange, isRefused } from '../../topology/apply-change.ts'
+import { decodeChanges, encodeChanges } from '../../topology/change-codec.ts'
+import type { TopologyChange } from '../../topology/changes.ts'
 import { levelFor, levelOf } from '../../topology/feature-levels/features.ts'
 import type { NodeRecord, PartitionRecord, RingRecord, Topology } from '../../topology/topology.ts'
 import { fullRing, ringChange } from '../rebalance/ring-change.ts'
@@ -24,6 +26,8 @@ export interface RecoveryPlan {
   readonly survivors: readonly [Survivor, ...Survivor[]]
   /** By partition: the index in `survivors` of the node with the best copy. */
   readonly heirs: readonly number[]
+  /** See `acceptedSettings`. */
+  readonly settings: string | undefined
 }
 
 /** Days of the fastest rebalance. Clients take only a record that is later than theirs. */
@@ -31,8 +35,23 @@ const EPOCH_LEAP = 10_000_000
 /** Versions and fencing tokens begin with the partition epoch, which has 32 bits. */
 const PARTITION_EPOCH_LEAP = 100_000
 const EPOCH_DIGITS = 12
+/** The kinds of changes that set something for good, whichever nodes there are. */
+const SETTING = /^(Region|Group|AccessRules|Credential|Alert|Job(Defined|Altered|Dropped))/
+/** So that they fit a call between nodes. */
+const SETTINGS_BYTES_MAX = 64 * 1024
 
-export function forcedRecord(topology: Topology, { nonce, survivors, heirs }: RecoveryPlan): Topology {
+/**
+ * The settings among the changes that a voter has accepted, in base64. They may have been decided and acknowledged: a
+ * vote is on the disk before that, but the new record only some time after.
+ */
+export function acceptedSettings(changes: readonly TopologyChange[]): string | undefined {
+  const settings = changes.filter(({ kind }) => SETTING.test(kind))
+  const bytes = Buffer.from(encodeChanges(settings))
+  return settings.length > 0 && bytes.length <= SETTINGS_BYTES_MAX ? bytes.toString('base64') : undefined
+}
+
+export function forcedRecord(known: Topology, { nonce, survivors, heirs, settings }: RecoveryPlan): Topology {
+  const { topology } = applyAll(known, settings ? decodeChanges(Buffer.from(settings, 'base64')) : [])
   const nodes = nodesOf(topology, survivors)
   const indexes = survivors.map((survivor) => nodes.findIndex((node) => isSameProcess(node, survivor)))
   const partitions = topology.partitions.map((before, p): PartitionRecord => {

@@ -8,7 +8,12 @@
  */
 
 import { ownLevels } from '../../control/node-options.ts'
-import { forcedRecord, type RecoveryPlan, type Survivor } from '../../control/recovery/forced-record.ts'
+import {
+  acceptedSettings,
+  forcedRecord,
+  type RecoveryPlan,
+  type Survivor,
+} from '../../control/recovery/forced-record.ts'
 import { lineageOf } from '../../control/recovery/lineage.ts'
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { QUARANTINE_AFTER_MS } from '../../kernel/failure-times.ts'
@@ -29,6 +34,7 @@ export interface ForcedRecoveryPorts {
 interface Report {
   readonly node: Survivor
   readonly hasMajority: boolean
+  readonly settings: string | undefined
   /** By partition. */
   readonly copies: readonly (Copy | null)[]
 }
@@ -74,6 +80,7 @@ export class ForcedRecovery implements RecoveryApi {
       nonce: randomHex(ports.random, 8),
       survivors: [own.node, ...others.map(({ node }) => node)],
       heirs,
+      settings: reports.find(({ settings }) => settings !== undefined)?.settings,
     }
     await Promise.all(survivors.map((nodeId) => control.calls.call(nodeId, PREPARE, plan, CALL)))
     await control.lineage.commit(lineageOf(forcedRecord(topology, plan)))
@@ -137,7 +144,8 @@ export class ForcedRecovery implements RecoveryApi {
     const copies = topology.partitions
       .slice(from, from + PAGE)
       .map((_, i) => copyOf(replicator.replica(from + i), loaded.get(from + i)))
-    return { node: control.ownRecord(topology), hasMajority: control.hasMajority, copies }
+    const settings = acceptedSettings(control.acceptedChanges())
+    return { node: control.ownRecord(topology), hasMajority: control.hasMajority, settings, copies }
   }
 
   #prepare(plan: RecoveryPlan): object {
