@@ -135,7 +135,7 @@ async function many(first: number, count: number): Promise<boolean> {
   await Promise.all(slices)
   clearInterval(progress)
   pool.close()
-  const missing = count >= BATCH_MIN && !stores ? missingCoverage(sum) : []
+  const missing = count >= BATCH_MIN && !stores ? missingCoverage(sum, first) : []
   console.log(
     Object.entries(sum)
       .map(([name, total]) => `${name} ${total}`)

@@ -42,7 +42,7 @@ export class AdminGroups {
 
   /**
    * Changes the factor or the nodes of a group. The data follows while the cluster serves. A wait ends with UNAVAILABLE
-   * if one of the nodes fails or the rebalance is paused; the change stays in force.
+   * if one of the nodes fails or a pause holds up a move; the change stays in force.
    */
   async alter(
     name: string,

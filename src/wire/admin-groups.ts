@@ -8,7 +8,7 @@ export interface GroupMessage {
   /** Empty: all nodes. */
   readonly nodes: readonly string[]
   readonly regions: readonly string[]
-  /** Partitions whose copies or primary are not yet where they belong. */
+  /** Partitions whose copies are not yet where they belong. */
   readonly partitionsLeft: number
   /** Why these may never get there without an operator. Empty: nothing is in the way. */
   readonly obstacle: string

@@ -10,10 +10,11 @@ import { AdminService } from '../../src/node/admin/admin-service.ts'
 import { groupsAdmin } from '../../src/node/admin/groups-admin.ts'
 import type { NodeCore } from '../../src/node/node-core.ts'
 import type { TestCluster, TestNode } from '../../src/testing/test-cluster.ts'
+import { placingOf } from '../../src/topology/placement/groups.ts'
 import type { Topology } from '../../src/topology/topology.ts'
 import { openOwnCluster, shareCluster } from '../support/client-on-cluster.ts'
 import { sized } from '../support/test-size.ts'
-import { addCoverage, noCoverage } from './harness/coverage.ts'
+import { addCoverage, missingCoverage, noCoverage } from './harness/coverage.ts'
 import { FIRST_REGROUPING_SEED } from './harness/scenario.ts'
 import { simulate } from './harness/simulation.ts'
 
@@ -144,6 +145,54 @@ describe('a placement group', () => {
     await expect(run(moving)).rejects.toThrow('the rebalance is paused')
   })
 
+  it('gets more or fewer copies while the rebalance is paused', async () => {
+    const { cluster, admin, run } = await withUsers()
+    await run(admin.pauseRebalance())
+    for (const factor of [4, 2]) {
+      await run(admin.groups.alter('default', { factor }, { wait: true }))
+      expect(new Set(setsOf(cluster, 'default').map((set) => set.split(',').length))).toEqual(
+        new Set([factor]),
+      )
+    }
+  })
+
+  const deaths = [1, 2, 3, 4].flatMap((node) => [2, 5].map((commits) => [node, commits] as const))
+  it.each(sized([[3, 2] as const], deaths))(
+    'loses no acknowledged write if node-%i dies %i commits into a move and a lowering of the factor',
+    async (node, commits) => {
+      const { cluster, cache, run, time } = await withUsers()
+      // Its copies lack the latest writes, which a majority acknowledges without it.
+      for (const from of ['node-1', 'node-3', 'node-4']) cluster.network.delay(from, 'node-2', 30)
+      const epochOf = (): number => coreOf(cluster).control.topology?.epoch ?? 0
+      const lastEpoch = epochOf() + commits
+      let isOver = false
+      const write = async (region: Cache): Promise<void> => {
+        const keys: string[] = []
+        while (!isOver) {
+          const key = `new-${keys.length}`
+          await region.set(key, 1, { timeout: '20s' })
+          keys.push(key)
+          await new Promise<void>((resolve) => time.after(5, resolve))
+        }
+        expect(await region.mget(keys)).toEqual(keys.map(() => 1))
+      }
+      const writers = Promise.all([cache, cache.region('default')].map(write))
+      await time.advance(50)
+      const { control } = coreOf(cluster)
+      for (const group of control.topology?.groups ?? []) {
+        const nodes = (group.name === 'users' ? ['node-1', 'node-2'] : []) as NodeId[]
+        const placing = { replicationFactor: 2, nodes }
+        control.propose({ kind: 'GroupAltered', name: group.name, expected: placingOf(group), placing })
+      }
+      await cluster.waitFor(() => epochOf() >= lastEpoch)
+      cluster.killNode(nodeOf(cluster, `node-${node}`))
+      await time.advance(1000)
+      isOver = true
+      await run(writers)
+      expect(await run(cache.mget(KEYS))).toEqual(VALUES)
+    },
+  )
+
   it('cannot be changed before all nodes support it', async () => {
     const { cluster, run } = await openOwnCluster({}, { node: { featureLevels: { min: 1, max: 6 } } })
     await expect(run(adminOf(cluster).groups.alter('default', { factor: 2 }))).rejects.toMatchObject({
@@ -160,6 +209,12 @@ describe('a placement group', () => {
     }
     expect(Math.min(sum.factors, sum.movedGroups, sum.grouped)).toBeGreaterThan(0)
   })
+
+  it('must be changed in a batch of the simulation, unless its seeds are too low for that', () => {
+    const needed = expect.arrayContaining(['factors', 'movedGroups', 'forced'])
+    expect(missingCoverage(noCoverage(), FIRST_REGROUPING_SEED)).toEqual(needed)
+    expect(missingCoverage(noCoverage(), 1)).not.toContain('factors')
+  })
 })
 
 it('the replication factor rises in a cluster that grew from one node, and a cancel does not take the copies away', async () => {
@@ -173,6 +228,17 @@ it('the replication factor rises in a cluster that grew from one node, and a can
   await run(admin.checkSafe({ wait: true }))
   cluster.killNode(nodeOf(cluster, 'node-1'))
   expect(await run(cache.mget(KEYS))).toEqual(VALUES)
+})
+
+it('a call to a dropped region fails as soon as the client hears of the drop', async () => {
+  const { cluster, cache, run, time } = await openOwnCluster({ region: 'sessions' })
+  for (const { nodeId } of cluster.nodes) cluster.network.delay(nodeId, 'app', 50)
+  await run(adminOf(cluster).regions.drop('sessions'))
+  const startMs = time.monotonicMs()
+  const refused = { reason: { code: 'UNKNOWN_REGION' } }
+  expect(await run(Promise.allSettled([cache.get('k'), cache.set('k', 1)]))).toMatchObject([refused, refused])
+  expect(time.monotonicMs() - startMs).toBeGreaterThanOrEqual(50)
+  expect(time.monotonicMs() - startMs).toBeLessThan(100)
 })
 
 describe('a partitioner', () => {

@@ -129,15 +129,19 @@ function groupView(topology: Topology, group: GroupRecord): GroupMessage {
   const { name, replicationFactor, firstPartition, partitionCount, nodes = [] } = group
   const end = firstPartition + partitionCount
   const wanted = wantedPlacement(topology).slice(firstPartition, end)
-  const left = wanted.filter((places, p) => {
-    const { primary, inSync = [] } = topology.partitions[firstPartition + p] ?? {}
-    const isHeld = inSync.length === places.length && places.every((node) => inSync.includes(node))
-    return !isHeld || primary !== places[0]
-  })
+  // Which of its nodes leads a partition is left out: that may take minutes to even out, and changes no copy.
+  const left = wanted
+    .map((places, p) => {
+      const inSync = topology.partitions[firstPartition + p]?.inSync ?? []
+      const lacks = places.some((node) => !inSync.includes(node))
+      return { places, lacks, extra: inSync.length - places.length }
+    })
+    .filter(({ lacks, extra }) => lacks || extra > 0)
   const failed = topology.nodes.find(
-    ({ state }, node) => state === 'failed' && left.some((one) => one.includes(node)),
+    ({ state }, node) => state === 'failed' && left.some(({ places }) => places.includes(node)),
   )
-  const isPaused = topology.ring.paused && left.length > 0
+  // A pause stops only moves: missing copies are still made, and extra ones removed.
+  const isPaused = topology.ring.paused && left.some(({ lacks, extra }) => lacks && extra >= 0)
   return {
     name,
     factor: replicationFactor,
