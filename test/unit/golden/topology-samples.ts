@@ -182,6 +182,16 @@ const atLevel7: Topology = {
   regions: atLevel6.regions.map((region, i) => (i === 0 ? { ...region, ...WRITES } : region)),
 }
 
+/** The second group has nodes of its own. */
+const withGroups: Topology = {
+  ...atLevel7,
+  groups: [
+    { name: 'default', replicationFactor: 3, firstPartition: 0, partitionCount: 1 },
+    { name: 'more', replicationFactor: 1, firstPartition: 1, partitionCount: 1, nodes: [owner.nodeId] },
+  ],
+  regions: atLevel7.regions.map((region, i) => (i === 0 ? { ...region, group: 'more' } : region)),
+}
+
 type TransformOf = {
   readonly [Kind in TopologyChange['kind']]: Extract<TopologyChange, { readonly kind: Kind }>
 }
@@ -331,6 +341,18 @@ export async function topologySamples(): Promise<Sample[]> {
       bytes: encodeTopology(failedOver, 'node'),
       read: decodeTopology,
       value: failedOver,
+    },
+    {
+      name: 'record with groups',
+      bytes: encodeTopology(withGroups, 'node'),
+      read: decodeTopology,
+      value: withGroups,
+    },
+    {
+      name: 'groups for clients',
+      bytes: encodeTopology(withGroups, 'client'),
+      read: (bytes) => decodeTopology(bytes).groups,
+      value: withGroups.groups.map(({ nodes: _, ...group }) => group),
     },
     {
       name: 'regions for clients at level 7',
