@@ -23,9 +23,9 @@ it('a group moves to other nodes, and loses no acknowledged write', async () => 
 
   await drill.follow('placement: Moving a group 1')
   await expect.poll(holders).toEqual(['node3', 'node4'])
-  expect((await drill.run('ringcache cluster check')).stdout).toContain(
-    'group alter customers --nodes node1,node2',
-  )
+  await expect
+    .poll(async () => (await drill.run('ringcache cluster check')).stdout)
+    .toContain('group alter customers --nodes node1,node2')
   expect(await drill.follow('placement: Copies and placement 1')).toMatch(
     /orders +2 +128 +\d+ +node2,node3 +orders/,
   )

@@ -15,10 +15,12 @@ it('one node grows to three with three copies, and its death then loses no ackno
   await expect
     .poll(async () => (await drill.run('ringcache status')).stdout)
     .toMatch(/node2.*node3|node3.*node2/s)
-  expect(await drill.run('ringcache cluster check')).toMatchObject({
-    code: 4,
-    stdout: expect.stringContaining(ADVICE),
-  })
+  await expect
+    .poll(() => drill.run('ringcache cluster check'))
+    .toMatchObject({
+      code: 4,
+      stdout: expect.stringContaining(ADVICE),
+    })
   await expect.poll(() => drill.log('node2')).toContain(ADVICE)
 
   await drill.follow('placement: Changing the replication factor 2')

@@ -12,7 +12,7 @@ import { parse, stringify } from 'yaml'
 import { examples } from '../unit/house/guide-examples.ts'
 import { Customers } from './customers.ts'
 import { MAIN, type Printed } from './launched-command.ts'
-import { until, WAIT_MS_MAX } from './patience.ts'
+import { PATIENT_COMMAND, until, WAIT_MS_MAX } from './patience.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
 
@@ -35,7 +35,9 @@ export class Drill implements AsyncDisposable {
   private constructor(firstPort: number) {
     this.#firstPort = firstPort
     mkdirSync(join(this.folder, 'bin'))
-    const script = `#!/bin/sh\nexec "${process.execPath}" "${MAIN}" "$@"\n`
+    // A command that creates something cannot be repeated after a timeout.
+    const patience = `case $1 in group|region) set -- "$@" ${PATIENT_COMMAND.join(' ')};; esac`
+    const script = `#!/bin/sh\n${patience}\nexec "${process.execPath}" "${MAIN}" "$@"\n`
     writeFileSync(join(this.folder, 'bin/ringcache'), script, { mode: 0o755 })
   }
 
