@@ -390,6 +390,7 @@ export class Replicator {
         self,
         isOther,
         lacksReplica(topology, record, partition),
+        partition >= (topology.groups[0]?.partitionCount ?? 0),
       )
     })
     this.#replicas.list()

@@ -30,6 +30,12 @@ const PINNED_WHEN_FULL: readonly (readonly [number, string])[] = [
   [8_001_045, 'a primary emptied its partition for a node that held only the one it had taken over'],
 ]
 
+/** The same, with groups that change. */
+const PINNED_WITH_GROUPS: readonly (readonly [number, string])[] = [
+  [100_000_214, 'a primary that learned late of its new group had a lease from members that had moved on'],
+  [100_000_178, 'a call ended UNKNOWN_REGION, because a node had not heard of the new region'],
+]
+
 /** Clients that wait for locks, with what happens meanwhile. */
 const LOCKING: readonly (readonly [number, number, string])[] = [
   [1293, 4, 'primaries move back to where they belong'],
@@ -72,6 +78,10 @@ describe('a cluster on virtual time, under faults', () => {
   })
 
   it.runIf(isFull).each(PINNED_WHEN_FULL)('seed %i: %s', async (seed) => {
+    expect((await simulate(seed)).violations).toEqual([])
+  })
+
+  it.each(PINNED_WITH_GROUPS)('seed %i: %s', async (seed) => {
     expect((await simulate(seed)).violations).toEqual([])
   })
 

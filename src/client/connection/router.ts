@@ -560,7 +560,16 @@ function withRole(link: NodeLink): NodeLink {
  * The error that the application receives. A write that may have been applied is reported as OUTCOME_UNKNOWN, never as
  * a definite failure.
  */
-function finalError(call: Call, slot: number, error: CacheError, stage: FailureStage): CacheError {
+function finalError(call: Call, slot: number, last: CacheError, stage: FailureStage): CacheError {
+  const { node } = last
+  // The client knows the region, or it would not have sent the operation.
+  const error =
+    last.code === 'UNKNOWN_REGION' && node !== undefined
+      ? new CacheError('UNAVAILABLE', `${node} has not heard of this region yet: try again`, {
+          cause: last,
+          node,
+        })
+      : last
   const isOutcome = stage === 'answered' && OUTCOMES.has(error.code)
   if (!call.isWrite || !call.wasLost(slot) || isOutcome) return error
   return new CacheError(

@@ -129,6 +129,7 @@ export class Roles {
    * Applies the record of one partition.
    * @param before the partition's record that was known last
    * @param isOther whether this process had another position in the record before
+   * @param mayBeLate whether the partition may be younger than the streams between its replicas
    */
   adopt(
     record: PartitionRecord,
@@ -137,6 +138,7 @@ export class Roles {
     self: NodeIndex,
     isOther: boolean,
     lacksReplica: boolean,
+    mayBeLate: boolean,
   ): void {
     this.#self = self
     const { engine, failover } = this.#parts
@@ -158,6 +160,7 @@ export class Roles {
       case 'begin':
         replica = this.#hold(partition, partitionEpoch, primary, inSync)
         if (replica.role === 'primary') engine.setPrimary(partition, true)
+        if (mayBeLate) this.#askMembers(replica)
         break
       case 'lead-on':
         replica = replica as Replica
@@ -215,6 +218,17 @@ export class Roles {
       if (change.kind === 'lead-on') failover.leadOn(replica, record)
     }
     failover.listed(replica, record)
+  }
+
+  /**
+   * Members may not know the new partition yet, or have left its first epoch already. Until they say that they hold it,
+   * their ACKs grant no lease and confirm no read (R20).
+   */
+  #askMembers(replica: Replica): void {
+    for (const member of replica.members) {
+      member.state = 'probing'
+      this.#parts.shipping.peer(member.node)?.ask(replica)
+    }
   }
 
   /**

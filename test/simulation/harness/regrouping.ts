@@ -22,6 +22,8 @@ export interface RegroupingPorts {
   readonly random: SeededRandom
   /** No group gets fewer copies. */
   readonly minInSync: number
+  /** The budget of the new region, within which it loses nothing on full nodes. 0: none. */
+  readonly sizeBytes: number
   /** Whether a majority is about to be lost, and with it the changes that it would decide alone. */
   isHeld(): boolean
   say(line: string): void
@@ -61,6 +63,7 @@ export class Regrouping {
 
   #changes(topology: Topology): TopologyChange[] {
     const { groups, regions } = topology
+    const { sizeBytes } = this.#ports
     if (this.#chance(0.15)) return [this.#failover(topology)]
     const placing = this.#placing(topology)
     if (!regions.some(({ name }) => name === GROUPED) && this.#chance(0.6)) {
@@ -68,7 +71,7 @@ export class Regrouping {
       const group = { name: GROUPED, replicationFactor, partitionCount: this.#between(1, 4) }
       return [
         { kind: 'GroupCreated', group: { ...group, ...(nodes.length > 0 && { nodes }) } },
-        { kind: 'RegionCreated', region: { ...DEFAULT_REGION, name: GROUPED, group: GROUPED } },
+        { kind: 'RegionCreated', region: { ...DEFAULT_REGION, name: GROUPED, group: GROUPED, sizeBytes } },
       ]
     }
     const group = groups[this.#between(0, groups.length - 1)] as GroupRecord

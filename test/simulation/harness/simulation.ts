@@ -283,6 +283,7 @@ class Run {
       cluster,
       random,
       minInSync,
+      sizeBytes: regionsOf(this.#scenario)[0]?.sizeBytes ?? 0,
       isHeld,
       say: (line) => this.#log.say(line),
     })
