@@ -41,9 +41,13 @@ describe('gossip between processes', () => {
     for (const nodeId of ['n1', 'n2', 'n3']) start(nodeId)
     // A process that starts late may be suspected at first, so only the latest verdict of each about each other counts.
     const latest = (): string[] => [
-      ...new Map(seen.map((one) => [`${one.by} ${one.of}`, one.verdict])).values(),
+      ...new Map(
+        seen.filter(({ verdict }) => verdict !== 'linked').map((one) => [`${one.by} ${one.of}`, one.verdict]),
+      ).values(),
     ]
-    await until(() => latest().filter((verdict) => verdict === 'alive').length === 6)
+    // A process may be known by hearsay alone. Only those with a stream of their own to it can prove its death.
+    const isLinked = (): boolean => [...children.keys()].every((nodeId) => count(nodeId, 'linked') === 2)
+    await until(() => isLinked() && latest().filter((verdict) => verdict === 'alive').length === 6)
     seen = []
   })
 

@@ -14,7 +14,14 @@ const [nodeId = '', ...addresses] = process.argv.slice(2)
 const peers = addresses.map((address, i) => ({ nodeId: `n${i + 1}`, address }))
 const address = peers.find((peer) => peer.nodeId === nodeId)?.address ?? ''
 
-const gossip = new Gossip(
+class WatchedGossip extends Gossip {
+  override up(...[link, ...rest]: Parameters<Gossip['up']>): void {
+    super.up(link, ...rest)
+    process.send?.({ of: link.nodeId, verdict: 'linked' })
+  }
+}
+
+const gossip = new WatchedGossip(
   {
     clusterName: 'test',
     nodeId,
