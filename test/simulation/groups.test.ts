@@ -202,7 +202,7 @@ describe('a placement group', () => {
 
   it('holds every invariant while it is created, moved and given other factors under faults', async () => {
     const sum = noCoverage()
-    for (const offset of sized([21], [0, 1, 3, 21])) {
+    for (const offset of sized([178], [0, 1, 3, 21, 178])) {
       const { violations, coverage } = await simulate(FIRST_REGROUPING_SEED + offset)
       expect(violations).toEqual([])
       addCoverage(sum, coverage)

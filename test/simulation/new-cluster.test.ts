@@ -129,8 +129,14 @@ describe('a client whose cluster is created anew', () => {
   })
 
   it.runIf(isFull)('applies each write at most once under load, whenever the cluster ends', async () => {
+    let interrupted = 0
     for (let seed = 1; seed <= 20; seed++) {
       const cluster = await createTestCluster({ seed })
+      const entries = () =>
+        cluster.nodes.reduce(
+          (sum, { core }) => sum + (core?.dataPlane?.engine.regionStats(0).entries ?? 0),
+          0,
+        )
       onTestFinished(() => cluster.close())
       const cache = await cluster.connect(LONG)
       const ends = new Map<string, number | CacheError>()
@@ -140,6 +146,7 @@ describe('a client whose cluster is created anew', () => {
           ends.set(`${lane}:${i}`, await cache.increment(`${lane}:${i}`).catch(toCacheError))
       })
       await cluster.time.advance(10 + 3 * seed)
+      const inOld = entries()
       await createAnew(cluster)
       await cluster.run(cache.get('adopted'))
       await cluster.time.advance(20)
@@ -149,11 +156,16 @@ describe('a client whose cluster is created anew', () => {
       const counts = new Map([...ends.keys()].map((key, i) => [key, values[i]]))
       expect(new Set(values), `seed ${seed}`).toEqual(new Set([undefined, 1]))
       const unknown = [...ends].filter(([, end]) => end !== 1)
-      expect(unknown.length, `seed ${seed}`).toBeGreaterThan(0)
+      // Each key that the new cluster holds is one that the old one did not get.
+      expect(inOld + entries(), `seed ${seed}`).toBeLessThanOrEqual(ends.size)
+      expect(inOld + entries() + unknown.length, `seed ${seed}`).toBeGreaterThanOrEqual(ends.size)
+      // Now and then all answers are on their way when the cluster ends.
+      if (unknown.length > 0) interrupted++
       for (const [key, end] of unknown)
         expect([end, counts.get(key)], `seed ${seed}`).toMatchObject([{ code: 'OUTCOME_UNKNOWN' }, undefined])
       await cluster.run(cache.close())
     }
+    expect(interrupted).toBeGreaterThan(15)
   })
 
   it('fails a condition with a version of the old one, although the numbers match', async () => {
