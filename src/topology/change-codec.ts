@@ -25,6 +25,7 @@ import { ALERT_RULE } from './alerts.ts'
 import type { NodeAt, PartitionAt, TopologyChange } from './changes.ts'
 import { JOB_CHANGES } from './jobs-codec.ts'
 import {
+  check,
   GROUP_NODES,
   LATER_SETTINGS,
   type LaterSettings,
@@ -164,7 +165,11 @@ function withLaterSettings<T extends LaterSettings>(region: Layout<T>): Layout<T
       region.write(w, value)
       LATER_SETTINGS.write(w, value)
     },
-    read: (r) => ({ ...region.read(r), ...LATER_SETTINGS.read(r) }),
+    read(r) {
+      const value = { ...region.read(r), ...LATER_SETTINGS.read(r) }
+      check(value.write !== undefined, 'a region has later settings, but no write mode')
+      return value
+    },
   }
 }
 

@@ -52,6 +52,7 @@ describe('what the fuzzer found', () => {
     ['values', '01c1'],
     ['values', '01c709ffffff00c03f000000c0'],
     ['LZ4', 'ffffffffffffffff7f'],
+    ['topology changes', '0128020873657373696f6e730764656661756c742007010001011001'],
   ])('stays mended in %s: %s', async (name, hex) => {
     expect(await problemOf(named(name), new Uint8Array(Buffer.from(hex, 'hex')))).toBeUndefined()
   })
