@@ -158,7 +158,10 @@ export class LostMajority {
       return (longest[p] ?? -1) > 0 && !watch.recovered.has(p)
     })
     // As an operator would: until all that run are named, and the command succeeds.
-    const running = cluster.nodes.filter(({ core, host }) => core !== undefined && !host.paused)
+    const running = cluster.nodes.filter(
+      // A replacement may have met a disk fault that was set up earlier.
+      ({ core, host }) => core !== undefined && core.failure === undefined && !host.paused,
+    )
     for (let attempt = 0; ; attempt++) {
       try {
         const plan = await asked.core?.recovery.forceRecovery({ dryRun: true })
