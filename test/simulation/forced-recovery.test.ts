@@ -1,6 +1,6 @@
 /** A cluster that has lost the majority of its voters: what it reports, and how an operator gets it back. */
 
-import { afterEach, describe, expect, it } from 'vitest'
+import { afterEach, describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import { AdminService } from '../../src/node/admin/admin-service.ts'
 import type { NodeCore } from '../../src/node/node-core.ts'
@@ -248,3 +248,19 @@ it.runIf(isFull).each([100_000_050, 100_000_055])(
     expect(coverage.forced).toBe(1)
   },
 )
+
+it('a replacement that has not joined does not hold a forced recovery up', async () => {
+  const cluster = await createTestCluster({ nodes: 3 })
+  onTestFinished(() => cluster.close())
+  const founders = [...cluster.nodes]
+  const survivor = cluster.addNode()
+  cluster.startNode(survivor)
+  await cluster.time.advance(5000)
+  for (const node of [...founders, survivor]) cluster.killNode(node)
+  // Its configuration does not name the survivor, so it never gets the record.
+  cluster.startNode(founders[1] as TestNode, { disk: 'empty' })
+  cluster.startNode(survivor)
+  await cluster.time.advance(5000)
+  const forced = survivor.core?.recovery.forceRecovery({ dryRun: false })
+  expect(await cluster.run(Promise.resolve(forced))).toMatchObject({ survivors: [survivor.nodeId] })
+})

@@ -136,6 +136,9 @@ export class ForcedRecovery implements RecoveryApi {
     const { control, dataPlane, options } = this.#node
     if (!isInLevel(ownLevels(options).max, 'forcedRecovery'))
       throw new CacheError('UNSUPPORTED', 'the feature level is too low')
+    // A replacement with an empty disk has nothing to keep, and may never get the record without a majority.
+    if (control.topology === undefined)
+      throw new CacheError('UNAVAILABLE', `${options.nodeId} has not joined the cluster`)
     const topology = this.#topologyAt(epoch)
     if (this.#ports.isLoading() || dataPlane === undefined)
       throw new CacheError('NOT_READY', `${options.nodeId} is loading its snapshots: try again shortly`)

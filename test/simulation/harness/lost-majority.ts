@@ -42,6 +42,7 @@ const WAIT_MS_MAX = 25_000
 
 export class LostMajority {
   readonly #ports: LostMajorityPorts
+  readonly #founders: number
   /** Keys that must be readable, unless their partition starts over after this time. */
   readonly #kept = new Map<string, number>()
   /** The disks of the nodes that were lost. */
@@ -52,6 +53,7 @@ export class LostMajority {
 
   constructor(ports: LostMajorityPorts) {
     this.#ports = ports
+    this.#founders = ports.cluster.nodes.length
   }
 
   /** Before any fault. */
@@ -145,6 +147,9 @@ export class LostMajority {
       left.filter((node) => voters.some((v) => v.nodeId === node.nodeId)).length
     while (left.length > 1 && (votersLeft() >= majorityOf(voters.length) || this.#chance(0.2)))
       lost.push(...left.splice(this.#between(0, left.length - 1), 1))
+    // Replacements are configured with the founders' addresses only, so one of these has to survive.
+    const isFounder = (node: TestNode): boolean => this.#ports.cluster.nodes.indexOf(node) < this.#founders
+    if (!left.some(isFounder)) lost.splice(lost.findIndex(isFounder), 1, ...left)
     return lost
   }
 
