@@ -135,8 +135,10 @@ export class LostMajority {
     await this.#pause(this.#between(3500, 5000))
     await this.#force(survivors)
     for (const node of lost) if (!replaced.includes(node)) await this.#bringBack(node)
-    for (const node of cluster.nodes.filter(({ core }) => core?.failure !== undefined)) this.#replace(node)
-    await this.#until('the lost nodes are replaced', () => this.#isWhole())
+    await this.#until('the lost nodes are replaced', () => {
+      for (const node of cluster.nodes) if (node.core?.failure !== undefined) this.#replace(node)
+      return this.#isWhole()
+    })
   }
 
   /** So many voters that no majority is left, and perhaps further nodes. */
