@@ -15,6 +15,7 @@ import {
 } from '../control/node-options.ts'
 import { ByteReader } from '../kernel/bytes.ts'
 import type { DurableStore } from '../kernel/durable-store.ts'
+import { invalidArgument } from '../kernel/errors.ts'
 import { type Log, silentLog } from '../kernel/log.ts'
 import { SeededRandom } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
@@ -36,8 +37,12 @@ import { VirtualTime } from './virtual-time.ts'
 export interface TestClusterOptions {
   /** Number of nodes, 1..9. Default 3. */
   readonly nodes?: number
-  /** Seed of every random choice of the run. Default 1. */
+  /** Seed of every random choice of the run. Default 1, or one that follows from that of `beside`. */
   readonly seed?: number
+  /** The name of the cluster's site, with which the names of its machines begin: `eu-node-1`, `eu-app`. Default: none. */
+  readonly site?: string
+  /** The cluster of another site, whose virtual time and network this one shares. Needs `site`. */
+  readonly beside?: TestCluster
   readonly regions?: readonly Partial<BootstrapRegion>[]
   /** Overrides for every node. */
   readonly node?: Partial<NodeOptions>
@@ -106,20 +111,29 @@ export async function createTestCluster(options: TestClusterOptions = {}): Promi
 }
 
 export class TestCluster {
-  readonly time: VirtualTime = new VirtualTime()
+  readonly time: VirtualTime
   readonly network: SimulatedNetwork
   readonly random: SeededRandom
   /** Hash of everything that nodes and clients have sent so far. Two runs with the same seed have the same hash. */
-  readonly trace: TraceHash = new TraceHash()
+  readonly trace: TraceHash
   readonly #nodes: TestNode[] = []
   readonly #bootstrapCount: number
   readonly #options: TestClusterOptions
+  readonly #prefix: string
   readonly #hosts = new Map<string, SimulatedHost>()
 
   constructor(options: TestClusterOptions = {}) {
+    const { site, beside } = options
+    if (beside !== undefined && (site === undefined || site === beside.#options.site))
+      throw invalidArgument("a cluster beside another needs a site of its own, such as { site: 'us' }")
     this.#options = options
-    this.random = new SeededRandom(options.seed ?? 1)
-    this.network = new SimulatedNetwork(this.time, new SeededRandom(this.random.uint32()), options.network)
+    this.#prefix = site === undefined ? '' : `${site}-`
+    this.time = beside?.time ?? new VirtualTime()
+    this.trace = beside?.trace ?? new TraceHash()
+    this.random = new SeededRandom(options.seed ?? beside?.random.uint32() ?? 1)
+    this.network =
+      beside?.network ??
+      new SimulatedNetwork(this.time, new SeededRandom(this.random.uint32()), options.network)
     this.network.onDelivery = (from, to, body) => this.trace.add(this.time.monotonicMs(), from, to, body)
     this.#bootstrapCount = options.nodes ?? 3
     for (let i = 0; i < this.#bootstrapCount; i++) this.addNode()
@@ -132,11 +146,11 @@ export class TestCluster {
   /** Adds a machine. Call `startNode` to start a node on it, which joins the cluster. */
   addNode(): TestNode {
     const number = this.#nodes.length + 1
-    const nodeId = `node-${number}`
+    const nodeId = `${this.#prefix}node-${number}`
     const host = new SimulatedHost(nodeId, this.time)
     const node: TestNode = {
       nodeId,
-      address: `10.0.0.${number}:7401`,
+      address: this.#prefix === '' ? `10.0.0.${number}:7401` : `${nodeId}:7401`,
       host,
       disk: new SimulatedDisk(host, new SeededRandom(this.random.uint32())),
       snapshotDisk:
@@ -223,7 +237,7 @@ export class TestCluster {
   clientHost(name: string): SimulatedHost {
     let host = this.#hosts.get(name)
     if (host === undefined) {
-      host = new SimulatedHost(name, this.time)
+      host = new SimulatedHost(this.#prefix + name, this.time)
       this.#hosts.set(name, host)
     }
     return host
@@ -275,7 +289,7 @@ export class TestCluster {
     const founders = this.#nodes.slice(0, this.#bootstrapCount)
     return {
       ...SINGLE_NODE,
-      clusterName: 'test',
+      clusterName: this.#options.site ?? 'test',
       nodeId: node.nodeId,
       address: node.address,
       nodes: founders.map(({ nodeId, address }) => ({ nodeId, address, zone: '' })),
