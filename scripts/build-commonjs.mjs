@@ -4,10 +4,12 @@
  * two copies.
  *
  * One file holds the code of all entry points and runs a module when it is first needed. Each entry point has a small file
- * beside it, and the type declarations again, because a declaration file counts as CommonJS or not by its folder.
+ * beside it.
+ *
+ * The package's only copy of the type declarations is here, too: the declarations of an ECMAScript module can export those
+ * of a CommonJS module, but not the other way round.
  */
 
-import { execFileSync } from 'node:child_process'
 import fs from 'node:fs'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -20,7 +22,7 @@ const BUNDLE = 'ringcache.cjs'
 
 /** The entry points of package.json that are built, as paths in dist without an ending: `node/index`. */
 const entries = Object.values(JSON.parse(fs.readFileSync(path.join(root, 'package.json'), 'utf8')).exports)
-  .map((conditions) => /^\.\/dist\/(.+)\.d\.ts$/.exec(conditions.import?.types ?? '')?.[1])
+  .map((conditions) => /^\.\/dist\/commonjs\/(.+)\.js$/.exec(conditions.require?.default ?? '')?.[1])
   .filter((entry) => entry !== undefined && fs.existsSync(path.join(dist, `${entry}.js`)))
 
 /** A module finds other files from its own place in dist. Programs of threads and processes, and the AWS SDK, are in dist/lib. */
@@ -71,55 +73,34 @@ async function bundle() {
   })
 }
 
+/** How the file `from` in dist/commonjs imports the file `to`. */
+function specifier(from, to) {
+  const relative = path.posix.relative(path.posix.dirname(from), to)
+  return relative.startsWith('../') ? relative : `./${relative}`
+}
+
 function writeEntry(entry) {
   const file = path.join(target, `${entry}.js`)
-  const up = path.relative(path.dirname(file), target).split(path.sep).join('/') || '.'
   fs.mkdirSync(path.dirname(file), { recursive: true })
-  fs.writeFileSync(file, `module.exports = require('${up}/${BUNDLE}')['${entry}']()\n`)
+  fs.writeFileSync(file, `module.exports = require('${specifier(entry, BUNDLE)}')['${entry}']()\n`)
+  fs.writeFileSync(path.join(target, `${entry}.d.mts`), `export * from './${path.basename(file)}'\n`)
 }
 
-/** Compilers other than the newest do not find `./x.ts` beside a declaration file. */
-function renameImports() {
-  for (const name of fs.readdirSync(dist, { recursive: true })) {
-    if (!name.endsWith('.d.ts')) continue
-    const file = path.join(dist, name)
-    const text = fs.readFileSync(file, 'utf8')
-    const renamed = text.replace(/((?:from |import\()['"]\.[^'"]+)\.ts(?=['"])/g, '$1.js')
-    if (renamed !== text) fs.writeFileSync(file, renamed)
-  }
-}
-
-/** The compiler writes only what has changed, and not what `dropDeclarations` has deleted. */
-function writeDeclarationsAgain() {
-  fs.rmSync(path.join(dist, '.tsbuildinfo'), { force: true })
-  const compiler = path.join(root, 'node_modules', 'typescript', 'bin', 'tsc')
-  execFileSync(process.execPath, [compiler, '-p', 'tsconfig.build.json'], { cwd: root, stdio: 'inherit' })
-  renameImports()
-}
-
-/** Deletes the declarations that no entry point reaches: nobody can import them. */
-function dropDeclarations(reached) {
-  for (const name of fs.readdirSync(dist, { recursive: true })) {
-    const file = path.join(dist, name)
-    if (name.endsWith('.d.ts') && !name.startsWith(`commonjs${path.sep}`) && !reached.has(file))
-      fs.rmSync(file)
-  }
-}
-
-/** Copies the declarations that the entry points reach. @returns their files */
+/** Copies the declarations that the entry points reach. All but their own go into one folder, since each folder takes a block. */
 function copyDeclarations() {
-  const found = new Set(entries.map((entry) => path.join(dist, `${entry}.d.ts`)))
-  for (const file of found) {
-    if (!fs.existsSync(file)) writeDeclarationsAgain()
-    const text = fs.readFileSync(file, 'utf8')
-    for (const [, imported] of text.matchAll(/(?:from |import\()['"](\.[^'"]+)\.js['"]/g)) {
-      found.add(path.resolve(path.dirname(file), `${imported}.d.ts`))
-    }
-    const copy = path.join(target, path.relative(dist, file))
-    fs.mkdirSync(path.dirname(copy), { recursive: true })
-    fs.writeFileSync(copy, text)
+  const placeOf = (name) => (entries.includes(name) ? name : `types/${name.replaceAll('/', '.')}`)
+  fs.mkdirSync(path.join(target, 'types'))
+  const names = new Set(entries)
+  for (const name of names) {
+    const text = fs
+      .readFileSync(path.join(dist, `${name}.d.ts`), 'utf8')
+      .replace(/(?<=(?:from |import[( ])['"])(\.[^'"]+)\.ts(?=['"])/g, (_, relative) => {
+        const imported = path.posix.join(path.posix.dirname(name), relative)
+        names.add(imported)
+        return specifier(placeOf(name), `${placeOf(imported)}.js`)
+      })
+    fs.writeFileSync(path.join(target, `${placeOf(name)}.d.ts`), text)
   }
-  return found
 }
 
 fs.rmSync(target, { recursive: true, force: true })
@@ -127,5 +108,4 @@ fs.mkdirSync(target, { recursive: true })
 fs.writeFileSync(path.join(target, 'package.json'), '{ "type": "commonjs" }\n')
 await bundle()
 for (const entry of entries) writeEntry(entry)
-renameImports()
-dropDeclarations(copyDeclarations())
+copyDeclarations()

@@ -11,6 +11,7 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { build } from 'esbuild'
+import { groupModules } from './build-chunks.mjs'
 
 const root = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '..')
 const dist = path.join(root, 'dist')
@@ -27,12 +28,12 @@ const PROGRAM = /new URL\('\.\/([\w-]+)\.js', import\.meta\.url\)/g
 
 /** What is imported from outside, by its name in dist/lib: `ringcache/keyv` is keyv.js. */
 const modules = { program: path.join(dist, 'cli', 'program.js') }
-for (const [name, { import: conditions }] of Object.entries(entries)) {
-  if (conditions !== undefined)
-    modules[name === '.' ? 'index' : name.slice(2)] = path.join(
-      root,
-      conditions.types.replace('.d.ts', '.js'),
-    )
+for (const [name, { require: conditions }] of Object.entries(entries)) {
+  if (conditions === undefined) continue
+  modules[name === '.' ? 'index' : name.slice(2)] = path.join(
+    root,
+    conditions.default.replace('commonjs/', ''),
+  )
 }
 /** Whatever threads and processes of their own run. */
 const programs = {}
@@ -61,29 +62,26 @@ const places = {
   },
 }
 
-/**
- * esbuild makes a file for each set of entry points that share a module. Small modules that nearly everything uses would
- * take twenty files, so every entry point imports them all, and they take one. None of them may import a package.
- */
-const COMMON = /^(kernel\W|adapters\Wsystem\W(?!log)|wire\Wfeature-levels|config\Whttp-url).*\.js$/
-const commonImports = fs
-  .readdirSync(dist, { recursive: true })
-  .filter((name) => COMMON.test(name))
-  .sort()
-  .map((name) => `import ${JSON.stringify(path.join(dist, name))}`)
-const common = {
-  name: 'common',
+const { groups, groupsImportedBy } = groupModules({
+  entries: Object.values(modules),
+  command: modules.program,
+  client: modules.index,
+  core: path.join(dist, 'node', 'node-core.js'),
+  node: path.join(dist, 'node', 'cache-node.js'),
+})
+const importsOf = (names) => names.map((name) => `\nimport ${JSON.stringify(name)}`).join('')
+const grouped = {
+  name: 'grouped',
   setup({ onLoad, onResolve }) {
-    onResolve({ filter: /^common:$/ }, () => ({ path: 'all', namespace: 'common' }))
-    onLoad({ filter: /^all$/, namespace: 'common' }, () => ({
-      contents: commonImports.join('\n'),
+    onResolve({ filter: /^group:/ }, ({ path: name }) => ({ path: name.slice(6), namespace: 'group' }))
+    onLoad({ filter: /^/, namespace: 'group' }, ({ path: index }) => ({
+      contents: importsOf(groups[index]),
       resolveDir: dist,
     }))
-    onLoad({ filter: /\.js$/ }, ({ path: file }) => {
-      const name = path.relative(dist, file)
-      if (COMMON.test(name) || name.startsWith('..')) return undefined
-      return { contents: `${placed(file)}\nimport 'common:'`, loader: 'js' }
-    })
+    onLoad({ filter: /\.js$/ }, ({ path: file }) => ({
+      contents: placed(file) + importsOf(groupsImportedBy(file).map((index) => `group:${index}`)),
+      loader: 'js',
+    }))
   },
 }
 
@@ -130,7 +128,7 @@ const { metafile } = await build({
   ...settings,
   entryPoints: modules,
   splitting: true,
-  plugins: [common, places],
+  plugins: [grouped, places],
 })
 // Each is one file: parts that it shared would divide those of all other uses.
 await build({ ...settings, entryPoints: programs })

@@ -6,6 +6,7 @@
 #   redis, memcached   the distribution's packages
 #   postgres           the distribution's PostgreSQL and PgBouncer
 #   cassandra          fetched with Maven into .ringcache/services; runs on Java 11 or 17
+#   kafka              fetched likewise; runs on Java 17 or later
 #   prometheus         the distribution's package, with promtool; only by name
 #   dashboard          the distribution's Chromium; only by name
 #   kubernetes         kube-apiserver, etcd and Helm, fetched from conda-forge with micromamba; only by name
@@ -59,19 +60,28 @@ install_kubernetes() {
   echo "services: fetched kube-apiserver, etcd and Helm (at $SECONDS s)"
 }
 
-install_cassandra() {
-  local folder=$services/cassandra
+# fetch_jars NAME TITLE FOLDER_OF_POM
+fetch_jars() {
+  local folder=$services/$1
   [ ! -d "$folder/lib" ] || return 0
-  has mvn || fail "missing Cassandra; it is fetched with Maven, which is not installed"
+  has mvn || fail "missing $2; it is fetched with Maven, which is not installed"
   mkdir -p "$folder"
-  cp "$root/scripts/harness/databases/pom.xml" "$folder"
+  cp "$root/scripts/harness/$3/pom.xml" "$folder"
   # The folder gets its name when it is complete.
   MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC" timeout 900 mvn --batch-mode --file "$folder/pom.xml" \
     org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -Dmaven.artifact.threads=16 \
     -DincludeScope=runtime -DoutputDirectory="$folder/partial" >"$folder/install.log" 2>&1 ||
-    fail "Maven could not fetch Cassandra; see $folder/install.log"
+    fail "Maven could not fetch $2; see $folder/install.log"
   mv "$folder/partial" "$folder/lib"
-  echo "services: fetched Cassandra (at $SECONDS s)"
+  echo "services: fetched $2 (at $SECONDS s)"
+}
+
+install_cassandra() {
+  fetch_jars cassandra Cassandra databases
+}
+
+install_kafka() {
+  fetch_jars kafka Kafka kafka
 }
 
 install_packages() {
@@ -95,7 +105,7 @@ install_packages() {
   echo "services: installed $* (at $SECONDS s)"
 }
 
-[ $# -gt 0 ] || set -- redis memcached postgres cassandra s3
+[ $# -gt 0 ] || set -- redis memcached postgres cassandra kafka s3
 packages=()
 steps=()
 for name in "$@"; do
@@ -108,9 +118,9 @@ for name in "$@"; do
       has initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || packages+=(postgresql)
       has pgbouncer || packages+=(pgbouncer)
       ;;
-    cassandra | collector | kubernetes | s3) steps+=("install_$name") ;;
+    cassandra | collector | kafka | kubernetes | s3) steps+=("install_$name") ;;
     *)
-      echo "services: unknown name $name; choose from redis, memcached, postgres, cassandra, prometheus, dashboard, collector, kubernetes and s3" >&2
+      echo "services: unknown name $name; choose from redis, memcached, postgres, cassandra, kafka, prometheus, dashboard, collector, kubernetes and s3" >&2
       exit 2
       ;;
   esac

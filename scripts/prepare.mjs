@@ -135,6 +135,7 @@ function sources() {
     'tsconfig.build.json',
     'package.json',
     'package-lock.json',
+    'scripts/build-chunks.mjs',
     'scripts/build-lib.mjs',
     'scripts/build-commonjs.mjs',
   ]

@@ -15,6 +15,7 @@ const PEERS = ['bench-command', 'driver', 'peers', 'shop'].map((name) => `bench/
 const FILES = {
   postgres: ['postgres'],
   cassandra: ['cassandra'],
+  kafka: ['services/kafka'],
   collector: ['services/collector'],
   s3: ['services/s3-', 'services/cluster-backup'],
   prometheus: ['services/prometheus'],

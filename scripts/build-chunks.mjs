@@ -1,0 +1,68 @@
+/**
+ * Keeps the number of files small that a node loads at its start, however many entry points the package has.
+ *
+ * esbuild makes a file for each set of entry points that share a module, and every dynamic import is an entry point. So the
+ * modules of a start are put into groups, and whoever imports one module of a group imports all of it: they take one file.
+ * Modules are in the same group if they need the same packages and have the same users among these four: the command, the
+ * client, the core of a node, and any entry point that does not load that core. So no entry point loads a package or the core
+ * that it would not load otherwise.
+ *
+ * Imports lead to groups with more users or fewer packages, never back. So groups add no cycle.
+ */
+
+import fs from 'node:fs'
+import path from 'node:path'
+
+const STATIC_IMPORT = /^(?:import|export) (?:[^'"\n]* from )?['"]([^'"]+)['"]/gm
+const DYNAMIC_IMPORT = /\bimport\(['"](\.[^'"]+)['"]\)/g
+
+/** Reads the modules that `entries` reach, as tsc wrote them. */
+function readModules(entries) {
+  const modules = new Map()
+  const files = new Set(entries)
+  for (const file of files) {
+    const text = fs.readFileSync(file, 'utf8')
+    const named = (pattern) => [...text.matchAll(pattern)].map(([, name]) => name)
+    const own = (names) =>
+      names.filter((name) => name.startsWith('.')).map((name) => path.resolve(path.dirname(file), name))
+    const imported = named(STATIC_IMPORT)
+    const module = {
+      imports: own(imported),
+      later: own(named(DYNAMIC_IMPORT)),
+      packages: imported.filter((name) => !/^(\.|node:)/.test(name)),
+    }
+    modules.set(file, module)
+    for (const other of [...module.imports, ...module.later]) files.add(other)
+  }
+  return modules
+}
+
+/**
+ * @param {{ entries: string[], command: string, client: string, core: string, node: string }} files
+ * @returns {{ groups: string[][], groupsImportedBy: (file: string) => number[] }}
+ */
+export function groupModules({ entries, command, client, core, node }) {
+  const modules = readModules(entries)
+  const loadedBy = (...roots) => {
+    const loaded = new Set(roots)
+    for (const file of loaded) for (const other of modules.get(file).imports) loaded.add(other)
+    return loaded
+  }
+  const all = [...entries, ...[...modules.values()].flatMap(({ later }) => later)]
+  const light = all.filter((entry) => !loadedBy(entry).has(core))
+  const users = [loadedBy(command), loadedBy(client), loadedBy(core), loadedBy(...light)]
+
+  const byKind = new Map()
+  for (const file of [...loadedBy(command, node)].sort()) {
+    const packages = new Set([...loadedBy(file)].flatMap((other) => modules.get(other).packages))
+    const kind = JSON.stringify([users.map((loaded) => loaded.has(file)), [...packages].sort()])
+    byKind.set(kind, [...(byKind.get(kind) ?? []), file])
+  }
+  const groups = [...byKind.values()]
+  const groupOf = new Map(groups.flatMap((files, index) => files.map((file) => [file, index])))
+  const groupsImportedBy = (file) => {
+    const imported = new Set(modules.get(file)?.imports.map((other) => groupOf.get(other)))
+    return [...imported].filter((group) => group !== undefined && group !== groupOf.get(file))
+  }
+  return { groups, groupsImportedBy }
+}
