@@ -44,6 +44,7 @@ const LAYERS = {
   admin: ['kernel', 'wire', 'topology', 'security', 'observability', 'client', 'config', 'backup'],
   // Entry points of the package: they choose the real clock themselves.
   integrations: ['kernel', 'observability', 'client', 'adapters'],
+  sites: ['kernel', 'wire', 'topology', 'client'],
   warming: ['kernel', 'client', 'adapters', 'jobs'],
   testing: [
     'kernel',

@@ -17,6 +17,7 @@ const ENTRY_POINTS: Readonly<Record<string, string>> = {
   'ringcache/node': 'src/node/index.ts',
   'ringcache/testing': 'src/testing/index.ts',
   'ringcache/avro': 'src/integrations/avro.ts',
+  'ringcache/sites': 'src/sites/index.ts',
   'ringcache/warming': 'src/warming/index.ts',
   'ringcache/admin': 'src/admin/index.ts',
   'ringcache/otel': 'src/integrations/otel.ts',

@@ -1,0 +1,14 @@
+/** ringcache/sites: keeps a region alike in independent clusters. */
+
+export type { SiteLinkStatus } from '../wire/site-status.ts'
+export type { Bus, BusConnection, BusContext } from './bus.ts'
+export type {
+  ConflictingValue,
+  ConflictVersions,
+  Synchronizer,
+  SynchronizerOptions,
+  SynchronizerStatus,
+  SyncOptions,
+  SyncProgress,
+  SyncSelection,
+} from './synchronizer-types.ts'

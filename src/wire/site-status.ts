@@ -1,0 +1,24 @@
+/** What nodes know about the changes that other sites send them. */
+
+/** Of one region and one site that sends to it, over the partitions that a node leads. Counts are since the node started. */
+export interface SiteLinkStatus {
+  readonly region: string
+  /** The site that sends. */
+  readonly site: string
+  /**
+   * Changes that the site made this long ago have arrived in all partitions. Heartbeats renew it every second, so it is
+   * up to a second above the delay of the link. It grows while the link is cut or no synchronizer runs. It compares the wall
+   * clocks of the two sites.
+   */
+  readonly lagMs: number
+  /** Time since the last message. Undefined: none has arrived at this node. */
+  readonly silentMs: number | undefined
+  /** Changes that have arrived. */
+  readonly imported: number
+  /** How often changes were missing in a partition. */
+  readonly gaps: number
+  /** Sets that arrived while a set of this site was on its way there. */
+  readonly conflicts: number
+  /** Values whose key was removed instead: they were too large, waited too long, or could not be compared. */
+  readonly dropped: number
+}
