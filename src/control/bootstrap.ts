@@ -17,6 +17,7 @@ import type { Random } from '../kernel/random.ts'
 import { newClusterId } from '../topology/cluster-id.ts'
 import { isInLevel } from '../topology/feature-levels/features.ts'
 import { firstPartitions, firstRing } from '../topology/placement/placement.ts'
+import { NO_SITES } from '../topology/sites.ts'
 import type {
   GroupRecord,
   NewGroup,
@@ -28,7 +29,7 @@ import type {
 import { votersWanted } from '../topology/voters.ts'
 import type { LevelRange } from '../wire/feature-levels.ts'
 import { highestCommonLevel } from './level-watch.ts'
-import type { NodeOptions } from './node-options.ts'
+import type { BootstrapRegion, NodeOptions } from './node-options.ts'
 
 /** What the caller must do: send the proposal to the others, or adopt the topology that all have accepted. */
 export type BootstrapEffect =
@@ -169,17 +170,24 @@ export class Bootstrap {
       voters: firstVoters(nodes),
       ring,
       groups,
-      regions: options.regions.map(({ coherent, write, maxPendingBytes = 0, ...region }, i): RegionRecord => {
-        const isCoherent = coherent === true && isInLevel(level, 'coherentRegions')
-        const writes = write !== undefined && isInLevel(level, 'stores') ? { write, maxPendingBytes } : {}
-        const record = { ...region, ...writes, regionId: i as RegionId, group: region.group ?? 'default' }
-        return isCoherent ? { ...record, coherent: true } : record
-      }),
+      regions: options.regions.map((region, i) => firstRegion(region, i as RegionId, level)),
       nextRegionId: options.regions.length,
       // The ring contains these nodes in this order.
       partitions: firstPartitions(ring.placement),
       ...(level > 1 ? { featureLevel: level } : {}),
     }
+  }
+}
+
+function firstRegion(given: BootstrapRegion, regionId: RegionId, level: number): RegionRecord {
+  const { coherent, write, maxPendingBytes = 0, sites, group = 'default', ...region } = given
+  return {
+    ...region,
+    ...(write !== undefined && isInLevel(level, 'stores') && { write, maxPendingBytes }),
+    regionId,
+    group,
+    ...(coherent === true && isInLevel(level, 'coherentRegions') && { coherent }),
+    ...(sites !== undefined && isInLevel(level, 'sites') && { sites: { ...NO_SITES, ...sites } }),
   }
 }
 

@@ -7,6 +7,7 @@ import type { MembershipOptions } from '../membership/options.ts'
 import type { JobDefinition } from '../topology/jobs.ts'
 import type { RegionSettings } from '../topology/region-settings.ts'
 import type { AccessRule } from '../topology/security-record.ts'
+import type { SiteSettings } from '../topology/sites.ts'
 import type { NewGroup } from '../topology/topology.ts'
 import { type LevelRange, SUPPORTED_LEVELS } from '../wire/feature-levels.ts'
 import type { RebalanceOptions } from './rebalance/rebalance-driver.ts'
@@ -24,6 +25,8 @@ export interface BootstrapRegion extends RegionSettings {
   readonly name: string
   /** Its placement group. Default `default`. */
   readonly group?: string
+  /** How it follows other sites once `ringcache site add` has linked them. */
+  readonly sites?: Partial<SiteSettings>
 }
 
 /** When and how a node writes snapshots of its data. */
@@ -94,7 +97,7 @@ export interface NodeOptions {
 
 const MIB = 1024 * 1024
 
-export const DEFAULT_REGION: BootstrapRegion = {
+export const DEFAULT_REGION: Omit<BootstrapRegion, 'sites'> = {
   name: 'default',
   sizeBytes: 0,
   maxEntries: 0,

@@ -83,6 +83,20 @@ const ACTIONS: Actions = {
     details: { region: name, settings: settings && settingsIn(settings) },
   }),
   dropRegion: ({ name }) => ({ action: 'region.dropped', details: { region: name } }),
+  listSites: nothing,
+  changeSites: ({ region, sites }) => ({
+    action: 'region.altered',
+    details: {
+      region,
+      sites: sites?.members.map(({ name }) => name),
+      mode: sites?.mode,
+      source: sites?.source,
+    },
+  }),
+  renumberRegion: ({ region, regionId }) => ({
+    action: 'region.dropped',
+    details: { region, replacedBy: regionId },
+  }),
   listGroups: nothing,
   createGroup: ({ name, factor, partitions, nodes }) => ({
     action: 'group.created',

@@ -37,6 +37,9 @@ const NEEDS: Needs = {
   listGroups: look,
   createGroup: change,
   alterGroup: change,
+  listSites: look,
+  changeSites: change,
+  renumberRegion: change,
   // Whoever names the place of a backup makes nodes open it.
   startBackupRun: change,
   getBackupRun: ({ cancel }) => (cancel ? 'admin' : 'monitor'),

@@ -14,6 +14,7 @@ import { applyToJobs, type JobChange } from './apply-jobs.ts'
 import { applyToNodes, type NodeChange } from './apply-nodes.ts'
 import { applyToPartitions, type SetChange } from './apply-partitions.ts'
 import { applyToSecurity } from './apply-security.ts'
+import { applyToSites } from './apply-sites.ts'
 import type { TopologyChange } from './changes.ts'
 import { levelOf, levelOfChange } from './feature-levels/features.ts'
 import { type ChangeOutcome, isRefused, type Refused, refuse } from './outcome.ts'
@@ -82,6 +83,9 @@ export function applyChange(
     case 'AlertSet':
     case 'AlertDropped':
       return applyToAlerts(topology, transform)
+    case 'SitesChanged':
+    case 'RegionRenumbered':
+      return applyToSites(topology, transform)
     default:
       return applyToCluster(topology, transform satisfies ClusterChange)
   }

@@ -76,13 +76,14 @@ export function applyToCluster(topology: Topology, transform: ClusterChange): Ch
   }
 }
 
-/** Whether a region is coherent and how it writes never change: clients rely on both. */
-function altered(given: RegionRecord, known: RegionRecord): RegionRecord {
+/** Whether a region is coherent and how it writes never change: clients rely on both. Sites have their own change. */
+function altered(given: Omit<RegionRecord, 'sites'>, known: RegionRecord): RegionRecord {
   const { coherent: _, write: __, maxPendingBytes = known.maxPendingBytes ?? 0, ...region } = given
   return {
     ...region,
     ...(known.coherent === true ? { coherent: true } : {}),
     ...(known.write === undefined ? {} : { write: known.write, maxPendingBytes }),
+    ...(known.sites === undefined ? {} : { sites: known.sites }),
   }
 }
 

@@ -42,6 +42,7 @@ import {
   VOTER,
 } from './record-codec.ts'
 import { SECURITY_CHANGES } from './security-codec.ts'
+import { REGION_SITES } from './sites.ts'
 import type { GroupPlacing } from './topology.ts'
 
 /** Maximum number of changes in one list. */
@@ -120,6 +121,8 @@ const STORED_CHANGE = union<StoredChange, 'kind'>('kind', 'kind of topology chan
   AlertDropped: [42, { name: text(64) }],
   FailoverBegun: [43, { from: NODE_ID, to: NODE_ID }],
   FailoverEnded: [44, { from: NODE_ID }],
+  SitesChanged: [47, { regionId: REGION_ID, expectedVersion: varint, sites: REGION_SITES }],
+  RegionRenumbered: [48, { regionId: REGION_ID, to: REGION_ID }],
 })
 
 const CHANGE: Layout<TopologyChange> = {
@@ -168,6 +171,7 @@ function withLaterSettings<T extends LaterSettings>(region: Layout<T>): Layout<T
     read(r) {
       const value = { ...region.read(r), ...LATER_SETTINGS.read(r) }
       check(value.write !== undefined, 'a region has later settings, but no write mode')
+      check(value.sites === undefined, 'the settings of a region include its sites')
       return value
     },
   }

@@ -9,6 +9,7 @@ import type { AlertChange } from './alerts.ts'
 import type { JobDefinition, OpenRun, RunName } from './jobs.ts'
 import type { ProcessName } from './process-name.ts'
 import type { SecurityChange } from './security-record.ts'
+import type { RegionSites } from './sites.ts'
 import type {
   GroupPlacing,
   NewGroup,
@@ -96,9 +97,18 @@ export type TopologyChange =
       readonly expected: GroupPlacing
       readonly placing: GroupPlacing
     }
-  | { readonly kind: 'RegionCreated'; readonly region: Omit<RegionRecord, 'regionId'> }
-  | { readonly kind: 'RegionAltered'; readonly region: RegionRecord }
+  | { readonly kind: 'RegionCreated'; readonly region: Omit<RegionRecord, 'regionId' | 'sites'> }
+  | { readonly kind: 'RegionAltered'; readonly region: Omit<RegionRecord, 'sites'> }
   | { readonly kind: 'RegionDropped'; readonly regionId: number }
+  /** Gives a region other sites. It applies only if their version is higher than `expectedVersion`, the present one. */
+  | {
+      readonly kind: 'SitesChanged'
+      readonly regionId: number
+      readonly expectedVersion: number
+      readonly sites: RegionSites
+    }
+  /** Replaces a region by an empty one with the same settings and a number that has not been used. */
+  | { readonly kind: 'RegionRenumbered'; readonly regionId: number; readonly to: number }
   /** Adds a job. Scheduled times count from `sinceMs` on. */
   | { readonly kind: 'JobDefined'; readonly job: JobDefinition; readonly sinceMs: number }
   /** Replaces the definition of a job. If the schedule changes, its times count from `sinceMs` on. */

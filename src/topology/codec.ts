@@ -49,6 +49,7 @@ import {
   NO_RING,
   type NodeRecord,
   type PartitionRecord,
+  type RegionRecord,
   type RingRecord,
   type Topology,
   type UnsettledSet,
@@ -215,16 +216,19 @@ export function writeTail(w: ByteWriter, topology: Topology): void {
   if (topology.alerts !== undefined) ALERT_RULES.write(w, topology.alerts)
 }
 
-/** Writes the later settings of all regions, if one has a write mode. Clients of earlier releases ignore them. */
+/** Writes the later settings of all regions, if one has a write mode or sites. Clients of earlier releases ignore them. */
 export function writeClientTail(w: ByteWriter, { regions }: Topology): void {
-  if (regions.some(({ write }) => write !== undefined))
-    for (const region of regions) LATER_SETTINGS.write(w, region)
+  if (regions.some(needsClientTail)) for (const region of regions) LATER_SETTINGS.write(w, region)
+}
+
+function needsClientTail({ write, sites }: RegionRecord): boolean {
+  return write !== undefined || sites !== undefined
 }
 
 function readClientTail(r: ByteReader, regions: Topology['regions']): Partial<Topology> {
   if (r.remaining === 0) return {}
   const whole = regions.map((one) => ({ ...one, ...LATER_SETTINGS.read(r) }))
-  return whole.some(({ write }) => write !== undefined) ? { regions: whole } : {}
+  return whole.some(needsClientTail) ? { regions: whole } : {}
 }
 
 function writeJobsPart(w: ByteWriter, topology: Topology): void {

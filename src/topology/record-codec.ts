@@ -17,6 +17,7 @@ import {
 import { TTL_MS_MAX } from '../wire/operations.ts'
 import type { ProcessName } from './process-name.ts'
 import { DURABILITIES, POLICIES, READ_KINDS, WRITE_MODES } from './region-settings.ts'
+import { REGION_SITES } from './sites.ts'
 import type { Failover, NodeRecord, RegionRecord, RingNode, VoterRecord } from './topology.ts'
 
 /** Maximum length of `Topology.nodes`, including gone nodes. */
@@ -87,21 +88,30 @@ export const FAILOVERS: Layout<readonly Failover[]> = checked(
 )
 
 /** The settings of a region that later feature levels have added. */
-export type LaterSettings = Pick<RegionRecord, 'coherent' | 'write' | 'maxPendingBytes'>
+export type LaterSettings = Pick<RegionRecord, 'coherent' | 'write' | 'maxPendingBytes' | 'sites'>
 
-/** A byte, with `coherent` in bit 0 and the write mode above it; with a write mode, `maxPendingBytes`. */
+const HAS_SITES = 0x80
+
+/**
+ * A byte, with `coherent` in bit 0, the write mode above it and HAS_SITES on top. Then `maxPendingBytes` if there is a
+ * write mode, and the sites if there are any.
+ */
 export const LATER_SETTINGS: Layout<LaterSettings> = {
-  write(w, { coherent, write, maxPendingBytes = 0 }) {
-    w.uint8((coherent === true ? 1 : 0) | ((write === undefined ? 0 : WRITE_MODES.indexOf(write) + 1) << 1))
+  write(w, { coherent, write, maxPendingBytes = 0, sites }) {
+    const mode = write === undefined ? 0 : WRITE_MODES.indexOf(write) + 1
+    w.uint8((coherent === true ? 1 : 0) | (mode << 1) | (sites === undefined ? 0 : HAS_SITES))
     if (write !== undefined) w.varint(maxPendingBytes)
+    if (sites !== undefined) REGION_SITES.write(w, sites)
   },
   read(r) {
     const flags = r.uint8()
-    const write = WRITE_MODES[(flags >> 1) - 1]
-    check(flags < 2 || write !== undefined, `a region has the unknown flags ${flags}`)
+    const mode = (flags & ~HAS_SITES) >> 1
+    const write = WRITE_MODES[mode - 1]
+    check(mode === 0 || write !== undefined, `a region has the unknown flags ${flags}`)
     return {
       ...(flags & 1 ? { coherent: true } : {}),
       ...(write === undefined ? {} : { write, maxPendingBytes: r.varint() }),
+      ...(flags & HAS_SITES ? { sites: REGION_SITES.read(r) } : {}),
     }
   },
 }

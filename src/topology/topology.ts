@@ -16,6 +16,7 @@ import type { AlertRule } from './alerts.ts'
 import type { JobsRecord } from './jobs.ts'
 import type { RegionSettings } from './region-settings.ts'
 import type { SecurityRecord } from './security-record.ts'
+import type { RegionSites } from './sites.ts'
 
 /** Index of a node in `Topology.nodes`. */
 export type NodeIndex = number
@@ -104,6 +105,8 @@ export interface RegionRecord extends RegionSettings {
   readonly name: string
   /** The placement group of the region. */
   readonly group: string
+  /** Undefined: the region was never meant for several sites. */
+  readonly sites?: RegionSites
 }
 
 /** An earlier in-sync set that may have acknowledged writes; see docs/internals/replication.md, R28. */

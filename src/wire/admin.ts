@@ -12,6 +12,7 @@ import { INSPECTION_METHODS, type InspectionApi } from './admin-inspection.ts'
 import { JOBS_METHODS, type JobsApi } from './admin-jobs.ts'
 import { OBSERVABILITY_METHODS, type ObservabilityApi } from './admin-observability.ts'
 import type { RecoveryApi } from './admin-recovery.ts'
+import { SITES_METHODS, type SitesApi, type SitesMessage } from './admin-sites.ts'
 
 export interface ProgressMessage {
   readonly state: 'idle' | 'running' | 'paused'
@@ -144,8 +145,9 @@ export interface RegionMessage {
   readonly coherent?: boolean
   readonly write?: string
   readonly maxPendingBytes?: number
+  readonly sites?: SitesMessage
 }
-export type RegionSettingsMessage = Partial<Omit<RegionMessage, 'regionId' | 'name' | 'group'>>
+export type RegionSettingsMessage = Partial<Omit<RegionMessage, 'regionId' | 'name' | 'group' | 'sites'>>
 export interface ListRegionsReply {
   readonly regions: readonly RegionMessage[]
 }
@@ -236,6 +238,7 @@ export type Nothing = Readonly<Record<never, never>>
 export interface AdminApi
   extends AlertsApi,
     GroupsApi,
+    SitesApi,
     RecoveryApi,
     JobsApi,
     InspectionApi,
@@ -286,6 +289,7 @@ export const ADMIN_METHODS: readonly (keyof AdminApi)[] = [
   ...INSPECTION_METHODS,
   ...ALERTS_METHODS,
   ...GROUPS_METHODS,
+  ...SITES_METHODS,
   ...JOBS_METHODS,
   ...OBSERVABILITY_METHODS,
   ...ACCESS_METHODS,

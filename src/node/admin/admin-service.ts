@@ -13,14 +13,14 @@ import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
 import { levelOf, levelOfChange } from '../../topology/feature-levels/features.ts'
 import { ownTakersOf, starvedGroup } from '../../topology/placement/groups.ts'
 import { storeDefaults } from '../../topology/region-settings.ts'
-import type { NodeIndex, NodeRecord, RegionRecord, RingNode, Topology } from '../../topology/topology.ts'
+import type { NodeIndex, NodeRecord, RingNode, Topology } from '../../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
 import type * as api from '../../wire/admin.ts'
 import { Availability } from './availability.ts'
 import { findGroup } from './groups-admin.ts'
 import { checkMemory } from './memory-check.ts'
 import type { MemoryReport } from './memory-reports.ts'
-import { withSettings, writeModeOf } from './region-settings.ts'
+import { findRegion, withSettings, writeModeOf } from './region-settings.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 import {
   copiesToBuild,
@@ -365,13 +365,6 @@ function find(topology: Topology, nodeId: string): NodeRecord {
   if (node !== undefined) return node
   const known = topology.nodes.filter(({ state }) => state !== 'gone').map((one) => one.nodeId)
   throw invalidArgument(`there is no node ${nodeId}; there are ${known.join(', ')}`)
-}
-
-function findRegion(topology: Topology, name: string): RegionRecord {
-  const region = topology.regions.find((one) => one.name === name)
-  if (region !== undefined) return region
-  const known = topology.regions.map((one) => one.name).join(', ')
-  throw new CacheError('UNKNOWN_REGION', `there is no region ${name}; there are ${known}`)
 }
 
 /** Partitions without a valid set, each with its heir. */

@@ -13,6 +13,7 @@ import { InspectionAdmin } from './inspection-admin.ts'
 import { JobsAdmin } from './jobs-admin.ts'
 import { gatherMemoryReports } from './memory-reports.ts'
 import { ObservabilityAdmin } from './observability-admin.ts'
+import { sitesAdmin } from './sites-admin.ts'
 
 export function adminModule(node: NodeContext, { admin, config, configPath }: ProcessContext): NodeModule {
   const { admin: control, ports } = node
@@ -31,6 +32,7 @@ export function adminModule(node: NodeContext, { admin, config, configPath }: Pr
       admin.register(cluster)
       admin.register(failoverAdmin(control))
       admin.register(groupsAdmin(control))
+      admin.register(sitesAdmin(control))
       admin.register(node.recovery)
       admin.register(inspection)
       admin.register(new JobsAdmin(node.jobs, ports.clock))

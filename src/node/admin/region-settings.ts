@@ -1,6 +1,6 @@
 /** Applies an operator's settings to a region. Omitted settings keep their value. */
 
-import { invalidArgument } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import {
   DURABILITIES,
   POLICIES,
@@ -8,7 +8,7 @@ import {
   WRITE_MODES,
   type WriteMode,
 } from '../../topology/region-settings.ts'
-import type { RegionRecord } from '../../topology/topology.ts'
+import type { RegionRecord, Topology } from '../../topology/topology.ts'
 import type { RegionSettingsMessage } from '../../wire/admin.ts'
 import { TTL_MS_MAX } from '../../wire/operations.ts'
 
@@ -33,6 +33,14 @@ export function withSettings(region: Settings, given: RegionSettingsMessage | nu
     read: choice('read', settings.read, region.read, READ_KINDS),
     minInSync: count('minInSync', settings.minInSync, region.minInSync, 7),
   }
+}
+
+/** @throws CacheError UNKNOWN_REGION that names the regions */
+export function findRegion(topology: Topology, name: string): RegionRecord {
+  const region = topology.regions.find((one) => one.name === name)
+  if (region !== undefined) return region
+  const known = topology.regions.map((one) => one.name).join(', ')
+  throw new CacheError('UNKNOWN_REGION', `there is no region ${name}; there are ${known}`)
 }
 
 /** @throws CacheError INVALID_ARGUMENT */
@@ -68,7 +76,8 @@ function count(name: string, given: number | undefined, known: number, max: numb
   return given
 }
 
-function choice<T extends string>(
+/** @throws CacheError INVALID_ARGUMENT */
+export function choice<T extends string>(
   name: string,
   given: string | undefined,
   known: T,

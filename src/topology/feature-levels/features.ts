@@ -63,6 +63,8 @@ const LEVEL_OF = {
   lockHolders: 7,
   /** The record has the alerts that were set at run time (alerts.ts). */
   alerts: 7,
+  /** Regions may be linked with those of other clusters: the record names the sites (sites.ts), and the log has imports. */
+  sites: 7,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF
@@ -79,6 +81,8 @@ const FEATURE_OF_CHANGE: Partial<Record<TopologyChange['kind'], Feature>> = {
   CallerKeyMade: 'security',
   AlertSet: 'alerts',
   AlertDropped: 'alerts',
+  SitesChanged: 'sites',
+  RegionRenumbered: 'sites',
 }
 
 export function levelOf(topology: Topology): number {

@@ -16,6 +16,7 @@ import type { TopologyChange } from '../../../src/topology/changes.ts'
 import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts'
 import type { EndedRun, JobDefinition, OpenRun, RunOutcome } from '../../../src/topology/jobs.ts'
 import type { AccessRule } from '../../../src/topology/security-record.ts'
+import type { RegionSites } from '../../../src/topology/sites.ts'
 import { NO_RING, type NodeRecord, type RegionRecord, type Topology } from '../../../src/topology/topology.ts'
 import type { Sample } from './golden-file.ts'
 
@@ -200,6 +201,18 @@ const at = { partition: 1, partitionEpoch: 1 as PartitionEpoch, node: 2 }
 const learner = { ...at, session: 299 as Epoch }
 const { attempt: _attempt, isCancelled: _isCancelled, isManual: _isManual, ...started } = openRun
 
+const SITES: RegionSites = {
+  mode: 'invalidate',
+  source: 'eu',
+  onGap: 'keep',
+  site: 'us',
+  members: [
+    { name: 'eu', clusterId: 'e0', id: 1, address: 'ringcache://eu:7401' },
+    { name: 'us', clusterId: 'a5', id: 2, address: '' },
+  ],
+  version: 2,
+}
+
 /** In the order of their numbers. */
 const TRANSFORMS: TransformOf = {
   NodeJoined: { kind: 'NodeJoined', node: joining },
@@ -221,6 +234,13 @@ const TRANSFORMS: TransformOf = {
   RingPaused: { kind: 'RingPaused', paused: true },
   FailoverBegun: { kind: 'FailoverBegun', from: node.nodeId, to: owner.nodeId },
   FailoverEnded: { kind: 'FailoverEnded', from: node.nodeId },
+  SitesChanged: {
+    kind: 'SitesChanged',
+    regionId: 300,
+    expectedVersion: 1,
+    sites: SITES,
+  },
+  RegionRenumbered: { kind: 'RegionRenumbered', regionId: 1, to: 300 },
   GroupCreated: { kind: 'GroupCreated', group: { name: 'more', replicationFactor: 2, partitionCount: 300 } },
   GroupAltered: {
     kind: 'GroupAltered',

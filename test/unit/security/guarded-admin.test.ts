@@ -16,6 +16,7 @@ const VIEWS = [
   'getNode',
   'listRegions',
   'listGroups',
+  'listSites',
   'listHotKeys',
   'listBigKeys',
   'listSlowCalls',
