@@ -1,0 +1,101 @@
+/** One Kafka broker for tests and benchmarks. `scripts/install-services.sh kafka` installs it. */
+
+import { execFile } from 'node:child_process'
+import { existsSync, mkdtempSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
+import type { Admin } from '@platformatic/kafka'
+import { findProgram, ServerProcess } from '../databases/server-process.ts'
+
+export interface KafkaServerOptions {
+  /** The broker also takes `port + 1`. */
+  readonly port: number
+  /** Opens another port, for TLS and SASL PLAIN. The certificate and its key are PEM. */
+  readonly secure?: {
+    readonly port: number
+    readonly cert: string
+    readonly key: string
+    readonly username: string
+    readonly password: string
+  }
+}
+
+export type KafkaServer = ServerProcess & {
+  readonly brokers: string[]
+  /** Runs `work` with a client of its own. */
+  administer<T>(work: (admin: Admin) => Promise<T>): Promise<T>
+}
+
+const LIBRARIES = fileURLToPath(new URL('../../../.ringcache/services/kafka/lib', import.meta.url))
+const JAVA = findProgram('java')
+const JAVA_ARGS = [
+  ...['-Xmx512m', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC'],
+  ...['-Dorg.slf4j.simpleLogger.defaultLogLevel=warn', '-cp', join(LIBRARIES, '*')],
+]
+
+/** Why no broker can be used here, if so. */
+export function missingKafka(): string | undefined {
+  if (Number.parseInt(process.versions.node, 10) < 22) return 'the Kafka client needs Node.js 22.22 or later'
+  if (JAVA === undefined || !existsSync(LIBRARIES))
+    return 'Kafka or Java is missing: run scripts/install-services.sh kafka'
+  return undefined
+}
+
+export async function startKafka(options: KafkaServerOptions): Promise<KafkaServer> {
+  const missing = missingKafka()
+  if (missing !== undefined || JAVA === undefined) throw new Error(missing)
+  const folder = mkdtempSync(join(tmpdir(), 'ringcache-kafka-'))
+  writeFileSync(join(folder, 'server.properties'), configuration(options))
+  const format = ['format', '-t', 'cmluZ2NhY2hlLXRlc3QtMQ', '-c', 'server.properties']
+  await promisify(execFile)(JAVA, [...JAVA_ARGS, 'kafka.tools.StorageTool', ...format], { cwd: folder })
+
+  const brokers = [`127.0.0.1:${options.port}`]
+  const library = await import('@platformatic/kafka')
+  const administer: KafkaServer['administer'] = async (work) => {
+    const admin = new library.Admin({ clientId: 'harness', bootstrapBrokers: brokers, timeout: 30_000, retries: 0 })
+    try {
+      return await work(admin)
+    } finally {
+      await admin.close()
+    }
+  }
+  const server = new ServerProcess({
+    program: JAVA,
+    args: [...JAVA_ARGS, 'kafka.Kafka', 'server.properties'],
+    folder,
+    killSignal: 'SIGKILL',
+    probe: async () => void (await administer((admin) => admin.listTopics())),
+  })
+  await server.start()
+  return Object.assign(server, { brokers, administer })
+}
+
+function configuration({ port, secure }: KafkaServerOptions): string {
+  const listeners = [`PLAINTEXT://127.0.0.1:${port}`, `CONTROLLER://127.0.0.1:${port + 1}`]
+  const settings = {
+    'process.roles': 'broker,controller',
+    'node.id': 1,
+    listeners: [...listeners, ...(secure ? [`SASL_SSL://127.0.0.1:${secure.port}`] : [])].join(),
+    'controller.listener.names': 'CONTROLLER',
+    'controller.quorum.voters': `1@127.0.0.1:${port + 1}`,
+    'log.dirs': 'data',
+    'offsets.topic.replication.factor': 1,
+    'offsets.topic.num.partitions': 1,
+    // The controller takes a killed broker back only when its session has ended.
+    'broker.heartbeat.interval.ms': 500,
+    'broker.session.timeout.ms': 3_000,
+    'log.cleaner.dedupe.buffer.size': 2 ** 21,
+    ...(secure && {
+      'ssl.keystore.type': 'PEM',
+      'ssl.keystore.certificate.chain': secure.cert.replaceAll('\n', '\\n'),
+      'ssl.keystore.key': secure.key.replaceAll('\n', '\\n'),
+      'sasl.enabled.mechanisms': 'PLAIN',
+      'listener.name.sasl_ssl.plain.sasl.jaas.config': `org.apache.kafka.common.security.plain.PlainLoginModule required user_${secure.username}="${secure.password}";`,
+    }),
+  }
+  return Object.entries(settings)
+    .map(([name, value]) => `${name}=${value}\n`)
+    .join('')
+}
