@@ -43,7 +43,7 @@ const LAYERS = {
   config: ['kernel', 'wire', 'topology', 'security', 'jobs', 'observability'],
   admin: ['kernel', 'wire', 'topology', 'security', 'observability', 'client', 'config', 'backup'],
   // Entry points of the package: they choose the real clock themselves.
-  integrations: ['kernel', 'observability', 'client', 'adapters'],
+  integrations: ['kernel', 'observability', 'client', 'adapters', 'sites'],
   sites: ['kernel', 'wire', 'topology', 'client'],
   warming: ['kernel', 'client', 'adapters', 'jobs'],
   testing: [
@@ -85,7 +85,7 @@ const PACKAGES = {
   config: ['yaml'],
   dashboard: ['preact', 'uplot'],
   cli: ['commander'],
-  integrations: ['express-session', 'pg', 'cassandra-driver', 'avsc', '@opentelemetry'],
+  integrations: ['express-session', 'pg', 'cassandra-driver', 'avsc', '@opentelemetry', '@platformatic'],
 }
 
 /** Modules of Node.js that compute only, so that any layer may use them. */

@@ -18,6 +18,7 @@ const ENTRY_POINTS: Readonly<Record<string, string>> = {
   'ringcache/testing': 'src/testing/index.ts',
   'ringcache/avro': 'src/integrations/avro.ts',
   'ringcache/sites': 'src/sites/index.ts',
+  'ringcache/kafka': 'src/integrations/kafka.ts',
   'ringcache/warming': 'src/warming/index.ts',
   'ringcache/admin': 'src/admin/index.ts',
   'ringcache/otel': 'src/integrations/otel.ts',

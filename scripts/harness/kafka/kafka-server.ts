@@ -4,6 +4,7 @@ import { execFile } from 'node:child_process'
 import { existsSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import type { Admin } from '@platformatic/kafka'
@@ -26,6 +27,10 @@ export type KafkaServer = ServerProcess & {
   readonly brokers: string[]
   /** Runs `work` with a client of its own. */
   administer<T>(work: (admin: Admin) => Promise<T>): Promise<T>
+  /** Resolves with the name once the topic and the broker's groups can be used. */
+  createTopic(name: string, options?: { partitions?: number; messageBytesMax?: number }): Promise<string>
+  /** Deletes the first partition's messages before the offset, or all of them, as retention does. */
+  deleteMessages(topic: string, before?: bigint): Promise<void>
 }
 
 const LIBRARIES = fileURLToPath(new URL('../../../.ringcache/services/kafka/lib', import.meta.url))
@@ -54,7 +59,12 @@ export async function startKafka(options: KafkaServerOptions): Promise<KafkaServ
   const brokers = [`127.0.0.1:${options.port}`]
   const library = await import('@platformatic/kafka')
   const administer: KafkaServer['administer'] = async (work) => {
-    const admin = new library.Admin({ clientId: 'harness', bootstrapBrokers: brokers, timeout: 30_000, retries: 0 })
+    const admin = new library.Admin({
+      clientId: 'harness',
+      bootstrapBrokers: brokers,
+      timeout: 30_000,
+      retries: 0,
+    })
     try {
       return await work(admin)
     } finally {
@@ -69,7 +79,30 @@ export async function startKafka(options: KafkaServerOptions): Promise<KafkaServ
     probe: async () => void (await administer((admin) => admin.listTopics())),
   })
   await server.start()
-  return Object.assign(server, { brokers, administer })
+  const createTopic: KafkaServer['createTopic'] = (name, { partitions = 1, messageBytesMax } = {}) =>
+    administer(async (admin) => {
+      const configs = messageBytesMax ? [{ name: 'max.message.bytes', value: String(messageBytesMax) }] : []
+      await admin.createTopics({ topics: [name], partitions, replicas: 1, configs })
+      const all = Array.from({ length: partitions }, (_, partitionIndex) => ({
+        partitionIndex,
+        timestamp: -1n,
+      }))
+      for (let attempts = 1; ; attempts++, await sleep(100)) {
+        try {
+          await admin.listOffsets({ topics: [{ name, partitions: all }] })
+          await admin.listConsumerGroupOffsets({ groups: ['harness'] })
+          return name
+        } catch (error) {
+          if (attempts === 600) throw error
+        }
+      }
+    })
+  const deleteMessages = async (name: string, offset = -1n): Promise<void> => {
+    await administer((admin) =>
+      admin.deleteRecords({ topics: [{ name, partitions: [{ partition: 0, offset }] }] }),
+    )
+  }
+  return Object.assign(server, { brokers, administer, createTopic, deleteMessages })
 }
 
 function configuration({ port, secure }: KafkaServerOptions): string {
@@ -78,6 +111,7 @@ function configuration({ port, secure }: KafkaServerOptions): string {
     'process.roles': 'broker,controller',
     'node.id': 1,
     listeners: [...listeners, ...(secure ? [`SASL_SSL://127.0.0.1:${secure.port}`] : [])].join(),
+    'listener.security.protocol.map': 'PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL',
     'controller.listener.names': 'CONTROLLER',
     'controller.quorum.voters': `1@127.0.0.1:${port + 1}`,
     'log.dirs': 'data',

@@ -1,0 +1,90 @@
+/**
+ * `ringcache/kafka`: sites exchange their changes through a Kafka topic, with the package `@platformatic/kafka`.
+ *
+ * All messages of a site about a region go to one partition of the topic, one at a time, so they stay in order. Each other
+ * site follows that partition (kafka/follower.ts). Messages name the range of the log that they cover. So repeats do no harm
+ * and the producer need not be idempotent, and the receiver finds every loss without the help of the bus.
+ */
+
+import type { Producer } from '@platformatic/kafka'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
+import type { Bus, BusConnection, BusContext } from '../sites/bus.ts'
+import { follow } from './kafka/follower.ts'
+import type { KafkaOptions } from './kafka/options.ts'
+import { closeClient, Topic } from './kafka/topic.ts'
+
+export type { KafkaOptions, KafkaSasl, KafkaTls } from './kafka/options.ts'
+
+/** By default a broker takes 1 MiB. */
+const MESSAGE_BYTES_MAX = 900_000
+const MECHANISMS: readonly string[] = ['PLAIN', 'SCRAM-SHA-256', 'SCRAM-SHA-512', 'OAUTHBEARER']
+
+/**
+ * A bus for `synchronizer`. It connects when its synchronizer is elected. Failures of the broker go to the synchronizer's
+ * `onError`, and are retried.
+ *
+ * @throws CacheError INVALID_ARGUMENT; CONFIGURATION on a release of Node.js that the Kafka client does not support
+ */
+export function kafka(options: KafkaOptions): Bus {
+  checkOptions(options)
+  checkRelease(process.versions.node)
+  return { open: async (context) => connectTo(await Topic.open(options), context) }
+}
+
+function connectTo(topic: Topic, context: BusContext): BusConnection {
+  const followers = context.peers.map((peer) => follow(topic, peer.name, context))
+  const place = topic.placeOf(context.region, context.site)
+  let producer: Producer | undefined
+  return {
+    messageBytesMax: MESSAGE_BYTES_MAX,
+    inFlightMax: 1,
+    isBroadcast: true,
+    async send(message) {
+      if (context.signal.aborted) throw new CacheError('CLOSED', 'the Kafka bus is closed')
+      producer ??= topic.producer()
+      const used = producer
+      const value = Buffer.from(message.buffer, message.byteOffset, message.length)
+      try {
+        // The client reduces the number to one of the topic's partitions. -1 waits for all replicas in sync.
+        const messages = [{ topic: topic.name, key: place.key, partition: place.hash, value }]
+        await used.send({ messages, acks: -1 })
+      } catch (error) {
+        // The next one learns anew where the topic is.
+        if (producer === used) producer = undefined
+        void closeClient(used)
+        throw topic.explain(error)
+      }
+    },
+    async close() {
+      await Promise.all([producer && closeClient(producer), ...followers])
+    },
+  }
+}
+
+function checkOptions(options: KafkaOptions): void {
+  const { brokers, topic, sasl, tls, ...unknown }: Partial<KafkaOptions> = options ?? {}
+  const [other] = Object.keys(unknown)
+  if (other !== undefined)
+    throw invalidArgument(
+      `kafka() has no option ${JSON.stringify(other)}; it has brokers, topic, tls and sasl`,
+    )
+  const isAddress = (one: unknown): boolean => typeof one === 'string' && /^[^\s,/]+$/.test(one)
+  if (!Array.isArray(brokers) || brokers.length === 0 || !brokers.every(isAddress))
+    throw invalidArgument("brokers must be a list of addresses, such as ['kafka1:9092', 'kafka2:9092']")
+  if (typeof topic !== 'string' || !/^[\w.-]{1,249}$/.test(topic))
+    throw invalidArgument('topic must be a name of 1 to 249 letters, digits, dots, dashes and underscores')
+  if (tls === null || !['undefined', 'boolean', 'object'].includes(typeof tls))
+    throw invalidArgument('tls must be true, or the options of tls.connect')
+  if (sasl !== undefined && !MECHANISMS.includes(sasl?.mechanism))
+    throw invalidArgument(`sasl.mechanism must be one of ${MECHANISMS.join(', ')}`)
+}
+
+function checkRelease(release: string): void {
+  const [major = 0, minor = 0] = release.split('.').map(Number)
+  if (major > 24 || (major === 24 && minor >= 6) || (major === 22 && minor >= 22)) return
+  throw new CacheError(
+    'CONFIGURATION',
+    `ringcache/kafka needs Node.js 22.22 or 24.6 or later, as @platformatic/kafka does, and this is ${release}; ` +
+      'run the synchronizer on a later release, or use the direct bus',
+  )
+}

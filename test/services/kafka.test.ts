@@ -1,0 +1,159 @@
+/** `ringcache/kafka` with a real broker: first by itself, then between two clusters. */
+
+import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
+import { TestAuthority } from '../../scripts/harness/certificates.ts'
+import { type KafkaServer, missingKafka, startKafka } from '../../scripts/harness/kafka/kafka-server.ts'
+import { type KafkaOptions, kafka } from '../../src/integrations/kafka.ts'
+import { until } from '../support/patience.ts'
+
+const PORT = 23300
+const SECURE_BROKERS = [`127.0.0.1:${PORT + 2}`]
+const LOGIN = { username: 'sites', password: 'right' }
+
+describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
+  let broker: KafkaServer
+  let ca: string
+  const closers: (() => Promise<void>)[] = []
+
+  beforeAll(async () => {
+    const authority = await TestAuthority.create()
+    ca = authority.ca
+    broker = await startKafka({
+      port: PORT,
+      secure: { port: PORT + 2, ...(await authority.node()), ...LOGIN },
+    })
+  })
+  afterEach(() => Promise.all(closers.splice(0).map((close) => close())))
+  afterAll(() => broker?.stop())
+
+  /** The bus of one of three sites, with what it has received and reported. */
+  async function open(site: string, topic: string, more: Partial<KafkaOptions> = {}) {
+    const stop = new AbortController()
+    const end = {
+      received: [] as string[],
+      errors: [] as unknown[],
+      /** Imports end when this does. */
+      importing: Promise.resolve(),
+      send: (text: string) => connection.send(Buffer.from(text), undefined),
+      async close() {
+        stop.abort()
+        await connection.close()
+      },
+    }
+    const connection = await kafka({ brokers: broker.brokers, topic, ...more }).open({
+      region: topic,
+      site,
+      peers: ['eu', 'us', 'asia'].filter((name) => name !== site).map((name) => ({ name, address: '' })),
+      signal: stop.signal,
+      receive(message) {
+        end.received.push(Buffer.from(message).toString())
+        return end.importing
+      },
+      receiverAt: () => expect.unreachable(),
+      report: (error) => end.errors.push(error),
+    })
+    closers.push(end.close)
+    return end
+  }
+
+  /** The offset that `us` has committed for the messages of `eu`, in a topic with one partition. */
+  async function committed(topic: string): Promise<bigint | undefined> {
+    const groups = [`ringcache/${topic}/us/eu`]
+    const [group] = await broker.administer((admin) => admin.listConsumerGroupOffsets({ groups }))
+    return group?.topics[0]?.partitions[0]?.committedOffset
+  }
+
+  const failure = (code: string, words: string): unknown =>
+    expect.objectContaining({ code, message: expect.stringContaining(words) })
+
+  it.each([1, 5])(
+    'with %i partitions each other site gets the messages once and in order',
+    async (partitions) => {
+      const topic = await broker.createTopic(`order-${partitions}`, { partitions })
+      const [eu, us, asia] = await Promise.all([open('eu', topic), open('us', topic), open('asia', topic)])
+      const sent = [...Array.from({ length: 30 }, (_, at) => `eu ${at}`), 'x'.repeat(900_000)]
+      for (const text of sent) await eu.send(text)
+      await us.send('us')
+      await expect.poll(() => asia.received).toHaveLength(sent.length + 1)
+      expect(asia.received.filter((text) => text !== 'us')).toEqual(sent)
+      await expect.poll(() => us.received).toEqual(sent)
+      await expect.poll(() => eu.received).toEqual(['us'])
+    },
+  )
+
+  it('a successor gets what was not imported, and not what was', async () => {
+    const topic = await broker.createTopic('successor')
+    const [eu, us] = await Promise.all([open('eu', topic), open('us', topic)])
+    await eu.send('imported')
+    await expect.poll(() => committed(topic), { interval: 200 }).toBe(1n)
+    let fail = (): void => {}
+    us.importing = new Promise((_, reject) => {
+      fail = reject
+    })
+    await eu.send('not imported')
+    await until(() => us.received.length === 2)
+    const closed = us.close()
+    fail()
+    await closed
+    const successor = await open('us', topic)
+    await expect.poll(() => successor.received).toEqual(['not imported'])
+  })
+
+  it('a reader that retention has overtaken says so, and goes on at the oldest message', async () => {
+    const topic = await broker.createTopic('retention')
+    const [eu, us] = await Promise.all([open('eu', topic), open('us', topic)])
+    await eu.send('read')
+    await expect.poll(() => committed(topic), { interval: 200 }).toBe(1n)
+    await us.close()
+    for (const text of ['lost', 'oldest', 'newest']) await eu.send(text)
+    await broker.deleteMessages(topic, 2n)
+    const late = await open('us', topic)
+    await expect.poll(() => late.received).toEqual(['oldest', 'newest'])
+    expect(late.errors).toContainEqual(failure('DATA_LOSS', 'messages of the site eu were deleted'))
+  })
+
+  it('a missing topic is named, and is used once it exists, also after it was deleted', async () => {
+    const [eu, us] = await Promise.all([open('eu', 'late'), open('us', 'late')])
+    const missing = failure(
+      'CONFIGURATION',
+      `Kafka topic late at ${broker.brokers}: the topic does not exist`,
+    )
+    await expect(eu.send('refused')).rejects.toEqual(missing)
+    await expect.poll(() => us.errors).toContainEqual(missing)
+    for (const text of ['first', 'second']) {
+      await broker.createTopic('late')
+      await expect.poll(() => eu.send(text)).toBeUndefined()
+      await expect.poll(() => us.received.at(-1)).toBe(text)
+      await broker.administer((admin) => admin.deleteTopics({ topics: ['late'] }))
+      await expect
+        .poll(() => eu.send(text).catch((error: unknown) => error), { interval: 200 })
+        .toEqual(missing)
+    }
+  })
+
+  it('messages travel over TLS with a login', async () => {
+    const topic = await broker.createTopic('secure')
+    const secure = { brokers: SECURE_BROKERS, tls: { ca }, sasl: { mechanism: 'PLAIN', ...LOGIN } } as const
+    const [eu, us] = await Promise.all([open('eu', topic, secure), open('us', topic, secure)])
+    await eu.send('secret')
+    await expect.poll(() => us.received).toEqual(['secret'])
+  })
+
+  it('says what to do about a wrong password, an unknown authority, a small limit and an absent broker', async () => {
+    const topic = await broker.createTopic('small', { messageBytesMax: 1_000 })
+    const send = async (more: Partial<KafkaOptions>): Promise<void> =>
+      (await open('eu', topic, more)).send('x'.repeat(2_000))
+    const sasl = { mechanism: 'PLAIN', ...LOGIN, password: 'wrong' } as const
+    await expect(send({ brokers: SECURE_BROKERS, tls: { ca }, sasl })).rejects.toEqual(
+      failure('UNAUTHENTICATED', 'check the option sasl'),
+    )
+    await expect(send({ brokers: SECURE_BROKERS, tls: true, sasl })).rejects.toEqual(
+      failure('CONFIGURATION', 'check the option tls'),
+    )
+    await expect(send({ brokers: SECURE_BROKERS })).rejects.toThrow(/tls/)
+    await expect(send({})).rejects.toEqual(failure('CONFIGURATION', 'max.message.bytes'))
+    await expect(send({ brokers: [`127.0.0.1:${PORT + 3}`] })).rejects.toEqual(
+      failure('UNAVAILABLE', `127.0.0.1:${PORT + 3}: check that the brokers run`),
+    )
+  })
+})
