@@ -52,6 +52,7 @@ import {
 } from './moves.ts'
 import { type AdminEvents, NodeWatch } from './node-watch.ts'
 import { AdminRegions } from './regions.ts'
+import { AdminSites } from './sites/admin-sites.ts'
 
 export interface Health extends ClusterCheckReply {
   /** `degraded`: there is a warning, or a node did not answer. `critical`: some keys or all changes are unavailable. */
@@ -72,6 +73,8 @@ export class Admin {
   readonly regions: AdminRegions
   /** Placement groups, and with them the replication factor. */
   readonly groups: AdminGroups
+  /** The other clusters with which regions are linked. `addSite`, `removeSite` and `promoteSite` change them. */
+  readonly sites: AdminSites
   readonly backups: AdminBackups
   /** Scheduled backups and maintenance. */
   readonly jobs: AdminJobs
@@ -87,6 +90,7 @@ export class Admin {
     this.#watch = new NodeWatch(link)
     this.regions = new AdminRegions(link)
     this.groups = new AdminGroups(link)
+    this.sites = new AdminSites(link)
     this.backups = new AdminBackups(link)
     this.jobs = new AdminJobs(link)
     this.alerts = new AdminAlerts(link)

@@ -187,7 +187,9 @@ function firstRegion(given: BootstrapRegion, regionId: RegionId, level: number):
     regionId,
     group,
     ...(coherent === true && isInLevel(level, 'coherentRegions') && { coherent }),
-    ...(sites !== undefined && isInLevel(level, 'sites') && { sites: { ...NO_SITES, ...sites } }),
+    ...(sites !== undefined &&
+      write === undefined &&
+      isInLevel(level, 'sites') && { sites: { ...NO_SITES, ...sites } }),
   }
 }
 

@@ -164,6 +164,36 @@ const catalogue = {
     help: 'Keys whose last write the database does not have yet, in partitions of which the node is primary. Only for regions with `write`.',
     labels: { region: [], state: ['pending', 'failed'] },
   },
+  ringcache_site_lag_seconds: {
+    type: 'gauge',
+    unit: 'seconds',
+    help: 'All changes that another site made this long ago have arrived in the partitions of which the node is primary. On a healthy link it is up to a second above the delay.',
+    labels: { region: [], from: [] },
+  },
+  ringcache_site_changes_total: {
+    type: 'counter',
+    unit: 'changes',
+    help: 'Changes that have arrived from another site.',
+    labels: { region: [], from: [] },
+  },
+  ringcache_site_gaps_total: {
+    type: 'counter',
+    unit: 'partitions',
+    help: 'Times that a partition had missed changes of another site. It is emptied, unless the region has `onGap: keep`.',
+    labels: { region: [], from: [] },
+  },
+  ringcache_site_conflicts_total: {
+    type: 'counter',
+    unit: 'sets',
+    help: 'Sets of another site that arrived while a set of the same key was on its way there.',
+    labels: { region: [], from: [] },
+  },
+  ringcache_site_dropped_values_total: {
+    type: 'counter',
+    unit: 'values',
+    help: 'Values of another site whose key was removed instead: they were too large, waited too long, or could not be compared.',
+    labels: { region: [], from: [] },
+  },
   ringcache_snapshots_total: {
     type: 'counter',
     unit: 'attempts',

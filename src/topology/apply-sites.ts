@@ -3,7 +3,7 @@
 import type { RegionId } from '../kernel/ids.ts'
 import type { TopologyChange } from './changes.ts'
 import { type ChangeOutcome, refuse } from './outcome.ts'
-import { isLinked, problemOfSites } from './sites.ts'
+import { problemOfSites } from './sites.ts'
 import type { RegionRecord, Topology } from './topology.ts'
 
 type SitesChange = Extract<TopologyChange, { kind: 'SitesChanged' | 'RegionRenumbered' }>
@@ -20,7 +20,6 @@ export function applyToSites(topology: Topology, change: SitesChange): ChangeOut
   })
   if (change.kind === 'RegionRenumbered') {
     const { to } = change
-    if (isLinked(known.sites)) return refuse(`the region ${known.name} is linked, so it keeps its number`)
     if (to < topology.nextRegionId || to > CHOSEN_NUMBER_MAX)
       return refuse(
         `the region number ${to} is not free: use ${topology.nextRegionId} to ${CHOSEN_NUMBER_MAX}`,
@@ -30,6 +29,7 @@ export function applyToSites(topology: Topology, change: SitesChange): ChangeOut
   const { sites, expectedVersion } = change
   if ((known.sites?.version ?? 0) !== expectedVersion || sites.version <= expectedVersion)
     return refuse(`the sites of the region ${known.name} were changed concurrently`)
+  if (known.write !== undefined) return refuse(`the region ${known.name} writes to a database`)
   const own = sites.members.find(({ name }) => name === sites.site)
   if (own !== undefined && own.clusterId !== topology.clusterId)
     return refuse(`the site ${own.name} is another cluster than this one`)

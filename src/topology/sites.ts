@@ -3,6 +3,7 @@
  * in its own topology, so no site needs another one to decide anything. `ringcache/admin` keeps the copies alike.
  */
 
+import type { SitesMessage } from '../wire/admin-sites.ts'
 import { checked, choice, type Layout, list, struct, text, varint } from '../wire/layouts.ts'
 
 /** `copy`: values travel. `invalidate`: a set travels as a delete. */
@@ -21,7 +22,7 @@ export interface SiteMember {
   readonly clusterId: string
   /** The `version` that added it, the same in every site. A site that is added again gets a new id, and so new cursors. */
   readonly id: number
-  /** Its nodes, such as `ringcache://us1:7401,us2:7401`, without credentials. Empty: unknown. */
+  /** Its nodes, such as `us1:7401,us2:7401`. Empty: unknown. */
   readonly address: string
 }
 
@@ -57,7 +58,7 @@ export function isLinked(sites: RegionSites | undefined): sites is RegionSites {
 }
 
 /** Whether the changes of that site travel to the others. */
-export function isSender({ source }: SiteSettings, site: string): boolean {
+export function isSender({ source }: Pick<SiteSettings, 'source'>, site: string): boolean {
   return source === '' || source === site
 }
 
@@ -66,7 +67,7 @@ export function isSiteName(name: string): boolean {
 }
 
 /** Why the record cannot hold these sites, or undefined. */
-export function problemOfSites({ site, source, members, version }: RegionSites): string | undefined {
+export function problemOfSites({ site, source, members, version }: SitesMessage): string | undefined {
   const names = members.map(({ name }) => name)
   const invalid = [...names, ...(source === '' ? [] : [source])].find((name) => !isSiteName(name))
   if (invalid !== undefined) return `invalid site name "${invalid}": use 1 to 64 letters, digits, ., _ or -`

@@ -1,0 +1,146 @@
+/** Removes a site from regions, or makes it their source. Both work with the sites that answer. */
+
+import { refuseUnknown } from '../../client/options/client-options.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
+import { isSender } from '../../topology/sites.ts'
+import type { SitesMessage } from '../../wire/admin-sites.ts'
+import {
+  absent,
+  carryOut,
+  isSameList,
+  newest,
+  type RegionPlan,
+  regionsOf,
+  SITE_OPTIONS,
+  type Site,
+  type SiteOptions,
+  type SiteOutcome,
+  SiteRegion,
+  survey,
+} from './site.ts'
+
+export interface RemoveSiteOptions extends SiteOptions {
+  /** All sites keep their entries, although they may lack the last deletes of the others. */
+  readonly keep?: boolean | undefined
+}
+
+/**
+ * Removes the site `name`, which need not be among `sites`. A site that loses one of its senders is emptied.
+ * @param sites all that answer
+ * @throws CacheError INVALID_ARGUMENT before any change if it is no member, or the source of several other sites
+ */
+export async function removeSite(
+  name: string,
+  sites: readonly Site[],
+  options: RemoveSiteOptions = {},
+): Promise<SiteOutcome> {
+  refuseUnknown(options, [...SITE_OPTIONS, 'keep'], 'removeSite')
+  const regions = await regionsWith(name, sites, options)
+  return carryOut(
+    regions.map((given) => planRemoval(name, given, options.keep === true)),
+    options,
+  )
+}
+
+/**
+ * Makes the site `name` the source of the regions that have one. It keeps its entries. The other sites empty theirs when
+ * they first hear from it, because they may hold changes of the old source that it never got.
+ * @param sites all that answer, including that site
+ * @throws CacheError INVALID_ARGUMENT before any change if it is no member, or all sites send
+ */
+export async function promoteSite(
+  name: string,
+  sites: readonly Site[],
+  options: SiteOptions = {},
+): Promise<SiteOutcome> {
+  refuseUnknown(options, SITE_OPTIONS, 'promoteSite')
+  const regions = await regionsWith(name, sites, options)
+  const passive = regions.filter((given) => newest(given)?.sites.source !== '')
+  if (passive.length === 0)
+    throw invalidArgument(
+      `all sites send already, so there is no source to replace. If a site is lost, remove it`,
+    )
+  return carryOut(
+    passive.flatMap((given) => planPromotion(name, given) ?? []),
+    options,
+  )
+}
+
+/** The regions of which some site lists `name` as a member, each in all given sites. */
+async function regionsWith(
+  name: string,
+  sites: readonly Site[],
+  options: SiteOptions,
+): Promise<SiteRegion[][]> {
+  const surveyed = await survey(sites)
+  const regions = regionsOf(surveyed, options.regions).map((region) =>
+    surveyed.map((site) => new SiteRegion(site, region)),
+  )
+  const namesOf = (given: readonly SiteRegion[]): string[] =>
+    given.flatMap((one) => one.sites.members.map((member) => member.name))
+  const found = regions.filter((given) => namesOf(given).includes(name))
+  if (found.length > 0) return found
+  const known = [...new Set(regions.flatMap(namesOf))].join(', ')
+  throw invalidArgument(`there is no site ${name}; ${known ? `there are ${known}` : 'no region is linked'}`)
+}
+
+function planRemoval(name: string, given: readonly SiteRegion[], keep: boolean): RegionPlan {
+  const leaving = given.find(({ site }) => site.name === name)
+  const rest = given.filter((one) => one !== leaving)
+  const anchor = newest(rest) ?? (leaving as SiteRegion)
+  const present = anchor.sites
+  const members = present.members.filter((member) => member.name !== name)
+  if (present.source === name && members.length > 1)
+    throw invalidArgument(`${name} is the source of the region ${anchor.name}: promote another site first`)
+  const source = present.source === name ? (members[0]?.name ?? '') : present.source
+  const wanted = { ...present, source, members, version: present.version + 1 }
+  const staying = membersAmong(rest, wanted)
+  const losing = staying.filter(
+    ({ sites }) => !keep && isSender(sites, name) && sites.members.some((member) => member.name === name),
+  )
+  // Another cluster may have taken over the address of a lost site.
+  const left = leaving && (leaving.isIn(present) || leaving.isIn(leaving.sites)) ? [leaving] : []
+  const cutOff = keep || present.source === name || members.length === 0 ? [] : left
+  return {
+    region: anchor.name,
+    missing: absent(wanted, given),
+    emptied: [
+      ...losing.map((one) => one.emptying(`it may lack the last deletes of ${name}`)),
+      ...cutOff.map((one) => one.emptying('it gets no more deletes')),
+    ],
+    async run() {
+      for (const one of left) await one.unlink()
+      // Before the lists change, so that a second run cannot skip it.
+      for (const one of [...cutOff, ...losing]) await one.clear()
+      for (const one of staying) await one.write(wanted)
+    },
+  }
+}
+
+function planPromotion(name: string, given: readonly SiteRegion[]): RegionPlan | undefined {
+  const { name: region, sites: present } = newest(given) as SiteRegion
+  const reached = membersAmong(given, present)
+  const promoted = reached.find(({ site }) => site.name === name)
+  if (promoted === undefined)
+    throw invalidArgument(`${name} must answer, and be a site of the region ${region}, to become its source`)
+  // The new id tells the others that its log is not the one they have followed.
+  const version = present.version + 1
+  const members = present.members.map((one) => (one.name === name ? { ...one, id: version } : one))
+  const wanted = present.source === name ? present : { ...present, source: name, members, version }
+  const behind = reached.filter(({ sites }) => !isSameList(sites, wanted))
+  if (behind.length === 0) return undefined
+  const followers = behind.filter((one) => one !== promoted)
+  return {
+    region,
+    missing: absent(wanted, given),
+    emptied: followers.map((one) => one.emptying(`it may hold changes that ${name} never got`)),
+    async run() {
+      for (const one of [promoted, ...followers]) await one.write(wanted)
+    },
+  }
+}
+
+/** Leaves out a site whose addition was not finished, and another cluster under the name of a member. */
+function membersAmong(given: readonly SiteRegion[], list: SitesMessage): SiteRegion[] {
+  return given.filter((one) => one.isIn(list) && one.isIn(one.sites))
+}

@@ -1,0 +1,42 @@
+/** What arrives from other sites, over all nodes of a cluster. */
+
+import type { GetMetricsReply } from '../../wire/admin-observability.ts'
+import type { SiteLinkStatus } from '../../wire/site-status.ts'
+import type { MetricName } from '../metrics.ts'
+
+export type SiteLink = Omit<SiteLinkStatus, 'silentMs'>
+type Count = 'imported' | 'gaps' | 'conflicts' | 'dropped'
+
+export const SITE_LAG: MetricName = 'ringcache_site_lag_seconds'
+export const SITE_COUNTS: readonly (readonly [Count, MetricName])[] = [
+  ['imported', 'ringcache_site_changes_total'],
+  ['gaps', 'ringcache_site_gaps_total'],
+  ['conflicts', 'ringcache_site_conflicts_total'],
+  ['dropped', 'ringcache_site_dropped_values_total'],
+]
+
+/** For each region and each site that sends to it: the highest lag of the nodes, and the sums of their counts. */
+export function siteLinks(nodes: readonly GetMetricsReply[]): SiteLink[] {
+  const links = new Map<string, { -readonly [Name in keyof SiteLink]: SiteLink[Name] }>()
+  for (const { name, samples } of nodes.flatMap(({ families }) => families)) {
+    const [count] = SITE_COUNTS.find(([, metric]) => metric === name) ?? []
+    if (count === undefined && name !== SITE_LAG) continue
+    for (const { labels, value } of samples) {
+      const { region = '', from: site = '' } = labels
+      const key = `${region} ${site}`
+      const link = links.get(key) ?? {
+        region,
+        site,
+        lagMs: 0,
+        imported: 0,
+        gaps: 0,
+        conflicts: 0,
+        dropped: 0,
+      }
+      links.set(key, link)
+      if (count === undefined) link.lagMs = Math.max(link.lagMs, Math.round(1000 * value))
+      else link[count] += value
+    }
+  }
+  return [...links.values()]
+}
