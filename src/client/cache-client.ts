@@ -404,7 +404,12 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     return this.close()
   }
 
-  /** For `partitioner`. */
+  /** For `synchronizer`. */
+  get handle(): RegionHandle {
+    return this.#calls.region
+  }
+
+  /** For `partitioner` and `synchronizer`. */
   get core(): ClientCore {
     return this.#core
   }

@@ -270,6 +270,36 @@ export const RULES = [
   'adopt-first',
   /** A partition that starts over drops its cached copies of rows (R143). */
   'clear-after-loss',
+  /** In a region with other sites, a delete that finds nothing is logged (X1). */
+  'site-logs-absent-delete',
+  /** Only what a quorum holds is sent to other sites (X2). */
+  'site-sends-committed',
+  /** Where sets travel as deletes, loads do not travel (X2). */
+  'site-loads-stay',
+  /** A change that has arrived before has no effect (X4). */
+  'site-skips-repeats',
+  /** An arriving change ends the load of its key (X4). */
+  'site-import-ends-loads',
+  /** A change beats those that it had seen (X5). */
+  'site-successor-wins',
+  /** Otherwise a removal beats a set, a set a load, and a load a copy (X5). */
+  'site-kind-wins',
+  /** An arriving value is compared with the changes that it had not seen (X6). */
+  'site-reads-backlog',
+  /** If some of those are unknown, its key is dropped (X6). */
+  'site-unsure-drops',
+  /** An expiry is extended only by a site that had seen every change of the key (X7). */
+  'site-extends-seen-only',
+  /** A sender that drops values keeps their keys (X8). */
+  'site-keeps-names',
+  /** A gap clears the partition (X8). */
+  'site-gap-clears',
+  /** A partition that starts over clears the region there (X9). */
+  'site-loss-clears',
+  /** Only one of two sites raises their conflict (X10). */
+  'site-one-resolver',
+  /** A value is refused if it had not seen an invalidation of one of its tags (X12). */
+  'site-tags-bar-values',
 ] as const
 
 export type Rule = (typeof RULES)[number]

@@ -52,6 +52,8 @@ import { PendingOutcomes } from './primary/pending-outcomes.ts'
 import { PendingWrites } from './primary/pending-writes.ts'
 import { Primary } from './primary/primary.ts'
 import { Searches } from './primary/searches.ts'
+import { Imports } from './primary/sites/imports.ts'
+import { TagStream } from './primary/sites/tag-stream.ts'
 import { TagInvalidator } from './primary/tag-invalidator.ts'
 import { TagSweeps } from './primary/tag-sweeps.ts'
 import { WriteStages } from './primary/write-stages.ts'
@@ -74,6 +76,7 @@ import type { Backlog } from './state/replicas/backlog.ts'
 import type { Replica } from './state/replicas/replica.ts'
 import { ReplicaFaults, type ReplicationCounters } from './state/replicas/replica-faults.ts'
 import { ReplicaTable } from './state/replicas/replica-table.ts'
+import { Links } from './state/sites/links.ts'
 
 export interface ReplicatorPorts {
   readonly engine: Engine
@@ -130,6 +133,12 @@ export class Replicator {
   readonly tagInvalidator: TagInvalidator
   /** Searches for keys. They take longer than those for tags, which must not wait for them. */
   readonly keySearches: Searches
+  /** The regions that have other sites. */
+  readonly sites: Links
+  readonly imports: Imports
+  /** Imports into many partitions, in the order of their arrival. */
+  readonly importSearches: Searches
+  readonly tagStream: TagStream
   readonly fillLeases: FillLeases
   /** Answers in the near caches of clients. */
   readonly kept: NearCacheTracker
@@ -182,7 +191,9 @@ export class Replicator {
     const fillLeases = new FillLeases(engine, clock, brokenRules, () => this.#sweep.wake())
     const unacknowledged = new UnacknowledgedChanges(clock, scheduler, brokenRules)
     const kept = new NearCacheTracker(unacknowledged, brokenRules)
+    this.sites = new Links(engine, clock, replicas)
     const state: NodeState = {
+      links: this.sites,
       kept,
       unacknowledged,
       fillLeases,
@@ -254,7 +265,7 @@ export class Replicator {
     const { removed, uncompress } = ports
     const expiryAndEviction = new ExpiryAndEviction({ ...state, log, shipping, room, allowances, removed })
     const tagSweeps = new TagSweeps({ ...state, log, shipping, pace })
-    const atomic = new AtomicGroup({ ...state, uncompress, limits: options })
+    const atomic = new AtomicGroup({ ...state, uncompress, limits: options, notes: log.notes })
     const written = { log, shipping, outcomes, reads, quarantine, atomic, expiryAndEviction, tagSweeps }
     this.stages = new WriteStages(largeValuesOut, log)
     this.reads = reads
@@ -262,12 +273,15 @@ export class Replicator {
     this.tagSweeps = tagSweeps
     this.tagInvalidator = new TagInvalidator({ ...state, ...written })
     this.keySearches = new Searches({ ...state, ...written })
+    this.imports = new Imports({ ...state, ...written, limits: options })
+    this.importSearches = new Searches({ ...state, ...written })
+    this.tagStream = new TagStream({ ...state, ...written })
     this.fillLeases = fillLeases
     this.kept = kept
     this.unacknowledged = unacknowledged
     this.keptWatch = new KeptWatch({ ...state, reads })
     const pendingWrites = new PendingWrites({ ...state, ...written, largeValues: largeValuesOut })
-    this.primary = new Primary({ ...state, applier, ...written, pendingWrites })
+    this.primary = new Primary({ ...state, applier, ...written, pendingWrites, imports: this.imports })
     const locks = new Locks({ ...state, ...written, expireSoon: () => this.#sweep.wake() })
     this.locks = locks
 
@@ -285,6 +299,7 @@ export class Replicator {
       quarantineAfterMs,
       replicaTimeoutMs,
       locks,
+      notes: log.notes,
     })
     const moves = new PrimaryMoves(scheduler, proposals, shipping, kept, unacknowledged)
     const roles = new Roles({ ...state, shipping, reads, locks, failover, moves, grants, receivers })
@@ -375,6 +390,7 @@ export class Replicator {
     this.#hearing.adopt(before, topology)
     const regionIds = this.#regions.ids
     this.#regions.adopt(topology)
+    if (topology.regions !== before?.regions) this.sites.adopt(topology)
     this.#engine.keepsValueVersions = isSupported(topology, 'valueVersions')
     if (regionIds !== this.#regions.ids)
       for (const regionId of regionIds)
@@ -394,6 +410,7 @@ export class Replicator {
       )
     })
     this.#replicas.list()
+    this.sites.rolesChanged()
     this.room.divide()
     this.shipping.flushSoon()
     this.#silence.adopted()
@@ -503,6 +520,7 @@ export class Replicator {
     this.roles.close()
     this.tagInvalidator.close()
     this.keySearches.close()
+    this.importSearches.close()
     this.reads.close()
     this.fillLeases.close()
     this.locks.close()

@@ -129,6 +129,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
       const { op, body, requestId } = this.#context
       this.#write(dispatcher, op, body, requestId, undefined)
     },
+    widen: () => this.#stream.widen?.(),
     uploadedWrite: (plane) => {
       const { op, body, requestId } = this.#context
       this.#uploaded.set(plane, op, body, requestId)

@@ -30,6 +30,7 @@ import { MessageHub } from './messages/message-hub.ts'
 import { PendingRequests } from './pending-requests.ts'
 import { RegionCounters } from './region-counters.ts'
 import { SearchRequests } from './search-requests.ts'
+import { SiteRequests } from './sites/site-requests.ts'
 import { UploadRoom } from './uploads.ts'
 import { Watches } from './watches.ts'
 
@@ -69,6 +70,7 @@ export class DataPlane {
   readonly locks: LockRequests
   readonly searches: SearchRequests
   readonly pending: PendingRequests
+  readonly sites: SiteRequests
   /** Who may do what. */
   readonly access: AccessTable = new AccessTable()
   readonly counters: RegionCounters = new RegionCounters()
@@ -146,6 +148,14 @@ export class DataPlane {
       replicator: this.replicator,
       clock,
       scheduler,
+      led: (op) => this.dispatcher.watched(op),
+    })
+    this.sites = new SiteRequests({
+      engine: this.engine,
+      replicator: this.replicator,
+      clock,
+      scheduler,
+      brokenRules: ports.brokenRules,
       led: (op) => this.dispatcher.watched(op),
     })
     this.locks = new LockRequests({ replicator: this.replicator, clock, options })
@@ -273,6 +283,7 @@ export class DataPlane {
     this.#handovers.close()
     this.#foreseenRing.close()
     this.watches.close()
+    this.sites.close()
     this.replicator.close()
   }
 

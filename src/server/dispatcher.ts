@@ -242,6 +242,7 @@ export class Dispatcher {
       holder,
       op.leaseMs,
       body.subarray(op.keyStart, op.keyEnd),
+      replicator.sites.get(op.regionId)?.tagsSeen,
     )
     const held = fresh !== NO_ENTRY ? fresh : this.#visible(replica, op, body, hash, nowMs, true)
     const shown = held === NO_ENTRY ? undefined : held
@@ -521,7 +522,7 @@ export class Dispatcher {
     return this.#access.primaryOf(isPattern ? op.partition : this.#access.partitionOf(op, body), op)
   }
 
-  /** The replica that WATCH names. @throws CacheError when this node is not its primary */
+  /** The replica that WATCH or an operation of a synchronizer names. @throws CacheError when this node is not its primary */
   watched(op: Operation): Replica {
     return this.#access.namedPrimary(op)
   }

@@ -2,6 +2,7 @@
 
 import { CacheError } from '../kernel/errors.ts'
 import { type OperationKind, specOf } from '../wire/operation-specs.ts'
+import { Opcode } from '../wire/operations.ts'
 import type { DataPlane } from './data-plane.ts'
 import type { NearFeed } from './near-feed.ts'
 import type { OperationContext } from './operation-context.ts'
@@ -11,6 +12,8 @@ export interface SessionParts {
   /** @returns undefined unless the client wants the answer for its near cache */
   nearFeed(plane: DataPlane): NearFeed | undefined
   write(plane: DataPlane): void
+  /** Lets more bytes be on their way, for a client that is far away. */
+  widen(): void
   uploadedWrite(plane: DataPlane): void
 }
 
@@ -31,6 +34,10 @@ const ROUTES: Readonly<Record<OperationKind, Route>> = {
   watch: (plane, context) => plane.watches.watch(context),
   lock: (plane, context) => plane.locks.execute(context),
   pending: (plane, context) => plane.pending.execute(context),
+  sites: (plane, context, session) => {
+    if (context.op.opcode === Opcode.import) session.widen()
+    plane.sites.execute(context)
+  },
   none: (_, { op }) => {
     throw new CacheError('UNSUPPORTED', `there is no operation 0x${op.opcode.toString(16)}`)
   },

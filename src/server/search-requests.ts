@@ -1,5 +1,5 @@
 /**
- * Turns INVALIDATE_TAGS, FIND_PATTERN and FIND_PREFIX into searches (replication/primary/searches.ts), within what their
+ * Turns INVALIDATE_TAGS, INVALIDATE_ANNOUNCED, FIND_PATTERN and FIND_PREFIX into searches (replication/primary/searches.ts), within what their
  * caller may do. A search outlasts its frame and its `Operation`, so it gets copies.
  */
 
@@ -18,11 +18,14 @@ import { May } from '../security/access.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { Opcode, type Operation, TTL_MS_MAX, tagViews } from '../wire/operations.ts'
 import { readAsked } from '../wire/searches.ts'
+import { ANNOUNCEMENT, decode } from '../wire/site-requests.ts'
 import type { CallerAccess } from './caller-access.ts'
 import { Glob } from './glob.ts'
 import type { OperationContext } from './operation-context.ts'
 import { unknownRegion } from './replica-access.ts'
 
+/** No node knows marks that are so much higher than those of another. */
+const MARK_LEAD_MAX = 2 ** 24
 const HASHES = 2 ** 32
 /** A visit ends after the page of the index in which it has seen so many entries. */
 const ENTRIES_PER_VISIT = 512
@@ -56,10 +59,26 @@ export class SearchRequests {
       partitions: readAsked(op, body, topology.partitions.length),
       outcome: new Outcome(sink, requestId, op.opcode, this.#clock.monotonicMs() + timeoutMs),
     }
-    if (op.opcode !== Opcode.invalidateTags) {
-      this.#replicator.keySearches.add(request, this.#keyVisitor(op, body, access))
+    const link = this.#replicator.sites.get(op.regionId)
+    const sends = link?.sends === true
+    if (op.opcode === Opcode.findPattern || op.opcode === Opcode.findPrefix) {
+      // Other sites may hold keys in any partition (X1).
+      const isEverywhere = sends && op.opcode === Opcode.findPrefix
+      this.#replicator.keySearches.add(
+        request,
+        isEverywhere ? () => 'found' : this.#keyVisitor(op, body, access),
+      )
       return
     }
+    const isImported = op.opcode === Opcode.invalidateAnnounced && this.#announced(op, body, access)
+    if (isImported && op.tagCount === 0) {
+      const { keySearches, tagStream, sites } = this.#replicator
+      keySearches.add(request, tagStream.clearing(sites.require(op.regionId)))
+      return
+    }
+    // A client that does not know of the sites yet falls back on INVALIDATE, which travels from each partition.
+    if (op.opcode === Opcode.invalidateTags && sends)
+      throw new CacheError('UNSUPPORTED', 'the region has other sites: use ANNOUNCE or INVALIDATE')
     if (!isSupported(topology, 'tagMarks') && this.#needsLevel)
       throw new CacheError('UNSUPPORTED', 'not every node knows this operation yet: use INVALIDATE')
     if (op.tagCount === 0) throw invalidArgument('no tag to invalidate')
@@ -68,8 +87,25 @@ export class SearchRequests {
       tags: Array.from(tagViews(op, body), (tag) => new Uint8Array(tag)),
       staleMs: Math.min(op.graceMs, TTL_MS_MAX),
       scopes: this.#scopesMarks ? access.keys(op.regionId)?.where(May.delete) : undefined,
-      require: this.#deletable(op, access),
+      require: isImported ? undefined : this.#deletable(op, access),
     })
+  }
+
+  /** Follows the announcement of an invalidation (X11). @returns whether another site has made it */
+  #announced(op: Operation, body: Uint8Array, access: CallerAccess): boolean {
+    const link = this.#replicator.sites.require(op.regionId)
+    const { site, position, mark } = decode(ANNOUNCEMENT, body.subarray(op.patternStart, op.patternEnd))
+    const isImported = site !== link.self.id
+    const mayImport = ((access.keys(op.regionId)?.everywhere ?? May.write) & May.write) !== 0
+    if (isImported && (!mayImport || link.sender(site) === undefined))
+      throw access.refused(
+        new CacheError('PERMISSION_DENIED', 'only a synchronizer may invalidate tags for another site'),
+      )
+    if (mark > this.#engine.marks.highest + MARK_LEAD_MAX)
+      throw invalidArgument(`no tag has the mark ${mark}`)
+    this.#engine.marks.stamped(mark)
+    link.heard(site, position)
+    return isImported
   }
 
   /** The check that the caller may delete an entry (R131); undefined if it may delete all. */

@@ -2,6 +2,8 @@
 
 export type { SiteLinkStatus } from '../wire/site-status.ts'
 export type { Bus, BusConnection, BusContext } from './bus.ts'
+export { type DirectSite, direct } from './direct.ts'
+export { synchronizer } from './synchronizer.ts'
 export type {
   ConflictingValue,
   ConflictVersions,

@@ -21,6 +21,7 @@ export type OperationKind =
   | 'watch'
   | 'lock'
   | 'pending'
+  | 'sites'
   | 'none'
 
 /**
@@ -95,6 +96,8 @@ const ALLOWED = { withStore: 'allowed' } as const
 const FILL = { ...SET, since: 2, withStore: 'with-lease' } as const
 const REWRITE = { ...UPDATE, ...ALLOWED, since: 6, isConditional: true } as const
 const STORE = { ...SET, ...ALLOWED, since: 7, result: 'grant', setsTags: false } as const
+const SITES = { since: 7, subject: 'region', result: 'bytes', isSlow: true } as const
+const IMPORT = { ...SITES, needs: ['write', 'delete'] } as const
 const LOCK = { since: 4, needs: ['write'], isSlow: true } as const
 
 const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
@@ -143,6 +146,17 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   settle: row('write', { ...ALLOWED, since: 7, needs: ['read', 'write'], result: 'version' }),
   pending: row('pending', { ...SEARCH, since: 7 }),
   findPending: row('pending', { ...SEARCH, since: 7 }),
+  // It moves the sender's position, so its caller can keep changes from the other sites.
+  feed: row('sites', { ...SITES, needs: ['read', 'write', 'delete'] }),
+  import: row('sites', IMPORT),
+  importUploaded: row('uploaded-write', { ...IMPORT, result: 'none' }),
+  // The other sites invalidate the tags on all keys.
+  announce: row('sites', { ...SITES, needs: ['delete'] }),
+  invalidateAnnounced: row('search', { ...SITES, needs: ['delete'] }),
+  importTags: row('sites', IMPORT),
+  tagStamp: row('sites', IMPORT),
+  copy: row('sites', { ...SITES, needs: ['read', 'write'] }),
+  siteStatus: row('sites', { ...SITES, subject: 'statistics', needs: ['monitor'] }),
   none: row('none', { subject: 'nothing', needs: [] }),
 }
 

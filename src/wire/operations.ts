@@ -88,6 +88,23 @@ export const Opcode = {
   pending: 0x38,
   /** Tells which partitions have pending records. */
   findPending: 0x39,
+  /** Reads the changes that travel to other sites (wire/site-requests.ts). */
+  feed: 0x3a,
+  /** Applies changes of another site, in many partitions of one node. */
+  import: 0x3b,
+  /** Applies one change whose value was uploaded on a bulk stream. */
+  importUploaded: 0x3c,
+  /** Records that tags are about to be invalidated. */
+  announce: 0x3d,
+  /** Invalidates announced tags in many partitions of one node. Without tags it clears the region. */
+  invalidateAnnounced: 0x3e,
+  /** Announces the tag invalidations of another site, or notes that they are done. */
+  importTags: 0x3f,
+  /** Returns the stamp for values of another site. */
+  tagStamp: 0x40,
+  /** Sends an entry to the other sites again. */
+  copy: 0x41,
+  siteStatus: 0x42,
   /** An operation that was cancelled before it was sent. No result is returned. */
   none: 0x7f,
 } as const
@@ -132,6 +149,8 @@ export const Flag = {
   tags: 0x40,
   /** Delete: keeps the entry as a stale one for its grace period; version 2. Scan: lists stale entries and loads, too; version 6. */
   stale: 0x40,
+  /** Clear: only in the other sites of the region. Version 7. */
+  elsewhere: 0x40,
   /** Writes: the operation id belongs to another session of this client; its id follows. */
   session: 0x80,
   /** Get, getEntry, fetch: the client keeps the answer, and is told when it changes. Version 4. */
@@ -206,6 +225,8 @@ export const VALUES_VERSION = 4
 export const ROLES_VERSION = 5
 /** The protocol version from which on clients know pending records. */
 export const STORES_VERSION = 7
+/** The protocol version from which on clients know sites. */
+export const SITES_VERSION = 7
 
 /** Longest time to live, in milliseconds: 100 years. */
 export const TTL_MS_MAX: number = 100 * 365.25 * 86_400_000
@@ -289,7 +310,7 @@ export class Operation {
   bucket = 0
   /** Scan: stop after the bucket that exceeds this many bytes of keys. */
   bytesMax = 0
-  /** Scan: a glob pattern; clear: a key prefix (empty: everything). */
+  /** Scan: a glob pattern; clear: a key prefix (empty: everything). Uploaded import: its request. Announced tags: the announcement. */
   patternStart = 0
   patternEnd = 0
   /**
@@ -492,11 +513,31 @@ export function readOperation(r: ByteReader, op: Operation): void {
       op.graceMs = r.varint()
       readTags(r, op)
       return
+    case Opcode.feed:
+    case Opcode.import:
+    case Opcode.announce:
+    case Opcode.importTags:
+    case Opcode.tagStamp:
+    case Opcode.copy:
+    case Opcode.siteStatus:
+      op.regionId = r.varint()
+      op.partitionEpoch = r.varint()
+      op.partition = r.varint()
+      readValue(r, op)
+      return
+    case Opcode.importUploaded:
+      readWrite(r, op)
+      op.patternStart = r.skip(r.varint())
+      op.patternEnd = r.at
+      op.uploadId = r.uint32()
+      return
     case Opcode.invalidateTags:
+    case Opcode.invalidateAnnounced:
       op.regionId = r.varint()
       readNumbers(r, op, 2)
       op.graceMs = r.varint()
       readTags(r, op, INVALIDATED_TAGS_MAX)
+      if (op.opcode === Opcode.invalidateAnnounced) readPattern(r, op)
       return
     case Opcode.findPattern:
     case Opcode.findPrefix:

@@ -154,6 +154,7 @@ export class ClearCall extends PartitionWrite<number> {
   readonly #prefix: Uint8Array
   readonly #durability: number
   readonly #replication: number
+  readonly #flags: number
 
   constructor(
     region: RegionHandle,
@@ -161,15 +162,20 @@ export class ClearCall extends PartitionWrite<number> {
     durability: number,
     deadline: Deadline,
     replication = 0,
+    flags = 0,
   ) {
     super(region, partition, deadline)
     this.#prefix = region.prefixBytes
     this.#durability = durability
     this.#replication = replication
+    this.#flags = flags
   }
 
   override encode(slot: number, w: ByteWriter, target: Target, link: Link): void {
-    this.head = [Opcode.clear, durabilityFor(this.#replication, this.#durability, target) << 2]
+    this.head = [
+      Opcode.clear,
+      (durabilityFor(this.#replication, this.#durability, target) << 2) | this.#flags,
+    ]
     super.encode(slot, w, target, link)
   }
 

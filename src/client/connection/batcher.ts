@@ -34,6 +34,8 @@ const FRAME_BODY_BYTES_MAX = 60 * 1024
 const DEADLINE_GRAIN_MS = 10
 /** A frame without an answer for this long, in milliseconds, means that the node hangs. */
 const ANSWER_TIMEOUT_MS = 5_000
+/** Frames in flight to a node of another site. */
+const PIPELINED_FRAMES = 64
 const FIRST_FRAME_BYTES = 1024
 /** Ids in one CANCEL frame. */
 const CANCEL_MAX = 4096
@@ -66,6 +68,7 @@ export class Batcher {
   readonly #queue: Frame[] = []
   #open: Frame | undefined
   #inFlight = 0
+  #window: number
   #sentAtMs = 0
   /** When the last response was read. */
   #heardAtMs = 0
@@ -84,6 +87,7 @@ export class Batcher {
 
   constructor(options: BatcherOptions) {
     this.#options = options
+    this.#window = options.window
   }
 
   /** Moving average of the time from sending a frame to its answer, in milliseconds. */
@@ -110,6 +114,7 @@ export class Batcher {
   add(call: Call, slot: number, target: Target): void {
     const { budget, link } = this.#options
     reserve(budget)
+    if (call.isPipelined === true) this.#window = PIPELINED_FRAMES
     const frame = this.#open ?? this.#begin()
     const w = this.#writer
     const start = w.length
@@ -124,8 +129,7 @@ export class Batcher {
       if (frame === this.#open) w.length = start
       throw error
     }
-    if (!this.#flushScheduled && this.#inFlight < this.#options.window && this.#send !== undefined)
-      this.#schedule()
+    if (!this.#flushScheduled && this.#inFlight < this.#window && this.#send !== undefined) this.#schedule()
   }
 
   /** The stream is ready: sends what is queued. */
@@ -323,7 +327,7 @@ export class Batcher {
   }
 
   #sendFrames(): void {
-    while (this.#send !== undefined && this.#inFlight < this.#options.window) {
+    while (this.#send !== undefined && this.#inFlight < this.#window) {
       if (this.#queue.length === 0) this.#close()
       const frame = this.#queue[0]
       if (frame === undefined) return

@@ -2,10 +2,12 @@
 
 import { toCacheError } from '../../kernel/errors.ts'
 import type { Topology } from '../../topology/topology.ts'
+import { Flag } from '../../wire/operations.ts'
 import { errorOfCall } from '../calls/call-error.ts'
 import { ClearCall, StatsCall } from '../calls/partition-calls.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { replicationOf } from '../calls/replication.ts'
+import { RegionHandle } from '../calls/target.ts'
 import { type CallOptions, durabilityCode, type WriteOptions } from '../options/client-options.ts'
 import { allAnswers, partitionsOf, partitionsWithKeys } from '../searches/search.ts'
 import { type NodeStats, parseNodeStats, type Stats, sumStats } from './stats.ts'
@@ -23,6 +25,8 @@ export interface Steps {
 
 /** Each partition deletes all of its entries. */
 const CLEAR_STEPS: Steps = { partitions: 16, isGrouped: false, restMsMax: 5, aimMs: Number.POSITIVE_INFINITY }
+/** Each partition logs a small record. */
+const ELSEWHERE_STEPS: Steps = { ...CLEAR_STEPS, partitions: 128, isGrouped: true }
 const STEP_PARTITIONS_MAX = 128
 
 /** Rejects with an error that says how many entries were deleted. */
@@ -52,6 +56,19 @@ export async function clearRegion(calls: RegionCalls, options: WriteOptions | un
   } catch (error) {
     throw errorOfCall(toCacheError(error), { operation: 'clear', done: removed })
   }
+}
+
+/** Has the other sites of the region remove the keys with this prefix. */
+export function clearElsewhere(calls: RegionCalls, prefix: string): Promise<void> {
+  const { core, region, defaults } = calls
+  const keys = new RegionHandle(region.name, region.prefix + prefix)
+  return onPartitions(calls, partitionsOf(calls), ELSEWHERE_STEPS, async (partition) => {
+    const deadline = core.deadline(undefined)
+    await calls.send(
+      new ClearCall(keys, partition, defaults.durability, deadline, 0, Flag.elsewhere),
+      undefined,
+    )
+  })
 }
 
 /** @throws the error of one partition; then others may have been changed */

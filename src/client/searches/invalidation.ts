@@ -2,9 +2,11 @@
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
+import { travels } from '../calls/site-call.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import { DeleteMutation } from '../operations/delete.ts'
 import { deleteMany } from '../operations/many-keys.ts'
+import { clearElsewhere } from '../operations/whole-region.ts'
 import { invalidateTags } from './tag-invalidation.ts'
 import { keysToDelete } from './thorough-scan.ts'
 
@@ -31,8 +33,14 @@ async function cascade(calls: RegionCalls, [key]: readonly unknown[]): Promise<v
 
 /** The keys include stale entries and keys that are being loaded: a delete ends their loads (R49). */
 async function byPattern(calls: RegionCalls, [pattern]: readonly unknown[]): Promise<void> {
-  const keys = keysToDelete(calls, nonEmpty(pattern, "the pattern: invalidate('pattern', 'user:*')"))
-  await deleteMany(calls, keys, undefined)
+  const glob = nonEmpty(pattern, "the pattern: invalidate('pattern', 'user:*')")
+  if (travels(calls)) {
+    // A scan misses the keys that only other sites hold. These remove all that begin as the pattern does (X1).
+    const [literal = ''] = /^(?:[^*?[\\]|\\.)*/su.exec(glob) ?? []
+    const prefix = literal.replaceAll(/\\(.)/gsu, '$1')
+    await (literal === glob ? deleteMany(calls, [prefix], undefined) : clearElsewhere(calls, prefix))
+  }
+  await deleteMany(calls, keysToDelete(calls, glob), undefined)
 }
 
 async function byTag(calls: RegionCalls, tags: readonly unknown[]): Promise<void> {

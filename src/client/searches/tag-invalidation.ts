@@ -8,9 +8,11 @@ import { Flag, INVALIDATED_TAGS_MAX, Opcode, TAGS_MAX, TTL_MS_MAX } from '../../
 import { checkTag, listOfTags } from '../calls/mutation.ts'
 import { InvalidateCall } from '../calls/partition-calls.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
+import { travels } from '../calls/site-call.ts'
 import { onPartitions, type Steps } from '../operations/whole-region.ts'
 import { type CallOptions, parseTtlMs } from '../options/client-options.ts'
 import type { InvalidateTagsOptions } from '../options/methods.ts'
+import { announceAndInvalidate } from './announced-tags.ts'
 import { partitionsOf, search } from './search.ts'
 
 /** A request with more bytes of tags would not fit into one frame. */
@@ -82,6 +84,10 @@ async function send(
 ): Promise<void> {
   const operation = { method: 'invalidateTags', opcode: Opcode.invalidateTags, flags: Flag.tags } as const
   for (const portion of portionsOf(tags, INVALIDATED_TAGS_MAX)) {
+    if (travels(calls)) {
+      await announceAndInvalidate(calls, portion, staleMs, options)
+      continue
+    }
     const w = new ByteWriter(64)
     w.varint(staleMs)
     writeTags(w, portion)
@@ -90,7 +96,7 @@ async function send(
   }
 }
 
-/** For clusters before feature level 7. */
+/** For clusters before feature level 7, and for a region whose other sites this client has not heard of yet. */
 async function sendToEachPartition(
   calls: RegionCalls,
   tags: readonly string[],

@@ -24,6 +24,7 @@ import {
 import { decodeTailHead, encodeFetchTail, type Position, TailStatus } from '../../wire/replica-frames.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { LogFollower } from '../log/log-follower.ts'
+import type { SiteNotes } from '../log/site-notes.ts'
 import type { Locks } from '../primary/locks.ts'
 import { NEAR_LEASE_MS, type Told } from '../state/clients/unacknowledged-changes.ts'
 import { type ChangeBatcher, PROPOSE_AGAIN_MS } from '../state/cluster/change-batcher.ts'
@@ -43,6 +44,7 @@ export interface FailoverParts extends NodeState {
   readonly quarantineAfterMs: number
   readonly replicaTimeoutMs: number
   readonly locks: Locks
+  readonly notes: SiteNotes
 }
 
 /** A running takeover, besides its state machine. */
@@ -301,7 +303,9 @@ export class Failover {
     }
     // The term's first record follows what members hold, so it is the first one they are sent.
     this.#parts.replicas.time.add(replica)
-    this.#parts.shipping.beginTerm(replica, this.#outdatedRegions(replica, record))
+    const ofSites =
+      replica.lastEpoch < record.recoveredAt ? this.#parts.notes.startOver(replica.partition) : undefined
+    this.#parts.shipping.beginTerm(replica, this.#outdatedRegions(replica, record), ofSites)
     for (const learner of replica.learners) this.#parts.shipping.peer(learner.node)?.ask(replica)
     this.#parts.shipping.flushSoon()
     replica.advance()

@@ -15,6 +15,7 @@ import type { Durability, NodeIndex, Topology } from '../../topology/topology.ts
 import type { StagedValue } from '../large-values/large-value-sender.ts'
 import { EffectKind, writeEffectStart, writeKey } from '../log/effects.ts'
 import { NO_NUMBER } from '../log/replication-log.ts'
+import type { Effects } from '../log/site-notes.ts'
 import type { SessionOutcomes } from '../state/clients/operation-table.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
 import type { Replica } from '../state/replicas/replica.ts'
@@ -63,13 +64,14 @@ export class LogShipping {
    * Logs the batch with which a primary's term begins (R36).
    * @param cleared regions whose entries it removes
    */
-  beginTerm(replica: Replica, cleared: readonly number[] = []): void {
+  beginTerm(replica: Replica, cleared: readonly number[] = [], more?: Effects): void {
     const { log } = this.#parts
     const w = log.effect
     w.clear()
     writeEffectStart(w, EffectKind.batch, undefined, NO_NUMBER)
     w.varint(0)
-    w.varint(cleared.length)
+    w.varint(cleared.length + (more?.count ?? 0))
+    if (more !== undefined) w.raw(more.effects.bytes, 0, more.effects.length)
     for (const regionId of cleared) {
       writeEffectStart(w, EffectKind.clear, undefined, NO_NUMBER)
       writeKey(w, regionId, w.bytes, 0, 0)

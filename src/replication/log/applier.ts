@@ -194,6 +194,7 @@ export class Applier {
     const effect = this.#effect
     const { partition } = replica
     const { regionId, keyStart, keyEnd } = effect
+    if (effect.kind === EffectKind.unchanged) return
     if (effect.kind === EffectKind.clear) {
       this.removed = engine.clearRegion(partition, regionId, bytes, keyStart, keyEnd)
       this.#fillLeases?.cleared(partition, regionId)

@@ -31,8 +31,12 @@ export const EffectKind = {
   tagInvalidated: 8,
   /** The same for a tag that has a mark (feature `tagMarks`). Logged only where entries carry the tag. */
   tagMatched: 9,
+  /** Changes nothing, and is logged for its note (feature `sites`). */
+  unchanged: 10,
+  /** Not an effect, but a blob before one (site-notes.ts). */
+  note: 11,
 } as const
-const KIND_MAX = Math.max(...Object.values(EffectKind))
+const KIND_MAX = EffectKind.unchanged
 
 const HAS_ID = 0x01
 const HAS_NUMBER = 0x02
@@ -57,6 +61,9 @@ export interface OperationId {
 /** A decoded effect. One instance is reused; offsets refer to the bytes that were read. */
 export class Effect {
   kind = 0
+  noteStart = 0
+  /** 0: it has no note. */
+  noteEnd = 0
   hasId = false
   sessionLow = 0
   sessionHigh = 0
@@ -94,6 +101,12 @@ export class Effect {
 /** Reads an effect that the engine can hold. @throws CacheError PROTOCOL_ERROR if it is malformed */
 export function readEffect(r: ByteReader, effect: Effect): void {
   effect.kind = r.uint8()
+  effect.noteEnd = 0
+  if (effect.kind === EffectKind.note) {
+    effect.noteStart = r.skip(r.varint())
+    effect.noteEnd = r.at
+    effect.kind = r.uint8()
+  }
   // The format after an unknown kind is unknown.
   if (effect.kind === 0 || effect.kind > KIND_MAX) {
     throw new CacheError(
@@ -122,7 +135,10 @@ export function readEffect(r: ByteReader, effect: Effect): void {
   const keyBytes = r.varint()
   effect.keyStart = r.skip(keyBytes)
   effect.keyEnd = effect.keyStart + keyBytes
-  if (keyBytes > KEY_BYTES_MAX || (keyBytes === 0 && effect.kind !== EffectKind.clear)) {
+  if (
+    keyBytes > KEY_BYTES_MAX ||
+    (keyBytes === 0 && effect.kind !== EffectKind.clear && effect.kind !== EffectKind.unchanged)
+  ) {
     throw new CacheError('PROTOCOL_ERROR', `an effect on a key of ${keyBytes} bytes`)
   }
   switch (effect.kind) {
@@ -142,6 +158,7 @@ export function readEffect(r: ByteReader, effect: Effect): void {
     case EffectKind.evicted:
     case EffectKind.expired:
     case EffectKind.clear:
+    case EffectKind.unchanged:
       return
   }
 }

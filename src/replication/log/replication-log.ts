@@ -3,7 +3,7 @@
  * backlog, with their large values, so that other replicas can catch up from it.
  *
  * Invariant: the backlog holds the newest records of a replica's log, without a gap. While a primary has no followers
- * and no client reads its log, it keeps no records; the backlog starts again with the next record that is kept.
+ * and no client or other site reads its log, it keeps no records; the backlog starts again with the next record that is kept.
  */
 
 import type { LargeValue } from '../../engine/engine.ts'
@@ -16,6 +16,7 @@ import type { NodeState } from '../state/node-state.ts'
 import { Backlog, NO_RECORD, type Pinned } from '../state/replicas/backlog.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import type { Applier } from './applier.ts'
+import { SiteNotes } from './site-notes.ts'
 
 export interface ReplicationLogParts extends NodeState {
   readonly applier: Applier
@@ -35,12 +36,14 @@ export class ReplicationLog {
   /** The next effect. To be cleared before it is written. */
   readonly effect: ByteWriter = new ByteWriter(4096)
   readonly backlog: Backlog
+  readonly notes: SiteNotes
   readonly #parts: ReplicationLogParts
   /** Stage of a record's large value, by record. */
   readonly #stageOf = new Map<number, number>()
 
   constructor(parts: ReplicationLogParts) {
     this.#parts = parts
+    this.notes = new SiteNotes(parts)
     this.backlog = new Backlog(
       parts.backlogBytes,
       (record) => this.#dropped(record),
@@ -127,7 +130,7 @@ export class ReplicationLog {
   #keep(replica: Replica, staged: StagedValue | undefined): boolean {
     const { largeValues } = this.#parts
     const isFollowed = replica.members.length > 0 || replica.learners.length > 0
-    if (!isFollowed && !this.#mayBeRead(replica)) {
+    if (!isFollowed && this.#parts.links.isEmpty && !this.#mayBeRead(replica)) {
       replica.firstRecord = NO_RECORD
       replica.lastRecord = NO_RECORD
       if (staged !== undefined) largeValues.end(staged.stageId)
@@ -179,6 +182,7 @@ export class ReplicationLog {
     const replica = this.#parts.replicas.get(backlog.partition(record))
     // Records of an abandoned log precede those of the present one.
     if (replica === undefined || replica.firstRecord !== record) return
+    if (!this.#parts.links.isEmpty) this.notes.dropped(backlog, record)
     replica.firstRecord = backlog.next(record)
     replica.epochBeforeFirst = backlog.epoch(record)
     const sequence = backlog.sequence(record)

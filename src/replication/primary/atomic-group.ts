@@ -18,6 +18,7 @@ import { specOf } from '../../wire/operation-specs.ts'
 import { Codec, ConditionCode, Opcode, Operation } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { EffectKind, type SetFields, writeEffectStart, writeKey, writeSetStart } from '../log/effects.ts'
+import type { SiteNotes } from '../log/site-notes.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
 import { conditionHolds } from './entry-condition.ts'
@@ -59,6 +60,7 @@ const RESULTS_BYTES_MAX = 256 * 1024
 export interface AtomicParts extends NodeState {
   readonly uncompress: Uncompress
   readonly limits: WriteLimits
+  readonly notes: SiteNotes
 }
 
 export class AtomicGroup {
@@ -255,16 +257,24 @@ export class AtomicGroup {
     if (op.opcode === Opcode.getAndTouch) {
       if (!before.exists) return
       const expiresAtMs = this.#restartedMs(op, before, region.ttlMs, nowMs)
-      this.#changes.set(name, this.#expire(op, body, before, expiresAtMs))
+      this.#changes.set(name, this.#expire(partition, op, body, before, expiresAtMs))
       return
     }
     if (op.opcode === Opcode.delete || op.opcode === Opcode.getAndDelete) {
       if (!returnsValue) results.uint8(before.exists ? Status.ok : Status.absent)
-      const { engine, fillLeases } = this.#parts
+      const { engine, fillLeases, notes } = this.#parts
+      const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
       // Even if nothing is stored: what a client loads now may be older than this delete (R49).
-      fillLeases.written(partition, engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd))
-      if (!before.exists && !this.#isStale(partition, op, body, nowMs)) return
-      writeEffectStart(this.effects, EffectKind.deleted, undefined, Number.NaN)
+      fillLeases.written(partition, hash)
+      const isFound = before.exists || this.#isStale(partition, op, body, nowMs)
+      if (!isFound && !this.#travels(partition, op, hash, body, nowMs)) return
+      notes.own(this.effects, partition, op.regionId, 'delete')
+      writeEffectStart(
+        this.effects,
+        isFound ? EffectKind.deleted : EffectKind.unchanged,
+        undefined,
+        Number.NaN,
+      )
       writeKey(this.effects, op.regionId, body, op.keyStart, op.keyEnd)
       this.effectCount++
       this.#changes.set(name, { ...before, exists: false })
@@ -301,7 +311,7 @@ export class AtomicGroup {
       results.uint8(keep ? 0 : 1)
       if (keep && counter === before.counter) {
         // The value stays, and so does its version.
-        if (restarts) this.#changes.set(name, this.#expire(op, body, before, keptMs))
+        if (restarts) this.#changes.set(name, this.#expire(partition, op, body, before, keptMs))
         return
       }
     }
@@ -317,6 +327,7 @@ export class AtomicGroup {
       tagsEnd: op.tagsEnd,
     }
     const { effects } = this
+    this.#parts.notes.own(effects, partition, op.regionId, 'set')
     writeSetStart(effects, undefined, Number.NaN, op.regionId, body, op.keyStart, op.keyEnd, fields, false)
     if (isSet) {
       effects.varint(op.valueEnd - op.valueStart)
@@ -391,7 +402,8 @@ export class AtomicGroup {
     return ttlMs > 0 ? expiryOf(ttlMs, nowMs) + graceMs : 0
   }
 
-  #expire(op: Operation, body: Uint8Array, before: Changed, expiresAtMs: number): Changed {
+  #expire(partition: number, op: Operation, body: Uint8Array, before: Changed, expiresAtMs: number): Changed {
+    this.#parts.notes.own(this.effects, partition, op.regionId, 'expiry')
     writeEffectStart(this.effects, EffectKind.expiry, undefined, Number.NaN)
     writeKey(this.effects, op.regionId, body, op.keyStart, op.keyEnd)
     this.effects.float64(expiresAtMs)
@@ -450,6 +462,14 @@ export class AtomicGroup {
       engine.freshness(entry, nowMs) === Freshness.stale &&
       engine.admits(entry, op.roles)
     )
+  }
+
+  /** Whether a delete that has found nothing is logged for other sites (X1). */
+  #travels(partition: number, op: Operation, hash: number, body: Uint8Array, nowMs: number): boolean {
+    const { engine, notes } = this.#parts
+    if (!notes.sends(op.regionId)) return false
+    const entry = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
+    return !isReservedForOthers(engine, entry, op.roles, nowMs)
   }
 
   #name(op: Operation, body: Uint8Array): string {

@@ -15,8 +15,17 @@ import { keeps } from '../../kernel/rule-switch.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import type { Durability, RegionRecord } from '../../topology/topology.ts'
 import { specOf } from '../../wire/operation-specs.ts'
-import { Codec, Flag, Opcode, type Operation, tagRanges, tagViews } from '../../wire/operations.ts'
+import {
+  Codec,
+  Flag,
+  Opcode,
+  type Operation,
+  SITES_VERSION,
+  tagRanges,
+  tagViews,
+} from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
+import type { ChangeKind, Cursor } from '../../wire/site-changes.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { StagedValue } from '../large-values/large-value-sender.ts'
 import type { Applier } from '../log/applier.ts'
@@ -47,6 +56,7 @@ import type { LinearizableReads } from './linearizable-reads.ts'
 import type { PendingOutcomes } from './pending-outcomes.ts'
 import type { PendingWrites } from './pending-writes.ts'
 import { rewrittenFields } from './rewritten-entry.ts'
+import type { Imports } from './sites/imports.ts'
 import type { TagSweeps } from './tag-sweeps.ts'
 import { ToldSink } from './told-sink.ts'
 import { durabilityOf, requireAllowed, requireStore, requireWritable } from './write-admission.ts'
@@ -63,6 +73,7 @@ export interface PrimaryParts extends NodeState {
   readonly expiryAndEviction: ExpiryAndEviction
   readonly tagSweeps: TagSweeps
   readonly pendingWrites: PendingWrites
+  readonly imports: Imports
 }
 
 /** A write as received from dispatch: the operation, its bytes and where the outcome goes. */
@@ -222,7 +233,7 @@ export class Primary {
     const found = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
     const freshness = found === NO_ENTRY ? Freshness.gone : engine.freshness(found, nowMs)
     // A group looks at each of its keys.
-    const isOwnKey = op.opcode !== Opcode.atomic
+    const isOwnKey = op.opcode !== Opcode.atomic && op.opcode !== Opcode.importUploaded
     if (isOwnKey && isReservedForOthers(engine, found, op.roles, nowMs)) {
       if (specOf(op.opcode).creates) throw reservedForOthers('this key holds an entry that is')
       this.#nothing(replica, outcome)
@@ -245,7 +256,7 @@ export class Primary {
       case Opcode.rewrite:
       case Opcode.rewriteUploaded:
         if (freshness === Freshness.gone || !this.#holds(op, found)) this.#nothing(replica, outcome)
-        else this.#store(write, this.#rewritten(found, op.codec))
+        else this.#store(write, this.#rewritten(found, op.codec), undefined)
         return
       case Opcode.delete:
         if (!this.#holds(op, entry)) {
@@ -254,7 +265,7 @@ export class Primary {
         }
         // Even if nothing is stored: what a client loads now may be older than this delete (R49).
         this.#parts.fillLeases.written(replica.partition, hash)
-        if (freshness === Freshness.gone) this.#nothing(replica, outcome)
+        if (freshness === Freshness.gone) this.#deleteNothing(write)
         else this.#delete(write, found, freshness)
         return
       case Opcode.expire:
@@ -273,6 +284,9 @@ export class Primary {
       case Opcode.storeDeletion:
         requireStore(write.region)
         this.#parts.pendingWrites.store(write, hash, entry)
+        return
+      case Opcode.importUploaded:
+        this.#parts.imports.uploaded(write)
         return
       case Opcode.settle:
         requireStore(write.region)
@@ -321,17 +335,12 @@ export class Primary {
   }
 
   #set(write: Write): void {
-    const { replica, op, body, nowMs } = write
+    const { replica, region, op, body, nowMs } = write
     const fields = this.#fields
     const { engine, fillLeases } = this.#parts
-    const load =
-      op.token > 0 && isFill(op)
-        ? fillLeases.begun(
-            replica.partition,
-            engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd),
-            op.token,
-          )
-        : undefined
+    const isLoad = op.token > 0 && isFill(op)
+    const hash = isLoad ? engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd) : 0
+    const load = isLoad ? fillLeases.begun(replica.partition, hash, op.token) : undefined
     fields.codec = op.codec
     fields.createdAtMs = Math.max(0, nowMs - (load?.ageMs ?? 0))
     fields.stamp = load?.stamp ?? engine.marks.highest
@@ -341,11 +350,23 @@ export class Primary {
     fields.tags = body
     fields.tagsStart = op.tagsStart
     fields.tagsEnd = op.tagsEnd
-    this.#store(write, fields)
+    const tagsSeen =
+      isLoad && region.sites !== undefined ? fillLeases.tagsSeen(replica.partition, hash) : undefined
+    this.#store(write, fields, isLoad ? 'load' : 'set', tagsSeen)
+  }
+
+  /** Begins the effect of a write, with its note for other sites. @param kind undefined: it stays in this site */
+  #begin({ replica, region }: Write, kind: ChangeKind | undefined, tagsSeen?: readonly Cursor[]): ByteWriter {
+    const w = this.#log.effect
+    w.clear()
+    if (region.sites !== undefined && kind !== undefined)
+      this.#log.notes.own(w, replica.partition, region.regionId, kind, tagsSeen)
+    return w
   }
 
   /** Logs a set of the request's value. */
-  #store({ replica, region, op, body, staged, id, outcome, nowMs }: Write, fields: SetFields): void {
+  #store(write: Write, fields: SetFields, kind: ChangeKind | undefined, tagsSeen?: readonly Cursor[]): void {
+    const { replica, region, op, body, staged, id, outcome, nowMs } = write
     const valueBytes = staged === undefined ? op.valueEnd - op.valueStart : staged.value.totalBytes
     const budgetBytes = this.#parts.regions.budgetBytes(op.regionId)
     if (budgetBytes > 0 && valueBytes > budgetBytes) {
@@ -354,8 +375,7 @@ export class Primary {
         `the value has ${valueBytes} bytes, but this node may hold ${budgetBytes} of region ${region.name}: raise its size`,
       )
     }
-    const w = this.#log.effect
-    w.clear()
+    const w = this.#begin(write, kind, tagsSeen)
     // With a number, followers do not take the time of creation for the present time.
     const number = fields.createdAtMs === nowMs ? NO_NUMBER : 0
     writeSetStart(w, id, number, op.regionId, body, op.keyStart, op.keyEnd, fields, staged !== undefined)
@@ -369,7 +389,22 @@ export class Primary {
     this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
   }
 
-  #delete({ replica, op, body, id, outcome, nowMs }: Write, found: EntryIndex, freshness: Freshness): void {
+  /** Other sites may hold the key (X1). */
+  #deleteNothing(write: Write): void {
+    const { replica, op, body, id, outcome, nowMs } = write
+    if (!this.#log.notes.sends(op.regionId) || !keeps(this.#parts.brokenRules, 'site-logs-absent-delete')) {
+      this.#nothing(replica, outcome)
+      return
+    }
+    const w = this.#begin(write, op.flags & Flag.stale ? 'stale' : 'delete')
+    writeEffectStart(w, EffectKind.unchanged, id, ONLY_STALE)
+    writeKey(w, op.regionId, body, op.keyStart, op.keyEnd)
+    outcome.status = Status.absent
+    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
+  }
+
+  #delete(write: Write, found: EntryIndex, freshness: Freshness): void {
+    const { replica, op, body, id, outcome, nowMs } = write
     const { engine } = this.#parts
     const graceMs = op.flags & Flag.stale ? engine.graceMs(found) : 0
     const isStale = freshness === Freshness.stale
@@ -377,12 +412,11 @@ export class Primary {
       outcome.status = Status.absent
       outcome.number = ONLY_STALE
       if (graceMs > 0) {
-        this.#nothing(replica, outcome)
+        this.#deleteNothing(write)
         return
       }
     }
-    const w = this.#log.effect
-    w.clear()
+    const w = this.#begin(write, op.flags & Flag.stale ? 'stale' : 'delete')
     writeEffectStart(
       w,
       graceMs > 0 ? EffectKind.expiry : EffectKind.deleted,
@@ -406,7 +440,8 @@ export class Primary {
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
   }
 
-  #expiry({ replica, region, op, body, id, outcome, nowMs }: Write, entry: EntryIndex): void {
+  #expiry(write: Write, entry: EntryIndex): void {
+    const { replica, region, op, body, id, outcome, nowMs } = write
     const { engine } = this.#parts
     let ttlMs = op.ttlMs
     if (ttlMs < 0) {
@@ -416,8 +451,7 @@ export class Primary {
       const lifeMs = endMs > 0 ? endMs - engine.graceMs(entry) - engine.createdAtMs(entry) : 0
       ttlMs = region.ttlMs > 0 ? region.ttlMs : lifeMs
     }
-    const w = this.#log.effect
-    w.clear()
+    const w = this.#begin(write, 'expiry')
     writeEffectStart(w, EffectKind.expiry, id, NO_NUMBER)
     writeKey(w, op.regionId, body, op.keyStart, op.keyEnd)
     w.float64(expiryOf(ttlMs, engine.graceMs(entry), nowMs))
@@ -425,7 +459,8 @@ export class Primary {
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
   }
 
-  #increment({ replica, region, op, body, id, outcome, nowMs }: Write, entry: EntryIndex | undefined): void {
+  #increment(write: Write, entry: EntryIndex | undefined): void {
+    const { replica, region, op, body, id, outcome, nowMs } = write
     const { engine } = this.#parts
     let sum = op.initial + op.by
     const fields = this.#fields
@@ -453,8 +488,7 @@ export class Primary {
       fields.graceMs = engine.graceMs(entry)
     }
     checkSum(sum)
-    const w = this.#log.effect
-    w.clear()
+    const w = this.#begin(write, 'set')
     writeSetStart(w, id, sum, op.regionId, body, op.keyStart, op.keyEnd, fields, false)
     w.varint(8)
     w.float64(sum)
@@ -463,21 +497,22 @@ export class Primary {
     this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
   }
 
-  #clear({ replica, op, body, id, outcome, nowMs }: Write): void {
+  #clear(write: Write): void {
+    const { replica, op, body, id, outcome, nowMs } = write
     const { engine, applier, fillLeases } = this.#parts
-    if (engine.entries(replica.partition) === 0) {
+    const isElsewhere = (op.flags & Flag.elsewhere) !== 0 && op.clientVersion >= SITES_VERSION
+    if (engine.entries(replica.partition) === 0 && !this.#log.notes.sends(op.regionId)) {
       fillLeases.cleared(replica.partition, op.regionId)
       outcome.shows(replica.lastSequence)
       return
     }
     if (!engine.admitsAll(replica.partition, op.regionId, body, op.patternStart, op.patternEnd, op.roles))
       throw reservedForOthers('some of these entries are')
-    const w = this.#log.effect
-    w.clear()
-    writeEffectStart(w, EffectKind.clear, id, NO_NUMBER)
+    const w = this.#begin(write, 'clear')
+    writeEffectStart(w, isElsewhere ? EffectKind.unchanged : EffectKind.clear, id, NO_NUMBER)
     writeKey(w, op.regionId, body, op.patternStart, op.patternEnd)
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
-    outcome.number = applier.removed
+    outcome.number = isElsewhere ? 0 : applier.removed
   }
 
   /** INVALIDATE: hides the entries that carry one of the tags, and removes them later (R52). */
@@ -500,6 +535,7 @@ export class Primary {
     const ownId = op.tagCount > 1 ? undefined : id
     for (const { start, end } of tagRanges(op, body)) {
       const tag = body.subarray(start, end)
+      this.#log.notes.own(w, replica.partition, op.regionId, 'tag')
       writeInvalidation(w, EffectKind.tagInvalidated, ownId, op.regionId, tag, nowMs, op.graceMs, settled)
     }
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)

@@ -17,6 +17,7 @@ import type { Hearing } from './cluster/hearing.ts'
 import type { RegionTable } from './regions/region-table.ts'
 import type { ReplicaFaults } from './replicas/replica-faults.ts'
 import type { ReplicaTable } from './replicas/replica-table.ts'
+import type { Links } from './sites/links.ts'
 
 export interface NodeState {
   readonly engine: Engine
@@ -27,6 +28,8 @@ export interface NodeState {
   readonly logger: Log
   readonly topology: AdoptedTopology
   readonly regions: RegionTable
+  /** The regions that have other sites. */
+  readonly links: Links
   /** Leases to load entries of which this node is primary. */
   readonly fillLeases: FillLeases
   /** Answers in the near caches of clients. */

@@ -121,7 +121,12 @@ export class CallTimer {
     if (this.#largeRequestId !== requestId) this.#largeBytes = 0
     if (error !== undefined) this.#monitor.refused(error)
     else if (weight > 0) this.#countKey(op, body, weight)
-    const isPatient = waits && (op.opcode === Opcode.lock || op.opcode === Opcode.watch)
+    const isPatient =
+      waits &&
+      (op.opcode === Opcode.lock ||
+        op.opcode === Opcode.watch ||
+        op.opcode === Opcode.feed ||
+        op.opcode === Opcode.copy)
     const call = (waits && !isPatient ? this.#slot(requestId) : undefined) ?? this.#present
     this.#fill(call, op, body)
     if (call !== this.#present) {

@@ -22,6 +22,7 @@ import type { Clock } from '../../../kernel/clock.ts'
 import { CacheError } from '../../../kernel/errors.ts'
 import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
 import { Status } from '../../../wire/results.ts'
+import type { Cursor } from '../../../wire/site-changes.ts'
 import type { Outcome } from './outcome.ts'
 
 /** The holder renews the lease more often than that. */
@@ -40,6 +41,8 @@ interface FillLease {
   readonly grantedMs: number
   /** The highest mark when it was granted. */
   readonly stamp: number
+  /** In a region with other sites: the tag invalidations that had begun by then. */
+  readonly tagsSeen: readonly Cursor[] | undefined
   readonly endMs: number
   /** Without a sign of life others may take the lease from then on. */
   silentMs: number
@@ -95,6 +98,7 @@ export class FillLeases {
     holder: object,
     longestMs: number,
     key: Uint8Array,
+    tagsSeen?: readonly Cursor[],
   ): number | undefined {
     const nowMs = this.#clock.monotonicMs()
     const held = this.#leases.get(partition)?.get(hash)
@@ -117,6 +121,7 @@ export class FillLeases {
       holder,
       grantedMs: nowMs,
       stamp: this.#engine.marks.highest,
+      tagsSeen,
       endMs: nowMs + longestMs,
       silentMs: nowMs + SILENCE_MS,
       tags: [],
@@ -176,6 +181,10 @@ export class FillLeases {
       ageMs: isDated ? Math.ceil(this.#clock.monotonicMs() - lease.grantedMs) : 0,
       stamp: this.#stampsAtGrant ? lease.stamp : this.#engine.marks.highest,
     }
+  }
+
+  tagsSeen(partition: number, hash: number): readonly Cursor[] {
+    return this.#leases.get(partition)?.get(hash)?.tagsSeen ?? []
   }
 
   /** The holder still loads. @returns whether it has the lease */

@@ -142,6 +142,18 @@ export class Backlog {
     if (chunk !== undefined) w.raw(chunk, start, start + (this.#length[slot] as number))
   }
 
+  /** The record's effect, valid until the next `append`. */
+  view(record: number): Uint8Array {
+    const slot = record & this.#mask
+    const start = this.#offset[slot] as number
+    return this.#chunkOf(slot).subarray(start, start + (this.#length[slot] as number))
+  }
+
+  firstByte(record: number): number {
+    const slot = record & this.#mask
+    return this.#chunkOf(slot)[this.#offset[slot] as number] as number
+  }
+
   /** Releases all memory. */
   close(): void {
     while (this.first < this.end) this.#drop()
@@ -150,6 +162,11 @@ export class Backlog {
     for (const chunk of this.#chunks) if (chunk !== undefined) this.#onBytes(-chunk.length)
     this.#chunks.length = 0
     this.#chunkUsed = CHUNK_BYTES
+  }
+
+  /** The chunk of a kept record is kept, too. */
+  #chunkOf(slot: number): Uint8Array {
+    return this.#chunks[(this.#chunk[slot] as number) - this.#chunkBase] as Uint8Array
   }
 
   #full(): boolean {

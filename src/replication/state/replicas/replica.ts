@@ -14,7 +14,9 @@ import { PartitionClock } from '../../../engine/partition-clock.ts'
 import { CacheError } from '../../../kernel/errors.ts'
 import type { NodeIndex } from '../../../topology/topology.ts'
 import { majorityOf } from '../../../topology/topology.ts'
+import type { Position } from '../../../wire/site-changes.ts'
 import type { Outcome } from '../clients/outcome.ts'
+import type { Horizon } from '../sites/horizon.ts'
 import { NO_RECORD } from './backlog.ts'
 import { BACKUP, changeRole, PRIMARY, type Role, type RoleName } from './role.ts'
 
@@ -97,6 +99,10 @@ export class Replica {
   /** The epoch of the record before the oldest one in the backlog. */
   epochBeforeFirst = 0
   #epochBeforeLast = 0
+  /** Where its log began, if not at the start. */
+  restartedAt: Position | undefined
+  /** Of regions with other sites, by `horizonKey`. */
+  horizons: Map<number, Horizon> | undefined
   /** Whether another node had a copy in an earlier epoch. */
   hadCopies = false
   /** Monotonic time at which a client last read its log. */
@@ -217,6 +223,8 @@ export class Replica {
 
   /** Replaces the log position: when a sync session begins (R40), or when the log starts with loaded or former data. */
   restart(lastEpoch: number, lastSequence: number): void {
+    this.restartedAt = { epoch: lastEpoch, sequence: lastSequence }
+    this.horizons = undefined
     this.lastEpoch = lastEpoch
     this.lastSequence = lastSequence
     this.commitSequence = Math.min(this.commitSequence, lastSequence)

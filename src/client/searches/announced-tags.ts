@@ -1,0 +1,54 @@
+/** Invalidates tags in a region with other sites: one record announces them, and then the nodes search (X11). */
+
+import { ByteWriter } from '../../kernel/bytes.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import { Flag, Opcode } from '../../wire/operations.ts'
+import {
+  ANNOUNCE_REQUEST,
+  ANNOUNCEMENT,
+  type Announcement,
+  encode,
+  readAnswer,
+} from '../../wire/site-requests.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import { SiteCall } from '../calls/site-call.ts'
+import type { CallOptions } from '../options/client-options.ts'
+import { search } from './search.ts'
+
+export async function announceAndInvalidate(
+  calls: RegionCalls,
+  names: readonly string[],
+  staleMs: number,
+  options: CallOptions | undefined,
+): Promise<void> {
+  const tags = names.map((name) => Buffer.from(name))
+  const request = (): Uint8Array => encode(ANNOUNCE_REQUEST, { tags, staleMs })
+  const what = { opcode: Opcode.announce, at: 0, request, answer: readAnswer(ANNOUNCEMENT) }
+  const announcement = await calls.send(
+    new SiteCall(calls.region, what, calls.core.deadline(options)),
+    options,
+  )
+  await invalidateAnnounced(calls, announcement, tags, staleMs, options)
+}
+
+/** @param tags as many as fit into one request. None: the region is cleared */
+export async function invalidateAnnounced(
+  calls: RegionCalls,
+  announcement: Announcement,
+  tags: readonly Uint8Array[],
+  staleMs: number,
+  options: CallOptions | undefined,
+): Promise<void> {
+  const w = new ByteWriter(64)
+  w.varint(staleMs)
+  w.varint(tags.length)
+  for (const tag of tags) w.blob(tag)
+  w.blob(encode(ANNOUNCEMENT, announcement))
+  const operation = {
+    method: 'invalidateTags',
+    opcode: Opcode.invalidateAnnounced,
+    flags: Flag.tags,
+  } as const
+  if ((await search(calls, { ...operation, rest: w.toBytes() }, options)) === undefined)
+    throw new CacheError('UNSUPPORTED', 'a node does not know of sites: finish the upgrade')
+}

@@ -1,0 +1,243 @@
+/**
+ * In a region with other sites, a *note* precedes each effect that travels or has arrived (X1, X3). It says who made the
+ * change and what that had seen. Effects without a note, such as evictions, stay in their site. Applying ignores notes.
+ */
+
+import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import {
+  advanced,
+  CHANGE_KIND,
+  type ChangeKind,
+  CURSORS,
+  type Cursor,
+  hasValue,
+  isOfTagStream,
+  POSITION,
+  type Position,
+  START,
+} from '../../wire/site-changes.ts'
+import type { NodeState } from '../state/node-state.ts'
+import { cursorRegionOf } from '../state/regions/hidden-regions.ts'
+import type { Backlog } from '../state/replicas/backlog.ts'
+import type { Link } from '../state/sites/link.ts'
+import { cursorKey } from '../state/sites/links.ts'
+import { Effect, EffectKind, readEffect, writeEffectStart, writeKey, writeSetStart } from './effects.ts'
+
+export interface Note {
+  /** The id of the member that made the change. */
+  readonly site: number
+  readonly kind: ChangeKind
+  /** In the log of that site. START is written for that of the record itself. */
+  readonly position: Position
+  /** By the wall clock of that site. */
+  readonly timeMs: number
+  readonly seen: readonly Cursor[]
+  /** Of this site's values. */
+  readonly tagsSeen: readonly Cursor[]
+  /** In the stream of tags: the marks of the invalidation are above this one. */
+  readonly mark: number
+  /** In the stream of tags: how long entries stay as stale ones at most. */
+  readonly staleMs: number
+}
+
+/** An effect of a record, with offsets into `bytes`, which is valid until the next record is appended. */
+export interface NotedEffect {
+  readonly note: Note
+  readonly effect: Effect
+  readonly bytes: Uint8Array
+}
+
+/** Effects for a batch. */
+export interface Effects {
+  readonly count: number
+  readonly effects: ByteWriter
+}
+
+export const NO_BYTES: Uint8Array = new Uint8Array(0)
+const NONE: readonly never[] = []
+export const EMPTY_NOTE: Omit<Note, 'site' | 'kind'> = {
+  position: START,
+  timeMs: 0,
+  seen: NONE,
+  tagsSeen: NONE,
+  mark: 0,
+  staleMs: 0,
+}
+const CURSOR_FIELDS = {
+  codec: 0,
+  expiresAtMs: 0,
+  graceMs: 0,
+  tagCount: 0,
+  tags: undefined,
+  tagsStart: 0,
+  tagsEnd: 0,
+} as const
+
+export class SiteNotes {
+  readonly #parts: NodeState
+  readonly #scratch = new ByteWriter(128)
+
+  constructor(parts: NodeState) {
+    this.#parts = parts
+  }
+
+  /** Whether the changes of the region travel. */
+  sends(regionId: number): boolean {
+    const { links } = this.#parts
+    return !links.isEmpty && links.get(regionId)?.sends === true
+  }
+
+  /**
+   * Writes the note for a change of this site, if it travels.
+   * @param tagsSeen of a load: as when it began
+   */
+  own(
+    w: ByteWriter,
+    partition: number,
+    regionId: number,
+    kind: ChangeKind,
+    tagsSeen?: readonly Cursor[],
+  ): void {
+    const { links, clock, brokenRules } = this.#parts
+    const link = links.isEmpty ? undefined : links.get(regionId)
+    if (link === undefined || !link.sends || staysHere(link, kind, brokenRules)) return
+    this.write(w, {
+      site: link.self.id,
+      kind,
+      position: START,
+      timeMs: Math.floor(clock.wallMs()),
+      seen: links.cursors(partition, regionId, false),
+      tagsSeen: hasValue(kind) ? (tagsSeen ?? link.tagsSeen) : NONE,
+      mark: 0,
+      staleMs: 0,
+    })
+  }
+
+  write(w: ByteWriter, note: Note): void {
+    const body = this.#scratch
+    body.clear()
+    body.varint(note.site)
+    CHANGE_KIND.write(body, note.kind)
+    POSITION.write(body, note.position)
+    body.varint(note.timeMs)
+    CURSORS.write(body, note.seen)
+    CURSORS.write(body, note.tagsSeen)
+    body.varint(note.mark)
+    body.varint(note.staleMs)
+    w.uint8(EffectKind.note)
+    w.varint(body.length)
+    w.raw(body.bytes, 0, body.length)
+  }
+
+  /** Writes the effect that moves a cursor, and forgets those of former members. */
+  moveCursor(
+    w: ByteWriter,
+    partition: number,
+    link: Link,
+    isOfTags: boolean,
+    cursor: Cursor,
+    nowMs: number,
+  ): void {
+    const { regionId } = link.region
+    const cursors = this.#parts.links.cursors(partition, regionId, isOfTags)
+    const kept = cursors.filter(({ site }) => link.sender(site) !== undefined)
+    const value = this.#scratch
+    value.clear()
+    CURSORS.write(value, advanced(kept, cursor.site, cursor))
+    const fields = { ...CURSOR_FIELDS, createdAtMs: nowMs }
+    writeSetStart(
+      w,
+      undefined,
+      Number.NaN,
+      cursorRegionOf(regionId),
+      cursorKey(isOfTags),
+      0,
+      1,
+      fields,
+      false,
+    )
+    w.varint(value.length)
+    w.raw(value.bytes, 0, value.length)
+  }
+
+  /** For the first record of a partition that starts over: it may hold what other sites have removed since (X9). */
+  startOver(partition: number): Effects {
+    const { links, brokenRules } = this.#parts
+    const effects = new ByteWriter(64)
+    let count = 0
+    for (const link of links.all()) {
+      const { regionId } = link.region
+      const stream = partition - link.group.firstPartition
+      if (stream < 0 || stream >= link.tagStream || !keeps(brokenRules, 'site-loss-clears')) continue
+      this.own(effects, partition, regionId, 'restart')
+      const kind = link.sites.onGap === 'clear' ? EffectKind.clear : EffectKind.unchanged
+      writeNamed(effects, kind, regionId, NO_BYTES)
+      count++
+      if (stream > 0 || !link.sends) continue
+      this.own(effects, partition, regionId, 'regionRestart')
+      writeNamed(effects, EffectKind.unchanged, regionId, NO_BYTES)
+      count++
+    }
+    return { count, effects }
+  }
+
+  /** A record leaves the backlog. */
+  dropped(backlog: Backlog, record: number): void {
+    const { links, replicas } = this.#parts
+    const replica = replicas.get(backlog.partition(record))
+    if (replica === undefined) return
+    for (const { note, effect } of notedEffects(backlog, record))
+      links.horizon(replica, effect.regionId, isOfTagStream(note.kind)).lose(note.site, note.position)
+  }
+}
+
+/** Writes an effect that has a name and nothing else, or the beginning of one that has more. */
+export function writeNamed(w: ByteWriter, kind: number, regionId: number, name: Uint8Array): void {
+  writeEffectStart(w, kind, undefined, Number.NaN)
+  writeKey(w, regionId, name, 0, name.length)
+}
+
+/** The effects of a record that have a note. */
+export function notedEffects(backlog: Backlog, record: number): readonly NotedEffect[] {
+  const first = backlog.firstByte(record)
+  if (first !== EffectKind.note && first !== EffectKind.batch) return NONE
+  const bytes = backlog.view(record)
+  const r = new ByteReader(bytes)
+  const noted: NotedEffect[] = []
+  let effect = new Effect()
+  if (first === EffectKind.batch) readEffect(r, effect)
+  for (let left = first === EffectKind.batch ? effect.count : 1; left > 0; left--) {
+    readEffect(r, effect)
+    if (effect.noteEnd === 0) continue
+    const note = readNote(new ByteReader(bytes, effect.noteStart, effect.noteEnd), backlog, record)
+    noted.push({ note, effect, bytes })
+    if (left > 1) effect = new Effect()
+  }
+  return noted
+}
+
+export function positionOf(backlog: Backlog, record: number): Position {
+  return { epoch: backlog.epoch(record), sequence: backlog.sequence(record) }
+}
+
+function readNote(r: ByteReader, backlog: Backlog, record: number): Note {
+  const site = r.varint()
+  const kind = CHANGE_KIND.read(r)
+  const position = POSITION.read(r)
+  return {
+    site,
+    kind,
+    position: position.epoch === 0 ? positionOf(backlog, record) : position,
+    timeMs: r.varint(),
+    seen: CURSORS.read(r),
+    tagsSeen: CURSORS.read(r),
+    mark: r.varint(),
+    staleMs: r.varint(),
+  }
+}
+
+/** Where sets travel as deletes, a load must not remove what the other sites have loaded (X2). */
+function staysHere({ sites }: Link, kind: ChangeKind, brokenRules: BrokenRules | undefined): boolean {
+  return sites.mode === 'invalidate' && kind === 'load' && keeps(brokenRules, 'site-loads-stay')
+}

@@ -1,0 +1,403 @@
+/**
+ * Applies the changes of another site to a partition (X4 to X10).
+ *
+ * - The changes at one position are logged as one batch with the cursor, so each takes effect once.
+ * - Each leaves a noted effect, also one that lost: a change of a third site is compared with it.
+ * - A removal always applies. A value is stored only if nothing that it had not seen beats it. In doubt its key is dropped.
+ */
+
+import { type EntryIndex, Freshness, NO_ENTRY } from '../../../engine/engine.ts'
+import { ByteReader, ByteWriter } from '../../../kernel/bytes.ts'
+import { CacheError, invalidArgument } from '../../../kernel/errors.ts'
+import { keeps, type Rule } from '../../../kernel/rule-switch.ts'
+import type { SiteMember } from '../../../topology/sites.ts'
+import { INLINE_VALUE_BYTES_MAX } from '../../../wire/frames.ts'
+import { TAG_BYTES_MAX, TAGS_MAX, TTL_MS_MAX } from '../../../wire/operations.ts'
+import { Status } from '../../../wire/results.ts'
+import {
+  type ChangedValue,
+  cursorOf,
+  isAfter,
+  isOfTagStream,
+  type Position,
+  removal,
+  type Section,
+  type SiteChange,
+  START,
+} from '../../../wire/site-changes.ts'
+import { decode, IMPORT_REQUEST, type ImportedSection } from '../../../wire/site-requests.ts'
+import type { LogShipping } from '../../followers/log-shipping.ts'
+import type { StagedValue } from '../../large-values/large-value-sender.ts'
+import { EffectKind, writeBatch, writeInvalidation, writeSetStart } from '../../log/effects.ts'
+import type { ReplicationLog } from '../../log/replication-log.ts'
+import { EMPTY_NOTE, NO_BYTES, type Note, notedEffects, writeNamed } from '../../log/site-notes.ts'
+import type { NodeState } from '../../state/node-state.ts'
+import type { Replica } from '../../state/replicas/replica.ts'
+import type { Arrivals, Link } from '../../state/sites/link.ts'
+import { BATCH_SLACK_BYTES, type Write } from '../admitted-write.ts'
+import type { ExpiryAndEviction } from '../expiry-and-eviction.ts'
+import type { TagSweeps } from '../tag-sweeps.ts'
+import type { WriteLimits } from '../write-limits.ts'
+import { isOutdated } from './tag-stream.ts'
+import { beats, isRemoval, type LoggedChange, UnseenChanges } from './unseen-changes.ts'
+
+export interface ImportsParts extends NodeState {
+  readonly log: ReplicationLog
+  readonly shipping: LogShipping
+  readonly tagSweeps: TagSweeps
+  readonly expiryAndEviction: ExpiryAndEviction
+  readonly limits: WriteLimits
+}
+
+/** A section that is being imported. */
+interface Import {
+  readonly replica: Replica
+  readonly link: Link
+  readonly origin: SiteMember
+  readonly arrivals: Arrivals
+  readonly nowMs: number
+  /** The time of the partition minus that of the wall clock. */
+  readonly offsetMs: number
+  /** The value of its only change. */
+  readonly staged: StagedValue | undefined
+  unseen: UnseenChanges | undefined
+  isStaged: boolean
+}
+
+/** One of its changes, with the entry of its key. */
+interface Arrival {
+  readonly change: SiteChange
+  readonly note: Note
+  readonly entry: EntryIndex
+  readonly stamp: number
+}
+
+export class Imports {
+  readonly #parts: ImportsParts
+  readonly #effects = new ByteWriter(4096)
+
+  constructor(parts: ImportsParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * @returns false if an earlier section has to come first
+   * @throws CacheError OVERLOADED, PROTOCOL_ERROR. The changes before the one that failed are imported
+   */
+  apply(
+    replica: Replica,
+    link: Link,
+    origin: SiteMember,
+    { section, isFirst, stamps }: ImportedSection,
+    staged?: StagedValue,
+  ): boolean {
+    const { links, log, clock } = this.#parts
+    this.#check(replica, link, section)
+    const known = cursorOf(links.cursors(replica.partition, link.region.regionId, false), origin.id)
+    const isGap = isAfter(section.from, known ?? START)
+    if (isGap && !isFirst) return false
+    const nowMs = log.timeMs(replica)
+    const arrivals = link.arrivals(origin.id)
+    const offsetMs = nowMs - Math.floor(clock.wallMs())
+    const run: Import = {
+      replica,
+      link,
+      origin,
+      arrivals,
+      nowMs,
+      offsetMs,
+      staged,
+      unseen: undefined,
+      isStaged: false,
+    }
+    let cursor: Position = known ?? START
+    if (isGap || known === undefined) {
+      cursor = section.from
+      // A site that follows a new source may hold what the former one has not sent there.
+      const isMissing = isGap || link.sites.source !== ''
+      const clears = isMissing && link.sites.onGap === 'clear' && this.#keeps('site-gap-clears')
+      this.#log(run, cursor, clears ? [removal('clear', NO_BYTES, cursor)] : [], [])
+      if (known !== undefined) arrivals.gaps++
+    }
+    const { changes } = section
+    for (let from = 0, to = 0; from < changes.length; from = to) {
+      const { position } = changes[from] as SiteChange
+      while (to < changes.length && !isAfter((changes[to] as SiteChange).position, position)) to++
+      if (!isAfter(position, cursor) && this.#keeps('site-skips-repeats')) continue
+      this.#log(run, position, changes.slice(from, to), stamps.slice(from, to))
+      arrivals.imported += to - from
+      cursor = position
+    }
+    if (isAfter(section.to, cursor)) this.#log(run, section.to, [], [])
+    arrivals.heardMs = clock.monotonicMs()
+    if (!isAfter(cursor, section.to)) arrivals.asOfMs.set(section.stream, section.asOfMs)
+    return true
+  }
+
+  /** IMPORT_UPLOADED: a section whose only change has a large value. The outcome is `absent` if `apply` returns false. */
+  uploaded({ replica, op, body, staged, outcome }: Write): void {
+    const link = this.#parts.links.require(op.regionId)
+    const { origin, sections } = decode(IMPORT_REQUEST, body.subarray(op.patternStart, op.patternEnd))
+    const [only] = sections
+    if (only === undefined || sections.length > 1 || only.section.changes.length > 1 || staged === undefined)
+      throw invalidArgument('only a single large value can be uploaded for an import')
+    if (!this.apply(replica, link, link.admit(origin), only, staged)) outcome.status = Status.absent
+    outcome.shows(replica.lastSequence)
+  }
+
+  #keeps(rule: Rule): boolean {
+    return keeps(this.#parts.brokenRules, rule)
+  }
+
+  #check({ partition }: Replica, link: Link, { stream, from, to, changes }: Section): void {
+    const { region } = link
+    if (stream >= link.tagStream || link.partitionOf(stream) !== partition)
+      throw new CacheError('PROTOCOL_ERROR', `the stream ${stream} is not in partition ${partition}`)
+    let previous = from
+    for (const { kind, name, position } of changes) {
+      const isOfKey = kind !== 'clear' && kind !== 'restart' && kind !== 'tag'
+      const isPlaced =
+        !isOfKey || this.#parts.regions.locate(region.regionId, name, 0, name.length) === partition
+      const isOrdered = position.epoch > 0 && !isAfter(previous, position) && !isAfter(position, to)
+      if (!isPlaced || !isOrdered || isOfTagStream(kind))
+        throw new CacheError('PROTOCOL_ERROR', 'a change does not belong into its section')
+      previous = position
+    }
+  }
+
+  /** Logs changes and moves the cursor. The cursor comes first: if there is no memory for it, nothing has changed. */
+  #log(run: Import, position: Position, changes: readonly SiteChange[], stamps: readonly number[]): void {
+    const { log, shipping, tagSweeps, expiryAndEviction } = this.#parts
+    const { replica, link, origin, nowMs } = run
+    const tags = changes.filter(({ kind }) => kind === 'tag').length
+    if (tags > 0) tagSweeps.admit(replica, tags)
+    const w = this.#effects
+    w.clear()
+    log.notes.moveCursor(w, replica.partition, link, false, { ...position, site: origin.id }, nowMs)
+    for (const [i, change] of changes.entries()) {
+      const { kind, timeMs, seen } = change
+      const note = { ...EMPTY_NOTE, site: origin.id, kind, position, timeMs, seen }
+      log.notes.write(w, note)
+      this.#decide(run, change, note, stamps[i] ?? 0)
+    }
+    const staged = run.isStaged ? run.staged : undefined
+    run.isStaged = false
+    log.effect.clear()
+    writeBatch(log.effect, undefined, NO_BYTES, 1 + changes.length, w, staged?.stageId)
+    shipping.append(replica, undefined, nowMs, staged)
+    if (tags > 0) tagSweeps.begin(replica)
+    expiryAndEviction.makeRoom(replica, link.region.regionId)
+  }
+
+  /** Writes exactly one effect. */
+  #decide(run: Import, change: SiteChange, note: Note, stamp: number): void {
+    const { engine, fillLeases, tagSweeps } = this.#parts
+    const { replica, link, nowMs } = run
+    const { regionId } = link.region
+    const { kind, name, value } = change
+    const w = this.#effects
+    if (kind === 'clear' || kind === 'restart') {
+      if (kind === 'restart') run.arrivals.gaps++
+      const isKept = kind === 'restart' && link.sites.onGap === 'keep'
+      writeNamed(w, isKept ? EffectKind.unchanged : EffectKind.clear, regionId, name)
+      return
+    }
+    if (kind === 'tag') {
+      const staleMs = Math.min(change.graceMs, TTL_MS_MAX)
+      const settled = tagSweeps.settled(replica)
+      writeInvalidation(w, EffectKind.tagInvalidated, undefined, regionId, name, nowMs, staleMs, settled)
+      return
+    }
+    const hash = engine.hashKey(regionId, name, 0, name.length)
+    const entry = engine.find(replica.partition, regionId, hash, name, 0, name.length)
+    const arrival = { change, note, entry, stamp }
+    // What a client loads now may be older than the change.
+    if (kind !== 'expiry' && this.#keeps('site-import-ends-loads'))
+      fillLeases.written(replica.partition, hash)
+    if (kind === 'dropped') run.arrivals.dropped++
+    if (value !== undefined) this.#value(run, arrival, value)
+    else if (kind === 'expiry') this.#expiry(run, arrival)
+    else if (kind === 'stale' && entry !== NO_ENTRY && engine.graceMs(entry) > 0)
+      this.#endAt(run, arrival, nowMs + engine.graceMs(entry), false)
+    else this.#leave(run, arrival, true)
+  }
+
+  /** Removes the entry, or leaves it as it is. */
+  #leave({ link }: Import, { change, entry }: Arrival, removes: boolean): void {
+    const kind = removes && entry !== NO_ENTRY ? EffectKind.deleted : EffectKind.unchanged
+    writeNamed(this.#effects, kind, link.region.regionId, change.name)
+  }
+
+  #unseen(run: Import, { seen }: SiteChange): UnseenChanges {
+    const { log, links } = this.#parts
+    const { replica, link, origin } = run
+    const horizon = links.knownHorizon(replica, link, false)
+    run.unseen ??= new UnseenChanges(log.backlog, replica, link, horizon, origin.id, seen)
+    return run.unseen
+  }
+
+  /** X7 */
+  #expiry(run: Import, arrival: Arrival): void {
+    const { change } = arrival
+    const unseen = this.#unseen(run, change)
+    const hasSeenAll = unseen.areKnown(change) && unseen.of(change, []).length === 0
+    this.#endAt(run, arrival, endOf(run, change), hasSeenAll || !this.#keeps('site-extends-seen-only'))
+  }
+
+  /** @param endMs Infinity: never */
+  #endAt(run: Import, arrival: Arrival, endMs: number, mayExtend: boolean): void {
+    const { engine } = this.#parts
+    const { entry, change } = arrival
+    const isFresh = entry !== NO_ENTRY && engine.freshness(entry, run.nowMs) === Freshness.fresh
+    const applies = isFresh && (mayExtend || endMs < (engine.expiresAtMs(entry) || Number.POSITIVE_INFINITY))
+    if (!applies || !this.#hasRoom(0)) {
+      this.#leave(run, arrival, applies)
+      return
+    }
+    writeNamed(this.#effects, EffectKind.expiry, run.link.region.regionId, change.name)
+    this.#effects.float64(Number.isFinite(endMs) ? endMs : 0)
+  }
+
+  /** X5, X6 */
+  #value(run: Import, arrival: Arrival, value: ChangedValue): void {
+    const { engine, brokenRules } = this.#parts
+    const { change, note, entry, stamp } = arrival
+    const { link } = run
+    const tags = tagsOf(value)
+    const backlog = this.#unseen(run, change)
+    const isUnsure = !backlog.areKnown(change) && this.#keeps('site-unsure-drops')
+    const isInvalidated =
+      isOutdated(this.#parts, link, change.name, tags, stamp) && this.#keeps('site-tags-bar-values')
+    if (isUnsure || isInvalidated || !this.#fits(run, change, value)) {
+      run.arrivals.dropped++
+      // A copy outdates nothing.
+      this.#leave(run, arrival, change.kind !== 'copy')
+      return
+    }
+    const unseen = this.#keeps('site-reads-backlog') ? backlog.of(change, tags) : []
+    const wins = (other: LoggedChange): boolean => beats(note, other.note, link, brokenRules)
+    const present = entry === NO_ENTRY ? undefined : writerOf(unseen, link, engine.valueSequence(entry))
+    const stays = present !== undefined && !wins(present)
+    const isStored = unseen.every(wins) && endOf(run, change) > run.nowMs
+    if (isStored) this.#store(run, arrival, value)
+    else this.#leave(run, arrival, !stays)
+    if (change.kind !== 'set' || !(isStored || stays) || unseen.some((other) => isRemoval(other.note.kind)))
+      return
+    const own = unseen.findLast((other) => other.note.site === link.self.id && other.note.kind === 'set')
+    if (own !== undefined) this.#conflict(run, arrival, value, own, isStored)
+  }
+
+  #fits({ link, staged }: Import, { name }: SiteChange, value: ChangedValue): boolean {
+    const { regions, limits, memory } = this.#parts
+    const bytes = staged?.value.totalBytes ?? value.bytes.length
+    return (
+      name.length <= limits.keyBytesMax &&
+      value.bytes.length <= INLINE_VALUE_BYTES_MAX &&
+      bytes <= Math.min(limits.valueBytesMax, regions.budgetBytes(link.region.regionId) || bytes) &&
+      memory.level !== 'full' &&
+      this.#hasRoom(value.bytes.length)
+    )
+  }
+
+  /** A batch must not fail halfway. */
+  #hasRoom(bytes: number): boolean {
+    const { memory } = this.#parts
+    return memory.limitBytes - memory.totalBytes >= 2 * (this.#effects.length + bytes) + BATCH_SLACK_BYTES
+  }
+
+  #store(run: Import, { change, stamp }: Arrival, value: ChangedValue): void {
+    const { name, timeMs, graceMs } = change
+    const { nowMs, staged } = run
+    const endMs = endOf(run, change)
+    const fields = {
+      codec: value.codec,
+      createdAtMs: Math.max(0, Math.min(nowMs, timeMs + run.offsetMs)),
+      stamp: value.isOld ? 0 : Math.min(stamp, this.#parts.engine.marks.highest),
+      expiresAtMs: Number.isFinite(endMs) ? endMs : 0,
+      graceMs: Math.min(graceMs, TTL_MS_MAX),
+      tagCount: value.tagCount,
+      tags: value.tags,
+      tagsStart: 0,
+      tagsEnd: value.tags.length,
+    }
+    const w = this.#effects
+    run.isStaged = staged !== undefined
+    writeSetStart(
+      w,
+      undefined,
+      Number.NaN,
+      run.link.region.regionId,
+      name,
+      0,
+      name.length,
+      fields,
+      run.isStaged,
+    )
+    if (staged === undefined) w.blob(value.bytes)
+    else w.uint32(staged.stageId)
+  }
+
+  /** X10. Both sites count it, and the one with the lower name raises it. */
+  #conflict(
+    run: Import,
+    { change, note, entry }: Arrival,
+    value: ChangedValue,
+    own: LoggedChange,
+    isStored: boolean,
+  ): void {
+    const { engine, log, brokenRules } = this.#parts
+    const { replica, link, origin } = run
+    run.arrivals.conflicts++
+    const isRaised = link.self.name < origin.name || !this.#keeps('site-one-resolver')
+    if (!isRaised || !link.takesConflicts || own.record < log.backlog.first) return
+    const logged = notedEffects(log.backlog, own.record).findLast(
+      ({ effect, bytes }) =>
+        effect.kind === EffectKind.set &&
+        effect.regionId === link.region.regionId &&
+        Buffer.compare(bytes.subarray(effect.keyStart, effect.keyEnd), change.name) === 0,
+    )
+    if (logged === undefined || logged.effect.staged) return
+    const { codec, valueStart, valueEnd } = logged.effect
+    const bytes = new Uint8Array(logged.bytes.subarray(valueStart, valueEnd))
+    const ours = { site: link.self.name, timeMs: own.note.timeMs, codec, bytes }
+    const theirs = {
+      site: origin.name,
+      timeMs: note.timeMs,
+      codec: value.codec,
+      bytes: new Uint8Array(value.bytes),
+    }
+    const [winner, loser] = beats(note, own.note, link, brokenRules) ? [theirs, ours] : [ours, theirs]
+    const version = isStored
+      ? { epoch: replica.partitionEpoch, sequence: replica.lastSequence + 1 }
+      : { epoch: engine.versionEpoch(entry), sequence: engine.versionSequence(entry) }
+    link.raise({ key: new Uint8Array(change.name), version, winner, loser })
+  }
+}
+
+/** The change that stands for the entry whose value was stored at this sequence, if it is among these. */
+function writerOf(
+  changes: readonly LoggedChange[],
+  link: Link,
+  valueSequence: number,
+): LoggedChange | undefined {
+  return changes.findLast(({ note, isStored, sequence }) =>
+    note.kind === 'copy' && note.site === link.self.id
+      ? sequence > valueSequence
+      : isStored && sequence === valueSequence,
+  )
+}
+
+/** The expiry by the clock of the partition. Infinity: none. */
+function endOf({ nowMs, offsetMs }: Import, { expiresAtMs }: SiteChange): number {
+  if (expiresAtMs === 0) return Number.POSITIVE_INFINITY
+  return Math.max(1, Math.min(expiresAtMs + offsetMs, nowMs + 2 * TTL_MS_MAX))
+}
+
+/** @throws CacheError PROTOCOL_ERROR */
+function tagsOf({ tagCount, tags }: ChangedValue): Uint8Array[] {
+  const r = new ByteReader(tags)
+  const all = Array.from({ length: tagCount }, () => r.blob())
+  if (tagCount > TAGS_MAX || r.remaining > 0 || all.some((tag) => tag.length > TAG_BYTES_MAX))
+    throw new CacheError('PROTOCOL_ERROR', 'the tags of a value are malformed')
+  return all
+}

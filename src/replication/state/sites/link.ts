@@ -1,0 +1,129 @@
+/** A region with other sites, as a node uses it. */
+
+import { CacheError } from '../../../kernel/errors.ts'
+import { isSender, type RegionSites, type SiteMember } from '../../../topology/sites.ts'
+import type { GroupRecord, RegionRecord } from '../../../topology/topology.ts'
+import { advanced, type Cursor, type Origin, type Position } from '../../../wire/site-changes.ts'
+import type { SiteConflict } from '../../../wire/site-requests.ts'
+
+/** Conflicts that wait for a synchronizer. Further ones are only counted. */
+const CONFLICTS_MAX = 1000
+const CONFLICT_BYTES_MAX = 4 * 1024 * 1024
+
+/** What has come from one site. */
+export class Arrivals {
+  imported = 0
+  gaps = 0
+  conflicts = 0
+  dropped = 0
+  /** Monotonic. */
+  heardMs: number | undefined
+  /** By stream that this node leads: the wall-clock time up to which it is complete. */
+  readonly asOfMs: Map<number, number> = new Map()
+}
+
+export class Link {
+  region: RegionRecord
+  group: GroupRecord
+  sites: RegionSites
+  readonly self: SiteMember
+  /** Tag invalidations that had begun when this node last heard of them: what a value that is written now has seen. */
+  tagsSeen: readonly Cursor[] = []
+  readonly #arrivals = new Map<number, Arrivals>()
+  readonly #conflicts: SiteConflict[] = []
+  #conflictBytes = 0
+
+  constructor(region: RegionRecord, group: GroupRecord, sites: RegionSites, self: SiteMember) {
+    this.region = region
+    this.group = group
+    this.sites = sites
+    this.self = self
+  }
+
+  /** Whether the changes of this site travel. */
+  get sends(): boolean {
+    return isSender(this.sites, this.self.name)
+  }
+
+  /** The number of the stream of tags. */
+  get tagStream(): number {
+    return this.group.partitionCount
+  }
+
+  partitionOf(stream: number): number {
+    return this.group.firstPartition + (stream % this.group.partitionCount)
+  }
+
+  /** Undefined unless the changes of that site count. */
+  sender(site: number): SiteMember | undefined {
+    return this.sites.members.find(({ id, name }) => id === site && isSender(this.sites, name))
+  }
+
+  /** @throws CacheError PERMISSION_DENIED for a stranger, INVALID_ARGUMENT if its partitions do not correspond */
+  admit({ site, clusterId, regionId, partitionCount }: Origin): SiteMember {
+    const { region, group, self } = this
+    const member = this.sender(site)
+    if (member?.clusterId !== clusterId || site === self.id) {
+      throw new CacheError(
+        'PERMISSION_DENIED',
+        `the site ${self.name} takes no changes of the region ${region.name} from cluster ${clusterId}: compare \`ringcache site status\` in both sites`,
+      )
+    }
+    if (regionId !== region.regionId || partitionCount !== group.partitionCount) {
+      throw new CacheError(
+        'INVALID_ARGUMENT',
+        `the region ${region.name} has number ${regionId} and ${partitionCount} partitions in ${member.name}, but number ${region.regionId} and ${group.partitionCount} partitions in ${self.name}: remove a site and add it again`,
+      )
+    }
+    return member
+  }
+
+  heard(site: number, position: Position): void {
+    if (this.sender(site) === undefined) return
+    this.tagsSeen = advanced(this.tagsSeen, site, position)
+  }
+
+  /** Follows a change of the record in which this site stays the same member. */
+  adopt(region: RegionRecord, group: GroupRecord, sites: RegionSites): void {
+    this.region = region
+    this.group = group
+    this.sites = sites
+    this.tagsSeen = this.tagsSeen.filter(({ site }) => this.sender(site) !== undefined)
+    for (const site of this.#arrivals.keys()) if (this.sender(site) === undefined) this.#arrivals.delete(site)
+  }
+
+  arrivals(site: number): Arrivals {
+    const arrivals = this.#arrivals.get(site) ?? new Arrivals()
+    this.#arrivals.set(site, arrivals)
+    return arrivals
+  }
+
+  get hasConflicts(): boolean {
+    return this.#conflicts.length > 0
+  }
+
+  get takesConflicts(): boolean {
+    return this.#conflicts.length < CONFLICTS_MAX && this.#conflictBytes < CONFLICT_BYTES_MAX
+  }
+
+  raise(conflict: SiteConflict): void {
+    this.#conflicts.push(conflict)
+    this.#conflictBytes += bytesOf(conflict)
+  }
+
+  /** The oldest conflicts, up to the one that exceeds `bytesMax`. */
+  takeConflicts(bytesMax: number): SiteConflict[] {
+    let [count, bytes] = [0, 0]
+    for (const conflict of this.#conflicts) {
+      if (bytes > bytesMax) break
+      count++
+      bytes += bytesOf(conflict)
+    }
+    this.#conflictBytes -= bytes
+    return this.#conflicts.splice(0, count)
+  }
+}
+
+function bytesOf({ key, winner, loser }: SiteConflict): number {
+  return key.length + winner.bytes.length + loser.bytes.length
+}

@@ -1,0 +1,170 @@
+/**
+ * FEED: gives a synchronizer the changes of this site, and learns from it what the other sites have got. Without news the
+ * answer waits. All that wait are looked through in one timer, so writes pay nothing for them.
+ */
+
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import type { RoleTags } from '../../kernel/role-tags.ts'
+import { onDemand, type Scheduler, type SleepingTimer } from '../../kernel/scheduler.ts'
+import type { Outcome } from '../../replication/state/clients/outcome.ts'
+import type { Replica } from '../../replication/state/replicas/replica.ts'
+import type { Link } from '../../replication/state/sites/link.ts'
+import { isAfter, later, type Position } from '../../wire/site-changes.ts'
+import {
+  answerOf,
+  FEED_ANSWER,
+  type FeedPart,
+  type FeedPlace,
+  type FeedRequest,
+} from '../../wire/site-requests.ts'
+import { StreamReader, type StreamReaderPorts } from './stream-reader.ts'
+
+const LOOK_MS = 20
+const WAIT_MS_MAX = 1000
+/** Requests, and copies, that wait at this node. */
+const FEEDS_MAX = 256
+const COPIES_MAX = 65_536
+const ANSWER_BYTES = 192 * 1024
+const CONFLICT_BYTES = 64 * 1024
+/** Records read before other requests get a turn. */
+const RECORDS_MAX = 5000
+
+interface Feed {
+  readonly link: Link
+  readonly roles: RoleTags
+  readonly places: FeedPlace[]
+  /** By stream: those that have moved without anything to tell. */
+  readonly parts: Map<number, FeedPart>
+  readonly answer: Outcome
+  readonly untilMs: number
+}
+
+/** A COPY that waits until the other sites have it. */
+interface Copy {
+  readonly link: Link
+  readonly replica: Replica
+  readonly position: Position
+  readonly answer: Outcome
+}
+
+export class Feeds {
+  readonly #ports: StreamReaderPorts
+  readonly #reader: StreamReader
+  readonly #looks: SleepingTimer
+  #feeds: Feed[] = []
+  #copies: Copy[] = []
+  /** Moves the stream that is read first, so that a busy one does not starve the others. */
+  #turn = 0
+
+  constructor(ports: StreamReaderPorts, scheduler: Scheduler) {
+    this.#ports = ports
+    this.#reader = new StreamReader(ports)
+    this.#looks = onDemand(scheduler, LOOK_MS, () => this.#look())
+  }
+
+  /** @throws CacheError when it is refused */
+  feed(link: Link, request: FeedRequest, roles: RoleTags, answer: Outcome): void {
+    const { replicator, clock } = this.#ports
+    if (request.site !== link.self.id)
+      throw new CacheError(
+        'UNAVAILABLE',
+        `the sites of the region ${link.region.name} are changing: try again`,
+      )
+    if (this.#feeds.length >= FEEDS_MAX)
+      throw new CacheError('OVERLOADED', `${FEEDS_MAX} synchronizers read from this node: stop some`)
+    const streams = new Set(request.places.map(({ place }) => place.stream))
+    if (streams.size < request.places.length || [...streams].some((stream) => stream > link.tagStream))
+      throw invalidArgument('a stream does not exist, or has two places')
+    for (const cursor of request.tagsSeen) link.heard(cursor.site, cursor)
+    for (const { place, delivered } of request.places) {
+      const replica = replicator.replica(link.partitionOf(place.stream))
+      if (replica?.role !== 'primary') continue
+      const horizon = replicator.sites.horizon(replica, link.region.regionId, place.stream === link.tagStream)
+      horizon.delivered = later(horizon.delivered, delivered)
+    }
+    const untilMs = clock.monotonicMs() + Math.min(request.waitMs, WAIT_MS_MAX)
+    const places = request.places.map(({ place }) => place)
+    const feed = { link, roles, places, parts: new Map(), answer, untilMs }
+    if (this.#answers(feed, false)) return
+    answer.wait()
+    this.#feeds.push(feed)
+    this.#looks.wake()
+  }
+
+  /** @throws CacheError OVERLOADED */
+  admitCopy(): void {
+    if (this.#copies.length >= COPIES_MAX)
+      throw new CacheError('OVERLOADED', `${COPIES_MAX} copies wait for other sites: try again later`)
+  }
+
+  /** Completes the outcome once the other sites have the replica's last record. */
+  whenDelivered(link: Link, replica: Replica, answer: Outcome): void {
+    answer.wait()
+    this.#copies.push({
+      link,
+      replica,
+      position: { epoch: replica.lastEpoch, sequence: replica.lastSequence },
+      answer,
+    })
+    this.#looks.wake()
+  }
+
+  close(): void {
+    this.#looks.cancel()
+  }
+
+  /** @returns whether somebody still waits */
+  #look(): boolean {
+    // An answer may start the next request of its client.
+    const [copies, feeds] = [this.#copies, this.#feeds]
+    this.#copies = []
+    this.#feeds = []
+    for (const copy of copies) if (!this.#settles(copy)) this.#copies.push(copy)
+    // Only the next request says what has been delivered.
+    for (const feed of feeds) if (!this.#answers(feed, this.#copies.length > 0)) this.#feeds.push(feed)
+    return this.#feeds.length + this.#copies.length > 0
+  }
+
+  #settles({ link, replica, position, answer }: Copy): boolean {
+    const { replicator, clock } = this.#ports
+    if (replica.role !== 'primary' || replicator.replica(replica.partition) !== replica)
+      answer.fail(new CacheError('NOT_PRIMARY', 'the partition has moved to another node'))
+    else if (!isAfter(position, replicator.sites.horizon(replica, link.region.regionId, false).delivered))
+      answer.complete()
+    else if (clock.monotonicMs() >= answer.deadlineMs)
+      answer.fail(new CacheError('TIMEOUT', 'the entry has not reached the other sites in time'))
+    return answer.settled
+  }
+
+  /** Reads on, and answers if there is a reason. @returns whether it did */
+  #answers({ link, roles, places, parts, answer, untilMs }: Feed, isDue: boolean): boolean {
+    const { replicator, clock } = this.#ports
+    const { regionId } = link.region
+    if (replicator.sites.get(regionId) !== link) {
+      answer.fail(new CacheError('UNAVAILABLE', `the sites of the region ${link.region.name} have changed`))
+      return true
+    }
+    const budget = { records: RECORDS_MAX, bytes: ANSWER_BYTES }
+    let hasNews = isDue || link.hasConflicts || clock.monotonicMs() >= untilMs
+    for (let n = 0; n < places.length; n++) {
+      const at = (this.#turn + n) % places.length
+      const part = this.#reader.read(link, places[at] as FeedPlace, roles, budget)
+      if (part === undefined) continue
+      places[at] = part.place
+      parts.set(part.place.stream, part)
+      hasNews ||= part.state !== 'current' || part.from !== undefined || part.to !== undefined
+    }
+    if (!hasNews) return false
+    this.#turn += 1 + (places.length >> 3)
+    const first = replicator.replica(link.partitionOf(0))
+    answer.payload = answerOf(FEED_ANSWER, {
+      wallMs: Math.floor(clock.wallMs()),
+      parts: [...parts.values()],
+      // A cursor that is rolled back still names an invalidation that has begun.
+      tagsSeen: first?.role === 'primary' ? replicator.sites.cursors(first.partition, regionId, true) : [],
+      conflicts: link.takeConflicts(CONFLICT_BYTES),
+    })
+    answer.complete()
+    return true
+  }
+}

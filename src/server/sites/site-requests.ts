@@ -1,0 +1,162 @@
+/** Carries out the operations of synchronizers (wire/site-requests.ts). */
+
+import { NO_ENTRY } from '../../engine/engine.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import type { Scheduler } from '../../kernel/scheduler.ts'
+import { EffectKind } from '../../replication/log/effects.ts'
+import { writeNamed } from '../../replication/log/site-notes.ts'
+import { requireWritable } from '../../replication/primary/write-admission.ts'
+import { Outcome } from '../../replication/state/clients/outcome.ts'
+import type { Replica } from '../../replication/state/replicas/replica.ts'
+import type { Link } from '../../replication/state/sites/link.ts'
+import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
+import { varint } from '../../wire/layouts.ts'
+import { Opcode, type Operation, TAG_BYTES_MAX, TTL_MS_MAX } from '../../wire/operations.ts'
+import { CURSORS } from '../../wire/site-changes.ts'
+import {
+  ANNOUNCE_REQUEST,
+  ANNOUNCEMENT,
+  answerOf,
+  COPY_ANSWER,
+  COPY_REQUEST,
+  type CopyRequest,
+  decode,
+  FEED_REQUEST,
+  IMPORT_REQUEST,
+  type ImportedSection,
+  type ImportRequest,
+  SITE_STATUS,
+  TAG_IMPORT_ANSWER,
+  TAG_IMPORT_REQUEST,
+} from '../../wire/site-requests.ts'
+import type { OperationContext } from '../operation-context.ts'
+import { Feeds } from './feeds.ts'
+import type { StreamReaderPorts } from './stream-reader.ts'
+
+export interface SiteRequestsPorts extends StreamReaderPorts {
+  readonly scheduler: Scheduler
+  /** The replica that the operation names. @throws CacheError when this node does not serve it */
+  led(op: Operation): Replica
+}
+
+export class SiteRequests {
+  readonly #ports: SiteRequestsPorts
+  readonly #feeds: Feeds
+
+  constructor(ports: SiteRequestsPorts) {
+    this.#ports = ports
+    this.#feeds = new Feeds(ports, ports.scheduler)
+  }
+
+  /** @throws CacheError when it is refused */
+  execute({ op, body, requestId, sink, timeoutMs }: OperationContext): void {
+    const { replicator, clock } = this.#ports
+    const answer = new Outcome(sink, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
+    answer.applied = false
+    if (op.opcode === Opcode.siteStatus) {
+      const name = replicator.region(op.regionId)?.name
+      answer.payload = answerOf(
+        SITE_STATUS,
+        replicator.sites.status().filter(({ region }) => region === name),
+      )
+      answer.complete()
+      return
+    }
+    const replica = this.#ports.led(op)
+    const link = replicator.sites.require(op.regionId)
+    // A copy, since imports outlast the frame.
+    const request = new Uint8Array(body.subarray(op.valueStart, op.valueEnd))
+    if (op.opcode === Opcode.feed) this.#feeds.feed(link, decode(FEED_REQUEST, request), op.roles, answer)
+    else if (op.opcode === Opcode.import) this.#import(link, decode(IMPORT_REQUEST, request), answer)
+    else {
+      requireWritable(replicator, replica, link.region, 'quorum')
+      if (op.opcode === Opcode.copy) this.#copy(replica, link, decode(COPY_REQUEST, request), op, answer)
+      else {
+        answer.payload = this.#onTagStream(replica, link, op.opcode, request)
+        // The round takes the marks to a quorum, too.
+        answer.shows(replica.lastSequence)
+        replicator.reads.admit(replica, answer)
+      }
+    }
+  }
+
+  close(): void {
+    this.#feeds.close()
+  }
+
+  /** A partition is `found` if all its sections are imported. */
+  #import(link: Link, { origin, partitions, sections }: ImportRequest, outcome: Outcome): void {
+    const { imports, importSearches } = this.#ports.replicator
+    const member = link.admit(origin)
+    const byPartition = new Map<number, ImportedSection[]>()
+    for (const one of sections) {
+      if (one.section.stream >= link.tagStream)
+        throw invalidArgument(`there is no stream ${one.section.stream}`)
+      const partition = link.partitionOf(one.section.stream)
+      if (byPartition.get(partition)?.push(one) === undefined) byPartition.set(partition, [one])
+    }
+    if (partitions.some(({ partition }, i) => partition <= (partitions[i - 1]?.partition ?? -1)))
+      throw invalidArgument('the partitions of an import must ascend')
+    importSearches.add({ region: link.region, durability: 'quorum', partitions, outcome }, (replica) => {
+      const left = byPartition.get(replica.partition) ?? []
+      const next = left.shift()
+      if (next !== undefined && !imports.apply(replica, link, member, next)) return 'none'
+      return left.length > 0 ? 'again' : 'found'
+    })
+  }
+
+  #onTagStream(replica: Replica, link: Link, opcode: number, request: Uint8Array): Uint8Array {
+    const { tagStream } = this.#ports.replicator
+    if (replica.partition !== link.partitionOf(link.tagStream))
+      throw invalidArgument("the stream of tags is in the region's first partition")
+    if (opcode === Opcode.tagStamp)
+      return answerOf(varint, tagStream.stamp(replica, link, decode(CURSORS, request)))
+    if (opcode === Opcode.importTags) {
+      const step = decode(TAG_IMPORT_REQUEST, request)
+      return answerOf(TAG_IMPORT_ANSWER, tagStream.import(replica, link, link.admit(step.origin), step))
+    }
+    const { tags, staleMs } = decode(ANNOUNCE_REQUEST, request)
+    if (!link.sends) throw new CacheError('UNSUPPORTED', `the site ${link.self.name} sends no changes`)
+    if (tags.length === 0 || tags.some((tag) => tag.length === 0 || tag.length > TAG_BYTES_MAX))
+      throw invalidArgument(`give at least one tag, of 1 to ${TAG_BYTES_MAX} bytes`)
+    return answerOf(
+      ANNOUNCEMENT,
+      tagStream.announce(replica, link, { tags, staleMs: Math.min(staleMs, TTL_MS_MAX) }),
+    )
+  }
+
+  #copy(
+    replica: Replica,
+    link: Link,
+    { key, mayBeLarge }: CopyRequest,
+    op: Operation,
+    answer: Outcome,
+  ): void {
+    const { engine, replicator } = this.#ports
+    const { log, shipping } = replicator
+    const { regionId, name } = link.region
+    if (!link.sends || link.sites.mode !== 'copy') {
+      const why = link.sends
+        ? 'has the mode invalidate, in which no values travel'
+        : `is sent by ${link.sites.source} only`
+      throw invalidArgument(`the region ${name} ${why}`)
+    }
+    this.#feeds.admitCopy()
+    const nowMs = log.timeMs(replica)
+    const hash = engine.hashKey(regionId, key, 0, key.length)
+    const entry = engine.find(replica.partition, regionId, hash, key, 0, key.length)
+    const isPresent = entry !== NO_ENTRY && engine.isFresh(entry, nowMs) && engine.admits(entry, op.roles)
+    const bytes = isPresent ? engine.valueBytes(entry) : 0
+    const outcome = !isPresent ? 'absent' : bytes > INLINE_VALUE_BYTES_MAX && !mayBeLarge ? 'large' : 'sent'
+    answer.payload = answerOf(COPY_ANSWER, { outcome, bytes })
+    if (outcome !== 'sent') {
+      answer.complete()
+      return
+    }
+    log.effect.clear()
+    log.notes.own(log.effect, replica.partition, regionId, 'copy')
+    writeNamed(log.effect, EffectKind.unchanged, regionId, key)
+    shipping.append(replica, undefined, nowMs, undefined)
+    this.#feeds.whenDelivered(link, replica, answer)
+  }
+}

@@ -1,0 +1,226 @@
+/**
+ * Reads the changes of this site from the backlog, as they travel (X2).
+ *
+ * Invariant: a part has every committed change of its stream after the place, or says from where on it has.
+ */
+
+import { type Engine, NO_ENTRY } from '../../engine/engine.ts'
+import { admits } from '../../engine/entry-tags.ts'
+import { ByteWriter } from '../../kernel/bytes.ts'
+import type { Clock } from '../../kernel/clock.ts'
+import type { RoleTags } from '../../kernel/role-tags.ts'
+import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { NO_BYTES, type NotedEffect, notedEffects, positionOf } from '../../replication/log/site-notes.ts'
+import type { Replicator } from '../../replication/replicator.ts'
+import { NO_RECORD } from '../../replication/state/replicas/backlog.ts'
+import type { Replica } from '../../replication/state/replicas/replica.ts'
+import type { Link } from '../../replication/state/sites/link.ts'
+import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
+import {
+  cursorOf,
+  hasValue,
+  isAfter,
+  isOfTagStream,
+  later,
+  type Position,
+  removal,
+  type SiteChange,
+  START,
+} from '../../wire/site-changes.ts'
+import type { FeedPart, FeedPlace } from '../../wire/site-requests.ts'
+
+/** A part ends after the record with which it exceeds this. */
+const PART_BYTES = 64 * 1024
+/** Further values of one record travel as deletes. */
+const RECORD_BYTES_MAX = 256 * 1024
+/** What a change takes besides its name, tags and value, at most. */
+const CHANGE_BYTES = 96
+
+export interface StreamReaderPorts {
+  readonly engine: Engine
+  readonly replicator: Replicator
+  readonly clock: Clock
+  readonly brokenRules: BrokenRules | undefined
+}
+
+/** What one answer may still take. */
+export interface Budget {
+  records: number
+  bytes: number
+}
+
+type Found = FeedPart['changes'][number]
+
+export class StreamReader {
+  readonly #ports: StreamReaderPorts
+
+  constructor(ports: StreamReaderPorts) {
+    this.#ports = ports
+  }
+
+  /** @returns undefined if nothing has changed */
+  read(link: Link, asked: FeedPlace, roles: RoleTags, budget: Budget): FeedPart | undefined {
+    const { replicator, brokenRules } = this.#ports
+    const { backlog } = replicator
+    const { stream } = asked
+    const replica = replicator.replica(link.partitionOf(stream))
+    if (replica?.role !== 'primary')
+      return { place: asked, state: 'elsewhere', from: undefined, to: undefined, changes: [] }
+    const { partitionEpoch, lastEpoch, lastSequence } = replica
+    const isSameEpoch = partitionEpoch === asked.partitionEpoch
+    if (isSameEpoch && asked.read.epoch === lastEpoch && asked.read.sequence === lastSequence)
+      return undefined
+    const isOfTags = stream === link.tagStream
+    const { lost, delivered } = replicator.sites.knownHorizon(replica, link, isOfTags)
+    const floor = later(cursorOf(lost, link.self.id) ?? START, delivered)
+    const from = isAfter(floor, asked.read) ? floor : undefined
+    let read = from ?? asked.read
+    let last = asked.record - 1
+    let to: Position | undefined
+    const changes: Found[] = []
+    const committed = keeps(brokenRules, 'site-sends-committed') ? replica.commitSequence : lastSequence
+    const bytesEnd = Math.max(0, budget.bytes - PART_BYTES)
+    let record = this.#after(replica, read, last)
+    // What is not in the backlog has no changes.
+    if (record === NO_RECORD && committed >= lastSequence)
+      read = later(read, { epoch: lastEpoch, sequence: lastSequence })
+    const isReady = (): boolean => record !== NO_RECORD && backlog.sequence(record) <= committed
+    for (; isReady() && budget.bytes > bytesEnd && budget.records-- > 0; record = backlog.next(record)) {
+      read = positionOf(backlog, record)
+      last = record
+      const own = notedEffects(backlog, record).filter(
+        ({ note, effect }) =>
+          note.site === link.self.id &&
+          effect.regionId === link.region.regionId &&
+          isOfTagStream(note.kind) === isOfTags,
+      )
+      if (own.length > 0) to = read
+      changes.push(...this.#changesOf(replica, link, own, roles, budget))
+    }
+    // A replica that has joined the partition knows nothing before that. The cursors must get beyond it.
+    if (!isSameEpoch) to = read
+    const place = { stream, read, record: last + 1, partitionEpoch }
+    return { place, state: isReady() ? 'behind' : 'current', from, to, changes }
+  }
+
+  /** The first record after the position. @param hint a record that may be at it */
+  #after(replica: Replica, position: Position, hint: number): number {
+    const { backlog } = this.#ports.replicator
+    if (replica.firstRecord < backlog.first) return NO_RECORD
+    const isBefore = (record: number): boolean => !isAfter(positionOf(backlog, record), position)
+    const isKept =
+      hint >= replica.firstRecord && hint < backlog.end && backlog.partition(hint) === replica.partition
+    let record = isKept && isBefore(hint) ? hint : replica.firstRecord
+    while (record !== NO_RECORD && isBefore(record)) record = backlog.next(record)
+    return record
+  }
+
+  /** The changes of one record. Of several of one key only the result travels. */
+  #changesOf(
+    replica: Replica,
+    link: Link,
+    noted: readonly NotedEffect[],
+    roles: RoleTags,
+    budget: Budget,
+  ): Found[] {
+    const byName = new Map<string, Found>()
+    const bytesEnd = budget.bytes - RECORD_BYTES_MAX
+    for (const one of noted) {
+      let found = one.note.kind === 'copy' ? this.#copy(replica, one) : this.#change(replica, one)
+      if (found === undefined) continue
+      const { kind, name, position, value } = found.change
+      const isHidden =
+        value !== undefined &&
+        value.tagCount > 0 &&
+        roles !== undefined &&
+        !admits(value.tags, 0, value.tags.length, roles)
+      if (kind === 'copy' && isHidden) continue
+      if (
+        hasValue(kind) &&
+        (link.sites.mode === 'invalidate' || isHidden || one.effect.staged || budget.bytes < bytesEnd)
+      ) {
+        const instead = link.sites.mode === 'invalidate' ? 'delete' : 'dropped'
+        found = { change: removal(instead, name, position), large: undefined }
+      }
+      const key = noted.length === 1 ? '' : Buffer.from(name).toString('latin1')
+      const before = byName.get(key)?.change
+      const { expiresAtMs } = found.change
+      if (kind === 'expiry' && before !== undefined)
+        found = { change: { ...before, expiresAtMs }, large: undefined }
+      byName.set(key, found)
+      budget.bytes -= bytesOf(found.change)
+    }
+    return [...byName.values()]
+  }
+
+  /** Its bytes are views of the backlog. */
+  #change(replica: Replica, { note, effect, bytes }: NotedEffect): Found {
+    const { kind, position, timeMs, seen, tagsSeen } = note
+    const { codec, tagCount, tagsStart, tagsEnd } = effect
+    const isValue = hasValue(kind)
+    const change: SiteChange = {
+      kind,
+      position,
+      timeMs,
+      seen,
+      name: bytes.subarray(effect.keyStart, effect.keyEnd),
+      expiresAtMs: isValue || kind === 'expiry' ? this.#wallMs(replica, effect.expiresAtMs) : 0,
+      graceMs: isValue || kind === 'tag' ? effect.graceMs : note.staleMs,
+      value: isValue
+        ? {
+            codec,
+            tagCount,
+            tags: tagCount > 0 ? bytes.subarray(tagsStart, tagsEnd) : NO_BYTES,
+            isOld: false,
+            tagsSeen,
+            bytes: bytes.subarray(effect.valueStart, effect.valueEnd),
+          }
+        : undefined,
+    }
+    return { change, large: undefined }
+  }
+
+  /** The log only names the key of a copy. @returns undefined if the entry has changed since */
+  #copy(replica: Replica, { note, effect, bytes }: NotedEffect): Found | undefined {
+    const { engine, replicator } = this.#ports
+    const { regionId, keyStart, keyEnd } = effect
+    const { kind, position, timeMs, seen, tagsSeen } = note
+    const hash = engine.hashKey(regionId, bytes, keyStart, keyEnd)
+    const entry = engine.find(replica.partition, regionId, hash, bytes, keyStart, keyEnd)
+    if (entry === NO_ENTRY || !engine.isFresh(entry, replicator.timeMs(replica))) return undefined
+    const version = { epoch: engine.valueEpoch(entry), sequence: engine.valueSequence(entry) }
+    if (isAfter(version, position)) return undefined
+    const isLarge = engine.valueBytes(entry) > INLINE_VALUE_BYTES_MAX
+    const [tags, value] = [new ByteWriter(64), new ByteWriter(64)]
+    engine.copyTags(entry, tags)
+    if (!isLarge) engine.copyValue(entry, value)
+    const change: SiteChange = {
+      kind,
+      position,
+      timeMs,
+      seen,
+      name: bytes.subarray(keyStart, keyEnd),
+      expiresAtMs: this.#wallMs(replica, engine.expiresAtMs(entry)),
+      graceMs: engine.graceMs(entry),
+      value: {
+        codec: engine.codec(entry),
+        tagCount: engine.tagCount(entry),
+        tags: tags.toBytes(),
+        isOld: engine.stamp(entry) < engine.marks.highest,
+        tagsSeen,
+        bytes: value.toBytes(),
+      },
+    }
+    return { change, large: isLarge ? version : undefined }
+  }
+
+  /** An expiry by the wall clock (X7). */
+  #wallMs(replica: Replica, endMs: number): number {
+    const { replicator, clock } = this.#ports
+    return endMs === 0 ? 0 : Math.max(1, Math.floor(endMs - replicator.timeMs(replica) + clock.wallMs()))
+  }
+}
+
+function bytesOf({ name, value }: SiteChange): number {
+  return CHANGE_BYTES + name.length + (value === undefined ? 0 : value.tags.length + value.bytes.length)
+}

@@ -1,0 +1,212 @@
+/**
+ * Imports the sections of one site into another cluster, without waiting for one call before the next (X4).
+ *
+ * Invariant: a section is called *first* only if all earlier ones of its stream are imported. So one that overtakes
+ * another, as after a retry, is sent again and never taken for a gap.
+ */
+
+import { Mutation } from '../client/calls/mutation.ts'
+import { WriteCall } from '../client/calls/write-call.ts'
+import type { ByteWriter } from '../kernel/bytes.ts'
+import type { Topology } from '../topology/topology.ts'
+import { INLINE_VALUE_BYTES_MAX } from '../wire/frames.ts'
+import { DurabilityCode, Opcode } from '../wire/operations.ts'
+import { readCovered } from '../wire/searches.ts'
+import type { Origin, Section } from '../wire/site-changes.ts'
+import { encode, IMPORT_REQUEST, type ImportedSection } from '../wire/site-requests.ts'
+import { FAR, rest, restAfter, type Services, type SiteClient } from './site-client.ts'
+import { TagImporter } from './tag-importer.ts'
+
+/** A call ends before the section with which it would exceed this. */
+const CALL_BYTES = 128 * 1024
+const RETRY_MS = 10
+const UPLOAD_OPTIONS = { timeout: 30_000 }
+
+interface Item {
+  readonly section: Section
+  readonly bytes: number
+  readonly stream: Stream
+  isSent: boolean
+  done(): void
+}
+
+interface Stream {
+  readonly items: Item[]
+  /** After a failure nothing is sent until all calls are back. */
+  isBlocked: boolean
+}
+
+type Ready = ImportedSection & { readonly item: Item }
+
+export class Importer {
+  readonly #client: SiteClient
+  readonly #services: Services
+  readonly #origin: Origin
+  readonly #tags: TagImporter
+  readonly #streams = new Map<number, Stream>()
+  /** Those that may have something to send. */
+  readonly #due = new Set<Stream>()
+  #failures = 0
+
+  constructor(client: SiteClient, services: Services, origin: Origin) {
+    this.#client = client
+    this.#services = services
+    this.#origin = origin
+    this.#tags = new TagImporter(client, services, origin, () => this.flush())
+  }
+
+  /** @param done called once it is imported */
+  add(section: Section, bytes: number, done: () => void): void {
+    if (section.stream === this.#origin.partitionCount) {
+      this.#tags.add(section, done)
+      return
+    }
+    const stream = this.#streams.get(section.stream) ?? { items: [], isBlocked: false }
+    this.#streams.set(section.stream, stream)
+    stream.items.push({ section, bytes, stream, isSent: false, done })
+    this.#due.add(stream)
+  }
+
+  flush(): void {
+    if (this.#services.signal.aborted) return
+    const ready = [...this.#due].flatMap((stream) => this.#ready(stream))
+    for (const one of ready) if (isLarge(one.section)) void this.#carryOut([one], () => this.#upload(one))
+    const small = ready.filter(({ section }) => !isLarge(section))
+    if (small.length === 0) return
+    for (const group of this.#byPrimary(small)) {
+      for (let from = 0, to = 0; from < group.length; from = to) {
+        for (let bytes = 0; to < group.length; to++) {
+          bytes += group[to]?.item.bytes ?? 0
+          if (to > from && bytes > CALL_BYTES) break
+        }
+        const portion = group.slice(from, to)
+        void this.#carryOut(portion, () => this.#import(portion))
+      }
+    }
+  }
+
+  #byPrimary(ready: readonly Ready[]): (readonly Ready[])[] {
+    try {
+      return this.#client.byPrimary(ready, ({ section }) => section.stream)
+    } catch {
+      // The cluster lacks the region. The call fails, and says so.
+      return [ready]
+    }
+  }
+
+  /** The sections of the stream that can be sent now. */
+  #ready(stream: Stream): Ready[] {
+    const ready: Ready[] = []
+    this.#due.delete(stream)
+    if (stream.isBlocked && stream.items.some(({ isSent }) => isSent)) return ready
+    stream.isBlocked = false
+    for (const [i, item] of stream.items.entries()) {
+      if (item.isSent) continue
+      const stamps = item.section.changes.map(({ value }) =>
+        value === undefined ? 0 : this.#tags.stampOf(value),
+      )
+      if (!stamps.every((stamp) => stamp !== undefined)) {
+        this.#due.add(stream)
+        break
+      }
+      // An upload takes its own time, so nothing shares the way with it.
+      const before = stream.items[i - 1]
+      if (before !== undefined && (isLarge(item.section) || isLarge(before.section))) break
+      item.isSent = true
+      ready.push({ item, section: item.section, isFirst: i === 0, stamps })
+      if (isLarge(item.section)) break
+    }
+    return ready
+  }
+
+  /** @param call resolves to the streams whose sections are imported */
+  async #carryOut(sections: readonly Ready[], call: () => Promise<ReadonlySet<number>>): Promise<void> {
+    let imported: ReadonlySet<number> = new Set()
+    let failure: { readonly error: unknown } | undefined
+    try {
+      imported = await call()
+      this.#failures = 0
+    } catch (error) {
+      failure = { error }
+    }
+    const left: Item[] = []
+    for (const { item } of sections) {
+      if (imported.has(item.section.stream)) this.#finish(item)
+      else left.push(item)
+    }
+    if (left.length > 0) {
+      for (const { stream } of left) stream.isBlocked = true
+      if (left.length < sections.length) this.flush()
+      if (failure === undefined) await rest(this.#services, RETRY_MS)
+      else await restAfter(this.#services, failure.error, this.#failures++)
+    }
+    for (const item of left) {
+      item.isSent = false
+      item.stream.isBlocked = true
+      this.#due.add(item.stream)
+    }
+    this.flush()
+  }
+
+  #finish(item: Item): void {
+    const { items } = item.stream
+    items.splice(items.indexOf(item), 1)
+    if (items.length > 0) this.#due.add(item.stream)
+    item.done()
+  }
+
+  async #import(sections: readonly Ready[]): Promise<ReadonlySet<number>> {
+    const { calls } = this.#client
+    const streams = [...new Set(sections.map(({ section }) => section.stream))].sort((a, b) => a - b)
+    let firstPartition = 0
+    const request = (topology: Topology): Uint8Array => {
+      firstPartition = calls.region.group(topology).firstPartition
+      const partitions = streams.map((stream) => {
+        const partition = firstPartition + stream
+        return { partition, partitionEpoch: topology.partitions[partition]?.partitionEpoch ?? 0 }
+      })
+      return encode(IMPORT_REQUEST, { origin: this.#origin, partitions, sections })
+    }
+    const what = { opcode: Opcode.import, at: streams[0] ?? 0, request, answer: readCovered }
+    const covered = await this.#client.ask(what, FAR, true)
+    return new Set(
+      covered.filter(({ isFound }) => isFound).map(({ partition }) => partition - firstPartition),
+    )
+  }
+
+  async #upload(ready: Ready): Promise<ReadonlySet<number>> {
+    const { core, calls } = this.#client
+    const { section } = ready
+    const [change] = section.changes
+    if (change?.value === undefined || change.value.bytes.length > core.valueBytesMax)
+      return this.#import([{ ...ready, section: { ...section, changes: [] } }])
+    const bare = { ...change, value: { ...change.value, bytes: new Uint8Array(0) } }
+    const sections = [{ ...ready, section: { ...section, changes: [bare] } }]
+    const upload = new UploadedImport(
+      encode(IMPORT_REQUEST, { origin: this.#origin, partitions: [], sections }),
+    )
+    upload.copy = core.copies.copy(change.value.bytes)
+    const key = Buffer.from(change.name).toString()
+    const call = new WriteCall(core, calls.region, key, upload, core.deadline(UPLOAD_OPTIONS), 'synchronize')
+    return new Set((await calls.send(call, undefined)) === true ? [section.stream] : [])
+  }
+}
+
+/** IMPORT_UPLOADED */
+class UploadedImport extends Mutation {
+  readonly #request: Uint8Array
+
+  constructor(request: Uint8Array) {
+    super(Opcode.importUploaded, undefined, { ttlMs: -1, durability: DurabilityCode.quorum })
+    this.#request = request
+  }
+
+  protected override writeFields(w: ByteWriter, uploadId: number): void {
+    w.blob(this.#request)
+    w.uint32(uploadId)
+  }
+}
+
+function isLarge({ changes }: Section): boolean {
+  return changes.length === 1 && (changes[0]?.value?.bytes.length ?? 0) > INLINE_VALUE_BYTES_MAX
+}

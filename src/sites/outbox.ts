@@ -1,0 +1,182 @@
+/**
+ * The sections that wait for one site, or for the broker (X8).
+ *
+ * The queue is bounded. Beyond its bound, streams *collapse* one by one: all their sections become one that removes the names
+ * which they had. A stream with too many names is given up, and its next section shows the receiver a gap.
+ */
+
+import { ByteWriter } from '../kernel/bytes.ts'
+import { keeps } from '../kernel/rule-switch.ts'
+import {
+  type ChangeKind,
+  hasValue,
+  isAfter,
+  later,
+  type Position,
+  removal,
+  SECTION,
+  type Section,
+  type SiteChange,
+  START,
+} from '../wire/site-changes.ts'
+import { decode, encode } from '../wire/site-requests.ts'
+import { persist, type Services } from './site-client.ts'
+
+/** A message ends before the section with which it would exceed this. */
+const MESSAGE_BYTES = 128 * 1024
+/** The names of one stream are imported as one record. */
+const NAMES_BYTES_MAX = 128 * 1024
+const NAMES_BYTES_MIN = 1024
+/** The memory of a queued section, besides its bytes. */
+const OVERHEAD_BYTES = 256
+
+/** An encoded section. */
+export interface Queued {
+  readonly stream: number
+  readonly to: Position
+  readonly bytes: Uint8Array
+}
+
+export interface OutboxOptions {
+  readonly streams: number
+  readonly bytesMax: number
+  readonly inFlightMax: number
+  /** Resolves once the list of sections has arrived. */
+  send(sections: Uint8Array): Promise<void>
+}
+
+export function queued(section: Section): Queued {
+  return { stream: section.stream, to: section.to, bytes: encode(SECTION, section) }
+}
+
+export class Outbox {
+  readonly #services: Services
+  readonly #options: OutboxOptions
+  /** By stream, in the order in which they began to wait. */
+  readonly #queues = new Map<number, Queued[]>()
+  readonly #delivered: Position[] = []
+  #bytes = 0
+  #inFlight = 0
+  /** The stream that has collapsed last. */
+  #collapsed = 0
+
+  constructor(services: Services, options: OutboxOptions) {
+    this.#services = services
+    this.#options = options
+  }
+
+  get bytes(): number {
+    return this.#bytes
+  }
+
+  delivered(stream: number): Position {
+    return this.#delivered[stream] ?? START
+  }
+
+  has(stream: number): boolean {
+    return this.#queues.has(stream)
+  }
+
+  add(section: Queued): void {
+    const { streams, bytesMax } = this.#options
+    this.#push(section)
+    for (let left = streams; left > 0 && this.#bytes > bytesMax; left--) {
+      this.#collapsed = (this.#collapsed + 1) % streams
+      this.#collapse(this.#collapsed)
+    }
+  }
+
+  /** Sends as much as may be under way. */
+  flush(): void {
+    while (
+      this.#queues.size > 0 &&
+      this.#inFlight < this.#options.inFlightMax &&
+      !this.#services.signal.aborted
+    )
+      void this.#send(this.#take())
+  }
+
+  #push(section: Queued): void {
+    if (this.#queues.get(section.stream)?.push(section) === undefined)
+      this.#queues.set(section.stream, [section])
+    this.#bytes += costOf(section)
+  }
+
+  #take(): Queued[] {
+    const taken: Queued[] = []
+    let bytes = 0
+    // Values wait at the receiver for the tag invalidations that they have seen, so those go first.
+    for (const stream of [this.#options.streams - 1, ...this.#queues.keys()]) {
+      const queue = this.#queues.get(stream) ?? []
+      let count = 0
+      for (const section of queue) {
+        if (bytes > 0 && bytes + section.bytes.length > MESSAGE_BYTES) break
+        bytes += section.bytes.length
+        this.#bytes -= costOf(section)
+        taken.push(section)
+        count++
+      }
+      this.#queues.delete(stream)
+      if (count === queue.length) continue
+      this.#queues.set(stream, queue.slice(count))
+      break
+    }
+    return taken
+  }
+
+  async #send(sections: readonly Queued[]): Promise<void> {
+    this.#inFlight++
+    const w = new ByteWriter(sections.reduce((bytes, section) => bytes + section.bytes.length, 0))
+    for (const { bytes } of sections) w.raw(bytes)
+    await persist(this.#services, () => this.#options.send(w.bytes.subarray(0, w.length)))
+    if (this.#services.signal.aborted) return
+    for (const { stream, to } of sections) this.#delivered[stream] = later(this.delivered(stream), to)
+    this.#inFlight--
+    this.flush()
+  }
+
+  #collapse(stream: number): void {
+    const { streams, bytesMax } = this.#options
+    const queue = this.#queues.get(stream)
+    if (queue === undefined) return
+    this.#queues.delete(stream)
+    for (const section of queue) this.#bytes -= costOf(section)
+    const keepsNames = keeps(this.#services.core.brokenRules, 'site-keeps-names')
+    const names = queued(
+      namesOf(
+        queue.map(({ bytes }) => decode(SECTION, bytes)),
+        keepsNames,
+      ),
+    )
+    // All names together take at most half of the queue, so that collapsing frees much.
+    const share = Math.min(NAMES_BYTES_MAX, Math.max(NAMES_BYTES_MIN, bytesMax / 2 / streams))
+    if (names.bytes.length <= share) this.#push(names)
+  }
+}
+
+function costOf({ bytes }: Queued): number {
+  return bytes.length + OVERHEAD_BYTES
+}
+
+/** One section that removes whatever these concern. What precedes a gap among them is left out: the gap removes it. */
+function namesOf(all: readonly Section[], keepsNames: boolean): Section {
+  const sections = all.slice(
+    all.findLastIndex(({ from }, i) => i === 0 || isAfter(from, all[i - 1]?.to ?? START)),
+  )
+  // The last section always qualifies or follows one that does, so there is at least one.
+  const [first, last] = [sections[0] as Section, sections.at(-1) as Section]
+  const removals = new Map<string, SiteChange>()
+  for (const { kind, name, graceMs } of sections.flatMap(({ changes }) => changes)) {
+    if (kind === 'copy' || (hasValue(kind) && !keepsNames)) continue
+    const instead = removalKind(kind)
+    const id = `${instead === 'dropped' ? 'delete' : instead} ${Buffer.from(name).toString('latin1')}`
+    const staleMs = hasValue(kind) ? 0 : Math.min(graceMs, removals.get(id)?.graceMs ?? graceMs)
+    removals.set(id, removal(instead, name, last.to, staleMs))
+  }
+  return { ...last, from: first.from, changes: [...removals.values()] }
+}
+
+function removalKind(kind: ChangeKind): ChangeKind {
+  if (hasValue(kind)) return 'dropped'
+  return kind === 'stale' || kind === 'expiry' ? 'delete' : kind
+}

@@ -1,0 +1,267 @@
+/**
+ * Reads the changes of this site from its nodes, and queues them for the other sites (X2, X4, X8).
+ *
+ * Invariants:
+ * - Each stream is asked for by one request at a time, and its sections follow each other without a gap, unless the nodes
+ *   have lost changes.
+ * - Reading never waits for the link.
+ * - All sites are sent the same positions. So whatever one of them logs with a position, the others will have seen.
+ */
+
+import { ReadCall } from '../client/calls/read-call.ts'
+import { type RawValue, RawValueCodec } from '../client/codecs/raw-value.ts'
+import type { Entry } from '../client/operations/entry.ts'
+import { Opcode, ReadCode } from '../wire/operations.ts'
+import {
+  advanced,
+  type Cursor,
+  isAfter,
+  MESSAGE_FORMAT,
+  type Position,
+  type Section,
+  SITE_MESSAGE,
+  type SiteChange,
+  START,
+} from '../wire/site-changes.ts'
+import {
+  encode,
+  FEED_ANSWER,
+  FEED_REQUEST,
+  type FeedAnswer,
+  type FeedPart,
+  type FeedPlace,
+  readAnswer,
+  type SiteConflict,
+} from '../wire/site-requests.ts'
+import type { BusConnection } from './bus.ts'
+import { Outbox, queued } from './outbox.ts'
+import {
+  FAR,
+  type Membership,
+  persist,
+  rest,
+  restAfter,
+  type Services,
+  type SiteClient,
+} from './site-client.ts'
+
+const HEARTBEAT_MS = 1000
+/** So long a node may wait for a change before it answers. */
+const WAIT_MS = 250
+/** Between two requests, so that changes share messages. */
+const PAUSE_MS = 20
+const FEED_OPTIONS = { timeout: 1500 }
+/** Room in a message for all but its sections. */
+const ENVELOPE_BYTES = 512
+
+interface Stream {
+  place: FeedPlace
+  /** The end of its last section. */
+  sent: Position
+  /** 0: it has not been read yet. */
+  asOfMs: number
+}
+
+export interface SenderOptions {
+  readonly membership: Membership
+  readonly connection: BusConnection
+  readonly queueBytes: number
+  conflict(conflict: SiteConflict): void
+}
+
+export class Sender {
+  readonly #client: SiteClient
+  readonly #services: Services
+  readonly #options: SenderOptions
+  readonly #streams: readonly Stream[]
+  /** By site; `*` for a broadcast. */
+  readonly outboxes: ReadonlyMap<string, Outbox>
+  /** Those that no request is under way for. */
+  readonly #idle: Set<Stream>
+  #tagsSeen: readonly Cursor[] = []
+
+  constructor(client: SiteClient, services: Services, options: SenderOptions) {
+    const { membership, connection, queueBytes } = options
+    this.#client = client
+    this.#services = services
+    this.#options = options
+    const streams = membership.origin.partitionCount + 1
+    this.#streams = Array.from({ length: streams }, (_, stream) => ({
+      place: { stream, read: START, record: 0, partitionEpoch: 0 },
+      sent: START,
+      asOfMs: 0,
+    }))
+    this.#idle = new Set(this.#streams)
+    const peers = membership.sites.members.filter((member) => member !== membership.self)
+    const { inFlightMax } = connection
+    this.outboxes = new Map(
+      (connection.isBroadcast ? [undefined] : peers.map(({ name }) => name)).map((site) => [
+        site ?? '*',
+        new Outbox(services, {
+          streams,
+          bytesMax: queueBytes,
+          inFlightMax,
+          send: (bytes) => this.#send(bytes, site),
+        }),
+      ]),
+    )
+  }
+
+  /** Runs until the signal fires. */
+  async run(): Promise<void> {
+    while (!this.#services.signal.aborted) {
+      this.#goOn(0)
+      await rest(this.#services, HEARTBEAT_MS)
+      for (const { place, sent, asOfMs } of this.#streams) {
+        if (asOfMs === 0) continue
+        const heartbeat = queued({ stream: place.stream, from: sent, to: sent, asOfMs, changes: [] })
+        for (const outbox of this.outboxes.values()) if (!outbox.has(place.stream)) outbox.add(heartbeat)
+      }
+      for (const outbox of this.outboxes.values()) outbox.flush()
+    }
+  }
+
+  #goOn(failures: number): void {
+    // The region may be gone. This sender is stopped in a moment then.
+    if (this.#services.signal.aborted || this.#idle.size === 0 || this.#client.membership === undefined)
+      return
+    const groups = this.#client.byPrimary(this.#idle, ({ place }) => place.stream)
+    this.#idle.clear()
+    for (const group of groups) void this.#poll(group, failures)
+  }
+
+  async #poll(group: readonly Stream[], failures: number): Promise<void> {
+    let failed = 0
+    try {
+      const answer = await this.#feed(group)
+      await this.#take(group, answer)
+      if (!answer.parts.some(({ state }) => state === 'behind')) await rest(this.#services, PAUSE_MS)
+    } catch (error) {
+      // The nodes keep changes for a short time only, so the pause stays short.
+      await restAfter(this.#services, error, Math.min(failures, 3))
+      failed = failures + 1
+    }
+    for (const stream of group) this.#idle.add(stream)
+    this.#goOn(failed)
+  }
+
+  #feed(group: readonly Stream[]): Promise<FeedAnswer> {
+    const { site } = this.#options.membership.origin
+    const places = group.map(({ place }) => {
+      let delivered: Position | undefined
+      for (const outbox of this.outboxes.values()) {
+        const own = outbox.delivered(place.stream)
+        if (delivered === undefined || isAfter(delivered, own)) delivered = own
+      }
+      return { place, delivered: delivered ?? START }
+    })
+    const tagsSeen = advanced(this.#tagsSeen, site, this.#streams.at(-1)?.sent ?? START)
+    const request = (): Uint8Array => encode(FEED_REQUEST, { site, waitMs: WAIT_MS, tagsSeen, places })
+    const at = group[0]?.place.stream ?? 0
+    return this.#client.ask(
+      { opcode: Opcode.feed, at, request, answer: readAnswer(FEED_ANSWER) },
+      FEED_OPTIONS,
+    )
+  }
+
+  async #take(group: readonly Stream[], { wallMs, parts, tagsSeen, conflicts }: FeedAnswer): Promise<void> {
+    // The answer of a cluster that has replaced this one says nothing about these streams.
+    if (this.#client.membership?.origin.clusterId !== this.#options.membership.origin.clusterId) return
+    const byStream = new Map(parts.map((part) => [part.place.stream, part]))
+    for (const stream of group) {
+      const part = byStream.get(stream.place.stream)
+      if (part === undefined || part.state === 'current') stream.asOfMs = wallMs
+      else if (part.state === 'behind')
+        stream.asOfMs = Math.max(stream.asOfMs, part.changes.at(-1)?.change.timeMs ?? 1)
+      if (part === undefined) continue
+      const hasLarge = part.changes.some(({ large }) => large !== undefined)
+      if (hasLarge) await this.#addWithLarge(stream, part)
+      else
+        this.#add(
+          stream,
+          part.from,
+          part.to,
+          part.changes.map(({ change }) => change),
+        )
+      stream.place = part.place
+    }
+    for (const cursor of tagsSeen) this.#tagsSeen = advanced(this.#tagsSeen, cursor.site, cursor)
+    for (const outbox of this.outboxes.values()) outbox.flush()
+    for (const conflict of conflicts) this.#options.conflict(conflict)
+  }
+
+  #add(
+    stream: Stream,
+    from: Position | undefined,
+    to: Position | undefined,
+    changes: readonly SiteChange[],
+  ): void {
+    const end = to ?? from
+    if (end === undefined) return
+    const { place, sent, asOfMs } = stream
+    const section: Section = { stream: place.stream, from: from ?? sent, to: end, asOfMs, changes }
+    stream.sent = end
+    const bytes = queued(section)
+    for (const outbox of this.outboxes.values()) outbox.add(bytes)
+  }
+
+  /** A large value gets a section of its own. */
+  async #addWithLarge(stream: Stream, part: FeedPart): Promise<void> {
+    let { from } = part
+    let small: SiteChange[] = []
+    for (const { change, large } of part.changes) {
+      if (large === undefined) {
+        small.push(change)
+        continue
+      }
+      const whole = await persist(this.#services, () => this.#withValue(change, large))
+      this.#add(stream, from, small.at(-1)?.position, small)
+      this.#add(stream, undefined, change.position, whole === undefined ? [] : [whole])
+      from = undefined
+      small = []
+    }
+    this.#add(stream, undefined, part.to, small)
+  }
+
+  /** @returns undefined if the entry has another value by now */
+  async #withValue(change: SiteChange, version: Position): Promise<SiteChange | undefined> {
+    const { core, calls } = this.#client
+    const { router, clock, signals } = core
+    const raw = { router, clock, signals, values: new RawValueCodec(), wallMs: () => core.wallMs() }
+    const key = Buffer.from(change.name).toString()
+    const read = new ReadCall(
+      raw,
+      calls.region,
+      key,
+      Opcode.getEntry,
+      ReadCode.primary,
+      0,
+      core.deadline(FAR),
+      undefined,
+    )
+    // The opcode and the codec determine the type of the result.
+    const entry = (await calls.send(read, undefined)) as Entry<RawValue> | undefined
+    if (entry === undefined || change.value === undefined) return undefined
+    const { partitionEpoch, sequence } = entry.valueVersion
+    if (partitionEpoch !== version.epoch || sequence !== version.sequence) return undefined
+    return { ...change, value: { ...change.value, codec: entry.value.codec, bytes: entry.value.bytes } }
+  }
+
+  async #send(sections: Uint8Array, site: string | undefined): Promise<void> {
+    const { connection, membership } = this.#options
+    const partBytes = Math.min(sections.length, connection.messageBytesMax - ENVELOPE_BYTES)
+    const parts = Math.ceil(sections.length / partBytes)
+    const envelope = {
+      format: MESSAGE_FORMAT,
+      region: this.#client.calls.region.name,
+      origin: membership.origin,
+      newestSite: Math.max(...membership.sites.members.map(({ id }) => id)),
+      id: parts === 1 ? 0 : this.#services.core.random.uint32(),
+      parts,
+    }
+    for (let part = 0; part < parts; part++) {
+      const bytes = sections.subarray(part * partBytes, (part + 1) * partBytes)
+      await connection.send(encode(SITE_MESSAGE, { ...envelope, part, bytes }), site)
+    }
+  }
+}

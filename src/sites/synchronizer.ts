@@ -1,0 +1,302 @@
+/**
+ * The synchronizer of a region. While it is elected and the region has other sites, it runs a *session*: the bus is open, a
+ * sender reads, and receivers import. When the sites change, a new session begins where the nodes say that delivery had got to.
+ */
+
+import type { Cache } from '../client/cache.ts'
+import type { CacheClient } from '../client/cache-client.ts'
+import { LateValue } from '../client/codecs/late-value.ts'
+import { newVersion } from '../client/operations/version-origin.ts'
+import { refuseUnknown } from '../client/options/client-options.ts'
+import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
+import { isSender } from '../topology/sites.ts'
+import { Opcode } from '../wire/operations.ts'
+import type { SiteMessage } from '../wire/site-changes.ts'
+import { type RivalValue, readAnswer, SITE_STATUS, type SiteConflict } from '../wire/site-requests.ts'
+import type { SiteLinkStatus } from '../wire/site-status.ts'
+import type { Bus, BusContext } from './bus.ts'
+import { sendCopies } from './copies.ts'
+import { direct } from './direct.ts'
+import { Election } from './election.ts'
+import { Receiver } from './receiver.ts'
+import { Sender } from './sender.ts'
+import { clientOf, type Membership, persist, type Services, SiteClient } from './site-client.ts'
+import type {
+  ConflictingValue,
+  ConflictVersions,
+  Synchronizer,
+  SynchronizerOptions,
+  SynchronizerStatus,
+  SyncOptions,
+  SyncProgress,
+  SyncSelection,
+} from './synchronizer-types.ts'
+
+const QUEUE_BYTES = 64 * 1024 * 1024
+/** Failures with the same code are reported so often at most. */
+const REPORT_MS = 10_000
+
+type Listener<V> = (key: string, versions: ConflictVersions<V>) => unknown
+
+interface Session {
+  /** Of the membership. */
+  readonly name: string
+  readonly stop: AbortController
+  readonly ended: Promise<void>
+}
+
+/**
+ * Starts a synchronizer for the region of this client. It may start before the region has other sites.
+ * @throws CacheError INVALID_ARGUMENT for a wrong option or region, UNKNOWN_REGION, and what keeps the client from its cluster
+ */
+export async function synchronizer<V = unknown>(
+  region: Cache<V>,
+  options: SynchronizerOptions = {},
+): Promise<Synchronizer<V>> {
+  const cache = clientOf(region)
+  refuseUnknown(options, ['site', 'bus', 'onError', 'queueBytes'], 'synchronizer')
+  const { site, bus = direct(), onError = warn, queueBytes = QUEUE_BYTES } = options
+  if (typeof bus?.open !== 'function') throw invalidArgument('bus must be direct(…) or kafka(…)')
+  if (typeof onError !== 'function') throw invalidArgument('onError must be a function')
+  if (!Number.isSafeInteger(queueBytes) || queueBytes < 1)
+    throw invalidArgument('queueBytes must be a positive integer')
+  const client = new SiteClient(cache, cache.regionName)
+  await client.calls.locate('stats', undefined)
+  const { name, write } = client.calls.region.record(client.core.router.topology)
+  if (write !== undefined)
+    throw invalidArgument(
+      `the region ${name} writes to a database, so it can't have other sites: use a region without \`write\``,
+    )
+  const problem = wrongSite(client.membership, site)
+  if (problem !== undefined) throw problem
+  return new RegionSynchronizer(cache, client, { site, bus, onError, queueBytes })
+}
+
+interface Settings {
+  readonly site: string | undefined
+  readonly bus: Bus
+  readonly onError: (error: unknown) => void
+  readonly queueBytes: number
+}
+
+class RegionSynchronizer<V> implements Synchronizer<V> {
+  readonly #cache: CacheClient<V>
+  readonly #client: SiteClient
+  readonly #settings: Settings
+  readonly #stop = new AbortController()
+  readonly #election: Election
+  readonly #elections: Promise<void>
+  readonly #listeners = new Set<Listener<V>>()
+  /** By error code. */
+  readonly #reportedMs = new Map<string, number>()
+  readonly #forget: () => void
+  #session: Session | undefined
+  #sender: Sender | undefined
+  /** Of all earlier sessions. */
+  #ended: Promise<unknown> = Promise.resolve()
+
+  constructor(cache: CacheClient<V>, client: SiteClient, settings: Settings) {
+    this.#cache = cache
+    this.#client = client
+    this.#settings = settings
+    this.#election = new Election(client, this.#services(this.#stop.signal), () => this.#review())
+    this.#elections = this.#election.run()
+    this.#forget = cache.on('closed', () => void this.close())
+  }
+
+  on(event: 'conflict', listener: Listener<V>): () => void {
+    if (event !== 'conflict' || typeof listener !== 'function')
+      throw invalidArgument("a synchronizer has one event: on('conflict', (key, versions) => …)")
+    this.#listeners.add(listener)
+    return () => void this.#listeners.delete(listener)
+  }
+
+  async resolveConflict(key: string, value: V, versions: ConflictVersions<V>): Promise<boolean> {
+    const version = versions?.version
+    if (version === undefined)
+      throw invalidArgument('resolveConflict needs the versions that the event has given')
+    const entry = await this.#cache.getEntry(key, { read: 'majority' })
+    if (entry === undefined) return false
+    const { tags, accessControl, ttlRemaining } = entry
+    const ttl = ttlRemaining === undefined ? ('never' as const) : Math.max(1, Math.ceil(ttlRemaining))
+    const kept = { tags, ttl, ...(accessControl === undefined ? {} : { accessControl }) }
+    return (await this.#cache.set(key, value, { ...kept, when: { version } })).ok
+  }
+
+  async syncAcrossRegions(what: SyncSelection, options: SyncOptions = {}): Promise<SyncProgress> {
+    if (this.#stop.signal.aborted) throw new CacheError('CLOSED', 'the synchronizer is closed')
+    if (this.#client.membership === undefined)
+      throw invalidArgument(
+        `the region ${this.#cache.regionName} has no other sites: link them with \`ringcache site add\``,
+      )
+    return sendCopies(this.#client, this.#cache, this.#cache.handle, what, options)
+  }
+
+  async status(): Promise<SynchronizerStatus> {
+    const client = this.#client
+    const ask = {
+      opcode: Opcode.siteStatus,
+      request: () => new Uint8Array(0),
+      answer: readAnswer(SITE_STATUS),
+    }
+    const answers = await Promise.allSettled(client.core.router.nodes.map((at) => client.ask({ ...ask, at })))
+    const [first] = answers
+    if (first?.status === 'rejected' && answers.every(({ status }) => status === 'rejected'))
+      throw first.reason
+    const bySite = new Map<string, SiteLinkStatus>()
+    for (const row of answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : [])))
+      bySite.set(row.site, merged(row, bySite.get(row.site)))
+    return {
+      site: client.membership?.self.name ?? '',
+      isActive: this.#session !== undefined,
+      incoming: [...bySite.values()],
+      outgoing: [...(this.#sender?.outboxes ?? [])].map(([site, { bytes }]) => ({
+        site,
+        queuedBytes: bytes,
+      })),
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#stop.abort()
+    this.#forget()
+    this.#review()
+    await Promise.all([this.#elections, this.#ended])
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  #services(signal: AbortSignal): Services {
+    return { core: this.#client.core, signal, report: (error) => this.#report(error) }
+  }
+
+  #report(error: unknown): void {
+    const { code } = toCacheError(error)
+    const nowMs = this.#client.core.clock.nowMs()
+    if (nowMs - (this.#reportedMs.get(code) ?? Number.NEGATIVE_INFINITY) < REPORT_MS) return
+    this.#reportedMs.set(code, nowMs)
+    // The handler may throw, or be an async function that rejects.
+    new Promise((resolve) => resolve(this.#settings.onError(error))).catch(warn)
+  }
+
+  /** Begins and ends sessions. */
+  #review(): void {
+    const isWanted = this.#election.isElected && !this.#stop.signal.aborted
+    const membership = isWanted ? this.#client.membership : undefined
+    const name = membership && JSON.stringify([membership.origin, membership.sites.version])
+    if (name === this.#session?.name) return
+    this.#session?.stop.abort()
+    this.#ended = this.#session?.ended ?? this.#ended
+    this.#session = undefined
+    this.#sender = undefined
+    if (membership === undefined || name === undefined) return
+    const problem = wrongSite(membership, this.#settings.site)
+    if (problem !== undefined) {
+      this.#report(problem)
+      return
+    }
+    const stop = new AbortController()
+    const services = this.#services(stop.signal)
+    const ended = this.#ended.then(() => this.#run(membership, services)).catch(services.report)
+    this.#session = { name, stop, ended }
+  }
+
+  async #run(membership: Membership, services: Services): Promise<void> {
+    const { bus, queueBytes } = this.#settings
+    const { signal } = services
+    const context = this.#context(membership, services)
+    const connection = await persist(services, () => bus.open(context))
+    if (connection === undefined) return
+    if (!signal.aborted && isSender(membership.sites, membership.self.name)) {
+      const conflict = (one: SiteConflict): void => void this.#raise(one).catch(services.report)
+      this.#sender = new Sender(this.#client, services, { membership, connection, queueBytes, conflict })
+      await this.#sender.run()
+    }
+    if (!signal.aborted) await new Promise((resolve) => signal.addEventListener('abort', resolve))
+    await connection.close()
+  }
+
+  #context({ sites, self }: Membership, services: Services): BusContext {
+    const region = this.#cache.regionName
+    const peers = sites.members.filter((member) => member !== self)
+    // A broker also has what was sent before this site joined.
+    const takes = ({ region: name, origin, newestSite }: SiteMessage): boolean =>
+      name === region &&
+      newestSite >= self.id &&
+      peers.some(
+        (peer) =>
+          peer.id === origin.site && peer.clusterId === origin.clusterId && isSender(sites, peer.name),
+      )
+    const own = new Receiver(this.#client, services, takes)
+    return {
+      region,
+      site: self.name,
+      peers: peers.map(({ name, address }) => ({ name, address })),
+      signal: services.signal,
+      report: services.report,
+      receive: (message) => own.receive(message),
+      receiverAt(site, cache) {
+        const report = (cause: unknown): void => {
+          const { code, message } = toCacheError(cause)
+          services.report(
+            new CacheError(code, `the site ${site} does not get the changes of ${region}: ${message}`, {
+              cause,
+            }),
+          )
+        }
+        const receiver = new Receiver(new SiteClient(cache, region), { ...services, report }, () => true)
+        return (message) => receiver.receive(message)
+      },
+    }
+  }
+
+  async #raise({ key, version, winner, loser }: SiteConflict): Promise<void> {
+    const { core } = this.#client
+    const { handle } = this.#cache
+    const stored = Buffer.from(key).toString()
+    if (this.#listeners.size === 0 || !stored.startsWith(handle.prefix)) return
+    const decoded = async ({ site, timeMs, codec, bytes }: RivalValue): Promise<ConflictingValue<V>> => {
+      let value: unknown
+      try {
+        value = core.values.decode(codec, bytes, 0, bytes.length, false, handle.unprefixed, stored)
+      } catch (error) {
+        if (!(error instanceof LateValue)) throw error
+        value = await error.later()
+      }
+      // The type of a region's values is the application's word.
+      return { site, value: value as V, writtenAt: timeMs }
+    }
+    const versions = Object.assign([await decoded(winner), await decoded(loser)] as const, {
+      version: newVersion(version.epoch, version.sequence, core.router.topology.clusterId),
+    })
+    await Promise.all(
+      [...this.#listeners].map(async (listener) => listener(stored.slice(handle.prefix.length), versions)),
+    )
+  }
+}
+
+function wrongSite(membership: Membership | undefined, site: string | undefined): CacheError | undefined {
+  if (membership === undefined || site === undefined || site === membership.self.name) return undefined
+  return invalidArgument(
+    `this cluster is the site ${membership.self.name}, not ${site}: check the client's nodes`,
+  )
+}
+
+function merged(a: SiteLinkStatus, b: SiteLinkStatus | undefined): SiteLinkStatus {
+  if (b === undefined) return a
+  return {
+    ...a,
+    lagMs: Math.max(a.lagMs, b.lagMs),
+    silentMs: a.silentMs === undefined ? b.silentMs : Math.min(a.silentMs, b.silentMs ?? a.silentMs),
+    imported: a.imported + b.imported,
+    gaps: a.gaps + b.gaps,
+    conflicts: a.conflicts + b.conflicts,
+    dropped: a.dropped + b.dropped,
+  }
+}
+
+function warn(error: unknown): void {
+  process.emitWarning(`ringcache/sites: ${toCacheError(error).message}`)
+}

@@ -1,0 +1,263 @@
+/**
+ * The operations of a synchronizer (docs/internals/wire-format.md, "Sites"). All have the same frame:
+ *
+ * ```
+ * body   := region:varint partitionEpoch:varint partition:varint request:blob
+ * result := answer:blob
+ * ```
+ * IMPORT is answered as a search is (searches.ts).
+ */
+
+import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
+import {
+  atEnd,
+  blob,
+  choice,
+  flag,
+  type Layout,
+  list,
+  optional,
+  struct,
+  text,
+  uint8,
+  varint,
+} from './layouts.ts'
+import type { AskedPartition } from './searches.ts'
+import {
+  CURSORS,
+  type Cursor,
+  ORIGIN,
+  type Origin,
+  POSITION,
+  type Position,
+  SECTION,
+  type Section,
+  SITE_CHANGE,
+  type SiteChange,
+} from './site-changes.ts'
+import type { SiteLinkStatus } from './site-status.ts'
+
+export function encode<T>(layout: Layout<T>, value: T): Uint8Array {
+  const w = new ByteWriter(256)
+  layout.write(w, value)
+  return w.toBytes()
+}
+
+/** @throws CacheError PROTOCOL_ERROR */
+export function decode<T>(layout: Layout<T>, bytes: Uint8Array): T {
+  const r = new ByteReader(bytes)
+  return atEnd(r, layout.read(r))
+}
+
+/** How far a sender has read a stream. */
+export interface FeedPlace {
+  readonly stream: number
+  readonly read: Position
+  /** For the node that wrote it, to find its place. */
+  readonly record: number
+  /** Under which it was last read. */
+  readonly partitionEpoch: number
+}
+
+export interface FeedRequest {
+  /** The id of the sender's site. */
+  readonly site: number
+  readonly waitMs: number
+  /** How far the streams of tags have come in this site. */
+  readonly tagsSeen: readonly Cursor[]
+  /** `delivered`: all other sites have the changes up to there. */
+  readonly places: readonly { readonly place: FeedPlace; readonly delivered: Position }[]
+}
+
+export interface FeedPart {
+  readonly place: FeedPlace
+  /** `behind`: more is to be read. `elsewhere`: another node is primary. */
+  readonly state: 'current' | 'behind' | 'elsewhere'
+  /** Set if the changes up to there were not read: they are delivered, or lost. */
+  readonly from: Position | undefined
+  /** Set if the cursors of the other sites have to move there. */
+  readonly to: Position | undefined
+  /** A copy whose value is too large for a frame has no bytes, and `large` names the version of that value. */
+  readonly changes: readonly { readonly change: SiteChange; readonly large: Position | undefined }[]
+}
+
+export interface RivalValue {
+  readonly site: string
+  readonly timeMs: number
+  readonly codec: number
+  readonly bytes: Uint8Array
+}
+
+export interface SiteConflict {
+  readonly key: Uint8Array
+  /** Of the entry that the import has left. */
+  readonly version: Position
+  readonly winner: RivalValue
+  readonly loser: RivalValue
+}
+
+export interface FeedAnswer {
+  readonly wallMs: number
+  /** Streams without a part have nothing new. */
+  readonly parts: readonly FeedPart[]
+  /** The cursors of the other sites' streams of tags, if this node has them. */
+  readonly tagsSeen: readonly Cursor[]
+  readonly conflicts: readonly SiteConflict[]
+}
+
+export interface ImportedSection {
+  readonly section: Section
+  /** Whether no earlier section of its stream is under way, so that a missing range is a gap. */
+  readonly isFirst: boolean
+  /** For each change with a value: no tag that it had not seen has a mark up to this one. */
+  readonly stamps: readonly number[]
+}
+
+export interface ImportRequest {
+  readonly origin: Origin
+  /** Ascending. Empty in IMPORT_UPLOADED. */
+  readonly partitions: readonly AskedPartition[]
+  readonly sections: readonly ImportedSection[]
+}
+
+/** `begin` precedes the invalidation of the tags in a range of the stream of tags, and `finish` follows it. */
+export interface TagImportRequest {
+  readonly origin: Origin
+  readonly step: 'begin' | 'finish'
+  readonly from: Position
+  readonly to: Position
+  readonly asOfMs: number
+  readonly changes: number
+  /** The last `regionRestart` among the changes. */
+  readonly restart: Position | undefined
+}
+
+/** An invalidation that the stream of tags has recorded. The marks of its tags must exceed `mark`. */
+export interface Announcement {
+  readonly site: number
+  readonly position: Position
+  readonly mark: number
+}
+
+export interface TagImportAnswer {
+  /** The changes up to there are known already. */
+  readonly cursor: Position
+  /** Undefined: nothing is left to do. */
+  readonly announcement: Announcement | undefined
+  /** Whether the whole region has to be cleared. */
+  readonly clears: boolean
+}
+
+export interface AnnounceRequest {
+  readonly staleMs: number
+  readonly tags: readonly Uint8Array[]
+}
+
+export interface CopyRequest {
+  readonly key: Uint8Array
+  readonly mayBeLarge: boolean
+}
+
+export interface CopyAnswer {
+  readonly outcome: 'sent' | 'absent' | 'large'
+  readonly bytes: number
+}
+
+const PLACE = struct<FeedPlace>({ stream: varint, read: POSITION, record: varint, partitionEpoch: varint })
+const RIVAL = struct<RivalValue>({ site: text(64), timeMs: varint, codec: uint8, bytes: blob })
+
+export const FEED_REQUEST: Layout<FeedRequest> = struct<FeedRequest>({
+  site: varint,
+  waitMs: varint,
+  tagsSeen: CURSORS,
+  places: list(struct<FeedRequest['places'][number]>({ place: PLACE, delivered: POSITION }), 'places'),
+})
+
+export const FEED_ANSWER: Layout<FeedAnswer> = struct<FeedAnswer>({
+  wallMs: varint,
+  parts: list(
+    struct<FeedPart>({
+      place: PLACE,
+      state: choice(['current', 'behind', 'elsewhere'], 'state of a stream'),
+      from: optional(POSITION),
+      to: optional(POSITION),
+      changes: list(
+        struct<FeedPart['changes'][number]>({ change: SITE_CHANGE, large: optional(POSITION) }),
+        'changes',
+      ),
+    }),
+    'streams',
+  ),
+  tagsSeen: CURSORS,
+  conflicts: list(
+    struct<SiteConflict>({ key: blob, version: POSITION, winner: RIVAL, loser: RIVAL }),
+    'conflicts',
+  ),
+})
+
+export const IMPORT_REQUEST: Layout<ImportRequest> = struct<ImportRequest>({
+  origin: ORIGIN,
+  partitions: list(struct<AskedPartition>({ partition: varint, partitionEpoch: varint }), 'partitions'),
+  sections: list(
+    struct<ImportedSection>({ section: SECTION, isFirst: flag, stamps: list(varint, 'stamps') }),
+    'sections',
+  ),
+})
+
+export const TAG_IMPORT_REQUEST: Layout<TagImportRequest> = struct<TagImportRequest>({
+  origin: ORIGIN,
+  step: choice(['begin', 'finish'], 'step'),
+  from: POSITION,
+  to: POSITION,
+  asOfMs: varint,
+  changes: varint,
+  restart: optional(POSITION),
+})
+
+export const ANNOUNCEMENT: Layout<Announcement> = struct<Announcement>({
+  site: varint,
+  position: POSITION,
+  mark: varint,
+})
+
+export const TAG_IMPORT_ANSWER: Layout<TagImportAnswer> = struct<TagImportAnswer>({
+  cursor: POSITION,
+  announcement: optional(ANNOUNCEMENT),
+  clears: flag,
+})
+
+export const ANNOUNCE_REQUEST: Layout<AnnounceRequest> = struct<AnnounceRequest>({
+  staleMs: varint,
+  tags: list(blob, 'tags', 1024),
+})
+
+export const COPY_REQUEST: Layout<CopyRequest> = struct<CopyRequest>({ key: blob, mayBeLarge: flag })
+
+export const COPY_ANSWER: Layout<CopyAnswer> = struct<CopyAnswer>({
+  outcome: choice(['sent', 'absent', 'large'], 'outcome of a copy'),
+  bytes: varint,
+})
+
+export const SITE_STATUS: Layout<readonly SiteLinkStatus[]> = list(
+  struct<SiteLinkStatus>({
+    region: text(256),
+    site: text(64),
+    lagMs: varint,
+    silentMs: optional(varint),
+    imported: varint,
+    gaps: varint,
+    conflicts: varint,
+    dropped: varint,
+  }),
+  'sites',
+)
+
+/** The payload of a result. */
+export function answerOf<T>(layout: Layout<T>, value: NoInfer<T>): Uint8Array {
+  return encode(blob, encode(layout, value))
+}
+
+/** Reads what `answerOf` has written. The value does not refer to the frame. */
+export function readAnswer<T>(layout: Layout<T>): (r: ByteReader) => T {
+  return (r) => decode(layout, new Uint8Array(r.blob()))
+}

@@ -1,0 +1,241 @@
+import { describe, expect, test } from 'vitest'
+import { sitesAdmin } from '../../../src/node/admin/sites-admin.ts'
+import { type ConflictVersions, synchronizer } from '../../../src/sites/index.ts'
+import { linkedSites } from '../../support/linked-sites.ts'
+
+const KEYS = Array.from({ length: 24 }, (_, i) => `k${i}`)
+
+describe('two active sites', () => {
+  test('sets, deletes, expiry times, tags and atomic groups travel both ways, and nothing comes back', async () => {
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { cluster: { nodes: 3 } })
+    await run(eu.cache.set('a', { n: 1 }, { ttl: '1m', tags: ['t'] }))
+    await run(us.cache.mset({ b: 2, c: 3, '{g}2': 0 }))
+    await settle()
+    const entry = await run(us.cache.getEntry('a'))
+    expect(entry).toMatchObject({ value: { n: 1 }, tags: ['t'] })
+    expect(entry?.ttlRemaining).toBeLessThan(59_000)
+    expect(await run(eu.cache.mget(['b', 'c']))).toEqual([2, 3])
+
+    await run(eu.cache.delete('b'))
+    await run(eu.cache.expire('c', '10s'))
+    await run(us.cache.expire('a', '1h'))
+    await run(eu.cache.atomic().set('{g}1', 1).delete('{g}2').set('{g}1', 4).execute())
+    await settle()
+    expect(await run(us.cache.mget(['b', '{g}1', '{g}2']))).toEqual([undefined, 4, undefined])
+    expect(await run(us.cache.ttl('c'))).toBeLessThan(10_000)
+    expect(await run(eu.cache.ttl('a'))).toBeGreaterThan(60_000)
+    expect(await us.from(eu)).toMatchObject({ imported: 5, gaps: 0, conflicts: 0, dropped: 0 })
+    expect([...eu.errors, ...us.errors]).toEqual([])
+  })
+
+  test('an idle link logs nothing, and its lag grows once it is cut', async () => {
+    const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'], { sites: { source: 'eu' } })
+    await run(eu.cache.set('a', 1))
+    await run(us.sync.close())
+    await settle()
+    const logged = (): number | undefined => us.cluster.nodes[0]?.core?.dataPlane?.replicator.backlog.end
+    const before = logged()
+    await eu.cluster.time.advance(5000)
+    expect(logged()).toBe(before ?? 'a number')
+    expect((await us.from(eu))?.lagMs).toBeLessThan(1500)
+    cut(true)
+    await eu.cluster.time.advance(5000)
+    expect((await us.from(eu))?.lagMs).toBeGreaterThanOrEqual(5000)
+  })
+
+  test('clears and patterns reach keys that only the other site holds', async () => {
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
+      sites: { mode: 'invalidate' },
+      cluster: { node: { partitionCount: 32 } },
+    })
+    const keys = ['user:1', 'user:1:cart', 'user:2', 'post:1', 'note*']
+    for (const key of keys) await run(us.cache.getOrSet(key, () => key))
+    await run(eu.cache.getOrSet('post:2', () => 'kept'))
+    await run(eu.cache.invalidate('cascade', 'user:1'))
+    await run(eu.cache.invalidate('pattern', 'post:*1'))
+    await run(eu.cache.invalidate('pattern', 'note\\*'))
+    await settle()
+    expect(await run(us.cache.keys())).toEqual(['user:2'])
+    expect(await run(eu.cache.keys())).toEqual(['post:2'])
+    await run(eu.cache.clear())
+    await settle()
+    expect(await run(us.cache.keys())).toEqual([])
+  })
+
+  test('a tag is invalidated where only the other site has entries, also for reads that name it, with few records', async () => {
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
+      sites: { mode: 'invalidate' },
+      cluster: { nodes: 3, node: { partitionCount: 64 } },
+    })
+    await run(us.cache.getOrSet('tagged', () => 1, { tags: ['t'] }))
+    await run(us.cache.getOrSet('graced', () => 1, { tags: ['s'], ttl: '1m', grace: '1m' }))
+    await run(us.cache.getOrSet('plain', () => 2))
+    const logged = (): number => eu.cluster.nodes[0]?.core?.dataPlane?.replicator.backlog.end ?? Number.NaN
+    const before = logged()
+    await run(eu.cache.invalidateTags('t'))
+    expect(logged() - before).toBeLessThan(4)
+    await run(eu.cache.invalidateTags('s', { mode: 'stale' }))
+    await settle()
+    expect(await run(us.cache.mget(['tagged', 'graced', 'plain']))).toEqual([undefined, undefined, 2])
+    expect(await run(us.cache.get('graced', { allowStale: true }))).toBe(1)
+    expect(await run(us.cache.get('plain', { tags: ['t'] }))).toBeUndefined()
+  })
+
+  test('a value that follows the invalidation of its tag arrives, whichever site has invalidated it', async () => {
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { cluster: { nodes: 3 } })
+    await run(eu.cache.invalidateTags('t'))
+    await run(
+      eu.cache.mset(
+        KEYS.map((key) => [key, 1] as const),
+        { tags: ['t'] },
+      ),
+    )
+    await settle()
+    expect(await run(us.cache.mget(KEYS))).toEqual(KEYS.map(() => 1))
+    await run(us.cache.set('b', 2, { tags: ['t'] }))
+    await settle()
+    expect(await run(eu.cache.get('b'))).toBe(2)
+  })
+
+  test('a stale-mode delete leaves the grace period in the other site', async () => {
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
+    await run(eu.cache.set('a', 1, { ttl: '1m', grace: '1m' }))
+    await run(eu.cache.delete('a', { mode: 'stale' }))
+    await settle()
+    expect(await run(us.cache.get('a'))).toBeUndefined()
+    expect(await run(us.cache.get('a', { allowStale: true }))).toBe(1)
+  })
+
+  test('near caches and watches of a coherent region hear of imports, and encrypted values stay readable', async () => {
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
+      cluster: { regions: [{ coherent: true }] },
+      client: { nearCache: true, encryption: { keys: [Buffer.alloc(32, 7).toString('base64')] } },
+    })
+    await run(eu.cache.set('a', 1))
+    await settle()
+    expect(await run(us.cache.get('a'))).toBe(1)
+    expect(us.cache.peek('a')).toBe(1)
+    const watch = await run(us.cache.watch('a'))
+    await run(eu.cache.set('a', 2))
+    expect((await run(watch[Symbol.asyncIterator]().next())).value).toMatchObject({ type: 'set', value: 2 })
+    expect(await run(us.cache.get('a'))).toBe(2)
+  })
+
+  test('the later of two concurrent sets wins, and a resolver merges them unless the entry has changed', async () => {
+    const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'])
+    const raised = new Map<string, ConflictVersions>()
+    eu.sync.on('conflict', (key, versions) => raised.set(key, versions))
+    cut(true)
+    await run(eu.cache.mset({ a: 'eu', b: 'eu' }))
+    await settle()
+    await run(us.cache.mset({ a: 'us', b: 'us' }, { tags: ['t'], ttl: '1m' }))
+    cut(false)
+    await settle()
+    expect([await run(eu.cache.get('a')), await run(us.cache.get('a'))]).toEqual(['us', 'us'])
+    const [a, b] = [raised.get('a') as ConflictVersions, raised.get('b') as ConflictVersions]
+    expect(a.map(({ site, value }) => [site, value])).toEqual([
+      ['us', 'us'],
+      ['eu', 'eu'],
+    ])
+    await run(eu.cache.set('b', 'newer'))
+    expect(await run(eu.sync.resolveConflict('a', 'both', a))).toBe(true)
+    expect(await run(eu.sync.resolveConflict('b', 'both', b))).toBe(false)
+    await settle()
+    expect(await run(us.cache.mget(['a', 'b']))).toEqual(['both', 'newer'])
+    expect(await run(us.cache.getEntry('a'))).toMatchObject({ tags: ['t'], expiresAt: expect.any(Number) })
+    expect(await us.from(eu)).toMatchObject({ conflicts: 2 })
+  })
+
+  test('a large set travels as a delete, and syncAcrossRegions sends it whole', async () => {
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { client: { compression: false } })
+    const large = Buffer.alloc(500_000, 'ringcache')
+    await run(eu.cache.mset({ 'x:large': 0, 'x:small': 1 }))
+    await run(eu.cache.set('x:large', large, { tags: ['t'], ttl: '1h' }))
+    await settle()
+    expect(await run(us.cache.has('x:large'))).toBe(false)
+    expect(await run(eu.sync.syncAcrossRegions({ pattern: 'x:*' }))).toMatchObject({ sent: 2, skipped: 0 })
+    const entry = await run(us.cache.getEntry<Buffer>('x:large'))
+    expect([entry && large.equals(entry.value), entry?.tags]).toEqual([true, ['t']])
+    expect(await run(eu.sync.syncAcrossRegions('absent'))).toEqual({ sent: 0, skipped: 1, bytes: 0 })
+  })
+
+  test('copies that cross leave the entry in both sites', async () => {
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
+    await run(eu.cache.set('a', 1))
+    await settle()
+    await run(Promise.all([eu.sync.syncAcrossRegions('a'), us.sync.syncAcrossRegions('a')]))
+    expect([await run(eu.cache.get('a')), await run(us.cache.get('a'))]).toEqual([1, 1])
+  })
+
+  test('wrong options are refused', async () => {
+    const { eu, run } = await linkedSites(['eu', 'us'], { sites: { mode: 'invalidate' } })
+    await expect(run(synchronizer(eu.cache, { site: 'us' }))).rejects.toThrow('is the site eu, not us')
+    await expect(run(synchronizer(eu.cache.region('none')))).rejects.toMatchObject({ code: 'UNKNOWN_REGION' })
+    await expect(run(eu.sync.syncAcrossRegions('a'))).rejects.toThrow('no values travel')
+  })
+})
+
+describe('faults', () => {
+  test('a takeover in each site and a new synchronizer leave no gap', async () => {
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { cluster: { nodes: 3 } })
+    await run(eu.cache.mset(KEYS.map((key) => [key, 1] as const)))
+    await run(eu.sync.close())
+    for (const { cluster } of [eu, us]) cluster.killNode(cluster.nodes[0] as (typeof cluster.nodes)[0])
+    await run(eu.cache.mset(KEYS.slice(12).map((key) => [key, 2] as const)))
+    await eu.start()
+    await settle()
+    await settle()
+    expect(await run(us.cache.mget(KEYS))).toEqual(KEYS.map((_, i) => (i < 12 ? 1 : 2)))
+    expect(await us.from(eu)).toMatchObject({ gaps: 0, dropped: 0 })
+  })
+
+  test('the writes of another region make no gap while no synchronizer runs', async () => {
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
+      cluster: { regions: [{}, { name: 'other' }], node: { backlogBytes: 8192 } },
+    })
+    await run(eu.cache.set('a', 1))
+    await settle()
+    await run(eu.sync.close())
+    await run(eu.cache.region('other').mset(KEYS.map((key) => [key, Buffer.alloc(800)] as const)))
+    await eu.start()
+    await run(us.cache.set('b', 2))
+    await settle()
+    expect([await run(us.cache.get('a')), await run(eu.cache.get('b'))]).toEqual([1, 2])
+  })
+
+  test('the queue stays within its bound during a cut', async () => {
+    const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'], { queueBytes: 16_384 })
+    await run(eu.cache.mset({ kept: 1, k0: 'old' }))
+    await settle()
+    cut(true)
+    for (let round = 0; round < 5; round++) {
+      await run(eu.cache.mset(KEYS.map((key) => [key, Buffer.alloc(900, round)] as const)))
+      await eu.cluster.time.advance(300)
+      expect((await run(eu.sync.status())).outgoing[0]?.queuedBytes).toBeLessThanOrEqual(16_384)
+    }
+    cut(false)
+    await settle()
+    expect(await run(us.cache.get('kept'))).toBe(1)
+    expect(await run(us.cache.get('k0'))).not.toBe('old')
+    expect(await us.from(eu)).toMatchObject({ gaps: 0 })
+  })
+
+  test('a cluster that is no member is refused', async () => {
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
+    await run(us.sync.close())
+    const { admin } = us.cluster.nodes[0]?.core ?? {}
+    const sites = us.cluster.nodes[0]?.core?.dataPlane?.topology.regions[0]?.sites
+    if (admin === undefined || sites === undefined) throw new Error('not linked')
+    const members = sites.members.map((member) =>
+      member.name === 'eu' ? { ...member, clusterId: 'ab' } : member,
+    )
+    const changed = { ...sites, members, version: sites.version + 1 }
+    await run(
+      sitesAdmin(admin).changeSites({ region: 'default', expectedVersion: sites.version, sites: changed }),
+    )
+    await run(eu.cache.set('a', 1))
+    await settle()
+    expect(await run(us.cache.has('a'))).toBe(false)
+    expect(eu.errors).toMatchObject([{ code: 'PERMISSION_DENIED' }])
+  })
+})
