@@ -1,9 +1,14 @@
 /** The sites of the regions of one cluster, as that cluster knows them. */
 
+import { toCacheError } from '../../kernel/errors.ts'
+import { sleep } from '../../kernel/sleep.ts'
 import { type SiteLink, siteLinks } from '../../observability/cluster/site-links.ts'
 import type { ListSitesReply, SitesMessage } from '../../wire/admin-sites.ts'
 import { type Listing, listing } from '../inspection.ts'
 import type { AdminLink } from '../link.ts'
+
+const RETRY_MS = 100
+const NEW_REGION_MS = 10_000
 
 export class AdminSites {
   readonly #link: AdminLink
@@ -27,6 +32,18 @@ export class AdminSites {
   /** One step of `addSite`, `removeSite` and `promoteSite`, which keep the sites consistent. Prefer those. */
   async change(region: string, expectedVersion: number, sites: SitesMessage): Promise<void> {
     await this.#link.nodes.any().changeSites({ region, expectedVersion, sites })
+  }
+
+  /** Clears a region that its client may not have heard of yet, because it is new or has a new number. */
+  async clear(region: { clear(): Promise<unknown> }): Promise<void> {
+    for (let waitedMs = 0; ; waitedMs += RETRY_MS) {
+      try {
+        return void (await region.clear())
+      } catch (error) {
+        if (toCacheError(error).code !== 'UNKNOWN_REGION' || waitedMs >= NEW_REGION_MS) throw error
+      }
+      await sleep(this.#link.scheduler, RETRY_MS)
+    }
   }
 
   /** Replaces a region by an empty one with the same settings and this number. A step of `addSite`. */

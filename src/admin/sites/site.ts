@@ -99,7 +99,7 @@ export class SiteRegion {
   }
 
   async clear(): Promise<void> {
-    await inSite(this.site, () => this.site.cache.region(this.name).clear())
+    await inSite(this.site, () => this.site.admin.sites.clear(this.site.cache.region(this.name)))
   }
 
   emptying(reason: string): Emptying {

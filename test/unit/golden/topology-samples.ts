@@ -213,6 +213,14 @@ const SITES: RegionSites = {
   version: 2,
 }
 
+/** The last region is linked with another cluster. */
+const withSites: Topology = {
+  ...atLevel7,
+  regions: atLevel7.regions.map((region, i, { length }) =>
+    i === length - 1 ? { ...region, sites: SITES } : region,
+  ),
+}
+
 /** In the order of their numbers. */
 const TRANSFORMS: TransformOf = {
   NodeJoined: { kind: 'NodeJoined', node: joining },
@@ -361,6 +369,18 @@ export async function topologySamples(): Promise<Sample[]> {
       bytes: encodeTopology(failedOver, 'node'),
       read: decodeTopology,
       value: failedOver,
+    },
+    {
+      name: 'record with sites',
+      bytes: encodeTopology(withSites, 'node'),
+      read: decodeTopology,
+      value: withSites,
+    },
+    {
+      name: 'record with sites for clients',
+      bytes: encodeTopology(withSites, 'client'),
+      read: decodeTopology,
+      value: { ...forClients(topology), regions: withSites.regions },
     },
     {
       name: 'record with groups',
