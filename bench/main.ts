@@ -27,6 +27,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   restart: () => import('./restart.ts'),
   security: () => import('./security.ts'),
   shop: () => import('./shop.ts'),
+  sites: () => import('./sites.ts'),
   snapshot: () => import('./snapshot.ts'),
   stores: () => import('./stores.ts'),
   tags: () => import('./tags.ts'),

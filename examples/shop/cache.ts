@@ -3,6 +3,7 @@
 import type { Store } from 'express-session'
 import { connect, type DataStore, type StoredCache } from 'ringcache'
 import { RingcacheStore } from 'ringcache/express-session'
+import { synchronizer } from 'ringcache/sites'
 import { Warmer } from 'ringcache/warming'
 import type { Cart } from './database.ts'
 
@@ -16,7 +17,7 @@ export interface ShopCache {
     tags: readonly string[],
     render: () => Promise<string | undefined>,
   ): Promise<string | undefined>
-  /** Once this has returned, no process serves an older page with the tag. */
+  /** Once this has returned, no process of this site serves an older page with the tag. Other sites follow. */
   invalidate(tag: string): Promise<unknown>
   /** Counts a request of this client in all processes. */
   admit(client: string): Promise<{ readonly allowed: boolean; readonly retryAfterMs: number }>
@@ -25,13 +26,24 @@ export interface ShopCache {
   close(): Promise<void>
 }
 
+/** For a shop that runs in several sites. They share the database, and `ringcache site add` has linked their pages. */
+export interface ShopSite {
+  readonly name: string
+  /** Locks do not span sites, so all sites take theirs from the cluster with these addresses. */
+  readonly lockNodes: readonly string[]
+}
+
 export const REQUESTS_PER_MINUTE = 120
 
 /**
  * @param nodes addresses of a cluster with the regions of cluster.yaml. Without any, the cache is in this process.
  * @param cartTable the table of carts, if the database has one
  */
-export async function openCache(nodes: readonly string[], cartTable?: DataStore<Cart>): Promise<ShopCache> {
+export async function openCache(
+  nodes: readonly string[],
+  cartTable?: DataStore<Cart>,
+  site?: ShopSite,
+): Promise<ShopCache> {
   const regions = [
     { name: 'pages' },
     { name: 'sessions', size: '16mb' },
@@ -44,6 +56,8 @@ export async function openCache(nodes: readonly string[], cartTable?: DataStore<
     name: 'shop', // as the dashboard shows it
     timeout: '10s', // a customer would rather wait for a failover than see an error
   })
+  // One process of each site is elected to send the invalidations to the others. It ends with the client.
+  if (site) await synchronizer(pages, { site: site.name })
   const limits = pages.region('limits')
   const carts = cartTable && pages.region<Cart>('carts', { store: cartTable, flushInterval: '1s' })
   carts?.on('storeError', ({ error }) =>
@@ -56,9 +70,14 @@ export async function openCache(nodes: readonly string[], cartTable?: DataStore<
     invalidate: (tag) => pages.invalidateTags(tag),
     admit: (client) =>
       limits.rateLimit(client, { limit: REQUESTS_PER_MINUTE, window: '1m', whenUnavailable: 'allow' }),
-    // On a busy machine the queue for a popular product can take longer than the default of 10 s.
-    withLock: (name, work) =>
-      pages.withLock(name, ({ fencingToken }) => work(fencingToken), { waitTimeout: '25s' }),
+    async withLock(name, work) {
+      // Only a sale connects, so the shop shows its pages while the site with the locks is cut off.
+      await using shared = site && (await connect({ nodes: site.lockNodes, region: 'pages', timeout: '10s' }))
+      // On a busy machine the queue for a popular product can take longer than the default of 10 s.
+      return await (shared ?? pages).withLock(name, ({ fencingToken }) => work(fencingToken), {
+        waitTimeout: '25s',
+      })
+    },
     close: () => pages.close(), // flushes the carts
   }
 }

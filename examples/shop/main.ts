@@ -5,6 +5,10 @@
  *   npm run shop
  *   PORT=8081 npm run shop -- 127.0.0.1:7401 127.0.0.1:7402
  *   SHOP_DATABASE=postgres://user:password@127.0.0.1/shop npm run shop
+ *
+ * In several sites, each shop names its site, and all name the same cluster for their locks:
+ *
+ *   SHOP_SITE=us SHOP_LOCKS=127.0.0.1:7401 npm run shop -- 127.0.0.1:7411
  */
 
 import { once } from 'node:events'
@@ -20,9 +24,14 @@ const PRODUCTS = 10_000
 const WARMED_CARTS_MAX = 10_000
 
 const nodes = process.argv.slice(2)
-const { PORT = '8080', SHOP_DATABASE = 'data/shop.db' } = process.env
+const { PORT = '8080', SHOP_DATABASE = 'data/shop.db', SHOP_SITE, SHOP_LOCKS } = process.env
 const isPostgres = /^postgres(ql)?:/.test(SHOP_DATABASE)
 
+const site = await attempt(async () => {
+  if (!SHOP_SITE) return undefined
+  if (!SHOP_LOCKS || nodes.length === 0) throw new Error('SHOP_SITE needs a cluster and SHOP_LOCKS.')
+  return { name: SHOP_SITE, lockNodes: SHOP_LOCKS.split(',') }
+}, "Give the addresses of this site's cluster, and set SHOP_LOCKS in all sites to those of the same one.")
 const postgres = isPostgres
   ? await attempt(
       () => PostgresDatabase.open(SHOP_DATABASE, PRODUCTS),
@@ -30,7 +39,7 @@ const postgres = isPostgres
     )
   : undefined
 const cache = await attempt(
-  () => openCache(nodes, postgres?.cartTable),
+  () => openCache(nodes, postgres?.cartTable, site),
   'Give no arguments, or the addresses of a cluster that runs: npm start -- --config examples/shop/cluster.yaml',
 )
 const database =

@@ -1,6 +1,6 @@
 /**
- * Node processes of this checkout on loopback ports, with any options of cluster.yaml. For another build, or for faults of the
- * network, disk or clock, use `ProcessCluster`.
+ * Node processes of this checkout on loopback ports, with any options of cluster.yaml. For faults of the network,
+ * disk or clock, use `ProcessCluster`.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process'
@@ -12,8 +12,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { stringify } from 'yaml'
 import { connect } from '../../src/client/connect.ts'
+import type { ConnectOptions } from '../../src/client/options/client-options.ts'
 
-const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+const THIS_BUILD = fileURLToPath(new URL('../..', import.meta.url))
 /** These limits only end a start that hangs: a slow and busy machine stays far below them. */
 const START_MS_MAX = 120_000
 const PROBE_TIMEOUTS = { timeout: 30_000, connectTimeout: 60_000 } as const
@@ -35,11 +36,15 @@ export interface NodeProcesses extends AsyncDisposable {
   start(id: string): void
 }
 
-/** @param more options of cluster.yaml besides name and nodes. */
+/**
+ * @param more options of cluster.yaml besides name and nodes.
+ * @param options `client`: what a client needs besides the addresses. `build`: another checkout, whose nodes are started.
+ */
 export async function startNodeProcesses(
   firstPort: number,
   count: number,
   more: object = {},
+  { client = {}, build = THIS_BUILD }: { client?: ConnectOptions; build?: string } = {},
 ): Promise<NodeProcesses> {
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-nodes-'))
   const config = join(folder, 'cluster.yaml')
@@ -49,7 +54,7 @@ export async function startNodeProcesses(
   }))
   writeFileSync(config, stringify({ name: 'test', nodes: list, log: { level: 'warn' }, ...more }))
   const run = (id: string): ChildProcess =>
-    spawn(process.execPath, [MAIN, 'start', '--config', config, '--node', id], {
+    spawn(process.execPath, [join(build, 'dist/cli/main.js'), 'start', '--config', config, '--node', id], {
       stdio: ['ignore', 'ignore', 'inherit'],
     })
   const nodes: NodeProcess[] = list.map(({ id, address }) => ({ id, address, child: run(id) }))
@@ -72,13 +77,19 @@ export async function startNodeProcesses(
     await gone
     return child.exitCode
   }
+  // An interrupted benchmark must not leave nodes behind.
+  const killAll = (): void => {
+    for (const { child } of nodes) child.kill('SIGKILL')
+  }
+  process.once('exit', killAll)
   const dispose = async (): Promise<void> => {
+    process.off('exit', killAll)
     await Promise.all(nodes.map((node) => kill(node.id)))
     rmSync(folder, { recursive: true, force: true })
   }
   const addresses = list.map((node) => node.address)
   try {
-    await serving(addresses)
+    await serving(addresses, client)
   } catch (error) {
     await dispose()
     throw error
@@ -87,11 +98,11 @@ export async function startNodeProcesses(
 }
 
 /** Waits until a write that every replica has to acknowledge goes through on each node's partitions. */
-async function serving(addresses: readonly string[]): Promise<void> {
+async function serving(addresses: readonly string[], client: ConnectOptions): Promise<void> {
   const giveUpMs = performance.now() + START_MS_MAX
   for (;;) {
     try {
-      await using cache = await connect({ nodes: addresses, ...PROBE_TIMEOUTS, durability: 'all' })
+      await using cache = await connect({ ...client, nodes: addresses, ...PROBE_TIMEOUTS, durability: 'all' })
       const probes = Array.from({ length: 32 }, (_, i) => [`probe-${i}`, i] as const)
       const results = await cache.mset(probes, { ttl: 1000 })
       const failed = [...results.values()].find((result) => result instanceof Error)

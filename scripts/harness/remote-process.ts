@@ -39,7 +39,7 @@ export class RemoteProcess<M extends { [Name in keyof M]: { params: unknown; res
   #requests = 0
 
   /** @param module the TypeScript file that serves the methods. */
-  constructor(network: Network, end: End, module: string) {
+  constructor(network: Pick<Network, 'launch'>, end: End, module: string) {
     this.end = end
     const { command, args, env } = network.launch(end, process.execPath, ['--import', 'tsx', module])
     this.#child = spawn(command, args, {

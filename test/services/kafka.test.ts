@@ -3,8 +3,11 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
 import { TestAuthority } from '../../scripts/harness/certificates.ts'
 import { type KafkaServer, missingKafka, startKafka } from '../../scripts/harness/kafka/kafka-server.ts'
+import { Churn } from '../../scripts/harness/sites/churn.ts'
+import { TwoSites } from '../../scripts/harness/sites/two-sites.ts'
 import { type KafkaOptions, kafka } from '../../src/integrations/kafka.ts'
 import { until } from '../support/patience.ts'
+import { CHURN, expectValuesToTravel, moreCalls, SMALL_SITES } from '../support/site-processes.ts'
 
 const PORT = 23300
 const SECURE_BROKERS = [`127.0.0.1:${PORT + 2}`]
@@ -155,5 +158,60 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     await expect(send({ brokers: [`127.0.0.1:${PORT + 3}`] })).rejects.toEqual(
       failure('UNAVAILABLE', `127.0.0.1:${PORT + 3}: check that the brokers run`),
     )
+  })
+
+  it('two sites lose no value to a cut, a killed synchronizer or a killed broker, and keep no old one', async () => {
+    const topic = await broker.createTopic('faults', { partitions: 3 })
+    await using sites = await TwoSites.start({
+      ...SMALL_SITES,
+      firstPort: PORT + 10,
+      kafka: { brokers: broker.brokers, topic },
+    })
+    await sites.synchronize()
+    const churn = new Churn(sites, { ...CHURN, callsPerSecond: 200 })
+    sites.setCut(true)
+    await moreCalls(churn)
+    sites.setCut(false)
+    await sites.killSynchronizer('us')
+    await sites.startSynchronizer('us')
+    await broker.kill()
+    await sites.eu.cache.set('without a broker', 1)
+    await broker.start()
+    expect(await churn.settle()).toMatchObject({ wrong: [], failedCalls: 0 })
+    expect(await sites.us.cache.get('without a broker')).toBe(1)
+    expect(await sites.counts()).toMatchObject({ gaps: 0 })
+    await expectValuesToTravel(sites)
+  })
+
+  it('a delete that is lost to retention or with the topic is a gap, although no write follows', async () => {
+    const topic = await broker.createTopic('gaps')
+    await using sites = await TwoSites.start({
+      ...SMALL_SITES,
+      firstPort: PORT + 10,
+      kafka: { brokers: broker.brokers, topic },
+    })
+    await sites.synchronize()
+    const losses = [
+      () => broker.deleteMessages(topic),
+      async () => {
+        await broker.administer((admin) => admin.deleteTopics({ topics: [topic] }))
+        await broker.createTopic(topic)
+      },
+    ]
+    for (const lose of losses) {
+      await sites.eu.cache.set('session', 'ada')
+      await expect.poll(() => sites.us.cache.get('session')).toBe('ada')
+      const { gaps } = await sites.counts()
+      await sites.killSynchronizer('us')
+      await sites.eu.cache.delete('session')
+      // This resolves when the broker has the copy, and so the delete before it.
+      await sites.eu.cache.set('marker', 1)
+      await sites.synchronizer('eu').call('sendAgain', 'marker')
+      await lose()
+      await sites.startSynchronizer('us')
+      await sites.caughtUp()
+      expect(await sites.us.cache.get('session')).toBeUndefined()
+      expect((await sites.counts()).gaps).toBeGreaterThan(gaps)
+    }
   })
 })

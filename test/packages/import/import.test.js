@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { CacheError, connect } from 'ringcache'
 import { cassandraStore } from 'ringcache/cassandra'
+import { kafka } from 'ringcache/kafka'
 import { CacheNode } from 'ringcache/node'
 import { startTracing } from 'ringcache/otel'
 import { postgresStore } from 'ringcache/postgres'
@@ -48,6 +49,13 @@ test('a store without its driver says what to install', async () => {
   await assert.rejects(cassandra.load(['1'], signal), {
     code: 'CONFIGURATION',
     message: /npm install cassandra-driver/,
+  })
+})
+
+test('the Kafka bus says what to install, or that Node.js is too old', async () => {
+  await assert.rejects(async () => kafka({ brokers: ['127.0.0.1:1'], topic: 't' }).open({}), {
+    code: 'CONFIGURATION',
+    message: process.version.startsWith('v20.') ? /needs Node.js 22.22/ : /npm install @platformatic\/kafka/,
   })
 })
 

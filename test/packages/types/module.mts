@@ -1,5 +1,7 @@
 import { type Cache, CacheError, connect } from 'ringcache'
+import { kafka } from 'ringcache/kafka'
 import { CacheNode } from 'ringcache/node'
+import type { Bus } from 'ringcache/sites'
 import { createTestCluster } from 'ringcache/testing'
 
 interface User {
@@ -24,5 +26,16 @@ export async function start(): Promise<void> {
 
 export const codeOf = (error: unknown): string | undefined =>
   error instanceof CacheError ? error.code : undefined
+// The Kafka client is not installed, so the declarations must not name it.
+export const bus: Bus = kafka({ brokers: ['kafka:9092'], topic: 'ringcache' })
 export const nodeOf: typeof CacheNode.start = CacheNode.start
 export const clusterOf: typeof createTestCluster = createTestCluster
+
+// The declarations of the ECMAScript module only export those of the CommonJS module. Merging has to reach through them.
+declare module 'ringcache' {
+  interface KeyPatterns {
+    invoice: [year: number]
+  }
+}
+// @ts-expect-error the year is a number
+export const keyOf = (cache: Cache): string => cache.generateKey('invoice', 'last')

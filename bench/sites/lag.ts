@@ -1,0 +1,114 @@
+/** How long a set takes from its call in one site until a get in the other returns it. */
+
+import { setTimeout as sleep } from 'node:timers/promises'
+import { nowMs } from '../../scripts/harness/monotonic.ts'
+import { OpenLoop } from '../../scripts/harness/open-loop.ts'
+import { otherSite, SITE_NAMES, type SiteName, type TwoSites } from '../../scripts/harness/sites/two-sites.ts'
+import { quantile } from '../../scripts/harness/statistics.ts'
+import { LAG_MARGIN_MS, type Run, spread, throughput, VALUE, whole } from './run.ts'
+
+export interface Lags {
+  readonly sets: number
+  /** Sets whose value the other site holds in the end. */
+  readonly arrived: number
+  /** Of a sample of the sets. Infinity for one that did not arrive. */
+  readonly lagsMs: readonly number[]
+}
+
+const SAMPLES_PER_SECOND = 200
+const POLL_MS = 5
+const READ_KEYS = 1_000
+const WARM_UP_SECONDS = 4
+
+export async function lag(run: Run): Promise<void> {
+  const { delayMs, loadSeconds } = run.options
+  await using sites = await run.startSites()
+  const plain = sites.eu.cache.region('plain')
+  await throughput(plain, 3_000)
+  const capacity = await throughput(plain, 3_000)
+  await plain.clear()
+  const rate = run.options.rate ?? capacity / 4
+  run.say(`one cluster takes ${whole(capacity)} sets/s; the two sites together are offered ${whole(rate)}`)
+
+  await sites.synchronize()
+  // Until the processes have compiled their code, they can't take the whole rate.
+  for (const share of [0.25, 1])
+    await measureLag(sites, `warm-up:${share}`, rate * share, WARM_UP_SECONDS / 2)
+  const bytesBefore = sites.linkBytes
+  const { sets, arrived, lagsMs } = await measureLag(sites, 'set', rate, loadSeconds)
+  const limitMs = delayMs + LAG_MARGIN_MS
+  run.check(quantile(lagsMs, 0.99) <= limitMs, `lag: ${spread(lagsMs)} (target: p99 at most ${limitMs} ms)`)
+  run.check(
+    arrived >= 0.99 * sets,
+    `${whole(arrived)} of ${whole(sets)} sets arrived as values (target: 99 %)`,
+  )
+  const bytes = sites.linkBytes - bytesBefore
+  run.check(
+    quantile(lagsMs, 0) >= delayMs && bytes >= arrived * (VALUE.length / 2),
+    `all went through the proxies: ${whole(bytes / sets)} bytes per set, shortest lag ${whole(quantile(lagsMs, 0))} ms`,
+  )
+}
+
+/** Sets new keys at a fixed rate, in the two sites in turn. */
+export async function measureLag(
+  sites: TwoSites,
+  prefix: string,
+  rate: number,
+  seconds: number,
+): Promise<Lags> {
+  const keyOf = (index: number): string => `${prefix}:${index}`
+  const writerOf = (index: number): SiteName => (index % 2 === 0 ? 'eu' : 'us')
+  // It is odd, so that both sites have samples.
+  const sampleEvery = Math.floor(rate / SAMPLES_PER_SECOND) | 1
+  /** The samples that each site does not have yet, and when they were due. */
+  const awaited = { eu: new Map<string, number>(), us: new Map<string, number>() }
+  const lagsMs: number[] = []
+  const startMs = nowMs()
+  let sets = 0
+  const loop = new OpenLoop(rate, () => {
+    const index = sets++
+    const writer = writerOf(index)
+    if (index % sampleEvery === 0)
+      awaited[otherSite(writer)].set(keyOf(index), startMs + (1000 * index) / rate)
+    const set = sites[writer].cache.set(keyOf(index), VALUE)
+    return {
+      group: 0,
+      run: () =>
+        set.then(
+          () => 'ok' as const,
+          () => 'failed' as const,
+        ),
+    }
+  })
+
+  let isOver = false
+  const poll = async (site: SiteName): Promise<void> => {
+    for (let isLast = false; !isLast; await sleep(POLL_MS)) {
+      isLast = isOver
+      const asked = [...awaited[site]]
+      const values = await sites[site].cache.mget(asked.map(([key]) => key))
+      for (const [at, [key, dueMs]] of asked.entries()) {
+        if (values[at] === undefined && !isLast) continue
+        lagsMs.push(values[at] === undefined ? Infinity : nowMs() - dueMs)
+        awaited[site].delete(key)
+      }
+    }
+  }
+  const finish = async (): Promise<void> => {
+    await sleep(1000 * seconds)
+    await loop.stop()
+    await sites.caughtUp()
+    isOver = true
+  }
+  await Promise.all([finish(), ...SITE_NAMES.map(poll)])
+
+  let arrived = 0
+  for (let first = 0; first < sets; first += READ_KEYS) {
+    const indexes = Array.from({ length: Math.min(READ_KEYS, sets - first) }, (_, at) => first + at)
+    for (const site of SITE_NAMES) {
+      const keys = indexes.filter((index) => writerOf(index) !== site).map(keyOf)
+      arrived += (await sites[site].cache.mget(keys)).filter((value) => value === VALUE).length
+    }
+  }
+  return { sets, arrived, lagsMs }
+}

@@ -1,0 +1,71 @@
+/** What the parts of `bench sites` share: options, clusters, and the count of missed targets. */
+
+import { randomBytes } from 'node:crypto'
+import { nowMs } from '../../scripts/harness/monotonic.ts'
+import { TwoSites, type TwoSitesOptions } from '../../scripts/harness/sites/two-sites.ts'
+import { quantile } from '../../scripts/harness/statistics.ts'
+import type { Cache } from '../../src/client/cache.ts'
+
+export interface SitesOptions {
+  readonly parts: readonly string[]
+  readonly delayMs: number
+  readonly loadSeconds: number
+  readonly rate: number | undefined
+  readonly cutSeconds: number
+  readonly build: string | undefined
+  readonly firstPort: number
+}
+
+export const NODES = 3
+/** What the lag may exceed the delay by. */
+export const LAG_MARGIN_MS = 150
+export const VALUE: string = randomBytes(100).toString('hex')
+/** The region `plain` has no sites. */
+export const CONFIG: object = { memory: { limit: '1gb' }, regions: { linked: {}, plain: {} } }
+
+const CALLS_IN_FLIGHT = 256
+const KEYS = 50_000
+
+export class Run {
+  readonly options: SitesOptions
+  misses = 0
+
+  constructor(options: SitesOptions) {
+    this.options = options
+  }
+
+  startSites(more: Partial<TwoSitesOptions> = {}): Promise<TwoSites> {
+    const { firstPort, delayMs } = this.options
+    const setup = () => ({ config: CONFIG })
+    return TwoSites.start({ firstPort, delayMs, nodes: NODES, region: 'linked', setup, ...more })
+  }
+
+  say(text: string): void {
+    console.log(`       ${text}`)
+  }
+
+  check(holds: boolean, text: string): void {
+    if (!holds) this.misses++
+    console.log(`${holds ? 'ok    ' : 'MISSED'} ${text}`)
+  }
+}
+
+/** Sets per second when the next call is made as soon as one is answered. */
+export async function throughput(cache: Cache, forMs: number): Promise<number> {
+  const startMs = nowMs()
+  let calls = 0
+  const caller = async (): Promise<void> => {
+    while (nowMs() < startMs + forMs) await cache.set(`key:${calls++ % KEYS}`, VALUE)
+  }
+  await Promise.all(Array.from({ length: CALLS_IN_FLIGHT }, caller))
+  return (1000 * calls) / (nowMs() - startMs)
+}
+
+export function spread(valuesMs: readonly number[], digits = 0): string {
+  const at = (share: number): string => quantile(valuesMs, share).toFixed(digits)
+  return `p50 ${at(0.5)} ms, p99 ${at(0.99)} ms, longest ${at(1)} ms`
+}
+
+export function whole(value: number): string {
+  return Math.round(value).toLocaleString('en')
+}

@@ -1,0 +1,66 @@
+/** A process of `TwoSites` that runs one synchronizer of the built package. */
+
+import { fileURLToPath } from 'node:url'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import type * as Client from '../../../src/index.ts'
+import type * as Kafka from '../../../src/integrations/kafka.ts'
+import type * as Sites from '../../../src/sites/index.ts'
+import { fromDist } from '../dist.ts'
+import { serveMethods } from '../remote-process.ts'
+
+export interface SynchronizerMethods {
+  start: {
+    params: {
+      readonly home: Client.ConnectOptions
+      readonly bus:
+        | { readonly direct: Record<string, Client.ConnectOptions> }
+        | { readonly kafka: Kafka.KafkaOptions }
+      readonly queueBytes: number | undefined
+    }
+    result: undefined
+  }
+  status: { params: undefined; result: Sites.SynchronizerStatus & { readonly lastError: string | undefined } }
+  /** Resolves when the entry with this key has been delivered. */
+  sendAgain: { params: string; result: Sites.SyncProgress }
+  /** `keptBytes` is what the heap and buffers hold after a garbage collection. */
+  memory: { params: undefined; result: { readonly residentBytes: number; readonly keptBytes: number } }
+}
+
+const BUILD = fileURLToPath(new URL('../../..', import.meta.url))
+setFlagsFromString('--expose-gc')
+const collectGarbage: () => void = runInNewContext('gc')
+let running: Sites.Synchronizer | undefined
+let lastError: string | undefined
+
+function started(): Sites.Synchronizer {
+  if (running === undefined) throw new Error('the synchronizer was not started')
+  return running
+}
+
+serveMethods<SynchronizerMethods>({
+  async start({ home, bus, queueBytes }) {
+    const { connect } = await fromDist<typeof Client>(BUILD, 'lib/index.js')
+    const { direct, synchronizer } = await fromDist<typeof Sites>(BUILD, 'lib/sites.js')
+    const { kafka } = await fromDist<typeof Kafka>(BUILD, 'lib/kafka.js')
+    running = await synchronizer(await connect(home), {
+      bus: 'kafka' in bus ? kafka(bus.kafka) : direct(bus.direct),
+      ...(queueBytes === undefined ? {} : { queueBytes }),
+      onError(error) {
+        lastError = String(error)
+      },
+    })
+  },
+  async status() {
+    return { ...(await started().status()), lastError }
+  },
+  sendAgain: (key) => started().syncAcrossRegions(key),
+  async memory() {
+    const residentBytes = process.memoryUsage.rss()
+    // The first run only starts to free buffers.
+    collectGarbage()
+    collectGarbage()
+    const { heapUsed, arrayBuffers } = process.memoryUsage()
+    return { residentBytes, keptBytes: heapUsed + arrayBuffers }
+  },
+})

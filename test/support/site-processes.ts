@@ -1,0 +1,36 @@
+/** For the tests of both buses between sites of real processes. */
+
+import { expect } from 'vitest'
+import type { Churn, ChurnOptions } from '../../scripts/harness/sites/churn.ts'
+import {
+  otherSite,
+  SITE_NAMES,
+  type TwoSites,
+  type TwoSitesOptions,
+} from '../../scripts/harness/sites/two-sites.ts'
+import { until } from './patience.ts'
+
+export const SMALL_SITES: Omit<TwoSitesOptions, 'firstPort'> = {
+  nodes: 1,
+  region: 'linked',
+  delayMs: 10,
+  setup: () => ({ config: { replication: { partitions: 8 }, regions: { linked: {} } } }),
+}
+
+export const CHURN: ChurnOptions = { keys: 300, callsPerSecond: 400, valueBytes: 1_000 }
+
+export function moreCalls(churn: Churn, count = 200): Promise<void> {
+  const wanted = churn.calls + count
+  return until(() => churn.calls >= wanted, 20)
+}
+
+/** A set in each site arrives in the other, and a delete there comes back. */
+export async function expectValuesToTravel(sites: TwoSites): Promise<void> {
+  for (const site of SITE_NAMES) {
+    const [here, there] = [sites[site].cache, sites[otherSite(site)].cache]
+    await here.set(`from:${site}`, { site })
+    await expect.poll(() => there.get(`from:${site}`)).toEqual({ site })
+    await there.delete(`from:${site}`)
+    await expect.poll(() => here.get(`from:${site}`)).toBeUndefined()
+  }
+}
