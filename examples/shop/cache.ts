@@ -58,6 +58,10 @@ export async function openCache(
   })
   // One process of each site is elected to send the invalidations to the others. It ends with the client.
   if (site) await synchronizer(pages, { site: site.name })
+  // Lazy, so that the shop starts and shows its pages while the site with the locks is cut off.
+  const locks = site
+    ? await connect({ nodes: site.lockNodes, region: 'pages', timeout: '10s', lazy: true })
+    : pages
   const limits = pages.region('limits')
   const carts = cartTable && pages.region<Cart>('carts', { store: cartTable, flushInterval: '1s' })
   carts?.on('storeError', ({ error }) =>
@@ -70,15 +74,13 @@ export async function openCache(
     invalidate: (tag) => pages.invalidateTags(tag),
     admit: (client) =>
       limits.rateLimit(client, { limit: REQUESTS_PER_MINUTE, window: '1m', whenUnavailable: 'allow' }),
-    async withLock(name, work) {
-      // Only a sale connects, so the shop shows its pages while the site with the locks is cut off.
-      await using shared = site && (await connect({ nodes: site.lockNodes, region: 'pages', timeout: '10s' }))
-      // On a busy machine the queue for a popular product can take longer than the default of 10 s.
-      return await (shared ?? pages).withLock(name, ({ fencingToken }) => work(fencingToken), {
-        waitTimeout: '25s',
-      })
+    // On a busy machine the queue for a popular product can take longer than the default of 10 s.
+    withLock: (name, work) =>
+      locks.withLock(name, ({ fencingToken }) => work(fencingToken), { waitTimeout: '25s' }),
+    async close() {
+      await pages.close() // flushes the carts
+      await locks.close()
     },
-    close: () => pages.close(), // flushes the carts
   }
 }
 

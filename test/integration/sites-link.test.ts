@@ -38,7 +38,9 @@ async function secured(site: SiteName): Promise<SiteSetup> {
       ...SMALL_SITES.setup(site).config,
       tls: { ...folder.sources, clients: 'certificate-or-token' },
       auth: { tokens },
-      access: [{ regions: ['linked'], permissions: ['read', 'write', 'delete'], roles: ['link'] }],
+      access: [
+        { pattern: '*', regions: ['linked'], permissions: ['read', 'write', 'delete'], roles: ['link'] },
+      ],
     },
     client: { tls, auth: { token: tokenOf('admin') }, encryption: { keys: keysText('shared') } },
     synchronizer: { tls, auth: { token: tokenOf('link') } },
@@ -67,7 +69,11 @@ describe.runIf(isFull)('in full size', () => {
     await moreCalls(duringCut)
     sites.setCut(true)
     await sites.eu.cache.set('behind the cut', 1)
-    await moreCalls(duringCut, 600)
+    // The queue begins to fill when no more messages may be under way.
+    const queuedBytes = async () =>
+      (await sites.synchronizer('eu').call('status', undefined)).outgoing[0]?.queuedBytes
+    await expect.poll(queuedBytes, { interval: 200 }).toBeGreaterThan(0)
+    await moreCalls(duringCut, 400)
     expect(await sites.us.cache.get('behind the cut')).toBeUndefined()
     sites.setCut(false)
     expect(await duringCut.settle()).toMatchObject({ wrong: [], failedCalls: 0 })
