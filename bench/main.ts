@@ -8,6 +8,7 @@ interface Bench {
 }
 
 const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
+  backlog: () => import('./backlog.ts'),
   backup: () => import('./backup.ts'),
   embedded: () => import('./embedded.ts'),
   encryption: () => import('./encryption.ts'),

@@ -48,9 +48,12 @@ export class Election {
     if (this.#lock?.signal.aborted === false) return this.#lock.extend({ signal })
     this.#lock = undefined
     if (membership === undefined) return
-    this.#lock = await new CacheClient(core, calls.region).tryLock(LOCK_KEY, { ttl: LOCK_MS })
+    const cache = new CacheClient(core, calls.region)
+    this.#lock = await cache.tryLock(LOCK_KEY, { ttl: LOCK_MS })
+    // A partition that has started over grants no lock for half a minute. Changes can't wait so long.
+    const isTaken = this.#lock === undefined && (await cache.locks.find(LOCK_KEY)) !== undefined
     const nowMs = core.clock.nowMs()
-    this.#takenMs = this.#lock === undefined ? (this.#takenMs ?? nowMs) : undefined
+    this.#takenMs = isTaken ? (this.#takenMs ?? nowMs) : undefined
     this.isElected = this.#takenMs === undefined || (this.isElected && nowMs - this.#takenMs < TAKEN_MS)
   }
 }

@@ -100,12 +100,8 @@ export class TagImporter {
       answer: readAnswer(varint),
     }
     stamp.mark = await persist(this.#services, () => this.#client.ask(what, FAR, true))
-    if (
-      this.#latest === undefined ||
-      this.#latest.mark === undefined ||
-      !covers(this.#latest.seen, stamp.seen)
-    )
-      this.#latest = stamp
+    const before = this.#latest?.seen ?? []
+    if (covers(stamp.seen, before) || !covers(before, stamp.seen)) this.#latest = stamp
     this.#stamped()
   }
 
@@ -146,6 +142,8 @@ export class TagImporter {
     const portions = clears ? [{ tags: [], staleMs: 0 }] : portionsOf(fresh)
     for (const { tags, staleMs } of portions)
       await invalidateAnnounced(calls, announcement, tags, staleMs, FAR)
+    // Its mark would refuse values without tags, too.
+    if (clears) this.#latest = undefined
     await this.#step({ ...range, step: 'finish' })
     return true
   }

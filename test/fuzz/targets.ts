@@ -4,6 +4,7 @@ import type { Target } from './target.ts'
 import { clientFrames } from './targets/client-frames.ts'
 import { peerFrames } from './targets/peer-frames.ts'
 import { requests } from './targets/requests.ts'
+import { siteTargets } from './targets/sites.ts'
 import { storageTargets } from './targets/storage.ts'
 import { textTargets } from './targets/texts.ts'
 import { topologyTargets } from './targets/topology.ts'
@@ -15,6 +16,7 @@ export const TARGETS: readonly Target[] = [
   ...peerFrames,
   ...topologyTargets,
   ...storageTargets,
+  ...siteTargets,
   ...valueTargets,
   ...textTargets,
 ]

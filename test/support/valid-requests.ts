@@ -119,9 +119,10 @@ export class RequestMaker {
         w.varint(integerBetween(random, 0, 1))
         return
       case Opcode.invalidateTags:
+      case Opcode.invalidateAnnounced:
       case Opcode.findPattern:
       case Opcode.findPrefix: {
-        const hasTags = opcode === Opcode.invalidateTags
+        const hasTags = opcode === Opcode.invalidateTags || opcode === Opcode.invalidateAnnounced
         writeOperationStart(w, opcode, durability | (hasTags ? Flag.tags : 0), timeoutMs)
         w.varint(integerBetween(random, 0, this.#regions - 1))
         const partitions = Array.from({ length: integerBetween(random, 1, this.#partitions) }, (_, i) => i)
@@ -132,8 +133,29 @@ export class RequestMaker {
         }
         w.varint(integerBetween(random, 0, 1) * 300)
         this.#tags()
+        if (opcode === Opcode.invalidateAnnounced) w.blob(Uint8Array.of(1, 1, 1, 1))
         return
       }
+      case Opcode.feed:
+      case Opcode.import:
+      case Opcode.announce:
+      case Opcode.importTags:
+      case Opcode.tagStamp:
+      case Opcode.copy:
+      case Opcode.siteStatus:
+        writeOperationStart(w, opcode, 0, timeoutMs)
+        w.varint(integerBetween(random, 0, this.#regions - 1))
+        w.varint(0)
+        w.varint(integerBetween(random, 0, this.#partitions - 1))
+        w.blob(Uint8Array.of(0))
+        return
+      case Opcode.importUploaded:
+        writeOperationStart(w, opcode, durability, timeoutMs)
+        this.#target()
+        w.varint(this.#id())
+        w.blob(Uint8Array.of(0))
+        w.uint32(this.uploads)
+        return
       case Opcode.invalidate:
         writeOperationStart(w, opcode, Flag.tags, timeoutMs)
         w.varint(integerBetween(random, 0, this.#regions - 1))

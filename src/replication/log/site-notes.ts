@@ -102,7 +102,7 @@ export class SiteNotes {
     const { links, clock, brokenRules } = this.#parts
     const link = links.isEmpty ? undefined : links.get(regionId)
     if (link === undefined || !link.sends || staysHere(link, kind, brokenRules)) return
-    this.write(w, {
+    writeNote(w, {
       site: link.self.id,
       kind,
       position: START,
@@ -112,22 +112,6 @@ export class SiteNotes {
       mark: 0,
       staleMs: 0,
     })
-  }
-
-  write(w: ByteWriter, note: Note): void {
-    const body = this.#scratch
-    body.clear()
-    body.varint(note.site)
-    CHANGE_KIND.write(body, note.kind)
-    POSITION.write(body, note.position)
-    body.varint(note.timeMs)
-    CURSORS.write(body, note.seen)
-    CURSORS.write(body, note.tagsSeen)
-    body.varint(note.mark)
-    body.varint(note.staleMs)
-    w.uint8(EffectKind.note)
-    w.varint(body.length)
-    w.raw(body.bytes, 0, body.length)
   }
 
   /** Writes the effect that moves a cursor, and forgets those of former members. */
@@ -190,6 +174,24 @@ export class SiteNotes {
     for (const { note, effect } of notedEffects(backlog, record))
       links.horizon(replica, effect.regionId, isOfTagStream(note.kind)).lose(note.site, note.position)
   }
+}
+
+export function writeNote(w: ByteWriter, note: Note): void {
+  w.uint8(EffectKind.note)
+  // Its length, as a varint that is padded to two bytes.
+  const at = w.length
+  w.uint16(0)
+  w.varint(note.site)
+  CHANGE_KIND.write(w, note.kind)
+  POSITION.write(w, note.position)
+  w.varint(note.timeMs)
+  CURSORS.write(w, note.seen)
+  CURSORS.write(w, note.tagsSeen)
+  w.varint(note.mark)
+  w.varint(note.staleMs)
+  const bytes = w.length - at - 2
+  w.bytes[at] = (bytes & 0x7f) | 0x80
+  w.bytes[at + 1] = bytes >>> 7
 }
 
 /** Writes an effect that has a name and nothing else, or the beginning of one that has more. */

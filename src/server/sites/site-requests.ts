@@ -99,6 +99,7 @@ export class SiteRequests {
       throw invalidArgument('the partitions of an import must ascend')
     importSearches.add({ region: link.region, durability: 'quorum', partitions, outcome }, (replica) => {
       const left = byPartition.get(replica.partition) ?? []
+      if (left[0] !== undefined && !imports.prepare(replica, link, member, left[0].section)) return 'again'
       const next = left.shift()
       if (next !== undefined && !imports.apply(replica, link, member, next)) return 'none'
       return left.length > 0 ? 'again' : 'found'

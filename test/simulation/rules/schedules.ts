@@ -16,6 +16,7 @@ import { PROCESS_SCHEDULES } from './processes.ts'
 import type { Schedule } from './schedule.ts'
 import { SET_SCHEDULES } from './sets.ts'
 import { SILENCE_SCHEDULES } from './silence.ts'
+import { SITE_SCHEDULES } from './sites.ts'
 import { STORE_SCHEDULES } from './stores.ts'
 import { TAG_SCHEDULES } from './tags.ts'
 import { TAKEOVER_SCHEDULES } from './takeovers.ts'
@@ -38,6 +39,7 @@ export const SCHEDULES: readonly Schedule[] = [
   ...MEMORY_SCHEDULES,
   ...FALSE_CLAIM_SCHEDULES,
   ...STORE_SCHEDULES,
+  ...SITE_SCHEDULES,
 ]
 
 /** The schedules that show what a rule is for. */

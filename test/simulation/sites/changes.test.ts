@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { sitesAdmin } from '../../../src/node/admin/sites-admin.ts'
 import { type ConflictVersions, synchronizer } from '../../../src/sites/index.ts'
+import { keysText } from '../../support/encryption-keys.ts'
 import { linkedSites } from '../../support/linked-sites.ts'
 
 const KEYS = Array.from({ length: 24 }, (_, i) => `k${i}`)
@@ -109,7 +110,7 @@ describe('two active sites', () => {
   test('near caches and watches of a coherent region hear of imports, and encrypted values stay readable', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
       cluster: { regions: [{ coherent: true }] },
-      client: { nearCache: true, encryption: { keys: [Buffer.alloc(32, 7).toString('base64')] } },
+      client: { nearCache: true, encryption: { keys: keysText('one') } },
     })
     await run(eu.cache.set('a', 1))
     await settle()

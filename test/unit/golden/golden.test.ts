@@ -26,6 +26,7 @@ import { partitionChangeSamples } from './partition-change-samples.ts'
 import { limitedGroupSamples, primitivesSamples } from './primitives-samples.ts'
 import { rewriteSamples } from './rewrite-samples.ts'
 import { searchSamples } from './search-samples.ts'
+import { siteSamples } from './site-samples.ts'
 import { backupSamples, readMarks, readSnapshot, SNAPSHOT, snapshotSamples } from './storage-samples.ts'
 import { storeSamples } from './store-samples.ts'
 import { TRANSFORM_COUNT, topologySamples } from './topology-samples.ts'
@@ -53,6 +54,7 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
   'rewrites.txt': rewriteSamples,
   'searches.txt': searchSamples,
   'stores.txt': storeSamples,
+  'sites.txt': siteSamples,
   'snapshots-5.txt': () => snapshotSamples(5),
 }
 
@@ -102,6 +104,7 @@ describe('nothing is missing', () => {
     ...bodies('rewrites.txt'),
     ...bodies('searches.txt'),
     ...bodies('stores.txt'),
+    ...bodies('sites.txt').filter(([name]) => /^(REQUEST|log) /.test(name)),
   ]
   const named = (prefix: string): Uint8Array[] =>
     frames.filter(([name]) => name.startsWith(prefix)).map(([, bytes]) => bytes)

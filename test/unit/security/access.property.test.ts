@@ -174,12 +174,24 @@ function mayDo(
     case Opcode.findPrefix:
       return onAll('delete', text(op.patternStart, op.patternEnd))
     case Opcode.invalidate:
+    case Opcode.announce:
+    case Opcode.invalidateAnnounced:
       return onAll('delete', '')
+    case Opcode.import:
+    case Opcode.importUploaded:
+    case Opcode.importTags:
+    case Opcode.tagStamp:
+      return onAll('write', '') && onAll('delete', '')
+    case Opcode.feed:
+      return onAll('read', '') && onAll('write', '') && onAll('delete', '')
+    case Opcode.copy:
+      return onAll('read', '') && onAll('write', '')
     case Opcode.publish:
       return onChannel('write')
     case Opcode.subscribe:
       return onChannel('read')
     case Opcode.stats:
+    case Opcode.siteStatus:
       return (
         onAll('read', '') ||
         mine.some(({ permissions }) => permissions.includes('monitor') || permissions.includes('admin'))

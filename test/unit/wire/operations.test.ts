@@ -113,6 +113,15 @@ const KEY_SEARCH: OwnBody = {
   read: (op, body) => [readAsked(op, body, 1024), body.slice(op.patternStart, op.patternEnd)],
 }
 
+const SITE_REQUEST: OwnBody = {
+  write: (w, { regionId, partitionEpoch, count, value }) => {
+    varints(w, [regionId, partitionEpoch, count])
+    w.blob(value)
+  },
+  expected: ({ count, value }) => [count, value],
+  read: (op, body) => [op.partition, body.slice(op.valueStart, op.valueEnd)],
+}
+
 const OWN_BODIES: ReadonlyMap<Opcode, OwnBody> = new Map([
   [
     Opcode.publish,
@@ -233,6 +242,37 @@ const OWN_BODIES: ReadonlyMap<Opcode, OwnBody> = new Map([
         leaseMs,
       ],
       read: (op, body) => [readAsked(op, body, 1024), op.mode, op.leaseMs],
+    },
+  ],
+  [Opcode.feed, SITE_REQUEST],
+  [Opcode.import, SITE_REQUEST],
+  [Opcode.announce, SITE_REQUEST],
+  [Opcode.importTags, SITE_REQUEST],
+  [Opcode.tagStamp, SITE_REQUEST],
+  [Opcode.copy, SITE_REQUEST],
+  [Opcode.siteStatus, SITE_REQUEST],
+  [
+    Opcode.importUploaded,
+    {
+      write: (w, sample) => {
+        target(w, sample)
+        w.varint(sample.counter)
+        w.blob(sample.value)
+        w.uint32(sample.uploadId)
+      },
+      expected: ({ key, value, uploadId }) => [key, value, uploadId],
+      read: (op, body) => [keyOf(op, body), body.slice(op.patternStart, op.patternEnd), op.uploadId],
+    },
+  ],
+  [
+    Opcode.invalidateAnnounced,
+    {
+      write: (w, { regionId, count, partitionEpoch, graceMs, key }) => {
+        varints(w, [regionId, 1, count, partitionEpoch, graceMs])
+        w.blob(key)
+      },
+      expected: ({ graceMs, key }) => [graceMs, key],
+      read: (op, body) => [op.graceMs, body.slice(op.patternStart, op.patternEnd)],
     },
   ],
   [Opcode.findPattern, KEY_SEARCH],

@@ -30,7 +30,7 @@ import type { LogShipping } from '../../followers/log-shipping.ts'
 import type { StagedValue } from '../../large-values/large-value-sender.ts'
 import { EffectKind, writeBatch, writeInvalidation, writeSetStart } from '../../log/effects.ts'
 import type { ReplicationLog } from '../../log/replication-log.ts'
-import { EMPTY_NOTE, NO_BYTES, type Note, notedEffects, writeNamed } from '../../log/site-notes.ts'
+import { EMPTY_NOTE, NO_BYTES, type Note, notedEffects, writeNamed, writeNote } from '../../log/site-notes.ts'
 import type { NodeState } from '../../state/node-state.ts'
 import type { Replica } from '../../state/replicas/replica.ts'
 import type { Arrivals, Link } from '../../state/sites/link.ts'
@@ -39,7 +39,7 @@ import type { ExpiryAndEviction } from '../expiry-and-eviction.ts'
 import type { TagSweeps } from '../tag-sweeps.ts'
 import type { WriteLimits } from '../write-limits.ts'
 import { isOutdated } from './tag-stream.ts'
-import { beats, isRemoval, type LoggedChange, UnseenChanges } from './unseen-changes.ts'
+import { beats, isRemoval, type LoggedChange, type Scan, skipSeen, UnseenChanges } from './unseen-changes.ts'
 
 export interface ImportsParts extends NodeState {
   readonly log: ReplicationLog
@@ -134,6 +134,12 @@ export class Imports {
     return true
   }
 
+  /** Passes over a slice of the records that the section had seen. @returns false if more are left */
+  prepare(replica: Replica, link: Link, origin: SiteMember, { changes }: Section): boolean {
+    const first = changes.find(({ kind }) => !isRemoval(kind))
+    return first === undefined || skipSeen(this.#scan(replica, link, origin, first))
+  }
+
   /** IMPORT_UPLOADED: a section whose only change has a large value. The outcome is `absent` if `apply` returns false. */
   uploaded({ replica, op, body, staged, outcome }: Write): void {
     const link = this.#parts.links.require(op.regionId)
@@ -177,7 +183,7 @@ export class Imports {
     for (const [i, change] of changes.entries()) {
       const { kind, timeMs, seen } = change
       const note = { ...EMPTY_NOTE, site: origin.id, kind, position, timeMs, seen }
-      log.notes.write(w, note)
+      writeNote(w, note)
       this.#decide(run, change, note, stamps[i] ?? 0)
     }
     const staged = run.isStaged ? run.staged : undefined
@@ -228,12 +234,15 @@ export class Imports {
     writeNamed(this.#effects, kind, link.region.regionId, change.name)
   }
 
-  #unseen(run: Import, { seen }: SiteChange): UnseenChanges {
-    const { log, links } = this.#parts
-    const { replica, link, origin } = run
-    const horizon = links.knownHorizon(replica, link, false)
-    run.unseen ??= new UnseenChanges(log.backlog, replica, link, horizon, origin.id, seen)
+  #unseen(run: Import, change: SiteChange): UnseenChanges {
+    run.unseen ??= new UnseenChanges(this.#scan(run.replica, run.link, run.origin, change))
     return run.unseen
+  }
+
+  #scan(replica: Replica, link: Link, origin: SiteMember, { seen }: SiteChange): Scan {
+    const { log, links } = this.#parts
+    const horizon = links.knownHorizon(replica, link, false)
+    return { backlog: log.backlog, replica, link, horizon, origin: origin.id, seen }
   }
 
   /** X7 */

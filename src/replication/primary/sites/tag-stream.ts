@@ -32,7 +32,7 @@ import type {
 import type { LogShipping } from '../../followers/log-shipping.ts'
 import { EffectKind, writeBatch } from '../../log/effects.ts'
 import type { ReplicationLog } from '../../log/replication-log.ts'
-import { EMPTY_NOTE, NO_BYTES, notedEffects, writeNamed } from '../../log/site-notes.ts'
+import { EMPTY_NOTE, NO_BYTES, notedEffects, writeNamed, writeNote } from '../../log/site-notes.ts'
 import type { NodeState } from '../../state/node-state.ts'
 import { NO_RECORD } from '../../state/replicas/backlog.ts'
 import type { Replica } from '../../state/replicas/replica.ts'
@@ -61,13 +61,13 @@ export class TagStream {
 
   /** Logs an invalidation of this site. */
   announce(replica: Replica, link: Link, { tags, staleMs }: AnnounceRequest): Announcement {
-    const { log, clock } = this.#parts
+    const { clock } = this.#parts
     const site = link.self.id
     const mark = this.#nextMark()
     const timeMs = Math.floor(clock.wallMs())
     this.#effects.clear()
     for (const tag of tags) {
-      log.notes.write(this.#effects, { ...EMPTY_NOTE, site, kind: 'regionTag', timeMs, mark, staleMs })
+      writeNote(this.#effects, { ...EMPTY_NOTE, site, kind: 'regionTag', timeMs, mark, staleMs })
       writeNamed(this.#effects, EffectKind.unchanged, link.region.regionId, tag)
     }
     this.#append(replica, tags.length)
@@ -91,7 +91,7 @@ export class TagStream {
     this.#effects.clear()
     if (step === 'begin' && isNew && (clears || request.changes > 0)) {
       const mark = this.#nextMark()
-      log.notes.write(this.#effects, { ...EMPTY_NOTE, site, kind: 'regionTag', position: to, mark })
+      writeNote(this.#effects, { ...EMPTY_NOTE, site, kind: 'regionTag', position: to, mark })
       writeNamed(this.#effects, EffectKind.unchanged, regionId, ANY_TAG)
       this.#append(replica, 1)
       return { cursor, announcement: { site, position: to, mark }, clears }

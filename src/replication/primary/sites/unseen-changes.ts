@@ -15,7 +15,7 @@ import {
   type SiteChange,
 } from '../../../wire/site-changes.ts'
 import { EffectKind } from '../../log/effects.ts'
-import { type Note, notedEffects, positionOf } from '../../log/site-notes.ts'
+import { type Note, type NotedEffect, notedEffects, positionOf } from '../../log/site-notes.ts'
 import { type Backlog, NO_RECORD } from '../../state/replicas/backlog.ts'
 import type { Replica } from '../../state/replicas/replica.ts'
 import type { Horizon } from '../../state/sites/horizon.ts'
@@ -33,35 +33,35 @@ export interface LoggedChange {
   readonly isStored: boolean
 }
 
+/** A search of a partition's backlog, for a section that has arrived. */
+export interface Scan {
+  readonly backlog: Backlog
+  readonly replica: Replica
+  readonly link: Link
+  readonly horizon: Horizon
+  /** The id of the site that has sent it. */
+  readonly origin: number
+  /** By its first change. Later ones have seen at least as much. */
+  readonly seen: readonly Cursor[]
+}
+
 export class UnseenChanges {
-  readonly #link: Link
-  readonly #horizon: Horizon
-  readonly #origin: number
+  readonly #scan: Scan
   readonly #byKey = new Map<string, LoggedChange[]>()
   /** Of prefixes and tags. */
   readonly #wide: LoggedChange[] = []
   #isComplete = true
 
-  /** @param seen by the first change that is asked for. Later ones have seen at least as much */
-  constructor(
-    backlog: Backlog,
-    replica: Replica,
-    link: Link,
-    horizon: Horizon,
-    origin: number,
-    seen: readonly Cursor[],
-  ) {
-    this.#link = link
-    this.#horizon = horizon
-    this.#origin = origin
+  constructor(scan: Scan) {
+    this.#scan = scan
     // The only sender has seen everything that counts.
-    if (link.sites.source === '') this.#read(backlog, replica, seen)
+    if (scan.link.sites.source === '') this.#read(scan)
   }
 
   /** Whether the backlog has all that the change had not seen. */
   areKnown({ seen }: SiteChange): boolean {
-    const isLost = (lost: Cursor): boolean => this.#counts(lost.site) && !hasSeen(seen, lost.site, lost)
-    return this.#isComplete && !this.#horizon.lost.some(isLost)
+    const isLost = (lost: Cursor): boolean => counts(this.#scan, lost.site) && !hasSeen(seen, lost.site, lost)
+    return this.#isComplete && !this.#scan.horizon.lost.some(isLost)
   }
 
   /** Those that concern its key or one of its tags, the changes of the key in the order of the log. */
@@ -76,43 +76,67 @@ export class UnseenChanges {
     )
   }
 
-  #counts(site: number): boolean {
-    return site !== this.#origin && this.#link.sender(site) !== undefined
-  }
-
-  #read(backlog: Backlog, replica: Replica, seen: readonly Cursor[]): void {
-    const { region, self, sites } = this.#link
-    const last = this.#horizon.scans.get(this.#origin)
-    const isResumed = last !== undefined && last.record >= replica.firstRecord && covers(seen, last.seen)
-    let record = isResumed ? last.record : replica.firstRecord
-    if (record < backlog.first) return
-    // Without a third site only this one's changes count, and their positions are those of their records.
-    if (sites.members.length === 2)
-      while (backlog.next(record) !== NO_RECORD && hasSeen(seen, self.id, positionOf(backlog, record)))
-        record = backlog.next(record)
-    let first: number | undefined
-    for (let left = RECORDS_MAX; record !== NO_RECORD && left > 0; record = backlog.next(record)) {
-      for (const { note, effect, bytes } of notedEffects(backlog, record)) {
-        if (effect.regionId !== region.regionId || isOfTagStream(note.kind) || !this.#counts(note.site))
-          continue
-        if (hasSeen(seen, note.site, note.position)) continue
-        first ??= record
+  #read(scan: Scan): void {
+    const { backlog } = scan
+    skipSeen(scan, Number.POSITIVE_INFINITY)
+    let record = resumeAt(scan)
+    for (let left = RECORDS_MAX; record !== NO_RECORD && left > 0; left--, record = backlog.next(record)) {
+      for (const { note, effect, bytes } of unseenIn(scan, record)) {
         const name = latin1(bytes.subarray(effect.keyStart, effect.keyEnd))
         const isStored = effect.kind === EffectKind.set
         this.#add({ note, name, record, sequence: backlog.sequence(record), isStored })
       }
-      if (first !== undefined) left--
     }
     this.#isComplete = record === NO_RECORD
-    this.#horizon.scans.set(this.#origin, { seen, record: first ?? replica.lastRecord })
   }
 
   #add(change: LoggedChange): void {
     const { kind } = change.note
-    if (kind === 'restart' && this.#link.sites.onGap === 'keep') return
+    if (kind === 'restart' && this.#scan.link.sites.onGap === 'keep') return
     if (kind === 'clear' || kind === 'restart' || kind === 'tag') this.#wide.push(change)
     else if (this.#byKey.get(change.name)?.push(change) === undefined) this.#byKey.set(change.name, [change])
   }
+}
+
+/**
+ * Moves the place from which the backlog is read to the first record with an unseen change.
+ * @returns false if it has stopped after decoding `recordsMax` records
+ */
+export function skipSeen(scan: Scan, recordsMax: number = RECORDS_MAX): boolean {
+  const { backlog, link, horizon, origin, seen } = scan
+  let record = resumeAt(scan)
+  if (record === NO_RECORD || link.sites.source !== '') return true
+  // Without a third site only this one's changes count, and their positions are those of their records.
+  const isPair = link.sites.members.length === 2
+  let left = recordsMax
+  for (; backlog.next(record) !== NO_RECORD && left > 0; record = backlog.next(record)) {
+    if (isPair && hasSeen(seen, link.self.id, positionOf(backlog, record))) continue
+    if (unseenIn(scan, record).length > 0) break
+    left--
+  }
+  horizon.scans.set(origin, { seen, record })
+  return left > 0
+}
+
+function resumeAt({ backlog, replica, horizon, origin, seen }: Scan): number {
+  const last = horizon.scans.get(origin)
+  const isResumed = last !== undefined && last.record >= replica.firstRecord && covers(seen, last.seen)
+  const record = isResumed ? last.record : replica.firstRecord
+  return record < backlog.first || replica.firstRecord === NO_RECORD ? NO_RECORD : record
+}
+
+function unseenIn(scan: Scan, record: number): NotedEffect[] {
+  return notedEffects(scan.backlog, record).filter(
+    ({ note, effect }) =>
+      effect.regionId === scan.link.region.regionId &&
+      !isOfTagStream(note.kind) &&
+      counts(scan, note.site) &&
+      !hasSeen(scan.seen, note.site, note.position),
+  )
+}
+
+function counts({ origin, link }: Scan, site: number): boolean {
+  return site !== origin && link.sender(site) !== undefined
 }
 
 const REMOVAL = 4

@@ -1,0 +1,259 @@
+/** Schedules for the rules of sites (docs/internals/sites.md). */
+
+import type { Rule } from '../../../src/kernel/rule-switch.ts'
+import type { TestNode } from '../../../src/testing/test-cluster.ts'
+import { type Linked, type LinkedOptions, type LinkedSite, linkedSites } from '../../support/linked-sites.ts'
+import type { Schedule } from './schedule.ts'
+
+type Bench = Linked & Record<'eu' | 'us' | 'ap', LinkedSite>
+
+function siteSchedule(
+  what: string,
+  rules: readonly Rule[],
+  options: LinkedOptions & { readonly isThree?: boolean },
+  act: (bench: Bench) => Promise<string | undefined>,
+): Schedule {
+  return {
+    what,
+    rules,
+    async run(brokenRules) {
+      const cluster = { ...options.cluster, ...(brokenRules && { brokenRules }) }
+      return act(
+        await linkedSites(options.isThree ? ['eu', 'us', 'ap'] : ['eu', 'us'], { ...options, cluster }),
+      )
+    },
+  }
+}
+
+/** Harm unless the sites have the value of `k` once all has arrived. */
+async function hold(
+  { run, settle }: Linked,
+  value: unknown,
+  ...sites: LinkedSite[]
+): Promise<string | undefined> {
+  await settle()
+  for (const { name, cache } of sites) {
+    const found = await run(cache.get('k'))
+    if (found !== value) return `${name} has ${String(found)} instead of ${String(value)}`
+  }
+  return undefined
+}
+
+/** Runs the steps one after the other while the links are cut. */
+async function apart({ cut, run, settle }: Linked, ...steps: (() => Promise<unknown>)[]): Promise<void> {
+  cut(true)
+  for (const step of steps) {
+    await run(step())
+    await settle()
+  }
+  cut(false)
+}
+
+export const SITE_SCHEDULES: readonly Schedule[] = [
+  siteSchedule(
+    'a delete removes what only another site has loaded, and a load removes nothing',
+    ['site-logs-absent-delete', 'site-loads-stay'],
+    { sites: { mode: 'invalidate' } },
+    async (bench) => {
+      const { eu, us, run } = bench
+      for (const { cache } of [eu, us]) await run(cache.getOrSet('j', () => 1))
+      await run(us.cache.getOrSet('k', () => 1))
+      await run(eu.cache.delete('k'))
+      return (
+        (await hold(bench, undefined, us)) ?? ((await run(us.cache.has('j'))) ? undefined : 'a load was lost')
+      )
+    },
+  ),
+  siteSchedule(
+    'a write that its site takes back reaches no other',
+    ['site-sends-committed'],
+    { cluster: { nodes: 3, node: { partitionCount: 1 } } },
+    async (bench) => {
+      const { eu, us, run } = bench
+      const { nodes, network, time } = eu.cluster
+      const primary = nodes.find(
+        ({ core }) => core?.dataPlane?.replicator.replica(0)?.role === 'primary',
+      ) as TestNode
+      for (const other of nodes) if (other !== primary) network.cut(primary.host.name, other.host.name)
+      await run(eu.cache.set('k', 1, { timeout: 100 }).catch(() => {}))
+      await time.advance(100)
+      eu.cluster.killNode(primary)
+      await time.advance(5000)
+      return hold(bench, undefined, eu, us)
+    },
+  ),
+  siteSchedule('a message that arrives again has no effect', ['site-skips-repeats'], {}, async (bench) => {
+    const { eu, us, run, settle } = bench
+    await run(eu.cache.set('k', 1))
+    await settle()
+    const earlier = [...eu.sent]
+    await run(eu.cache.delete('k'))
+    await settle()
+    for (const send of earlier) await run(send())
+    return hold(bench, undefined, eu, us)
+  }),
+  siteSchedule("another site's delete ends a load", ['site-import-ends-loads'], {}, async (bench) => {
+    const { eu, us, run, settle } = bench
+    await run(
+      us.cache.getOrSet('k', async () => {
+        await eu.cache.delete('k')
+        await new Promise<void>((resolve) => eu.cluster.time.after(500, resolve))
+        return 'old'
+      }),
+    )
+    await settle()
+    return hold(bench, undefined, eu, us)
+  }),
+  siteSchedule(
+    'a set does not replace the load that followed it by way of a third site',
+    ['site-successor-wins'],
+    { isThree: true },
+    async (bench) => {
+      const { eu, us, ap, run, settle } = bench
+      eu.cut.add('ap')
+      await run(eu.cache.set('k', 'old'))
+      await settle()
+      await run(us.cache.getOrSet('k', () => 'new', { fresh: true }))
+      await settle()
+      eu.cut.clear()
+      return hold(bench, 'new', eu, us, ap)
+    },
+  ),
+  siteSchedule(
+    'a delete beats a later set that had not seen it',
+    ['site-kind-wins', 'site-reads-backlog'],
+    {},
+    async (bench) => {
+      const { eu, us } = bench
+      await apart(
+        bench,
+        () => eu.cache.delete('k'),
+        () => us.cache.set('k', 1),
+      )
+      return hold(bench, undefined, eu, us)
+    },
+  ),
+  siteSchedule(
+    'a delete beats a set although it has left the backlog',
+    ['site-unsure-drops'],
+    { cluster: { regions: [{}, { name: 'other' }], node: { backlogBytes: 4096 } } },
+    async (bench) => {
+      const { eu, us } = bench
+      const flood = (): Promise<unknown> => eu.cache.region('other').set('x', 'x'.repeat(5000), { ttl: '1h' })
+      const more = (): Promise<unknown> => Promise.all(Array.from({ length: 100 }, flood))
+      await apart(
+        bench,
+        () => eu.cache.delete('k'),
+        more,
+        () => us.cache.set('k', 1),
+      )
+      return hold(bench, undefined, eu, us)
+    },
+  ),
+  siteSchedule(
+    'a touch extends no value that it had not seen',
+    ['site-extends-seen-only'],
+    {},
+    async (bench) => {
+      const { eu, us, run, settle } = bench
+      await run(eu.cache.set('k', 1, { ttl: '1m' }))
+      await settle()
+      await apart(
+        bench,
+        () => eu.cache.set('k', 2, { ttl: '1m' }),
+        () => us.cache.expire('k', '1h'),
+      )
+      await settle()
+      return ((await run(eu.cache.ttl('k'))) ?? 0) > 60_000 ? 'a value outlives its time' : undefined
+    },
+  ),
+  siteSchedule(
+    'a set that did not fit into the queue removes the old value',
+    ['site-keeps-names'],
+    { queueBytes: 4096 },
+    async (bench) => {
+      const { eu, us, run, settle } = bench
+      await run(eu.cache.set('k', 'old'))
+      await settle()
+      await apart(
+        bench,
+        () => eu.cache.set('j', 1),
+        () => eu.cache.set('k', Buffer.from(Array.from({ length: 9000 }, () => eu.cluster.random.uint32()))),
+      )
+      return hold(bench, undefined, us)
+    },
+  ),
+  siteSchedule(
+    'a lost delete or invalidation is a gap, although no write follows',
+    ['site-gap-clears'],
+    {},
+    async (bench) => {
+      const { eu, us, run, settle } = bench
+      for (const remove of [() => eu.cache.delete('k'), () => eu.cache.invalidateTags('t')]) {
+        await run(eu.cache.set('k', 'old', { tags: ['t'] }))
+        const harm = await hold(bench, 'old', us)
+        eu.losing.add('us')
+        await run<unknown>(remove())
+        await settle()
+        eu.losing.clear()
+        const later = harm ?? (await hold(bench, undefined, us))
+        if (later !== undefined) return later
+      }
+      return (await us.from(eu))?.gaps === 2 ? undefined : 'a gap was not counted'
+    },
+  ),
+  siteSchedule(
+    'a snapshot brings back nothing that other sites have removed',
+    ['site-loss-clears'],
+    {
+      cluster: {
+        nodes: 3,
+        node: { snapshots: { intervalMs: 4000, onStop: false, keepFulls: 1, bytesPerSecond: 0 } },
+      },
+    },
+    async (bench) => {
+      const { eu, us, run } = bench
+      const { cluster } = eu
+      await run(eu.cache.set('k', 'old'))
+      await cluster.time.advance(6000)
+      await run(eu.cache.delete('k'))
+      await cluster.time.advance(100)
+      bench.cut(true)
+      for (const node of cluster.nodes) cluster.killNode(node)
+      for (const node of cluster.nodes) cluster.startNode(node)
+      await cluster.waitFor(() => cluster.isServing(), 60_000)
+      await cluster.time.advance(5000)
+      const harm = await hold(bench, undefined, eu, us)
+      bench.cut(false)
+      await cluster.time.advance(3000)
+      await run(us.cache.set('k', 'new'))
+      return harm ?? hold(bench, 'new', eu, us)
+    },
+  ),
+  siteSchedule('one site raises a conflict', ['site-one-resolver'], {}, async (bench) => {
+    const { eu, us, settle } = bench
+    let raised = 0
+    for (const { sync } of [eu, us]) sync.on('conflict', () => raised++)
+    await apart(
+      bench,
+      () => eu.cache.set('k', 1),
+      () => us.cache.set('k', 2),
+    )
+    await settle()
+    return raised === 1 ? undefined : `${raised} conflicts`
+  }),
+  siteSchedule(
+    'an invalidation beats a value that had not seen it',
+    ['site-tags-bar-values'],
+    {},
+    async (bench) => {
+      const { eu, us } = bench
+      await apart(
+        bench,
+        () => eu.cache.invalidateTags('t'),
+        () => us.cache.set('k', 1, { tags: ['t'] }),
+      )
+      return hold(bench, undefined, eu, us)
+    },
+  ),
+]
