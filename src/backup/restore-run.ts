@@ -15,6 +15,7 @@ import { CacheError, throwIfAborted, toCacheError } from '../kernel/errors.ts'
 import type { StoredEntry } from '../snapshot/entry-record.ts'
 import type { EntrySink } from '../snapshot/partition-reader.ts'
 import { REGION_SETTINGS } from '../topology/region-settings.ts'
+import { isLinked, isSender } from '../topology/sites.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 import { readRoleList, readTagList } from '../wire/results.ts'
 import type { BackupPartition, BackupProblem, BackupReader } from './backup-reader.ts'
@@ -207,6 +208,8 @@ export class RestoreRun {
         if (!dryRun) await this.#target.createRegion(region)
         continue
       }
+      if (isLinked(there.sites) && isSender(there.sites, there.sites.site))
+        this.#differences.push(`region ${name}: the restored entries travel to its other sites as new writes`)
       for (const setting of REGION_SETTINGS)
         if (there[setting] !== region[setting])
           this.#differences.push(

@@ -38,6 +38,10 @@ const DEFAULTS: Readonly<Record<AlertMetric, Pick<AlertRule, 'threshold' | 'forM
   replicationLag: { threshold: 0.5, forMs: 60_000 },
   eventLoopLag: { threshold: 0.25, forMs: 60_000 },
   nodesDown: { threshold: 0, forMs: 30_000 },
+  siteLag: { threshold: 10, forMs: 30_000 },
+  siteGaps: { threshold: 0, forMs: 0 },
+  siteConflicts: { threshold: 1000, forMs: 300_000 },
+  siteDrops: { threshold: 1000, forMs: 300_000 },
 }
 
 const webhook: Kind<string> = {
@@ -55,7 +59,7 @@ const rule = section({
   }),
   threshold: inherited(share(0, 1_000_000_000), {
     description:
-      'The alert fires above this value, and for `hitRatio` below it. It is a fraction for `memory` and `hitRatio`, entries per second for `evictionRate`, and seconds for the lags.',
+      'The alert fires above this value, and for `hitRatio` below it. It is a fraction for `memory` and `hitRatio`, entries per second for `evictionRate`, seconds for the lags, and a count in the last minute for `siteGaps`, `siteConflicts` and `siteDrops`.',
     otherwise: 'that of the default alert',
   }),
   for: inherited(orNone(duration('1s', '1d')), {
@@ -63,7 +67,7 @@ const rule = section({
     otherwise: 'that of the default alert',
   }),
   region: inherited(name, {
-    description: 'The region that `evictionRate` or `hitRatio` is measured in.',
+    description: 'The region that `evictionRate`, `hitRatio` or a metric of sites is measured in.',
     otherwise: 'all regions together',
   }),
   enabled: option(flag, { description: 'Whether the alert is evaluated.', default: true }),

@@ -11,6 +11,7 @@ import {
   storeDefaults,
 } from '../topology/region-settings.ts'
 import type { AccessRule } from '../topology/security-record.ts'
+import type { SiteSettings } from '../topology/sites.ts'
 import type { NewGroup } from '../topology/topology.ts'
 import { rulesOf } from './access.ts'
 import { type AlertsConfig, alertsConfigOf } from './alerts.ts'
@@ -81,6 +82,8 @@ export interface RegionConfig extends RegionSettings {
   readonly name: string
   /** Undefined: `default`. */
   readonly group?: string
+  /** Undefined: it is not meant for several sites. */
+  readonly sites?: SiteSettings
 }
 
 export interface ClusterConfig {
@@ -247,6 +250,7 @@ function regionsOf(file: ClusterFile): RegionConfig[] {
       minInSync: own?.minInSync ?? Math.max(replication.minInSync, store?.minInSync ?? 0),
       ...(own?.coherent === true ? { coherent: true } : {}),
       ...(store && { write: store.write, maxPendingBytes: own?.maxPendingBytes ?? store.maxPendingBytes }),
+      ...(own?.sites && { sites: { ...own.sites, source: own.sites.source ?? '' } }),
     }
   })
 }

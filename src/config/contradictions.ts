@@ -162,6 +162,10 @@ function regionContradictions(file: ClusterFile): Problem[] {
       const reason = 'the region writes to no database; add `write: behind`, or remove this option'
       problems.push(conflict([...path, 'maxPendingBytes'], region.maxPendingBytes, reason))
     }
+    if (region.sites !== undefined && region.write !== undefined)
+      problems.push(
+        conflict([...path, 'write'], region.write, 'a region with `sites` cannot write to a database'),
+      )
     if (nameKind.parse(name) === undefined) {
       problems.push({
         path,

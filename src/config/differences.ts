@@ -10,6 +10,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { typedDuration, typedSize } from '../kernel/unit-text.ts'
 import { isSameNodes } from '../topology/placement/groups.ts'
 import type { RegionSettings } from '../topology/region-settings.ts'
+import { isLinked, type SiteSettings } from '../topology/sites.ts'
 import type { NewGroup, Topology } from '../topology/topology.ts'
 import type { FindingMessage } from '../wire/admin.ts'
 import type { ClusterConfig, RegionConfig } from './cluster-config.ts'
@@ -67,6 +68,7 @@ export function differences(config: ClusterConfig, topology: Topology): Differen
     ...nodeDifferences(config, topology),
     ...config.groups.flatMap((group) => groupDifferences(group, topology)),
     ...config.regions.flatMap((region) => regionDifferences(region, topology)),
+    ...config.regions.flatMap((region) => siteDifferences(region, topology)),
     ...lacking('groups', config.groups, topology.groups),
     ...lacking('regions', config.regions, topology.regions),
     ...ruleDifferences(config, topology),
@@ -160,6 +162,23 @@ function regionDifferences(region: RegionConfig, { regions }: Topology): Differe
   return [
     info(
       `gives the region ${name} other settings than the cluster uses (${flagsFrom(region, used).join(' ')}): ${remedy(`region alter ${name}`, flags)}`,
+    ),
+  ]
+}
+
+function siteDifferences({ name, sites }: RegionConfig, { regions }: Topology): Difference[] {
+  const region = regions.find((one) => one.name === name)
+  if (sites === undefined || region === undefined) return []
+  const flagsOf = ({ mode, source, onGap }: SiteSettings): string =>
+    `--mode ${mode} --source ${source || 'all'} --on-gap ${onGap}`
+  if (!isLinked(region.sites)) {
+    const text = `gives the region ${name} sites, but it has no other site: ${remedy('site add SITE HOST:PORT', [`--region ${name}`, flagsOf(sites)])}`
+    return [info(text)]
+  }
+  if (flagsOf(sites) === flagsOf(region.sites)) return []
+  return [
+    info(
+      `gives the sites of the region ${name} other settings than they use (${flagsOf(region.sites)}): edit the file`,
     ),
   ]
 }

@@ -32,6 +32,7 @@ import {
   wholeNumber,
 } from './kinds.ts'
 import { inherited, list, named, option, optional, required, type Schema, section } from './option.ts'
+import { type SitesSection, sitesSchema } from './sites.ts'
 import { type TlsSection, tls } from './tls.ts'
 
 /**
@@ -137,6 +138,7 @@ interface RegionOptions {
   coherent: boolean
   write?: WriteMode | undefined
   maxPendingBytes?: number | undefined
+  sites?: SitesSection | undefined
 }
 
 type Read = 'primary' | 'replica' | 'nearest'
@@ -347,6 +349,7 @@ const region = section({
       'With `write`: the cluster-wide limit on writes that the database does not have yet. Above the limit, writes wait and then fail.',
     otherwise: '64mb',
   }),
+  sites: optional(sitesSchema),
 })
 
 const snapshots = section({

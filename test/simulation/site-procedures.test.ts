@@ -13,7 +13,7 @@ import {
 } from '../../src/testing/test-cluster.ts'
 import { adminOf } from '../support/sites.ts'
 
-type TestSite = Site & { readonly cache: Cache; readonly cluster: TestCluster }
+type TestSite = Omit<Site, 'cache'> & { readonly cache: Cache; readonly cluster: TestCluster }
 
 const WITH_CARTS = [{}, { name: 'carts', ttlMs: 600_000, sites: {} }]
 /** Here the number of `carts` in the other sites belongs to another region. */

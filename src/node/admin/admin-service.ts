@@ -13,6 +13,7 @@ import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
 import { levelOf, levelOfChange } from '../../topology/feature-levels/features.ts'
 import { ownTakersOf, starvedGroup } from '../../topology/placement/groups.ts'
 import { storeDefaults } from '../../topology/region-settings.ts'
+import { isLinked } from '../../topology/sites.ts'
 import type { NodeIndex, NodeRecord, RingNode, Topology } from '../../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
 import type * as api from '../../wire/admin.ts'
@@ -271,7 +272,11 @@ export class AdminService implements Partial<api.AdminApi> {
   async dropRegion({ name, force }: api.DropRegionRequest): Promise<api.Nothing> {
     if (name === 'default')
       throw invalidArgument('the default region cannot be dropped; `region alter` changes it')
-    const { regionId, write } = findRegion(this.#topology(), name)
+    const { regionId, write, sites } = findRegion(this.#topology(), name)
+    if (isLinked(sites))
+      throw invalidArgument(
+        `other sites exchange changes with the region ${name}: first run \`ringcache site remove ${sites.site} --region ${name}\``,
+      )
     if (write !== undefined && force !== true)
       throw invalidArgument(
         `the region ${name} may hold writes that its database does not have yet: check with \`ringcache store pending\`, and set force`,

@@ -17,7 +17,11 @@ function createdWith(more: object = {}): Topology {
   return {
     ...makeTopology({ nodes: 3, zone: () => 'default' }),
     groups: groups.map((group) => ({ ...group, firstPartition: 0 })),
-    regions: regions.map((region, i) => ({ group: 'default', ...region, regionId: i as RegionId })),
+    regions: regions.map(({ sites: _, ...region }, i) => ({
+      group: 'default',
+      ...region,
+      regionId: i as RegionId,
+    })),
     jobs: { jobs: jobs.map((job) => ({ ...job, ...counts })), runs: [], history: [] },
     security: { rules: access, revoked: [] },
   }

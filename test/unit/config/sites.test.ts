@@ -1,0 +1,28 @@
+/** `sites` of a region in cluster.yaml. */
+
+import { expect, it, onTestFinished } from 'vitest'
+import { differences } from '../../../src/config/differences.ts'
+import { parseClusterConfig } from '../../../src/config/load.ts'
+import { createTestCluster } from '../../../src/testing/test-cluster.ts'
+import type { Topology } from '../../../src/topology/topology.ts'
+
+const configWith = (region: string) =>
+  parseClusterConfig(
+    `nodes: [{ id: a, address: '127.0.0.1:7401' }]\nregions: { carts: ${region} }`,
+    'cluster.yaml',
+  )
+
+it('a region with sites that is not linked yet gets the command that links it', async () => {
+  const config = configWith('{ sites: { source: eu } }')
+  expect(config.regions[1]?.sites).toEqual({ mode: 'copy', source: 'eu', onGap: 'clear' })
+  const cluster = await createTestCluster({ nodes: 1, regions: config.regions })
+  onTestFinished(() => cluster.close())
+  const found = differences(config, cluster.nodes[0]?.core?.control.topology as Topology)
+  expect(found.map(({ text }) => text).join()).toContain(
+    'site add SITE HOST:PORT --region carts --mode copy --source eu',
+  )
+})
+
+it('a region cannot both have sites and write to a database', () => {
+  expect(() => configWith('{ sites: {}, write: behind }')).toThrow('cannot write to a database')
+})
