@@ -68,3 +68,27 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'An action on a backup failed. `ringcache events tail` has the reason.'
+      - alert: RingcacheSiteLag
+        expr: max by (job, region, from) (ringcache_site_lag_seconds) > 10
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The region {{ $labels.region }} lags behind the site {{ $labels.from }}. See `ringcache site status`.'
+      - alert: RingcacheSiteGaps
+        expr: sum by (job, region, from) (increase(ringcache_site_gaps_total[10m])) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The region {{ $labels.region }} has missed changes of the site {{ $labels.from }}.'
+      - alert: RingcacheSiteConflicts
+        expr: sum by (job, region, from) (rate(ringcache_site_conflicts_total[5m])) * 60 > 1000
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Many sets in the region {{ $labels.region }} conflict with those of the site {{ $labels.from }}.'
+      - alert: RingcacheSiteDrops
+        expr: sum by (job, region, from) (rate(ringcache_site_dropped_values_total[5m])) * 60 > 1000
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Many values of the site {{ $labels.from }} arrive in the region {{ $labels.region }} as deletes.'

@@ -14,8 +14,12 @@ export interface AlertChanges {
     | 'replicationLag'
     | 'eventLoopLag'
     | 'nodesDown'
+    | 'siteLag'
+    | 'siteGaps'
+    | 'siteConflicts'
+    | 'siteDrops'
     | undefined
-  /** `0.9` or `'90%'` for memory and the hit ratio, `'500ms'` for a lag, and else entries per second or nodes. */
+  /** `0.9` or `'90%'` for memory and the hit ratio, `'500ms'` for a lag, and else entries per second, nodes, or a count per minute. */
   readonly threshold?: number | string | undefined
   /** How long the threshold must be passed until the alert fires, such as `'5m'`. Default 0. */
   readonly for?: Duration | undefined

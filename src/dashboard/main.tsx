@@ -11,6 +11,7 @@ import { Keys } from './panels/keys.tsx'
 import { Nodes } from './panels/nodes.tsx'
 import { Ring } from './panels/ring.tsx'
 import { SignIn } from './panels/sign-in.tsx'
+import { Sites } from './panels/sites.tsx'
 import { Totals, Traffic } from './panels/traffic.tsx'
 import { Badge } from './parts/elements.tsx'
 
@@ -34,6 +35,7 @@ function Cluster({ overview }: { overview: Overview }): JSX.Element {
         <Ring overview={overview} />
         <Nodes overview={overview} />
       </div>
+      <Sites overview={overview} />
       <Traffic overview={overview} />
     </>
   )

@@ -8,6 +8,7 @@ import { recordsOf } from '../replication/state/regions/pending-records.ts'
 import type { RoleName } from '../replication/state/replicas/role.ts'
 import type { DataPlane } from '../server/data-plane.ts'
 import { isUp } from '../topology/topology.ts'
+import { addSiteMetrics, linksOf } from './events/site-watch.ts'
 import type { NodeStatus } from './node-status.ts'
 
 const COUNTED: readonly CounterName[] = [
@@ -52,6 +53,7 @@ export function addNodeMetrics(
   families.set('ringcache_memory_limit_bytes', memory.limitBytes)
   addPartitions(families, plane)
   addRegions(families, plane)
+  addSiteMetrics(families, linksOf(plane))
   const states = plane?.topology.nodes.map(({ state }) => state) ?? []
   families.set('ringcache_nodes', states.filter(isUp).length, { state: 'up' })
   families.set('ringcache_nodes', states.filter((state) => state === 'failed').length, { state: 'down' })

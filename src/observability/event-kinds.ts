@@ -18,6 +18,11 @@ export type EventKind =
   | 'majority.regained'
   | 'memory.pressure'
   | 'memory.relieved'
+  | 'site.lagging'
+  | 'site.recovered'
+  | 'site.gap'
+  | 'site.conflict'
+  | 'site.dropped'
   | 'alert.fired'
   | 'alert.resolved'
   | 'webhook.failed'
@@ -107,6 +112,36 @@ export const EVENT_KINDS: Readonly<Record<EventKind, EventKindFacts>> = {
     severity: 'info',
     meaning: 'the memory of the node is well below the watermark again',
     advice: 'nothing',
+  },
+  'site.lagging': {
+    severity: 'warning',
+    meaning:
+      'the changes of another site have not arrived for more than 10 s, so this site may serve old values',
+    advice:
+      'check the network between the sites, and that a synchronizer runs in the site that sends. Remove that site if it is lost',
+  },
+  'site.recovered': {
+    severity: 'info',
+    meaning: 'the changes of another site arrive again',
+    advice: 'nothing',
+  },
+  'site.gap': {
+    severity: 'warning',
+    meaning:
+      'partitions have missed changes of another site. They were emptied, unless the region has `onGap: keep`',
+    advice:
+      'expect misses. If no site lost its data, run a second synchronizer in the site that sends, or raise `replication.backlog` there',
+  },
+  'site.conflict': {
+    severity: 'info',
+    meaning: 'two sites set a key without knowing of each other. The later set has won',
+    advice: 'nothing, unless the values should be merged',
+  },
+  'site.dropped': {
+    severity: 'info',
+    meaning:
+      'values of another site arrived as deletes: they were too large, waited too long, or could not be compared',
+    advice: 'nothing. These keys miss until they are set or loaded again',
   },
   'alert.fired': {
     severity: 'warning',

@@ -10,6 +10,10 @@ export const ALERT_METRICS = [
   'replicationLag',
   'eventLoopLag',
   'nodesDown',
+  'siteLag',
+  'siteGaps',
+  'siteConflicts',
+  'siteDrops',
 ] as const
 export type AlertMetric = (typeof ALERT_METRICS)[number]
 
@@ -53,8 +57,8 @@ export function alertProblem({ name, metric, threshold, forMs, region }: AlertRu
   if (threshold > 1 && (metric === 'memory' || metric === 'hitRatio'))
     return `the threshold of ${metric} is a fraction: write 0.9 for 90 %`
   if (!(Number.isInteger(forMs) && forMs >= 0 && forMs <= FOR_MS_MAX)) return 'its duration must be 0 to 1d'
-  if (region !== '' && metric !== 'evictionRate' && metric !== 'hitRatio')
-    return 'only evictionRate and hitRatio can have a region'
+  if (region !== '' && metric !== 'evictionRate' && metric !== 'hitRatio' && !metric.startsWith('site'))
+    return 'only evictionRate, hitRatio and the metrics of sites can have a region'
   return undefined
 }
 

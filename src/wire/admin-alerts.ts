@@ -2,9 +2,9 @@
 
 export interface AlertRuleMessage {
   readonly name: string
-  /** `memory`, `evictionRate`, `hitRatio`, `replicationLag`, `eventLoopLag` or `nodesDown`. */
+  /** Such as `memory`, `hitRatio` or `siteLag`. Each has a default alert of its name. */
   readonly metric: string
-  /** The alert fires above it, and for `hitRatio` below it. A fraction, entries per second, seconds or nodes. */
+  /** The alert fires above it, and for `hitRatio` below it. A fraction, entries per second, seconds or a count. */
   readonly threshold: number
   /** How long the threshold must be passed until the alert fires, and kept until it resolves. */
   readonly forMs: number

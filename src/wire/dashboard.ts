@@ -4,6 +4,7 @@ import type { NodeViewMessage, RegionMessage, StatusReply } from './admin.ts'
 import type { BigKeyMessage, ClientMessage, HotKeyMessage, SlowCallMessage } from './admin-inspection.ts'
 import type { EndedRunMessage, JobMessage } from './admin-jobs.ts'
 import type { EventMessage } from './admin-observability.ts'
+import type { SiteLinkStatus } from './site-status.ts'
 
 export const STEP_MS = 5_000
 /** An hour. */
@@ -92,6 +93,8 @@ export interface Overview {
   readonly moves: readonly Move[]
   readonly regions: readonly (RegionMessage & { readonly entries: number; readonly load: RegionLoad })[]
   readonly total: RegionLoad
+  /** What arrives from other sites. */
+  readonly siteLinks: readonly Omit<SiteLinkStatus, 'silentMs'>[]
 }
 
 export interface History extends Gathered {

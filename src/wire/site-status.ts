@@ -1,5 +1,8 @@
 /** What nodes know about the changes that other sites send them. */
 
+/** Above this lag, events, the dashboard and `ringcache site status` report a link. */
+export const LAGGING_MS = 10_000
+
 /** Of one region and one site that sends to it, over the partitions that a node leads. Counts are since the node started. */
 export interface SiteLinkStatus {
   readonly region: string

@@ -34,3 +34,28 @@ tests:
         exp_alerts:
           - exp_labels: { job: ringcache, instance: a, severity: warning }
             exp_annotations: { summary: 'a is near memory.limit, at which it rejects writes.' }
+  - interval: 1m
+    input_series:
+      - { series: 'ringcache_site_lag_seconds{job="ringcache",instance="a",region="r",from="us"}', values: '1x9' }
+      - {
+          series: 'ringcache_site_lag_seconds{job="ringcache",instance="b",region="r",from="us"}',
+          values: '1 60+60x8',
+        }
+      - {
+          series: 'ringcache_site_gaps_total{job="ringcache",instance="a",region="r",from="us"}',
+          values: '0x4 8x4',
+        }
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: RingcacheSiteLag
+        exp_alerts:
+          - exp_labels: { job: ringcache, region: r, from: us, severity: warning }
+            exp_annotations: { summary: 'The region r lags behind the site us. See `ringcache site status`.' }
+      - eval_time: 4m
+        alertname: RingcacheSiteGaps
+        exp_alerts: []
+      - eval_time: 7m
+        alertname: RingcacheSiteGaps
+        exp_alerts:
+          - exp_labels: { job: ringcache, region: r, from: us, severity: warning }
+            exp_annotations: { summary: 'The region r has missed changes of the site us.' }

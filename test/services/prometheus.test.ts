@@ -7,7 +7,9 @@ import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { findProgram, ServerProcess } from '../../scripts/harness/databases/server-process.ts'
 import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
+import { connectAdmin } from '../../src/admin/connect.ts'
 import { connect } from '../../src/client/connect.ts'
+import { NO_SITES } from '../../src/topology/sites.ts'
 import { PATIENT } from '../support/patience.ts'
 
 const PORT = 21_310
@@ -73,6 +75,15 @@ it.skipIf(program === '')(
       regions: { orders: { write: 'behind' } },
     })
     await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
+    // A site that never sends is enough for the series to exist.
+    await using admin = await connectAdmin({ nodes: cluster.addresses })
+    const members = [(await admin.sites.list()).clusterId, 'ff'].map((clusterId, i) => ({
+      name: `site${i}`,
+      clusterId,
+      id: i + 1,
+      address: '',
+    }))
+    await admin.sites.change('default', 0, { ...NO_SITES, site: 'site0', members, version: 2 })
     await expect.poll(() => query('sum(up)'), { interval: 250 }).toEqual([3])
 
     const { panels } = JSON.parse(shipped('grafana-dashboard.json')) as {

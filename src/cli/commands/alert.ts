@@ -28,10 +28,13 @@ function setCommand(): Command {
     .description('Add or change an alert. Settings that you omit keep their values.')
     .example('cold --metric hitRatio --threshold 0.8 --for 5m')
     .argument('<name>', 'name of the alert')
-    .option('--metric <name>', 'memory, evictionRate, hitRatio, replicationLag, eventLoopLag or nodesDown')
-    .option('--threshold <value>', 'a percentage, a lag such as 500ms, evictions per second, or nodes')
+    .option(
+      '--metric <name>',
+      'memory, evictionRate, hitRatio, replicationLag, eventLoopLag, nodesDown, siteLag, siteGaps, siteConflicts or siteDrops',
+    )
+    .option('--threshold <value>', 'a percentage, a lag such as 500ms, evictions per second, or a count')
     .option('--for <duration>', 'how long the threshold must be passed, such as 5m, or 0', timeToLive)
-    .option('--region <name>', 'watch only this region, for evictionRate and hitRatio')
+    .option('--region <name>', 'watch only this region, for evictionRate, hitRatio and the metrics of sites')
     .clientAction(async (admin, options: SharedOptions & AlertChanges, name: string) => {
       const { metric, threshold, region } = options
       show(options, await admin.alerts.set(name, { metric, threshold, for: options.for, region }))

@@ -15,6 +15,7 @@ import { isUp, type Topology } from '../../topology/topology.ts'
 import type * as api from '../../wire/admin-alerts.ts'
 import { commitChanges, requireTopology } from '../admin/topology-changes.ts'
 import { report } from '../events/report.ts'
+import { linksOf, SiteWatch } from '../events/site-watch.ts'
 import type { VitalSigns } from '../events/vital-signs.ts'
 import type { NodeContext } from '../node-context.ts'
 import { AlertJudge, type AlertNotice, type Firing } from './alert-judge.ts'
@@ -37,6 +38,7 @@ export class ClusterAlerts implements api.AlertsApi {
   readonly #webhook: Webhook | undefined
   readonly #judge = new AlertJudge()
   readonly #rates = new RegionRates()
+  readonly #sites: SiteWatch
   #regions: Reading['regions'] = []
   #state: State = { version: 0, firing: [] }
   #isJudging = false
@@ -48,6 +50,7 @@ export class ClusterAlerts implements api.AlertsApi {
     this.#vitals = vitals
     this.#configured = configured
     this.#webhook = webhook
+    this.#sites = new SiteWatch(node.ports)
     node.control.calls.serve(TOPIC, async (state) => {
       // Nodes of this cluster send what `#ask` does.
       this.#learn(state as State)
@@ -55,7 +58,12 @@ export class ClusterAlerts implements api.AlertsApi {
       const own = { nodeId: options.nodeId, memory: memory.totalBytes / memory.limitBytes }
       return {
         state: this.#state,
-        reading: { ...own, ...vitals.lags, regions: this.#regions } satisfies Reading,
+        reading: {
+          ...own,
+          ...vitals.lags,
+          regions: this.#regions,
+          sites: this.#sites.recent,
+        } satisfies Reading,
       }
     })
   }
@@ -69,6 +77,7 @@ export class ClusterAlerts implements api.AlertsApi {
       topology.regions.map(({ name, regionId }) => [name, { ...counters.counts(regionId) }]),
     )
     this.#regions = this.#rates.next(counts, ports.clock.monotonicMs())
+    this.#sites.check(linksOf(dataPlane))
     if (control.coordinator !== options.nodeId || !this.#vitals.hasMajority) this.#judge.pause()
     else if (!this.#isJudging) {
       this.#isJudging = true

@@ -1,5 +1,6 @@
 /** What each node tells the coordinator, and the figure of the cluster that an alert compares with its threshold. */
 
+import type { SiteLink } from '../../observability/cluster/site-links.ts'
 import type { AlertRule } from '../../topology/alerts.ts'
 import type { Topology } from '../../topology/topology.ts'
 
@@ -18,6 +19,8 @@ export interface Reading {
   readonly eventLoopLag: number
   /** Per second over the last seconds, for regions with any. */
   readonly regions: readonly (Counts & { readonly name: string })[]
+  /** With the counts of the last minute. */
+  readonly sites?: readonly SiteLink[]
 }
 
 export interface Figure {
@@ -59,7 +62,26 @@ export function figureOf(
     .filter(({ name }) => region === '' || name === region)
   const sum = (of: keyof Counts): number => regions.reduce((total, one) => total + one[of], 0)
   const where = region === '' ? 'the cluster' : `the region ${region}`
+  const links = readings
+    .flatMap(({ sites = [] }) => sites)
+    .filter((one) => region === '' || one.region === region)
+  const counted = (of: 'gaps' | 'conflicts' | 'dropped', what: string): Figure => {
+    const value = links.reduce((total, link) => total + link[of], 0)
+    return { value, text: `${what} in ${where} within the last minute: ${value}` }
+  }
   switch (metric) {
+    case 'siteLag': {
+      const [worst] = links.toSorted((a, b) => b.lagMs - a.lagMs)
+      if (worst === undefined) return { value: 0, text: `no site sends to ${where}` }
+      const value = Math.round(worst.lagMs / 100) / 10
+      return { value, text: `the region ${worst.region} is ${value} s behind the site ${worst.site}` }
+    }
+    case 'siteGaps':
+      return counted('gaps', 'partitions that missed changes of other sites')
+    case 'siteConflicts':
+      return counted('conflicts', 'conflicts with other sites')
+    case 'siteDrops':
+      return counted('dropped', 'dropped values of other sites')
     case 'nodesDown': {
       const down = nodes.filter(({ state }) => state === 'failed').map(({ nodeId }) => nodeId)
       return { value: down.length, text: `nodes that are down: ${down.join(', ') || 'none'}` }

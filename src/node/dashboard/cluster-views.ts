@@ -8,6 +8,7 @@ import {
   mergedHotKeys,
   mergedSlowCalls,
 } from '../../observability/cluster/merged-inspection.ts'
+import { siteLinks } from '../../observability/cluster/site-links.ts'
 import type { Caller } from '../../security/audited-admin.ts'
 import type { Topology } from '../../topology/topology.ts'
 import type { AdminApi } from '../../wire/admin.ts'
@@ -148,6 +149,7 @@ export class ClusterViews {
       moves: movesOf(topology),
       regions: rows,
       total,
+      siteLinks: siteLinks(summaries.replies.map(({ families = [] }) => ({ families }))),
     }
   }
 

@@ -42,6 +42,10 @@ const ALERT_ADVICE: Readonly<Record<string, readonly [string, string]>> = {
   hitRatio: ['Look for evictions, short times to live and frequent invalidations.', 'ringcache region list'],
   replicationLag: ['Look for a slow node or a slow network.', 'ringcache slow'],
   eventLoopLag: ['Look for CPU limits and large values.', 'ringcache slow'],
+  siteLag: ['Check the network, and that a synchronizer runs in that site.', 'ringcache site status'],
+  siteGaps: ['That site lost data, or had no synchronizer for too long.', 'ringcache site status'],
+  siteConflicts: ['Write each key in one site, or merge the values.', 'ringcache site status'],
+  siteDrops: ['Look for large values, and for a link that is slow or cut.', 'ringcache site status'],
 }
 
 export function diagnose(symptoms: Symptoms): Problem[] {
@@ -194,8 +198,8 @@ function bigKey({ big }: Symptoms): Problem[] {
 function firingAlerts(symptoms: Symptoms, isNodeAbsent: boolean): Problem[] {
   const isStalled = isNodeAbsent || pausedNodes(symptoms).length > 0
   return symptoms.alerts.flatMap(({ firing, name, metric, message }) => {
-    if (!firing || (metric === 'nodesDown' && isNodeAbsent) || (metric.endsWith('Lag') && isStalled))
-      return []
+    const isOwnLag = metric === 'replicationLag' || metric === 'eventLoopLag'
+    if (!firing || (metric === 'nodesDown' && isNodeAbsent) || (isOwnLag && isStalled)) return []
     const [advice, command] = ALERT_ADVICE[metric] ?? ['', 'ringcache status']
     return {
       severity: 'warning',

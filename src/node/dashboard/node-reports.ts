@@ -22,6 +22,8 @@ export interface Summary {
   readonly load: NodeLoad
   readonly regions: readonly { readonly name: string; readonly entries: number; readonly load: RegionLoad }[]
   readonly problems: readonly Problem[]
+  /** The metrics of sites. */
+  readonly families?: readonly Pick<MetricFamily, 'name' | 'samples'>[]
 }
 
 export interface Reports {
@@ -151,7 +153,8 @@ export class NodeReports {
       pauseMs: Math.max(pauseMsOf(metrics), ...this.#pausesMs),
       snapshot: atMs > 0 ? snapshot : undefined,
     }
-    return { url: this.#url, load, regions, problems: this.#failures() }
+    const families = metrics.filter(({ name }) => name.startsWith('ringcache_site_'))
+    return { url: this.#url, load, regions, problems: this.#failures(), families }
   }
 
   #failures(): Problem[] {

@@ -1,10 +1,11 @@
 /** What arrives from other sites, over all nodes of a cluster. */
 
-import type { GetMetricsReply } from '../../wire/admin-observability.ts'
 import type { SiteLinkStatus } from '../../wire/site-status.ts'
+import type { MetricFamily } from '../metric-families.ts'
 import type { MetricName } from '../metrics.ts'
 
 export type SiteLink = Omit<SiteLinkStatus, 'silentMs'>
+type Family = Pick<MetricFamily, 'name' | 'samples'>
 type Count = 'imported' | 'gaps' | 'conflicts' | 'dropped'
 
 export const SITE_LAG: MetricName = 'ringcache_site_lag_seconds'
@@ -16,7 +17,7 @@ export const SITE_COUNTS: readonly (readonly [Count, MetricName])[] = [
 ]
 
 /** For each region and each site that sends to it: the highest lag of the nodes, and the sums of their counts. */
-export function siteLinks(nodes: readonly GetMetricsReply[]): SiteLink[] {
+export function siteLinks(nodes: readonly { readonly families: readonly Family[] }[]): SiteLink[] {
   const links = new Map<string, { -readonly [Name in keyof SiteLink]: SiteLink[Name] }>()
   for (const { name, samples } of nodes.flatMap(({ families }) => families)) {
     const [count] = SITE_COUNTS.find(([, metric]) => metric === name) ?? []

@@ -1,0 +1,76 @@
+/** What arrives from other sites becomes metrics, events and the figures of alerts. */
+
+import { expect, it } from 'vitest'
+import { silentLog } from '../../../src/kernel/log.ts'
+import { figureOf } from '../../../src/node/alerts/readings.ts'
+import { addSiteMetrics, SiteWatch } from '../../../src/node/events/site-watch.ts'
+import { type SiteLink, siteLinks } from '../../../src/observability/cluster/site-links.ts'
+import { FamilyBuilder } from '../../../src/observability/metric-families.ts'
+import type { Observer } from '../../../src/observability/observer.ts'
+import type { AlertMetric } from '../../../src/topology/alerts.ts'
+import type { Topology } from '../../../src/topology/topology.ts'
+
+const QUIET: SiteLink = {
+  region: 'carts',
+  site: 'us',
+  lagMs: 500,
+  imported: 0,
+  gaps: 0,
+  conflicts: 0,
+  dropped: 0,
+}
+
+function watched() {
+  const kinds: string[] = []
+  // Only `raise` is called.
+  const observer = { raise: (kind: string) => void kinds.push(kind) } as unknown as Observer
+  return { watch: new SiteWatch({ log: silentLog, observer }), kinds }
+}
+
+it('the metrics of all nodes give the highest lag and the sums of the counts', () => {
+  const nodes = [
+    { ...QUIET, lagMs: 2500, imported: 5, gaps: 1 },
+    { ...QUIET, imported: 2, conflicts: 3, dropped: 4 },
+  ].map((link) => {
+    const families = new FamilyBuilder()
+    addSiteMetrics(families, [link])
+    return { families: families.families() }
+  })
+  expect(siteLinks(nodes)).toEqual([
+    { ...QUIET, lagMs: 2500, imported: 7, gaps: 1, conflicts: 3, dropped: 4 },
+  ])
+})
+
+it('a lag is reported when it begins and ends, and a count when it rises', () => {
+  const { watch, kinds } = watched()
+  const counted = { ...QUIET, gaps: 1, conflicts: 1, dropped: 1 }
+  for (const link of [QUIET, { ...QUIET, lagMs: 11_000 }, { ...QUIET, lagMs: 13_000 }, counted, counted])
+    watch.check([link])
+  expect(kinds).toEqual(['site.lagging', 'site.recovered', 'site.gap', 'site.conflict', 'site.dropped'])
+})
+
+it('alerts see the present lag, and the counts of the last minute', () => {
+  const { watch } = watched()
+  const figure = (metric: AlertMetric, region = '') => {
+    const rule = { name: metric, metric, threshold: 0, forMs: 0, region, isEnabled: true }
+    const reading = {
+      nodeId: 'a',
+      memory: 0,
+      replicationLag: 0,
+      eventLoopLag: 0,
+      regions: [],
+      sites: watch.recent,
+    }
+    // These figures need nothing of the topology.
+    return figureOf(rule, [reading, reading], {} as Topology)
+  }
+  const link = { ...QUIET, lagMs: 12_000, gaps: 1, conflicts: 2, dropped: 3 }
+  watch.check([link])
+  expect(figure('siteLag')).toEqual({ value: 12, text: 'the region carts is 12 s behind the site us' })
+  expect(
+    [figure('siteGaps'), figure('siteConflicts'), figure('siteDrops')].map(({ value }) => value),
+  ).toEqual([2, 4, 6])
+  expect(figure('siteGaps', 'pages').value).toBe(0)
+  for (let i = 0; i < 30; i++) watch.check([link])
+  expect(figure('siteGaps').value).toBe(0)
+})
