@@ -30,6 +30,7 @@ const COMMANDS: Readonly<Record<string, () => Promise<Command>>> = {
   node: async () => (await adminCommands()).nodeCommand(),
   region: async () => (await adminCommands()).regionCommand(),
   group: async () => (await adminCommands()).groupCommand(),
+  site: async () => (await import('./commands/site/site.ts')).siteCommand(),
   key: async () => (await dataCommands()).keyCommand(),
   tag: async () => (await dataCommands()).tagCommand(),
   slow: async () => (await adminCommands()).slowCommand(),

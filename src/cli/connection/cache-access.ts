@@ -72,8 +72,8 @@ export async function openEncryptingClient(
   return openClient({ ...(await portsOf(options)), keysFrom }, settings)
 }
 
-async function connectOptions(options: SharedOptions, timeoutMs: number): Promise<ConnectOptions> {
-  const token = environmentToken(process.env)
+export async function connectOptions(options: SharedOptions, timeoutMs: number): Promise<ConnectOptions> {
+  const token = environmentToken(options.variables ?? process.env)
   return {
     nodes: await addressesOf(options),
     // Other replicas may lag behind.
@@ -89,6 +89,6 @@ async function portsOf(options: SharedOptions): Promise<ClientPorts> {
     clock: systemClock,
     scheduler: systemScheduler,
     random: systemRandom,
-    dialer: new GrpcDialer(await connectorOf(options.config)),
+    dialer: new GrpcDialer(await connectorOf(options.config, options.variables)),
   }
 }

@@ -10,6 +10,7 @@ import { systemScheduler } from '../../adapters/system/scheduler.ts'
 import { Admin } from '../../admin/admin.ts'
 import { EveryNode } from '../../admin/every-node.ts'
 import { loadClusterConfig } from '../../config/load.ts'
+import type { Variables } from '../../config/variables.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import type { AdminApi } from '../../wire/admin.ts'
@@ -24,6 +25,8 @@ export interface SharedOptions extends OutputOptions {
   readonly config: string
   /** Milliseconds. */
   readonly timeout: number
+  /** Where the token and the certificates are named. Default: the environment. */
+  readonly variables?: Variables
 }
 
 const DEFAULT_CONFIG = 'cluster.yaml'
@@ -87,14 +90,14 @@ async function withEveryNode<T>(options: SharedOptions, run: (nodes: EveryNode) 
   }
 }
 
-async function channelOpener({ config }: SharedOptions): Promise<(address: string) => AdminChannel> {
+async function channelOpener(options: SharedOptions): Promise<(address: string) => AdminChannel> {
   const definition = adminServiceOf(loadProtos())
-  const tls = await connectorOf(config)
-  return (address) => new AdminChannel(address, definition, tls, tokenOfCommand)
+  const tls = await connectorOf(options.config, options.variables)
+  return (address) => new AdminChannel(address, definition, tls, () => tokenOfCommand(options))
 }
 
-async function tokenOfCommand(): Promise<string> {
-  const source = environmentToken(process.env) ?? ''
+async function tokenOfCommand({ variables = process.env }: SharedOptions): Promise<string> {
+  const source = environmentToken(variables) ?? ''
   return typeof source === 'string' ? source : source()
 }
 

@@ -9,19 +9,27 @@ import { TlsConnector } from '../../adapters/tls/tls-connector.ts'
 import { resolveTls, type TlsSources } from '../../client/options/tls-options.ts'
 import { loadClusterConfig } from '../../config/load.ts'
 import { certificatesOf } from '../../config/tls.ts'
+import type { Variables } from '../../config/variables.ts'
 
 /** The name of the certificate for administrators. */
 export const ADMIN = 'admin'
 
 /** @returns undefined when nothing is encrypted */
-export async function connectorOf(config: string): Promise<TlsConnector | undefined> {
-  const given = resolveTls(undefined, process.env)
-  if (given !== undefined) return new TlsConnector(await CertificateFiles.open(given))
+export async function connectorOf(config: string, variables?: Variables): Promise<TlsConnector | undefined> {
+  const tls = await tlsOf(config, variables)
+  return tls && new TlsConnector(await CertificateFiles.open(tls.sources), { fallsBack: tls.isOptional })
+}
+
+/** @returns undefined when nothing is encrypted */
+export async function tlsOf(
+  config: string,
+  variables: Variables = process.env,
+): Promise<{ readonly sources: TlsSources; readonly isOptional: boolean } | undefined> {
+  const given = resolveTls(undefined, variables)
+  if (given !== undefined) return { sources: given, isOptional: false }
   if (!existsSync(config)) return undefined
   const { tls } = await loadClusterConfig(config)
-  if (tls === undefined) return undefined
-  const files = await CertificateFiles.open(withOwn(certificatesOf(tls, ADMIN)))
-  return new TlsConnector(files, { fallsBack: tls.mode === 'optional' })
+  return tls && { sources: withOwn(certificatesOf(tls, ADMIN)), isOptional: tls.mode === 'optional' }
 }
 
 /** Where clients need no certificate, there may be none. */

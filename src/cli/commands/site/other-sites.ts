@@ -1,0 +1,123 @@
+/** How the commands find and reach the other sites of the cluster that they are connected to. */
+
+import type { Admin } from '../../../admin/admin.ts'
+import { inSite, type Site } from '../../../admin/sites/site.ts'
+import { CacheError, toCacheError } from '../../../kernel/errors.ts'
+import type { SiteMemberMessage, SitesMessage } from '../../../wire/admin-sites.ts'
+import { withCache } from '../../connection/cache-access.ts'
+import type { SharedOptions } from '../../connection/connection.ts'
+import { withAdmin } from '../../connection/connection.ts'
+import { EXIT, exitCodeOf } from '../../exit-codes.ts'
+
+export interface RegionOptions extends SharedOptions {
+  readonly region?: readonly string[]
+}
+
+export type SiteAddress = Pick<SiteMemberMessage, 'name' | 'address'>
+
+/** What the cluster of the command knows. */
+export interface Home {
+  /** Undefined: it has never been a site. */
+  readonly name: string | undefined
+  readonly clusterName: string
+  readonly regions: readonly { readonly name: string; readonly sites: SitesMessage }[]
+  /** Of all these regions, including itself. */
+  readonly members: readonly SiteMemberMessage[]
+}
+
+export interface SilentSite {
+  readonly site: string
+  readonly reason: string
+}
+
+/** Time limit for clearing one partition, retries included. */
+const CLEAR_MS = 30_000
+/** A site that has one variable of a set takes none of the common ones of that set. */
+const VARIABLES = [
+  ['TOKEN', 'TOKEN_FILE'],
+  ['CA', 'CERT', 'KEY'],
+]
+
+export async function homeOf(admin: Admin, { region: asked }: RegionOptions): Promise<Home> {
+  const { clusterName, regions: all } = await admin.sites.list()
+  const unknown = asked?.find((name) => !all.some((region) => region.name === name))
+  if (unknown !== undefined)
+    throw new CacheError(
+      'UNKNOWN_REGION',
+      `there is no region ${unknown}; there are ${all.map(({ name }) => name).join(', ')}`,
+    )
+  const known = all.flatMap(({ name, sites }) => (sites === null ? [] : { name, sites }))
+  const regions = known.filter(({ name }) => asked?.includes(name) ?? true)
+  const members = new Map(
+    regions.flatMap(({ sites }) => sites.members.map((one) => [one.name, one] as const)),
+  )
+  const name = [...regions, ...known].find(({ sites }) => sites.site !== '')?.sites.site
+  return { name, clusterName, regions, members: [...members.values()] }
+}
+
+/** The options that reach another site. For `us`, RINGCACHE_SITE_US_TOKEN replaces RINGCACHE_TOKEN, and so on. */
+export function optionsFor({ name, address }: SiteAddress, options: SharedOptions): SharedOptions {
+  if (address === '')
+    throw new CacheError(
+      'UNAVAILABLE',
+      `its address is not recorded: run \`ringcache site add ${name} HOST:PORT\` in another site`,
+    )
+  const prefix = `RINGCACHE_SITE_${name.toUpperCase().replace(/\W/g, '_')}_`
+  const variables = { ...process.env }
+  for (const set of VARIABLES)
+    if (set.some((one) => variables[prefix + one]))
+      for (const one of set) variables[`RINGCACHE_${one}`] = variables[prefix + one]
+  return { ...options, address: [address], variables }
+}
+
+export function siteOf(name: string, admin: Admin, options: SharedOptions, address?: string): Site {
+  const clear = (region: string) =>
+    withCache(options, region, CLEAR_MS, async ({ client }) => void (await client.clear()))
+  return { name, admin, address, cache: { region: (region) => ({ clear: () => clear(region) }) } }
+}
+
+/** Calls `run` with clients for these sites, which connect at their first call, and closes them afterwards. */
+export async function withSites<T>(
+  addresses: readonly SiteAddress[],
+  options: SharedOptions,
+  run: (sites: Site[]) => Promise<T>,
+): Promise<T> {
+  const [first, ...rest] = addresses
+  if (first === undefined) return run([])
+  const own = await inSite(first, async () => optionsFor(first, options))
+  return withAdmin(own, (admin) =>
+    withSites(rest, options, (others) => run([siteOf(first.name, admin, own, first.address), ...others])),
+  )
+}
+
+/**
+ * The same, without the sites that do not answer.
+ * @param mayFail the site that is left out even if it answers with an error
+ */
+export function withAnsweringSites<T>(
+  addresses: readonly SiteAddress[],
+  options: SharedOptions,
+  run: (sites: Site[], silent: SilentSite[]) => Promise<T>,
+  mayFail: (site: string) => boolean = () => false,
+): Promise<T> {
+  const silent = addresses
+    .filter(({ address }) => address === '')
+    .map(({ name }) => ({ site: name, reason: 'its address is not recorded' }))
+  const answers = (site: Site): Promise<Site[]> =>
+    inSite(site, async () => {
+      try {
+        await site.admin.sites.list()
+        return [site]
+      } catch (error) {
+        const { code, message } = toCacheError(error)
+        if (exitCodeOf(code) !== EXIT.unreachable && !mayFail(site.name)) throw error
+        silent.push({ site: site.name, reason: message.split('\n')[0] ?? '' })
+        return []
+      }
+    })
+  return withSites(
+    addresses.filter(({ address }) => address !== ''),
+    options,
+    async (sites) => run((await Promise.all(sites.map(answers))).flat(), silent),
+  )
+}

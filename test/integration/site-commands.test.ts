@@ -1,0 +1,120 @@
+/** `ringcache site` as processes, with two sites that have their own tokens. The steps are the drills of the guide. */
+
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { join } from 'node:path'
+import { expect, it, onTestFinished } from 'vitest'
+import { systemRandom } from '../../src/adapters/system/random.ts'
+import { connect } from '../../src/client/connect.ts'
+import { hashOfToken, newToken } from '../../src/security/tokens.ts'
+import { MAIN, runCommand } from '../support/launched-command.ts'
+import { startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
+import { isFull } from '../support/test-size.ts'
+
+const PORTS = { eu: 23_100, us: 23_110 }
+const TOKENS = { eu: newToken(systemRandom), us: newToken(systemRandom) }
+const US = `127.0.0.1:${PORTS.us}`
+type Name = keyof typeof PORTS
+
+async function startSite(name: Name) {
+  const cluster = await startNodeCluster(PORTS[name], 1, {
+    auth: { tokens: [{ name: 'ops', hash: hashOfToken(TOKENS[name]), roles: ['admin'] }] },
+    regions: { sessions: { sites: { mode: 'copy' } } },
+  })
+  const auth = { token: TOKENS[name] }
+  const cache = await connect({ ...PATIENT, nodes: cluster.addresses, region: 'sessions', auth })
+  let closing: Promise<void> | undefined
+  const close = () => (closing ??= cache.close().then(() => cluster.close()))
+  onTestFinished(close)
+  return { cache, close }
+}
+
+const argsIn = (name: Name, line: string) => ['site', ...line.split(' '), '-a', `127.0.0.1:${PORTS[name]}`]
+const variablesIn = (name: Name) => ({
+  RINGCACHE_TOKEN: TOKENS[name],
+  RINGCACHE_SITE_EU_TOKEN: TOKENS.eu,
+  RINGCACHE_SITE_US_TOKEN: TOKENS.us,
+})
+const site = (name: Name, line: string) =>
+  runCommand([...argsIn(name, line), ...PATIENT_COMMAND], variablesIn(name))
+
+function launch(args: readonly string[], variables: object) {
+  const child = spawn(process.execPath, args, { env: { ...process.env, ...variables } })
+  const ended = once(child, 'close')
+  let output = ''
+  for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => (output += text))
+  const stop = async (): Promise<number> => {
+    child.kill('SIGTERM')
+    return (await ended)[0]
+  }
+  onTestFinished(async () => void (await stop()))
+  return { output: () => output, stop }
+}
+
+const startSync = (name: Name) =>
+  launch([MAIN, ...argsIn(name, 'sync'), ...PATIENT_COMMAND], variablesIn(name))
+
+it('site add asks before it empties, and site sync sends changes until a signal ends it', async () => {
+  const [eu, us] = await Promise.all([startSite('eu'), startSite('us')])
+  await Promise.all([eu.cache.set('kept', 1), us.cache.set('old', 1)])
+  const asking = await site('eu', `add us ${US} --as eu`)
+  expect(asking.stderr).toMatch(/sessions +us +1 +it joins.*add --yes/s)
+  expect([asking.code, await us.cache.has('old')]).toEqual([1, true])
+
+  expect(await site('eu', `add us ${US} --as eu --yes`)).toMatchObject({ code: 0 })
+  expect([await eu.cache.has('kept'), await us.cache.has('old')]).toEqual([true, false])
+  const sync = startSync('eu')
+  await eu.cache.set('greeting', 'hello')
+  await expect.poll(() => us.cache.get('greeting')).toBe('hello')
+  await expect.poll(sync.output).toContain('sessions: synchronizes eu with us')
+  const { links } = JSON.parse((await site('eu', 'status -o json')).stdout)
+  expect(links).toContainEqual(expect.objectContaining({ from: 'eu', to: 'us', imported: 1, gaps: 0 }))
+  expect(await sync.stop()).toBe(0)
+  expect(sync.output()).toMatch(/stopped\n$/)
+})
+
+it.runIf(isFull)('two sites get over a cut link, a lost site and a rebuilt one', async () => {
+  const [eu, us] = await Promise.all([startSite('eu'), startSite('us')])
+  await site('eu', `add us ${US} --as eu --yes`)
+  await eu.cache.delete('greeting')
+  await us.cache.mset([
+    ['greeting', 'howdy'],
+    ['from-us', 1],
+  ])
+  startSync('eu')
+  const usSync = startSync('us')
+  await expect.poll(() => us.cache.has('greeting')).toBe(false)
+  await expect.poll(() => eu.cache.has('from-us')).toBe(true)
+  expect(await eu.cache.has('greeting')).toBe(false)
+
+  await us.close()
+  expect(await usSync.stop()).toBe(0)
+  expect(await site('eu', 'status')).toMatchObject({
+    code: 4,
+    stdout: expect.stringContaining('us cannot be asked'),
+  })
+  expect(await site('eu', 'remove us --yes')).toMatchObject({ code: 0 })
+  expect(await eu.cache.has('from-us')).toBe(false)
+
+  const rebuilt = await startSite('us')
+  expect(await site('eu', `add us ${US} --source eu --yes`)).toMatchObject({ code: 0 })
+  await eu.cache.set('greeting', 'again')
+  await expect.poll(() => rebuilt.cache.get('greeting')).toBe('again')
+
+  await eu.close()
+  expect((await site('us', 'promote us')).stdout).toContain('us is the source of sessions')
+  expect(await rebuilt.cache.get('greeting')).toBe('again')
+})
+
+it.runIf(isFull)('examples/sites starts two sites, merges a conflict, and stops them', async () => {
+  const ports = { EU_PORT: '23120', EU_HTTP_PORT: '23121', US_PORT: '23122', US_HTTP_PORT: '23123' }
+  const example = launch(
+    ['--import', 'tsx', join(import.meta.dirname, '../../examples/sites/main.ts')],
+    ports,
+  )
+  await expect.poll(example.output).toMatch(/ready|cannot start/)
+  expect(example.output()).toMatch(/merged value.*coffee.*tea.*a set in eu.*a delete in us/s)
+  expect(await example.stop()).toBe(0)
+  expect((await runCommand(['status', '-a', '127.0.0.1:23120'])).code).toBe(2)
+})
