@@ -1,0 +1,14 @@
+# The site us of examples/sites. A real site has three nodes or more, and a data directory for each.
+
+name: us
+
+nodes:
+  - {
+      id: node1,
+      address: '127.0.0.1:${US_PORT:-7421}',
+      http: '127.0.0.1:${US_HTTP_PORT:-7521}',
+      dataDir: none,
+    }
+
+regions:
+  sessions: { ttl: 30m, sites: { mode: copy } }
