@@ -4,7 +4,7 @@ import type { TestCluster } from '../../../src/testing/test-cluster.ts'
 import { expectedOf } from './regrouping.ts'
 
 /** What is still missing; empty once all has healed. */
-export function unhealed(cluster: TestCluster): string[] {
+export function unhealed(cluster: Pick<TestCluster, 'nodes'>): string[] {
   const problems: string[] = []
   const [first] = cluster.nodes
   const topology = first?.core?.control.topology
