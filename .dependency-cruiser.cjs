@@ -45,7 +45,7 @@ const LAYERS = {
   // Entry points of the package: they choose the real clock themselves.
   integrations: ['kernel', 'observability', 'client', 'adapters', 'sites'],
   sites: ['kernel', 'wire', 'topology', 'client'],
-  warming: ['kernel', 'client', 'adapters', 'jobs'],
+  warming: ['kernel', 'client', 'adapters', 'jobs', 'sites'],
   testing: [
     'kernel',
     'wire',

@@ -162,8 +162,7 @@ export class BatchWriter<T> {
   /** A read does not tell whether it loaded, so every key that has a value counts as stored. */
   async #read(keys: string[]): Promise<string[]> {
     try {
-      const values = await this.#services.cache.mget(keys, { signal: this.#signal })
-      const found = values.filter((value) => value !== undefined).length
+      const found = await this.#find(keys)
       this.stored += found
       this.skipped += keys.length - found
       return []
@@ -172,6 +171,14 @@ export class BatchWriter<T> {
       this.#outage = error
       return keys
     }
+  }
+
+  /** @returns how many of the keys have a value */
+  async #find(keys: string[]): Promise<number> {
+    const { copy } = this.#plan
+    if (copy !== undefined) return (await copy(keys, this.#signal)).sent
+    const values = await this.#services.cache.mget(keys, { signal: this.#signal })
+    return values.filter((value) => value !== undefined).length
   }
 
   /** Counts the error if it is of this value alone. @throws it if it is neither that nor an outage */

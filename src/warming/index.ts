@@ -1,5 +1,6 @@
 /** ringcache/warming: fills a cache ahead of its readers, at once, on a schedule, for events, or by prediction. */
 
+export type { AcrossRegionsOptions } from './across-sites.ts'
 export type { WarmOptions, WarmProgress, WarmSource } from './options.ts'
 export type { PredictiveOptions, Predictor } from './prediction.ts'
 export type { WarmingJob } from './services.ts'

@@ -7,6 +7,21 @@ import { Throttle } from '../kernel/throttle.ts'
 
 export type Items<T> = Iterable<T> | AsyncIterable<T>
 
+/** Items whose number was found out beforehand. */
+export class CountedItems<T> implements AsyncIterable<T> {
+  readonly size: number
+  readonly #items: AsyncIterator<T>
+
+  constructor(items: AsyncIterator<T>, size: number) {
+    this.#items = items
+    this.size = size
+  }
+
+  [Symbol.asyncIterator](): AsyncIterator<T> {
+    return this.#items
+  }
+}
+
 /** Rows or keys, or a function that returns them. Its signal fires when the run stops: pass it to the database. */
 export type WarmSource<T> =
   | Items<T>
@@ -72,6 +87,8 @@ export interface Plan<T> {
   readonly batchSize: number
   readonly concurrency: number
   readonly throttle: Throttle
+  /** Sends the entries of these keys to other sites, instead of reading them. */
+  readonly copy?: (keys: string[], signal: AbortSignal) => Promise<{ readonly sent: number }>
 }
 
 const OF_ENTRIES = ['ttl', 'ttlJitter', 'grace', 'tags', 'accessControl', 'encryption'] as const

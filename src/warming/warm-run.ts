@@ -9,7 +9,7 @@ import { abortedError } from '../kernel/errors.ts'
 import { every } from '../kernel/scheduler.ts'
 import { nextTurn, sleep } from '../kernel/sleep.ts'
 import { BatchWriter } from './batch-writer.ts'
-import { checkItems, type Plan, type WarmProgress, type WarmSource } from './options.ts'
+import { CountedItems, checkItems, type Plan, type WarmProgress, type WarmSource } from './options.ts'
 import { follow, type Services, whenAborted } from './services.ts'
 
 /** Items of a slow source wait so long for a full batch: meanwhile they may become outdated. */
@@ -62,7 +62,8 @@ export class WarmRun<T> {
     signal.throwIfAborted()
     const items = checkItems(typeof source === 'function' ? await source({ signal }) : source)
     if (Array.isArray(items)) this.#total ??= items.length
-    else if (items instanceof Set || items instanceof Map) this.#total ??= items.size
+    else if (items instanceof Set || items instanceof Map || items instanceof CountedItems)
+      this.#total ??= items.size
     // An await for each item of an array would cost as much as encoding it.
     if (Symbol.asyncIterator in items) {
       for await (const item of items) if (this.#add(item)) await this.#send()

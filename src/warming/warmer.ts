@@ -11,6 +11,7 @@ import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument, quoteKey } from '../kernel/errors.ts'
 import { SeededRandom } from '../kernel/random.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
+import { type AcrossRegionsOptions, acrossSites, type Copier } from './across-sites.ts'
 import { runOccurrences } from './occurrences.ts'
 import {
   checkFunction,
@@ -93,6 +94,18 @@ export class Warmer<V = unknown> implements AsyncDisposable {
    */
   async warm<T>(source: WarmSource<T>, options: WarmOptions<T, V> = {}): Promise<WarmProgress> {
     const plan = planOf(options, 'warm')
+    const stop = new AbortController()
+    return this.#start(stop, options.signal, () => new WarmRun(this.#services, plan).run(source, stop.signal))
+  }
+
+  /**
+   * Sends entries of this site to the other sites of the region, with their expiry and tags. They replace no newer value and undo
+   * no delete. `stored` counts those that were delivered, `skipped` the keys without an entry here.
+   * Rejects with TIMEOUT if a link stays cut for minutes.
+   * @param synchronizer of this warmer's cache, from `ringcache/sites`
+   */
+  async warmAcrossRegions(synchronizer: Copier, options: AcrossRegionsOptions): Promise<WarmProgress> {
+    const { plan, source } = acrossSites(this.#cache, synchronizer, options)
     const stop = new AbortController()
     return this.#start(stop, options.signal, () => new WarmRun(this.#services, plan).run(source, stop.signal))
   }

@@ -1,0 +1,83 @@
+/**
+ * Warming of other sites with the entries of this one. It chooses the keys, and a synchronizer sends their entries as copies.
+ * A copy goes through the log like any change and loses against every other, so it replaces no newer value and undoes no delete.
+ */
+
+import type { Cache } from '../client/cache.ts'
+import { CacheClient } from '../client/cache-client.ts'
+import { refuseUnknown } from '../client/options/client-options.ts'
+import { invalidArgument } from '../kernel/errors.ts'
+import type { Synchronizer } from '../sites/synchronizer-types.ts'
+import { CountedItems, type Plan, planOf, type WarmOptions, type WarmSource } from './options.ts'
+
+/** Give `keys`, `hotKeys` or both. */
+export interface AcrossRegionsOptions extends Pick<WarmOptions<string>, 'rate' | 'onProgress' | 'signal'> {
+  /** Glob patterns, such as `['config:*']`. A key that matches two of them is sent twice. */
+  readonly keys?: string | readonly string[]
+  /** An admin client of any site. The 1,000 keys of the region that are used most there are sent first. */
+  readonly hotKeys?: HotKeyFinder
+}
+
+/** The `Admin` of `ringcache/admin`. */
+export interface HotKeyFinder {
+  getHotKeys(options: {
+    readonly region: string
+    readonly limit: number
+  }): Promise<readonly { readonly key: string; readonly hidden: boolean }[]>
+}
+
+export type Copier = Pick<Synchronizer, 'syncAcrossRegions'>
+
+const HOT_KEYS_MAX = 1000
+/** A call has at most 16 MiB of values under way, so two of them fill half of the synchronizer's queue. */
+const PACE = { batchSize: 256, concurrency: 2 }
+
+/** @throws CacheError INVALID_ARGUMENT */
+export function acrossSites(
+  cache: Cache,
+  copier: Copier,
+  options: AcrossRegionsOptions,
+): { readonly plan: Plan<string>; readonly source: WarmSource<string> } {
+  if (typeof copier?.syncAcrossRegions !== 'function')
+    throw invalidArgument('warmAcrossRegions needs the synchronizer of the region: see ringcache/sites')
+  const { keys = [], hotKeys, ...ofRun } = options ?? {}
+  refuseUnknown(options ?? {}, ['keys', 'hotKeys', 'rate', 'onProgress', 'signal'], 'warmAcrossRegions')
+  const patterns = [...new Set([keys].flat())]
+  if (patterns.some((pattern) => typeof pattern !== 'string' || pattern === ''))
+    throw invalidArgument("keys must be glob patterns, such as ['config:*']")
+  if (hotKeys !== undefined && typeof hotKeys?.getHotKeys !== 'function')
+    throw invalidArgument('hotKeys must be an admin client: see connectAdmin of ringcache/admin')
+  if (patterns.length === 0 && hotKeys === undefined)
+    throw invalidArgument(
+      "warmAcrossRegions needs the option keys or hotKeys; for all entries give keys: '*'",
+    )
+  return {
+    plan: {
+      ...planOf<string>({ ...ofRun, ...PACE }, 'warmAcrossRegions'),
+      copy: (batch, signal) => copier.syncAcrossRegions({ keys: batch }, { signal }),
+    },
+    source: async ({ signal }) => {
+      const hot = hotKeys === undefined ? new Set<string>() : await hottest(cache, hotKeys)
+      async function* matches(): AsyncGenerator<string> {
+        for (const pattern of patterns)
+          for await (const key of cache.scan(pattern, { signal })) if (!hot.has(key)) yield key
+      }
+      async function* all(): AsyncGenerator<string> {
+        yield* hot
+        yield* matches()
+      }
+      // A scan of its own gives the time left, and holds no list of all keys.
+      let count = hot.size
+      for await (const _ of matches()) count++
+      return new CountedItems(all(), count)
+    },
+  }
+}
+
+/** Nodes name keys with their prefix, and the client takes them without. */
+async function hottest(cache: Cache, finder: HotKeyFinder): Promise<Set<string>> {
+  const prefix = cache instanceof CacheClient ? cache.handle.prefix : ''
+  const found = await finder.getHotKeys({ region: cache.regionName, limit: HOT_KEYS_MAX })
+  const usable = found.filter(({ key, hidden }) => !hidden && key.startsWith(prefix) && key !== prefix)
+  return new Set(usable.map(({ key }) => key.slice(prefix.length)))
+}
