@@ -3,16 +3,15 @@
 import { RULES, type Rule } from '../src/kernel/rule-switch.ts'
 import { addCoverage, type Coverage, noCoverage } from '../test/simulation/harness/coverage.ts'
 import type { ScenarioLimits } from '../test/simulation/harness/scenario.ts'
-import { simulate } from '../test/simulation/harness/simulation.ts'
-import { simulateStore } from '../test/simulation/harness/store-simulation.ts'
+import { type RunKind, SIMULATIONS } from './simulate-kinds.ts'
 
 export interface SeedTask {
   readonly seeds: readonly number[]
   readonly limits: ScenarioLimits
   /** A rule that the nodes break. */
   readonly broken?: Rule
-  /** Runs a region with a database behind it instead. */
-  readonly stores?: boolean
+  /** Default `cache`. */
+  readonly kind?: RunKind
 }
 
 export interface SeedAnswer {
@@ -24,12 +23,12 @@ export interface SeedAnswer {
 // A simulation creates many errors, and nothing reads their stacks.
 Error.stackTraceLimit = 0
 
-async function run({ seeds, limits, broken, stores }: SeedTask): Promise<SeedAnswer> {
+async function run({ seeds, limits, broken, kind = 'cache' }: SeedTask): Promise<SeedAnswer> {
   const coverage = noCoverage()
   const errors = new Map<string, number>()
   const failures: { seed: number; violations: readonly string[] }[] = []
   for (const seed of seeds) {
-    const report = await (stores === true ? simulateStore : simulate)(seed, {
+    const report = await SIMULATIONS[kind](seed, {
       limits,
       ...(broken === undefined ? {} : { brokenRules: new Set([broken]) }),
     })

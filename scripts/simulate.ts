@@ -12,6 +12,8 @@
  *
  * With `--stores`, each run is a region with a database behind it, whose applications and database fail, too.
  *
+ * With `--sites`, each run is two or three clusters that follow each other, whose links and synchronizers fail, too.
+ *
  * `npm run simulate -- --traces 1..10`: prints one line for each of these seeds, with a hash of all events of its run.
  * A change that preserves behaviour does not change the lines.
  */
@@ -20,11 +22,16 @@ import { writeFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
 import { RULES, type Rule } from '../src/kernel/rule-switch.ts'
 import { historyLine } from '../src/testing/history.ts'
-import { addCoverage, missingCoverage, noCoverage } from '../test/simulation/harness/coverage.ts'
+import {
+  addCoverage,
+  type Coverage,
+  missingCoverage,
+  noCoverage,
+} from '../test/simulation/harness/coverage.ts'
 import { ANY_SIZE, type ScenarioLimits } from '../test/simulation/harness/scenario.ts'
-import { simulate as simulateCache } from '../test/simulation/harness/simulation.ts'
-import { simulateStore } from '../test/simulation/harness/store-simulation.ts'
 import { schedulesOf } from '../test/simulation/rules/schedules.ts'
+import { missingEvents } from '../test/simulation/sites/simulation.ts'
+import { type RunKind, SIMULATIONS } from './simulate-kinds.ts'
 import { WorkerPool } from './simulate-pool.ts'
 
 /** Seeds that a worker runs at a time. */
@@ -46,11 +53,18 @@ const { values } = parseArgs({
     mutations: { type: 'boolean', default: false },
     rule: { type: 'string' },
     stores: { type: 'boolean', default: false },
+    sites: { type: 'boolean', default: false },
   },
 })
 
-const { stores } = values
-const simulate = stores ? simulateStore : simulateCache
+if (values.stores && values.sites) throw new Error('give either --stores or --sites')
+const kind: RunKind = values.stores ? 'stores' : values.sites ? 'sites' : 'cache'
+const simulate = SIMULATIONS[kind]
+const COUNTED = {
+  cache: 'errors told to clients',
+  stores: 'applications and database',
+  sites: 'events and errors',
+}
 
 function limitsOf(nodes: string | undefined): ScenarioLimits {
   if (nodes === undefined) return ANY_SIZE
@@ -76,7 +90,7 @@ async function traces(range: string): Promise<boolean> {
 
 function replayLine(seed: number, rule?: string): string {
   const nodes = values.nodes === undefined ? '' : ` --nodes ${values.nodes}`
-  return `npm run simulate -- --seed ${seed}${stores ? ' --stores' : ''}${nodes}${rule === undefined ? '' : ` --rule ${rule}`}`
+  return `npm run simulate -- --seed ${seed}${kind === 'cache' ? '' : ` --${kind}`}${nodes}${rule === undefined ? '' : ` --rule ${rule}`}`
 }
 
 function ruleOf(name: string | undefined): Rule | undefined {
@@ -97,11 +111,7 @@ async function one(seed: number): Promise<boolean> {
   if (values.history !== undefined)
     writeFileSync(values.history, report.history.map((op) => `${historyLine(op)}\n`).join(''))
   for (const violation of report.violations) console.log(violation)
-  console.log(
-    Object.entries(report.coverage)
-      .map(([name, count]) => `${name} ${count}`)
-      .join(', '),
-  )
+  console.log(coverageLine(report.coverage))
   console.log([...report.errors].map(([code, count]) => `${code} ${count}`).join(', '))
   console.log(
     `seed ${seed}: ${report.violations.length === 0 ? 'ok' : 'FAILED'} in ${(performance.now() - startedMs).toFixed(0)} ms, trace ${report.traceHash}`,
@@ -121,7 +131,7 @@ async function many(first: number, count: number): Promise<boolean> {
   for (let seed = first; seed < first + count; seed += SLICE) {
     const seeds = Array.from({ length: Math.min(SLICE, first + count - seed) }, (_, i) => seed + i)
     slices.push(
-      pool.run({ seeds, limits: limitsOf(values.nodes), stores }).then((answer) => {
+      pool.run({ seeds, limits: limitsOf(values.nodes), kind }).then((answer) => {
         done += seeds.length
         addCoverage(sum, answer.coverage)
         for (const [code, times] of answer.errors) errors.set(code, (errors.get(code) ?? 0) + times)
@@ -135,15 +145,10 @@ async function many(first: number, count: number): Promise<boolean> {
   await Promise.all(slices)
   clearInterval(progress)
   pool.close()
-  const missing = count >= BATCH_MIN && !stores ? missingCoverage(sum, first) : []
-  console.log(
-    Object.entries(sum)
-      .map(([name, total]) => `${name} ${total}`)
-      .join(', '),
-  )
-  console.log(
-    `${stores ? 'applications and database' : 'errors told to clients'}: ${[...errors].map(([code, times]) => `${code} ${times}`).join(', ')}`,
-  )
+  const neverMet = { cache: missingCoverage(sum, first), stores: [], sites: missingEvents(errors) }
+  const missing = count >= BATCH_MIN ? neverMet[kind] : []
+  console.log(coverageLine(sum))
+  console.log(`${COUNTED[kind]}: ${[...errors].map(([code, times]) => `${code} ${times}`).join(', ')}`)
   if (missing.length > 0) console.log(`never met: ${missing.join(', ')}`)
   console.log(`${count - failed} of ${count} seeds from ${first} passed; ${speed(done, startedMs)}`)
   return failed === 0 && missing.length === 0
@@ -162,7 +167,7 @@ async function mutations(first: number, count: number): Promise<boolean> {
       while (found.length === 0 && next < first + count) {
         const seeds = Array.from({ length: Math.min(SLICE, first + count - next) }, (_, i) => next + i)
         next += seeds.length
-        const { failures } = await pool.run({ seeds, limits: limitsOf(values.nodes), broken, stores })
+        const { failures } = await pool.run({ seeds, limits: limitsOf(values.nodes), broken, kind })
         found.push(...failures)
       }
     }
@@ -194,6 +199,14 @@ async function harmWithout(broken: Rule): Promise<string[]> {
     if (harm !== undefined) lines.push(`${schedule.what}: ${harm}`)
   }
   return lines
+}
+
+/** Runs of sites count their own events instead. */
+function coverageLine(coverage: Coverage): string {
+  return Object.entries(coverage)
+    .filter(([, count]) => kind !== 'sites' || count > 0)
+    .map(([name, count]) => `${name} ${count}`)
+    .join(', ')
 }
 
 function speed(done: number, startedMs: number): string {

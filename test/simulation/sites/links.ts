@@ -1,0 +1,64 @@
+/** The network between sites: how slow it is, and where it is cut. Only synchronizers use it. */
+
+import { sleep } from '../../../src/kernel/sleep.ts'
+import type { Site } from './site.ts'
+import type { World } from './world.ts'
+
+type Route = readonly [from: string, to: string]
+
+const SYNCHRONIZERS = ['sync-1', 'sync-2']
+const SERVERS = ['node-1', 'node-2', 'node-3', 'node-4', 'log']
+
+export class Links {
+  readonly #world: World
+  readonly #sites: readonly Site[]
+  /** The sites at the ends of the present cut. */
+  #cutOff: readonly Site[] = []
+
+  constructor(world: World, sites: readonly Site[]) {
+    this.#world = world
+    this.#sites = sites
+    for (const from of sites)
+      for (const to of sites.filter((site) => site !== from)) {
+        const delayMs = world.pick([2, 30, 120])
+        for (const route of routes(from, to)) from.cluster.network.delay(...route, delayMs)
+      }
+  }
+
+  isCutOff(site: Site): boolean {
+    return this.#cutOff.includes(site)
+  }
+
+  /** Cuts a site off from all others or from one, in both directions or in one. Resolves once that has healed. */
+  async cut(site: Site): Promise<void> {
+    if (this.#cutOff.length > 0) return
+    const world = this.#world
+    const { network, time } = site.cluster
+    const others = this.#sites.filter((other) => other !== site)
+    const isPartial = others.length > 1 && world.chance(0.5)
+    const isOneWay = world.chance(0.3)
+    const peers = isPartial ? [world.pick(others)] : others
+    const cut = peers.flatMap((peer) => [...routes(site, peer), ...(isOneWay ? [] : routes(peer, site))])
+    if (!isPartial && world.chance(0.5))
+      for (const name of SYNCHRONIZERS) cut.push([`${site.name}-${name}`, `${site.name}-log`])
+    const details = `${site.name} from ${peers.map(({ name }) => name).join(' and ')}`
+    world.count(isOneWay ? 'one-way cuts' : isPartial ? 'partial cuts' : 'cuts', details)
+    this.#cutOff = [site, ...peers]
+    for (const route of cut) network.cut(...route)
+    await sleep(time, world.between(500, 3500))
+    // What was in flight is lost if the connections have broken meanwhile.
+    if (world.chance(0.5)) for (const route of cut) network.reset(...route)
+    for (const route of cut) network.heal(...route)
+    this.#cutOff = []
+    world.log.say(`healed: ${details}`)
+  }
+}
+
+function routes(from: Site, to: Site): Route[] {
+  return SYNCHRONIZERS.flatMap((client) =>
+    SERVERS.flatMap((server): Route[] => [
+      [`${from.name}-${client}`, `${to.name}-${server}`],
+      [`${from.name}-${server}`, `${to.name}-${client}`],
+    ]),
+  )
+}

@@ -1,0 +1,178 @@
+/** What must hold once the faults have ended: the sites agree, they fall quiet, and they are of use again. */
+
+import type { Entry } from '../../../src/client/operations/entry.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
+import type { Application } from './application.ts'
+import type { Site } from './site.ts'
+import type { Synchronizers } from './synchronizers.ts'
+import type { Value } from './witness.ts'
+import { REGION_TTL_MS, type World } from './world.ts'
+
+export interface Member {
+  readonly site: Site
+  readonly application: Application
+  readonly synchronizers: Synchronizers
+}
+
+/** After a loss, no lock is granted for 30 s, and so no sender is elected. */
+const SETTLING_MS_MAX = 75_000
+const QUIET_MS = 1500
+/** For each other site: heartbeats, with room for those that answer the heartbeats of others. */
+const QUIET_MESSAGES_MAX = 8
+const ARRIVAL_MS_MAX = 3000
+
+export class Rest {
+  readonly #world: World
+  readonly #members: readonly Member[]
+  readonly #senders: readonly Member[]
+  readonly #sleep: (ms: number) => Promise<void>
+
+  constructor(world: World, members: readonly [Member, ...Member[]]) {
+    this.#world = world
+    this.#members = members
+    this.#senders = members.filter(({ site }) => site.sendsSinceMs !== undefined)
+    this.#sleep = (ms) => sleep(members[0].site.cluster.time, ms)
+  }
+
+  /** Waits until each site reports a lag that reaches back no further than the last write. So a lag that lies is found, too. */
+  async settle(): Promise<void> {
+    const { nowMs, skewMs } = this.#world
+    const startMs = nowMs()
+    const problem = async ({ site, synchronizers }: Member): Promise<string | undefined> => {
+      const askedMs = nowMs()
+      const status = await synchronizers.status().catch(() => undefined)
+      if (!this.#members.every((one) => one.synchronizers.isIdle)) return 'a copy or a resolver does not end'
+      const lastMs = Math.max(startMs, ...this.#members.map((one) => one.synchronizers.lastWriteMs))
+      for (const { name } of this.#senders.map((one) => one.site).filter((one) => one !== site)) {
+        const link = status?.incoming.find((one) => one.site === name)
+        if (link?.silentMs === undefined || askedMs - link.lagMs - skewMs <= lastMs)
+          return `${site.name} lags behind ${name}: ${JSON.stringify(link)}`
+      }
+      return undefined
+    }
+    for (;;) {
+      await this.#sleep(250)
+      const found = (await Promise.all(this.#members.map(problem))).find((one) => one !== undefined)
+      if (found === undefined) return
+      if (nowMs() - startMs > SETTLING_MS_MAX) throw new Error(`the sites never come to rest: ${found}`)
+    }
+  }
+
+  /** All sites hold the same value or none. Where loads do not travel, each site has its own. */
+  async checkAgreement(): Promise<void> {
+    const world = this.#world
+    const { keys, witness, mode } = world
+    const names = this.#members.map(({ site }) => site.name)
+    witness.atRest(names, keys)
+    await this.#sleep(1)
+    const answers = await Promise.all(this.#members.map(({ application }) => application.read(keys)))
+    for (const [i, key] of keys.entries()) {
+      const writes = answers.map((values) => values[i] && witness.writeOf(values[i]))
+      const shared = writes.filter((write) => write !== undefined && (mode === 'active' || write.isSent))
+      if (new Set(shared).size > 1)
+        world.log.violation(`at rest ${names} hold ${writes.map((write) => write?.id ?? '-')} for ${key}`)
+      if (shared.length === names.length) world.tally('values in all sites at rest')
+    }
+  }
+
+  async checkQuiet(): Promise<void> {
+    const world = this.#world
+    const look = () =>
+      Promise.all(
+        this.#members.map(async ({ synchronizers }) => {
+          const { incoming = [] } = (await synchronizers.status()) ?? {}
+          const sum = (field: 'imported' | 'gaps'): number =>
+            incoming.reduce((all, one) => all + one[field], 0)
+          return { imported: sum('imported'), gaps: sum('gaps'), messages: synchronizers.sent }
+        }),
+      )
+    const before = await look()
+    await this.#sleep(QUIET_MS)
+    for (const [i, after] of (await look()).entries()) {
+      const { imported = 0, gaps = 0, messages = 0 } = before[i] ?? {}
+      const name = this.#members[i]?.site.name
+      world.tally('gaps', gaps)
+      if (!world.hasFaults && gaps > 0) world.log.violation(`${name} had a gap without any fault`)
+      if (after.imported > imported || after.gaps > gaps)
+        world.log.violation(`at rest ${name} still imports changes`)
+      if (after.messages - messages > QUIET_MESSAGES_MAX * (this.#members.length - 1))
+        world.log.violation(`at rest ${name} sends ${after.messages - messages} messages in ${QUIET_MS} ms`)
+    }
+    for (const { application } of this.#members)
+      if (application.near !== undefined)
+        await Promise.all(world.keys.map((key) => application.readNear(key)))
+  }
+
+  /** Dropping everything would pass all other checks. */
+  async checkUse(): Promise<void> {
+    const sender = this.#world.pick(this.#senders)
+    for (const { synchronizers } of this.#members) synchronizers.resolves = false
+    if (this.#world.mode === 'invalidate') return this.#useInvalidations(sender)
+    await Promise.all([
+      this.#useCopies(sender),
+      this.#world.mode === 'active' && this.#senders.length > 1 && this.#useConflicts(),
+    ])
+  }
+
+  async #useCopies({ application }: Member): Promise<void> {
+    const key = '{a}:new'
+    const { id } = await application.set(key, 50_000, ['new'])
+    await this.#everywhere(
+      'an undisputed set',
+      key,
+      (entry) => entry?.value.id === id && entry.tags[0] === 'new',
+    )
+    await application.expire(key, 90_000)
+    const leastMs = 80_000 - this.#world.skewMs
+    await this.#everywhere('a later expiry', key, (entry) => (entry?.ttlRemaining ?? 0) > leastMs)
+    await application.invalidateTag('new')
+    await this.#everywhere('the invalidation of a tag', key, (entry) => entry === undefined)
+  }
+
+  async #useConflicts(): Promise<void> {
+    const key = '{b}:disputed'
+    const told = (): number =>
+      this.#members.flatMap(({ synchronizers }) => synchronizers.conflicts).filter((one) => one === key)
+        .length
+    const rivals = this.#senders.slice(0, 2)
+    const writes = await Promise.all(rivals.map(({ application }) => application.set(key, REGION_TTL_MS, [])))
+    await this.#until('two sets at once end in different values', async () => {
+      const values = await Promise.all(this.#members.map(({ application }) => application.read([key])))
+      return values.every(([value]) => value !== undefined && value.id === values[0]?.[0]?.id)
+    })
+    // A set that was slow may have seen the other.
+    if (writes.every(({ begunMs, storedMs }) => storedMs - begunMs < 4))
+      await this.#until('two sets at once raise no conflict', async () => told() > 0)
+    if (told() > 1) this.#world.log.violation(`two sets at once raise ${told()} conflicts`)
+  }
+
+  async #useInvalidations({ application }: Member): Promise<void> {
+    const [stays, set, tagged] = ['{a}:stays', '{a}:set', '{a}:tagged']
+    const load = ({ cache }: Application, key: string) =>
+      cache.getOrSet(key, () => ({ id: -1 }), { ttl: REGION_TTL_MS, tags: key })
+    const others = this.#members.map((one) => one.application).filter((one) => one !== application)
+    await Promise.all(others.flatMap((one) => [stays, set, tagged].map((key) => load(one, key))))
+    await load(application, stays)
+    const { id } = await application.set(set, REGION_TTL_MS, [])
+    // No entry of this site carries the tag.
+    await application.invalidateTag(tagged)
+    await this.#everywhere('a set', set, (entry) => entry === undefined || entry.value.id === id)
+    await this.#everywhere('the invalidation of a tag', tagged, (entry) => entry === undefined)
+    await this.#everywhere('a load', stays, (entry) => entry !== undefined)
+  }
+
+  #everywhere(what: string, key: string, holds: (entry: Entry<Value> | undefined) => boolean): Promise<void> {
+    return this.#until(`${what} does not show in all sites after the faults`, async () =>
+      (await Promise.all(this.#members.map(({ application }) => application.cache.getEntry(key)))).every(
+        holds,
+      ),
+    )
+  }
+
+  async #until(failure: string, holds: () => Promise<boolean>): Promise<void> {
+    for (let waitedMs = 0; !(await holds()); waitedMs += 60) {
+      if (waitedMs > ARRIVAL_MS_MAX) throw new Error(failure)
+      await this.#sleep(60)
+    }
+  }
+}

@@ -1,0 +1,165 @@
+/** One site of a run: its cluster, the processes that synchronize it, and what can happen to its nodes. */
+
+import type { Cache } from '../../../src/client/cache.ts'
+import { openLazyClient } from '../../../src/client/cache-client.ts'
+import { type ConnectOptions, resolveSettings } from '../../../src/client/options/client-options.ts'
+import { SeededRandom } from '../../../src/kernel/random.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
+import { AdminService } from '../../../src/node/admin/admin-service.ts'
+import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
+import { TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
+import { unhealed } from '../harness/healing.ts'
+import type { Value } from './witness.ts'
+import { REGION, REGION_TTL_MS, type World } from './world.ts'
+
+const HEALING_MS_MAX = 60_000
+
+export class Site {
+  readonly name: string
+  readonly cluster: TestCluster
+  /** Whether nothing ever happens to its nodes, so that no call has a reason to wait. */
+  isSpared: boolean
+  /** Whether a fault of its nodes is under way. There is one at a time, so that only a disaster loses data. */
+  isTroubled = false
+  /** Since when its changes travel. Undefined while they don't, and while the operator changes that. */
+  sendsSinceMs: number | undefined
+  isMember = false
+  /** When it last ceased to be a member. */
+  aloneSinceMs = 0
+  readonly #world: World
+  readonly #wallOffsetMs: number
+  readonly #hasBackups: boolean
+  readonly #skewed = new Set<SimulatedHost>()
+  /** The nodes that have not left. */
+  #nodes: TestNode[]
+
+  constructor(world: World, name: string, beside: Site | undefined) {
+    this.#world = world
+    this.name = name
+    this.isSpared = !world.hasFaults || world.chance(0.3)
+    this.#hasBackups = world.chance(0.4)
+    this.#wallOffsetMs = world.between(0, world.skewMs)
+    const backlogBytes = world.hasFaults && world.chance(0.3) ? world.pick([2048, 8192, 131_072]) : undefined
+    world.log.say(
+      `${name}: ${JSON.stringify({ hasBackups: this.#hasBackups, backlogBytes, wallOffsetMs: this.#wallOffsetMs })}`,
+    )
+    const { brokenRules } = world.options
+    this.cluster = new TestCluster({
+      site: name,
+      ...(beside && { beside: beside.cluster }),
+      seed: world.newSeed(),
+      nodes: this.#hasBackups ? 3 : 1,
+      node: {
+        partitionCount: world.partitionCount,
+        replicationFactor: this.#hasBackups ? world.pick([2, 3]) : 1,
+        rebalance: { joinSettleMs: 100 },
+        ...(backlogBytes !== undefined && { backlogBytes }),
+      },
+      regions: [{}, { name: REGION, ttlMs: REGION_TTL_MS }],
+      log: (nodeId) => world.log.of(nodeId),
+      ...(brokenRules && { brokenRules }),
+    })
+    this.#nodes = [...this.cluster.nodes]
+    for (const { host } of this.#nodes) this.#skew(host)
+  }
+
+  get addresses(): string[] {
+    return this.#nodes.map(({ address }) => address)
+  }
+
+  /** Whether its changes have travelled throughout the time since `begunMs`. */
+  hasSentSince(begunMs: number): boolean {
+    return this.sendsSinceMs !== undefined && this.sendsSinceMs <= begunMs
+  }
+
+  host(name: string): SimulatedHost {
+    return this.#skew(this.cluster.clientHost(name))
+  }
+
+  connect(host: SimulatedHost, options: ConnectOptions = {}): Cache<Value> {
+    const { network } = this.cluster
+    const random = new SeededRandom(this.#world.newSeed())
+    const { brokenRules } = this.#world.options
+    return openLazyClient<Value>(
+      { clock: host, scheduler: host, random, dialer: network.dialer(host), brokenRules },
+      resolveSettings({ nodes: this.addresses, region: REGION, compression: false, ...options }),
+    )
+  }
+
+  /** Kills or pauses a node, or changes their number. Resolves once the cluster is whole again. */
+  async trouble(): Promise<void> {
+    const world = this.#world
+    const { cluster } = this
+    const node = world.pick(this.#nodes)
+    const joined = this.#nodes.find((one) => cluster.nodes.indexOf(one) >= (this.#hasBackups ? 3 : 1))
+    await this.#inTrouble(async () => {
+      if (this.#hasBackups && world.chance(0.5)) {
+        world.count('nodes killed', node.nodeId)
+        cluster.killNode(node)
+        await sleep(cluster.time, world.between(50, 1200))
+        cluster.startNode(node)
+      } else if (world.chance(0.3)) {
+        world.count('nodes paused', node.nodeId)
+        node.host.pause()
+        await sleep(cluster.time, world.between(100, 2000))
+        node.host.resume()
+      } else if (joined !== undefined) await this.#leave(joined)
+      else if (cluster.nodes.length === this.#nodes.length) await this.#join()
+    })
+  }
+
+  /** All nodes lose their memory. Without their disks they found a new cluster. */
+  lose(disk: 'kept' | 'empty'): Promise<void> {
+    const { cluster } = this
+    this.isSpared = false
+    return this.#inTrouble(async () => {
+      for (const node of this.#nodes) cluster.killNode(node)
+      await sleep(cluster.time, this.#world.between(50, 800))
+      for (const node of this.#nodes) cluster.startNode(node, { disk })
+    })
+  }
+
+  async #inTrouble(fault: () => Promise<void>): Promise<void> {
+    this.isTroubled = true
+    await fault()
+    await this.#until(() => unhealed({ nodes: this.#nodes })[0])
+    this.isTroubled = false
+  }
+
+  async #join(): Promise<void> {
+    const node = this.cluster.addNode()
+    this.#world.count('nodes joined', node.nodeId)
+    this.#skew(node.host)
+    this.#nodes.push(node)
+    this.cluster.startNode(node)
+    await sleep(this.cluster.time, 400)
+  }
+
+  async #leave(node: TestNode): Promise<void> {
+    const { nodeId } = node
+    const admin = this.#nodes[0]?.core?.admin
+    if (admin === undefined) throw new Error(`${this.name} is not whole`)
+    this.#world.count('nodes left', nodeId)
+    const find = () => admin.topology()?.nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
+    const { time } = this.cluster
+    const service = new AdminService({ control: admin, nodeId, clock: time, scheduler: time })
+    await service.decommissionNode({ nodeId, undo: false, force: false })
+    await this.#until(() => (find() === undefined ? undefined : `${nodeId} has not left`))
+    this.cluster.killNode(node)
+    this.#nodes = this.#nodes.filter((one) => one !== node)
+  }
+
+  async #until(problem: () => string | undefined): Promise<void> {
+    for (let waitedMs = 0; problem() !== undefined; waitedMs += 50) {
+      if (waitedMs > HEALING_MS_MAX) throw new Error(`${this.name} does not heal: ${problem()}`)
+      await sleep(this.cluster.time, 50)
+    }
+  }
+
+  /** The clocks within a site agree. */
+  #skew(host: SimulatedHost): SimulatedHost {
+    if (!this.#skewed.has(host)) host.jumpWallClock(this.#wallOffsetMs)
+    this.#skewed.add(host)
+    return host
+  }
+}

@@ -1,0 +1,122 @@
+/** What the parts of one run of several sites share: the choices that its seed made, its dice, and its records. */
+
+import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { RunLog } from '../harness/run-log.ts'
+import type { RunOptions } from '../harness/scenario.ts'
+import { type Mode, SiteWitness } from './witness.ts'
+
+export const REGION = 'shared'
+export const REGION_TTL_MS = 120_000
+
+/** A batch in which one of these never happened has shown nothing about it. */
+export const EVENTS = [
+  'sets',
+  'large sets',
+  'loads',
+  'deletes',
+  'expiries',
+  'tag invalidations',
+  'pattern invalidations',
+  'clears',
+  'copies',
+  'conflicts',
+  'resolutions',
+  'near hits',
+  'values from another site',
+  'values in all sites at rest',
+  'writes during a cut',
+  'cuts',
+  'one-way cuts',
+  'partial cuts',
+  'synchronizers killed',
+  'synchronizers paused',
+  'two senders at once',
+  'full queues',
+  'nodes killed',
+  'nodes paused',
+  'nodes joined',
+  'nodes left',
+  'sites lost',
+  'sites rebuilt',
+  'sites added',
+  'sites removed',
+  'promotions',
+  'gaps',
+  'repeated messages',
+  'retention overruns',
+] as const
+
+export type SiteEvent = (typeof EVENTS)[number]
+
+/** What the operator or a disaster does in the middle of a run. */
+export type Upheaval = 'none' | 'loss' | 'rebuild' | 'add' | 'remove' | 'promote'
+
+const MODES: readonly Mode[] = ['active', 'active', 'active', 'passive', 'invalidate']
+
+export class World {
+  readonly seed: number
+  readonly options: RunOptions
+  readonly mode: Mode
+  readonly names: readonly string[]
+  readonly bus: 'direct' | 'log'
+  readonly hasFaults: boolean
+  readonly upheaval: Upheaval
+  readonly partitionCount: number
+  /** The most by which two wall clocks differ. */
+  readonly skewMs: number
+  readonly keys: readonly string[]
+  readonly log: RunLog
+  readonly witness: SiteWitness
+  /** Events, and the codes of the errors that applications got. */
+  readonly counts: Map<string, number> = new Map()
+  readonly nowMs: () => number
+  readonly #random: SeededRandom
+
+  constructor(seed: number, options: RunOptions, nowMs: () => number) {
+    this.seed = seed
+    this.options = options
+    this.nowMs = nowMs
+    this.#random = new SeededRandom(seed ^ 0x517e_5eed)
+    this.mode = MODES[seed % MODES.length] ?? 'active'
+    this.names = seed % 2 === 0 ? ['eu', 'us'] : ['eu', 'us', 'ap']
+    this.bus = seed % 3 === 0 ? 'log' : 'direct'
+    this.hasFaults = seed % 7 > 0
+    const upheavals: Upheaval[] = ['none', 'none', 'none', 'none', 'loss', 'rebuild', 'add', 'remove']
+    if (this.mode === 'passive') upheavals.push('promote', 'promote', 'promote', 'promote')
+    this.upheaval = this.hasFaults ? this.pick(upheavals) : 'none'
+    this.partitionCount = this.between(1, 3)
+    this.skewMs = this.pick([0, 0, 40, 1500])
+    const groups = ['{a}', '{b}', '{c}'].slice(0, this.between(1, 3))
+    this.keys = groups.flatMap((group) => [`${group}:1`, `${group}:1:x`, `${group}:2`])
+    this.log = new RunLog(nowMs, options.trace)
+    const { mode, skewMs } = this
+    this.witness = new SiteWitness({ mode, skewMs, nowMs, violation: (what) => this.log.violation(what) })
+  }
+
+  count(event: SiteEvent, details = '', times = 1): void {
+    this.tally(event, times)
+    this.log.say(`${event}: ${details}`)
+  }
+
+  tally(what: string, times = 1): void {
+    if (times > 0) this.counts.set(what, (this.counts.get(what) ?? 0) + times)
+  }
+
+  between(min: number, max: number): number {
+    return integerBetween(this.#random, min, max)
+  }
+
+  chance(share: number): boolean {
+    return uniform(this.#random) < share
+  }
+
+  pick<T>(list: readonly T[]): T {
+    const one = list[this.between(0, list.length - 1)]
+    if (one === undefined) throw new Error('there is nothing to pick')
+    return one
+  }
+
+  newSeed(): number {
+    return this.#random.uint32()
+  }
+}
