@@ -29,6 +29,7 @@ import {
 import { FAR, persist, type Services, type SiteClient } from './site-client.ts'
 
 const STAMPS_MAX = 256
+const RECENT_MS = 1000
 /** A request with more bytes of tags would not fit into one frame. */
 const PORTION_BYTES = 32 * 1024
 
@@ -41,6 +42,8 @@ interface Stamp {
   readonly seen: readonly Cursor[]
   /** Undefined until the cluster has answered. */
   mark: number | undefined
+  /** When a value last needed it. */
+  usedMs: number
 }
 
 export class TagImporter {
@@ -75,20 +78,21 @@ export class TagImporter {
   /** @returns undefined until the cluster has answered */
   stampOf({ tagsSeen, tagCount }: ChangedValue): number | undefined {
     const name = tagsSeen.map(({ site, epoch, sequence }) => `${site}:${epoch}:${sequence}`).join()
+    const nowMs = this.#services.core.clock.nowMs()
     let stamp = this.#stamps.get(name)
     if (stamp === undefined) {
-      stamp = { seen: tagsSeen, mark: undefined }
+      stamp = { seen: tagsSeen, mark: undefined, usedMs: nowMs }
       this.#stamps.set(name, stamp)
       for (const [old, { mark }] of this.#stamps)
         if (this.#stamps.size > STAMPS_MAX && mark !== undefined) this.#stamps.delete(old)
       void this.#ask(stamp)
     }
-    // An older stamp is safe. Without tags it costs only misses of reads that name some.
+    stamp.usedMs = nowMs
+    if (stamp.mark !== undefined || tagCount > 0) return stamp.mark
+    // An older stamp is safe, and spares a busy link the wait. It costs misses of reads that name tags, and values just after a gap.
     const latest = this.#latest
-    return (
-      stamp.mark ??
-      (tagCount === 0 && latest !== undefined && covers(tagsSeen, latest.seen) ? latest.mark : undefined)
-    )
+    const isRecent = latest !== undefined && nowMs - latest.usedMs < RECENT_MS
+    return isRecent && covers(tagsSeen, latest.seen) ? latest.mark : undefined
   }
 
   async #ask(stamp: Stamp): Promise<void> {
