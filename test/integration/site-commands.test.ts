@@ -5,12 +5,17 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { systemRandom } from '../../src/adapters/system/random.ts'
+import { connectAdmin } from '../../src/admin/connect.ts'
+import { addSite } from '../../src/admin/sites/add-site.ts'
 import { connect } from '../../src/client/connect.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
+import { type Synchronizer, synchronizer } from '../../src/sites/index.ts'
+import { Warmer } from '../../src/warming/index.ts'
 import { MAIN, runCommand } from '../support/launched-command.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
 import { isFull } from '../support/test-size.ts'
+import { type Example, examples, run } from '../unit/house/guide-examples.ts'
 
 const PORTS = { eu: 23_100, us: 23_110 }
 const TOKENS = { eu: newToken(systemRandom), us: newToken(systemRandom) }
@@ -72,6 +77,29 @@ it('site add asks before it empties, and site sync sends changes until a signal 
   expect(links).toContainEqual(expect.objectContaining({ from: 'eu', to: 'us', imported: 1, gaps: 0 }))
   expect(await sync.stop()).toBe(0)
   expect(sync.output()).toMatch(/stopped\n$/)
+})
+
+it('the examples of the guide warm a new site and merge a conflict', async () => {
+  const [merging, warming] = examples('ts').filter(({ name }) => name.startsWith('sites: ')) as [
+    Example,
+    Example,
+  ]
+  const open = async (name: string, port: number) => {
+    const cluster = await startNodeCluster(port, 1, { regions: { sessions: { sites: {} } } })
+    const options = { ...PATIENT, nodes: cluster.addresses }
+    const [admin, cache] = [await connectAdmin(options), await connect({ ...options, region: 'sessions' })]
+    onTestFinished(() => Promise.all([admin.close(), cache.close()]).then(() => cluster.close()))
+    return { name, admin, cache, address: cluster.addresses.join() }
+  }
+  const [eu, us] = await Promise.all([open('eu', 23_130), open('us', 23_140)])
+  await eu.cache.set('cart:old', ['rice'])
+  await addSite(us, [eu])
+  await Promise.all([eu.cache.set('cart:1', ['tea']), us.cache.set('cart:1', ['coffee'])])
+  const { sync } = await run<{ sync: Synchronizer }>(merging, { cache: eu.cache, synchronizer })
+  await synchronizer(us.cache)
+  await expect.poll(() => us.cache.get('cart:1')).toEqual(['coffee', 'tea'])
+  await run(warming, { cache: eu.cache, sync, Warmer })
+  expect(await us.cache.get('cart:old')).toEqual(['rice'])
 })
 
 it.runIf(isFull)('two sites get over a cut link, a lost site and a rebuilt one', async () => {

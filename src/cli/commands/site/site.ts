@@ -95,7 +95,8 @@ function removeCommand(): Command {
     .clientAction((admin, options: ChangeOptions, name: string) =>
       withMembers(admin, options, name, async (sites) => {
         const outcome = await removeSite(name, sites, { ...commonOf(options, sites), keep: options.keep })
-        const next = outcome.missing.map((site) => `When ${site} answers again, run this command there`)
+        const silent = sites.some((site) => site.name === name) ? outcome.missing : [name, ...outcome.missing]
+        const next = silent.map((site) => `If ${site} returns with its data, run this command there, too`)
         await show(options, sites, outcome, `${name} is no longer a site of`, ...next)
       }),
     )
