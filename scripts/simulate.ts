@@ -159,7 +159,8 @@ async function mutations(first: number, count: number): Promise<boolean> {
   const pool = new WorkerPool(Number(values.workers))
   const only = ruleOf(values.rule)
   let missed = 0
-  for (const broken of only === undefined ? RULES : [only]) {
+  const all = RULES.filter((rule) => kind !== 'sites' || rule.startsWith('site-'))
+  for (const broken of only === undefined ? all : [only]) {
     const startedMs = performance.now()
     const found: { readonly seed: number; readonly violations: readonly string[] }[] = []
     let next = first

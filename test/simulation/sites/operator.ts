@@ -127,7 +127,8 @@ export class Operator {
     what: string,
     procedure: (given: (site: Site) => AdminSite) => Promise<unknown>,
   ): Promise<void> {
-    const { log } = this.#world
+    const world = this.#world
+    const { log } = world
     for (let attempt = 1; ; attempt++) {
       const opened: { close(): Promise<void> }[] = []
       const given = (site: Site): AdminSite => {
@@ -137,7 +138,9 @@ export class Operator {
       }
       try {
         log.say(`the operator ${what}`)
+        world.changingUntilMs = Number.POSITIVE_INFINITY
         await procedure(given)
+        world.changingUntilMs = world.nowMs() + 500
         return log.say('the operator is done')
       } catch (error) {
         if (attempt === ATTEMPTS_MAX) throw error

@@ -70,6 +70,8 @@ export class World {
   /** Events, and the codes of the errors that applications got. */
   readonly counts: Map<string, number> = new Map()
   readonly nowMs: () => number
+  /** Until when clients may wait to learn of a change of the sites. */
+  changingUntilMs = 0
   readonly #random: SeededRandom
 
   constructor(seed: number, options: RunOptions, nowMs: () => number) {
