@@ -93,18 +93,18 @@ export class SearchRequests {
 
   /** Follows the announcement of an invalidation (X11). @returns whether another site has made it */
   #announced(op: Operation, body: Uint8Array, access: CallerAccess): boolean {
-    const link = this.#replicator.sites.require(op.regionId)
+    const link = this.#replicator.sites.get(op.regionId)
     const { site, position, mark } = decode(ANNOUNCEMENT, body.subarray(op.patternStart, op.patternEnd))
-    const isImported = site !== link.self.id
-    const mayImport = ((access.keys(op.regionId)?.everywhere ?? May.write) & May.write) !== 0
-    if (isImported && (!mayImport || link.sender(site) === undefined))
-      throw access.refused(
-        new CacheError('PERMISSION_DENIED', 'only a synchronizer may invalidate tags for another site'),
-      )
+    // If the members have changed since the announcement, it is an invalidation like any other.
+    const isImported = link?.sender(site) !== undefined && site !== link.self.id
+    if (isImported && ((access.keys(op.regionId)?.everywhere ?? May.write) & May.write) === 0) {
+      const why = 'invalidating tags for another site needs `write` on the whole region'
+      throw access.refused(new CacheError('PERMISSION_DENIED', why))
+    }
     if (mark > this.#engine.marks.highest + MARK_LEAD_MAX)
       throw invalidArgument(`no tag has the mark ${mark}`)
     this.#engine.marks.stamped(mark)
-    link.heard(site, position)
+    link?.heard(site, position)
     return isImported
   }
 

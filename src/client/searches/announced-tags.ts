@@ -1,7 +1,7 @@
 /** Invalidates tags in a region with other sites: one record announces them, and then the nodes search (X11). */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { Flag, Opcode } from '../../wire/operations.ts'
 import {
   ANNOUNCE_REQUEST,
@@ -15,20 +15,25 @@ import { SiteCall } from '../calls/site-call.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { search } from './search.ts'
 
+/** @returns false, and does nothing, if the node says that the region's changes do not travel */
 export async function announceAndInvalidate(
   calls: RegionCalls,
   names: readonly string[],
   staleMs: number,
   options: CallOptions | undefined,
-): Promise<void> {
+): Promise<boolean> {
   const tags = names.map((name) => Buffer.from(name))
   const request = (): Uint8Array => encode(ANNOUNCE_REQUEST, { tags, staleMs })
   const what = { opcode: Opcode.announce, at: 0, request, answer: readAnswer(ANNOUNCEMENT) }
-  const announcement = await calls.send(
-    new SiteCall(calls.region, what, calls.core.deadline(options)),
-    options,
-  )
+  let announcement: Announcement
+  try {
+    announcement = await calls.send(new SiteCall(calls.region, what, calls.core.deadline(options)), options)
+  } catch (error) {
+    if (toCacheError(error).code === 'UNSUPPORTED') return false
+    throw error
+  }
   await invalidateAnnounced(calls, announcement, tags, staleMs, options)
+  return true
 }
 
 /** @param tags as many as fit into one request. None: the region is cleared */

@@ -84,10 +84,7 @@ async function send(
 ): Promise<void> {
   const operation = { method: 'invalidateTags', opcode: Opcode.invalidateTags, flags: Flag.tags } as const
   for (const portion of portionsOf(tags, INVALIDATED_TAGS_MAX)) {
-    if (travels(calls)) {
-      await announceAndInvalidate(calls, portion, staleMs, options)
-      continue
-    }
+    if (travels(calls) && (await announceAndInvalidate(calls, portion, staleMs, options))) continue
     const w = new ByteWriter(64)
     w.varint(staleMs)
     writeTags(w, portion)

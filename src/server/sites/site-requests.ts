@@ -63,6 +63,8 @@ export class SiteRequests {
       return
     }
     const replica = this.#ports.led(op)
+    if (op.opcode === Opcode.announce && !replicator.log.notes.sends(op.regionId))
+      throw new CacheError('UNSUPPORTED', 'the changes of this region do not travel: use INVALIDATE_TAGS')
     const link = replicator.sites.require(op.regionId)
     // A copy, since imports outlast the frame.
     const request = new Uint8Array(body.subarray(op.valueStart, op.valueEnd))
@@ -117,7 +119,6 @@ export class SiteRequests {
       return answerOf(TAG_IMPORT_ANSWER, tagStream.import(replica, link, link.admit(step.origin), step))
     }
     const { tags, staleMs } = decode(ANNOUNCE_REQUEST, request)
-    if (!link.sends) throw new CacheError('UNSUPPORTED', `the site ${link.self.name} sends no changes`)
     if (tags.length === 0 || tags.some((tag) => tag.length === 0 || tag.length > TAG_BYTES_MAX))
       throw invalidArgument(`give at least one tag, of 1 to ${TAG_BYTES_MAX} bytes`)
     return answerOf(

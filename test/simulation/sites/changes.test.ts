@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { sitesAdmin } from '../../../src/node/admin/sites-admin.ts'
+import type { Identity } from '../../../src/security/identity.ts'
 import { type ConflictVersions, synchronizer } from '../../../src/sites/index.ts'
 import { keysText } from '../../support/encryption-keys.ts'
 import { linkedSites } from '../../support/linked-sites.ts'
@@ -219,6 +220,39 @@ describe('faults', () => {
     expect(await run(us.cache.get('kept'))).toBe(1)
     expect(await run(us.cache.get('k0'))).not.toBe('old')
     expect(await us.from(eu)).toMatchObject({ gaps: 0 })
+  })
+
+  test('a site goes on sending right after it has lost all its data', async () => {
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
+    await run(eu.sync.close())
+    const { cluster } = eu
+    for (const node of cluster.nodes) cluster.killNode(node)
+    for (const node of cluster.nodes) cluster.startNode(node)
+    await cluster.waitFor(() => cluster.isServing())
+    await cluster.time.advance(4000)
+    await eu.start()
+    await settle()
+    await run(eu.cache.set('a', 1))
+    await settle()
+    expect(await run(us.cache.get('a'))).toBe(1)
+  })
+
+  test('a synchronizer without the role of a reserved entry sends a delete for it', async () => {
+    const identify = ({ address }: { address: string }): Identity => ({
+      name: address,
+      roles: address.endsWith('operator') ? ['admin'] : ['web'],
+      proof: 'token',
+    })
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
+      cluster: { authenticator: { identify } },
+    })
+    const [here, there] = [await eu.cluster.connect({}, 'operator'), await us.cluster.connect({}, 'operator')]
+    await run(here.mset({ a: 'old', b: 'open' }))
+    await settle()
+    await run(here.set('a', 'secret', { accessControl: { roles: ['billing'] } }))
+    await settle()
+    expect(await run(there.mget(['a', 'b']))).toEqual([undefined, 'open'])
+    expect(await run(eu.sync.syncAcrossRegions('a'))).toMatchObject({ sent: 0, skipped: 1 })
   })
 
   test('a cluster that is no member is refused', async () => {

@@ -129,8 +129,7 @@ export class Imports {
       cursor = position
     }
     if (isAfter(section.to, cursor)) this.#log(run, section.to, [], [])
-    arrivals.heardMs = clock.monotonicMs()
-    if (!isAfter(cursor, section.to)) arrivals.asOfMs.set(section.stream, section.asOfMs)
+    arrivals.arrived(section.stream, section.asOfMs, isAfter(cursor, section.to), clock.monotonicMs())
     return true
   }
 

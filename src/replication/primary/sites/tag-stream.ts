@@ -84,7 +84,6 @@ export class TagStream {
     const known = cursorOf(links.cursors(replica.partition, regionId, true), site)
     const cursor = known ?? START
     const arrivals = link.arrivals(site)
-    arrivals.heardMs = clock.monotonicMs()
     const isNew = isAfter(to, cursor)
     const isGap = isNew && (isAfter(from, cursor) || isAfter(request.restart ?? START, cursor))
     const clears = isGap && link.sites.onGap === 'clear' && keeps(brokenRules, 'site-gap-clears')
@@ -102,7 +101,7 @@ export class TagStream {
       arrivals.imported += request.changes
       if (isGap && known !== undefined) arrivals.gaps++
     }
-    if (!isAfter(cursor, to)) arrivals.asOfMs.set(link.tagStream, request.asOfMs)
+    arrivals.arrived(link.tagStream, request.asOfMs, isAfter(cursor, to), clock.monotonicMs())
     return { cursor, announcement: undefined, clears: false }
   }
 

@@ -20,6 +20,12 @@ export class Arrivals {
   heardMs: number | undefined
   /** By stream that this node leads: the wall-clock time up to which it is complete. */
   readonly asOfMs: Map<number, number> = new Map()
+
+  /** @param isBehind whether the cursor is beyond the section: it is a repeat, or another sender has got further */
+  arrived(stream: number, asOfMs: number, isBehind: boolean, nowMs: number): void {
+    this.heardMs = nowMs
+    this.asOfMs.set(stream, isBehind ? Math.max(asOfMs, this.asOfMs.get(stream) ?? 0) : asOfMs)
+  }
 }
 
 export class Link {
