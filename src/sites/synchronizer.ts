@@ -173,6 +173,8 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
   }
 
   #report(error: unknown): void {
+    // Calls fail before the event says why.
+    if (this.#cache.status === 'closed') return
     const { code } = toCacheError(error)
     const nowMs = this.#client.core.clock.nowMs()
     if (nowMs - (this.#reportedMs.get(code) ?? Number.NEGATIVE_INFINITY) < REPORT_MS) return

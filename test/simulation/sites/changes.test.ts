@@ -169,6 +169,14 @@ describe('two active sites', () => {
     expect([await run(eu.cache.get('a')), await run(us.cache.get('a'))]).toEqual([1, 1])
   })
 
+  test('closing the client ends its synchronizer without a report', async () => {
+    const { eu, run, settle } = await linkedSites(['eu', 'us'])
+    await run(eu.cache.close())
+    await settle()
+    expect(eu.errors).toEqual([])
+    await expect(eu.sync.syncAcrossRegions('a')).rejects.toMatchObject({ code: 'CLOSED' })
+  })
+
   test('wrong options are refused', async () => {
     const { eu, run } = await linkedSites(['eu', 'us'], { sites: { mode: 'invalidate' } })
     await expect(run(synchronizer(eu.cache, { site: 'us' }))).rejects.toThrow('is the site eu, not us')
