@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { sitesAdmin } from '../../../src/node/admin/sites-admin.ts'
 import type { Identity } from '../../../src/security/identity.ts'
-import { type ConflictVersions, synchronizer } from '../../../src/sites/index.ts'
+import { type ConflictVersions, direct, synchronizer } from '../../../src/sites/index.ts'
 import { keysText } from '../../support/encryption-keys.ts'
 import { linkedSites } from '../../support/linked-sites.ts'
 
@@ -167,6 +167,38 @@ describe('two active sites', () => {
     await settle()
     await run(Promise.all([eu.sync.syncAcrossRegions('a'), us.sync.syncAcrossRegions('a')]))
     expect([await run(eu.cache.get('a')), await run(us.cache.get('a'))]).toEqual([1, 1])
+  })
+
+  test('over a slow link no change waits for the answer to an earlier one', async () => {
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
+      cluster: { nodes: 3, network: { slowShare: 0 } },
+    })
+    const { network, time } = eu.cluster
+    await run(eu.sync.close())
+    const far = await eu.cluster.connect({ nodes: us.cluster.nodes.map(({ address }) => address) }, 'far')
+    for (const { host } of us.cluster.nodes) {
+      network.delay('eu-far', host.name, 100)
+      network.delay(host.name, 'eu-far', 100)
+    }
+    await run(synchronizer(eu.cache, { bus: direct({ us: far }) }))
+    await settle()
+    // The first value waits for its stamp.
+    await run(eu.cache.set('first', 0))
+    await settle()
+    const lags: number[] = []
+    const watch = await run(us.cache.watch<number>({ pattern: 'k*' }))
+    void (async () => {
+      for await (const change of watch)
+        if (change.type === 'set') lags.push(time.monotonicMs() - (change.value ?? 0))
+    })()
+    for (let i = 0; i < 200; i++) {
+      await run(eu.cache.set(`k${i % 24}`, time.monotonicMs()))
+      await time.advance(5)
+    }
+    await settle()
+    expect(lags).toHaveLength(200)
+    expect(Math.min(...lags)).toBeGreaterThan(100)
+    expect(Math.max(...lags)).toBeLessThan(200)
   })
 
   test('closing the client ends its synchronizer without a report', async () => {
