@@ -63,6 +63,10 @@ const startSync = (name: Name) =>
 it('site add asks before it empties, and site sync sends changes until a signal ends it', async () => {
   const [eu, us] = await Promise.all([startSite('eu'), startSite('us')])
   await Promise.all([eu.cache.set('kept', 1), us.cache.set('old', 1)])
+  const foreign = await runCommand([...argsIn('eu', `add us ${US} --as eu`), ...PATIENT_COMMAND], {
+    RINGCACHE_TOKEN: TOKENS.eu,
+  })
+  expect(foreign).toMatchObject({ code: 3, stderr: expect.stringMatching(/^site us: .*token/) })
   const asking = await site('eu', `add us ${US} --as eu`)
   expect(asking.stderr).toMatch(/sessions +us +1 +it joins.*add --yes/s)
   expect([asking.code, await us.cache.has('old')]).toEqual([1, true])

@@ -62,12 +62,21 @@ export function optionsFor({ name, address }: SiteAddress, options: SharedOption
       'UNAVAILABLE',
       `its address is not recorded: run \`ringcache site add ${name} HOST:PORT\` in another site`,
     )
-  const prefix = `RINGCACHE_SITE_${name.toUpperCase().replace(/\W/g, '_')}_`
+  const prefix = prefixOf(name)
   const variables = { ...process.env }
   for (const set of VARIABLES)
     if (set.some((one) => variables[prefix + one]))
       for (const one of set) variables[`RINGCACHE_${one}`] = variables[prefix + one]
   return { ...options, address: [address], variables }
+}
+
+/** The advice in an error of another site, with the variables of that site. */
+export function adviceFor(site: string, message: string): string {
+  return message.replace(/RINGCACHE_(?=TOKEN|CA\b|CERT\b|KEY\b)/g, prefixOf(site))
+}
+
+function prefixOf(site: string): string {
+  return `RINGCACHE_SITE_${site.toUpperCase().replace(/\W/g, '_')}_`
 }
 
 export function siteOf(name: string, admin: Admin, options: SharedOptions, address?: string): Site {
@@ -87,7 +96,10 @@ export async function withSites<T>(
   const own = await inSite(first, async () => optionsFor(first, options))
   return withAdmin(own, (admin) =>
     withSites(rest, options, (others) => run([siteOf(first.name, admin, own, first.address), ...others])),
-  )
+  ).catch((error: unknown) => {
+    if (!(error instanceof CacheError && error.message.startsWith(`site ${first.name}: `))) throw error
+    throw new CacheError(error.code, adviceFor(first.name, error.message), { cause: error })
+  })
 }
 
 /**
@@ -111,7 +123,7 @@ export function withAnsweringSites<T>(
       } catch (error) {
         const { code, message } = toCacheError(error)
         if (exitCodeOf(code) !== EXIT.unreachable && !mayFail(site.name)) throw error
-        silent.push({ site: site.name, reason: message.split('\n')[0] ?? '' })
+        silent.push({ site: site.name, reason: adviceFor(site.name, message).split('\n')[0] ?? '' })
         return []
       }
     })

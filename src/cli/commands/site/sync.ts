@@ -18,7 +18,7 @@ import { ClusterCommand } from '../../connection/connection.ts'
 import { tlsOf } from '../../connection/tls.ts'
 import { timeText } from '../../terminal/output.ts'
 import { shownJson } from '../../terminal/shown-text.ts'
-import { optionsFor, type RegionOptions } from './other-sites.ts'
+import { adviceFor, optionsFor, type RegionOptions } from './other-sites.ts'
 
 interface SyncOptions extends RegionOptions {
   readonly kafka?: readonly string[]
@@ -70,10 +70,13 @@ async function run({ client, topology }: CacheAccess, bus: Bus, options: SyncOpt
     const { name, sites } = region
     const onError = (error: unknown): void => log.failure(name, error)
     try {
-      const sync = running.get(name) ?? (await synchronizer(client.region(name), { bus, onError }))
-      running.set(name, sync)
+      const sync = running.get(name)
+      // Its state is logged in the next round, when the election is over.
+      if (sync === undefined)
+        return void running.set(name, await synchronizer(client.region(name), { bus, onError }))
       if (!isLinked(sites)) return log.state(name, '', 'waits for `ringcache site add`')
       const { isActive, incoming } = await sync.status()
+      if (stop.signal.aborted) return
       const others = sites.members.flatMap((one) => (one.name === sites.site ? [] : one.name)).join(', ')
       log.state(name, '', isActive ? `synchronizes ${sites.site} with ${others}` : 'stands by')
       for (const { site, lagMs } of incoming)
@@ -157,7 +160,8 @@ class SyncLog {
     if (nowMs - (this.#failedMs.get(key) ?? -REPEAT_MS) < REPEAT_MS) return
     if (this.#failedMs.size >= FAILURES_MAX) this.#failedMs.clear()
     this.#failedMs.set(key, nowMs)
-    this.write(region, message, 'warn')
+    const [, site] = /^the site (\S+) does not get/.exec(message) ?? []
+    this.write(region, site === undefined ? message : adviceFor(site, message), 'warn')
   }
 
   write(region: string, message: string, level = 'info'): void {
