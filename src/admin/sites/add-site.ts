@@ -183,7 +183,10 @@ function wantedList(
       `the region ${region} is linked with another mode or source. \`ringcache site promote\` moves the source. For other changes, remove the other sites and add them again`,
     )
   // One version is left free for unlinking.
-  let version = Math.max(...all.map(({ sites }) => sites.version)) + 1
+  const lastVersion = Math.max(...all.map(({ sites }) => sites.version)) + 1
+  // An anchor that no site follows starts afresh, too, so that it sends nothing from before.
+  const renewed = joining.length === all.length - 1 ? [anchor, ...joining] : joining
+  const version = lastVersion + renewed.length
   const order = (one: SiteRegion): number => {
     const at = present.members.findIndex(({ name }) => name === one.site.name)
     return at < 0 ? all.length : at
@@ -193,7 +196,8 @@ function wantedList(
     .map((one) => {
       const { name, cluster, address } = one.site
       const known = present.members.find((member) => member.name === name)
-      const id = known === undefined || joining.includes(one) ? ++version : known.id
+      const id =
+        known === undefined || renewed.includes(one) ? lastVersion + 1 + renewed.indexOf(one) : known.id
       return { name, clusterId: cluster.clusterId, id, address: address ?? known?.address ?? '' }
     })
   const wanted = { mode, source, onGap, site: anchor.site.name, members, version }
