@@ -52,8 +52,8 @@ export class Application {
     const paceMs = world.pick([120, 300, 900])
     await Promise.all([
       repeat(paceMs, () => this.#change()),
-      repeat(2 * paceMs, () => this.load(world.pick(world.keys))),
-      repeat(150, () => this.read(world.keys)),
+      repeat(paceMs, () => this.load(world.pick(world.keys))),
+      repeat(200, () => this.read(world.keys)),
       this.near && repeat(200, () => this.readNear(world.pick(world.keys))),
     ])
   }
@@ -97,7 +97,7 @@ export class Application {
     const loader = async (): Promise<Value> => {
       const { id } = world.witness.begin({ kind: 'load', site, key, tags, ttlMs }, world.nowMs())
       world.count('loads', `${site} ${key} = ${id} [${tags}] for ${ttlMs} ms`)
-      await sleep(this.#host, world.between(1, 250))
+      await sleep(this.#host, world.between(1, 500))
       return { id }
     }
     await this.cache.getOrSet(key, loader, { ttl: ttlMs, tags })
@@ -144,8 +144,8 @@ export class Application {
     const mode = world.chance(0.25) ? 'stale' : 'delete'
     if (dice < 14) return this.delete(key, mode)
     if (dice < 20) return this.invalidateTag(world.pick(TAGS), mode)
-    if (dice < 28) return this.expire(key, world.chance(0.3) ? undefined : this.#someTtlMs())
-    if (dice < 34 && world.chance(this.#wideShare)) return this.#removeMany(key)
+    if (dice < 32) return this.expire(key, world.chance(0.3) ? undefined : this.#someTtlMs())
+    if (dice < 38 && world.chance(this.#wideShare)) return this.#removeMany(key)
     return this.set(key, this.#someTtlMs(), this.#someTags(), this.#hasLargeValues && world.chance(0.05))
   }
 
@@ -194,7 +194,7 @@ export class Application {
   }
 
   #someTtlMs(): number {
-    return this.#world.pick([400, 2500, REGION_TTL_MS, REGION_TTL_MS, REGION_TTL_MS])
+    return this.#world.pick([400, 1500, REGION_TTL_MS, REGION_TTL_MS])
   }
 }
 

@@ -37,7 +37,7 @@ export class Site {
     this.#world = world
     this.name = name
     this.isSpared = !world.hasFaults || world.chance(0.3)
-    this.#hasBackups = world.chance(0.4)
+    this.#hasBackups = world.chance(0.3)
     this.#wallOffsetMs = world.between(0, world.skewMs)
     const backlogBytes = world.hasFaults && world.chance(0.3) ? world.pick([2048, 8192, 131_072]) : undefined
     world.log.say(
@@ -86,14 +86,15 @@ export class Site {
     )
   }
 
-  /** Kills or pauses a node, or changes their number. Resolves once the cluster is whole again. */
+  /** Kills, pauses or cuts off a node, or changes their number. Resolves once the cluster is whole again. */
   async trouble(): Promise<void> {
     const world = this.#world
     const { cluster } = this
     const node = world.pick(this.#nodes)
     const joined = this.#nodes.find((one) => cluster.nodes.indexOf(one) >= (this.#hasBackups ? 3 : 1))
     await this.#inTrouble(async () => {
-      if (this.#hasBackups && world.chance(0.5)) {
+      if (this.#hasBackups && world.chance(0.3)) await this.#cutOff(node)
+      else if (this.#hasBackups && world.chance(0.5)) {
         world.count('nodes killed', node.nodeId)
         cluster.killNode(node)
         await sleep(cluster.time, world.between(50, 1200))
@@ -124,6 +125,16 @@ export class Site {
     await fault()
     await this.#until(() => unhealed({ nodes: this.#nodes })[0])
     this.isTroubled = false
+  }
+
+  /** Clients still reach the node, so it logs writes that will be rolled back. */
+  async #cutOff({ nodeId }: TestNode): Promise<void> {
+    const { network, time } = this.cluster
+    const peers = this.#nodes.map((node) => node.nodeId).filter((one) => one !== nodeId)
+    this.#world.count('nodes cut off', nodeId)
+    for (const peer of peers) network.cut(nodeId, peer)
+    await sleep(time, this.#world.between(500, 2500))
+    for (const peer of peers) network.heal(nodeId, peer)
   }
 
   async #join(): Promise<void> {

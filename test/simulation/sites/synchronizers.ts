@@ -177,7 +177,8 @@ export class Synchronizers {
         const { messageBytesMax, inFlightMax, isBroadcast } = connection
         return {
           messageBytesMax,
-          inFlightMax,
+          // What is in flight does not fill the queue.
+          inFlightMax: this.#queueBytes === undefined ? inFlightMax : Math.min(2, inFlightMax),
           isBroadcast,
           send: (message, site) => {
             this.sent++

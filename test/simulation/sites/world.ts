@@ -34,6 +34,7 @@ export const EVENTS = [
   'full queues',
   'nodes killed',
   'nodes paused',
+  'nodes cut off',
   'nodes joined',
   'nodes left',
   'sites lost',
