@@ -1,7 +1,7 @@
 /** The operations for regions with other sites (wire/site-requests.ts). None has an id: each is safe to repeat. */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { isSender } from '../../topology/sites.ts'
+import { isLinked, isSender } from '../../topology/sites.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { type Opcode, ReadCode, writeOperationStart } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
@@ -24,7 +24,7 @@ export interface SiteOperation<T> {
 /** Whether the changes of the region travel to other sites. */
 export function travels({ core, region }: RegionCalls): boolean {
   const { sites } = region.record(core.router.topology)
-  return sites !== undefined && sites.site !== '' && isSender(sites, sites.site)
+  return isLinked(sites) && isSender(sites, sites.site)
 }
 
 export class SiteCall<T> extends OneCall<T> implements Call {

@@ -205,7 +205,7 @@ it('the numbers of errors are those of the code', () => {
 it('flags, effects, rejections and limits are those of the code', () => {
   const flags = [...section('Flags').matchAll(/^\| `(0x[0-9a-f]{2})` \|/gm)].map(([, flag]) => Number(flag))
   expect(new Set(flags)).toEqual(new Set(Object.values(Flag)))
-  const effects = [...section('Effects', REPLICATION).matchAll(/`(\d)` ([a-zA-Z]+)/g)]
+  const effects = [...section('Effects', REPLICATION).matchAll(/`(\d+)` ([a-zA-Z]+)/g)]
   expect(Object.fromEntries(effects.map(([, number, name]) => [name, Number(number)]))).toEqual(EffectKind)
   const rejections =
     /rejected: 1 epoch, 2 gap, 3 value not staged, 4 memory full, 5 no role, 6 region not known yet/
@@ -222,10 +222,11 @@ it('each rule has a number of its own, and the switches that break rules name th
   expect(RULES.length).toBeGreaterThan(40)
   expect(new Set(RULES).size).toBe(RULES.length)
   const source = read('src/kernel/rule-switch.ts')
-  const switches = [...source.matchAll(/\((R\d+(?:, R\d+)*)\)\. \*\/\n {2}'([a-z-]+)'/g)]
+  const switches = [...source.matchAll(/\(([RX]\d+(?:, R\d+)*)\)\. \*\/\n {2}'([a-z-]+)'/g)]
   expect(switches.map(([, , name]) => name)).toEqual([...SWITCHES])
+  const ofSites = [...read('docs/internals/sites.md').matchAll(/\*\*(X\d+)\./g)].map(([, rule]) => rule)
   for (const [, numbered] of switches)
-    expect(RULES).toEqual(expect.arrayContaining(numbered?.split(', ') ?? []))
+    expect([...RULES, ...ofSites]).toEqual(expect.arrayContaining(numbered?.split(', ') ?? []))
 })
 
 it('the sections and rules that the code cites exist', () => {

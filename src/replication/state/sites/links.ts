@@ -4,6 +4,7 @@ import { type Engine, NO_ENTRY } from '../../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../../kernel/bytes.ts'
 import type { Clock } from '../../../kernel/clock.ts'
 import { CacheError } from '../../../kernel/errors.ts'
+import { isLinked } from '../../../topology/sites.ts'
 import { groupOf, type Topology } from '../../../topology/topology.ts'
 import { CURSORS, type Cursor } from '../../../wire/site-changes.ts'
 import type { SiteLinkStatus } from '../../../wire/site-status.ts'
@@ -62,7 +63,7 @@ export class Links {
     for (const region of topology.regions) {
       const { sites, regionId } = region
       const self = sites?.members.find(({ name }) => name === sites.site)
-      if (sites === undefined || self === undefined) continue
+      if (!isLinked(sites) || self === undefined) continue
       const group = groupOf(topology, region)
       let link = before.get(regionId)
       if (link?.self.id === self.id) link.adopt(region, group, sites)
