@@ -12,7 +12,7 @@ import type { Topology } from '../topology/topology.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../wire/frames.ts'
 import { DurabilityCode, Opcode } from '../wire/operations.ts'
 import { readCovered } from '../wire/searches.ts'
-import type { Origin, Section } from '../wire/site-changes.ts'
+import { isAfter, type Origin, type Section } from '../wire/site-changes.ts'
 import { encode, IMPORT_REQUEST, type ImportedSection } from '../wire/site-requests.ts'
 import { FAR, rest, restAfter, type Services, type SiteClient } from './site-client.ts'
 import { TagImporter } from './tag-importer.ts'
@@ -112,6 +112,8 @@ export class Importer {
       // An upload takes its own time, so nothing shares the way with it.
       const before = stream.items[i - 1]
       if (before !== undefined && (isLarge(item.section) || isLarge(before.section))) break
+      // Only a first section may show a gap. Sent with those before it, all of them would be refused again and again.
+      if (before !== undefined && isAfter(item.section.from, before.section.to)) break
       item.isSent = true
       ready.push({ item, section: item.section, isFirst: i === 0, stamps })
       if (isLarge(item.section)) break
