@@ -14,7 +14,7 @@ export type GapPolicy = 'clear' | 'keep'
 /** The positions in these lists are stored in the topology. */
 export const SITE_MODES: readonly SiteMode[] = ['copy', 'invalidate']
 export const GAP_POLICIES: readonly GapPolicy[] = ['clear', 'keep']
-export const SITES_MAX = 8
+const SITES_MAX = 8
 const SITE_ADDRESS_BYTES_MAX = 1024
 
 export interface SiteMember {
@@ -62,7 +62,7 @@ export function isSender({ source }: Pick<SiteSettings, 'source'>, site: string)
   return source === '' || source === site
 }
 
-export function isSiteName(name: string): boolean {
+function isSiteName(name: string): boolean {
   return /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name)
 }
 

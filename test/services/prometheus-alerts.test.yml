@@ -36,7 +36,10 @@ tests:
             exp_annotations: { summary: 'a is near memory.limit, at which it rejects writes.' }
   - interval: 1m
     input_series:
-      - { series: 'ringcache_site_lag_seconds{job="ringcache",instance="a",region="r",from="us"}', values: '1x9' }
+      - {
+          series: 'ringcache_site_lag_seconds{job="ringcache",instance="a",region="r",from="us"}',
+          values: '1x9',
+        }
       - {
           series: 'ringcache_site_lag_seconds{job="ringcache",instance="b",region="r",from="us"}',
           values: '1 60+60x8',
