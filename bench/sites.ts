@@ -21,6 +21,7 @@ const PARTS: Readonly<Record<string, (run: Run) => Promise<void>>> = {
 const USAGE = `npm run bench -- sites [options]
 
   --part NAMES   some of ${Object.keys(PARTS).join(',')} (all: five minutes)
+  --nodes N      in each site (3)
   --delay MS     of the link, in each direction (100)
   --seconds N    of the load under which the lag is measured (15)
   --rate N       sets per second in that time (a quarter of what one cluster takes)
@@ -58,6 +59,7 @@ function parse(args: readonly string[]): SitesOptions | 'help' {
   return {
     parts,
     build,
+    nodes: wholeNumberOf(values.nodes ?? '3', '--nodes', 1, 4),
     delayMs: numberOf(values.delay ?? '100', '--delay', 10, 500),
     loadSeconds: numberOf(values.seconds ?? '15', '--seconds', 1, 30),
     rate: values.rate === undefined ? undefined : wholeNumberOf(values.rate, '--rate', 100, 200_000),
@@ -69,7 +71,7 @@ function parse(args: readonly string[]): SitesOptions | 'help' {
 function valuesOf(args: readonly string[]) {
   const text = { type: 'string' } as const
   const options = {
-    part: text,
+    part: text, nodes: text,
     delay: text,
     seconds: text,
     rate: text,

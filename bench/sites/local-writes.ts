@@ -5,7 +5,7 @@ import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { median, quantile } from '../../scripts/harness/statistics.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
-import { CONFIG, NODES, type Run, spread, throughput, VALUE, whole } from './run.ts'
+import { CONFIG, type Run, spread, throughput, VALUE, whole } from './run.ts'
 
 const WRITE_MS = 2_000
 const SLOW_DELAY_MS = 1_000
@@ -15,14 +15,14 @@ const TURN_MS = 300
 const RATIO_MIN = 0.9
 
 export async function localWrites(run: Run): Promise<void> {
-  const { delayMs, firstPort, build } = run.options
+  const { delayMs, firstPort, nodes, build } = run.options
   await using sites = await run.startSites()
   await sites.synchronize()
   const linked = sites.eu.cache
   const plain = linked.region('plain')
 
   {
-    await using lone = await startNodeProcesses(firstPort + 20, NODES, CONFIG, build ? { build } : {})
+    await using lone = await startNodeProcesses(firstPort + 20, nodes, CONFIG, build ? { build } : {})
     await using reference = await connect({ nodes: lone.addresses, region: 'plain', timeout: '30s' })
     const { rate, ratio } = await inTurns(plain, reference)
     run.check(

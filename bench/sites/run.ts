@@ -8,6 +8,7 @@ import type { Cache } from '../../src/client/cache.ts'
 
 export interface SitesOptions {
   readonly parts: readonly string[]
+  readonly nodes: number
   readonly delayMs: number
   readonly loadSeconds: number
   readonly rate: number | undefined
@@ -16,7 +17,6 @@ export interface SitesOptions {
   readonly firstPort: number
 }
 
-export const NODES = 3
 /** What the lag may exceed the delay by. */
 export const LAG_MARGIN_MS = 150
 export const VALUE: string = randomBytes(100).toString('hex')
@@ -35,9 +35,9 @@ export class Run {
   }
 
   startSites(more: Partial<TwoSitesOptions> = {}): Promise<TwoSites> {
-    const { firstPort, delayMs } = this.options
+    const { firstPort, delayMs, nodes } = this.options
     const setup = () => ({ config: CONFIG })
-    return TwoSites.start({ firstPort, delayMs, nodes: NODES, region: 'linked', setup, ...more })
+    return TwoSites.start({ firstPort, delayMs, nodes, region: 'linked', setup, ...more })
   }
 
   say(text: string): void {

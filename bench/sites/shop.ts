@@ -5,7 +5,7 @@ import { nowMs } from '../../scripts/harness/monotonic.ts'
 import { startTwoShops, type TwoShops } from '../../scripts/harness/sites/two-shops.ts'
 import { otherSite } from '../../scripts/harness/sites/two-sites.ts'
 import { quantile } from '../../scripts/harness/statistics.ts'
-import { LAG_MARGIN_MS, NODES, type Run, spread } from './run.ts'
+import { LAG_MARGIN_MS, type Run, spread } from './run.ts'
 
 const WARM_UP_CHANGES = 4
 const CHANGES = 100
@@ -13,8 +13,8 @@ const POLL_MS = 5
 const WAIT_MS_MAX = 30_000
 
 export async function shop(run: Run): Promise<void> {
-  const { firstPort, delayMs } = run.options
-  await using shops = await startTwoShops({ firstPort, delayMs, nodes: NODES })
+  const { firstPort, delayMs, nodes } = run.options
+  await using shops = await startTwoShops({ firstPort, delayMs, nodes })
   const tookMs: number[] = []
   for (let product = 1; product <= WARM_UP_CHANGES + CHANGES && !tookMs.includes(Infinity); product++)
     tookMs.push(await changePrice(shops, product))
