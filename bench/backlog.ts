@@ -40,7 +40,7 @@ export async function run(args: readonly string[]): Promise<number> {
     const change = { ...removal('delete', Buffer.from('key-1'), START), seen }
     const link = linkOf(sites)
     const startMs = performance.now()
-    new UnseenChanges({ backlog, replica, link, horizon, origin: 2, seen }).of(change, [])
+    new UnseenChanges({ backlog, replica, link, horizon, origin: 2, seen }, [change]).of(change, [])
     return (performance.now() - startMs) * 1000
   }
   console.log(

@@ -71,7 +71,8 @@ function parse(args: readonly string[]): SitesOptions | 'help' {
 function valuesOf(args: readonly string[]) {
   const text = { type: 'string' } as const
   const options = {
-    part: text, nodes: text,
+    part: text,
+    nodes: text,
     delay: text,
     seconds: text,
     rate: text,

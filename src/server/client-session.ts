@@ -129,7 +129,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
       const { op, body, requestId } = this.#context
       this.#write(dispatcher, op, body, requestId, undefined)
     },
-    widen: () => this.#stream.widen?.(),
+    widen: () => this.#stream.widen?.('far'),
     uploadedWrite: (plane) => {
       const { op, body, requestId } = this.#context
       this.#uploaded.set(plane, op, body, requestId)
@@ -379,7 +379,7 @@ export class ClientSession implements FrameHandler, OutcomeSink {
         this.#downloads.start(requestId, value)
         this.#calls.moves(requestId, value.totalBytes)
       }
-      this.#stream.widen?.()
+      this.#stream.widen?.('bulk')
     }
     const version = negotiate(hello.versionMin, hello.versionMax)
     this.#requests.op.clientVersion = version

@@ -3,6 +3,9 @@
  *
  * Invariant: a section is called *first* only if all earlier ones of its stream are imported. So one that overtakes
  * another, as after a retry, is sent again and never taken for a gap.
+ *
+ * The bytes under way are limited by a window that follows the speed of the link. With more, calls would time out while they
+ * wait behind each other, and their retries would take the link from the rest.
  */
 
 import { Mutation } from '../client/calls/mutation.ts'
@@ -19,6 +22,10 @@ import { TagImporter } from './tag-importer.ts'
 
 /** A call ends before the section with which it would exceed this. */
 const CALL_BYTES = 128 * 1024
+const WINDOW_BYTES_MIN = 2 * CALL_BYTES
+const WINDOW_BYTES_MAX = 8 * 1024 * 1024
+/** A call that fails, or takes longer, halves the window. */
+const SLOW_CALL_MS = 2000
 const RETRY_MS = 10
 const UPLOAD_OPTIONS = { timeout: 30_000 }
 
@@ -47,6 +54,8 @@ export class Importer {
   /** Those that may have something to send. */
   readonly #due = new Set<Stream>()
   #failures = 0
+  #windowBytes = 4 * WINDOW_BYTES_MIN
+  #sentBytes = 0
 
   constructor(client: SiteClient, services: Services, origin: Origin) {
     this.#client = client
@@ -69,7 +78,7 @@ export class Importer {
 
   flush(): void {
     if (this.#services.signal.aborted) return
-    const ready = [...this.#due].flatMap((stream) => this.#ready(stream))
+    const ready = [...this.#due].flatMap((stream) => (this.#isFull() ? [] : this.#ready(stream)))
     for (const one of ready) if (isLarge(one.section)) void this.#carryOut([one], () => this.#upload(one))
     const small = ready.filter(({ section }) => !isLarge(section))
     if (small.length === 0) return
@@ -83,6 +92,16 @@ export class Importer {
         void this.#carryOut(portion, () => this.#import(portion))
       }
     }
+  }
+
+  #isFull(): boolean {
+    return this.#sentBytes >= this.#windowBytes
+  }
+
+  #adaptWindow(answeredBytes: number, isCongested: boolean): void {
+    if (isCongested) this.#windowBytes = Math.max(WINDOW_BYTES_MIN, this.#windowBytes / 2)
+    else if (this.#isFull()) this.#windowBytes = Math.min(WINDOW_BYTES_MAX, this.#windowBytes + answeredBytes)
+    this.#sentBytes -= answeredBytes
   }
 
   #byPrimary(ready: readonly Ready[]): (readonly Ready[])[] {
@@ -105,7 +124,7 @@ export class Importer {
       const stamps = item.section.changes.map(({ value }) =>
         value === undefined ? 0 : this.#tags.stampOf(value),
       )
-      if (!stamps.every((stamp) => stamp !== undefined)) {
+      if (this.#isFull() || !stamps.every((stamp) => stamp !== undefined)) {
         this.#due.add(stream)
         break
       }
@@ -115,6 +134,7 @@ export class Importer {
       // Only a first section may show a gap. Sent with those before it, all of them would be refused again and again.
       if (before !== undefined && isAfter(item.section.from, before.section.to)) break
       item.isSent = true
+      this.#sentBytes += item.bytes
       ready.push({ item, section: item.section, isFirst: i === 0, stamps })
       if (isLarge(item.section)) break
     }
@@ -125,12 +145,16 @@ export class Importer {
   async #carryOut(sections: readonly Ready[], call: () => Promise<ReadonlySet<number>>): Promise<void> {
     let imported: ReadonlySet<number> = new Set()
     let failure: { readonly error: unknown } | undefined
+    const { clock } = this.#services.core
+    const startMs = clock.nowMs()
     try {
       imported = await call()
       this.#failures = 0
     } catch (error) {
       failure = { error }
     }
+    const bytes = sections.reduce((sum, { item }) => sum + item.bytes, 0)
+    this.#adaptWindow(bytes, failure !== undefined || clock.nowMs() - startMs > SLOW_CALL_MS)
     const left: Item[] = []
     for (const { item } of sections) {
       if (imported.has(item.section.stream)) this.#finish(item)
@@ -167,7 +191,7 @@ export class Importer {
         const partition = firstPartition + stream
         return { partition, partitionEpoch: topology.partitions[partition]?.partitionEpoch ?? 0 }
       })
-      return encode(IMPORT_REQUEST, { origin: this.#origin, partitions, sections })
+      return encode(IMPORT_REQUEST, { origin: this.#origin, partitions, sections: joined(sections) })
     }
     const what = { opcode: Opcode.import, at: streams[0] ?? 0, request, answer: readCovered }
     const covered = await this.#client.ask(what, FAR, true)
@@ -207,6 +231,32 @@ class UploadedImport extends Mutation {
     w.blob(this.#request)
     w.uint32(uploadId)
   }
+}
+
+/** Joins sections that follow each other in a stream, since a primary reads its backlog once for each. */
+function joined(sections: readonly ImportedSection[]): ImportedSection[] {
+  const all: ImportedSection[] = []
+  for (const next of sections) {
+    const last = all.at(-1)
+    const { changes } = next.section
+    if (last === undefined || !continues(last.section, next.section)) {
+      all.push(next)
+      continue
+    }
+    all[all.length - 1] = {
+      section: { ...next.section, from: last.section.from, changes: last.section.changes.concat(changes) },
+      isFirst: last.isFirst,
+      stamps: last.stamps.concat(next.stamps),
+    }
+  }
+  return all
+}
+
+/** In a new epoch the partition may have started over, and then its changes have seen less than earlier ones. */
+function continues(last: Section, { stream, from, to }: Section): boolean {
+  return (
+    stream === last.stream && to.epoch === last.to.epoch && !isAfter(from, last.to) && !isAfter(last.to, from)
+  )
 }
 
 function isLarge({ changes }: Section): boolean {

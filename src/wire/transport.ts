@@ -46,8 +46,8 @@ export interface FrameStream {
   /** Stops delivering frames; flow control slows down the sender. */
   pause(): void
   resume(): void
-  /** Prepares for large values: enlarges the flow-control window, if capacity allows. */
-  widen?(): void
+  /** Enlarges the flow-control window, if capacity allows. */
+  widen?(kind: WideStream): void
   /** Ends the stream. Queued frames are still sent, unless `abort`. */
   close(abort?: boolean): void
 }
@@ -109,3 +109,6 @@ export interface RemoteCertificate {
 
 /** Accepts streams: called once per stream, returns its handler. */
 export type Accept = (service: StreamService, stream: FrameStream, remote: Remote) => FrameHandler
+
+/** Why a stream needs a wide window: it carries large values, or comes from another site. */
+export type WideStream = 'bulk' | 'far'

@@ -3,7 +3,8 @@
  *
  * - The dialling end has a large flow-control window, so that values of many MiB arrive without a round trip per 64
  *   KiB. The accepting end opens the same window for other nodes, and 256 KiB for the first BULK_STREAMS_WIDE bulk
- *   streams of clients. All other streams keep HTTP/2's 64 KiB, which bounds a node's memory.
+ *   streams of clients, and 4 MiB for the first FAR_STREAMS_WIDE streams from other sites. All other
+ *   streams keep HTTP/2's 64 KiB, which bounds a node's memory.
  * - Keepalive pings detect a peer that hangs or is unreachable within `KEEPALIVE_TIME_MS + KEEPALIVE_TIMEOUT_MS`.
  */
 
@@ -25,6 +26,9 @@ export const WINDOW_BYTES: number = 1024 * 1024
 /** The window of a client's bulk stream at a node, and how many streams have it at a time. */
 export const BULK_WINDOW_BYTES: number = 256 * 1024
 export const BULK_STREAMS_WIDE = 64
+/** The same for streams that import from another site. Enough for 10 MB/s and more at a round trip of 200 ms. */
+export const FAR_WINDOW_BYTES: number = 4 * 1024 * 1024
+export const FAR_STREAMS_WIDE = 16
 /** HTTP/2's default of 16 KiB would split a large value into many small pieces, each with its own event. */
 export const DATA_FRAME_BYTES_MAX: number = 256 * 1024
 export const KEEPALIVE_TIME_MS = 2_000

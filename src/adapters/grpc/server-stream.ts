@@ -4,7 +4,7 @@ import type { Http2Stream, ServerHttp2Stream } from 'node:http2'
 import { status as Status } from '@grpc/grpc-js'
 import { CacheError } from '../../kernel/errors.ts'
 import { encodeError } from '../../wire/handshake.ts'
-import type { FrameHandler } from '../../wire/transport.ts'
+import type { FrameHandler, WideStream } from '../../wire/transport.ts'
 import { ExchangeStream } from './exchange-stream.ts'
 
 const RESPONSE_HEADERS = { ':status': 200, 'content-type': 'application/grpc' }
@@ -12,8 +12,8 @@ const RESPONSE_HEADERS = { ':status': 200, 'content-type': 'application/grpc' }
 export interface ServerStreamEvents {
   /** Whether the stream is the only one that its connection has had. */
   isAlone(): boolean
-  /** Enlarges the flow-control window for large values. */
-  widen(): void
+  /** Enlarges the flow-control window. */
+  widen(kind: WideStream): void
   closed(): void
 }
 
@@ -38,8 +38,8 @@ export class GrpcServerStream extends ExchangeStream {
     this.attach(this.#http2, handler)
   }
 
-  widen(): void {
-    this.#events.widen()
+  widen(kind: WideStream): void {
+    this.#events.widen(kind)
   }
 
   protected override endWriting(stream: Http2Stream): void {

@@ -12,7 +12,7 @@ import { type ConnectionInjector, Server, ServerCredentials } from '@grpc/grpc-j
 import { parseAddress } from '../../kernel/address.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { encodeError } from '../../wire/handshake.ts'
-import type { Accept, FrameHandler, Remote } from '../../wire/transport.ts'
+import type { Accept, FrameHandler, Remote, WideStream } from '../../wire/transport.ts'
 import { listenError } from '../system/listen-error.ts'
 import { TlsPort, type TlsPortOptions } from '../tls/tls-port.ts'
 import { Admission, type AdmissionOptions, goAway, STREAMS_PER_CONNECTION_MAX } from './admission.ts'
@@ -21,6 +21,8 @@ import {
   BULK_WINDOW_BYTES,
   DATA_FRAME_BYTES_MAX,
   EXCHANGE_PATHS,
+  FAR_STREAMS_WIDE,
+  FAR_WINDOW_BYTES,
   WINDOW_BYTES,
 } from './channel-options.ts'
 import { refuse, takeStreams } from './http2-server.ts'
@@ -71,8 +73,8 @@ export class GrpcServer {
   readonly #sockets: Set<Socket> = new Set()
   readonly #admission: Admission
   readonly #remotes: WeakMap<Http2Session, Remote> = new WeakMap()
-  /** Clients' bulk streams with a wide window. */
-  #wideStreams = 0
+  /** Clients' streams with a wide window. */
+  readonly #wideStreams: Record<WideStream, number> = { bulk: 0, far: 0 }
   readonly #loading: NodeJS.Timeout
 
   private constructor(options: GrpcServerOptions) {
@@ -221,17 +223,19 @@ export class GrpcServer {
       return true
     }
     this.#admission.opened(service, connection)
-    let isWide = false
+    let wide: WideStream | undefined
     const stream = new GrpcServerStream(http2, connection, {
       isAlone,
-      widen: () => {
-        if (isWide || service !== 'cache' || this.#wideStreams >= BULK_STREAMS_WIDE || !isAlone()) return
-        isWide = true
-        this.#wideStreams++
-        widenWindow(http2, BULK_WINDOW_BYTES)
+      widen: (kind) => {
+        const { streamsMax, bytes } = WIDE_WINDOWS[kind]
+        if (wide !== undefined || service !== 'cache' || this.#wideStreams[kind] >= streamsMax || !isAlone())
+          return
+        wide = kind
+        this.#wideStreams[kind]++
+        widenWindow(http2, bytes)
       },
       closed: () => {
-        if (isWide) this.#wideStreams--
+        if (wide !== undefined) this.#wideStreams[wide]--
         this.#admission.closed(service, connection)
       },
     })
@@ -273,6 +277,11 @@ class LoadedOnce {
     this.#isLoaded = true
   }
 }
+
+const WIDE_WINDOWS = {
+  bulk: { streamsMax: BULK_STREAMS_WIDE, bytes: BULK_WINDOW_BYTES },
+  far: { streamsMax: FAR_STREAMS_WIDE, bytes: FAR_WINDOW_BYTES },
+} as const
 
 /** Lets the peer send `bytes` ahead, on the stream and on its connection. */
 function widenWindow(http2: ServerHttp2Stream, bytes: number): void {

@@ -200,8 +200,15 @@ export function writeNamed(w: ByteWriter, kind: number, regionId: number, name: 
   writeKey(w, regionId, name, 0, name.length)
 }
 
+/** Chooses an effect by the beginning of its note, before the rest is decoded. */
+export type NoteFilter = (site: number, kind: ChangeKind, effect: Effect, bytes: Uint8Array) => boolean
+
 /** The effects of a record that have a note. */
-export function notedEffects(backlog: Backlog, record: number): readonly NotedEffect[] {
+export function notedEffects(
+  backlog: Backlog,
+  record: number,
+  isWanted?: NoteFilter,
+): readonly NotedEffect[] {
   const first = backlog.firstByte(record)
   if (first !== EffectKind.note && first !== EffectKind.batch) return NONE
   const bytes = backlog.view(record)
@@ -212,9 +219,15 @@ export function notedEffects(backlog: Backlog, record: number): readonly NotedEf
   for (let left = first === EffectKind.batch ? effect.count : 1; left > 0; left--) {
     readEffect(r, effect)
     if (effect.noteEnd === 0) continue
-    const note = readNote(new ByteReader(bytes, effect.noteStart, effect.noteEnd), backlog, record)
-    noted.push({ note, effect, bytes })
-    if (left > 1) effect = new Effect()
+    const next = r.at
+    r.reset(bytes, effect.noteStart, effect.noteEnd)
+    const site = r.varint()
+    const kind = CHANGE_KIND.read(r)
+    if (isWanted === undefined || isWanted(site, kind, effect, bytes)) {
+      noted.push({ note: readNote(r, site, kind, backlog, record), effect, bytes })
+      if (left > 1) effect = new Effect()
+    }
+    r.reset(bytes, next)
   }
   return noted
 }
@@ -223,9 +236,7 @@ export function positionOf(backlog: Backlog, record: number): Position {
   return { epoch: backlog.epoch(record), sequence: backlog.sequence(record) }
 }
 
-function readNote(r: ByteReader, backlog: Backlog, record: number): Note {
-  const site = r.varint()
-  const kind = CHANGE_KIND.read(r)
+function readNote(r: ByteReader, site: number, kind: ChangeKind, backlog: Backlog, record: number): Note {
   const position = POSITION.read(r)
   return {
     site,

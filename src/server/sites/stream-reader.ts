@@ -10,7 +10,13 @@ import { ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import type { RoleTags } from '../../kernel/role-tags.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
-import { NO_BYTES, type NotedEffect, notedEffects, positionOf } from '../../replication/log/site-notes.ts'
+import {
+  NO_BYTES,
+  type NotedEffect,
+  type NoteFilter,
+  notedEffects,
+  positionOf,
+} from '../../replication/log/site-notes.ts'
 import type { Replicator } from '../../replication/replicator.ts'
 import { NO_RECORD } from '../../replication/state/replicas/backlog.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
@@ -84,16 +90,13 @@ export class StreamReader {
     // What is not in the backlog has no changes.
     if (record === NO_RECORD && committed >= lastSequence)
       read = later(read, { epoch: lastEpoch, sequence: lastSequence })
+    const isOwn: NoteFilter = (site, kind, { regionId }) =>
+      site === link.self.id && regionId === link.region.regionId && isOfTagStream(kind) === isOfTags
     const isReady = (): boolean => record !== NO_RECORD && backlog.sequence(record) <= committed
     for (; isReady() && budget.bytes > bytesEnd && budget.records-- > 0; record = backlog.next(record)) {
       read = positionOf(backlog, record)
       last = record
-      const own = notedEffects(backlog, record).filter(
-        ({ note, effect }) =>
-          note.site === link.self.id &&
-          effect.regionId === link.region.regionId &&
-          isOfTagStream(note.kind) === isOfTags,
-      )
+      const own = notedEffects(backlog, record, isOwn)
       if (own.length > 0) to = read
       changes.push(...this.#changesOf(replica, link, own, roles, budget))
     }

@@ -54,6 +54,7 @@ interface Import {
   readonly replica: Replica
   readonly link: Link
   readonly origin: SiteMember
+  readonly changes: readonly SiteChange[]
   readonly arrivals: Arrivals
   readonly nowMs: number
   /** The time of the partition minus that of the wall clock. */
@@ -103,6 +104,7 @@ export class Imports {
       replica,
       link,
       origin,
+      changes: section.changes,
       arrivals,
       nowMs,
       offsetMs,
@@ -234,7 +236,7 @@ export class Imports {
   }
 
   #unseen(run: Import, change: SiteChange): UnseenChanges {
-    run.unseen ??= new UnseenChanges(this.#scan(run.replica, run.link, run.origin, change))
+    run.unseen ??= new UnseenChanges(this.#scan(run.replica, run.link, run.origin, change), run.changes)
     return run.unseen
   }
 

@@ -5,6 +5,7 @@
  * the cost depends on the writes during one round trip between the sites, not on the length of the backlog.
  */
 
+import { xxh32 } from '../../../kernel/hash.ts'
 import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
 import {
   type ChangeKind,
@@ -15,7 +16,13 @@ import {
   type SiteChange,
 } from '../../../wire/site-changes.ts'
 import { EffectKind } from '../../log/effects.ts'
-import { type Note, type NotedEffect, notedEffects, positionOf } from '../../log/site-notes.ts'
+import {
+  type Note,
+  type NotedEffect,
+  type NoteFilter,
+  notedEffects,
+  positionOf,
+} from '../../log/site-notes.ts'
 import { type Backlog, NO_RECORD } from '../../state/replicas/backlog.ts'
 import type { Replica } from '../../state/replicas/replica.ts'
 import type { Horizon } from '../../state/sites/horizon.ts'
@@ -52,10 +59,11 @@ export class UnseenChanges {
   readonly #wide: LoggedChange[] = []
   #isComplete = true
 
-  constructor(scan: Scan) {
+  /** @param changes those that will be asked for. Changes of other keys are not decoded */
+  constructor(scan: Scan, changes: readonly SiteChange[]) {
     this.#scan = scan
     // The only sender has seen everything that counts.
-    if (scan.link.sites.source === '') this.#read(scan)
+    if (scan.link.sites.source === '') this.#read(scan, changes)
   }
 
   /** Whether the backlog has all that the change had not seen. */
@@ -76,12 +84,15 @@ export class UnseenChanges {
     )
   }
 
-  #read(scan: Scan): void {
+  #read(scan: Scan, changes: readonly SiteChange[]): void {
     const { backlog } = scan
+    const hashes = new Set(changes.map(({ name }) => shortHash(name, 0, name.length)))
+    const concerns: NoteFilter = (_site, kind, { keyStart, keyEnd }, bytes) =>
+      isWide(kind) || hashes.has(shortHash(bytes, keyStart, keyEnd))
     skipSeen(scan, Number.POSITIVE_INFINITY)
     let record = resumeAt(scan)
     for (let left = RECORDS_MAX; record !== NO_RECORD && left > 0; left--, record = backlog.next(record)) {
-      for (const { note, effect, bytes } of unseenIn(scan, record)) {
+      for (const { note, effect, bytes } of unseenIn(scan, record, concerns)) {
         const name = latin1(bytes.subarray(effect.keyStart, effect.keyEnd))
         const isStored = effect.kind === EffectKind.set
         this.#add({ note, name, record, sequence: backlog.sequence(record), isStored })
@@ -93,7 +104,7 @@ export class UnseenChanges {
   #add(change: LoggedChange): void {
     const { kind } = change.note
     if (kind === 'restart' && this.#scan.link.sites.onGap === 'keep') return
-    if (kind === 'clear' || kind === 'restart' || kind === 'tag') this.#wide.push(change)
+    if (isWide(kind)) this.#wide.push(change)
     else if (this.#byKey.get(change.name)?.push(change) === undefined) this.#byKey.set(change.name, [change])
   }
 }
@@ -125,14 +136,24 @@ function resumeAt({ backlog, replica, horizon, origin, seen }: Scan): number {
   return record < backlog.first || replica.firstRecord === NO_RECORD ? NO_RECORD : record
 }
 
-function unseenIn(scan: Scan, record: number): NotedEffect[] {
-  return notedEffects(scan.backlog, record).filter(
-    ({ note, effect }) =>
-      effect.regionId === scan.link.region.regionId &&
-      !isOfTagStream(note.kind) &&
-      counts(scan, note.site) &&
-      !hasSeen(scan.seen, note.site, note.position),
+function unseenIn(scan: Scan, record: number, concerns?: NoteFilter): NotedEffect[] {
+  const isWanted: NoteFilter = (site, kind, effect, bytes) =>
+    effect.regionId === scan.link.region.regionId &&
+    site !== scan.origin &&
+    !isOfTagStream(kind) &&
+    (concerns === undefined || concerns(site, kind, effect, bytes))
+  return notedEffects(scan.backlog, record, isWanted).filter(
+    ({ note }) => counts(scan, note.site) && !hasSeen(scan.seen, note.site, note.position),
   )
+}
+
+function isWide(kind: ChangeKind): boolean {
+  return kind === 'clear' || kind === 'restart' || kind === 'tag'
+}
+
+/** A collision only costs the decoding of a change. */
+function shortHash(bytes: Uint8Array, start: number, end: number): number {
+  return xxh32(bytes, start, end, 0) >>> 2
 }
 
 function counts({ origin, link }: Scan, site: number): boolean {
