@@ -11,8 +11,8 @@ import { type Run, spread, whole } from './run.ts'
 const MEBIBYTE = 2 ** 20
 /** In 60 s each site writes three times as much as its synchronizer may keep. */
 const LOAD = { keys: 5_000, callsPerSecond: 1_000, valueBytes: 8_192 }
-/** The default of `queueBytes`, and half as much for keys and messages under way. */
-const GROWTH_BYTES_MAX = 96 * MEBIBYTE
+/** The default of `queueBytes`, two copies of 16 MiB of messages under way, and 8 MiB of calls with their objects. */
+const GROWTH_BYTES_MAX = 112 * MEBIBYTE
 const SAMPLE_MS = 2_000
 const LAG_RATE = 1_000
 

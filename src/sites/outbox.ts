@@ -37,6 +37,11 @@ export interface Queued {
   readonly bytes: Uint8Array
 }
 
+interface Message {
+  readonly bytes: Uint8Array
+  readonly ends: readonly Omit<Queued, 'bytes'>[]
+}
+
 export interface OutboxOptions {
   readonly streams: number
   readonly bytesMax: number
@@ -93,7 +98,7 @@ export class Outbox {
       this.#inFlight < this.#options.inFlightMax &&
       !this.#services.signal.aborted
     )
-      void this.#send(this.#take())
+      void this.#send(messageOf(this.#take()))
   }
 
   #push(section: Queued): void {
@@ -124,13 +129,11 @@ export class Outbox {
     return taken
   }
 
-  async #send(sections: readonly Queued[]): Promise<void> {
+  async #send({ bytes, ends }: Message): Promise<void> {
     this.#inFlight++
-    const w = new ByteWriter(sections.reduce((bytes, section) => bytes + section.bytes.length, 0))
-    for (const { bytes } of sections) w.raw(bytes)
-    await persist(this.#services, () => this.#options.send(w.bytes.subarray(0, w.length)))
+    await persist(this.#services, () => this.#options.send(bytes))
     if (this.#services.signal.aborted) return
-    for (const { stream, to } of sections) this.#delivered[stream] = later(this.delivered(stream), to)
+    for (const { stream, to } of ends) this.#delivered[stream] = later(this.delivered(stream), to)
     this.#inFlight--
     this.flush()
   }
@@ -152,6 +155,13 @@ export class Outbox {
     const share = Math.min(NAMES_BYTES_MAX, Math.max(NAMES_BYTES_MIN, bytesMax / 2 / streams))
     if (names.bytes.length <= share) this.#push(names)
   }
+}
+
+/** It keeps none of the sections in memory. */
+function messageOf(sections: readonly Queued[]): Message {
+  const w = new ByteWriter(sections.reduce((bytes, section) => bytes + section.bytes.length, 0))
+  for (const { bytes } of sections) w.raw(bytes)
+  return { bytes: w.bytes.subarray(0, w.length), ends: sections.map(({ stream, to }) => ({ stream, to })) }
 }
 
 function costOf({ bytes }: Queued): number {

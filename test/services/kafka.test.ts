@@ -5,7 +5,7 @@ import { TestAuthority } from '../../scripts/harness/certificates.ts'
 import { type KafkaServer, missingKafka, startKafka } from '../../scripts/harness/kafka/kafka-server.ts'
 import { Churn } from '../../scripts/harness/sites/churn.ts'
 import { TwoSites } from '../../scripts/harness/sites/two-sites.ts'
-import { type KafkaOptions, kafka } from '../../src/integrations/kafka.ts'
+import { type KafkaOptions, type KafkaTls, kafka } from '../../src/integrations/kafka.ts'
 import { until } from '../support/patience.ts'
 import { CHURN, expectValuesToTravel, moreCalls, SMALL_SITES } from '../support/site-processes.ts'
 
@@ -15,12 +15,12 @@ const LOGIN = { username: 'sites', password: 'right' }
 
 describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
   let broker: KafkaServer
-  let ca: string
+  let tls: KafkaTls
   const closers: (() => Promise<void>)[] = []
 
   beforeAll(async () => {
     const authority = await TestAuthority.create()
-    ca = authority.ca
+    tls = { ca: authority.ca }
     broker = await startKafka({
       port: PORT,
       secure: { port: PORT + 2, ...(await authority.node()), ...LOGIN },
@@ -136,7 +136,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
 
   it('messages travel over TLS with a login', async () => {
     const topic = await broker.createTopic('secure')
-    const secure = { brokers: SECURE_BROKERS, tls: { ca }, sasl: { mechanism: 'PLAIN', ...LOGIN } } as const
+    const secure = { brokers: SECURE_BROKERS, tls, sasl: { mechanism: 'PLAIN', ...LOGIN } } as const
     const [eu, us] = await Promise.all([open('eu', topic, secure), open('us', topic, secure)])
     await eu.send('secret')
     await expect.poll(() => us.received).toEqual(['secret'])
@@ -147,7 +147,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     const send = async (more: Partial<KafkaOptions>): Promise<void> =>
       (await open('eu', topic, more)).send('x'.repeat(2_000))
     const sasl = { mechanism: 'PLAIN', ...LOGIN, password: 'wrong' } as const
-    await expect(send({ brokers: SECURE_BROKERS, tls: { ca }, sasl })).rejects.toEqual(
+    await expect(send({ brokers: SECURE_BROKERS, tls, sasl })).rejects.toEqual(
       failure('UNAUTHENTICATED', 'check the option sasl'),
     )
     await expect(send({ brokers: SECURE_BROKERS, tls: true, sasl })).rejects.toEqual(
