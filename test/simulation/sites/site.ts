@@ -39,7 +39,8 @@ export class Site {
     this.isSpared = !world.hasFaults || world.chance(0.3)
     this.#hasBackups = world.chance(0.3)
     this.#wallOffsetMs = world.between(0, world.skewMs)
-    const backlogBytes = world.hasFaults && world.chance(0.4) ? world.pick([512, 1024, 4096, 131_072]) : undefined
+    const backlogBytes =
+      world.hasFaults && world.chance(0.4) ? world.pick([512, 1024, 4096, 131_072]) : undefined
     world.log.say(
       `${name}: ${JSON.stringify({ hasBackups: this.#hasBackups, backlogBytes, wallOffsetMs: this.#wallOffsetMs })}`,
     )

@@ -15,6 +15,8 @@ import { REGION_TTL_MS, type World } from './world.ts'
 
 /** A queue may exceed its bound by what one read of the log brings. */
 const QUEUE_SLACK_BYTES = 256 * 1024
+/** In bytes. The shortest holds the heartbeats of all streams and the few changes of rest.ts. */
+const SHORT_QUEUES = [2200, 4096]
 
 interface Process {
   readonly host: SimulatedHost
@@ -46,7 +48,7 @@ export class Synchronizers {
     this.#others = others
     this.#broker = broker
     this.resolves = world.chance(0.6)
-    this.#queueBytes = world.hasFaults && world.chance(0.4) ? world.pick([1024, 4096]) : undefined
+    this.#queueBytes = world.hasFaults && world.chance(0.4) ? world.pick(SHORT_QUEUES) : undefined
     const names = world.chance(0.5) ? ['sync-1', 'sync-2'] : ['sync-1']
     this.#processes = names.map((name) => this.#start(site.host(name)))
   }
