@@ -294,7 +294,8 @@ export class Imports {
     if (change.kind !== 'set' || !(isStored || stays) || unseen.some((other) => isRemoval(other.note.kind)))
       return
     const own = unseen.findLast((other) => other.note.site === link.self.id && other.note.kind === 'set')
-    if (own !== undefined) this.#conflict(run, arrival, value, own, isStored)
+    // If the key has neither value by now, a merge of the two would replace a newer one.
+    if (own !== undefined && (isStored || own === present)) this.#conflict(run, arrival, value, own, isStored)
   }
 
   #fits({ link, staged }: Import, { name }: SiteChange, value: ChangedValue): boolean {
