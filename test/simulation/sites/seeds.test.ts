@@ -10,13 +10,18 @@ const PINNED: readonly (readonly [number, string])[] = [
   [11, 'the first set after a gap in the stream of tags arrives as a value'],
   [12, 'a link goes on after a gap between two messages that arrive together'],
   [22, 'a site that has lost its memory sends while it grants no locks'],
+  [425, 'no conflict is raised between two values that a third has replaced'],
 ]
 
-/** With a seed in which the checks notice that it is broken. */
-const BROKEN: readonly (readonly [Rule, number])[] = [
-  ['site-loads-stay', 4],
-  ['site-unsure-drops', 15],
+/** Rules whose absence shows within a few seeds. `--sites --mutations` tries all. */
+const BROKEN: readonly Rule[] = [
+  'site-logs-absent-delete',
+  'site-import-ends-loads',
+  'site-reads-backlog',
+  'site-loads-stay',
+  'site-tags-bar-values',
 ]
+const SEEDS = Array.from({ length: 40 }, (_, i) => 1 + i)
 
 describe('sites under faults', () => {
   it.each(PINNED)('seed %i: %s', async (seed) => {
@@ -25,18 +30,25 @@ describe('sites under faults', () => {
     expect(errors.get('values from another site')).toBeGreaterThan(0)
   })
 
-  it.runIf(isFull)('hold every invariant in all modes, and meet every event', async () => {
+  describe.runIf(isFull)('in a batch', () => {
     const sum = new Map<string, number>()
-    for (let seed = 1; seed <= 40; seed++) {
+
+    it.each(SEEDS)('seed %i holds every invariant', async (seed) => {
       const { violations, errors } = await simulateSites(seed)
-      expect(violations, `seed ${seed}`).toEqual([])
+      expect(violations).toEqual([])
       for (const [event, count] of errors) sum.set(event, (sum.get(event) ?? 0) + count)
-    }
-    expect(missingEvents(sum)).toEqual([])
+    })
+
+    it('have met every event', () => {
+      expect(missingEvents(sum)).toEqual([])
+    })
   })
 
-  it.runIf(isFull).each(BROKEN)('fail without %s', async (rule, seed) => {
-    const { violations } = await simulateSites(seed, { brokenRules: new Set([rule]) })
+  it.runIf(isFull).each(BROKEN)('fail without %s', async (rule) => {
+    const brokenRules = new Set([rule])
+    let violations: readonly string[] = []
+    for (const seed of SEEDS)
+      if (violations.length === 0) ({ violations } = await simulateSites(seed, { brokenRules }))
     expect(violations).not.toEqual([])
   })
 

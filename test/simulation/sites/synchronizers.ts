@@ -151,7 +151,8 @@ export class Synchronizers {
     const values = versions.map(({ value }) => value)
     world.count('conflicts', `${site.name} ${key}: ${values.map(({ id }) => id).join(' beats ')}`)
     this.conflicts.push(key)
-    witness.conflict(key, values)
+    // The others forget what they had seen of a site that is removed.
+    if (site.isMember) witness.conflict(key, values)
     if (!this.resolves) return
     await sleep(host, world.between(0, 200))
     const { tags } = witness.writeOf(versions[0].value)

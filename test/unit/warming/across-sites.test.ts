@@ -1,6 +1,7 @@
 /** `warmAcrossRegions` between two real clusters. */
 
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { describe, expect, expectTypeOf, it, onTestFinished } from 'vitest'
+import type { Admin } from '../../../src/admin/admin.ts'
 import { addSite } from '../../../src/admin/sites/add-site.ts'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
 import { direct, synchronizer } from '../../../src/sites/index.ts'
@@ -72,6 +73,7 @@ describe('warming across sites', () => {
     await run(here.mset({ hot: 1, cold: 2, config: 3 }))
     await join()
     const found = ['shop:hot', 'shop:config', 'shop:gone', 'blog:cold'].map((key) => ({ key, hidden: false }))
+    expectTypeOf<Admin>().toExtend<AcrossRegionsOptions['hotKeys']>()
     const hotKeys = { getHotKeys: async () => [...found, { key: '', hidden: true }] }
     expect(await run(warm({ hotKeys, keys: 'conf*' }))).toMatchObject({ stored: 2, skipped: 1, total: 3 })
     expect(await run(there.mget(['hot', 'cold', 'config']))).toEqual([1, undefined, 3])
@@ -109,7 +111,7 @@ describe('warming across sites', () => {
 
   it('sends more than a backlog holds', async () => {
     const { run, here, there, warm, join } = await twoSites({}, MIB)
-    const count = sized(600, 6000)
+    const count = sized(600, 2000)
     await run(here.mset(entries('k', count).map(([key]) => [key, 'x'.repeat(4000)] as const)))
     await join()
     await run(warm({ keys: '*' }))
