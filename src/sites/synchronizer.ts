@@ -3,6 +3,7 @@
  * sender reads, and receivers import. When the sites change, a new session begins where the nodes say that delivery had got to.
  */
 
+import { setMaxListeners } from 'node:events'
 import type { Cache } from '../client/cache.ts'
 import type { CacheClient } from '../client/cache-client.ts'
 import { LateValue } from '../client/codecs/late-value.ts'
@@ -200,6 +201,8 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
       return
     }
     const stop = new AbortController()
+    // Every call that waits for a retry listens to it.
+    setMaxListeners(0, stop.signal)
     const services = this.#services(stop.signal)
     const ended = this.#ended.then(() => this.#run(membership, services)).catch(services.report)
     this.#session = { name, stop, ended }
