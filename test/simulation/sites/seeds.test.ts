@@ -19,7 +19,6 @@ const BROKEN: readonly Rule[] = [
   'site-import-ends-loads',
   'site-reads-backlog',
   'site-loads-stay',
-  'site-tags-bar-values',
 ]
 const SEEDS = Array.from({ length: 40 }, (_, i) => 1 + i)
 
