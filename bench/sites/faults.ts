@@ -14,6 +14,8 @@ const LOAD = { keys: 5_000, callsPerSecond: 1_000, valueBytes: 8_192 }
 /** The default of `queueBytes`, two copies of 16 MiB of messages under way, and 8 MiB of calls with their objects. */
 const GROWTH_BYTES_MAX = 112 * MEBIBYTE
 const SAMPLE_MS = 2_000
+/** The load goes on while the sites begin to catch up. */
+const LOAD_AFTER_MS = 3_000
 const LAG_RATE = 1_000
 
 export async function directFaults(run: Run): Promise<void> {
@@ -70,10 +72,10 @@ async function survive(run: Run, sites: TwoSites, name: string, fault: () => Pro
   await sleep(1_000)
   await fault()
   const endedMs = nowMs()
-  await sites.caughtUp()
+  await sleep(LOAD_AFTER_MS)
+  const { calls, failedCalls, setKeys, inBoth, wrong } = await churn.settle()
   const catchUpSeconds = (nowMs() - endedMs) / 1000
   clearInterval(sampler)
-  const { calls, failedCalls, setKeys, inBoth, wrong } = await churn.settle()
   const { gaps, dropped } = await sites.counts()
 
   run.check(
@@ -82,7 +84,7 @@ async function survive(run: Run, sites: TwoSites, name: string, fault: () => Pro
   )
   for (const text of wrong.slice(0, 5)) run.say(text)
   run.say(
-    `caught up ${catchUpSeconds.toFixed(1)} s later; ${whole(inBoth)} of ${whole(setKeys)} values are in both sites; ` +
+    `at rest ${catchUpSeconds.toFixed(1)} s later; ${whole(inBoth)} of ${whole(setKeys)} values are in both sites; ` +
       `${whole(gaps - before.gaps)} gaps, ${whole(dropped - before.dropped)} values dropped`,
   )
   const grownBytes = peak.keptBytes - idle.keptBytes

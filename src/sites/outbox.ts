@@ -22,8 +22,6 @@ import {
 import { decode, encode } from '../wire/site-requests.ts'
 import { persist, type Services } from './site-client.ts'
 
-/** A message ends before the section with which it would exceed this. */
-const MESSAGE_BYTES = 128 * 1024
 /** The names of one stream are imported as one record. */
 const NAMES_BYTES_MAX = 128 * 1024
 const NAMES_BYTES_MIN = 1024
@@ -46,6 +44,8 @@ export interface OutboxOptions {
   readonly streams: number
   readonly bytesMax: number
   readonly inFlightMax: number
+  /** A message ends before the section with which it would exceed this. */
+  readonly messageBytes: number
   /** Resolves once the list of sections has arrived. */
   send(sections: Uint8Array): Promise<void>
 }
@@ -115,7 +115,7 @@ export class Outbox {
       const queue = this.#queues.get(stream) ?? []
       let count = 0
       for (const section of queue) {
-        if (bytes > 0 && bytes + section.bytes.length > MESSAGE_BYTES) break
+        if (bytes > 0 && bytes + section.bytes.length > this.#options.messageBytes) break
         bytes += section.bytes.length
         this.#bytes -= costOf(section)
         taken.push(section)

@@ -53,6 +53,9 @@ const PAUSE_MS = 20
 const FEED_OPTIONS = { timeout: 1500 }
 /** Room in a message for all but its sections. */
 const ENVELOPE_BYTES = 512
+/** A bus that takes one message at a time gets larger ones, since each costs a round trip. */
+const MESSAGE_BYTES = 128 * 1024
+const LONE_MESSAGE_BYTES_MAX = 1024 * 1024
 
 interface Stream {
   place: FeedPlace
@@ -93,7 +96,9 @@ export class Sender {
     }))
     this.#idle = new Set(this.#streams)
     const peers = membership.sites.members.filter((member) => member !== membership.self)
-    const { inFlightMax } = connection
+    const { inFlightMax, messageBytesMax } = connection
+    const loneBytes = Math.min(LONE_MESSAGE_BYTES_MAX, messageBytesMax - ENVELOPE_BYTES)
+    const messageBytes = inFlightMax === 1 ? Math.max(MESSAGE_BYTES, loneBytes) : MESSAGE_BYTES
     this.outboxes = new Map(
       (connection.isBroadcast ? [undefined] : peers.map(({ name }) => name)).map((site) => [
         site ?? '*',
@@ -101,6 +106,7 @@ export class Sender {
           streams,
           bytesMax: queueBytes,
           inFlightMax,
+          messageBytes,
           send: (bytes) => this.#send(bytes, site),
         }),
       ]),
