@@ -1,27 +1,18 @@
 /**
  * Encodes and decodes the values of the other clients as ringcache's default serializer does, including its fast reader
- * of plain values, so that the cost is the same for every peer.
+ * and writer of plain values, so that the cost is the same for every peer.
  */
 
-import { Packr } from 'msgpackr'
-import { MsgpackCodec } from '../../src/client/codecs/msgpack.ts'
+import { type ByteRange, MsgpackCodec } from '../../src/client/codecs/msgpack.ts'
 import type { UserRecord } from './records.ts'
 
-const packr = new Packr({
-  useRecords: false,
-  mapsAsObjects: true,
-  variableMapSize: true,
-  moreTypes: true,
-  useBigIntExtension: true,
-  useToJSON: false,
-  copyBuffers: true,
-})
-
 const codec = new MsgpackCodec()
+const encoded: ByteRange = { bytes: new Uint8Array(0), start: 0, end: 0 }
 
 /** The caller owns the returned bytes. */
 export function encode(value: UserRecord): Buffer {
-  return packr.pack(value)
+  codec.encode(value, encoded)
+  return Buffer.from(encoded.bytes.subarray(encoded.start, encoded.end))
 }
 
 export function decode(bytes: Uint8Array): UserRecord {

@@ -5,8 +5,9 @@
  */
 
 import { compressSync, uncompressSync } from 'lz4-napi'
-import { type ByteReader, ByteWriter, varintBytes } from '../../kernel/bytes.ts'
+import { type ByteReader, varintBytes } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import type { BlockDecoder } from './lz4-block.ts'
 
 const PREFIX_BYTES = 4
 /** An LZ4 block expands to at most 255 times its length. */
@@ -32,10 +33,9 @@ export function compress(raw: Uint8Array): Uint8Array | undefined {
   // From 256 MiB, the length does not fit in place of the prefix. Values of that size could not be read back either.
   if (block.length - PREFIX_BYTES + length >= raw.length || length > PREFIX_BYTES) return undefined
   // Overwrites lz4-napi's own prefix.
-  const w = new ByteWriter(PREFIX_BYTES * 2)
-  w.varint(raw.length)
   const start = PREFIX_BYTES - length
-  block.set(w.bytes.subarray(0, length), start)
+  for (let i = 0; i < length; i++)
+    block[start + i] = ((raw.length >> (7 * i)) & 0x7f) | (i < length - 1 ? 0x80 : 0)
   return block.subarray(start)
 }
 
@@ -70,6 +70,19 @@ export function decompress(r: ByteReader, rawBytesMax: number): Uint8Array {
   if (raw.length !== rawBytes)
     throw new CacheError('SERIALIZATION', 'a compressed value does not have the length that it declares')
   return raw
+}
+
+/**
+ * Decompresses the rest of the reader into `decoder.bytes`.
+ * @returns the length, or undefined if the value is large or invalid, and is left to `decompress`
+ */
+export function decompressInto(
+  decoder: BlockDecoder,
+  r: ByteReader,
+  rawBytesMax: number,
+): number | undefined {
+  const rawBytes = readRawBytes(r)
+  return rawBytes <= rawBytesMax && decoder.decode(r.raw(r.remaining), rawBytes) ? rawBytes : undefined
 }
 
 /** The length that a compressed value says it has. @throws CacheError SERIALIZATION if it says none */

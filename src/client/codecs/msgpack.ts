@@ -1,5 +1,5 @@
 /**
- * MessagePack by msgpackr, made lossless.
+ * MessagePack as msgpackr writes it, made lossless. Common values take the faster plain-writer.ts and plain-reader.ts.
  *
  * Values that MessagePack represents exactly are written directly: objects as maps, Date as timestamp, Buffer as bin,
  * other typed arrays and large BigInts as extensions. All others become a value graph, stored as extension type 0x47
@@ -13,13 +13,14 @@ import { asBuffer } from './compression.ts'
 import { readGraph } from './graph-reader.ts'
 import { writeGraph } from './graph-writer.ts'
 import { NOT_PLAIN, PlainReader } from './plain-reader.ts'
-import { isPlain } from './plain-value.ts'
+import { isPlain, isWellFormed } from './plain-value.ts'
+import { NEEDS_GRAPH, PlainWriter, UNDECIDED } from './plain-writer.ts'
 
 const GRAPH_TYPE = 0x47
 const EXT_32 = 0xc9
 const GRAPH_HEADER_BYTES = 6
-/** Longer values are left to msgpackr: a string sliced from a value can keep the whole value's text in memory. */
-const PLAIN_BYTES_MAX = 64 * 1024
+/** Released clients read longer values with msgpackr alone. */
+const MARKED_BYTES_MAX = 64 * 1024
 const BYTE_ORDER_MARK = Buffer.from('\ufeff')
 
 export interface ByteRange {
@@ -43,6 +44,7 @@ export class MsgpackCodec {
   })
   readonly #range = { start: 0, end: 0 }
   readonly #plainReader = new PlainReader((bytes, start, end) => this.#unpack(bytes, start, end))
+  readonly #plainWriter = new PlainWriter((value) => this.#packr.pack(value, RESET_BUFFER_MODE))
 
   constructor() {
     // msgpackr returns this one object for a byte that MessagePack never uses. It must not carry anything from one value to another.
@@ -63,12 +65,27 @@ export class MsgpackCodec {
     into.end = bytes.length
   }
 
+  /**
+   * Sets `into` to the text as UTF-8, without a header. The bytes stay valid until the next call.
+   * @returns false if UTF-8 cannot represent the text
+   */
+  encodeText(text: string, into: ByteRange): boolean {
+    const end = this.#plainWriter.writeText(text)
+    if (end >= 0) this.#written(end, into)
+    if (end !== UNDECIDED) return end >= 0
+    if (!isWellFormed(text)) return false
+    into.bytes = Buffer.from(text, 'utf8')
+    into.start = 0
+    into.end = into.bytes.length
+    return true
+  }
+
   /** @throws CacheError SERIALIZATION when the bytes are not exactly one MessagePack value. */
   decode(bytes: Uint8Array, start: number, end: number): unknown {
     const buffer = asBuffer(bytes)
     const isGraph =
       bytes[start] === EXT_32 && end - start > GRAPH_HEADER_BYTES && bytes[start + 5] === GRAPH_TYPE
-    if (!isGraph && end - start <= PLAIN_BYTES_MAX) {
+    if (!isGraph) {
       const value = this.#plainReader.read(buffer, start, end)
       if (value !== NOT_PLAIN) return value
     }
@@ -85,14 +102,23 @@ export class MsgpackCodec {
   /** Returns false if the value needs a graph. */
   #encodePlain(value: unknown, into: ByteRange): boolean {
     try {
-      if (!isPlain(value)) return false
-      this.#pack(value, into)
+      const end = this.#plainWriter.write(value)
+      if (end === NEEDS_GRAPH) return false
+      if (end !== UNDECIDED) this.#written(end, into)
+      else if (isPlain(value)) this.#pack(value, into)
+      else return false
     } catch {
       // A getter threw, or a Proxy has no content. The writer of graphs says where.
       return false
     }
     // Without its native part, msgpackr drops the mark from the beginning of long texts. Graphs keep it.
-    return into.end - into.start <= PLAIN_BYTES_MAX || !hasMark(into)
+    return into.end - into.start <= MARKED_BYTES_MAX || !hasMark(into)
+  }
+
+  #written(end: number, into: ByteRange): void {
+    into.bytes = this.#plainWriter.bytes
+    into.start = 0
+    into.end = end
   }
 
   #unpack(bytes: Buffer, start: number, end: number): unknown {
@@ -111,6 +137,5 @@ export class MsgpackCodec {
 }
 
 function hasMark({ bytes, start, end }: ByteRange): boolean {
-  const at = asBuffer(bytes).indexOf(BYTE_ORDER_MARK, start)
-  return at >= 0 && at < end
+  return asBuffer(bytes).subarray(start, end).includes(BYTE_ORDER_MARK)
 }

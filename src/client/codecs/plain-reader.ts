@@ -1,40 +1,29 @@
 /**
- * A fast MessagePack reader for common values: objects, arrays, strings, numbers, booleans and null. It takes about
- * half the time of msgpackr. Nested dates, byte arrays, large BigInts and undefined are decoded by msgpackr one by one.
- * For anything else, and for malformed input, it gives up, and msgpackr reads the whole value or reports the error.
+ * A fast MessagePack reader for common values: objects, arrays, strings, numbers, booleans, null and most dates. Nested
+ * byte arrays, BigInts, undefined and other dates are decoded by msgpackr one by one. For anything else, and for
+ * malformed input, it gives up, and msgpackr reads the whole value or reports the error.
  *
- * - Objects of one kind have the same names in the same order. A trie of the names seen predicts the next name;
- *   comparing its bytes avoids creating and looking up a string.
- * - The value is decoded once as a Latin-1 string; ASCII strings are slices of it.
+ * - Property names are predicted, and objects are built, by their shapes (shapes.ts).
+ * - The value is decoded as Latin-1 strings of up to 64 KiB; ASCII strings are slices of them.
  */
+
+import { type Members, NAMES_MAX, type Shape, Shapes, wordAt } from './shapes.ts'
+import { decodeText, LONG_TEXT_BYTES } from './text.ts'
 
 /** What `read` returns when msgpackr has to read the value. */
 export const NOT_PLAIN: unique symbol = Symbol('not plain')
 
 /** Deeper values are left to msgpackr. */
 const DEPTH_MAX = 64
-/** Most successors kept per name. With more, the names are taken for data (an object used as a map). */
-const SUCCESSORS_MAX = 8
-/** The trie is reset at this size. */
-const NAMES_MAX = 4096
-const NAME_BYTES_MAX = 64
+/** A slice can keep the whole string in memory from which it was taken. */
+const TEXT_BYTES_MAX = 64 * 1024
+const TIMESTAMP = 0xff
 
 /** Extension types decoded by msgpackr one by one: timestamp, typed array, BigInt, undefined. */
-const EXTENSIONS: ReadonlySet<number | undefined> = new Set([0xff, 0x74, 0x42, 0x00])
+const EXTENSIONS: ReadonlySet<number | undefined> = new Set([TIMESTAMP, 0x74, 0x42, 0x00])
 
 /** Reads one MessagePack value that is exactly `bytes[start..end)`. May throw. */
 export type ReadElement = (bytes: Buffer, start: number, end: number) => unknown
-
-/** A trie node: a property name in the context of the names before it. */
-class Name {
-  key = ''
-  /** Header and text as encoded. */
-  bytes: Uint8Array = new Uint8Array(0)
-  /** The first known successor; the others are its siblings. */
-  next: Name | undefined
-  sibling: Name | undefined
-  successors = 0
-}
 
 /** Thrown to stop reading a value; never leaves this module. */
 const GIVE_UP = new Error('not plain')
@@ -45,14 +34,14 @@ export class PlainReader {
   #view: DataView = new DataView(new ArrayBuffer(0))
   #at = 0
   #end = 0
-  /** The value's bytes as a Latin-1 string, from its first string on. */
+  /** The last position at which a whole word can be read. */
+  #wordAtMax = 0
+  /** The bytes from `#textStart` to `#textEnd` as a Latin-1 string. */
   #text = ''
   #textStart = 0
+  #textEnd = 0
   #depth = 0
-  #first = new Name()
-  #names = 0
-  /** Stands for all names that are not kept. */
-  readonly #unkept = new Name()
+  readonly #shapes = new Shapes()
 
   constructor(readElement: ReadElement) {
     this.#readElement = readElement
@@ -63,9 +52,11 @@ export class PlainReader {
     if (bytes !== this.#bytes) {
       this.#bytes = bytes
       this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+      this.#wordAtMax = bytes.length - 4
     }
     this.#at = start
     this.#end = end
+    this.#textEnd = 0
     this.#depth = 0
     try {
       const value = this.#value()
@@ -110,12 +101,19 @@ export class PlainReader {
         return this.#view.getInt16(this.#pass(2))
       case 0xd2:
         return this.#view.getInt32(this.#pass(4))
+      case 0xd6:
+      case 0xd7:
+        return this.#bytes[this.#at] === TIMESTAMP ? this.#date(token) : this.#element(token)
       case 0xd9:
         return this.#string(this.#view.getUint8(this.#pass(1)))
       case 0xda:
         return this.#string(this.#view.getUint16(this.#pass(2)))
+      case 0xdb:
+        return this.#string(this.#view.getUint32(this.#pass(4)))
       case 0xdc:
         return this.#array(this.#view.getUint16(this.#pass(2)))
+      case 0xdd:
+        return this.#array(this.#view.getUint32(this.#pass(4)))
       case 0xde:
         return this.#object(this.#view.getUint16(this.#pass(2)))
       default:
@@ -130,40 +128,66 @@ export class PlainReader {
     return start
   }
 
+  /** Timestamp 32: seconds. Timestamp 64: 30 bits of nanoseconds, then 34 bits of seconds. */
+  #date(token: number): Date {
+    const first = this.#view.getUint32(this.#pass(5) + 1)
+    if (token === 0xd6) return new Date(first * 1000)
+    const seconds = (first & 3) * 2 ** 32 + this.#view.getUint32(this.#pass(4))
+    return new Date((first >>> 2) / 1e6 + seconds * 1000)
+  }
+
   #string(byteCount: number): string {
     const bytes = this.#bytes
     const start = this.#at
     const end = start + byteCount
     if (end > this.#end) throw GIVE_UP
     this.#at = end
+    if (byteCount >= LONG_TEXT_BYTES) return decodeText(bytes, start, end)
+    let bits = 0
     let at = start
-    for (const view = this.#view; at + 4 <= end; at += 4) {
-      if (view.getUint32(at) & 0x8080_8080) return bytes.toString('utf8', start, end)
-    }
-    for (; at < end; at++) if ((bytes[at] as number) >= 0x80) return bytes.toString('utf8', start, end)
-    if (this.#text === '') {
-      this.#text = bytes.toString('latin1', start, this.#end)
+    for (const view = this.#view; at + 4 <= end; at += 4) bits |= view.getInt32(at, true)
+    for (; at < end; at++) bits |= bytes[at] as number
+    if (bits & 0x8080_8080) return bytes.toString('utf8', start, end)
+    if (end > this.#textEnd) {
       this.#textStart = start
+      this.#textEnd = Math.min(this.#end, start + TEXT_BYTES_MAX)
+      this.#text = bytes.toString('latin1', start, this.#textEnd)
     }
     return this.#text.slice(start - this.#textStart, end - this.#textStart)
   }
 
   #array(count: number): unknown[] {
     this.#enter(count)
-    const array = new Array<unknown>(count)
+    // Nested arrays may all claim the remaining bytes, so a long one grows with what is really there.
+    const array = new Array<unknown>(Math.min(count, 0xffff))
     for (let i = 0; i < count; i++) array[i] = this.#value()
     this.#depth--
     return array
   }
 
-  #object(count: number): Record<string, unknown> {
+  #object(count: number): Members {
     this.#enter(2 * count)
-    const object: Record<string, unknown> = {}
-    let name = this.#first
+    const values = new Array<unknown>(Math.min(count, NAMES_MAX))
+    let shape = this.#shapes.empty
     for (let i = 0; i < count; i++) {
-      name = this.#nextName(name)
-      object[name.key] = this.#value()
+      let next = this.#predicted(shape)
+      if (next === undefined) {
+        const start = this.#at
+        const key = this.#key()
+        next = this.#shapes.add(shape, key, this.#bytes, start, this.#at)
+        if (next === undefined) return this.#rest(this.#shapes.build(shape, values), key, count - i - 1)
+      }
+      shape = next
+      values[i] = this.#value()
     }
+    this.#depth--
+    return this.#shapes.build(shape, values)
+  }
+
+  /** Reads the value of `key` and `count` more members, whose names are not kept. */
+  #rest(object: Members, key: string, count: number): Members {
+    object[key] = this.#value()
+    for (let i = 0; i < count; i++) object[this.#key()] = this.#value()
     this.#depth--
     return object
   }
@@ -173,49 +197,30 @@ export class PlainReader {
     if (++this.#depth > DEPTH_MAX || bytesMin > this.#end - this.#at) throw GIVE_UP
   }
 
-  /** Reads a name that comes after `previous`. */
-  #nextName(previous: Name): Name {
-    const bytes = this.#bytes
+  /** Reads the next name if it is that of a known successor. */
+  #predicted(shape: Shape): Shape | undefined {
     const start = this.#at
-    for (let name = previous.next; name !== undefined; name = name.sibling) {
-      const expected = name.bytes
-      const { length } = expected
+    for (let next = shape.next; next !== undefined; next = next.sibling) {
+      const { words } = next
+      const last = words.length - 1
       let same = 0
-      while (same < length && bytes[start + same] === expected[same]) same++
-      if (same === length) {
-        this.#at = start + length
-        return name
+      while (same < last && this.#word(start + 4 * same) === words[same]) same++
+      if (same === last && (this.#word(start + 4 * last) & next.lastMask) === words[last]) {
+        this.#at = start + next.byteCount
+        return next
       }
     }
-    return this.#newName(previous)
+    return undefined
   }
 
-  #newName(previous: Name): Name {
-    const start = this.#at
+  #word(at: number): number {
+    return at <= this.#wordAtMax ? this.#view.getInt32(at, true) : wordAt(this.#bytes, at)
+  }
+
+  #key(): string {
     const key = this.#value()
     if (typeof key !== 'string' || key === '__proto__') throw GIVE_UP
-    const isKept =
-      previous !== this.#unkept &&
-      previous.successors < SUCCESSORS_MAX &&
-      this.#at - start <= NAME_BYTES_MAX &&
-      this.#at <= this.#end
-    const name = isKept ? this.#keep(previous, start) : this.#unkept
-    // V8 internalizes property names, and looks up a property faster by an internalized string.
-    name.key = isKept ? (Object.keys({ [key]: 0 })[0] as string) : key
-    return name
-  }
-
-  #keep(previous: Name, start: number): Name {
-    if (this.#names++ === NAMES_MAX) {
-      this.#first = new Name()
-      this.#names = 1
-    }
-    const name = new Name()
-    name.bytes = new Uint8Array(this.#bytes.subarray(start, this.#at))
-    name.sibling = previous.next
-    previous.next = name
-    previous.successors++
-    return name
+    return key
   }
 
   /** Decodes one nested value with msgpackr. */
@@ -235,6 +240,8 @@ export class PlainReader {
         return 1 + this.#view.getUint8(at)
       case 0xc5: // bin 16
         return 2 + this.#view.getUint16(at)
+      case 0xc6: // bin 32
+        return 4 + this.#view.getUint32(at)
       case 0xca: // float 32
         return 4
       case 0xcf: // uint 64

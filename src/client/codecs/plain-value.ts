@@ -2,15 +2,15 @@
  * Decides which values MessagePack (as msgpackr writes it) represents exactly. All others (Map, Set, −0, cycles,
  * strings with lone surrogates, …) are written as a value graph, which is slower.
  *
- * The check costs about 15 ns per member, on writes only.
+ * plain-writer.ts applies the same rules while it writes. This check is for the values that it leaves to msgpackr.
  */
 
 import { isArrayPrototype, isRecordPrototype } from './value-form.ts'
 
 /** Deeper values are written as a value graph, which does not recurse. */
-const DEPTH_MAX = 64
+export const DEPTH_MAX = 64
 /** A value with more parts is either huge or refers to the same objects many times. */
-const PARTS_MAX = 1_000_000
+export const PARTS_MAX = 1_000_000
 
 let partsLeft = 0
 

@@ -14,11 +14,13 @@ import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { Codec } from '../../wire/operations.ts'
 import type { RegionHandle } from '../calls/target.ts'
-import { asBuffer, compress, decompress, readRawBytes } from './compression.ts'
+import { asBuffer, compress, decompress, decompressInto, readRawBytes } from './compression.ts'
 import { keyIdOf } from './encrypted-value.ts'
 import { LateValue } from './late-value.ts'
+import { BlockDecoder } from './lz4-block.ts'
 import { type ByteRange, MsgpackCodec } from './msgpack.ts'
-import { isLeafObject, isWellFormed } from './plain-value.ts'
+import { isLeafObject } from './plain-value.ts'
+import { decodeText } from './text.ts'
 import { leafOf } from './value-form.ts'
 import {
   type Mismatch,
@@ -61,6 +63,7 @@ export class ValueCodec implements ByteRange {
   codec = 0
   readonly #options: ValueCodecOptions
   readonly #msgpack = new MsgpackCodec()
+  readonly #blocks = new BlockDecoder()
   readonly #reader = new ByteReader(this.bytes)
 
   constructor(options: ValueCodecOptions) {
@@ -197,14 +200,30 @@ export class ValueCodec implements ByteRange {
     owned: boolean,
     format: ValueFormat | undefined,
   ): unknown {
-    if (codec & Codec.lz4) {
-      const raw = decompress(this.#reader.reset(bytes, start, end), this.#options.rawBytesMax)
-      return this.decodePlain(codec & ~Codec.lz4, raw, 0, raw.length, true, format)
-    }
+    if (codec & Codec.lz4) return this.#decodeCompressed(codec & ~Codec.lz4, bytes, start, end, format)
     // An encrypted value gets here without a key. That is an error, whatever its version is.
     if ((format === undefined && codec !== VERSIONED) || codec === Codec.encrypted)
       return this.#decodeRaw(codec, bytes, start, end, owned, this.#options.serializer)
     return this.#decodeWith(format, codec, bytes.subarray(start, end), owned)
+  }
+
+  #decodeCompressed(
+    codec: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    format: ValueFormat | undefined,
+  ): unknown {
+    const { rawBytesMax } = this.#options
+    // The application gets the bytes of these formats, so they need a buffer of their own.
+    const isShown =
+      (codec & Codec.mask) === Codec.bytes || ((codec & Codec.mask) === Codec.custom && codec !== VERSIONED)
+    const length = isShown
+      ? undefined
+      : decompressInto(this.#blocks, this.#reader.reset(bytes, start, end), rawBytesMax)
+    if (length !== undefined) return this.decodePlain(codec, this.#blocks.bytes, 0, length, false, format)
+    const raw = decompress(this.#reader.reset(bytes, start, end), rawBytesMax)
+    return this.decodePlain(codec, raw, 0, raw.length, true, format)
   }
 
   #encodeWith(format: ValueFormat, value: unknown): void {
@@ -233,8 +252,8 @@ export class ValueCodec implements ByteRange {
   }
 
   #encodeRaw(value: unknown, serializer: ValueCodecOptions['serializer']): void {
-    if (typeof value === 'string' && isWellFormed(value)) {
-      this.#set(Codec.text, Buffer.from(value, 'utf8'))
+    if (typeof value === 'string' && this.#msgpack.encodeText(value, this)) {
+      this.codec = Codec.text
       return
     }
     if (ArrayBuffer.isView(value)) {
@@ -245,8 +264,9 @@ export class ValueCodec implements ByteRange {
       }
     }
     if (serializer === 'msgpack') {
-      this.codec = Codec.msgpack
       this.#encodeMsgpack(value)
+      // Only now, because a getter of the value may have encoded another one.
+      this.codec = Codec.msgpack
     } else if (serializer === 'json') {
       this.#set(Codec.json, encodeJson(value))
     } else {
@@ -276,7 +296,7 @@ export class ValueCodec implements ByteRange {
       case Codec.msgpack:
         return this.#msgpack.decode(bytes, start, end)
       case Codec.text:
-        return asBuffer(bytes).toString('utf8', start, end)
+        return decodeText(asBuffer(bytes), start, end)
       case Codec.bytes: {
         // A copy: a view would keep the whole frame in memory as long as the value.
         const view = bytes.subarray(start, end)
@@ -288,7 +308,7 @@ export class ValueCodec implements ByteRange {
           throw new CacheError('SERIALIZATION', 'a counter is not eight bytes long')
         return this.#reader.reset(bytes, start, end).float64()
       case Codec.json:
-        return decodeJson(asBuffer(bytes).toString('utf8', start, end))
+        return decodeJson(decodeText(asBuffer(bytes), start, end))
       case Codec.custom:
         return decodeCustom(serializer, bytes.subarray(start, end))
       case Codec.encrypted:

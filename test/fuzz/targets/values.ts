@@ -1,9 +1,13 @@
 /** Values as clients store them: formats, compression, value graphs. */
 
-import { compress, decompress } from '../../../src/client/codecs/compression.ts'
+import { deepStrictEqual } from 'node:assert'
+import { compress, decompress, decompressInto } from '../../../src/client/codecs/compression.ts'
+import { BlockDecoder } from '../../../src/client/codecs/lz4-block.ts'
+import { NOT_PLAIN, PlainReader } from '../../../src/client/codecs/plain-reader.ts'
 import { ValueCodec } from '../../../src/client/codecs/value-codec.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { LimitState } from '../../../src/replication/primary/rate-limit.ts'
+import { packr } from '../../support/msgpackr.ts'
 import { type Target, target } from '../target.ts'
 import { golden } from './golden.ts'
 
@@ -31,6 +35,29 @@ const values = target<{ readonly value: unknown }>({
   },
 })
 
+const plainReader = new PlainReader((bytes, start, end) => packr.unpack(bytes, { start, end }))
+
+/** One reader for all inputs, so that it predicts shapes and generates functions. It must agree with msgpackr. */
+const rows = target<void>({
+  name: 'rows',
+  words: ['__proto__', 'constructor', '"', '\\'],
+  samples: () =>
+    [1, 20].map((length) =>
+      Uint8Array.from(
+        packr.pack(
+          Array.from({ length }, (_, id) => ({ id, name: `Größe ${id}`, seller: { id, at: new Date(id) } })),
+        ),
+      ),
+    ),
+  refusals: [],
+  read: (input) => {
+    const value = plainReader.read(Buffer.from(input), 0, input.length)
+    if (value !== NOT_PLAIN) deepStrictEqual(value, packr.unpack(Buffer.from(input)))
+  },
+})
+
+const blocks = new BlockDecoder()
+
 const compression = target<Uint8Array>({
   name: 'LZ4',
   samples: () =>
@@ -38,7 +65,12 @@ const compression = target<Uint8Array>({
       (text) => compress(Buffer.from(text)) ?? new Uint8Array(0),
     ),
   refusals: ['SERIALIZATION', 'PROTOCOL_ERROR'],
-  read: (input) => new Uint8Array(decompress(new ByteReader(input), RAW_BYTES_MAX)),
+  read: (input) => {
+    const length = decompressInto(blocks, new ByteReader(input), RAW_BYTES_MAX)
+    const raw = new Uint8Array(decompress(new ByteReader(input), RAW_BYTES_MAX))
+    if (length !== undefined) deepStrictEqual(new Uint8Array(blocks.bytes.subarray(0, length)), raw)
+    return raw
+  },
   write: (raw) => compress(raw),
 })
 
@@ -65,4 +97,4 @@ function writeState(state: LimitState): Uint8Array {
   return w.toBytes()
 }
 
-export const valueTargets: readonly Target[] = [values, compression, limits]
+export const valueTargets: readonly Target[] = [values, rows, compression, limits]

@@ -1,18 +1,10 @@
+import { isDeepStrictEqual } from 'node:util'
 import fc from 'fast-check'
-import { Packr } from 'msgpackr'
 import { describe, expect, it, vi } from 'vitest'
 import { NOT_PLAIN, PlainReader, type ReadElement } from '../../../../src/client/codecs/plain-reader.ts'
+import { packr } from '../../../support/msgpackr.ts'
 import { sized } from '../../../support/test-size.ts'
 
-const packr = new Packr({
-  useRecords: false,
-  mapsAsObjects: true,
-  variableMapSize: true,
-  moreTypes: true,
-  useBigIntExtension: true,
-  useToJSON: false,
-  copyBuffers: true,
-})
 const readElement: ReadElement = (bytes, start, end) => packr.unpack(bytes, { start, end })
 
 /** Reads the bytes where they lie between others, as in a frame. */
@@ -36,6 +28,7 @@ const leaf = fc.oneof(
   fc.constant(undefined),
   fc.bigInt(),
   fc.date({ noInvalidDate: true }),
+  fc.integer({ min: 0, max: 2 ** 42 }).map((ms) => new Date(ms)),
   fc.uint8Array({ maxLength: 400 }),
   fc.uint8Array({ maxLength: 400 }).map((bytes) => Buffer.from(bytes)),
   fc.float64Array({ maxLength: 10 }),
@@ -99,12 +92,12 @@ describe('PlainReader', () => {
     const value = {
       a: [1, -1, 300, 70_000, 5e9, 0.5, -200, -40_000, -3e9],
       b: 'x'.repeat(300),
-      c: [true, false, null],
+      c: [true, false, null, new Date(5), new Date(5000)],
     }
     expect(roundTrip(value, reader)).toStrictEqual(value)
     expect(elements).not.toHaveBeenCalled()
     const other = {
-      a: new Date(5),
+      a: new Date(-5),
       b: Buffer.from('x'),
       c: undefined,
       d: 2n ** 70n,
@@ -129,6 +122,30 @@ describe('PlainReader', () => {
       expect(roundTrip(map, reader)).toStrictEqual(map)
     }
     expect(roundTrip({ id: 1, name: 'n' }, reader)).toStrictEqual({ id: 1, name: 'n' })
+  })
+
+  it('reads many rows whose shapes change, across the bounds of its Latin-1 strings', () => {
+    const rows = Array.from({ length: 4000 }, (_, id) => ({
+      id,
+      name: `${id % 7 === 0 ? 'Größe' : 'product'} number ${id}`,
+      ...(id % 3 === 0 ? { seller: { id, [`n${id % 40}`]: null } } : {}),
+      ...(id > 3000 ? { ['long'.repeat(20)]: 1, last: true } : {}),
+    }))
+    expect(JSON.stringify(roundTrip(rows))).toBe(JSON.stringify(rows))
+  })
+
+  it('reads long texts, arrays and buffers, and objects of many members', () => {
+    const long = ['x'.repeat(70_000), '€'.repeat(70_000), new Array(70_000).fill(1), Buffer.alloc(70_000, 1)]
+    const value = [...long, Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`n${i}`, i]))]
+    expect(isDeepStrictEqual(roundTrip(value), value)).toBe(true)
+  })
+
+  it('reads a known name at the very end of a buffer', () => {
+    const reader = new PlainReader(readElement)
+    for (const key of ['a', 'a', 'b', 'abcd', 'abcd', 'abce']) {
+      const bytes = Buffer.from(packr.pack({ [key]: 1 }))
+      expect(reader.read(bytes, 0, bytes.length)).toStrictEqual({ [key]: 1 })
+    }
   })
 
   it.each([

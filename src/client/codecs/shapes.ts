@@ -1,0 +1,146 @@
+/**
+ * The shapes of the objects that a codec has seen: a trie of property names.
+ *
+ * Objects of one kind have the same names in the same order, so the names before a property predict its name. The
+ * reader compares the encoded bytes of the prediction instead of creating and looking up a string, and the writer copies
+ * them. Both work on 32-bit words.
+ *
+ * A shape that is read often gets a generated function with an object literal, which V8 runs several times faster than
+ * assignments by variable names. Its source consists of fixed text, indexes and names as JSON strings, never
+ * `__proto__`, so a name cannot become code. Where code generation is disallowed, the assignments remain.
+ */
+
+/** Most successors kept per shape. With more, the names may be data (an object used as a map). */
+const SUCCESSORS_MAX = 16
+/** One in so many names that find no place replaces the oldest successor, so that early names do not stay for ever. */
+const MISSES_PER_REPLACEMENT = 256
+/** The trie starts again at this size. */
+const SHAPES_MAX = 4096
+const NAME_BYTES_MAX = 64
+/** Most names of a shape. */
+export const NAMES_MAX = 128
+/** Objects of a shape that are built before it gets a function. Compiling one takes as long as building some hundred. */
+const BUILDS_BEFORE_CODE = 256
+/** Most generated functions in the trie. */
+const FUNCTIONS_MAX = 256
+
+export type Members = Record<string, unknown>
+type Builder = (values: readonly unknown[]) => Members
+
+/** A sequence of property names. The fields describe the last one. */
+export class Shape {
+  readonly parent: Shape | undefined
+  /** The number of names. */
+  readonly size: number
+  readonly key: string
+  /** The length of the encoded name, with its header. */
+  readonly byteCount: number
+  /** The encoded name as little-endian words, padded with zeros. */
+  readonly words: readonly number[]
+  /** The bits of the last word that belong to the name. */
+  readonly lastMask: number
+  /** The newest successor; the others are its siblings. */
+  next: Shape | undefined = undefined
+  sibling: Shape | undefined = undefined
+  successors = 0
+  builds = 0
+  builder: Builder | undefined = undefined
+
+  constructor(parent: Shape | undefined, key: string, encoded: Uint8Array) {
+    this.parent = parent
+    this.size = parent === undefined ? 0 : parent.size + 1
+    // V8 internalizes property names, and compares and looks up internalized strings faster.
+    this.key = Object.keys({ [key]: 0 })[0] as string
+    this.byteCount = encoded.length
+    const words: number[] = []
+    for (let at = 0; at < encoded.length; at += 4) words.push(wordAt(encoded, at))
+    this.words = words
+    this.lastMask = (-1 >>> (8 * (-encoded.length & 3))) | 0
+  }
+}
+
+export class Shapes {
+  /** The shape without names. */
+  empty: Shape = emptyShape()
+  #count = 0
+  #misses = 0
+  #functions = 0
+  #mayGenerate = true
+
+  /**
+   * Adds a successor whose name is encoded in `bytes[start..end)`.
+   * @returns undefined if it is not kept
+   */
+  add(parent: Shape, key: string, bytes: Uint8Array, start: number, end: number): Shape | undefined {
+    if (end - start > NAME_BYTES_MAX || parent.size === NAMES_MAX || key === '__proto__') return undefined
+    if (parent.successors === SUCCESSORS_MAX) {
+      this.#misses = (this.#misses + 1) % MISSES_PER_REPLACEMENT
+      if (this.#misses > 0) return undefined
+      dropOldestSuccessor(parent)
+    }
+    if (++this.#count > SHAPES_MAX) {
+      this.empty = emptyShape()
+      this.#count = 0
+      this.#functions = 0
+      return undefined
+    }
+    const shape = new Shape(parent, key, bytes.subarray(start, end))
+    shape.sibling = parent.next
+    parent.next = shape
+    parent.successors++
+    return shape
+  }
+
+  /** An object with the names of the shape and the first of the values. */
+  build(shape: Shape, values: readonly unknown[]): Members {
+    if (shape.builder !== undefined) return shape.builder(values)
+    if (++shape.builds === BUILDS_BEFORE_CODE) shape.builder = this.#generate(shape)
+    const object: Members = {}
+    assign(object, shape, values)
+    return object
+  }
+
+  #generate(shape: Shape): Builder | undefined {
+    if (!this.#mayGenerate || this.#functions === FUNCTIONS_MAX) return undefined
+    const members: string[] = []
+    for (let at = shape; at.parent !== undefined; at = at.parent) {
+      members.unshift(`${JSON.stringify(at.key)}:v[${at.size - 1}]`)
+    }
+    this.#functions++
+    try {
+      // The type of generated code cannot be checked.
+      return new Function('v', `return{${members.join()}}`) as Builder
+    } catch {
+      // --disallow-code-generation-from-strings, or a vm context with that setting.
+      this.#mayGenerate = false
+      return undefined
+    }
+  }
+}
+
+/** Four bytes as a little-endian word. Bytes beyond the end count as zeros. */
+export function wordAt(bytes: Uint8Array, at: number): number {
+  return (
+    (bytes[at] ?? 0) |
+    ((bytes[at + 1] ?? 0) << 8) |
+    ((bytes[at + 2] ?? 0) << 16) |
+    ((bytes[at + 3] ?? 0) << 24)
+  )
+}
+
+function emptyShape(): Shape {
+  return new Shape(undefined, '', new Uint8Array(0))
+}
+
+function assign(object: Members, shape: Shape, values: readonly unknown[]): void {
+  if (shape.parent === undefined) return
+  assign(object, shape.parent, values)
+  object[shape.key] = values[shape.size - 1]
+}
+
+function dropOldestSuccessor(parent: Shape): void {
+  let at = parent.next
+  while (at?.sibling?.sibling !== undefined) at = at.sibling
+  if (at !== undefined) at.sibling = undefined
+  parent.successors--
+}

@@ -1,0 +1,163 @@
+import { isDeepStrictEqual } from 'node:util'
+import { runInNewContext } from 'node:vm'
+import fc from 'fast-check'
+import { describe, expect, it } from 'vitest'
+import { isPlain } from '../../../../src/client/codecs/plain-value.ts'
+import { NEEDS_GRAPH, PlainWriter, UNDECIDED } from '../../../../src/client/codecs/plain-writer.ts'
+import { ValueCodec } from '../../../../src/client/codecs/value-codec.ts'
+import { packr } from '../../../support/msgpackr.ts'
+import { sized } from '../../../support/test-size.ts'
+
+const newWriter = (): PlainWriter => new PlainWriter((value) => packr.pack(value))
+
+/** The writer agrees with the check of plain values, and with msgpackr's bytes. */
+function expectAsMsgpackr(writer: PlainWriter, value: unknown): void {
+  const end = writer.write(value)
+  if (!isPlain(value)) expect(end).toBe(NEEDS_GRAPH)
+  else expect(writer.bytes.toString('hex', 0, end)).toBe(packr.pack(value).toString('hex'))
+}
+
+function roundTrip(value: unknown, codec = newCodec()): unknown {
+  codec.encode(value)
+  return codec.decode(codec.codec, codec.bytes, codec.start, codec.end)
+}
+
+function newCodec(): ValueCodec {
+  return new ValueCodec({ serializer: 'msgpack', compressFromBytes: Infinity, rawBytesMax: 2 ** 30 })
+}
+
+const text = fc.oneof(
+  fc.string({ maxLength: 300, size: 'max' }),
+  fc.string({ unit: 'binary', maxLength: 100, size: 'max' }),
+  fc.string({ unit: fc.constantFrom('a', 'é', '€', '😀', '\ufffd'), maxLength: 400, size: 'max' }),
+)
+const leaf = fc.oneof(
+  text,
+  fc.integer(),
+  fc.maxSafeInteger(),
+  fc.double(),
+  fc.constantFrom(true, false, null, undefined),
+  fc.bigInt(),
+  fc.date(),
+  fc.integer({ min: 0, max: 2 ** 42 }).map((ms) => new Date(ms)),
+  fc.uint8Array({ maxLength: 400, size: 'max' }).map((bytes) => Buffer.from(bytes)),
+  fc.float64Array(),
+)
+const notPlain = fc.constantFrom(
+  -0,
+  '\ud800',
+  new Set(),
+  new Array(1),
+  /a/.exec('a'),
+  () => {},
+  Symbol.iterator,
+)
+/** Few names, so that objects begin alike and go on differently. */
+const name = fc.oneof(fc.constantFrom('id', 'name', 'names', '', '7', 'é', 'constructor'), fc.string(), text)
+const anyValue = fc.letrec<{ value: unknown }>((tie) => ({
+  value: fc.oneof(
+    { maxDepth: 3 },
+    fc.oneof({ arbitrary: leaf, weight: 60 }, { arbitrary: notPlain, weight: 1 }),
+    fc.array(tie('value')),
+    fc.dictionary(name, tie('value')),
+  ),
+})).value
+
+describe('PlainWriter', () => {
+  it('writes the bytes of msgpackr for plain values, and refuses the others', () => {
+    const writer = newWriter()
+    fc.assert(
+      fc.property(anyValue, (value) => {
+        // The second time, the names are known.
+        expectAsMsgpackr(writer, value)
+        expectAsMsgpackr(writer, value)
+      }),
+      { numRuns: sized(200, 3000) },
+    )
+  })
+
+  it('chooses the same header on both sides of each bound', () => {
+    for (const count of [0, 15, 16, 31, 32, 47, 48, 255, 256, 0xffff, 0x1_0000]) {
+      const wide = `${'x'.repeat(count % 3)}${'€'.repeat(count / 3)}`
+      const names = Object.fromEntries(Array.from({ length: count }, (_, i) => [`n${i}`, 0]))
+      // A new buffer has to grow on the way.
+      for (const value of ['x'.repeat(count), wide, Buffer.alloc(count, 1), new Array(count).fill(1), names])
+        expectAsMsgpackr(newWriter(), [value, 1])
+    }
+    const writer = newWriter()
+    for (let bits = 0; bits < 54; bits++) {
+      const near = [-1, 0, 1].map((step) => 2 ** bits + step)
+      expectAsMsgpackr(writer, [near, near.map((number) => 0 - number)])
+    }
+    const times = [-1, 0, 1, 999, 1000, 2 ** 32 * 1000 - 1, 2 ** 32 * 1000, Number.NaN]
+    expectAsMsgpackr(
+      writer,
+      times.map((ms) => new Date(ms)),
+    )
+  })
+
+  it('finds a lone surrogate in a text of any length, as a value and as a name', () => {
+    const writer = newWriter()
+    for (const length of [0, 60, 300, 5000]) {
+      for (const end of ['\ud83d', '\ude00', '\ude00\ud83d', '\ud83dx', '\ufffd', '😀']) {
+        const text = 'x'.repeat(length) + end
+        expectAsMsgpackr(writer, [text])
+        expectAsMsgpackr(writer, { [text]: 1 })
+        expect(roundTrip(text)).toBe(text)
+      }
+    }
+  })
+
+  it('treats prototypes, cycles and shared parts as the check of plain values does', () => {
+    const cycle: Record<string, unknown> = {}
+    cycle['self'] = cycle
+    let shared: unknown[] = []
+    for (let i = 0; i < 40; i++) shared = [shared, shared]
+    const writer = newWriter()
+    for (const value of [
+      cycle,
+      shared,
+      JSON.parse('{"a":1,"__proto__":2}'),
+      Object.assign(Object.create(null), { a: 1 }),
+      Object.create({ inherited: 1 }),
+      new (class extends Array {})(),
+      runInNewContext('({ a: [1] })'),
+      runInNewContext('Object.prototype.added = 1; ({ a: 1 })'),
+    ])
+      expectAsMsgpackr(writer, value)
+  })
+
+  it('counts the members that it wrote when a getter removes one', () => {
+    const value: Record<string, unknown> = {
+      get a() {
+        delete value['b']
+        return 1
+      },
+      b: 2,
+      c: 3,
+    }
+    expect(roundTrip(value)).toStrictEqual({ a: 1, c: 3 })
+  })
+
+  it('writes a value whose getter stores other values', () => {
+    const codec = newCodec()
+    const value = {
+      first: 'kept',
+      get inner() {
+        return [roundTrip({ other: 'value' }, codec), roundTrip('text', codec)]
+      },
+    }
+    expect(roundTrip(value, codec)).toStrictEqual({ first: 'kept', inner: [{ other: 'value' }, 'text'] })
+  })
+
+  it('leaves values of several MiB to msgpackr, and keeps no buffer of their size', () => {
+    const large = 'x'.repeat(5 * 2 ** 20)
+    const writer = newWriter()
+    for (const value of [large, { large }, [Buffer.from(large)], [new Uint8Array(large.length)]]) {
+      expect(writer.write(value)).toBe(UNDECIDED)
+      expect(isDeepStrictEqual(roundTrip(value), value)).toBe(true)
+    }
+    expect(roundTrip(`${large}\ud800`) === `${large}\ud800`).toBe(true)
+    expect(writer.bytes.length).toBeLessThan(2 ** 20)
+  })
+})

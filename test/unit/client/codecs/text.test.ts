@@ -1,0 +1,25 @@
+import fc from 'fast-check'
+import { expect, it } from 'vitest'
+import { decodeText, LONG_TEXT_BYTES } from '../../../../src/client/codecs/text.ts'
+import { sized } from '../../../support/test-size.ts'
+
+it('a long text is decoded as by toString, also with a byte order mark or invalid bytes', () => {
+  const part = fc.oneof(
+    fc.string({ unit: 'binary' }).map((text) => Buffer.from(text)),
+    fc.constantFrom('', '\ufeff', '\ufffe', 'é', '\0').map((text) => Buffer.from(text)),
+    fc.uint8Array({ maxLength: 4 }),
+  )
+  fc.assert(
+    fc.property(part, part, (head, tail) => {
+      const bytes = Buffer.concat([
+        Buffer.of(0xe2),
+        head,
+        Buffer.alloc(LONG_TEXT_BYTES, 'x'),
+        tail,
+        Buffer.of(0x82),
+      ])
+      expect(decodeText(bytes, 1, bytes.length - 1)).toBe(bytes.toString('utf8', 1, bytes.length - 1))
+    }),
+    { numRuns: sized(300, 3000) },
+  )
+})
