@@ -23,6 +23,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   messages: () => import('./messages.ts'),
   'near-cache': () => import('./near-cache.ts'),
   overhead: () => import('./overhead.ts'),
+  pages: () => import('./pages.ts'),
   peers: () => import('./peers.ts'),
   rebalance: () => import('./rebalance.ts'),
   restart: () => import('./restart.ts'),

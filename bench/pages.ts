@@ -1,0 +1,200 @@
+/**
+ * `npm run bench -- pages`: `get` and `set` of query results and pages, beside ioredis with JSON on a Redis with two
+ * replicas. The speed of a shared machine changes from second to second, so the subjects take short turns. A wrong value
+ * ends the run with an error.
+ */
+
+import { writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { parseArgs } from 'node:util'
+import { DirectNetwork } from '../scripts/harness/network/direct-network.ts'
+import { RemoteProcess } from '../scripts/harness/remote-process.ts'
+import { table } from '../scripts/harness/table.ts'
+import { numberOf, runCommand, UsageError, wholeNumberOf } from './command.ts'
+import type { Call, Methods } from './pages/client-process.ts'
+import { startReplicatedRedis } from './pages/redis.ts'
+import { VALUES, type ValueName } from './pages/values.ts'
+import { THIS_BUILD } from './peers/build.ts'
+import { cpuUsOf } from './peers/process-usage.ts'
+import { topFunctions } from './peers/profile.ts'
+import { missingRingcache, startRingcache } from './peers/servers/ringcache.ts'
+
+interface Options {
+  readonly values: readonly ValueName[]
+  readonly build: string | undefined
+  readonly seconds: number
+  readonly warmupSeconds: number
+  readonly portBase: number
+  readonly profile: string | undefined
+  readonly json: string | undefined
+}
+
+interface Subject {
+  readonly name: string
+  readonly pids: readonly number[]
+  readonly client: RemoteProcess<Methods>
+}
+
+export interface Cell {
+  readonly value: ValueName
+  readonly call: Call
+  readonly subject: string
+  readonly callsPerSecond: number
+  /** Of the calls per second to those of ioredis. */
+  readonly ratio: number
+  /** CPU time per call. */
+  readonly clientUs: number
+  readonly serversUs: number
+}
+
+const NAMES = Object.keys(VALUES) as ValueName[]
+const HEAD = ['call', 'subject', 'calls/s', 'to ioredis', 'client µs', 'servers µs']
+const TURN_MS = 250
+const PORTS_APART = 10
+const CLIENT = fileURLToPath(new URL('./pages/client-process.ts', import.meta.url))
+
+const USAGE = `npm run bench -- pages [options]
+
+  --value NAME   ${NAMES.join(', ')}; may be repeated (all)
+  --build DIR    also measure another checkout, built
+  --seconds N    of each call, value and subject (3)
+  --warmup N     seconds of small values for each subject (10). Each row has a fifth of --seconds more
+  --quick        --seconds 0.5 --warmup 1, to see that everything works
+  --profile DIR  write CPU profiles of this build: the client in each row, the nodes in the whole run
+  --json FILE    also write the figures to a file
+  --port-base N  first of the 30 loopback ports used (8660)
+`
+
+/** @returns the exit code */
+export function run(args: readonly string[]): Promise<number> {
+  return runCommand(args, { usage: USAGE, parse: optionsOf, run: compare })
+}
+
+async function compare(options: Options): Promise<number> {
+  const problem = missingRingcache() ?? missingRingcache(options.build)
+  if (problem !== undefined) throw new Error(problem)
+  const builds: [name: string, build: string | undefined][] = [['ringcache', THIS_BUILD]]
+  if (options.build !== undefined) builds.push(['--build', options.build])
+  builds.push(['ioredis', undefined])
+  const { values, seconds, warmupSeconds } = options
+  const totalSeconds = builds.length * (warmupSeconds + 2.4 * values.length * seconds)
+  console.log(
+    `Node.js ${process.version}, 16 calls in flight. This takes about ${Math.ceil(totalSeconds)} s.`,
+  )
+
+  const stops: (() => PromiseLike<void>)[] = []
+  const settings = options.profile === undefined ? {} : { profileFolder: options.profile }
+  const cells: Cell[] = []
+  try {
+    const subjects: Subject[] = []
+    for (const [at, [name, build]] of builds.entries()) {
+      const port = options.portBase + at * PORTS_APART
+      const servers = await (build === undefined
+        ? startReplicatedRedis(port)
+        : startRingcache(port, at === 0 ? settings : {}, build))
+      const client = new RemoteProcess<Methods>(new DirectNetwork(0), name, CLIENT)
+      stops.push(() => client[Symbol.asyncDispose](), servers.stop)
+      await client.call('connect', { build, addresses: servers.addresses })
+      subjects.push({ name, pids: servers.pids, client })
+    }
+    for (const call of ['set', 'get'] as const) await inTurns(subjects, '2k', call, warmupSeconds / 2)
+    for (const value of values) {
+      for (const call of ['set', 'get'] as const)
+        cells.push(...(await measure(subjects, value, call, options)))
+      const rows = cells.filter((cell) => cell.value === value).map(rowOf)
+      console.log(`\n${VALUES[value].title}\n${table([HEAD, ...rows]).join('\n')}`)
+    }
+  } finally {
+    for (const stop of stops) await stop()
+  }
+  if (options.json !== undefined) writeFileSync(options.json, `${JSON.stringify(cells, undefined, 2)}\n`)
+  return 0
+}
+
+async function measure(
+  subjects: readonly Subject[],
+  value: ValueName,
+  call: Call,
+  options: Options,
+): Promise<Cell[]> {
+  await inTurns(subjects, value, call, options.seconds / 5)
+  const file =
+    options.profile === undefined ? undefined : join(options.profile, `${call}-${value}.cpuprofile`)
+  await subjects[0]?.client.call('profile', file)
+  const cells = await inTurns(subjects, value, call, options.seconds)
+  await subjects[0]?.client.call('profile', undefined)
+  if (file !== undefined) console.log([file, ...topFunctions(file, 15)].join('\n'))
+  return cells
+}
+
+/** The last subject is the peer. */
+async function inTurns(
+  subjects: readonly Subject[],
+  value: ValueName,
+  call: Call,
+  seconds: number,
+): Promise<Cell[]> {
+  const tallies = subjects.map((subject) => ({ subject, calls: 0, ms: 0, clientUs: 0, serversUs: 0 }))
+  const rounds = Math.ceil((1000 * seconds) / TURN_MS)
+  for (let round = 0; round < rounds; round++) {
+    // Servers finish their work in the next turn, so no subject always has the same predecessor.
+    for (const tally of round % 2 === 0 ? tallies : tallies.toReversed()) {
+      const { client, pids } = tally.subject
+      const beforeUs = cpuUsOf(pids)
+      const { calls, ms, cpuUs } = await client.call('turn', { value, call, ms: (1000 * seconds) / rounds })
+      tally.serversUs += cpuUsOf(pids) - beforeUs
+      tally.calls += calls
+      tally.ms += ms
+      tally.clientUs += cpuUs
+    }
+  }
+  const peer = tallies.at(-1) as (typeof tallies)[number]
+  return tallies.map(({ subject, calls, ms, clientUs, serversUs }) => ({
+    value,
+    call,
+    subject: subject.name,
+    callsPerSecond: (1000 * calls) / ms,
+    ratio: calls / ms / (peer.calls / peer.ms),
+    clientUs: clientUs / calls,
+    serversUs: serversUs / calls,
+  }))
+}
+
+function rowOf({ call, subject, callsPerSecond, ratio, clientUs, serversUs }: Cell): string[] {
+  const rate = Math.round(callsPerSecond).toLocaleString('en-US')
+  return [call, subject, rate, ratio.toFixed(2), clientUs.toFixed(1), serversUs.toFixed(1)]
+}
+
+function optionsOf(args: readonly string[]): Options | 'help' {
+  const [text, flag] = [{ type: 'string' }, { type: 'boolean' }] as const
+  const options = {
+    value: { type: 'string', multiple: true },
+    build: text,
+    seconds: text,
+    warmup: text,
+    quick: flag,
+    profile: text,
+    json: text,
+    'port-base': text,
+    help: flag,
+  } as const
+  let given: ReturnType<typeof parseArgs<{ options: typeof options }>>['values']
+  try {
+    given = parseArgs({ args: [...args], options }).values
+  } catch (error) {
+    throw new UsageError((error as Error).message)
+  }
+  if (given.help === true) return 'help'
+  const unknown = given.value?.find((name) => !Object.hasOwn(VALUES, name))
+  if (unknown !== undefined) throw new UsageError(`--value ${unknown}: choose of ${NAMES.join(', ')}`)
+  return {
+    values: NAMES.filter((name) => given.value?.includes(name) ?? true),
+    build: given.build === undefined ? undefined : resolve(given.build),
+    seconds: numberOf(given.seconds ?? (given.quick ? '0.5' : '3'), '--seconds', 0.01, 600),
+    warmupSeconds: numberOf(given.warmup ?? (given.quick ? '1' : '10'), '--warmup', 0, 600),
+    portBase: wholeNumberOf(given['port-base'] ?? '8660', '--port-base', 1024, 65_000),
+    profile: given.profile === undefined ? undefined : resolve(given.profile),
+    json: given.json,
+  }
+}
