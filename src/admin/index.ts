@@ -2,6 +2,7 @@
 
 export type { FailoverReply, NodeViewMessage, RebalanceReply, RegionMessage } from '../wire/admin.ts'
 export type { AlertMessage } from '../wire/admin-alerts.ts'
+export type { AdvisedSize, RegionAdvice } from '../wire/admin-curves.ts'
 export type { GroupMessage } from '../wire/admin-groups.ts'
 export type {
   BigKeyMessage,

@@ -2,9 +2,11 @@
 
 import { parseTtlMs, refuseUnknown } from '../client/options/client-options.ts'
 import { type Bytes, type Duration, parseBytes } from '../kernel/units.ts'
+import { regionAdvice } from '../observability/cluster/region-advice.ts'
 import { regionContents } from '../observability/cluster/region-contents.ts'
 import type { RegionSettings } from '../topology/region-settings.ts'
 import type { RegionMessage, RegionSettingsMessage } from '../wire/admin.ts'
+import type { RegionAdvice } from '../wire/admin-curves.ts'
 import { type Listing, listing } from './inspection.ts'
 import { type AdminLink, checkCount } from './link.ts'
 
@@ -32,6 +34,9 @@ export interface RegionUsage extends RegionMessage {
 
 const CHANGES = ['size', 'maxEntries', 'ttl', 'maxPendingBytes', 'policy', 'durability', 'read', 'minInSync']
 
+/** More than a node samples. */
+const CURVES_MAX = 1000
+
 export class AdminRegions {
   readonly #link: AdminLink
 
@@ -53,6 +58,19 @@ export class AdminRegions {
       return { ...region, ...(missing.length === 0 ? { entries, bytes } : { entries: null, bytes: null }) }
     })
     return listing(usage, usage.length, missing)
+  }
+
+  /**
+   * What more memory would buy: the estimated hit ratio at half, twice and four times the size.
+   * @param name default: all regions
+   * @throws CacheError UNKNOWN_REGION
+   */
+  async advise(name = ''): Promise<Listing<RegionAdvice>> {
+    const { nodes } = this.#link
+    const { answers, missing } = await nodes.askAll('listHitCurves', { region: name, limit: CURVES_MAX })
+    const { regions } = await nodes.any().listRegions({})
+    const wanted = regions.filter((region) => name === '' || region.name === name)
+    return listing(regionAdvice(wanted, answers), wanted.length, missing)
   }
 
   /** The settings of a region, or undefined if there is none of that name. */

@@ -5,6 +5,7 @@ import { useEffect, useState } from 'preact/hooks'
 import type { Overview } from '../wire/dashboard.ts'
 import { changeToken, hasToken, isRefusal, request, usePoll } from './api.ts'
 import { Clients, Events, SlowCalls } from './panels/activity.tsx'
+import { Advice } from './panels/advice.tsx'
 import { Backups } from './panels/backups.tsx'
 import { Health, verdictOf } from './panels/health.tsx'
 import { Keys } from './panels/keys.tsx'
@@ -37,6 +38,7 @@ function Cluster({ overview }: { overview: Overview }): JSX.Element {
       </div>
       <Sites overview={overview} />
       <Traffic overview={overview} />
+      <Advice />
     </>
   )
 }

@@ -68,6 +68,7 @@ import { Hearing } from './state/cluster/hearing.ts'
 import { LEASE_MS, LeaseGrants } from './state/cluster/lease-grants.ts'
 import { LedTime } from './state/cluster/led-time.ts'
 import { Quarantine } from './state/cluster/quarantine.ts'
+import { HitCurves } from './state/curves/hit-curves.ts'
 import type { NodeState } from './state/node-state.ts'
 import type { ReplicationOptions } from './state/options.ts'
 import { RegionTable } from './state/regions/region-table.ts'
@@ -135,6 +136,7 @@ export class Replicator {
   readonly keySearches: Searches
   /** The regions that have other sites. */
   readonly sites: Links
+  readonly curves: HitCurves
   readonly imports: Imports
   /** Imports into many partitions, in the order of their arrival. */
   readonly importSearches: Searches
@@ -192,7 +194,10 @@ export class Replicator {
     const unacknowledged = new UnacknowledgedChanges(clock, scheduler, brokenRules)
     const kept = new NearCacheTracker(unacknowledged, brokenRules)
     this.sites = new Links(engine, clock, replicas)
+    const curves = new HitCurves(engine, clock, regions, memory.limitBytes)
+    this.curves = curves
     const state: NodeState = {
+      curves,
       links: this.sites,
       kept,
       unacknowledged,
@@ -221,7 +226,7 @@ export class Replicator {
       this.shipping.peer(node)?.staged(),
     )
     const largeValuesIn = new LargeValueReceiver(engine, options.stagingBytes, options.valueBytesMax)
-    const applier = new Applier(engine, operations, regions, { fillLeases, kept }, brokenRules)
+    const applier = new Applier(engine, operations, regions, { fillLeases, kept, curves }, brokenRules)
     const { backlogBytes } = options
     const { maintenance } = ports
     const log = new ReplicationLog({

@@ -120,6 +120,7 @@ const ACTIONS: Actions = {
   listBigKeys: nothing,
   listSlowCalls: nothing,
   listClients: nothing,
+  listHitCurves: nothing,
   listJobs: nothing,
   runJob: ({ name, dryRun }) => (dryRun ? undefined : { action: 'job.run', details: { job: name } }),
   cancelJob: ({ name }) => ({ action: 'job.cancelled', details: { job: name } }),

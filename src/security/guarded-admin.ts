@@ -48,6 +48,7 @@ const NEEDS: Needs = {
   listBigKeys: look,
   listSlowCalls: look,
   listClients: look,
+  listHitCurves: look,
   listJobs: look,
   runJob: change,
   cancelJob: change,

@@ -620,9 +620,9 @@ export class ClientSession implements FrameHandler, OutcomeSink {
     if (this.#near === undefined || this.#near.isOver) {
       const flushSoon = (): void => this.#responses.flushSoon()
       const { clock, scheduler } = this.#ports
-      const { kept, unacknowledged } = replicator
-      const access = this.#access
-      const ports = { clock, scheduler, engine, kept, unacknowledged, access, results: this.#out, flushSoon }
+      const { kept, unacknowledged, curves } = replicator
+      const [access, results] = [this.#access, this.#out]
+      const ports = { clock, scheduler, engine, kept, curves, unacknowledged, access, results, flushSoon }
       this.#near = new NearFeed(ports, this.#near)
       this.#near.hold()
     }

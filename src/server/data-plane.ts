@@ -272,6 +272,7 @@ export class DataPlane {
     this.#isBusy = false
     this.#slices = SLICES_PER_RUN
     this.engine.trim()
+    this.replicator.curves.tick()
     this.#slice()
     if (this.#isBusy) this.#maintenance.wake()
     return this.#isBusy

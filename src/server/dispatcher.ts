@@ -104,6 +104,7 @@ export class Dispatcher {
     }
     if (near !== undefined && !(op.flags & Flag.allowStale))
       this.#keep(near, replica, op, hash, requestId, entry, nowMs)
+    this.#ports.replicator.curves.read(replica, op.regionId, hash, entry)
     this.#answer(op, entry, nowMs, requestId, context.results, context.download)
   }
 
@@ -122,6 +123,7 @@ export class Dispatcher {
     if ((this.#isCoherent(op) && !this.#isSettled(replica, hash, entry)) || this.#showsMark(op)) return false
     // A large value takes a stream.
     if (entry !== NO_ENTRY && engine.valueBytes(entry) > INLINE_VALUE_BYTES_MAX) return false
+    this.#ports.replicator.curves.read(replica, op.regionId, hash, entry)
     this.#answer(op, entry, nowMs, 0, w, undefined)
     return true
   }
@@ -219,6 +221,8 @@ export class Dispatcher {
     const { engine, clock, counters, replicator } = this.#ports
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
     const fresh = this.#visible(replica, op, body, hash, nowMs, false)
+    if (fresh === NO_ENTRY || op.mode === FetchMode.load)
+      replicator.curves.read(replica, op.regionId, hash, fresh)
     if (fresh !== NO_ENTRY) {
       engine.touch(fresh)
       if (op.mode === FetchMode.load) {
@@ -472,6 +476,7 @@ export class Dispatcher {
     w.clear()
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
     const entry = this.#visible(replica, op, body, hash, nowMs)
+    replicator.curves.read(replica, op.regionId, hash, entry)
     if (entry === NO_ENTRY) {
       counters.miss(op.regionId)
       outcome.status = Status.absent

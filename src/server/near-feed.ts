@@ -17,6 +17,7 @@ import {
   NEAR_LEASE_MS,
   type UnacknowledgedChanges,
 } from '../replication/state/clients/unacknowledged-changes.ts'
+import type { HitCurves } from '../replication/state/curves/hit-curves.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { May } from '../security/access.ts'
 import { HITS_FOLLOW } from '../wire/near-hits.ts'
@@ -28,6 +29,7 @@ export interface NearFeedPorts {
   readonly scheduler: Scheduler
   readonly engine: Engine
   readonly kept: NearCacheTracker
+  readonly curves?: HitCurves
   readonly unacknowledged: UnacknowledgedChanges
   /** What the client may see. Undefined: everything. */
   readonly access?: Pick<CallerAccess, 'roles' | 'keys'>
@@ -124,7 +126,7 @@ export class NearFeed implements Keeper {
    * @returns whether counts of hits follow
    */
   used(records: ByteReader): boolean {
-    const { engine, kept } = this.#ports
+    const { engine, kept, curves } = this.#ports
     const entries: EntryIndex[] = []
     for (let left = USED_MAX; records.remaining > 0; left--) {
       const record = records.varint()
@@ -134,7 +136,11 @@ export class NearFeed implements Keeper {
       if (found === undefined || !engine.isPrimary(found.partition)) continue
       entries.length = 0
       engine.collectFrom(found.partition, found.hash >>> 0, entries)
-      for (const entry of entries) if (engine.hash(entry) >>> 0 === found.hash >>> 0) engine.touch(entry)
+      for (const entry of entries) {
+        if (engine.hash(entry) >>> 0 !== found.hash >>> 0) continue
+        engine.touch(entry)
+        curves?.touched(entry)
+      }
     }
     return false
   }

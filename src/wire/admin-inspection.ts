@@ -1,4 +1,6 @@
-/** The calls of proto/admin.proto about hot keys, big keys, slow calls and clients (see admin.ts). */
+/** The calls of proto/admin.proto about hot keys, big keys, slow calls, clients and hit curves (see admin.ts). */
+
+import type { ListHitCurvesReply } from './admin-curves.ts'
 
 /** The longest time window of `listHotKeys`. */
 export const HOT_WINDOW_MS_MAX: number = 3_600_000
@@ -114,6 +116,7 @@ export interface InspectionApi {
   listBigKeys(request: InspectionRequest): Promise<ListBigKeysReply>
   listSlowCalls(request: InspectionRequest): Promise<ListSlowCallsReply>
   listClients(request: Pick<InspectionRequest, 'limit'>): Promise<ListClientsReply>
+  listHitCurves(request: InspectionRequest): Promise<ListHitCurvesReply>
 }
 
 export const INSPECTION_METHODS: readonly (keyof InspectionApi)[] = [
@@ -121,4 +124,5 @@ export const INSPECTION_METHODS: readonly (keyof InspectionApi)[] = [
   'listBigKeys',
   'listSlowCalls',
   'listClients',
+  'listHitCurves',
 ]

@@ -1,6 +1,7 @@
 /** The JSON that a node gives to the dashboard's page. Both come from one build, so this is no public interface. */
 
 import type { NodeViewMessage, RegionMessage, StatusReply } from './admin.ts'
+import type { RegionAdvice } from './admin-curves.ts'
 import type { BigKeyMessage, ClientMessage, HotKeyMessage, SlowCallMessage } from './admin-inspection.ts'
 import type { EndedRunMessage, JobMessage } from './admin-jobs.ts'
 import type { EventMessage } from './admin-observability.ts'
@@ -19,6 +20,7 @@ export interface DashboardRoutes {
   readonly big: Rows<OnNode<BigKeyMessage>>
   readonly slow: Rows<OnNode<SlowCallMessage>>
   readonly clients: Rows<ClientMessage>
+  readonly advice: Rows<RegionAdvice>
   readonly events: Rows<EventMessage>
   readonly backups: Backups
   readonly key: InspectedKey

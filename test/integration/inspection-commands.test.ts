@@ -1,4 +1,4 @@
-/** `ringcache key hot`, `key big`, `slow` and `client list` as processes, against real nodes. */
+/** `ringcache key hot`, `key big`, `slow`, `client list` and `region advise` as processes, against real nodes. */
 
 import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -21,16 +21,22 @@ it('the commands name the key and the client, as text', async () => {
     return (await promisify(execFile)(process.execPath, all)).stdout
   }
   await cache.set('video\n1', randomBytes(10 * 2 ** 20))
-  await Promise.all(Array.from({ length: 500 }, () => cache.get('hot\u001b[2J')))
-  const [hot, big, slow, clients] = await Promise.all([
+  await Promise.all(Array.from({ length: 1500 }, () => cache.get('hot\u001b[2J')))
+  const [hot, big, slow, clients, advice, json] = await Promise.all([
     ringcache('key', 'hot', '--threshold', '400'),
     ringcache('key', 'big'),
     ringcache('slow'),
     ringcache('client', 'list'),
+    ringcache('region', 'advise'),
+    ringcache('region', 'advise', 'default', '--json'),
   ])
   expect(hot).toMatch(/^KEY .*\n"hot\\u001b\[2J" +default +\d+ .* "web\\u001b\[2J"\n$/)
   expect(big).toMatch(/^KEY .*\n"video\\n1" +default +10.0 MiB +\S+\n$/)
   expect(slow).toMatch(/ set +default +"video\\n1" +10.0 MiB +"web\\u001b\[2J" +\d+ /)
   expect(clients).toMatch(/^NAME .*\n"web\\u001b\[2J" +127.0.0.1:\d+ +anyone +\d+ .*\n$/)
+  expect(advice).toMatch(
+    /^default: More memory would buy nothing.*\n.*SIZE +HIT RATIO\nhalf .*\nnow .* 0\.0% +·+\n/,
+  )
+  expect(JSON.parse(json)).toMatchObject({ regions: [{ region: 'default', hitRatio: 0 }], missing: [] })
   await expect(ringcache('key', 'hot', '--window', '2h')).rejects.toThrow('Give 1s to 1h')
 })

@@ -176,7 +176,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
 
     it('has data in each view, fits a phone, and has no serious fault of accessibility', async () => {
       const panels: Record<string, Record<string, RegExp>> = {
-        Overview: { Operations: /pages/ },
+        Overview: { Operations: /pages/, 'What more memory would buy': /pages\s+Half.*Four times.*memory/s },
         Keys: { 'Big keys': /catalogue\s+10 MiB/ },
         'Slow calls': { 'Slow calls': /\d m?s\s.*node\d/ },
         Clients: { Clients: /127\.0\.0\.1:\d+/ },

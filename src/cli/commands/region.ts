@@ -13,6 +13,7 @@ import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
 import { confirm } from '../terminal/confirmation.ts'
 import { entriesText, print, printDeleted, report, silenceText } from '../terminal/output.ts'
 import { type Column, table } from '../terminal/table.ts'
+import { adviseCommand } from './region-advise.ts'
 
 /** Time limit for clearing one partition, retries included. */
 const CLEAR_MS = 30_000
@@ -43,8 +44,9 @@ const SETTING_COLUMNS: readonly (string | Column)[] = [
 
 export function regionCommand(): Command {
   return new Command('region')
-    .description('List, create, alter, clear and drop regions.')
+    .description('List, create, alter, clear and drop regions, and see what more memory would buy.')
     .addCommand(listCommand())
+    .addCommand(adviseCommand())
     .addCommand(createCommand())
     .addCommand(alterCommand())
     .addCommand(clearCommand())

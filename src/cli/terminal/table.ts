@@ -15,6 +15,8 @@ export interface Column {
   readonly usual: Cell | undefined
 }
 
+const PARTS = /[^\s.,:;/-]*[\s.,:;/-]*/g
+const WORDS = /\S*\s*/g
 const GAP = '  '
 /** No column is wrapped more tightly than this. */
 const COLUMN_MIN = 14
@@ -65,6 +67,11 @@ export function namedValues(
   return values
     .map(([name, value]) => beside([[name], wrapped(onOneLine(value), rest)], [nameWidth, rest]))
     .join('\n')
+}
+
+/** Text that is wrapped at the width of the terminal. */
+export function paragraph(text: string): string {
+  return wrapped(onOneLine(text), terminalWidth(), WORDS).join('\n')
 }
 
 function terminalWidth(): number {
@@ -143,11 +150,11 @@ function padded(text: string, width: number): string {
 }
 
 /** Breaks after spaces and punctuation, and elsewhere only where a part is too long for a line. */
-function wrapped(text: string, width: number): string[] {
+function wrapped(text: string, width: number, parts: RegExp = PARTS): string[] {
   if (widthOf(text) <= width) return [text]
   const lines: string[] = []
   let line = ''
-  for (const part of text.match(/[^\s.,:;/-]*[\s.,:;/-]*/g) ?? []) {
+  for (const part of text.match(parts) ?? []) {
     if (widthOf((line + part).trimEnd()) > width && line !== '') {
       lines.push(line.trimEnd())
       line = ''

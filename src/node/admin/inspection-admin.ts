@@ -1,4 +1,4 @@
-/** Serves the hot keys, big keys, slow calls and clients of this node. Keys that the caller may not read are hidden. */
+/** Serves the hot keys, big keys, slow calls, clients and hit curves of this node. Hides keys that the caller may not read. */
 
 import { Freshness, NO_ENTRY } from '../../engine/engine.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -7,6 +7,7 @@ import type { DataPlane } from '../../server/data-plane.ts'
 import { BigKeys } from '../../server/inspection/big-keys.ts'
 import { requestsOf } from '../../server/inspection/hot-keys.ts'
 import { entryOf, maySee } from '../../server/inspection/key-lookup.ts'
+import type { ListHitCurvesReply } from '../../wire/admin-curves.ts'
 import type * as api from '../../wire/admin-inspection.ts'
 import { HOT_WINDOW_MS_MAX } from '../../wire/admin-inspection.ts'
 import type { NodeContext } from '../node-context.ts'
@@ -85,6 +86,15 @@ export class InspectionAdmin implements api.InspectionApi {
     }
     const clients = [...byId.values()].sort((a, b) => b.perSecond - a.perSecond).slice(0, limitOf(request))
     return { nodeId: this.#node.options.nodeId, clients, total: byId.size }
+  }
+
+  async listHitCurves(request: api.InspectionRequest): Promise<ListHitCurvesReply> {
+    const { topology, replicator } = this.#plane()
+    const curves = topology.regions
+      .filter(this.#inRegion(request))
+      .flatMap(({ regionId }) => replicator.curves.curve(regionId) ?? [])
+      .sort((a, b) => b.reads - a.reads)
+    return { nodeId: this.#node.options.nodeId, curves: curves.slice(0, limitOf(request)) }
   }
 
   close(): void {

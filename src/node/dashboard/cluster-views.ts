@@ -8,6 +8,7 @@ import {
   mergedHotKeys,
   mergedSlowCalls,
 } from '../../observability/cluster/merged-inspection.ts'
+import { regionAdvice } from '../../observability/cluster/region-advice.ts'
 import { siteLinks } from '../../observability/cluster/site-links.ts'
 import type { Caller } from '../../security/audited-admin.ts'
 import type { Topology } from '../../topology/topology.ts'
@@ -44,8 +45,10 @@ const FRESH_MS: Readonly<Record<keyof Reports, number>> = {
   big: 3_000,
   slow: 1_500,
   clients: 1_500,
+  curves: 3_000,
   events: 1_500,
 }
+const ADVISED_REGIONS_MAX = 12
 const MEMORY_FRESH_MS = 10_000
 /** Nodes record a step within this time after its end. */
 const SETTLE_MS = 500
@@ -187,6 +190,16 @@ export class ClusterViews {
 
   clients(caller: Caller): Promise<DashboardRoutes['clients']> {
     return this.#rows('clients', caller, ROWS_MAX, mergedClients)
+  }
+
+  /** For the regions with the most reads, in the order of their creation. */
+  async advice(caller: Caller): Promise<DashboardRoutes['advice']> {
+    const { regions } = await this.#admin.listRegions({})
+    return this.#rows('curves', caller, ADVISED_REGIONS_MAX, (replies) => {
+      const read = regionAdvice(regions, replies).filter(({ reads }) => reads > 0)
+      const busiest = read.toSorted((a, b) => b.reads - a.reads).slice(0, ADVISED_REGIONS_MAX)
+      return read.filter((advice) => busiest.includes(advice))
+    })
   }
 
   events(caller: Caller): Promise<DashboardRoutes['events']> {

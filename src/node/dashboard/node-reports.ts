@@ -8,6 +8,7 @@ import { EVENT_KINDS } from '../../observability/event-kinds.ts'
 import type { MetricFamily, MetricSample } from '../../observability/metric-families.ts'
 import type { MetricName } from '../../observability/metrics.ts'
 import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
+import type { ListHitCurvesReply } from '../../wire/admin-curves.ts'
 import type * as inspection from '../../wire/admin-inspection.ts'
 import type { EventMessage } from '../../wire/admin-observability.ts'
 import { type NodeLoad, type Problem, type RegionLoad, STEP_MS } from '../../wire/dashboard.ts'
@@ -33,6 +34,7 @@ export interface Reports {
   readonly big: inspection.ListBigKeysReply
   readonly slow: inspection.ListSlowCallsReply
   readonly clients: inspection.ListClientsReply
+  readonly curves: ListHitCurvesReply
   readonly events: { readonly events: readonly EventMessage[] }
 }
 
@@ -121,6 +123,8 @@ export class NodeReports {
         return admin.listSlowCalls({ region: '', limit: ROWS_MAX }, caller)
       case 'clients':
         return admin.listClients({ limit: ROWS_MAX }, caller)
+      case 'curves':
+        return admin.listHitCurves({ region: '', limit: ROWS_MAX }, caller)
       case 'events': {
         const { events } = await admin.listEvents({ afterId: 0, withinMs: 0, kinds: [] }, caller)
         const newest = events.toSorted((a, b) => a.lastMs - b.lastMs).slice(-ROWS_MAX)

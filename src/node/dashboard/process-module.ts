@@ -58,6 +58,7 @@ export function dashboardModule(node: NodeContext, host: ProcessContext): NodeMo
     big: (caller) => views.big(caller),
     slow: (caller) => views.slow(caller),
     clients: (caller) => views.clients(caller),
+    advice: (caller) => views.advice(caller),
     events: (caller) => views.events(caller),
     backups: (caller) => backupsOf(node, host.guardedAdmin, caller),
     key: keyRoute(node, host),

@@ -16,6 +16,7 @@ import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import type { FillLeases } from '../state/clients/fill-leases.ts'
 import type { NearCacheTracker } from '../state/clients/near-cache-tracker.ts'
 import type { OperationTable } from '../state/clients/operation-table.ts'
+import type { HitCurves } from '../state/curves/hit-curves.ts'
 import type { RegionTable } from '../state/regions/region-table.ts'
 import { ReservedRemovals } from '../state/regions/reserved-entries.ts'
 import type { Replica } from '../state/replicas/replica.ts'
@@ -25,10 +26,11 @@ import { Effect, EffectKind, isRewrite, readEffect } from './effects.ts'
 /** Returns the large value of a stage. */
 export type ResolveStage = (stageId: number) => LargeValue | undefined
 
-/** What the primary knows of clients that load or keep entries. */
+/** What the primary knows of clients that read, load or keep entries. */
 export interface ClientsOfEntries {
   readonly fillLeases: FillLeases
   readonly kept: NearCacheTracker
+  readonly curves?: HitCurves
 }
 
 const REASONS: Readonly<Record<number, RemovalReason>> = {
@@ -45,6 +47,7 @@ export class Applier {
   readonly #regions: RegionTable | undefined
   readonly #fillLeases: FillLeases | undefined
   readonly #kept: NearCacheTracker | undefined
+  readonly #curves: HitCurves | undefined
   readonly #sharesInvalidations: boolean
   readonly #hidesUntilRemoved: boolean
   readonly #sparesHistory: boolean
@@ -70,6 +73,7 @@ export class Applier {
     this.#regions = regions
     this.#fillLeases = clients?.fillLeases
     this.#kept = clients?.kept
+    this.#curves = clients?.curves
     this.#engine = engine
     this.#operations = operations
   }
@@ -195,7 +199,9 @@ export class Applier {
     const { partition } = replica
     const { regionId, keyStart, keyEnd } = effect
     if (effect.kind === EffectKind.unchanged) return
+    const curves = replica.role === 'primary' ? this.#curves : undefined
     if (effect.kind === EffectKind.clear) {
+      if (keyStart === keyEnd) curves?.cleared(regionId)
       this.removed = engine.clearRegion(partition, regionId, bytes, keyStart, keyEnd)
       this.#fillLeases?.cleared(partition, regionId)
       this.#kept?.cleared(partition, regionId)
@@ -210,6 +216,8 @@ export class Applier {
       const isMarked = effect.kind === EffectKind.tagMatched && this.#sparesHistory
       engine.invalidate(partition, { regionId, tag, sequence, timeMs, graceMaxMs }, settled, isMarked)
       if (!isMarked) this.#fillLeases?.invalidated(partition, regionId, tag)
+      if (effect.kind === EffectKind.tagInvalidated)
+        curves?.invalidated(regionId, engine.hashTag(regionId, tag, 0, tag.length))
       this.#kept?.invalidated(partition, regionId, tag)
       return
     }
@@ -220,6 +228,7 @@ export class Applier {
       this.latestMs = Math.max(this.latestMs, effect.createdAtMs)
       const stored = this.#put(replica, bytes, hash, versionEpoch, sequence, resolve)
       this.#kept?.changed(partition, hash, stored)
+      curves?.written(regionId, hash, stored)
       return
     }
     this.#kept?.changed(partition, hash)
@@ -240,8 +249,12 @@ export class Applier {
         if (heldEpoch > versionEpoch || (heldEpoch === versionEpoch && heldSequence > sequence)) return
       }
       engine.setExpiry(entry, effect.expiresAtMs, versionEpoch, sequence)
+      curves?.expiryChanged(regionId, hash, entry)
       return
     }
+    if (effect.kind === EffectKind.evicted) curves?.evicted(regionId, hash)
+    else if (effect.kind === EffectKind.expired) curves?.expired(regionId, hash, entry)
+    else curves?.deleted(regionId, hash)
     if (engine.roleCount(entry) > 0) {
       const tags = new ByteWriter(64)
       engine.copyTags(entry, tags)

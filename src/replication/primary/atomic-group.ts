@@ -266,6 +266,7 @@ export class AtomicGroup {
       const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
       // Even if nothing is stored: what a client loads now may be older than this delete (R49).
       fillLeases.written(partition, hash)
+      this.#parts.curves.deleted(op.regionId, hash)
       const isFound = before.exists || this.#isStale(partition, op, body, nowMs)
       if (!isFound && !this.#travels(partition, op, hash, body, nowMs)) return
       notes.own(this.effects, partition, op.regionId, 'delete')

@@ -265,6 +265,7 @@ export class Primary {
         }
         // Even if nothing is stored: what a client loads now may be older than this delete (R49).
         this.#parts.fillLeases.written(replica.partition, hash)
+        this.#parts.curves.deleted(op.regionId, hash)
         if (freshness === Freshness.gone) this.#deleteNothing(write)
         else this.#delete(write, found, freshness)
         return
@@ -283,6 +284,7 @@ export class Primary {
       case Opcode.storeUploaded:
       case Opcode.storeDeletion:
         requireStore(write.region)
+        if (op.opcode === Opcode.storeDeletion) this.#parts.curves.deleted(op.regionId, hash)
         this.#parts.pendingWrites.store(write, hash, entry)
         return
       case Opcode.importUploaded:

@@ -54,12 +54,15 @@ export class TagInvalidator {
   }
 
   #visitor(request: TagRequest): Visit {
-    const { engine, clock, tagSweeps } = this.#parts
+    const { engine, clock, tagSweeps, curves } = this.#parts
     const { tags, outcome } = request
     const hashes = tags.map((tag) => engine.hashTag(request.region.regionId, tag, 0, tag.length))
     let [visited, next, isFound] = [-1, 0, false]
     return (replica) => {
-      if (!outcome.applied) engine.marks.mark(hashes, request.staleMs, clock.monotonicMs(), request.scopes)
+      if (!outcome.applied) {
+        engine.marks.mark(hashes, request.staleMs, clock.monotonicMs(), request.scopes)
+        for (const hash of hashes) curves.invalidated(request.region.regionId, hash)
+      }
       outcome.applied = true
       if (replica.partition !== visited) {
         visited = replica.partition

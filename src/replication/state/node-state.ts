@@ -14,6 +14,7 @@ import type { OperationTable } from './clients/operation-table.ts'
 import type { UnacknowledgedChanges } from './clients/unacknowledged-changes.ts'
 import type { AdoptedTopology } from './cluster/adopted-topology.ts'
 import type { Hearing } from './cluster/hearing.ts'
+import type { HitCurves } from './curves/hit-curves.ts'
 import type { RegionTable } from './regions/region-table.ts'
 import type { ReplicaFaults } from './replicas/replica-faults.ts'
 import type { ReplicaTable } from './replicas/replica-table.ts'
@@ -36,6 +37,8 @@ export interface NodeState {
   readonly kept: NearCacheTracker
   /** Changes of coherent regions that clients may not know of. */
   readonly unacknowledged: UnacknowledgedChanges
+  /** Samples of what the regions would hit at other sizes. */
+  readonly curves: HitCurves
   readonly replicas: ReplicaTable
   readonly operations: OperationTable
   readonly faults: ReplicaFaults

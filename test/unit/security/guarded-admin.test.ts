@@ -21,6 +21,7 @@ const VIEWS = [
   'listBigKeys',
   'listSlowCalls',
   'listClients',
+  'listHitCurves',
   'listJobs',
   'jobHistory',
   'listEvents',

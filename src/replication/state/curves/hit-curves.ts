@@ -1,0 +1,264 @@
+/**
+ * The samples of all regions (region-sample.ts), and their bounds in memory and time. It is told what happens to the
+ * entries of which this node is primary. A call about a key that is not sampled costs a comparison or two.
+ *
+ * A region gets its sample with its first read or write, and loses it after an hour without one.
+ */
+
+import { type Engine, type EntryIndex, NO_ENTRY } from '../../../engine/engine.ts'
+import { ByteReader, ByteWriter } from '../../../kernel/bytes.ts'
+import type { Clock } from '../../../kernel/clock.ts'
+import type { RegionRecord } from '../../../topology/topology.ts'
+import type { HitCurveMessage } from '../../../wire/admin-curves.ts'
+import type { RegionTable } from '../regions/region-table.ts'
+import type { Replica } from '../replicas/replica.ts'
+import { SLOT_BYTES, TAGS_MAX } from './miniature-caches.ts'
+import { RegionSample, SampledEntry, SLOTS_MIN } from './region-sample.ts'
+
+const SLOTS_MAX = 8192
+/** Of a sample, besides its slots: the misses and invalidations that it remembers, and its objects. */
+const SAMPLE_BYTES = 64 * 1024
+/** For all regions together. The last quarter is for the first slots of further regions. */
+const BYTES_MAX = 16 * 1024 * 1024
+const GROWTH_SHARE = 3 / 4
+const PERIOD_MS = 5000
+/** Sampled reads and writes of all regions in a period. With more, the rates of the busiest regions fall. */
+const CALLS_MAX = 100_000
+const FALL_MAX = 1 / 16
+/** A rate that leaves fewer keys rises again, if there is time for it. */
+const KEYS_LOW = 1024
+const HALF_LIFE_MS = 5 * 60_000
+const IDLE_MS = 60 * 60_000
+
+interface Sampled {
+  readonly sample: RegionSample
+  region: RegionRecord
+  /** In this period. */
+  calls: number
+  usedMs: number
+}
+
+export class HitCurves {
+  readonly #engine: Engine
+  readonly #clock: Pick<Clock, 'monotonicMs'>
+  readonly #regions: Pick<RegionTable, 'get'>
+  readonly #bytesMax: number
+  /** By region. */
+  readonly #byId: (Sampled | undefined)[] = []
+  readonly #all = new Set<Sampled>()
+  readonly #entry = new SampledEntry()
+  readonly #tags = new ByteWriter(64)
+  readonly #tagReader = new ByteReader(new Uint8Array(0))
+  #bytes = 0
+  #calls = 0
+  #periodSinceMs: number
+
+  constructor(
+    engine: Engine,
+    clock: Pick<Clock, 'monotonicMs'>,
+    regions: Pick<RegionTable, 'get'>,
+    memoryLimitBytes: number,
+  ) {
+    this.#engine = engine
+    this.#clock = clock
+    this.#regions = regions
+    this.#bytesMax = Math.min(BYTES_MAX, Math.max(1024 * 1024, memoryLimitBytes / 32))
+    this.#periodSinceMs = clock.monotonicMs()
+  }
+
+  /** The most that the samples take now. */
+  get bytes(): number {
+    return this.#bytes
+  }
+
+  /** Reads of backups are left out, since they do not change what is evicted. @param entry NO_ENTRY: a miss */
+  read(replica: Pick<Replica, 'role'>, regionId: number, hash: number, entry: EntryIndex): void {
+    const sampled = replica.role === 'primary' ? (this.#byId[regionId] ?? this.#open(regionId)) : undefined
+    if (sampled === undefined) return
+    const { sample } = sampled
+    sample.counts.reads++
+    if (entry !== NO_ENTRY) sample.counts.hits++
+    if (!sample.includes(hash)) return
+    const nowMs = this.#clock.monotonicMs()
+    sample.read(hash | 0, entry === NO_ENTRY ? undefined : this.#described(entry, nowMs), nowMs)
+    this.#spend(sampled, nowMs)
+  }
+
+  written(regionId: number, hash: number, entry: EntryIndex): void {
+    const sampled = this.#byId[regionId] ?? this.#open(regionId)
+    if (sampled === undefined || !sampled.sample.includes(hash)) return
+    const nowMs = this.#clock.monotonicMs()
+    sampled.sample.written(hash | 0, this.#described(entry, nowMs), nowMs)
+    this.#spend(sampled, nowMs)
+  }
+
+  /** A near cache has used the entry. */
+  touched(entry: EntryIndex): void {
+    const hash = this.#engine.hash(entry)
+    this.#sampleOf(this.#engine.regionId(entry), hash)?.touched(hash | 0, undefined)
+  }
+
+  expiryChanged(regionId: number, hash: number, entry: EntryIndex): void {
+    this.#sampleOf(regionId, hash)?.touched(hash | 0, this.#expiryMs(entry))
+  }
+
+  /** Before the entry is removed. */
+  evicted(regionId: number, hash: number): void {
+    const sample = this.#sampleOf(regionId, hash)
+    if (sample === undefined) return
+    if (this.#engine.overBudget(regionId)) sample.counts.budgetEvictions++
+    else sample.counts.memoryEvictions++
+    sample.left(hash | 0)
+  }
+
+  /** Before the entry is removed. Cleanups and invalidations let entries expire before their time. */
+  expired(regionId: number, hash: number, entry: EntryIndex): void {
+    const sample = this.#sampleOf(regionId, hash)
+    if (sample === undefined) return
+    if (this.#expiryMs(entry) <= this.#clock.monotonicMs() + 1) sample.left(hash | 0)
+    else sample.deleted(hash | 0)
+  }
+
+  /** Also if the key has no entry: a larger cache may have one. */
+  deleted(regionId: number, hash: number): void {
+    this.#sampleOf(regionId, hash)?.deleted(hash | 0)
+  }
+
+  /** A partition has lost all entries of the region, as the others are about to. */
+  cleared(regionId: number): void {
+    this.#byId[regionId]?.sample.cleared()
+  }
+
+  invalidated(regionId: number, tagHash: number): void {
+    this.#byId[regionId]?.sample.invalidated(tagHash | 0, this.#clock.monotonicMs())
+  }
+
+  /** To be called every few seconds or more often. */
+  tick(): void {
+    const nowMs = this.#clock.monotonicMs()
+    if (nowMs - this.#periodSinceMs >= PERIOD_MS) this.#endPeriod(nowMs)
+  }
+
+  /** Undefined if the region has no sample. */
+  curve(regionId: number): HitCurveMessage | undefined {
+    this.tick()
+    const sampled = this.#byId[regionId]
+    if (sampled === undefined || !this.#followSettings(sampled)) return undefined
+    const { sample, region } = sampled
+    const { reads, hits, sampledReads, unseenHits } = sample.counts
+    return {
+      region: region.name,
+      reads,
+      hits,
+      gains: sample.gains,
+      unseenHits,
+      rate: sample.rate,
+      sampledReads,
+      sampledKeys: sample.presentKeys,
+      limit: sample.limit,
+      bytes: this.#engine.regionStats(regionId).bytes,
+    }
+  }
+
+  #sampleOf(regionId: number, hash: number): RegionSample | undefined {
+    const sample = this.#byId[regionId]?.sample
+    return sample?.includes(hash) ? sample : undefined
+  }
+
+  #open(regionId: number): Sampled | undefined {
+    const region = this.#regions.get(regionId)
+    if (region === undefined || !this.#take(SAMPLE_BYTES + SLOTS_MIN * SLOT_BYTES, 1)) return undefined
+    const sample = new RegionSample({
+      share: () => this.#engine.regionStats(regionId),
+      mayGrow: (slots) => slots < SLOTS_MAX && this.#take(slots * SLOT_BYTES, GROWTH_SHARE),
+    })
+    sample.isLru = region.policy !== 'fifo'
+    const sampled = { sample, region, calls: 0, usedMs: this.#clock.monotonicMs() }
+    this.#byId[regionId] = sampled
+    this.#all.add(sampled)
+    return sampled
+  }
+
+  #take(bytes: number, share: number): boolean {
+    if (this.#bytes + bytes > share * this.#bytesMax) return false
+    this.#bytes += bytes
+    return true
+  }
+
+  #spend(sampled: Sampled, nowMs: number): void {
+    sampled.calls++
+    if (++this.#calls === CALLS_MAX) this.#endPeriod(nowMs)
+  }
+
+  #endPeriod(nowMs: number): void {
+    const elapsedMs = nowMs - this.#periodSinceMs
+    const isOverspent = this.#calls === CALLS_MAX && elapsedMs < PERIOD_MS
+    const meanCalls = this.#calls / this.#all.size
+    for (const sampled of this.#all) {
+      const { sample, calls } = sampled
+      sampled.calls = 0
+      if (calls > 0) sampled.usedMs = nowMs
+      if (nowMs - sampled.usedMs >= IDLE_MS || !this.#followSettings(sampled)) {
+        this.#close(sampled)
+        continue
+      }
+      sample.counts.scale(0.5 ** (elapsedMs / HALF_LIFE_MS))
+      const isSparse = sample.rate < 1 && sample.keys < Math.min(KEYS_LOW, sample.slots / 2)
+      if (isOverspent && calls >= meanCalls)
+        sample.scaleRate(Math.max(FALL_MAX, (0.75 * elapsedMs) / PERIOD_MS))
+      else if (isSparse && this.#calls < CALLS_MAX / 4) sample.scaleRate(2)
+    }
+    this.#calls = 0
+    this.#periodSinceMs = nowMs
+  }
+
+  /** Counts of another size or policy say nothing about this one. @returns false if the region was dropped */
+  #followSettings(sampled: Sampled): boolean {
+    const { sample, region: before } = sampled
+    const region = this.#regions.get(before.regionId)
+    if (region === undefined) return false
+    const { sizeBytes, maxEntries, policy } = region
+    if (sizeBytes !== before.sizeBytes || maxEntries !== before.maxEntries || policy !== before.policy)
+      sample.counts.scale(0)
+    sample.isLru = policy !== 'fifo'
+    sampled.region = region
+    return true
+  }
+
+  #close(sampled: Sampled): void {
+    this.#all.delete(sampled)
+    this.#byId[sampled.region.regionId] = undefined
+    this.#bytes -= SAMPLE_BYTES + sampled.sample.slots * SLOT_BYTES
+  }
+
+  #expiryMs(entry: EntryIndex): number {
+    const engine = this.#engine
+    const expiresAtMs = engine.expiresAtMs(entry)
+    if (expiresAtMs === 0) return Number.POSITIVE_INFINITY
+    return Math.max(1, expiresAtMs - engine.clock(engine.partition(entry)).offsetMs)
+  }
+
+  #described(entry: EntryIndex, nowMs: number): SampledEntry {
+    const engine = this.#engine
+    const described = this.#entry
+    const expiresAtMs = engine.expiresAtMs(entry)
+    const tagCount = Math.min(TAGS_MAX, engine.tagCount(entry))
+    described.bytes = engine.entryBytes(entry)
+    described.expiryMs = this.#expiryMs(entry)
+    described.lifeMs = expiresAtMs === 0 ? Number.POSITIVE_INFINITY : expiresAtMs - engine.createdAtMs(entry)
+    described.graceMs = engine.graceMs(entry)
+    described.isStale =
+      described.graceMs > 0 && !engine.isFresh(entry, engine.clock(engine.partition(entry)).nowMs(nowMs))
+    if (described.tags[0] !== 0) described.tags.fill(0)
+    if (tagCount === 0) return described
+    this.#tags.clear()
+    engine.copyShownTags(entry, this.#tags)
+    const tags = this.#tagReader.reset(this.#tags.bytes, 0, this.#tags.length)
+    for (let at = 0; at < tagCount && tags.remaining > 0; at++) {
+      const end = tags.varint() + tags.at
+      described.tags[at] = engine.hashTag(engine.regionId(entry), this.#tags.bytes, tags.at, end)
+      tags.at = end
+    }
+    return described
+  }
+}

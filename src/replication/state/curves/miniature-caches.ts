@@ -1,0 +1,189 @@
+/**
+ * The sampled keys of a region, and a cache of them for each of SIZE_FACTORS. A cache is only an order of eviction with an
+ * expiry for each key: there are no values. A key has a slot in the columns while any cache holds it.
+ *
+ * Slot 0 is no key. It is the head of each circular list. Nothing is allocated, except by `grow`.
+ */
+
+import { SIZE_FACTORS } from '../../../wire/admin-curves.ts'
+
+export const NO_SLOT = 0
+export const CACHES: number = SIZE_FACTORS.length
+/** Further tags of an entry are not remembered. */
+export const TAGS_MAX = 3
+/** The sum of all columns. */
+export const SLOT_BYTES: number = 12 * CACHES + 4 * TAGS_MAX + 19
+
+export class MiniatureCaches {
+  keys = 0
+  /** By cache: what it holds. */
+  readonly heldEntries: Float64Array = new Float64Array(CACHES)
+  readonly heldBytes: Float64Array = new Float64Array(CACHES)
+  /** By slot. These columns are the caller's, who fills them after `add`. */
+  flags: Uint8Array = new Uint8Array(0)
+  graceMs: Float32Array = new Float32Array(0)
+  stamps: Uint16Array = new Uint16Array(0)
+  tags: Int32Array = new Int32Array(0)
+  #hashes = new Int32Array(0)
+  #bytes = new Uint32Array(0)
+  /** The hash table, with chaining. Free slots form a chain, too. */
+  #buckets = new Uint16Array(0)
+  #chains = new Uint16Array(0)
+  #free = NO_SLOT
+  /** By slot and cache. An expiry of 0: the cache does not hold the key. */
+  #expiriesMs = new Float64Array(0)
+  #older = new Uint16Array(0)
+  #newer = new Uint16Array(0)
+
+  /** @param slots a power of two */
+  constructor(slots: number) {
+    this.grow(slots)
+  }
+
+  get slots(): number {
+    return this.#hashes.length
+  }
+
+  get isFull(): boolean {
+    return this.#free === NO_SLOT
+  }
+
+  /** Only while it is full. @param slots a power of two, at most 65,536 */
+  grow(slots: number): void {
+    const before = Math.max(1, this.slots)
+    this.flags = filled(new Uint8Array(slots), this.flags)
+    this.graceMs = filled(new Float32Array(slots), this.graceMs)
+    this.stamps = filled(new Uint16Array(slots), this.stamps)
+    this.tags = filled(new Int32Array(slots * TAGS_MAX), this.tags)
+    this.#hashes = filled(new Int32Array(slots), this.#hashes)
+    this.#bytes = filled(new Uint32Array(slots), this.#bytes)
+    this.#expiriesMs = filled(new Float64Array(slots * CACHES), this.#expiriesMs)
+    this.#older = filled(new Uint16Array(slots * CACHES), this.#older)
+    this.#newer = filled(new Uint16Array(slots * CACHES), this.#newer)
+    this.#buckets = new Uint16Array(slots)
+    this.#chains = new Uint16Array(slots)
+    for (let slot = 1; slot < before; slot++) this.#index(slot)
+    for (let slot = slots - 1; slot >= before; slot--) this.#recycle(slot)
+  }
+
+  find(hash: number): number {
+    let slot = this.#buckets[hash & (this.slots - 1)] as number
+    while (slot !== NO_SLOT && this.#hashes[slot] !== hash) slot = this.#chains[slot] as number
+    return slot
+  }
+
+  /** Only while it is not full. Then `put` the key into a cache. */
+  add(hash: number): number {
+    const slot = this.#free
+    this.#free = this.#chains[slot] as number
+    this.#hashes[slot] = hash
+    this.#index(slot)
+    this.keys++
+    return slot
+  }
+
+  hash(slot: number): number {
+    return this.#hashes[slot] as number
+  }
+
+  bytes(slot: number): number {
+    return this.#bytes[slot] as number
+  }
+
+  setBytes(slot: number, bytes: number): void {
+    const growth = bytes - this.bytes(slot)
+    this.#bytes[slot] = bytes
+    for (let cache = 0; cache < CACHES; cache++)
+      if (this.expiryMs(slot, cache) !== 0) this.heldBytes[cache] = (this.heldBytes[cache] as number) + growth
+  }
+
+  /** 0: the cache does not hold the key. */
+  expiryMs(slot: number, cache: number): number {
+    return this.#expiriesMs[slot * CACHES + cache] as number
+  }
+
+  isHeld(slot: number): boolean {
+    for (let cache = CACHES - 1; cache >= 0; cache--) if (this.expiryMs(slot, cache) !== 0) return true
+    return false
+  }
+
+  oldest(cache: number): number {
+    return this.#newer[cache] as number
+  }
+
+  /** Makes the key the newest of the cache. @param expiryMs not 0; Infinity: never */
+  put(slot: number, cache: number, expiryMs: number): void {
+    const at = slot * CACHES + cache
+    if (this.#expiriesMs[at] === 0) this.#count(slot, cache, 1)
+    else this.#unlink(at, cache)
+    const newest = this.#older[cache] as number
+    this.#older[at] = newest
+    this.#newer[at] = NO_SLOT
+    this.#newer[newest * CACHES + cache] = slot
+    this.#older[cache] = slot
+    this.#expiriesMs[at] = expiryMs
+  }
+
+  /** Of a key that the cache holds. It keeps its place. */
+  setExpiry(slot: number, cache: number, expiryMs: number): void {
+    this.#expiriesMs[slot * CACHES + cache] = expiryMs
+  }
+
+  /** Takes the key out of the cache, if it is there. With the last cache it loses its slot. */
+  drop(slot: number, cache: number): void {
+    const at = slot * CACHES + cache
+    if (this.#expiriesMs[at] === 0) return
+    this.#expiriesMs[at] = 0
+    this.#unlink(at, cache)
+    this.#count(slot, cache, -1)
+    if (!this.isHeld(slot)) this.#release(slot)
+  }
+
+  dropEverywhere(slot: number): void {
+    for (let cache = 0; cache < CACHES; cache++) this.drop(slot, cache)
+  }
+
+  #release(slot: number): void {
+    const bucket = this.hash(slot) & (this.slots - 1)
+    const next = this.#chains[slot] as number
+    let before = this.#buckets[bucket] as number
+    if (before === slot) this.#buckets[bucket] = next
+    else {
+      while (this.#chains[before] !== slot) before = this.#chains[before] as number
+      this.#chains[before] = next
+    }
+    this.#recycle(slot)
+    this.keys--
+  }
+
+  #recycle(slot: number): void {
+    this.#chains[slot] = this.#free
+    this.#free = slot
+  }
+
+  #index(slot: number): void {
+    const bucket = this.hash(slot) & (this.slots - 1)
+    this.#chains[slot] = this.#buckets[bucket] as number
+    this.#buckets[bucket] = slot
+  }
+
+  #unlink(at: number, cache: number): void {
+    const older = this.#older[at] as number
+    const newer = this.#newer[at] as number
+    this.#newer[older * CACHES + cache] = newer
+    this.#older[newer * CACHES + cache] = older
+  }
+
+  #count(slot: number, cache: number, sign: number): void {
+    this.heldEntries[cache] = (this.heldEntries[cache] as number) + sign
+    this.heldBytes[cache] = (this.heldBytes[cache] as number) + sign * this.bytes(slot)
+  }
+}
+
+function filled<Column extends { set(values: ArrayLike<number>): void }>(
+  column: Column,
+  values: ArrayLike<number>,
+): Column {
+  column.set(values)
+  return column
+}

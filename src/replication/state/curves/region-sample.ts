@@ -1,0 +1,368 @@
+/**
+ * Estimates the hits that one region would have on this node at other sizes (decision 0034).
+ *
+ * A key is sampled if its hash is below a threshold, which falls when the sample is full: fixed-size SHARDS (Waldspurger
+ * et al., FAST 2015). The sampled keys pass through a cache of each size, scaled down by the sampling rate. A sampled read
+ * counts, with the weight 1 / rate, only where such a cache answers otherwise than the real one. So it does not matter
+ * whether a hot key falls into the sample, which is the purpose of the adjustment in SHARDS.
+ *
+ * Invariants: each key with a slot is below the threshold and in at least one cache. A cache is within its scaled limits
+ * after a key was put into it. Times are monotonic.
+ */
+
+import type { RegionStats } from '../../../engine/engine.ts'
+import { PRESENT, SIZE_FACTORS } from '../../../wire/admin-curves.ts'
+import { CACHES, MiniatureCaches, NO_SLOT, TAGS_MAX } from './miniature-caches.ts'
+
+/** An entry of the real cache. */
+export class SampledEntry {
+  bytes = 0
+  /** Infinity: never. */
+  expiryMs = 0
+  /** From its write to its expiry. */
+  lifeMs = 0
+  graceMs = 0
+  isStale = false
+  /** Hashes; 0: none. */
+  readonly tags: Int32Array = new Int32Array(TAGS_MAX)
+}
+
+/** This node's share of the region: what it holds, and its budgets (0: none). */
+type Share = Pick<RegionStats, 'bytes' | 'budgetBytes' | 'budgetEntries'>
+
+export interface SamplePorts {
+  share(): Share
+  /** Whether the sample may double its slots. */
+  mayGrow(slots: number): boolean
+}
+
+/** All but `reads` and `hits` are of sampled keys. */
+export class SampleCounts {
+  reads = 0
+  hits = 0
+  sampledReads = 0
+  weightedHits = 0
+  weightedMisses = 0
+  /** By cache: the hits that it has more than the real one, weighted. */
+  readonly gains: Float64Array = new Float64Array(CACHES)
+  /** Weighted hits of entries that came before the sample could see them. */
+  unseenHits = 0
+  budgetEvictions = 0
+  memoryEvictions = 0
+
+  scale(factor: number): void {
+    this.reads *= factor
+    this.hits *= factor
+    this.sampledReads *= factor
+    this.weightedHits *= factor
+    this.weightedMisses *= factor
+    this.unseenHits *= factor
+    this.budgetEvictions *= factor
+    this.memoryEvictions *= factor
+    for (let cache = 0; cache < CACHES; cache++) this.gains[cache] = (this.gains[cache] as number) * factor
+  }
+}
+
+export const SLOTS_MIN = 256
+/** Hashes are compared by their upper 30 bits, which keeps them small integers. */
+const HASHES = 2 ** 30
+const RATE_STEP = 7 / 8
+/** Misses that wait for their write, by the low bits of their hash. */
+const MISSES = 1024
+const INVALIDATIONS_MAX = 1024
+/** A sweep visits at most so many keys for each sampled call since the last one. */
+const SWEPT_PER_CALL = 16
+const NEARLY_FULL = 0.9
+
+/** The real cache holds the key. */
+const RESIDENT = 1
+/** The key was written after a miss. */
+const FILLED = 2
+
+export class RegionSample {
+  readonly counts: SampleCounts = new SampleCounts()
+  /** Whether a hit makes an entry the newest: false for FIFO. */
+  isLru = true
+  readonly #ports: SamplePorts
+  readonly #caches = new MiniatureCaches(SLOTS_MIN)
+  #threshold = HASHES
+  readonly #missed = new Int32Array(MISSES)
+  /** Misses less twice the writes that followed them, within ±MISSES. Positive: most misses are not filled. */
+  #unfilled = 0
+  /** Since the last sweep: the number of each tag's last invalidation. A key's stamp is the count at its write. */
+  readonly #invalidated = new Map<number, number>()
+  #invalidations = 0
+  #hasTags = false
+  #nextExpiryMs = Number.POSITIVE_INFINITY
+  #callsSinceSweep = 0
+
+  constructor(ports: SamplePorts) {
+    this.#ports = ports
+  }
+
+  get rate(): number {
+    return this.#threshold / HASHES
+  }
+
+  get keys(): number {
+    return this.#caches.keys
+  }
+
+  get slots(): number {
+    return this.#caches.slots
+  }
+
+  /** The sampled keys in a cache of the present size. */
+  get presentKeys(): number {
+    return this.#caches.heldEntries[PRESENT] as number
+  }
+
+  /** What has made the region evict lately. */
+  get limit(): 'budget' | 'memory' | 'none' {
+    const { budgetEvictions, memoryEvictions } = this.counts
+    if (budgetEvictions + memoryEvictions < 0.5) return 'none'
+    return memoryEvictions > budgetEvictions ? 'memory' : 'budget'
+  }
+
+  /**
+   * By cache: its hits less the real ones. A small sample has some keys more or fewer than its rate says, which shows in
+   * its total of misses, or of hits. A gain is corrected as far as it makes up that total, and as chance can explain.
+   */
+  get gains(): number[] {
+    const { reads, hits, weightedHits, weightedMisses, gains } = this.counts
+    const chance = 2 / Math.sqrt(this.keys + 1)
+    return Array.from(gains, (gain) => {
+      if (gain === 0) return 0
+      const [counted, weighted] = gain > 0 ? [reads - hits, weightedMisses] : [hits, weightedHits]
+      const error = Math.max(-chance, Math.min(chance, counted / weighted - 1))
+      return gain * (1 + (error * Math.abs(gain)) / weighted)
+    })
+  }
+
+  /** The methods below take only such hashes, as signed integers. */
+  includes(hash: number): boolean {
+    return hash >>> 2 < this.#threshold
+  }
+
+  /** After a rise, the new keys are unseen like those of a takeover. */
+  scaleRate(factor: number): void {
+    const caches = this.#caches
+    this.#threshold = Math.max(1, Math.min(HASHES, Math.floor(this.#threshold * factor)))
+    for (let slot = 1; slot < caches.slots; slot++)
+      if (!this.includes(caches.hash(slot))) caches.dropEverywhere(slot)
+  }
+
+  /** @param entry undefined: the real cache missed */
+  read(hash: number, entry: SampledEntry | undefined, nowMs: number): void {
+    const caches = this.#caches
+    let slot = this.#find(hash, nowMs)
+    this.counts.sampledReads++
+    if (entry === undefined) {
+      this.counts.weightedMisses += 1 / this.rate
+      if (this.#missed[hash & (MISSES - 1)] !== hash) this.#unfilled = Math.min(MISSES, this.#unfilled + 1)
+      this.#missed[hash & (MISSES - 1)] = hash
+      // It was not evicted, so whatever has removed or hidden it would have done so at any size.
+      if (this.#is(slot, RESIDENT)) caches.dropEverywhere(slot)
+      else if (slot !== NO_SLOT) this.#compare(slot, undefined, nowMs)
+      return
+    }
+    this.counts.weightedHits += 1 / this.rate
+    if (slot !== NO_SLOT) this.#compare(slot, entry, nowMs)
+    else if (!entry.isStale) {
+      // While the largest cache has room, it has lost nothing: the entry came with a partition or a snapshot.
+      const isUnseen = this.#hasRoom(CACHES - 1)
+      if (isUnseen) this.counts.unseenHits += 1 / this.rate
+      for (let cache = 0; cache < CACHES; cache++)
+        if (!isUnseen || (cache < PRESENT && !this.#hasRoom(cache))) this.#gain(cache, -1)
+      slot = this.#add(hash)
+      if (slot === NO_SLOT) return
+      this.#describe(slot, entry)
+      for (let cache = 0; cache < CACHES; cache++) this.#put(slot, cache, entry.expiryMs)
+      this.#evict(slot)
+    }
+  }
+
+  written(hash: number, entry: SampledEntry, nowMs: number): void {
+    const slot = this.#find(hash, nowMs) || this.#add(hash)
+    if (slot === NO_SLOT) return
+    const isFill = this.#missed[hash & (MISSES - 1)] === hash
+    if (isFill) {
+      this.#missed[hash & (MISSES - 1)] = 0
+      this.#unfilled = Math.max(-MISSES, this.#unfilled - 2)
+      this.#mark(slot, FILLED, true)
+    }
+    const freshMs = nowMs + (this.#caches.graceMs[slot] as number)
+    this.#describe(slot, entry)
+    // A cache that had a hit would not have been written, so its entry expires no later than before.
+    for (let cache = 0; cache < CACHES; cache++)
+      if (!isFill || this.#caches.expiryMs(slot, cache) <= freshMs) this.#put(slot, cache, entry.expiryMs)
+    this.#evict(slot)
+  }
+
+  /** The entry was used without a read. @param expiryMs undefined: it stays */
+  touched(hash: number, expiryMs: number | undefined): void {
+    const caches = this.#caches
+    const slot = caches.find(hash)
+    for (let cache = 0; cache < CACHES; cache++) {
+      const heldMs = caches.expiryMs(slot, cache)
+      if (heldMs === 0) continue
+      if (this.isLru) caches.put(slot, cache, expiryMs ?? heldMs)
+      else caches.setExpiry(slot, cache, expiryMs ?? heldMs)
+    }
+    this.#nextExpiryMs = Math.min(this.#nextExpiryMs, expiryMs ?? Number.POSITIVE_INFINITY)
+  }
+
+  /** The real cache has evicted the key, or it has expired there. Caches of other sizes decide for themselves. */
+  left(hash: number): void {
+    this.#mark(this.#caches.find(hash), RESIDENT, false)
+  }
+
+  deleted(hash: number): void {
+    this.#caches.dropEverywhere(this.#caches.find(hash))
+  }
+
+  cleared(): void {
+    const caches = this.#caches
+    for (let cache = 0; cache < CACHES; cache++)
+      while (caches.oldest(cache) !== NO_SLOT) caches.drop(caches.oldest(cache), cache)
+  }
+
+  invalidated(tagHash: number, nowMs: number): void {
+    if (!this.#hasTags || tagHash === 0) return
+    this.#invalidated.set(tagHash, ++this.#invalidations)
+    if (this.#invalidations === INVALIDATIONS_MAX) this.#sweep(nowMs)
+  }
+
+  /** Counts where the caches differ from the real one, and does what a reader would have done with their answers. */
+  #compare(slot: number, entry: SampledEntry | undefined, nowMs: number): void {
+    const caches = this.#caches
+    const freshMs = entry?.isStale ? nowMs : nowMs + (caches.graceMs[slot] as number)
+    let isFilled = false
+    for (let cache = 0; cache < CACHES; cache++) {
+      const expiryMs = caches.expiryMs(slot, cache)
+      if (expiryMs > freshMs) {
+        if (entry === undefined) this.#gain(cache, 1)
+        if (this.isLru) caches.put(slot, cache, expiryMs)
+      } else if (entry !== undefined) {
+        this.#gain(cache, -1)
+        if (this.#unfilled > 0 && !this.#is(slot, FILLED)) continue
+        this.#put(slot, cache, nowMs + entry.lifeMs)
+        isFilled = true
+      }
+    }
+    if (isFilled) this.#evict(slot)
+  }
+
+  #find(hash: number, nowMs: number): number {
+    const isDue = nowMs >= this.#nextExpiryMs || this.#invalidations > 0
+    if (++this.#callsSinceSweep * SWEPT_PER_CALL >= this.slots && isDue) this.#sweep(nowMs)
+    const slot = this.#caches.find(hash)
+    if (slot === NO_SLOT || !this.#isInvalidated(slot)) return slot
+    this.#caches.dropEverywhere(slot)
+    return NO_SLOT
+  }
+
+  /** @returns NO_SLOT if the key has left the sample to make room */
+  #add(hash: number): number {
+    const caches = this.#caches
+    if (caches.isFull && this.#ports.mayGrow(caches.slots)) caches.grow(2 * caches.slots)
+    while (caches.isFull) this.scaleRate(RATE_STEP)
+    if (!this.includes(hash)) return NO_SLOT
+    const slot = caches.add(hash)
+    caches.flags[slot] = 0
+    return slot
+  }
+
+  #describe(slot: number, { bytes, graceMs, tags }: SampledEntry): void {
+    const caches = this.#caches
+    caches.setBytes(slot, bytes)
+    caches.graceMs[slot] = graceMs
+    caches.stamps[slot] = this.#invalidations
+    for (let at = 0; at < TAGS_MAX; at++) caches.tags[slot * TAGS_MAX + at] = tags[at] as number
+    this.#hasTags ||= tags[0] !== 0
+    this.#mark(slot, RESIDENT, true)
+  }
+
+  #put(slot: number, cache: number, expiryMs: number): void {
+    this.#caches.put(slot, cache, expiryMs)
+    if (expiryMs < this.#nextExpiryMs) this.#nextExpiryMs = expiryMs
+  }
+
+  /** Brings each cache back within its limits, after the key was put. */
+  #evict(slot: number): void {
+    const caches = this.#caches
+    const share = this.#ports.share()
+    for (let cache = 0; cache < CACHES; cache++) {
+      const bytesMax = this.#bytesMax(share, cache)
+      const entriesMax = this.#entriesMax(share, cache)
+      // A value that fits only at full scale must not empty the cache.
+      if (caches.bytes(slot) > bytesMax) caches.drop(slot, cache)
+      while (
+        (caches.heldBytes[cache] as number) > bytesMax ||
+        (caches.heldEntries[cache] as number) > entriesMax
+      )
+        caches.drop(caches.oldest(cache), cache)
+    }
+  }
+
+  #hasRoom(cache: number): boolean {
+    const share = this.#ports.share()
+    return (
+      (this.#caches.heldBytes[cache] as number) < NEARLY_FULL * this.#bytesMax(share, cache) &&
+      (this.#caches.heldEntries[cache] as number) < NEARLY_FULL * this.#entriesMax(share, cache)
+    )
+  }
+
+  /** Where no budget decides, the present size is what the region holds. */
+  #bytesMax({ bytes, budgetBytes, budgetEntries }: Share, cache: number): number {
+    const isHalfOfAll = cache < PRESENT && budgetBytes === 0 && budgetEntries === 0
+    const present = isHalfOfAll || this.limit === 'memory' ? bytes : budgetBytes || Number.POSITIVE_INFINITY
+    return present * (SIZE_FACTORS[cache] as number) * this.rate
+  }
+
+  #entriesMax({ budgetEntries }: Share, cache: number): number {
+    if (budgetEntries === 0) return Number.POSITIVE_INFINITY
+    return Math.round(budgetEntries * (SIZE_FACTORS[cache] as number) * this.rate)
+  }
+
+  /** Frees the room of expired and invalidated entries, as the real cache does. */
+  #sweep(nowMs: number): void {
+    const caches = this.#caches
+    let nextMs = Number.POSITIVE_INFINITY
+    for (let slot = 1; slot < caches.slots; slot++) {
+      if (this.#isInvalidated(slot)) caches.dropEverywhere(slot)
+      for (let cache = 0; cache < CACHES; cache++) {
+        const expiryMs = caches.expiryMs(slot, cache)
+        if (expiryMs === 0) continue
+        if (expiryMs <= nowMs) caches.drop(slot, cache)
+        else if (expiryMs < nextMs) nextMs = expiryMs
+      }
+    }
+    caches.stamps.fill(0)
+    this.#invalidated.clear()
+    this.#invalidations = 0
+    this.#nextExpiryMs = nextMs
+    this.#callsSinceSweep = 0
+  }
+
+  #isInvalidated(slot: number): boolean {
+    if (this.#invalidations === 0) return false
+    const { tags, stamps } = this.#caches
+    for (let at = slot * TAGS_MAX; at < (slot + 1) * TAGS_MAX && tags[at] !== 0; at++)
+      if ((this.#invalidated.get(tags[at] as number) ?? 0) > (stamps[slot] as number)) return true
+    return false
+  }
+
+  #gain(cache: number, hits: number): void {
+    this.counts.gains[cache] = (this.counts.gains[cache] as number) + hits / this.rate
+  }
+
+  #is(slot: number, flag: number): boolean {
+    return slot !== NO_SLOT && ((this.#caches.flags[slot] as number) & flag) !== 0
+  }
+
+  #mark(slot: number, flag: number, isSet: boolean): void {
+    const { flags } = this.#caches
+    flags[slot] = isSet ? (flags[slot] as number) | flag : (flags[slot] as number) & ~flag
+  }
+}

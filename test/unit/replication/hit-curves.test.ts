@@ -1,0 +1,179 @@
+import { describe, expect, it } from 'vitest'
+import { DEFAULT_REGION } from '../../../src/control/node-options.ts'
+import { Engine, EntryDraft, NO_ENTRY } from '../../../src/engine/engine.ts'
+import type { RegionId } from '../../../src/kernel/ids.ts'
+import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { regionAdvice } from '../../../src/observability/cluster/region-advice.ts'
+import { HitCurves } from '../../../src/replication/state/curves/hit-curves.ts'
+import type { RegionRecord } from '../../../src/topology/topology.ts'
+import { sized } from '../../support/test-size.ts'
+
+const MIB = 2 ** 20
+const MINUTE_MS = 60_000
+
+/** The engine and the samples of one primary. */
+class SampledNode {
+  nowMs = 0
+  readonly regions: (RegionRecord | undefined)[] = []
+  readonly engine = new Engine({ hashKey: { low: 1, high: 2 }, memory: new MemoryAccount(1024 * MIB) })
+  readonly curves = new HitCurves(
+    this.engine,
+    { monotonicMs: () => this.nowMs },
+    { get: (regionId) => this.regions[regionId] },
+    1024 * MIB,
+  )
+  readonly random = new SeededRandom(1)
+  readonly #key = Buffer.alloc(4)
+  readonly #draft = Object.assign(new EntryDraft(), { key: this.#key, keyEnd: 4 })
+
+  constructor(maxEntries: number) {
+    this.engine.addPartition(0)
+    this.engine.setPrimary(0, true)
+    this.setRegion(0, maxEntries)
+  }
+
+  setRegion(regionId: number, maxEntries: number): void {
+    this.regions[regionId] = {
+      ...DEFAULT_REGION,
+      group: 'default',
+      regionId: regionId as RegionId,
+      sizeBytes: 0,
+      maxEntries,
+    }
+    if (!this.engine.hasRegion(regionId)) this.engine.addRegion(regionId, { policy: 'lru' })
+    this.engine.setBudget(regionId, 0, maxEntries)
+  }
+
+  /** A miss stores the key, unless it is negative. */
+  read(id: number, regionId = 0, isSeen = true): void {
+    const { engine } = this
+    const curves = isSeen ? this.curves : undefined
+    this.#key.writeInt32LE(id)
+    const hash = engine.hashKey(regionId, this.#key, 0, 4)
+    const entry = engine.find(0, regionId, hash, this.#key, 0, 4)
+    curves?.read({ role: 'primary' }, regionId, hash, entry)
+    if (entry !== NO_ENTRY) engine.touch(entry)
+    if (entry !== NO_ENTRY || id < 0) return
+    const stored = engine.put(Object.assign(this.#draft, { regionId, hash }))
+    curves?.written(regionId, hash, stored)
+    if (!engine.overBudget(regionId)) return
+    curves?.evicted(regionId, engine.hash(engine.victim(regionId)))
+    engine.remove(engine.victim(regionId))
+  }
+
+  /** With equally likely keys, the hit ratio is the share of them that fits. */
+  readUniformly(keys: number, reads: number, stepMs = 1): void {
+    for (let left = reads; left > 0; left--) {
+      this.read(Math.floor(keys * uniform(this.random)))
+      this.pass(stepMs)
+    }
+  }
+
+  pass(ms: number): void {
+    this.nowMs += ms
+    this.curves.tick()
+  }
+
+  advice(changes: { readonly policy?: string } = {}): ReturnType<typeof regionAdvice>[number] | undefined {
+    const regions = this.regions.slice(0, 1).flatMap((region) => (region ? { ...region, ...changes } : []))
+    return regionAdvice(regions, [{ nodeId: '', curves: [this.curves.curve(0) ?? []].flat() }])[0]
+  }
+
+  expectCurve(...ratios: number[]): void {
+    const errors = ratios.map((ratio, at) =>
+      Math.abs(ratio - (this.advice()?.sizes[at]?.hitRatio ?? Number.NaN)),
+    )
+    expect(Math.max(...errors), JSON.stringify(this.advice())).toBeLessThan(0.03)
+  }
+}
+
+describe('the sample of a region', () => {
+  it('stays below 1 MB, and is right with a part of the keys', () => {
+    const node = new SampledNode(5000)
+    node.readUniformly(25_000, 150_000, 20)
+    expect(node.curves.curve(0)?.rate).toBeLessThan(0.5)
+    expect(node.curves.bytes).toBeLessThan(1e6)
+    node.expectCurve(0.1, 0.2, 0.4, 0.8)
+  })
+
+  it('is not misled by a hot key that does not exist, whether it is sampled or not', () => {
+    for (const hot of sized([-1], [-1, -2, -3, -4])) {
+      const node = new SampledNode(4000)
+      for (let left = 80_000; left > 0; left--) {
+        node.readUniformly(20_000, 1, 30)
+        node.read(hot)
+      }
+      node.expectCurve(0.05, 0.1, 0.2, 0.4)
+    }
+  })
+
+  it('follows a workload that changes', () => {
+    const node = new SampledNode(100)
+    node.readUniformly(1000, 20_000, 50)
+    node.expectCurve(0.05, 0.1, 0.2, 0.4)
+    node.readUniformly(200, 36_000, 50)
+    node.expectCurve(0.25, 0.5, 1, 1)
+  })
+
+  it('forgets its counts when the region gets another size', () => {
+    const node = new SampledNode(100)
+    node.readUniformly(1000, 10_000)
+    node.setRegion(0, 200)
+    expect(node.advice()?.sizes).toEqual([])
+    node.readUniformly(1000, 40_000)
+    node.expectCurve(0.1, 0.2, 0.4, 0.8)
+  })
+
+  it('takes fewer keys under a high load, says if they are too few, and takes more again afterwards', () => {
+    const node = new SampledNode(100)
+    node.readUniformly(1000, 70_000, 0.004)
+    const before = node.curves.curve(0)?.sampledReads ?? 0
+    node.readUniformly(1000, 50_000, 0.004)
+    expect((node.curves.curve(0)?.sampledReads ?? 0) - before).toBeLessThan(5000)
+    expect(node.advice()?.summary).toMatch(/^Too few keys/)
+    node.readUniformly(1000, 5000, 10)
+    expect(node.curves.curve(0)?.rate).toBe(1)
+  })
+
+  it('counts hits of entries that it has not seen as hits, and says so', () => {
+    const node = new SampledNode(2000)
+    for (let id = 0; id < 1500; id++) node.read(id, 0, false)
+    node.readUniformly(1500, 3000)
+    expect(
+      node
+        .advice()
+        ?.sizes.slice(1)
+        .map(({ hitRatio }) => hitRatio),
+    ).toEqual([1, 1, 1])
+    expect(node.advice()?.notes).toEqual([expect.stringContaining('takeover')])
+  })
+
+  it('says that it assumes lru where the region has a policy that it does not simulate', () => {
+    const node = new SampledNode(100)
+    node.readUniformly(200, 5000)
+    expect(node.advice()?.notes).toEqual([])
+    expect(node.advice({ policy: 's3-fifo' })?.notes).toEqual([
+      expect.stringMatching(/^The curve assumes lru\. With s3-fifo, the region has a hit ratio of [45]\d/),
+    ])
+  })
+})
+
+describe('the samples of a node', () => {
+  it('take 16 MiB at most, and give it back when regions are dropped or idle', () => {
+    const node = new SampledNode(1)
+    for (let regionId = 0; regionId < 300; regionId++) {
+      node.setRegion(regionId, 0)
+      for (let id = 0; id < (regionId < 20 ? 4200 : 1); id++) node.read(id, regionId)
+      node.pass(1000)
+    }
+    const { bytes } = node.curves
+    expect(bytes).toBeGreaterThan(15 * MIB)
+    expect(bytes).toBeLessThanOrEqual(16 * MIB)
+    node.regions[0] = undefined
+    node.pass(MINUTE_MS)
+    expect(node.curves.bytes).toBeLessThan(bytes)
+    node.pass(60 * MINUTE_MS)
+    expect(node.curves.bytes).toBe(0)
+  })
+})
