@@ -22,8 +22,6 @@ import { toggleDigest } from './digest.ts'
 import type { EntryDraft } from './entry-draft.ts'
 import { type EntryIndex, EntryTable, NIL } from './entry-table.ts'
 import { beginsWithRole, EntryTags, tagCountOf } from './entry-tags.ts'
-import { FifoPolicy } from './eviction/fifo.ts'
-import { LruPolicy } from './eviction/lru.ts'
 import type { EvictionPolicyName } from './eviction/policy.ts'
 import { Freshness } from './freshness.ts'
 import { broken, invariant } from './invariant.ts'
@@ -55,7 +53,7 @@ import {
   VALUE_MASK,
   wordsFor,
 } from './record.ts'
-import { Region, type RegionStats } from './region.ts'
+import { Region, type RegionParts, type RegionStats } from './region.ts'
 import { SegmentPool } from './segment-pool.ts'
 import type { PendingInvalidation, TagInvalidations } from './tag-invalidations.ts'
 import { TagMarks } from './tag-marks.ts'
@@ -81,6 +79,8 @@ const KEY_BYTES_MAX = KEY_MASK
 const SLOTS_MAX = 0x1_0000
 const PARTITION_NUMBER_MAX = 0xf_ffff
 const SEGMENT_BYTES_MIN = 128 * 1024
+/** Entries that one slice of maintenance hands over to another policy. */
+const HANDED_OVER_PER_SLICE = 2048
 const NOTHING = new Uint8Array(0)
 /** Shown times are shifted by multiples of this. Otherwise those of an entry would differ from one read to the next. */
 const SHOWN_STEP_MS = 100
@@ -131,6 +131,9 @@ export class Engine {
   readonly #largeFree: number[] = []
   readonly #regionById: Map<number, Region> = new Map()
   readonly #regions: Region[] = []
+  readonly #regionParts: RegionParts
+  /** Regions whose policy is being changed. */
+  readonly #changing: Set<Region> = new Set()
   readonly #partitionByNumber: (Partition | undefined)[] = []
   readonly #partitions: (Partition | undefined)[] = []
   readonly #partitionSlotsFree: number[] = []
@@ -156,6 +159,12 @@ export class Engine {
     this.wheel = new TimingWheel(this.table, (e) => this.#dueMs(e))
     this.marks = new TagMarks(hashKey, memory, options.brokenRules)
     this.#largeValues = new LargeValues(this.#pool)
+    this.#regionParts = {
+      table: this.table,
+      memory,
+      bytesOf: (e) => this.entryBytes(e),
+      writtenMs: (e) => this.createdAtMs(e) - this.clock(this.partition(e)).offsetMs,
+    }
     this.#tags = new EntryTags(
       this.table,
       this.log,
@@ -174,11 +183,26 @@ export class Engine {
   ): void {
     invariant(!this.#regionById.has(regionId), `region ${regionId} exists already`)
     invariant(this.#regions.length < SLOTS_MAX, 'too many regions')
-    const Policy = options.policy === 'lru' ? LruPolicy : FifoPolicy
-    const policy = new Policy(this.table, (e) => this.createdAtMs(e) - this.clock(this.partition(e)).offsetMs)
-    const region = new Region(regionId, this.#regions.length, policy, options.isPinned)
+    const region = new Region(
+      regionId,
+      this.#regions.length,
+      this.#regionParts,
+      options.policy,
+      options.isPinned,
+    )
     this.#regions.push(region)
     this.#regionById.set(regionId, region)
+  }
+
+  /** The region keeps its entries. `maintain` hands them over to the new policy in slices. */
+  setPolicy(regionId: number, policy: EvictionPolicyName): void {
+    const region = this.#region(regionId)
+    if (region.wantPolicy(policy)) this.#changing.add(region)
+  }
+
+  /** An entry that is stored from now on with more bytes of key and value puts its region over budget. 0: no limit. */
+  setEntryBytesMax(regionId: number, bytes: number): void {
+    this.#region(regionId).entryBytesMax = bytes
   }
 
   hasRegion(regionId: number): boolean {
@@ -599,6 +623,8 @@ export class Engine {
     this.marks.stamped(draft.stamp)
     if (p.primary) {
       this.#link(region, e, cost)
+      if (region.entryBytesMax > 0 && keyBytes + (large?.totalBytes ?? valueBytes) > region.entryBytesMax)
+        region.refuse(e)
       if (draft.tagCount > 0) this.#tags.index(p, e)
     }
     this.log.pay(words)
@@ -758,12 +784,12 @@ export class Engine {
   }
 
   /**
-   * The linked entry that the region's policy evicts next, or NO_ENTRY.
+   * The linked entry that the region's policy evicts now, or NO_ENTRY. The caller has to remove it.
    * @param partitions those that have to shrink, if not all. The entry may still be of another one.
    */
   victim(regionId: number, partitions?: ReadonlySet<number>): EntryIndex {
     const helps = partitions && ((e: EntryIndex): boolean => partitions.has(this.partition(e)))
-    const e = this.#region(regionId).policy.victim(helps)
+    const e = this.#region(regionId).victim(helps)
     return e === NIL ? NO_ENTRY : e
   }
 
@@ -892,11 +918,18 @@ export class Engine {
     this.#pool.trim()
   }
 
-  /** Does one slice of compaction, which copies about `bytesMax`. @returns whether there is more to do */
+  /**
+   * Does one slice of compaction, which copies about `bytesMax`, and one of a change of policy.
+   * @returns whether there is more to do
+   */
   maintain(bytesMax: number): boolean {
+    for (const region of this.#changing) {
+      if (!region.changePolicy(HANDED_OVER_PER_SLICE)) this.#changing.delete(region)
+      break
+    }
     const hasMore =
       this.log.needsCompaction && this.log.compact(bytesMax >>> 2) > 0 && this.log.needsCompaction
-    return this.#largeValues.compact(this.#large, bytesMax) || hasMore
+    return this.#largeValues.compact(this.#large, bytesMax) || hasMore || this.#changing.size > 0
   }
 
   /** Bytes of the log that compaction would free. */

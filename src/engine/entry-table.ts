@@ -2,7 +2,7 @@
  * Columns for the data of entries outside their records. Entries and links are numbers.
  *
  * A row has four adjacent 32-bit words, since they are used together: the hash of the key, the location of the record,
- * and the neighbours in the eviction list. Rows are in chunks, so growth copies nothing. Entry 0 does not exist; as a
+ * and the neighbours in the eviction list, with a mark (eviction/queue.ts). Rows are in chunks, so growth copies nothing. Entry 0 does not exist; as a
  * link it means "none". Free entries have no location and form a free list through `next`.
  *
  * Expiry takes another 16 bytes per entry (the time and two links of the timing wheel), allocated for a chunk of

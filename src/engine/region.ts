@@ -4,7 +4,33 @@
  */
 
 import type { EntryIndex } from './entry-table.ts'
-import type { EvictionPolicy } from './eviction/policy.ts'
+import { ChangingPolicy } from './eviction/changing-policy.ts'
+import { EntryList } from './eviction/entry-list.ts'
+import { FifoPolicy } from './eviction/fifo.ts'
+import { InheritedEntries, type WrittenMs } from './eviction/inherited-entries.ts'
+import { LruPolicy } from './eviction/lru.ts'
+import type {
+  EvictionPolicy,
+  EvictionPolicyName,
+  Helps,
+  PolicyParts,
+  ReplaceablePolicy,
+} from './eviction/policy.ts'
+import { S3FifoPolicy } from './eviction/s3-fifo.ts'
+import { WTinyLfuPolicy } from './eviction/w-tinylfu.ts'
+
+const POLICY_CLASSES: Readonly<Record<EvictionPolicyName, new (parts: PolicyParts) => ReplaceablePolicy>> = {
+  lru: LruPolicy,
+  fifo: FifoPolicy,
+  's3-fifo': S3FifoPolicy,
+  'w-tinylfu': WTinyLfuPolicy,
+}
+const POLICIES_OF_ONE_LIST: readonly EvictionPolicyName[] = ['lru', 'fifo']
+
+/** What the policies of all regions need of the engine. */
+export interface RegionParts extends Pick<PolicyParts, 'table' | 'memory' | 'bytesOf'> {
+  readonly writtenMs: WrittenMs
+}
 
 export interface RegionStats {
   /** Entries and bytes of partitions of which this node is primary, as budgets count them. */
@@ -21,23 +47,37 @@ export class Region {
   readonly id: number
   /** Position in the engine's list; stored with each record. */
   readonly slot: number
-  readonly policy: EvictionPolicy
+  policy: EvictionPolicy
   /** Whether its entries are never evicted. */
   readonly isPinned: boolean
   /** 0: none. */
   budgetBytes = 0
   budgetEntries = 0
+  /** The largest key and value together that stay. 0: no limit. */
+  entryBytesMax = 0
   entries = 0
   bytes = 0
   evicted = 0
   expired = 0
   /** By partition slot: the bytes of its entries, linked or not. */
   #storedBytes: Float64Array = new Float64Array(0)
+  readonly #policyParts: PolicyParts
+  /** The policy that takes new entries, and its name. */
+  #current: ReplaceablePolicy
+  #currentName: EvictionPolicyName
+  /** It takes over when no change is under way. */
+  #wantedName: EvictionPolicyName
+  /** Entries above `entryBytesMax`. They are evicted first, by the write that stored them. */
+  #oversized: Set<EntryIndex> | undefined = undefined
 
-  constructor(id: number, slot: number, policy: EvictionPolicy, isPinned = false) {
+  constructor(id: number, slot: number, parts: RegionParts, policy: EvictionPolicyName, isPinned = false) {
+    const { table, memory, bytesOf, writtenMs } = parts
     this.id = id
     this.slot = slot
-    this.policy = policy
+    const [list, inherited] = [new EntryList(table), new InheritedEntries(table, writtenMs)]
+    this.#policyParts = { table, memory, bytesOf, fill: this, list, inherited }
+    this.policy = this.#current = new POLICY_CLASSES[policy](this.#policyParts)
+    this.#currentName = this.#wantedName = policy
     this.isPinned = isPinned
   }
 
@@ -63,15 +103,22 @@ export class Region {
   get overBudget(): boolean {
     return (
       (this.budgetBytes > 0 && this.bytes > this.budgetBytes) ||
-      (this.budgetEntries > 0 && this.entries > this.budgetEntries)
+      (this.budgetEntries > 0 && this.entries > this.budgetEntries) ||
+      this.#oversized !== undefined
     )
   }
 
   /** Counts an entry of which this node is primary. */
   link(e: EntryIndex, bytes: number): void {
+    this.policy.inserted(e)
     this.entries++
     this.bytes += bytes
-    this.policy.inserted(e)
+  }
+
+  /** The linked entry is above `entryBytesMax`. */
+  refuse(e: EntryIndex): void {
+    this.#oversized ??= new Set()
+    this.#oversized.add(e)
   }
 
   /** Counts the entries of a partition of which this node became primary. */
@@ -85,10 +132,42 @@ export class Region {
     this.entries--
     this.bytes -= bytes
     this.policy.removed(e)
+    if (this.#oversized?.delete(e) && this.#oversized.size === 0) this.#oversized = undefined
+  }
+
+  /** The entry to evict now, or NIL. */
+  victim(helps: Helps | undefined): EntryIndex {
+    return this.#oversized?.values().next().value ?? this.policy.victim(helps)
+  }
+
+  /** @returns whether `changePolicy` has work to do */
+  wantPolicy(name: EvictionPolicyName): boolean {
+    this.#wantedName = name
+    return this.changePolicy(1)
+  }
+
+  /** Hands up to `entriesMax` entries over to the wanted policy. @returns whether there is more to do */
+  changePolicy(entriesMax: number): boolean {
+    if (this.policy === this.#current && this.#currentName !== this.#wantedName) this.#beginChange()
+    if (!(this.policy instanceof ChangingPolicy)) return false
+    if (this.policy.move(entriesMax)) return true
+    this.policy.former.close()
+    this.policy = this.#current
+    return this.#currentName !== this.#wantedName
   }
 
   get stats(): RegionStats {
     const { entries, bytes, budgetEntries, budgetBytes, evicted, expired } = this
     return { entries, bytes, budgetEntries, budgetBytes, evicted, expired }
+  }
+
+  #beginChange(): void {
+    const sharesList = [this.#currentName, this.#wantedName].every((name) =>
+      POLICIES_OF_ONE_LIST.includes(name),
+    )
+    const next = new POLICY_CLASSES[this.#wantedName](this.#policyParts)
+    this.policy = sharesList ? next : new ChangingPolicy(this.#current, next)
+    this.#current = next
+    this.#currentName = this.#wantedName
   }
 }

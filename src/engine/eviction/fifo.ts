@@ -1,19 +1,22 @@
 import { type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
-import { EntryList } from './entry-list.ts'
-import { InheritedEntries, type WrittenMs } from './inherited-entries.ts'
-import type { EvictionPolicy } from './policy.ts'
+import type { EntryList } from './entry-list.ts'
+import type { InheritedEntries } from './inherited-entries.ts'
+import type { PolicyParts, ReplaceablePolicy } from './policy.ts'
+import { QueueId, queueOf } from './queue.ts'
 
 /**
  * First in, first out, by the last write: a new value moves the entry to the end. Entries show when they were written,
  * so a new primary evicts in the same order as the previous one.
  */
-export class FifoPolicy implements EvictionPolicy {
+export class FifoPolicy implements ReplaceablePolicy {
+  readonly #table: EntryTable
   readonly #list: EntryList
   readonly #inherited: InheritedEntries
 
-  constructor(table: EntryTable, writtenMs: WrittenMs) {
-    this.#list = new EntryList(table)
-    this.#inherited = new InheritedEntries(table, writtenMs)
+  constructor({ table, list, inherited }: PolicyParts) {
+    this.#table = table
+    this.#list = list
+    this.#inherited = inherited
   }
 
   inserted(e: EntryIndex): void {
@@ -35,6 +38,20 @@ export class FifoPolicy implements EvictionPolicy {
     const { oldest } = this.#inherited
     return oldest !== NIL && (first === NIL || this.#inherited.isOlder(oldest, first)) ? oldest : first
   }
+
+  holds(e: EntryIndex): boolean {
+    return queueOf(this.#table, e) === QueueId.none
+  }
+
+  coldest(): EntryIndex {
+    return this.#list.first
+  }
+
+  adopted(e: EntryIndex): void {
+    this.#list.append(e)
+  }
+
+  close(): void {}
 
   *entries(): Generator<EntryIndex> {
     yield* this.#inherited

@@ -1,7 +1,8 @@
 import { type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
-import { EntryList } from './entry-list.ts'
-import { InheritedEntries, type WrittenMs } from './inherited-entries.ts'
-import type { EvictionPolicy } from './policy.ts'
+import type { EntryList } from './entry-list.ts'
+import type { InheritedEntries } from './inherited-entries.ts'
+import type { Helps, PolicyParts, ReplaceablePolicy } from './policy.ts'
+import { QueueId, queueOf } from './queue.ts'
 
 /**
  * Least recently used, exact: evicts the entry that was neither written nor read for the longest time.
@@ -12,17 +13,17 @@ import type { EvictionPolicy } from './policy.ts'
  * That does not shield them at the cost of newer entries whose eviction would not help. Otherwise a node that holds only
  * inherited partitions of this primary would, to free one byte, have all other partitions emptied first.
  */
-export class LruPolicy implements EvictionPolicy {
+export class LruPolicy implements ReplaceablePolicy {
   readonly #table: EntryTable
   readonly #list: EntryList
   readonly #inherited: InheritedEntries
   /** The last entry of the list that goes before the inherited ones; NIL: none does. */
   #beforeInherited: EntryIndex = NIL
 
-  constructor(table: EntryTable, writtenMs: WrittenMs) {
+  constructor({ table, list, inherited }: PolicyParts) {
     this.#table = table
-    this.#list = new EntryList(table)
-    this.#inherited = new InheritedEntries(table, writtenMs)
+    this.#list = list
+    this.#inherited = inherited
   }
 
   inserted(e: EntryIndex): void {
@@ -45,7 +46,7 @@ export class LruPolicy implements EvictionPolicy {
     this.#inherited.remove(e, this.#list)
   }
 
-  victim(helps?: (e: EntryIndex) => boolean): EntryIndex {
+  victim(helps?: Helps): EntryIndex {
     const { first } = this.#list
     if (this.#beforeInherited === NIL) {
       const { oldest } = this.#inherited
@@ -54,6 +55,20 @@ export class LruPolicy implements EvictionPolicy {
     const other = helps === undefined || helps(first) ? NIL : this.#inherited.oldestOf(helps)
     return other !== NIL && this.#inherited.isOlder(other, first) ? other : first
   }
+
+  holds(e: EntryIndex): boolean {
+    return queueOf(this.#table, e) === QueueId.none
+  }
+
+  coldest(): EntryIndex {
+    return this.#list.first
+  }
+
+  adopted(e: EntryIndex): void {
+    this.#list.append(e)
+  }
+
+  close(): void {}
 
   *entries(): Generator<EntryIndex> {
     yield* this.#inherited

@@ -1,8 +1,14 @@
-import type { EntryIndex } from '../entry-table.ts'
+import type { MemoryAccount } from '../../kernel/memory-account.ts'
+import type { EntryIndex, EntryTable } from '../entry-table.ts'
+import type { EntryList } from './entry-list.ts'
+import type { InheritedEntries } from './inherited-entries.ts'
+
+/** Whether an entry's partition is one of those that have to shrink. */
+export type Helps = (e: EntryIndex) => boolean
 
 /**
  * Decides which entry of a region is evicted next. It covers the entries of which this node is primary; those of
- * followers are removed only through the log. Calls for one entry take constant time, or
+ * followers are removed only through the log. Calls for one entry take bounded time, or
  * that of a search among the partitions while there are inherited entries.
  */
 export interface EvictionPolicy {
@@ -15,13 +21,46 @@ export interface EvictionPolicy {
   /** The entry is removed, or gets a new value. */
   removed(e: EntryIndex): void
   /**
-   * The entry to evict next, or NIL. It stays until `removed`.
-   * @param helps whether an entry's partition is one of those that have to shrink. Default: all are.
+   * The entry to evict now, or NIL. It stays until `removed`. The search may reorder other entries.
+   * @param helps default: all entries do
    */
-  victim(helps?: (e: EntryIndex) => boolean): EntryIndex
+  victim(helps?: Helps): EntryIndex
   /** All entries, in no particular order. */
   entries(): Iterable<EntryIndex>
 }
 
-export const EVICTION_POLICIES = ['lru', 'fifo'] as const
+/** A policy that can take over from another one, and hand over to one (changing-policy.ts). */
+export interface ReplaceablePolicy extends EvictionPolicy {
+  /** Whether the entry is marked as one of this policy. Inherited entries have the mark of LRU and FIFO. */
+  holds(e: EntryIndex): boolean
+  /** The entry to hand over next; NIL if only inherited ones are left. */
+  coldest(): EntryIndex
+  /** The entry was handed over. Those that follow it are more valuable. */
+  adopted(e: EntryIndex): void
+  /** Releases the memory that it has besides the entries. */
+  close(): void
+}
+
+/** What a region holds on this node. During `inserted` and `removed`, that is without the entry itself. */
+export interface RegionFill {
+  readonly entries: number
+  readonly bytes: number
+  /** 0: none. */
+  readonly budgetEntries: number
+  readonly overBudget: boolean
+}
+
+/** What all policies of a region share. */
+export interface PolicyParts {
+  readonly table: EntryTable
+  readonly memory: MemoryAccount
+  /** What an entry counts towards budgets. */
+  readonly bytesOf: (e: EntryIndex) => number
+  readonly fill: RegionFill
+  /** The order of LRU and FIFO. */
+  readonly list: EntryList
+  readonly inherited: InheritedEntries
+}
+
+export const EVICTION_POLICIES = ['lru', 'fifo', 's3-fifo', 'w-tinylfu'] as const
 export type EvictionPolicyName = (typeof EVICTION_POLICIES)[number]

@@ -1,0 +1,119 @@
+/**
+ * Estimates how often keys were used of late: a count-min sketch (Cormode and Muthukrishnan, 2005) of four rows of 4-bit
+ * counters. It has 16 counters, or 8 bytes, for each entry of the region, rounded up to a power of two. All counters are
+ * halved after ten uses for each entry, so that old popularity fades.
+ *
+ * The rows are interleaved word by word, and a counter is chosen by the low bits of a hash. So a sketch that is repeated
+ * to twice its size gives the same estimates, with the same errors. While a region fills for the first time, those of
+ * many doublings would add up, so the sketch then starts afresh. A large sketch is halved in slices.
+ */
+
+import type { MemoryAccount } from '../../kernel/memory-account.ts'
+import { NO_WORDS, replaceWords } from './charged-words.ts'
+
+const ROWS = 4
+const COUNT_MAX = 15
+const WORDS_PER_ENTRY = 2
+const USES_PER_ENTRY = 10
+const ENTRIES_MIN = 64
+const ENTRIES_MAX = 2 ** 22
+const HALVED_WORDS_PER_USE = 4096
+
+export class FrequencySketch {
+  readonly #memory: MemoryAccount
+  #words = NO_WORDS
+  /** The entries that it was last sized for. There may have been no memory for them. */
+  #wantedEntries = 0
+  #hasAged = false
+  #uses = 0
+  #usesMax = 0
+  /** The words below this index are still to be halved. */
+  #unhalvedWords = 0
+
+  constructor(memory: MemoryAccount) {
+    this.#memory = memory
+  }
+
+  /** Adapts it to a region of so many entries. It forgets its counts when it shrinks. */
+  fit(entries: number): void {
+    const bounded = Math.min(ENTRIES_MAX, Math.max(ENTRIES_MIN, entries))
+    if (bounded > this.#wantedEntries || 8 * bounded <= this.#wantedEntries)
+      this.#resize(2 ** (32 - Math.clz32(bounded - 1)))
+    this.#usesMax = USES_PER_ENTRY * Math.min(bounded, this.#words.length / WORDS_PER_ENTRY)
+  }
+
+  count(hash: number): void {
+    const words = this.#words
+    if (words.length === 0) return
+    let isCounted = false
+    for (let row = 0; row < ROWS; row++) {
+      const mixed = mix(hash, row)
+      const at = this.#wordOf(mixed, row)
+      const shift = shiftOf(mixed)
+      if ((((words[at] as number) >>> shift) & COUNT_MAX) === COUNT_MAX) continue
+      words[at] = (words[at] as number) + (1 << shift)
+      isCounted = true
+    }
+    if (isCounted && ++this.#uses >= this.#usesMax) {
+      this.#uses >>>= 1
+      this.#hasAged = true
+      this.#unhalvedWords = words.length
+    }
+    if (this.#unhalvedWords > 0) this.#halveSome()
+  }
+
+  /** 0 to 15. Keys that share counters make it too high, never too low. */
+  estimate(hash: number): number {
+    if (this.#words.length === 0) return 0
+    let least = COUNT_MAX
+    for (let row = 0; row < ROWS; row++) {
+      const mixed = mix(hash, row)
+      least = Math.min(
+        least,
+        ((this.#words[this.#wordOf(mixed, row)] as number) >>> shiftOf(mixed)) & COUNT_MAX,
+      )
+    }
+    return least
+  }
+
+  close(): void {
+    this.#resize(0)
+  }
+
+  #resize(entries: number): void {
+    this.#wantedEntries = entries
+    const old = this.#words
+    const words = replaceWords(this.#memory, old, WORDS_PER_ENTRY * entries)
+    if (words === undefined) return
+    this.#words = words
+    this.#unhalvedWords = 0
+    if (this.#hasAged && old.length < words.length)
+      for (let at = 0; at < words.length; at += old.length) words.set(old, at)
+    else this.#uses = 0
+    this.#hasAged = false
+  }
+
+  #wordOf(mixed: number, row: number): number {
+    return (((mixed >>> 3) * ROWS) & (this.#words.length - 1)) + row
+  }
+
+  #halveSome(): void {
+    const words = this.#words
+    const start = Math.max(0, this.#unhalvedWords - HALVED_WORDS_PER_USE)
+    for (let at = start; at < this.#unhalvedWords; at++)
+      words[at] = ((words[at] as number) >>> 1) & 0x7777_7777
+    this.#unhalvedWords = start
+  }
+}
+
+/** A hash of its own for each row. The key's hash is keyed by a secret, so nobody can choose keys that share counters. */
+function mix(hash: number, row: number): number {
+  const once = Math.imul(hash + Math.imul(row, 0x9e37_79b9), 0x85eb_ca6b)
+  const twice = Math.imul(once ^ (once >>> 15), 0xc2b2_ae35)
+  return twice ^ (twice >>> 16)
+}
+
+/** Of the counter within its word. */
+function shiftOf(mixed: number): number {
+  return (mixed & 7) << 2
+}

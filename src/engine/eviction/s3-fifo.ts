@@ -1,0 +1,159 @@
+/**
+ * S3-FIFO (Yang et al., SOSP 2023). A new entry waits in a small queue, which has a tenth of the region. If it is used
+ * twice there, it moves on to the main queue. Otherwise it is evicted, and a ghost queue remembers its key: should the key
+ * come back soon, it goes straight to the main queue. There an entry gets another round for each use, up to three.
+ *
+ * - The paper evicts before it inserts, and the engine inserts first. So the newest entry joins its queue only when the
+ *   next one arrives, and no write evicts its own entry while there are others.
+ * - Shares refer to what the region holds when it must evict. That is its capacity, whichever limit sets it.
+ * - Inherited entries count as added to the main queue when the first of them arrived, as in lru.ts.
+ */
+
+import { type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
+import { GhostQueue } from './ghost-queue.ts'
+import type { Helps, PolicyParts, ReplaceablePolicy } from './policy.ts'
+import { countsEntries, mark, Queue, QueueId, queueOf, USES_MAX, usesOf } from './queue.ts'
+
+const SMALL_SHARE = 0.1
+const GHOST_SHARE = 0.9
+const USES_TO_PROMOTE = 2
+/** Entries that one search passes in a queue. Then it takes a used one, rather than stall the node. */
+const PASSED_MAX = 1024
+
+export class S3FifoPolicy implements ReplaceablePolicy {
+  readonly #parts: PolicyParts
+  readonly #table: EntryTable
+  readonly #small: Queue
+  readonly #main: Queue
+  readonly #ghosts: GhostQueue
+  /** It is marked with its queue, but not in it yet. */
+  #newest: EntryIndex = NIL
+  /** The last victim from the small queue. It leaves a ghost when it is removed. */
+  #unproven: EntryIndex = NIL
+  /** Entries of the main queue that have their turn before the inherited ones. */
+  #turnsBeforeInherited = 0
+
+  constructor(parts: PolicyParts) {
+    this.#parts = parts
+    this.#table = parts.table
+    this.#small = new Queue(QueueId.small, parts)
+    this.#main = new Queue(QueueId.main, parts)
+    this.#ghosts = new GhostQueue(parts.memory)
+  }
+
+  inserted(e: EntryIndex): void {
+    const table = this.#table
+    this.#enqueueNewest()
+    this.#newest = e
+    this.#ghosts.fit(this.#ghostsMax)
+    // A new value counts as a use.
+    if (this.holds(e)) this.touched(e)
+    else mark(table, e, this.#ghosts.take(table.hash(e)) ? QueueId.main : QueueId.small, 0)
+  }
+
+  inherited(entries: readonly EntryIndex[]): void {
+    const { inherited } = this.#parts
+    if (inherited.oldest === NIL) this.#turnsBeforeInherited = this.#main.entries
+    inherited.add(entries)
+  }
+
+  adopted(e: EntryIndex): void {
+    this.#main.append(e)
+  }
+
+  touched(e: EntryIndex): void {
+    const table = this.#table
+    const queue = queueOf(table, e)
+    if (queue === QueueId.none) {
+      this.removed(e)
+      this.#main.append(e, 1)
+    } else if (usesOf(table, e) < USES_MAX) mark(table, e, queue, usesOf(table, e) + 1)
+  }
+
+  removed(e: EntryIndex): void {
+    const table = this.#table
+    const queue = queueOf(table, e)
+    if (e === this.#newest) this.#newest = NIL
+    else if (queue === QueueId.small) this.#small.remove(e)
+    else if (queue === QueueId.main) this.#main.remove(e)
+    else {
+      this.#parts.inherited.remove(e, this.#parts.list)
+      mark(table, e, QueueId.main, 0)
+    }
+    if (e === this.#unproven) this.#ghosts.add(table.hash(e), this.#ghostsMax)
+    this.#unproven = NIL
+  }
+
+  victim(helps?: Helps): EntryIndex {
+    const { inherited } = this.#parts
+    const isMainEmpty = this.#main.first === NIL && inherited.oldest === NIL
+    this.#unproven = isMainEmpty || this.#isSmallFull ? this.#fromSmall() : NIL
+    // NIL is 0.
+    return this.#unproven || this.#fromMain(helps) || inherited.oldest || this.#small.first || this.#newest
+  }
+
+  holds(e: EntryIndex): boolean {
+    const queue = queueOf(this.#table, e)
+    return queue === QueueId.small || queue === QueueId.main
+  }
+
+  coldest(): EntryIndex {
+    return this.#small.first || this.#main.first || this.#newest
+  }
+
+  *entries(): Generator<EntryIndex> {
+    yield* this.#parts.inherited
+    yield* this.#small
+    yield* this.#main
+    if (this.#newest !== NIL) yield this.#newest
+  }
+
+  close(): void {
+    this.#ghosts.close()
+  }
+
+  get #ghostsMax(): number {
+    return Math.floor(this.#parts.fill.entries * GHOST_SHARE)
+  }
+
+  get #isSmallFull(): boolean {
+    const { fill, bytesOf } = this.#parts
+    const hasNewest = this.#newest !== NIL
+    return countsEntries(fill)
+      ? this.#small.entries >= Math.floor((fill.entries - (hasNewest ? 1 : 0)) * SMALL_SHARE)
+      : this.#small.bytes >= (fill.bytes - (hasNewest ? bytesOf(this.#newest) : 0)) * SMALL_SHARE
+  }
+
+  #enqueueNewest(): void {
+    const e = this.#newest
+    if (e === NIL) return
+    const queue = queueOf(this.#table, e) === QueueId.small ? this.#small : this.#main
+    queue.append(e, usesOf(this.#table, e))
+  }
+
+  #fromSmall(): EntryIndex {
+    for (let passed = 0; passed < PASSED_MAX; passed++) {
+      const e = this.#small.first
+      if (e === NIL || usesOf(this.#table, e) < USES_TO_PROMOTE) break
+      this.#small.remove(e)
+      this.#main.append(e)
+    }
+    return this.#small.first
+  }
+
+  #fromMain(helps: Helps | undefined): EntryIndex {
+    const { inherited } = this.#parts
+    for (let passed = 0; ; passed++) {
+      const e = this.#main.first
+      if (e === NIL) return helps === undefined ? NIL : inherited.oldestOf(helps)
+      const isDue = this.#turnsBeforeInherited-- <= 0
+      if (inherited.oldest !== NIL && (isDue || helps?.(e) === false)) {
+        const other = helps === undefined ? inherited.oldest : inherited.oldestOf(helps)
+        if (other !== NIL && (isDue || inherited.isOlder(other, e))) return other
+      }
+      const uses = usesOf(this.#table, e)
+      if (uses === 0 || passed === PASSED_MAX) return e
+      this.#main.moveToEnd(e, uses - 1)
+    }
+  }
+}

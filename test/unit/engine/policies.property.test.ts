@@ -1,0 +1,264 @@
+/** S3-FIFO and W-TinyLFU against naive versions of them, and all policies through changes and takeovers. */
+
+import assert from 'node:assert/strict'
+import { describe, expect, it } from 'vitest'
+import { Engine, EntryDraft, NO_ENTRY } from '../../../src/engine/engine.ts'
+import { FrequencySketch } from '../../../src/engine/eviction/frequency-sketch.ts'
+import { GhostQueue } from '../../../src/engine/eviction/ghost-queue.ts'
+import { EVICTION_POLICIES, type EvictionPolicyName } from '../../../src/engine/eviction/policy.ts'
+import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { sized } from '../../support/test-size.ts'
+import { type NaivePolicy, naiveS3Fifo, naiveWTinyLfu } from './naive-policies.ts'
+
+const REGION = 1
+const PARTITIONS = 4
+const SEEDS = range(1, sized(2, 20))
+const ADMITTING = ['s3-fifo', 'w-tinylfu'] as const
+const SEGMENT_BYTES = 2 ** 17
+const ZEROS = new Uint8Array(20_000)
+
+/** An engine with one region, whose keys are numbers. */
+class Keys {
+  readonly memory = new MemoryAccount(2 ** 30)
+  readonly engine = new Engine({
+    hashKey: { low: 3, high: 4 },
+    memory: this.memory,
+    segmentBytes: SEGMENT_BYTES,
+  })
+  /** By entry. */
+  readonly held = new Map<number, number>()
+  readonly #key = Buffer.alloc(4)
+  #sequence = 0
+
+  constructor(policy: EvictionPolicyName, bytes: number, entries: number) {
+    this.engine.addRegion(REGION, { policy })
+    this.engine.setBudget(REGION, bytes, entries)
+    for (const partition of range(0, PARTITIONS)) {
+      this.engine.addPartition(partition)
+      this.engine.setPrimary(partition, true)
+    }
+  }
+
+  /** The memory that is not that of entries. The log may hold a segment in reserve, which is larger than all this. */
+  get policyBytes(): number {
+    const { logBytes, idleBytes, columnBytes, indexBytes } = this.engine.stats
+    return (this.memory.held('engine') - logBytes - idleBytes - columnBytes - indexBytes) % SEGMENT_BYTES
+  }
+
+  hash(key: number): number {
+    this.#key.writeUInt32LE(key)
+    return this.engine.hashKey(REGION, this.#key, 0, 4)
+  }
+
+  find(key: number): number {
+    return this.engine.find(key % PARTITIONS, REGION, this.hash(key), this.#key, 0, 4)
+  }
+
+  put(key: number, valueBytes = 8): void {
+    const fields = { regionId: REGION, partition: key % PARTITIONS, hash: this.hash(key), key: this.#key }
+    const ends = { keyEnd: 4, value: ZEROS, valueEnd: valueBytes, versionSequence: ++this.#sequence }
+    this.held.set(this.engine.put(Object.assign(new EntryDraft(), fields, ends)), key)
+    while (this.engine.overBudget(REGION)) this.remove(this.engine.victim(REGION))
+  }
+
+  remove(e: number): void {
+    assert.ok(this.held.delete(e), `entry ${e} exists`)
+    this.engine.remove(e)
+  }
+
+  request(key: number, valueBytes?: number): boolean {
+    const e = this.find(key)
+    if (e === NO_ENTRY) this.put(key, valueBytes)
+    else this.engine.touch(e)
+    return e !== NO_ENTRY
+  }
+
+  kept(keys: readonly number[]): number {
+    return keys.filter((key) => this.find(key) !== NO_ENTRY).length
+  }
+}
+
+function range(from: number, count: number): number[] {
+  return Array.from({ length: count }, (_, i) => from + i)
+}
+
+function skewed(random: SeededRandom, keys: number): number {
+  return Math.floor(keys * uniform(random) ** 3)
+}
+
+function compare(keys: Keys, naive: NaivePolicy, next: () => number): void {
+  for (let step = 0; step < 6000; step++) {
+    const key = next()
+    assert.equal(keys.request(key), naive.request(key), `request ${step}`)
+  }
+  expect(new Set(keys.held.values())).toEqual(new Set(naive.keys()))
+}
+
+describe.each(SEEDS)('seed %i', (seed) => {
+  it('s3-fifo hits and evicts as the naive version does', () => {
+    const random = new SeededRandom(seed)
+    const capacity = integerBetween(random, 20, 300)
+    const keys = new Keys('s3-fifo', 0, capacity)
+    compare(keys, naiveS3Fifo(capacity), () => skewed(random, 10 * capacity))
+  })
+
+  it('w-tinylfu hits and evicts as the naive version does', () => {
+    const random = new SeededRandom(seed)
+    const capacity = integerBetween(random, 70, 400)
+    const keys = new Keys('w-tinylfu', 0, capacity)
+    const sketch = new FrequencySketch(new MemoryAccount(2 ** 30))
+    const count = (key: number): number => {
+      if (keys.find(key) === NO_ENTRY) sketch.fit(keys.held.size)
+      sketch.count(keys.hash(key))
+      return key
+    }
+    const first = range(1_000_000, capacity)
+    for (const key of first) keys.request(count(key))
+    // The last entry to leave the window of a region that had room is compared with none.
+    keys.remove(keys.find(first.shift() as number))
+    keys.request(count(2_000_000))
+    const naive = naiveWTinyLfu([...first, 2_000_000], (key) => sketch.estimate(keys.hash(key)))
+    compare(keys, naive, () => count(skewed(random, 10 * capacity)))
+  })
+
+  it('no entry is lost or counted twice through changes of policy, takeovers and new values', () => {
+    const random = new SeededRandom(seed)
+    const keys = new Keys('lru', 0, 0)
+    const { engine } = keys
+    const linked = (): number[] => [...keys.held.keys()].filter((e) => engine.isPrimary(engine.partition(e)))
+    const audit = (): void =>
+      assert.deepEqual(
+        Uint32Array.from(engine.linkedEntries(REGION)).sort(),
+        Uint32Array.from(linked()).sort(),
+      )
+    for (let step = 0; step < 15_000; step++) {
+      const [draw, key] = [uniform(random), skewed(random, 2000)]
+      if (draw < 0.006) engine.setPolicy(REGION, EVICTION_POLICIES[integerBetween(random, 0, 3)] ?? 'lru')
+      else if (draw < 0.01) engine.maintain(1000)
+      else if (draw < 0.015)
+        engine.setPrimary(integerBetween(random, 0, PARTITIONS - 1), uniform(random) < 0.7)
+      else if (draw < 0.016)
+        engine.setBudget(REGION, key % 2 === 0 ? 20_000 + 50 * key : 0, key % 3 === 0 ? 300 : 0)
+      else if (draw < 0.03) audit()
+      else if (draw < 0.05 && linked().length > 0)
+        keys.remove(engine.victim(REGION, new Set([key % PARTITIONS])))
+      else if (draw < 0.1 && keys.find(key) !== NO_ENTRY) keys.remove(keys.find(key))
+      else if (draw < 0.3) keys.put(key, integerBetween(random, 0, 300))
+      else keys.request(key)
+    }
+    for (let left = linked().length; left > 0; left--) keys.remove(engine.victim(REGION))
+    expect(engine.victim(REGION)).toBe(NO_ENTRY)
+    engine.setPolicy(REGION, 'fifo')
+    while (engine.maintain(1000));
+    expect(keys.policyBytes).toBe(0)
+  })
+
+  it('the ghost queue holds the last hashes that were not taken', () => {
+    const random = new SeededRandom(seed)
+    const countMax = integerBetween(random, 1, 200)
+    const ghosts = new GhostQueue(new MemoryAccount(2 ** 30))
+    ghosts.fit(countMax)
+    let naive: number[] = []
+    for (let step = 0; step < 5000; step++) {
+      const hash = Math.imul(integerBetween(random, 0, 8 * countMax), 0x9e37_79b1) >>> 0
+      const isThere = naive.includes(hash)
+      assert.equal(ghosts.take(hash), isThere)
+      naive = isThere ? naive.filter((one) => one !== hash) : [...naive, hash].slice(-countMax)
+      if (!isThere) ghosts.add(hash, countMax)
+    }
+  })
+})
+
+describe('the frequency sketch', () => {
+  it('never estimates too low, seldom too high, halves its counts, and keeps them when it grows', () => {
+    const random = new SeededRandom(1)
+    const sketch = new FrequencySketch(new MemoryAccount(2 ** 30))
+    sketch.fit(4096)
+    const hashes = range(0, 4096).map(() => random.uint32())
+    for (const [i, hash] of hashes.entries()) for (let n = i % 16; n > 0; n--) sketch.count(hash)
+    const errors = hashes.map((hash, i) => sketch.estimate(hash) - (i % 16))
+    expect(Math.min(...errors)).toBe(0)
+    expect(errors.filter((error) => error > 0).length).toBeLessThan(40)
+    for (let n = 0; n < 11_000; n++) sketch.count(random.uint32())
+    const halved = hashes.map((hash) => sketch.estimate(hash))
+    expect(Math.max(...halved)).toBeLessThanOrEqual(9)
+    expect(Math.min(...halved.filter((_, i) => i % 16 === 15))).toBe(7)
+    sketch.fit(4097)
+    expect(hashes.map((hash) => sketch.estimate(hash))).toEqual(halved)
+  })
+
+  it('and the ghost queue take no memory that the node lacks', () => {
+    const memory = new MemoryAccount(2000)
+    const [sketch, ghosts] = [new FrequencySketch(memory), new GhostQueue(memory)]
+    for (const entries of [10, 1000]) {
+      sketch.fit(entries)
+      ghosts.fit(entries)
+    }
+    sketch.count(7)
+    ghosts.add(7, 1000)
+    expect([sketch.estimate(7), ghosts.take(7), memory.totalBytes]).toEqual([1, true, 512 + 640])
+  })
+})
+
+describe.each(ADMITTING)('%s', (policy) => {
+  const hot = range(0, 300)
+  const warmed = (first: EvictionPolicyName): Keys => {
+    const keys = new Keys(first, 200_000, 0)
+    for (let round = 0; round < 4; round++) for (const key of hot) keys.request(key, 200)
+    return keys
+  }
+  const scan = (keys: Keys): void => {
+    for (const key of range(10_000, 500)) keys.request(key, 2000)
+  }
+
+  it('keeps used entries through a scan of larger values, which empties an LRU region', () => {
+    const [keys, lru] = [warmed(policy), warmed('lru')]
+    scan(keys)
+    scan(lru)
+    expect([keys.kept(hot), lru.kept(hot)]).toEqual([300, 0])
+  })
+
+  it('does so after a takeover, and after a change from another policy', () => {
+    const [inherited, changed] = [warmed(policy), warmed('lru')]
+    for (const isPrimary of [false, true])
+      for (const partition of range(0, PARTITIONS)) inherited.engine.setPrimary(partition, isPrimary)
+    changed.engine.setPolicy(REGION, policy)
+    while (changed.engine.maintain(1000));
+    for (const keys of [inherited, changed]) {
+      scan(keys)
+      expect(keys.kept(hot)).toBeGreaterThan(270)
+    }
+  })
+
+  it('never evicts the entry that was just written, and counts new values as uses', () => {
+    const keys = new Keys(policy, 0, 50)
+    for (let round = 0; round < 4; round++) for (const key of range(0, 40)) keys.put(key)
+    for (const key of range(100, 200)) {
+      keys.put(key)
+      assert.notEqual(keys.find(key), NO_ENTRY)
+    }
+    expect(keys.kept(range(0, 40))).toBe(40)
+  })
+
+  it('counts at most 18 bytes for each entry in the memory of the node, and LRU and FIFO count none', () => {
+    const [own, lru, fifo] = [policy, 'lru' as const, 'fifo' as const].map((name) => {
+      const keys = new Keys(name, 0, 3000)
+      for (const key of range(0, 6000)) keys.put(key)
+      expect(keys.engine.stats.columnBytes).toBe(16 * 2 ** 14)
+      return keys.policyBytes
+    })
+    expect([lru, fifo]).toEqual([0, 0])
+    expect(own).toBeGreaterThanOrEqual(8 * 3000)
+    expect(own).toBeLessThanOrEqual(18 * 3000)
+  })
+
+  it('takes over a region in slices', () => {
+    const keys = new Keys('lru', 0, 0)
+    for (const key of range(0, 7000)) keys.put(key)
+    keys.engine.setPolicy(REGION, policy)
+    let slices = 1
+    while (keys.engine.maintain(1000)) slices++
+    expect([slices, [...keys.engine.linkedEntries(REGION)].length]).toEqual([4, 7000])
+  })
+})
