@@ -1,121 +1,127 @@
 /**
- * Compares the hit counts of the engine's eviction policies on request traces with known ones.
+ * Compares the hit ratios of the eviction policies on request traces with known ones: on one node, on three, and on three
+ * of which one dies.
  *
  * A trace is `NAME.keys.gz`: gzip of little-endian uint32 key ids, one per request. `hit-counts.json`, in the same
- * folder, lists the traces, the capacities and the expected hits of each policy when all entries have the same size. A
- * miss stores the key.
+ * folder, lists the traces, the capacities and the expected hits of each policy when all entries have the same size.
  */
 
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { Engine, EntryDraft, NO_ENTRY } from '../src/engine/engine.ts'
-import { EVICTION_POLICIES, type EvictionPolicyName } from '../src/engine/eviction/policy.ts'
-import { MemoryAccount } from '../src/kernel/memory-account.ts'
+import { isEarlyPolicy, POLICIES } from '../src/topology/region-settings.ts'
+import { lastQuarterStart, type Replay, replayOnCluster, replayOnEngine } from './hit-ratio/replays.ts'
 import { readTrace } from './trace.ts'
 
-const HELP = `npm run bench -- hit-ratio --traces DIR [--json FILE]
-  --traces DIR   folder with hit-counts.json and NAME.keys.gz
-  --json FILE    write {"cells":[{"trace","capacity","policy","hits","expected","equal"}]}
-Exits with 1 when a hit count differs from the known one.`
+const HELP = `npm run bench -- hit-ratio --traces DIR [options]
+  --traces DIR     folder with hit-counts.json and NAME.keys.gz
+  --trace NAME     only this trace; may be repeated, like the next two
+  --capacity N     only this capacity
+  --policy NAME    only this policy: ${POLICIES.join(', ')}
+  --clusters WHICH rows that also run on three nodes: none, all, or some (default): s3-fifo and w-tinylfu at the middle
+                   capacity of each trace
+  --json FILE      write {"cells":[{"trace","capacity","policy","known","oneNode","threeNodes","takeover","isClose"}]}
+The last three columns are differences in points: one node and three nodes from the known ratio, and the last quarter of
+the trace from that of one node, after one of three nodes died halfway.
+Exits with 1 when lru or fifo differs on one node, another policy by more than 0.5, or a cluster by more than 1.5.`
 
 type KnownHits = Readonly<
-  Record<string, { requests: number; hits: Readonly<Record<string, Readonly<Record<string, number>>>> }>
+  Record<string, { readonly hits: Readonly<Record<string, Readonly<Record<string, number>>>> }>
 >
 
-interface Cell {
+/** The known ratio is in percent, and the others are differences in points. */
+interface Cell extends Omit<Replay, 'keys'> {
   readonly trace: string
-  readonly capacity: number
-  readonly policy: EvictionPolicyName
-  readonly requests: number
-  readonly hits: number
-  readonly expected: number
-  readonly equal: boolean
+  readonly known: number
+  readonly oneNode: number
+  readonly threeNodes?: number
+  readonly takeover?: number
+  readonly isClose: boolean
 }
 
-const REGION = 1
-const PARTITIONS = 16
+const ONE_NODE_POINTS_MAX = 0.5
+const CLUSTER_POINTS_MAX = 1.5
 
 export async function run(args: readonly string[]): Promise<number> {
   const { values } = parseArgs({
     args: [...args],
-    options: { traces: { type: 'string' }, json: { type: 'string' }, help: { type: 'boolean' } },
+    options: {
+      traces: { type: 'string' },
+      trace: { type: 'string', multiple: true },
+      capacity: { type: 'string', multiple: true },
+      policy: { type: 'string', multiple: true },
+      clusters: { type: 'string', default: 'some' },
+      json: { type: 'string' },
+      help: { type: 'boolean' },
+    },
   })
   if (values.help) {
     console.log(HELP)
     return 0
   }
-  if (values.traces === undefined) {
+  if (values.traces === undefined || !['none', 'some', 'all'].includes(values.clusters)) {
     console.error(HELP)
     return 2
   }
   const known = JSON.parse(readFileSync(join(values.traces, 'hit-counts.json'), 'utf8')) as KnownHits
   const cells: Cell[] = []
-  console.log('trace      capacity  policy      hits  expected  ratio')
+  console.log(line('trace', ['capacity', 'policy', 'known', 'one node', '3 nodes', 'takeover']))
   for (const [trace, { hits: byCapacity }] of Object.entries(known)) {
+    if (values.trace?.includes(trace) === false) continue
     const keys = readTrace(join(values.traces, `${trace}.keys.gz`))
+    const capacities = Object.keys(byCapacity)
     for (const [capacity, byPolicy] of Object.entries(byCapacity)) {
-      for (const policy of EVICTION_POLICIES) {
-        const expected = byPolicy[policy.toUpperCase()]
-        if (expected === undefined) continue
-        const hits = replay(keys, Number(capacity), policy)
-        const cell = {
+      for (const [name, knownHits] of Object.entries(byPolicy)) {
+        const policy = POLICIES.find((one) => one === name.toLowerCase())
+        if (policy === undefined || values.policy?.includes(policy) === false) continue
+        if (values.capacity?.includes(capacity) === false) continue
+        const isSome = !isEarlyPolicy(policy) && capacity === capacities[capacities.length >>> 1]
+        const hasClusters = values.clusters === 'all' || (values.clusters === 'some' && isSome)
+        const cell = await measure(
           trace,
-          capacity: Number(capacity),
-          policy,
-          requests: keys.length,
-          hits,
-          expected,
-          equal: hits === expected,
-        }
+          { keys, capacity: Number(capacity), policy },
+          knownHits,
+          hasClusters,
+        )
         cells.push(cell)
         console.log(row(cell))
       }
     }
   }
-  const unequal = cells.filter((cell) => !cell.equal).length
-  console.log(`${cells.length - unequal} of ${cells.length} equal`)
+  const close = cells.filter((cell) => cell.isClose).length
+  console.log(`${close} of ${cells.length} are close`)
   if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify({ cells }, undefined, 2)}\n`)
-  return unequal === 0 && cells.length > 0 ? 0 : 1
+  return close === cells.length && close > 0 ? 0 : 1
 }
 
-/** Hits of an initially empty region with room for `capacity` entries of equal size. */
-function replay(keys: Uint32Array, capacity: number, policy: EvictionPolicyName): number {
-  const engine = new Engine({ hashKey: { low: 1, high: 2 }, memory: new MemoryAccount(2 ** 31) })
-  engine.addRegion(REGION, { policy })
-  engine.setBudget(REGION, 0, capacity)
-  for (let partition = 0; partition < PARTITIONS; partition++) {
-    engine.addPartition(partition)
-    engine.setPrimary(partition, true)
-  }
-  const key = Buffer.alloc(8)
-  const draft = new EntryDraft()
-  draft.regionId = REGION
-  draft.key = draft.value = key
-  draft.keyEnd = draft.valueEnd = key.length
-  let hits = 0
-  for (let i = 0; i < keys.length; i++) {
-    const id = keys[i] as number
-    key.writeUInt32LE(id, 0)
-    const partition = id % PARTITIONS
-    const hash = engine.hashKey(REGION, key, 0, key.length)
-    const e = engine.find(partition, REGION, hash, key, 0, key.length)
-    if (e !== NO_ENTRY) {
-      hits++
-      engine.touch(e)
-      continue
-    }
-    draft.partition = partition
-    draft.hash = hash
-    draft.versionSequence = i + 1
-    engine.put(draft)
-    while (engine.overBudget(REGION)) engine.remove(engine.victim(REGION))
-  }
-  return hits
+async function measure(
+  trace: string,
+  replay: Replay,
+  knownHits: number,
+  hasClusters: boolean,
+): Promise<Cell> {
+  const { keys, capacity, policy } = replay
+  const percent = (hits: number): number => (100 * hits) / keys.length
+  const alone = replayOnEngine(replay)
+  const oneNode = percent(alone.all - knownHits)
+  const isClose = Math.abs(oneNode) <= (isEarlyPolicy(policy) ? 0 : ONE_NODE_POINTS_MAX)
+  const cell = { trace, capacity, policy, known: percent(knownHits), oneNode, isClose }
+  if (!hasClusters) return cell
+  const threeNodes = percent((await replayOnCluster(replay, false)).all - knownHits)
+  const { lastQuarter } = await replayOnCluster(replay, true)
+  const takeover = (100 * (lastQuarter - alone.lastQuarter)) / (keys.length - lastQuarterStart(keys))
+  const farthest = Math.max(Math.abs(threeNodes), Math.abs(takeover))
+  return { ...cell, threeNodes, takeover, isClose: isClose && farthest <= CLUSTER_POINTS_MAX }
 }
 
-function row(cell: Cell): string {
-  const { trace, capacity, policy, requests, hits, expected, equal } = cell
-  const ratio = `${((100 * hits) / requests).toFixed(2)} %`
-  return `${trace.padEnd(9)} ${String(capacity).padStart(9)}  ${policy.padEnd(6)} ${String(hits).padStart(9)} ${String(expected).padStart(9)}  ${ratio}${equal ? '' : '  DIFFERENT'}`
+function row({ trace, capacity, policy, known, oneNode, threeNodes, takeover, isClose }: Cell): string {
+  const differences = [oneNode, threeNodes, takeover].map((points) =>
+    points === undefined ? '' : `${points > 0 ? '+' : ''}${points.toFixed(2)}`,
+  )
+  const columns = [String(capacity), policy, `${known.toFixed(2)} %`, ...differences]
+  return `${line(trace, columns)}${isClose ? '' : '  DIFFERENT'}`.trimEnd()
+}
+
+function line(first: string, others: readonly string[]): string {
+  return first.padEnd(8) + others.map((text) => text.padStart(11)).join('')
 }

@@ -16,6 +16,8 @@ export interface RegionChanges
   /** Such as `'64mb'`. */
   readonly size?: Bytes
   readonly maxEntries?: number
+  /** An entry with more bytes of key and stored value is evicted as soon as it is written. At least `'4kb'`. */
+  readonly maxEntryBytes?: Bytes
   /** The default time to live, such as `'30m'`, or `'never'`. */
   readonly ttl?: Duration
   readonly maxPendingBytes?: Bytes
@@ -32,7 +34,17 @@ export interface RegionUsage extends RegionMessage {
   readonly bytes: number | null
 }
 
-const CHANGES = ['size', 'maxEntries', 'ttl', 'maxPendingBytes', 'policy', 'durability', 'read', 'minInSync']
+const CHANGES = [
+  'size',
+  'maxEntries',
+  'maxEntryBytes',
+  'ttl',
+  'maxPendingBytes',
+  'policy',
+  'durability',
+  'read',
+  'minInSync',
+]
 
 /** More than a node samples. */
 const CURVES_MAX = 1000
@@ -96,12 +108,13 @@ export class AdminRegions {
   }
 }
 
-function messageOf({ size, ttl, maxPendingBytes, ...rest }: NewRegion): RegionSettingsMessage {
+function messageOf({ size, ttl, maxEntryBytes, maxPendingBytes, ...rest }: NewRegion): RegionSettingsMessage {
   for (const name of ['maxEntries', 'minInSync'] as const) checkCount(rest[name] ?? 0, name, 0)
   return {
     ...rest,
     ...(size === undefined ? {} : { sizeBytes: parseBytes(size) }),
     ...(ttl === undefined ? {} : { ttlMs: ttl === 0 ? 0 : parseTtlMs(ttl) }),
+    ...(maxEntryBytes === undefined ? {} : { maxEntryBytes: parseBytes(maxEntryBytes, 'maxEntryBytes') }),
     ...(maxPendingBytes === undefined
       ? {}
       : { maxPendingBytes: parseBytes(maxPendingBytes, 'maxPendingBytes') }),

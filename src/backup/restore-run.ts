@@ -213,7 +213,7 @@ export class RestoreRun {
       for (const setting of REGION_SETTINGS)
         if (there[setting] !== region[setting])
           this.#differences.push(
-            `region ${name}: ${setting} is ${there[setting]} here, ${region[setting]} in the backup`,
+            `region ${name}: ${setting} is ${there[setting] ?? 'not set'} here, ${region[setting] ?? 'not set'} in the backup`,
           )
     }
   }

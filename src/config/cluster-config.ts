@@ -245,6 +245,7 @@ function regionsOf(file: ClusterFile): RegionConfig[] {
       maxEntries: own?.maxEntries ?? own?.policy.maxItems ?? 0,
       ttlMs: own?.ttl || (store?.ttlMs ?? 0),
       policy: own?.policy.type ?? 'lru',
+      ...(own?.maxEntryBytes ? { maxEntryBytes: own.maxEntryBytes } : {}),
       durability: own?.durability ?? replication.durability,
       read: own?.read ?? replication.read,
       minInSync: own?.minInSync ?? Math.max(replication.minInSync, store?.minInSync ?? 0),

@@ -27,6 +27,7 @@ const REGION_FLAGS: readonly ((region: RegionSettings) => string)[] = [
   ({ maxEntries }) => `--entries ${maxEntries}`,
   ({ ttlMs }) => `--ttl ${typedDuration(ttlMs)}`,
   ({ policy }) => `--policy ${policy}`,
+  ({ maxEntryBytes = 0 }) => `--max-entry-bytes ${typedSize(maxEntryBytes)}`,
   ({ durability }) => `--durability ${durability}`,
   ({ read }) => `--read ${read}`,
   ({ minInSync }) => `--min-in-sync ${minInSync}`,

@@ -130,6 +130,7 @@ interface RegionOptions {
   group?: string | undefined
   size: number
   maxEntries?: number | undefined
+  maxEntryBytes?: number | undefined
   ttl: number
   policy: { type: EvictionPolicyName; maxItems?: number | undefined }
   durability?: Durability | undefined
@@ -304,15 +305,20 @@ const region = section({
       'The cluster-wide limit on the number of entries in the region, not counting replicas. Above the limit, entries are evicted.',
     otherwise: 'none',
   }),
+  maxEntryBytes: inherited(orNone(size('4kb', '1048576gb')), {
+    description:
+      'The largest entry that the region keeps, counted as key and stored value. A write of a larger one succeeds and removes the old value, and the entry is evicted at once.',
+    otherwise: 'none',
+  }),
   ttl: option(orNone(duration('1ms', '36525d')), {
     description: 'The time to live of entries that are written without one.',
     default: 'none',
   }),
   policy: section(
     {
-      type: option(choice('lru', 'fifo'), {
+      type: option(choice('lru', 'fifo', 's3-fifo', 'w-tinylfu'), {
         description:
-          'The eviction policy. `lru` evicts the least recently used entry, and `fifo` evicts the entry that was written first. `policy: lru` is short for `policy: { type: lru }`.',
+          'The eviction policy. `lru` evicts the least recently used entry, and `fifo` evicts the entry that was written first. `s3-fifo` and `w-tinylfu` prefer entries that are used again and again. `policy: lru` is short for `policy: { type: lru }`.',
         default: 'lru',
       }),
       maxItems: inherited(maxEntries, {

@@ -17,6 +17,7 @@ import type { Random } from '../kernel/random.ts'
 import { newClusterId } from '../topology/cluster-id.ts'
 import { isInLevel } from '../topology/feature-levels/features.ts'
 import { firstPartitions, firstRing } from '../topology/placement/placement.ts'
+import { isEarlyPolicy } from '../topology/region-settings.ts'
 import { NO_SITES } from '../topology/sites.ts'
 import type {
   GroupRecord,
@@ -180,9 +181,12 @@ export class Bootstrap {
 }
 
 function firstRegion(given: BootstrapRegion, regionId: RegionId, level: number): RegionRecord {
-  const { coherent, write, maxPendingBytes = 0, sites, group = 'default', ...region } = given
+  const { coherent, write, maxPendingBytes = 0, maxEntryBytes, sites, group = 'default', ...region } = given
+  const hasAdmission = isInLevel(level, 'admission')
   return {
     ...region,
+    policy: hasAdmission || isEarlyPolicy(region.policy) ? region.policy : 'lru',
+    ...(maxEntryBytes !== undefined && hasAdmission && { maxEntryBytes }),
     ...(write !== undefined && isInLevel(level, 'stores') && { write, maxPendingBytes }),
     regionId,
     group,

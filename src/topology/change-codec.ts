@@ -154,12 +154,16 @@ function stored(change: TopologyChange): StoredChange {
     return { ...change, kind: 'NodeRestarted+level' }
   if (change.kind === 'GroupCreated' && change.group.nodes !== undefined)
     return { ...change, kind: 'GroupCreated+nodes' }
-  if (change.kind === 'RegionCreated' && change.region.write !== undefined)
+  if (change.kind === 'RegionCreated' && hasLaterSettings(change.region))
     return { ...change, kind: 'RegionCreated+settings' }
-  if (change.kind === 'RegionAltered' && change.region.write !== undefined)
+  if (change.kind === 'RegionAltered' && hasLaterSettings(change.region))
     return { ...change, kind: 'RegionAltered+settings' }
   const isCoherent = change.kind === 'RegionCreated' && change.region.coherent === true
   return isCoherent ? { ...change, kind: 'RegionCreated+coherent' } : change
+}
+
+function hasLaterSettings({ write, maxEntryBytes }: LaterSettings): boolean {
+  return write !== undefined || maxEntryBytes !== undefined
 }
 
 function withLaterSettings<T extends LaterSettings>(region: Layout<T>): Layout<T> {
@@ -170,7 +174,7 @@ function withLaterSettings<T extends LaterSettings>(region: Layout<T>): Layout<T
     },
     read(r) {
       const value = { ...region.read(r), ...LATER_SETTINGS.read(r) }
-      check(value.write !== undefined, 'a region has later settings, but no write mode')
+      check(hasLaterSettings(value), 'a region has later settings, but no write mode and no largest entry')
       check(value.sites === undefined, 'the settings of a region include its sites')
       return value
     },

@@ -41,6 +41,7 @@ import {
   VOTER,
   VOTERS_MAX,
 } from './record-codec.ts'
+import { isEarlyPolicy } from './region-settings.ts'
 import { SECURITY } from './security-codec.ts'
 import { isEmpty, NO_SECURITY } from './security-record.ts'
 import {
@@ -195,12 +196,12 @@ export function writeHeadPart(w: ByteWriter, part: HeadPart, topology: Topology)
   }
 }
 
-/** Clients learn from the answers whether a region is coherent. */
+/** Clients learn from the answers whether a region is coherent. They never use its policy, and older ones know only two. */
 function writeRegions(w: ByteWriter, topology: Topology, whole: boolean): void {
   const hasFlags = whole && isSupported(topology, 'coherentRegions')
   w.varint(topology.regions.length)
   for (const region of topology.regions) {
-    REGION.write(w, region)
+    REGION.write(w, whole || isEarlyPolicy(region.policy) ? region : { ...region, policy: 'lru' })
     if (hasFlags) LATER_SETTINGS.write(w, region)
   }
 }

@@ -88,29 +88,36 @@ export const FAILOVERS: Layout<readonly Failover[]> = checked(
 )
 
 /** The settings of a region that later feature levels have added. */
-export type LaterSettings = Pick<RegionRecord, 'coherent' | 'write' | 'maxPendingBytes' | 'sites'>
+export type LaterSettings = Pick<
+  RegionRecord,
+  'coherent' | 'write' | 'maxPendingBytes' | 'maxEntryBytes' | 'sites'
+>
 
+const HAS_MAX_ENTRY = 0x40
 const HAS_SITES = 0x80
 
 /**
- * A byte, with `coherent` in bit 0, the write mode above it and HAS_SITES on top. Then `maxPendingBytes` if there is a
- * write mode, and the sites if there are any.
+ * A byte, with `coherent` in bit 0, the write mode above it, and HAS_MAX_ENTRY and HAS_SITES on top. Then `maxPendingBytes`
+ * if there is a write mode, and `maxEntryBytes` and the sites if the region has them.
  */
 export const LATER_SETTINGS: Layout<LaterSettings> = {
-  write(w, { coherent, write, maxPendingBytes = 0, sites }) {
+  write(w, { coherent, write, maxPendingBytes = 0, maxEntryBytes, sites }) {
     const mode = write === undefined ? 0 : WRITE_MODES.indexOf(write) + 1
-    w.uint8((coherent === true ? 1 : 0) | (mode << 1) | (sites === undefined ? 0 : HAS_SITES))
+    const has = (maxEntryBytes === undefined ? 0 : HAS_MAX_ENTRY) | (sites === undefined ? 0 : HAS_SITES)
+    w.uint8((coherent === true ? 1 : 0) | (mode << 1) | has)
     if (write !== undefined) w.varint(maxPendingBytes)
+    if (maxEntryBytes !== undefined) w.varint(maxEntryBytes)
     if (sites !== undefined) REGION_SITES.write(w, sites)
   },
   read(r) {
     const flags = r.uint8()
-    const mode = (flags & ~HAS_SITES) >> 1
+    const mode = (flags & ~(HAS_MAX_ENTRY | HAS_SITES)) >> 1
     const write = WRITE_MODES[mode - 1]
     check(mode === 0 || write !== undefined, `a region has the unknown flags ${flags}`)
     return {
       ...(flags & 1 ? { coherent: true } : {}),
       ...(write === undefined ? {} : { write, maxPendingBytes: r.varint() }),
+      ...(flags & HAS_MAX_ENTRY ? { maxEntryBytes: r.varint() } : {}),
       ...(flags & HAS_SITES ? { sites: REGION_SITES.read(r) } : {}),
     }
   },

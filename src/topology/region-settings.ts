@@ -2,14 +2,17 @@
 
 export type Durability = 'one' | 'quorum' | 'all'
 export type ReadKind = 'primary' | 'replica' | 'nearest' | 'majority' | 'linearizable'
-export type EvictionPolicyName = 'lru' | 'fifo'
+export type EvictionPolicyName = 'lru' | 'fifo' | 's3-fifo' | 'w-tinylfu'
 export type WriteMode = 'through' | 'behind'
 
 /** The positions in these lists are stored in the topology. A new value needs a feature level. */
 export const DURABILITIES: readonly Durability[] = ['one', 'quorum', 'all']
 export const READ_KINDS: readonly ReadKind[] = ['primary', 'replica', 'nearest', 'majority', 'linearizable']
-export const POLICIES: readonly EvictionPolicyName[] = ['lru', 'fifo']
+export const POLICIES: readonly EvictionPolicyName[] = ['lru', 'fifo', 's3-fifo', 'w-tinylfu']
 export const WRITE_MODES: readonly WriteMode[] = ['through', 'behind']
+
+/** The lowest `maxEntryBytes`. Counters and the states of rate limits are entries too, and must stay. */
+export const MAX_ENTRY_BYTES_MIN: number = 4096
 
 const STORE_TTL_MS = 3_600_000
 const PENDING_BYTES_MAX = 64 * 1024 * 1024
@@ -22,6 +25,8 @@ export interface RegionSettings {
   /** Default time to live of entries, in milliseconds. 0: they do not expire. */
   readonly ttlMs: number
   readonly policy: EvictionPolicyName
+  /** An entry with more bytes of key and stored value is evicted as soon as it is written. Missing: no limit. */
+  readonly maxEntryBytes?: number
   readonly durability: Durability
   readonly read: ReadKind
   /** Quorum writes are refused while fewer replicas than this are in sync. */
@@ -32,6 +37,11 @@ export interface RegionSettings {
   readonly write?: WriteMode
   /** With `write`: maximum bytes of writes that the database does not have yet, in the whole cluster. */
   readonly maxPendingBytes?: number
+}
+
+/** Whether releases before the feature `admission` know the policy. */
+export function isEarlyPolicy(policy: EvictionPolicyName): boolean {
+  return policy === 'lru' || policy === 'fifo'
 }
 
 /**
@@ -52,6 +62,7 @@ const TYPES: Readonly<Record<keyof RegionSettings, string>> = {
   maxEntries: 'number',
   ttlMs: 'number',
   policy: 'string',
+  maxEntryBytes: 'number',
   durability: 'string',
   read: 'string',
   minInSync: 'number',

@@ -145,6 +145,7 @@ export interface RegionMessage {
   readonly coherent?: boolean
   readonly write?: string
   readonly maxPendingBytes?: number
+  readonly maxEntryBytes?: number
   readonly sites?: SitesMessage
 }
 export type RegionSettingsMessage = Partial<Omit<RegionMessage, 'regionId' | 'name' | 'group' | 'sites'>>

@@ -32,6 +32,7 @@ const COUNT_COLUMNS: readonly string[] = ['ENTRIES', 'LIMIT', 'SIZE', 'LIMIT']
 const SETTING_COLUMNS: readonly (string | Column)[] = [
   'TTL',
   { title: 'POLICY', usual: 'lru' },
+  { title: 'LARGEST ENTRY', usual: 'none' },
   { title: 'DURABILITY', usual: 'quorum' },
   { title: 'READ', usual: 'primary' },
   { title: 'MIN IN SYNC', usual: 1 },
@@ -148,7 +149,8 @@ function settingsCommand(name: string): ClusterCommand {
     .option('--size <bytes>', 'cluster-wide size limit, such as 2gb, or 0 for no limit', size)
     .option('--entries <count>', 'cluster-wide limit on entries, or 0 for no limit', integer)
     .option('--ttl <duration>', 'default time to live, such as 30m, or 0 for none', timeToLive)
-    .option('--policy <name>', 'eviction policy: lru or fifo')
+    .option('--policy <name>', 'eviction policy: lru, fifo, s3-fifo or w-tinylfu')
+    .option('--max-entry-bytes <bytes>', 'largest entry that is kept, such as 100kb, or 0 for no limit', size)
     .option('--durability <level>', 'replicas that must apply a write: one, quorum or all')
     .option('--read <kind>', 'read mode: primary, replica, nearest, majority or linearizable')
     .option('--min-in-sync <count>', 'minimum number of in-sync replicas for quorum writes', integer)
@@ -197,6 +199,7 @@ function settingCells(region: RegionMessage): (string | number)[] {
   return [
     limitText(ttlMs, typedDuration),
     policy,
+    limitText(region.maxEntryBytes ?? 0, typedSize),
     durability,
     read,
     minInSync,

@@ -3,7 +3,13 @@
 import { parseAddress } from '../../kernel/address.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import { type Bytes, type Duration, parseBytes } from '../../kernel/units.ts'
-import { storeDefaults, WRITE_MODES, type WriteMode } from '../../topology/region-settings.ts'
+import {
+  MAX_ENTRY_BYTES_MIN,
+  POLICIES,
+  storeDefaults,
+  WRITE_MODES,
+  type WriteMode,
+} from '../../topology/region-settings.ts'
 import type { EvictionPolicyName } from '../../topology/topology.ts'
 import { parseTtlMs, refuseUnknown } from './client-options.ts'
 import type { TlsSources } from './tls-options.ts'
@@ -15,6 +21,8 @@ export interface EmbeddedRegion {
   readonly maxEntries?: number
   readonly ttl?: Duration
   readonly policy?: EvictionPolicyName
+  /** An entry with more bytes of key and stored value is evicted as soon as it is written. At least `'4kb'`. */
+  readonly maxEntryBytes?: Bytes
   /** How writes reach the `store` of the region. The cache has no other copy of writes that are not flushed yet. */
   readonly write?: WriteMode
   /** With `write`: the limit on writes that the store does not have yet. Default 64 MiB. */
@@ -82,6 +90,7 @@ export interface EmbeddedRegionSettings {
   readonly maxEntries: number
   readonly ttlMs: number
   readonly policy: EvictionPolicyName
+  readonly maxEntryBytes?: number
   readonly write?: WriteMode
   readonly maxPendingBytes?: number
 }
@@ -98,7 +107,6 @@ const MEMBER_OPTIONS = [
   'insecure',
 ] as const
 const EMBEDDED_OPTIONS = ['regions', 'memory', 'join', ...MEMBER_OPTIONS]
-const POLICIES: readonly string[] = ['lru', 'fifo'] satisfies EvictionPolicyName[]
 const MEMORY_BYTES_MIN = 16 * 1024 * 1024
 
 /** Returns all regions, including `default`. @throws CacheError INVALID_ARGUMENT naming the wrong option. */
@@ -182,11 +190,22 @@ function resolveRegion(region: EmbeddedRegion): EmbeddedRegionSettings {
       `an embedded region needs a name of 1 to 64 characters, not ${JSON.stringify(name)}`,
     )
   const what = `region ${name}`
-  refuseUnknown(region, ['name', 'size', 'maxEntries', 'ttl', 'policy', 'write', 'maxPendingBytes'], what)
+  refuseUnknown(
+    region,
+    ['name', 'size', 'maxEntries', 'ttl', 'policy', 'maxEntryBytes', 'write', 'maxPendingBytes'],
+    what,
+  )
   if (!Number.isSafeInteger(maxEntries) || maxEntries < 0)
     throw invalidArgument(`maxEntries of ${what} is ${maxEntries}; give a count, or 0 for no limit`)
   if (!POLICIES.includes(policy))
-    throw invalidArgument(`policy of ${what} is ${JSON.stringify(policy)}; give 'lru' or 'fifo'`)
+    throw invalidArgument(
+      `policy of ${what} is ${JSON.stringify(policy)}; give one of ${POLICIES.join(', ')}`,
+    )
+  const maxEntryBytes = parseBytes(region.maxEntryBytes ?? 0, `maxEntryBytes of ${what}`)
+  if (maxEntryBytes > 0 && maxEntryBytes < MAX_ENTRY_BYTES_MIN)
+    throw invalidArgument(
+      `maxEntryBytes of ${what} is ${maxEntryBytes}; give ${MAX_ENTRY_BYTES_MIN} or more, or 0 for no limit`,
+    )
   if (write === undefined ? maxPendingBytes !== undefined : !WRITE_MODES.includes(write))
     throw invalidArgument(`write of ${what} is ${JSON.stringify(write)}; give 'through' or 'behind'`)
   const store = write === undefined ? undefined : storeDefaults(write, 1)
@@ -200,5 +219,6 @@ function resolveRegion(region: EmbeddedRegion): EmbeddedRegionSettings {
     maxEntries,
     ttlMs: (ttl === undefined ? 0 : parseTtlMs(ttl)) || (store?.ttlMs ?? 0),
     policy,
+    ...(maxEntryBytes > 0 && { maxEntryBytes }),
   }
 }

@@ -21,7 +21,7 @@ import { Availability } from './availability.ts'
 import { findGroup } from './groups-admin.ts'
 import { checkMemory } from './memory-check.ts'
 import type { MemoryReport } from './memory-reports.ts'
-import { findRegion, withSettings, writeModeOf } from './region-settings.ts'
+import { findRegion, requireAdmission, withSettings, writeModeOf } from './region-settings.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 import {
   copiesToBuild,
@@ -240,6 +240,7 @@ export class AdminService implements Partial<api.AdminApi> {
       { ...DEFAULT_REGION, ...(write && storeDefaults(write, factor)), ...place },
       settings,
     )
+    requireAdmission(this.#topology(), region)
     if (levelOfChange({ kind: 'RegionCreated', region }) > levelOf(this.#topology()))
       throw new CacheError(
         'UNSUPPORTED',
@@ -263,6 +264,7 @@ export class AdminService implements Partial<api.AdminApi> {
           `how a region writes is fixed when it is created: create another region, and drop ${name}`,
         )
       const altered = withSettings(known, settings)
+      requireAdmission(topology, altered)
       if (JSON.stringify(altered) === JSON.stringify(withSettings(known, null))) return []
       return [{ kind: 'RegionAltered', region: { regionId: known.regionId, ...altered } }]
     })

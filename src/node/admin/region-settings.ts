@@ -1,8 +1,10 @@
 /** Applies an operator's settings to a region. Omitted settings keep their value. */
 
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { isSupported, needsAdmission } from '../../topology/feature-levels/features.ts'
 import {
   DURABILITIES,
+  MAX_ENTRY_BYTES_MIN,
   POLICIES,
   READ_KINDS,
   WRITE_MODES,
@@ -23,6 +25,7 @@ export function withSettings(region: Settings, given: RegionSettingsMessage | nu
   return {
     ...(coherent ? { coherent } : {}),
     ...storeSettings(region, settings),
+    ...largestEntry(region, settings),
     name,
     group,
     sizeBytes: count('sizeBytes', settings.sizeBytes, region.sizeBytes, Number.MAX_SAFE_INTEGER),
@@ -33,6 +36,16 @@ export function withSettings(region: Settings, given: RegionSettingsMessage | nu
     read: choice('read', settings.read, region.read, READ_KINDS),
     minInSync: count('minInSync', settings.minInSync, region.minInSync, 7),
   }
+}
+
+/** @throws CacheError UNSUPPORTED if some node could not read the region's policy or its largest entry */
+export function requireAdmission(topology: Topology, region: Settings): void {
+  if (!needsAdmission(region) || isSupported(topology, 'admission')) return
+  const what = region.maxEntryBytes === undefined ? `the policy ${region.policy}` : 'maxEntryBytes'
+  throw new CacheError(
+    'UNSUPPORTED',
+    `${what} can be used once every node runs a release that supports it: finish the upgrade`,
+  )
 }
 
 /** @throws CacheError UNKNOWN_REGION that names the regions */
@@ -67,6 +80,19 @@ function storeSettings(
     throw invalidArgument('the entries of a region with `write` must expire: give a time to live')
   if (maxPendingBytes === 0) throw invalidArgument('maxPendingBytes is 0, which would refuse every write')
   return { write, maxPendingBytes: count('maxPendingBytes', maxPendingBytes, known, Number.MAX_SAFE_INTEGER) }
+}
+
+function largestEntry(
+  { maxEntryBytes: known = 0 }: Settings,
+  given: RegionSettingsMessage,
+): Partial<Settings> {
+  const maxEntryBytes = count('maxEntryBytes', given.maxEntryBytes, known, Number.MAX_SAFE_INTEGER)
+  if (maxEntryBytes === 0) return {}
+  if (maxEntryBytes < MAX_ENTRY_BYTES_MIN)
+    throw invalidArgument(
+      `maxEntryBytes is ${maxEntryBytes}; use ${MAX_ENTRY_BYTES_MIN} or more, or 0 for no limit`,
+    )
+  return { maxEntryBytes }
 }
 
 function count(name: string, given: number | undefined, known: number, max: number): number {

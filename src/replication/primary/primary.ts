@@ -371,7 +371,8 @@ export class Primary {
     const { replica, region, op, body, staged, id, outcome, nowMs } = write
     const valueBytes = staged === undefined ? op.valueEnd - op.valueStart : staged.value.totalBytes
     const budgetBytes = this.#parts.regions.budgetBytes(op.regionId)
-    if (budgetBytes > 0 && valueBytes > budgetBytes) {
+    // An entry above `maxEntryBytes` takes nothing of the budget: it replaces the old one, and is evicted at once.
+    if (budgetBytes > 0 && valueBytes > budgetBytes && valueBytes <= (region.maxEntryBytes ?? valueBytes)) {
       throw new CacheError(
         'VALUE_TOO_LARGE',
         `the value has ${valueBytes} bytes, but this node may hold ${budgetBytes} of region ${region.name}: raise its size`,

@@ -21,6 +21,7 @@
  */
 
 import type { TopologyChange } from '../changes.ts'
+import { isEarlyPolicy, type RegionSettings } from '../region-settings.ts'
 import type { Topology } from '../topology.ts'
 
 /** The level from which a feature may be used. */
@@ -65,6 +66,8 @@ const LEVEL_OF = {
   alerts: 7,
   /** Regions may be linked with those of other clusters: the record names the sites (sites.ts), and the log has imports. */
   sites: 7,
+  /** Regions may have the policies s3-fifo and w-tinylfu, and a largest entry. */
+  admission: 7,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF
@@ -102,10 +105,16 @@ export function isInLevel(level: number, feature: Feature): boolean {
   return level >= LEVEL_OF[feature]
 }
 
+/** Whether the settings need the feature `admission`. */
+export function needsAdmission({ policy, maxEntryBytes }: RegionSettings): boolean {
+  return !isEarlyPolicy(policy) || maxEntryBytes !== undefined
+}
+
 /** The lowest level whose nodes can read the change. */
 export function levelOfChange(change: TopologyChange): number {
   if (change.kind === 'LevelRaised') return change.to
   if ('region' in change && change.region.write !== undefined) return LEVEL_OF.stores
+  if ('region' in change && needsAdmission(change.region)) return LEVEL_OF.admission
   if (change.kind === 'RegionCreated' && change.region.coherent === true) return LEVEL_OF.coherentRegions
   if (change.kind === 'GroupCreated' && change.group.nodes !== undefined) return LEVEL_OF.groupPlacing
   const feature = FEATURE_OF_CHANGE[change.kind]

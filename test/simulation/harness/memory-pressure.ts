@@ -105,7 +105,9 @@ export class MemoryPressure {
     const keys: string[] = []
     while (keys.length < NEWEST) if ((await this.#write()) === undefined) keys.push(`page-${this.#written}`)
     await this.#pause(SETTLE_MS)
-    for (const key of keys)
+    // The other policies keep few entries that nobody has read, but always the newest one.
+    const isLru = this.#planes()[0]?.topology.regions.find(({ name }) => name === PAGES)?.policy === 'lru'
+    for (const key of isLru ? keys : keys.slice(-1))
       if (!(await this.#ports.cache.has(key).catch(() => true)))
         this.#violation('one of the newest pages is gone')
     // While partitions move, shares change faster than writes can fill them.

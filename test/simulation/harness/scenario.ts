@@ -32,6 +32,10 @@ const FIRST_SEED_WITH_RECOVERY = 100_000_000
 /** Two of three seeds from this one on change placement groups. Lower ones are pinned for other things. */
 export const FIRST_REGROUPING_SEED: number = 100_000_000
 
+/** From this one on, the pages of a full cluster have any of these policies. */
+const FIRST_SEED_WITH_ADMISSION = 200_000_000
+const PAGE_POLICIES = ['lru', 's3-fifo', 'w-tinylfu'] as const
+
 export const ANY_SIZE: ScenarioLimits = { nodesMin: 3, nodesMax: 5 }
 
 export interface Scenario {
@@ -170,6 +174,7 @@ export function scenarioOf(seed: number, options: RunOptions): Scenario {
 }
 
 export function regionsOf({
+  seed,
   minInSync,
   replicationFactor,
   loaders,
@@ -177,6 +182,7 @@ export function regionsOf({
   memoryLimitsBytes,
 }: Scenario): NonNullable<TestClusterOptions['regions']> {
   const isFull = memoryLimitsBytes.length > 0
+  const policy = PAGE_POLICIES[seed < FIRST_SEED_WITH_ADMISSION ? 0 : (seed % 7) % 3] ?? 'lru'
   // Within their budgets these regions lose nothing, so their histories hold in a full cluster, too.
   const budget = isFull ? { sizeBytes: 4 * MIB } : {}
   const ofKeys = { minInSync: Math.min(minInSync, replicationFactor), ...budget }
@@ -185,7 +191,7 @@ export function regionsOf({
     { name: 'churn', maxEntries: 12, ttlMs: 0 },
     ...(loaders > 0 ? [{ name: LOADED, ...ofKeys }] : []),
     ...(coherent > 0 ? [{ name: COHERENT, coherent: true, ...budget }] : []),
-    ...(isFull ? [{ name: PAGES }] : []),
+    ...(isFull ? [{ name: PAGES, policy }] : []),
   ]
 }
 

@@ -149,7 +149,7 @@ describe('what YAML reads as something else', () => {
     [
       'a policy that there is not',
       'regions: { r: { policy: lfu } }',
-      '4:25: regions.r.policy is "lfu"; allowed: lru, fifo',
+      '4:25: regions.r.policy is "lfu"; allowed: lru, fifo, s3-fifo, w-tinylfu',
     ],
     ['a unit in words', 'regions: { r: { ttl: 5 min } }', 'Write 5m'],
     ['a number that means two things', 'regions: { r: { ttl: 10.000 } }', 'Write 10000 or 10'],

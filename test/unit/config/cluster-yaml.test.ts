@@ -323,7 +323,7 @@ describe('a mistake', () => {
       'an unknown policy in a map',
       'regions: { r: { policy: { type: lfu } } }',
       '5:33',
-      'regions.r.policy.type is "lfu"; allowed: lru, fifo',
+      'regions.r.policy.type is "lfu"; allowed: lru, fifo, s3-fifo, w-tinylfu',
     ],
     [
       'two ways to say the same',

@@ -183,6 +183,15 @@ const atLevel7: Topology = {
   regions: atLevel6.regions.map((region, i) => (i === 0 ? { ...region, ...WRITES } : region)),
 }
 
+const ADMISSION = { policy: 'w-tinylfu', maxEntryBytes: 100_000 } as const
+const withAdmission: Topology = {
+  ...atLevel7,
+  regions: atLevel7.regions.map((region, i) => ({
+    ...region,
+    ...(i === 0 ? ADMISSION : { policy: 's3-fifo' }),
+  })),
+}
+
 /** The second group has nodes of its own. */
 const withGroups: Topology = {
   ...atLevel7,
@@ -348,6 +357,7 @@ function forClients(record: Topology): Topology {
 export async function topologySamples(): Promise<Sample[]> {
   // It holds the hash of the record that they lead to: the simplest there is, so that no placement is computed.
   const changes: TopologyChange[] = [{ kind: 'RingPaused', paused: false }]
+  const admitting: TopologyChange = { kind: 'RegionAltered', region: { ...region, ...ADMISSION } }
   const failovers = [{ from: node.nodeId, to: owner.nodeId }]
   const failedOver = { ...atLevel7, ring: { ...atLevel7.ring, failovers } }
   const value = draftValue(topology, changes).value ?? new Uint8Array(0)
@@ -399,6 +409,18 @@ export async function topologySamples(): Promise<Sample[]> {
       bytes: encodeTopology(atLevel7, 'client'),
       read: (bytes) => decodeTopology(bytes).regions,
       value: atLevel7.regions,
+    },
+    {
+      name: 'record with admission',
+      bytes: encodeTopology(withAdmission, 'node'),
+      read: decodeTopology,
+      value: withAdmission,
+    },
+    {
+      name: 'changes of admission',
+      bytes: encodeChanges([admitting]),
+      read: decodeChanges,
+      value: [admitting],
     },
     ...WITH_SETTINGS.map((change) => ({
       name: `change ${change.kind} with settings`,

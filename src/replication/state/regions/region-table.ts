@@ -46,15 +46,20 @@ export class RegionTable {
     this.#pendingBytesMax = []
     this.#nextRegionId = topology.nextRegionId
     this.hasCoherent = topology.regions.some((region) => region.coherent)
+    const formerIds = this.ids
     this.ids = topology.regions.map((region) => region.regionId)
     for (const region of topology.regions) {
       this.#regions[region.regionId] = region
       this.#groups[region.regionId] = groupOf(topology, region)
       if (!this.#engine.hasRegion(region.regionId))
         this.#engine.addRegion(region.regionId, { policy: region.policy })
+      this.#engine.setPolicy(region.regionId, region.policy)
+      this.#engine.setEntryBytesMax(region.regionId, region.maxEntryBytes ?? 0)
       const pendingId = pendingRegionOf(region.regionId)
       if (region.write !== undefined && !this.#engine.hasRegion(pendingId)) this.admitDropped(pendingId)
     }
+    // A dropped region gives up its sketch or its ghost queue.
+    for (const id of formerIds) if (this.#regions[id] === undefined) this.#engine.setPolicy(id, 'lru')
   }
 
   get(regionId: number): RegionRecord | undefined {
