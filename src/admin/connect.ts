@@ -1,7 +1,7 @@
 /** Connects the admin client to the machine's clock and network. */
 
 import { AdminChannel } from '../adapters/grpc/admin-channel.ts'
-import { adminServiceOf, loadProtos } from '../adapters/grpc/proto.ts'
+import { loadAdminService } from '../adapters/grpc/proto.ts'
 import { systemClock } from '../adapters/system/clock.ts'
 import { environmentToken } from '../adapters/system/environment-token.ts'
 import { systemRandom } from '../adapters/system/random.ts'
@@ -45,7 +45,7 @@ export async function connectAdmin(options: AdminOptions): Promise<Admin> {
   })
   const sources = resolveTls(options.tls, process.env)
   const tls = sources && new TlsConnector(await CertificateFiles.open(sources))
-  const definition = adminServiceOf(loadProtos())
+  const definition = loadAdminService()
   const ports = { clock: systemClock, scheduler: systemScheduler }
   const tokens = new AdminTokens(settings.token, { ...ports, random: systemRandom })
   const nodes = new EveryNode(

@@ -4,6 +4,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
+import { CertificateFolder, TestAuthority } from '../../scripts/harness/certificates.ts'
 import { systemRandom } from '../../src/adapters/system/random.ts'
 import { connectAdmin } from '../../src/admin/connect.ts'
 import { addSite } from '../../src/admin/sites/add-site.ts'
@@ -22,13 +23,15 @@ const TOKENS = { eu: newToken(systemRandom), us: newToken(systemRandom) }
 const US = `127.0.0.1:${PORTS.us}`
 type Name = keyof typeof PORTS
 
-async function startSite(name: Name) {
+async function startSite(name: Name, tls?: { readonly ca: string; readonly clients: string }) {
   const cluster = await startNodeCluster(PORTS[name], 1, {
+    ...(tls && { tls }),
     auth: { tokens: [{ name: 'ops', hash: hashOfToken(TOKENS[name]), roles: ['admin'] }] },
     regions: { sessions: { sites: { mode: 'copy' } } },
   })
   const auth = { token: TOKENS[name] }
-  const cache = await connect({ ...PATIENT, nodes: cluster.addresses, region: 'sessions', auth })
+  const options = { ...PATIENT, nodes: cluster.addresses, auth, ...(tls && { tls: { ca: tls.ca } }) }
+  const cache = await connect({ ...options, region: 'sessions' })
   let closing: Promise<void> | undefined
   const close = () => (closing ??= cache.close().then(() => cluster.close()))
   onTestFinished(close)
@@ -79,6 +82,12 @@ it('site add asks before it empties, and site sync sends changes until a signal 
   await expect.poll(sync.output).toContain('sessions: synchronizes eu with us')
   const { links } = JSON.parse((await site('eu', 'status -o json')).stdout)
   expect(links).toContainEqual(expect.objectContaining({ from: 'eu', to: 'us', imported: 1, gaps: 0 }))
+  const listed = await runCommand(
+    ['region', 'list', '-o', 'json', '-a', `127.0.0.1:${PORTS.eu}`, ...PATIENT_COMMAND],
+    variablesIn('eu'),
+  )
+  expect(listed.stdout).toContain('"sites"')
+  expect(listed.stdout).not.toContain('"_')
   expect(await sync.stop()).toBe(0)
   expect(sync.output()).toMatch(/stopped\n$/)
 })
@@ -104,6 +113,26 @@ it('the examples of the guide warm a new site and merge a conflict', async () =>
   await expect.poll(() => us.cache.get('cart:1')).toEqual(['coffee', 'tea'])
   await run(warming, { cache: eu.cache, sync, Warmer })
   expect(await us.cache.get('cart:old')).toEqual(['rice'])
+})
+
+it.runIf(isFull)('the commands reach each site with its own certificates', async () => {
+  const secured = async (name: Name) => {
+    const authority = await TestAuthority.create(name)
+    const folder = new CertificateFolder()
+    onTestFinished(() => folder.remove())
+    folder.write({ ca: authority.ca, ...(await authority.node()) })
+    const { ca } = folder.sources
+    return { ca, ...(await startSite(name, { ...folder.sources, clients: 'certificate-or-token' })) }
+  }
+  const [eu, us] = await Promise.all([secured('eu'), secured('us')])
+  const add = [...argsIn('eu', `add us ${US} --as eu --yes`), ...PATIENT_COMMAND]
+  const common = { ...variablesIn('eu'), RINGCACHE_CA: eu.ca }
+  expect((await runCommand(add, common)).stderr).toMatch(/^site us: .*RINGCACHE_SITE_US_CA/s)
+  const own = { ...common, RINGCACHE_SITE_US_CA: us.ca }
+  expect(await runCommand(add, own)).toMatchObject({ code: 0 })
+  launch([MAIN, ...argsIn('eu', 'sync'), ...PATIENT_COMMAND], own)
+  await eu.cache.set('greeting', 'hello')
+  await expect.poll(() => us.cache.get('greeting')).toBe('hello')
 })
 
 it.runIf(isFull)('two sites get over a cut link, a lost site and a rebuilt one', async () => {

@@ -3,19 +3,22 @@
 import { loadSync, type PackageDefinition, type ServiceDefinition } from '@grpc/proto-loader'
 import { protoFolder } from './proto-folder.ts'
 
+/** Messages are plain objects: fields in camel case, enums by name, unset members of a `oneof` omitted. */
+const PLAIN = { longs: Number, enums: String, defaults: true }
+
 /**
- * Messages are plain objects: fields in camel case, enums by name, unset members of a `oneof` omitted.
+ * Each `oneof` has a field that names the member which is set.
  * @param others paths of more files to load
  * @throws CacheError CONFIGURATION when the files are missing
  */
 export function loadProtos(...others: readonly string[]): PackageDefinition {
-  return loadSync(['cache.proto', 'admin.proto', ...others], {
-    includeDirs: [protoFolder()],
-    longs: Number,
-    enums: String,
-    defaults: true,
-    oneofs: true,
-  })
+  const files = ['cache.proto', 'admin.proto', ...others]
+  return loadSync(files, { ...PLAIN, includeDirs: [protoFolder()], oneofs: true })
+}
+
+/** For clients. An optional field counts as a `oneof`, so with `loadProtos` their answers would have fields such as `_sites`. */
+export function loadAdminService(): ServiceDefinition {
+  return adminServiceOf(loadSync('admin.proto', { ...PLAIN, includeDirs: [protoFolder()] }))
 }
 
 export function cacheServiceOf(protos: PackageDefinition): ServiceDefinition {

@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs'
 import { Option } from 'commander'
 import { AdminChannel } from '../../adapters/grpc/admin-channel.ts'
-import { adminServiceOf, loadProtos } from '../../adapters/grpc/proto.ts'
+import { loadAdminService } from '../../adapters/grpc/proto.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import { environmentToken } from '../../adapters/system/environment-token.ts'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
@@ -91,7 +91,7 @@ async function withEveryNode<T>(options: SharedOptions, run: (nodes: EveryNode) 
 }
 
 async function channelOpener(options: SharedOptions): Promise<(address: string) => AdminChannel> {
-  const definition = adminServiceOf(loadProtos())
+  const definition = loadAdminService()
   const tls = await connectorOf(options.config, options.variables)
   return (address) => new AdminChannel(address, definition, tls, () => tokenOfCommand(options))
 }

@@ -92,8 +92,8 @@ class PeerChannels {
   /** @throws CacheError UNAVAILABLE, TIMEOUT, or the error that the node returns */
   async writeParts(address: string, request: WritePartsRequest): Promise<WritePartsReply> {
     const { config, tls, tokens } = this.#host
-    const { adminServiceOf, loadProtos } = await import('../../adapters/grpc/proto.ts')
-    this.#service ??= adminServiceOf(loadProtos())
+    const { loadAdminService } = await import('../../adapters/grpc/proto.ts')
+    this.#service ??= loadAdminService()
     // With this many channels, some lead to nodes that are gone.
     if (this.#channels.size > 2 * config.nodes.length + SPARE_CHANNELS) this.close()
     const channel =
