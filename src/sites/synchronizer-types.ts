@@ -46,7 +46,7 @@ export type SyncSelection =
   | { readonly pattern: string | readonly string[] }
 
 export interface SyncProgress {
-  /** Entries that the other sites, or the broker, have got. */
+  /** Entries that were sent. A site stores none that a change there beats, and counts those that it has to drop as `dropped`. */
   readonly sent: number
   /** Keys without a fresh entry. */
   readonly skipped: number
