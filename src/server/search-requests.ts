@@ -18,7 +18,7 @@ import { May } from '../security/access.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { Opcode, type Operation, TTL_MS_MAX, tagViews } from '../wire/operations.ts'
 import { readAsked } from '../wire/searches.ts'
-import { ANNOUNCEMENT, decode } from '../wire/site-requests.ts'
+import { ANNOUNCEMENT, type Announcement, decode } from '../wire/site-requests.ts'
 import type { CallerAccess } from './caller-access.ts'
 import { Glob } from './glob.ts'
 import type { OperationContext } from './operation-context.ts'
@@ -70,7 +70,11 @@ export class SearchRequests {
       )
       return
     }
-    const isImported = op.opcode === Opcode.invalidateAnnounced && this.#announced(op, body, access)
+    const announcement =
+      op.opcode === Opcode.invalidateAnnounced
+        ? decode(ANNOUNCEMENT, body.subarray(op.patternStart, op.patternEnd))
+        : undefined
+    const isImported = announcement !== undefined && this.#announced(op, announcement, access)
     if (isImported && op.tagCount === 0) {
       const { keySearches, tagStream, sites } = this.#replicator
       keySearches.add(request, tagStream.clearing(sites.require(op.regionId)))
@@ -88,13 +92,13 @@ export class SearchRequests {
       staleMs: Math.min(op.graceMs, TTL_MS_MAX),
       scopes: this.#scopesMarks ? access.keys(op.regionId)?.where(May.delete) : undefined,
       require: isImported ? undefined : this.#deletable(op, access),
+      announcement: sends ? announcement : undefined,
     })
   }
 
   /** Follows the announcement of an invalidation (X11). @returns whether another site has made it */
-  #announced(op: Operation, body: Uint8Array, access: CallerAccess): boolean {
+  #announced(op: Operation, { site, position, mark }: Announcement, access: CallerAccess): boolean {
     const link = this.#replicator.sites.get(op.regionId)
-    const { site, position, mark } = decode(ANNOUNCEMENT, body.subarray(op.patternStart, op.patternEnd))
     // If the members have changed since the announcement, it is an invalidation like any other.
     const isImported = link?.sender(site) !== undefined && site !== link.self.id
     if (isImported && ((access.keys(op.regionId)?.everywhere ?? May.write) & May.write) === 0) {

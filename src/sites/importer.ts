@@ -16,7 +16,7 @@ import { INLINE_VALUE_BYTES_MAX } from '../wire/frames.ts'
 import { DurabilityCode, Opcode } from '../wire/operations.ts'
 import { readCovered } from '../wire/searches.ts'
 import { isAfter, type Origin, type Section } from '../wire/site-changes.ts'
-import { encode, IMPORT_REQUEST, type ImportedSection } from '../wire/site-requests.ts'
+import { encode, IMPORT_REQUEST, type ImportedSection, NO_STAMPS } from '../wire/site-requests.ts'
 import { FAR, rest, restAfter, type Services, type SiteClient } from './site-client.ts'
 import { TagImporter } from './tag-importer.ts'
 
@@ -122,7 +122,7 @@ export class Importer {
     for (const [i, item] of stream.items.entries()) {
       if (item.isSent) continue
       const stamps = item.section.changes.map(({ value }) =>
-        value === undefined ? 0 : this.#tags.stampOf(value),
+        value === undefined ? NO_STAMPS : this.#tags.stampsOf(value),
       )
       if (this.#isFull() || !stamps.every((stamp) => stamp !== undefined)) {
         this.#due.add(stream)

@@ -25,6 +25,8 @@ import { persist, type Services } from './site-client.ts'
 /** The names of one stream are imported as one record. */
 const NAMES_BYTES_MAX = 128 * 1024
 const NAMES_BYTES_MIN = 1024
+/** The stream of tags may keep more, since a gap in it clears the whole region. */
+const TAGS_BYTES_MAX = 1024 * 1024
 /** The memory of a queued section, besides its bytes. */
 const OVERHEAD_BYTES = 256
 
@@ -151,9 +153,10 @@ export class Outbox {
         keepsNames,
       ),
     )
-    // All names together take at most half of the queue, so that collapsing frees much.
+    // All keys together take at most half of the queue, so that collapsing frees much.
     const share = Math.min(NAMES_BYTES_MAX, Math.max(NAMES_BYTES_MIN, bytesMax / 2 / streams))
-    if (names.bytes.length <= share) this.#push(names)
+    const ofTags = stream === streams - 1 ? Math.min(TAGS_BYTES_MAX, bytesMax / 8) : 0
+    if (names.bytes.length <= Math.max(share, ofTags)) this.#push(names)
   }
 }
 

@@ -2,7 +2,7 @@
 
 import { ByteReader } from '../kernel/bytes.ts'
 import { abortedError, CacheError } from '../kernel/errors.ts'
-import { SECTION, type Section, SITE_MESSAGE, type SiteMessage } from '../wire/site-changes.ts'
+import { SECTION, type Section, SITE_MESSAGE, type SiteMessage, tagsOf } from '../wire/site-changes.ts'
 import { decode } from '../wire/site-requests.ts'
 import { Importer } from './importer.ts'
 import type { Services, SiteClient } from './site-client.ts'
@@ -88,6 +88,8 @@ export class Receiver {
           'PROTOCOL_ERROR',
           `a message has the stream ${section.stream}, which does not exist`,
         )
+      // Malformed tags would stop the importer.
+      for (const { value } of section.changes) if (value !== undefined) tagsOf(value)
       sections.push({ section, bytes: r.at - start })
     }
     return { importer: source.importer, sections }

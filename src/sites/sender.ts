@@ -15,7 +15,9 @@ import { Opcode, ReadCode } from '../wire/operations.ts'
 import {
   advanced,
   type Cursor,
+  cursorOf,
   isAfter,
+  later,
   MESSAGE_FORMAT,
   type Position,
   type Section,
@@ -50,6 +52,8 @@ const HEARTBEAT_MS = 1000
 const WAIT_MS = 250
 /** Between two requests, so that changes share messages. */
 const PAUSE_MS = 20
+/** So long values wait for the stream of tags to be read. */
+const TAGS_WAIT_MS = 100
 const FEED_OPTIONS = { timeout: 1500 }
 /** Room in a message for all but its sections. */
 const ENVELOPE_BYTES = 512
@@ -173,6 +177,7 @@ export class Sender {
   async #take(group: readonly Stream[], { wallMs, parts, tagsSeen, conflicts }: FeedAnswer): Promise<void> {
     // The answer of a cluster that has replaced this one says nothing about these streams.
     if (this.#client.membership?.origin.clusterId !== this.#options.membership.origin.clusterId) return
+    await this.#afterInvalidations(group, parts)
     const byStream = new Map(parts.map((part) => [part.place.stream, part]))
     for (const stream of group) {
       const part = byStream.get(stream.place.stream)
@@ -194,6 +199,19 @@ export class Sender {
     for (const cursor of tagsSeen) this.#tagsSeen = advanced(this.#tagsSeen, cursor.site, cursor)
     for (const outbox of this.outboxes.values()) outbox.flush()
     for (const conflict of conflicts) this.#options.conflict(conflict)
+  }
+
+  /** An invalidation that arrived after a value which follows it would remove that value. Another node may have it to tell. */
+  async #afterInvalidations(group: readonly Stream[], parts: readonly FeedPart[]): Promise<void> {
+    const { site, partitionCount } = this.#options.membership.origin
+    const tags = this.#streams[partitionCount]
+    if (tags === undefined || group.includes(tags)) return
+    let seen = START
+    for (const { changes } of parts)
+      for (const { change } of changes)
+        if (change.value?.tagCount) seen = later(seen, cursorOf(change.value.tagsSeen, site) ?? START)
+    for (let ms = 0; ms < TAGS_WAIT_MS && isAfter(seen, tags.sent); ms += PAUSE_MS / 4)
+      await rest(this.#services, PAUSE_MS / 4)
   }
 
   #add(

@@ -1,49 +1,62 @@
 /**
  * Carries out the tag invalidations of one site in another cluster, and gets the stamps for that site's values (X11, X12).
  *
- * Invariant: the cursor of the stream of tags moves only after its invalidations are done. A stamp is asked for after those
- * that have arrived, so that a value is not refused because of one that it had seen.
+ * Invariant: the cursor of the stream of tags moves only after its invalidations are done.
+ *
+ * Stamps are safe at any time. A value waits only where an invalidation that it had seen would refuse or remove it: until that
+ * is done, and the cluster has told its marks.
  */
 
 import { invalidateAnnounced } from '../client/searches/announced-tags.ts'
-import { varint } from '../wire/layouts.ts'
 import { INVALIDATED_TAGS_MAX, Opcode } from '../wire/operations.ts'
 import {
+  advanced,
   type ChangedValue,
-  CURSORS,
   type Cursor,
   covers,
+  hasSeen,
   isAfter,
   type Origin,
+  type Position,
   type Section,
   type SiteChange,
+  tagsOf,
 } from '../wire/site-changes.ts'
 import {
+  ANNOUNCEMENTS_ANSWER,
+  ANNOUNCEMENTS_PLACE,
+  type Announcement,
+  type AnnouncementsAnswer,
+  type AnnouncementsPlace,
   encode,
   readAnswer,
+  type Stamps,
   TAG_IMPORT_ANSWER,
   TAG_IMPORT_REQUEST,
   type TagImportAnswer,
   type TagImportRequest,
 } from '../wire/site-requests.ts'
-import { FAR, persist, type Services, type SiteClient } from './site-client.ts'
+import { ANY, Announcements, nameOf } from './announcements.ts'
+import { FAR, persist, rest, type Services, type SiteClient } from './site-client.ts'
 
-const STAMPS_MAX = 256
-const RECENT_MS = 1000
 /** A request with more bytes of tags would not fit into one frame. */
 const PORTION_BYTES = 32 * 1024
+/** Between two readings of the announcements, while there are new ones. */
+const PAUSE_MS = 50
+/** With more sections waiting, their invalidations share requests. */
+const EARLY_MAX = 64
 
 interface Waiting {
   readonly section: Section
+  /** Resolves after its first search: to true if it needs no second one. */
+  readonly isDoneEarly: Promise<boolean> | false
   done(): void
 }
 
-interface Stamp {
-  readonly seen: readonly Cursor[]
-  /** Undefined until the cluster has answered. */
-  mark: number | undefined
-  /** When a value last needed it. */
-  usedMs: number
+/** Tags that share a request. None: the region is cleared. */
+interface Portion {
+  readonly tags: readonly Uint8Array[]
+  readonly staleMs: number
 }
 
 export class TagImporter {
@@ -51,14 +64,23 @@ export class TagImporter {
   readonly #services: Services
   readonly #origin: Origin
   readonly #stamped: () => void
-  #waiting: Waiting[] = []
+  readonly #waiting: Waiting[] = []
   #isRunning = false
-  /** Resolves once the invalidations that have arrived are done. */
-  #invalidated: Promise<void> = Promise.resolve()
-  readonly #stamps = new Map<string, Stamp>()
-  #latest: Stamp | undefined
+  /** As the cluster has last told it. */
+  #cursor: Position | undefined
+  readonly #announcements = new Announcements()
+  /** By tag: the invalidations that have arrived and whose marks are not known yet, the oldest first. */
+  readonly #pending = new Map<string, Position[]>()
+  /** While the region is cleared for a gap, all values wait. */
+  #clearings = 0
+  /** Of the other sites' invalidations: those that values have seen, and those whose marks are known. */
+  #wanted: readonly Cursor[] = []
+  #known: readonly Cursor[] = []
+  /** Without values, nothing is read. */
+  #hasValues = false
+  #readings = 0
 
-  /** @param stamped called when a stamp has arrived */
+  /** @param stamped called when values that have waited may have their stamps */
   constructor(client: SiteClient, services: Services, origin: Origin, stamped: () => void) {
     this.#client = client
     this.#services = services
@@ -67,46 +89,86 @@ export class TagImporter {
   }
 
   add(section: Section, done: () => void): void {
-    if (section.changes.length === 0) this.#waiting.push({ section, done })
-    else {
-      const own = new Promise<void>((resolve) => this.#waiting.push({ section, done: resolve }))
-      this.#invalidated = own.then(done)
+    for (const { name, position } of section.changes) {
+      const tag = nameOf(name)
+      if (this.#pending.get(tag)?.push(position) === undefined) this.#pending.set(tag, [position])
     }
+    this.#waiting.push({ section, isDoneEarly: this.#invalidateEarly(section), done })
     if (!this.#isRunning) void this.#run()
   }
 
-  /** @returns undefined until the cluster has answered */
-  stampOf({ tagsSeen, tagCount }: ChangedValue): number | undefined {
-    const name = tagsSeen.map(({ site, epoch, sequence }) => `${site}:${epoch}:${sequence}`).join()
-    const nowMs = this.#services.core.clock.nowMs()
-    let stamp = this.#stamps.get(name)
-    if (stamp === undefined) {
-      stamp = { seen: tagsSeen, mark: undefined, usedMs: nowMs }
-      this.#stamps.set(name, stamp)
-      for (const [old, { mark }] of this.#stamps)
-        if (this.#stamps.size > STAMPS_MAX && mark !== undefined) this.#stamps.delete(old)
-      void this.#ask(stamp)
+  /** @returns undefined while the value has to wait */
+  stampsOf(value: ChangedValue): Stamps | undefined {
+    const { site } = this.#origin
+    const { tagsSeen } = value
+    const tags = tagsOf(value).map(nameOf)
+    const ofOthers = tags.length === 0 ? [] : tagsSeen.filter((cursor) => cursor.site !== site)
+    const isKnown = covers(this.#known, ofOthers)
+    if (!this.#hasValues || !(isKnown || covers(this.#wanted, ofOthers))) {
+      this.#hasValues = true
+      this.#wanted = joined(this.#wanted, ofOthers)
+      void this.#read()
     }
-    stamp.usedMs = nowMs
-    if (stamp.mark !== undefined || tagCount > 0) return stamp.mark
-    // An older stamp is safe, and spares a busy link the wait. It costs misses of reads that name tags, and values just after a gap.
-    const latest = this.#latest
-    const isRecent = latest !== undefined && nowMs - latest.usedMs < RECENT_MS
-    return isRecent && covers(tagsSeen, latest.seen) ? latest.mark : undefined
+    const isPending = (tag: string): boolean => {
+      const first = this.#pending.get(tag)?.[0]
+      return first !== undefined && hasSeen(tagsSeen, site, first)
+    }
+    if (!isKnown || this.#clearings > 0 || isPending(ANY) || tags.some(isPending)) return undefined
+    const stamps = this.#announcements.stampsOf(tagsSeen, tags)
+    // It had not seen that invalidation, whose first search may be over before it is announced.
+    return stamps !== undefined && tags.some((tag) => this.#pending.has(tag))
+      ? { ...stamps, ofOwn: 0 }
+      : stamps
   }
 
-  async #ask(stamp: Stamp): Promise<void> {
-    await this.#invalidated
-    const what = {
-      opcode: Opcode.tagStamp,
-      at: 0,
-      request: () => encode(CURSORS, stamp.seen),
-      answer: readAnswer(varint),
+  /**
+   * Removes the entries after one crossing of the link, without waiting for an announcement. Stamps need marks above that of the
+   * announcement, so where values travel a second search follows it.
+   */
+  #invalidateEarly({ to, changes }: Section): Promise<boolean> | false {
+    const cursor = this.#cursor
+    if (cursor === undefined || changes.length === 0 || this.#waiting.length >= EARLY_MAX) return false
+    const announcement = { site: this.#origin.site, position: to, mark: 0 }
+    // The second search makes up for a failure, and reports one that lasts.
+    return this.#invalidate(announcement, portionsOf(changes, cursor)).then(
+      () => this.#client.membership?.sites.mode === 'invalidate',
+      () => false,
+    )
+  }
+
+  async #invalidate(announcement: Announcement, portions: readonly Portion[]): Promise<void> {
+    for (const { tags, staleMs } of portions)
+      await invalidateAnnounced(this.#client.calls, announcement, tags, staleMs, FAR)
+  }
+
+  /** Brings the announcements up to date. */
+  async #read(): Promise<void> {
+    if (!this.#hasValues) return
+    const before = this.#announcements.cursors
+    // The marks of an invalidation follow its announcement, so only the next reading has them.
+    const known = joined(this.#wanted, before)
+    this.#readings++
+    for (let isComplete = false; !isComplete; ) {
+      const { place } = this.#announcements
+      const answer = await persist(this.#services, () => this.#announcedAfter(place))
+      if (answer === undefined) return
+      isComplete = this.#announcements.add(place, answer)
     }
-    stamp.mark = await persist(this.#services, () => this.#client.ask(what, FAR, true))
-    const before = this.#latest?.seen ?? []
-    if (covers(stamp.seen, before) || !covers(before, stamp.seen)) this.#latest = stamp
+    this.#readings--
+    this.#known = joined(this.#known, known)
     this.#stamped()
+    if (!covers(before, this.#announcements.cursors)) void this.#readSoon()
+  }
+
+  async #readSoon(): Promise<void> {
+    await rest(this.#services, PAUSE_MS)
+    if (this.#readings === 0) await this.#read()
+  }
+
+  #announcedAfter(place: AnnouncementsPlace): Promise<AnnouncementsAnswer> {
+    const request = (): Uint8Array => encode(ANNOUNCEMENTS_PLACE, place)
+    const answer = readAnswer(ANNOUNCEMENTS_ANSWER)
+    return this.#client.ask({ opcode: Opcode.announcements, at: 0, request, answer }, FAR, true)
   }
 
   async #run(): Promise<void> {
@@ -117,39 +179,51 @@ export class TagImporter {
         return before !== undefined && (isAfter(section.from, before.to) || isAfter(before.to, section.from))
       })
       const taken = this.#waiting.splice(0, gap < 0 ? this.#waiting.length : gap)
-      const hasMarked = await persist(this.#services, () => this.#import(taken.map(({ section }) => section)))
-      this.#renewStamps(hasMarked === true)
+      const imported = await persist(this.#services, () => this.#import(taken))
+      void imported?.read.then(() => this.#release(taken))
       for (const { done } of taken) done()
     }
     this.#isRunning = false
   }
 
-  /** Stamps stay safe, but fall behind the marks. With each heartbeat the latest is asked for again. */
-  #renewStamps(areOutdated: boolean): void {
-    const latest = this.#latest
-    for (const [name, stamp] of this.#stamps)
-      if (stamp.mark !== undefined && (areOutdated || stamp !== latest)) this.#stamps.delete(name)
-    if (latest !== undefined && !areOutdated) void this.#ask(latest)
+  #release(taken: readonly Waiting[]): void {
+    for (const { name } of taken.flatMap(({ section }) => section.changes)) {
+      const tag = nameOf(name)
+      const positions = this.#pending.get(tag)
+      positions?.shift()
+      if (positions?.length === 0) this.#pending.delete(tag)
+    }
+    this.#stamped()
   }
 
-  /** @param sections one at least, without a gap between them. @returns whether tags were marked */
-  async #import(sections: readonly Section[]): Promise<boolean> {
+  /**
+   * @param taken one at least, without a gap between them
+   * @returns `read` resolves once their marks are known
+   */
+  async #import(taken: readonly Waiting[]): Promise<{ readonly read: Promise<void> }> {
+    const sections = taken.map(({ section }) => section)
     const changes = sections.flatMap((section) => section.changes)
     const { from } = sections[0] as Section
     const { to, asOfMs } = sections.at(-1) as Section
     const restart = changes.findLast(({ kind }) => kind === 'regionRestart')?.position
     const range = { origin: this.#origin, from, to, asOfMs, changes: changes.length, restart }
-    const { cursor, announcement, clears } = await this.#step({ ...range, step: 'begin' })
-    if (announcement === undefined) return false
-    const { calls } = this.#client
-    const fresh = changes.filter(({ kind, position }) => kind === 'regionTag' && isAfter(position, cursor))
-    const portions = clears ? [{ tags: [], staleMs: 0 }] : portionsOf(fresh)
-    for (const { tags, staleMs } of portions)
-      await invalidateAnnounced(calls, announcement, tags, staleMs, FAR)
-    // Its mark would refuse values without tags, too.
-    if (clears) this.#latest = undefined
-    await this.#step({ ...range, step: 'finish' })
-    return true
+    const fits = changes.reduce((bytes, { name }) => bytes + 16 + name.length, 0) <= PORTION_BYTES
+    const named = fits ? changes.map(({ name, position }) => ({ tag: name, position })) : []
+    const { cursor, announcement, clears } = await this.#step({ ...range, step: 'begin', tags: named })
+    this.#cursor = cursor
+    if (announcement === undefined) return { read: this.#read() }
+    const areDone = await Promise.all(taken.map(({ isDoneEarly }) => isDoneEarly))
+    const left = sections.flatMap((section, i) => (areDone[i] === true ? [] : section.changes))
+    let read = Promise.resolve()
+    if (clears) this.#clearings++
+    try {
+      await this.#invalidate(announcement, clears ? [{ tags: [], staleMs: 0 }] : portionsOf(left, cursor))
+      read = this.#read()
+    } finally {
+      if (clears) void read.then(() => this.#clearings--)
+    }
+    await this.#step({ ...range, step: 'finish', tags: [] })
+    return { read }
   }
 
   #step(request: TagImportRequest): Promise<TagImportAnswer> {
@@ -162,11 +236,16 @@ export class TagImporter {
   }
 }
 
-/** Tags that share a request. */
-function portionsOf(changes: readonly SiteChange[]): { tags: Uint8Array[]; staleMs: number }[] {
+function joined(a: readonly Cursor[], b: readonly Cursor[]): readonly Cursor[] {
+  return b.reduce((all, cursor) => advanced(all, cursor.site, cursor), a)
+}
+
+/** The tags that were invalidated after the cursor. */
+function portionsOf(changes: readonly SiteChange[], cursor: Position): Portion[] {
   const open = new Map<number, { tags: Uint8Array[]; staleMs: number; bytes: number }>()
   const portions = []
-  for (const { name, graceMs: staleMs } of changes) {
+  for (const { kind, position, name, graceMs: staleMs } of changes) {
+    if (kind !== 'regionTag' || !isAfter(position, cursor)) continue
     let portion = open.get(staleMs)
     if (
       portion === undefined ||

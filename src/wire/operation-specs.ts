@@ -154,7 +154,7 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   announce: row('sites', { ...SITES, needs: ['delete'] }),
   invalidateAnnounced: row('search', { ...SITES, needs: ['delete'] }),
   importTags: row('sites', IMPORT),
-  tagStamp: row('sites', IMPORT),
+  announcements: row('sites', IMPORT),
   copy: row('sites', { ...SITES, needs: ['read', 'write'] }),
   siteStatus: row('sites', { ...SITES, subject: 'statistics', needs: ['monitor'] }),
   none: row('none', { subject: 'nothing', needs: [] }),

@@ -100,8 +100,8 @@ export const Opcode = {
   invalidateAnnounced: 0x3e,
   /** Announces the tag invalidations of another site, or notes that they are done. */
   importTags: 0x3f,
-  /** Returns the stamp for values of another site. */
-  tagStamp: 0x40,
+  /** Lists the announced tag invalidations, from which values of another site get their stamps. */
+  announcements: 0x40,
   /** Sends an entry to the other sites again. */
   copy: 0x41,
   siteStatus: 0x42,
@@ -517,7 +517,7 @@ export function readOperation(r: ByteReader, op: Operation): void {
     case Opcode.import:
     case Opcode.announce:
     case Opcode.importTags:
-    case Opcode.tagStamp:
+    case Opcode.announcements:
     case Opcode.copy:
     case Opcode.siteStatus:
       op.regionId = r.varint()

@@ -6,6 +6,8 @@
  * first partition.
  */
 
+import { ByteReader } from '../kernel/bytes.ts'
+import { CacheError } from '../kernel/errors.ts'
 import { KEY_BYTES_MAX } from '../kernel/key.ts'
 import {
   blob,
@@ -20,6 +22,7 @@ import {
   uint8,
   varint,
 } from './layouts.ts'
+import { TAG_BYTES_MAX, TAGS_MAX } from './operations.ts'
 
 /** A record in a log. Epochs are compared first, since sequences start again after a loss. */
 export interface Position {
@@ -246,4 +249,14 @@ export const SITE_MESSAGE: Layout<SiteMessage> = struct<SiteMessage>({
 /** A change without a value, a time or anything that it had seen. */
 export function removal(kind: ChangeKind, name: Uint8Array, position: Position, graceMs = 0): SiteChange {
   return { kind, position, timeMs: 0, seen: [], name, expiresAtMs: 0, graceMs, value: undefined }
+}
+
+/** @throws CacheError PROTOCOL_ERROR */
+export function tagsOf({ tagCount, tags }: ChangedValue): Uint8Array[] {
+  if (tagCount === 0 && tags.length === 0) return []
+  const r = new ByteReader(tags)
+  const all = Array.from({ length: tagCount }, () => r.blob())
+  if (tagCount > TAGS_MAX || r.remaining > 0 || all.some((tag) => tag.length > TAG_BYTES_MAX))
+    throw new CacheError('PROTOCOL_ERROR', 'the tags of a value are malformed')
+  return all
 }

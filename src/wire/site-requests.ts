@@ -12,6 +12,7 @@ import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import {
   atEnd,
   blob,
+  checked,
   choice,
   flag,
   type Layout,
@@ -22,6 +23,7 @@ import {
   uint8,
   varint,
 } from './layouts.ts'
+import { TAG_BYTES_MAX } from './operations.ts'
 import type { AskedPartition } from './searches.ts'
 import {
   CURSORS,
@@ -105,12 +107,22 @@ export interface FeedAnswer {
   readonly conflicts: readonly SiteConflict[]
 }
 
+/** Of a value: no invalidation that it had not seen has a mark up to these. */
+export interface Stamps {
+  /** For the tags that it carries. */
+  readonly ofOwn: number
+  /** For all other tags. It is stored with this one. */
+  readonly ofOthers: number
+}
+
+export const NO_STAMPS: Stamps = { ofOwn: 0, ofOthers: 0 }
+
 export interface ImportedSection {
   readonly section: Section
   /** Whether no earlier section of its stream is under way, so that a missing range is a gap. */
   readonly isFirst: boolean
-  /** For each change with a value: no tag that it had not seen has a mark up to this one. */
-  readonly stamps: readonly number[]
+  /** For each change. */
+  readonly stamps: readonly Stamps[]
 }
 
 export interface ImportRequest {
@@ -130,6 +142,8 @@ export interface TagImportRequest {
   readonly changes: number
   /** The last `regionRestart` among the changes. */
   readonly restart: Position | undefined
+  /** Of the changes, with `begin`. None if they are too many. */
+  readonly tags: readonly { readonly tag: Uint8Array; readonly position: Position }[]
 }
 
 /** An invalidation that the stream of tags has recorded. The marks of its tags must exceed `mark`. */
@@ -148,6 +162,22 @@ export interface TagImportAnswer {
   readonly clears: boolean
 }
 
+/** How far the announcements have been read. The record counts within its generation only. */
+export interface AnnouncementsPlace {
+  readonly generation: number
+  readonly record: number
+}
+
+export interface AnnouncementsAnswer {
+  readonly place: AnnouncementsPlace
+  /** For each site, the last announcement that may have left the backlog. */
+  readonly lost: readonly Cursor[]
+  /** An empty tag stands for any. */
+  readonly announced: readonly { readonly announcement: Announcement; readonly tag: Uint8Array }[]
+  /** The highest mark. Undefined: more is to be read. */
+  readonly highest: number | undefined
+}
+
 export interface AnnounceRequest {
   readonly staleMs: number
   readonly tags: readonly Uint8Array[]
@@ -164,6 +194,12 @@ export interface CopyAnswer {
 }
 
 const PLACE = struct<FeedPlace>({ stream: varint, read: POSITION, record: varint, partitionEpoch: varint })
+const STAMPS = struct<Stamps>({ ofOwn: varint, ofOthers: varint })
+const TAG = checked(
+  blob,
+  (tag) => tag.length <= TAG_BYTES_MAX,
+  (tag) => `a tag of ${tag.length} bytes`,
+)
 const RIVAL = struct<RivalValue>({ site: text(64), timeMs: varint, codec: uint8, bytes: blob })
 
 export const FEED_REQUEST: Layout<FeedRequest> = struct<FeedRequest>({
@@ -199,7 +235,7 @@ export const IMPORT_REQUEST: Layout<ImportRequest> = struct<ImportRequest>({
   origin: ORIGIN,
   partitions: list(struct<AskedPartition>({ partition: varint, partitionEpoch: varint }), 'partitions'),
   sections: list(
-    struct<ImportedSection>({ section: SECTION, isFirst: flag, stamps: list(varint, 'stamps') }),
+    struct<ImportedSection>({ section: SECTION, isFirst: flag, stamps: list(STAMPS, 'stamps') }),
     'sections',
   ),
 })
@@ -212,6 +248,7 @@ export const TAG_IMPORT_REQUEST: Layout<TagImportRequest> = struct<TagImportRequ
   asOfMs: varint,
   changes: varint,
   restart: optional(POSITION),
+  tags: list(struct<TagImportRequest['tags'][number]>({ tag: TAG, position: POSITION }), 'tags', 2048),
 })
 
 export const ANNOUNCEMENT: Layout<Announcement> = struct<Announcement>({
@@ -224,6 +261,21 @@ export const TAG_IMPORT_ANSWER: Layout<TagImportAnswer> = struct<TagImportAnswer
   cursor: POSITION,
   announcement: optional(ANNOUNCEMENT),
   clears: flag,
+})
+
+export const ANNOUNCEMENTS_PLACE: Layout<AnnouncementsPlace> = struct<AnnouncementsPlace>({
+  generation: varint,
+  record: varint,
+})
+
+export const ANNOUNCEMENTS_ANSWER: Layout<AnnouncementsAnswer> = struct<AnnouncementsAnswer>({
+  place: ANNOUNCEMENTS_PLACE,
+  lost: CURSORS,
+  announced: list(
+    struct<AnnouncementsAnswer['announced'][number]>({ announcement: ANNOUNCEMENT, tag: TAG }),
+    'announcements',
+  ),
+  highest: optional(varint),
 })
 
 export const ANNOUNCE_REQUEST: Layout<AnnounceRequest> = struct<AnnounceRequest>({

@@ -140,7 +140,7 @@ export class RequestMaker {
       case Opcode.import:
       case Opcode.announce:
       case Opcode.importTags:
-      case Opcode.tagStamp:
+      case Opcode.announcements:
       case Opcode.copy:
       case Opcode.siteStatus:
         writeOperationStart(w, opcode, 0, timeoutMs)

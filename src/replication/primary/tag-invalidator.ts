@@ -8,6 +8,8 @@
 
 import { type EntryIndex, Freshness, type MarkScope } from '../../engine/engine.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
+import { hasSeen } from '../../wire/site-changes.ts'
+import type { Announcement } from '../../wire/site-requests.ts'
 import { EffectKind, writeInvalidation } from '../log/effects.ts'
 import type { ReplicationLog } from '../log/replication-log.ts'
 import type { Replica } from '../state/replicas/replica.ts'
@@ -28,6 +30,8 @@ export interface TagRequest extends SearchRequest {
   readonly scopes: readonly MarkScope[] | undefined
   /** @throws CacheError if the caller may not delete the entry. Undefined: it may delete all */
   readonly require: ((entry: EntryIndex) => void) | undefined
+  /** In a region with other sites. */
+  readonly announcement: Announcement | undefined
 }
 
 /** Most records of one visit. */
@@ -69,16 +73,25 @@ export class TagInvalidator {
         next = 0
         isFound = false
       }
+      const travels = this.#isOvertaken(replica, request)
       for (let matches = 0; next < tags.length; next++) {
         const tag = tags[next] as Uint8Array
-        if (!engine.mayBeTagged(visited, hashes[next] as number) || !this.#matches(replica, request, tag))
-          continue
+        const isMatch =
+          engine.mayBeTagged(visited, hashes[next] as number) && this.#matches(replica, request, tag)
+        if (!isMatch && !travels) continue
         if (matches++ === MATCHES_PER_VISIT || !tagSweeps.makeRoom(replica)) return 'again'
-        this.#log(replica, request, tag)
+        this.#log(replica, request, tag, travels)
         isFound = true
       }
       return isFound ? 'found' : 'none'
     }
+  }
+
+  /** Whether an older entry may have been copied to other sites since the announcement, as if it had seen it (X12). */
+  #isOvertaken(replica: Replica, { region, announcement }: TagRequest): boolean {
+    if (announcement === undefined) return false
+    const { seenByCopy } = this.#parts.links.horizon(replica, region.regionId, false)
+    return hasSeen(seenByCopy, announcement.site, announcement.position)
   }
 
   /** Stale and hidden entries count: they may have to end sooner. @throws what `require` throws */
@@ -96,11 +109,12 @@ export class TagInvalidator {
     return entries.some((entry) => this.#findsStale || engine.isFresh(entry, nowMs))
   }
 
-  #log(replica: Replica, { region, staleMs }: TagRequest, tag: Uint8Array): void {
+  #log(replica: Replica, { region, staleMs }: TagRequest, tag: Uint8Array, travels: boolean): void {
     const { log, shipping, tagSweeps } = this.#parts
     const nowMs = log.timeMs(replica)
     const settled = tagSweeps.settled(replica)
     log.effect.clear()
+    if (travels) log.notes.own(log.effect, replica.partition, region.regionId, 'tag')
     writeInvalidation(
       log.effect,
       EffectKind.tagMatched,

@@ -10,12 +10,12 @@ import { Outcome } from '../../replication/state/clients/outcome.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
 import type { Link } from '../../replication/state/sites/link.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
-import { varint } from '../../wire/layouts.ts'
 import { Opcode, type Operation, TAG_BYTES_MAX, TTL_MS_MAX } from '../../wire/operations.ts'
-import { CURSORS } from '../../wire/site-changes.ts'
 import {
   ANNOUNCE_REQUEST,
   ANNOUNCEMENT,
+  ANNOUNCEMENTS_ANSWER,
+  ANNOUNCEMENTS_PLACE,
   answerOf,
   COPY_ANSWER,
   COPY_REQUEST,
@@ -112,8 +112,10 @@ export class SiteRequests {
     const { tagStream } = this.#ports.replicator
     if (replica.partition !== link.partitionOf(link.tagStream))
       throw invalidArgument("the stream of tags is in the region's first partition")
-    if (opcode === Opcode.tagStamp)
-      return answerOf(varint, tagStream.stamp(replica, link, decode(CURSORS, request)))
+    if (opcode === Opcode.announcements) {
+      const place = decode(ANNOUNCEMENTS_PLACE, request)
+      return answerOf(ANNOUNCEMENTS_ANSWER, tagStream.announcements(replica, link, place))
+    }
     if (opcode === Opcode.importTags) {
       const step = decode(TAG_IMPORT_REQUEST, request)
       return answerOf(TAG_IMPORT_ANSWER, tagStream.import(replica, link, link.admit(step.origin), step))
@@ -155,6 +157,8 @@ export class SiteRequests {
       answer.complete()
       return
     }
+    if (engine.tagCount(entry) > 0)
+      replicator.sites.horizon(replica, regionId, false).seenByCopy = link.tagsSeen
     log.effect.clear()
     log.notes.own(log.effect, replica.partition, regionId, 'copy')
     writeNamed(log.effect, EffectKind.unchanged, regionId, key)

@@ -86,7 +86,7 @@ const PARTS: Readonly<Record<number, readonly Part[]>> = {
   [Opcode.import]: [...PLACE, 'value'],
   [Opcode.announce]: [...PLACE, 'value'],
   [Opcode.importTags]: [...PLACE, 'value'],
-  [Opcode.tagStamp]: [...PLACE, 'value'],
+  [Opcode.announcements]: [...PLACE, 'value'],
   [Opcode.copy]: [...PLACE, 'value'],
   [Opcode.siteStatus]: [...PLACE, 'value'],
   [Opcode.importUploaded]: [...WRITE, 'pattern', { u32: 'uploadId' }],

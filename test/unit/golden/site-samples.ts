@@ -102,7 +102,9 @@ export const SITE_LAYOUTS: readonly LayoutSample[] = [
   sample('import request', wire.IMPORT_REQUEST, {
     origin,
     partitions: [{ partition: 7, partitionEpoch: 5 }],
-    sections: [{ section: { ...section, changes: [change] }, isFirst: true, stamps: [9] }],
+    sections: [
+      { section: { ...section, changes: [change] }, isFirst: true, stamps: [{ ofOwn: 9, ofOthers: 8 }] },
+    ],
   }),
   sample('tag import request', wire.TAG_IMPORT_REQUEST, {
     origin,
@@ -112,8 +114,16 @@ export const SITE_LAYOUTS: readonly LayoutSample[] = [
     asOfMs: timeMs,
     changes: 2,
     restart: position,
+    tags: [{ tag: bytes('news'), position }],
   }),
   sample('tag import answer', wire.TAG_IMPORT_ANSWER, { cursor: from, announcement, clears: true }),
+  sample('announcements request', wire.ANNOUNCEMENTS_PLACE, { generation: 5, record: 12 }),
+  sample('announcements answer', wire.ANNOUNCEMENTS_ANSWER, {
+    place: { generation: 5, record: 13 },
+    lost: seen,
+    announced: [{ announcement, tag: bytes('news') }],
+    highest: 10,
+  }),
   sample('announce request', wire.ANNOUNCE_REQUEST, { staleMs: 500, tags: [bytes('news')] }),
   sample('copy request', wire.COPY_REQUEST, { key: bytes('key'), mayBeLarge: true }),
   sample('copy answer', wire.COPY_ANSWER, { outcome: 'large', bytes: 70_000 }),
@@ -145,7 +155,7 @@ function requests(): Sample[] {
     for (const number of last) w.uint32(number)
     return { name: `REQUEST ${name}`, bytes: w.bytes.slice(FRAME_HEADROOM, w.length) }
   }
-  const plain = ['feed', 'import', 'announce', 'importTags', 'tagStamp', 'copy', 'siteStatus'] as const
+  const plain = ['feed', 'import', 'announce', 'importTags', 'announcements', 'copy', 'siteStatus'] as const
   return [
     ...plain.map((name) => request(name, 0, [4, 5, 7])),
     request('importUploaded', 0, [4, 5, 1, 0x6b, 8], [6]),

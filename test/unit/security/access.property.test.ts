@@ -180,7 +180,7 @@ function mayDo(
     case Opcode.import:
     case Opcode.importUploaded:
     case Opcode.importTags:
-    case Opcode.tagStamp:
+    case Opcode.announcements:
       return onAll('write', '') && onAll('delete', '')
     case Opcode.feed:
       return onAll('read', '') && onAll('write', '') && onAll('delete', '')

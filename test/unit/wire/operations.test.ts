@@ -248,7 +248,7 @@ const OWN_BODIES: ReadonlyMap<Opcode, OwnBody> = new Map([
   [Opcode.import, SITE_REQUEST],
   [Opcode.announce, SITE_REQUEST],
   [Opcode.importTags, SITE_REQUEST],
-  [Opcode.tagStamp, SITE_REQUEST],
+  [Opcode.announcements, SITE_REQUEST],
   [Opcode.copy, SITE_REQUEST],
   [Opcode.siteStatus, SITE_REQUEST],
   [

@@ -7,12 +7,12 @@
  */
 
 import { type EntryIndex, Freshness, NO_ENTRY } from '../../../engine/engine.ts'
-import { ByteReader, ByteWriter } from '../../../kernel/bytes.ts'
+import { ByteWriter } from '../../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../../kernel/errors.ts'
 import { keeps, type Rule } from '../../../kernel/rule-switch.ts'
 import type { SiteMember } from '../../../topology/sites.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../../wire/frames.ts'
-import { TAG_BYTES_MAX, TAGS_MAX, TTL_MS_MAX } from '../../../wire/operations.ts'
+import { TTL_MS_MAX } from '../../../wire/operations.ts'
 import { Status } from '../../../wire/results.ts'
 import {
   type ChangedValue,
@@ -24,8 +24,15 @@ import {
   type Section,
   type SiteChange,
   START,
+  tagsOf,
 } from '../../../wire/site-changes.ts'
-import { decode, IMPORT_REQUEST, type ImportedSection } from '../../../wire/site-requests.ts'
+import {
+  decode,
+  IMPORT_REQUEST,
+  type ImportedSection,
+  NO_STAMPS,
+  type Stamps,
+} from '../../../wire/site-requests.ts'
 import type { LogShipping } from '../../followers/log-shipping.ts'
 import type { StagedValue } from '../../large-values/large-value-sender.ts'
 import { EffectKind, writeBatch, writeInvalidation, writeSetStart } from '../../log/effects.ts'
@@ -70,7 +77,7 @@ interface Arrival {
   readonly change: SiteChange
   readonly note: Note
   readonly entry: EntryIndex
-  readonly stamp: number
+  readonly stamps: Stamps
 }
 
 export class Imports {
@@ -173,7 +180,7 @@ export class Imports {
   }
 
   /** Logs changes and moves the cursor. The cursor comes first: if there is no memory for it, nothing has changed. */
-  #log(run: Import, position: Position, changes: readonly SiteChange[], stamps: readonly number[]): void {
+  #log(run: Import, position: Position, changes: readonly SiteChange[], stamps: readonly Stamps[]): void {
     const { log, shipping, tagSweeps, expiryAndEviction } = this.#parts
     const { replica, link, origin, nowMs } = run
     const tags = changes.filter(({ kind }) => kind === 'tag').length
@@ -185,7 +192,7 @@ export class Imports {
       const { kind, timeMs, seen } = change
       const note = { ...EMPTY_NOTE, site: origin.id, kind, position, timeMs, seen }
       writeNote(w, note)
-      this.#decide(run, change, note, stamps[i] ?? 0)
+      this.#decide(run, change, note, stamps[i] ?? NO_STAMPS)
     }
     const staged = run.isStaged ? run.staged : undefined
     run.isStaged = false
@@ -197,7 +204,7 @@ export class Imports {
   }
 
   /** Writes exactly one effect. */
-  #decide(run: Import, change: SiteChange, note: Note, stamp: number): void {
+  #decide(run: Import, change: SiteChange, note: Note, stamps: Stamps): void {
     const { engine, fillLeases, tagSweeps } = this.#parts
     const { replica, link, nowMs } = run
     const { regionId } = link.region
@@ -217,7 +224,7 @@ export class Imports {
     }
     const hash = engine.hashKey(regionId, name, 0, name.length)
     const entry = engine.find(replica.partition, regionId, hash, name, 0, name.length)
-    const arrival = { change, note, entry, stamp }
+    const arrival = { change, note, entry, stamps }
     // What a client loads now may be older than the change.
     if (kind !== 'expiry' && this.#keeps('site-import-ends-loads'))
       fillLeases.written(replica.partition, hash)
@@ -271,13 +278,13 @@ export class Imports {
   /** X5, X6 */
   #value(run: Import, arrival: Arrival, value: ChangedValue): void {
     const { engine, brokenRules } = this.#parts
-    const { change, note, entry, stamp } = arrival
+    const { change, note, entry, stamps } = arrival
     const { link } = run
     const tags = tagsOf(value)
     const backlog = this.#unseen(run, change)
     const isUnsure = !backlog.areKnown(change) && this.#keeps('site-unsure-drops')
     const isInvalidated =
-      isOutdated(this.#parts, link, change.name, tags, stamp) && this.#keeps('site-tags-bar-values')
+      isOutdated(this.#parts, link, change.name, tags, stamps.ofOwn) && this.#keeps('site-tags-bar-values')
     if (isUnsure || isInvalidated || !this.#fits(run, change, value)) {
       run.arrivals.dropped++
       // A copy outdates nothing.
@@ -316,14 +323,14 @@ export class Imports {
     return memory.limitBytes - memory.totalBytes >= 2 * (this.#effects.length + bytes) + BATCH_SLACK_BYTES
   }
 
-  #store(run: Import, { change, stamp }: Arrival, value: ChangedValue): void {
+  #store(run: Import, { change, stamps }: Arrival, value: ChangedValue): void {
     const { name, timeMs, graceMs } = change
     const { nowMs, staged } = run
     const endMs = endOf(run, change)
     const fields = {
       codec: value.codec,
       createdAtMs: Math.max(0, Math.min(nowMs, timeMs + run.offsetMs)),
-      stamp: value.isOld ? 0 : Math.min(stamp, this.#parts.engine.marks.highest),
+      stamp: value.isOld ? 0 : Math.min(stamps.ofOthers, this.#parts.engine.marks.highest),
       expiresAtMs: Number.isFinite(endMs) ? endMs : 0,
       graceMs: Math.min(graceMs, TTL_MS_MAX),
       tagCount: value.tagCount,
@@ -402,13 +409,4 @@ function writerOf(
 function endOf({ nowMs, offsetMs }: Import, { expiresAtMs }: SiteChange): number {
   if (expiresAtMs === 0) return Number.POSITIVE_INFINITY
   return Math.max(1, Math.min(expiresAtMs + offsetMs, nowMs + 2 * TTL_MS_MAX))
-}
-
-/** @throws CacheError PROTOCOL_ERROR */
-function tagsOf({ tagCount, tags }: ChangedValue): Uint8Array[] {
-  const r = new ByteReader(tags)
-  const all = Array.from({ length: tagCount }, () => r.blob())
-  if (tagCount > TAGS_MAX || r.remaining > 0 || all.some((tag) => tag.length > TAG_BYTES_MAX))
-    throw new CacheError('PROTOCOL_ERROR', 'the tags of a value are malformed')
-  return all
 }

@@ -5,26 +5,19 @@
  * other. That holds for those of this site and for those that arrive. The record has a mark, and the search marks the tags
  * above it.
  *
- * An arriving value says which announcements it had seen. Its *stamp* is the mark of the first one that it had not, so the
- * table of marks refuses it, and hides it from reads that name tags, exactly as it does with a load that began back then.
+ * An arriving value says which announcements it had seen, and its importer turns that into *stamps* (sites/announcements.ts).
+ * The table of marks then refuses it, and hides it from reads that name tags, exactly as it does with a load that began back then.
  */
 
 import { Freshness } from '../../../engine/engine.ts'
 import { ByteWriter } from '../../../kernel/bytes.ts'
 import { keeps } from '../../../kernel/rule-switch.ts'
 import type { SiteMember } from '../../../topology/sites.ts'
-import {
-  type Cursor,
-  covers,
-  cursorOf,
-  hasSeen,
-  isAfter,
-  isOfTagStream,
-  type Position,
-  START,
-} from '../../../wire/site-changes.ts'
+import { cursorOf, isAfter, isOfTagStream, START } from '../../../wire/site-changes.ts'
 import type {
   Announcement,
+  AnnouncementsAnswer,
+  AnnouncementsPlace,
   AnnounceRequest,
   TagImportAnswer,
   TagImportRequest,
@@ -34,7 +27,6 @@ import { EffectKind, writeBatch } from '../../log/effects.ts'
 import type { ReplicationLog } from '../../log/replication-log.ts'
 import { EMPTY_NOTE, NO_BYTES, notedEffects, writeNamed, writeNote } from '../../log/site-notes.ts'
 import type { NodeState } from '../../state/node-state.ts'
-import { NO_RECORD } from '../../state/replicas/backlog.ts'
 import type { Replica } from '../../state/replicas/replica.ts'
 import type { Link } from '../../state/sites/link.ts'
 import type { Visit } from '../searches.ts'
@@ -48,8 +40,9 @@ export interface TagStreamParts extends NodeState {
 const ANY_TAG = NO_BYTES
 /** A row in the table of marks that nothing reads. It takes the mark of an announcement to the other nodes. */
 const ANNOUNCED = [0]
-/** Places from which the backlog is searched for announcements. */
-const SCANS_MAX = 4
+/** An answer with announcements ends after so many records, or bytes. */
+const PAGE_RECORDS = 10_000
+const PAGE_BYTES = 128 * 1024
 
 export class TagStream {
   readonly #parts: TagStreamParts
@@ -90,9 +83,13 @@ export class TagStream {
     this.#effects.clear()
     if (step === 'begin' && isNew && (clears || request.changes > 0)) {
       const mark = this.#nextMark()
-      writeNote(this.#effects, { ...EMPTY_NOTE, site, kind: 'regionTag', position: to, mark })
-      writeNamed(this.#effects, EffectKind.unchanged, regionId, ANY_TAG)
-      this.#append(replica, 1)
+      const fresh = request.tags.filter(({ position }) => isAfter(position, cursor))
+      const tags = clears || fresh.length === 0 ? [{ tag: ANY_TAG, position: to }] : fresh
+      for (const { tag, position } of tags) {
+        writeNote(this.#effects, { ...EMPTY_NOTE, site, kind: 'regionTag', position, mark })
+        writeNamed(this.#effects, EffectKind.unchanged, regionId, tag)
+      }
+      this.#append(replica, tags.length)
       return { cursor, announcement: { site, position: to, mark }, clears }
     }
     if (isNew || known === undefined) {
@@ -105,32 +102,42 @@ export class TagStream {
     return { cursor, announcement: undefined, clears: false }
   }
 
-  /** The stamp of values that had seen these announcements. It stays valid, since later ones get higher marks. */
-  stamp(replica: Replica, link: Link, seen: readonly Cursor[]): number {
+  /** A page of the announcements in the backlog. Those that are logged later get higher marks. */
+  announcements(replica: Replica, link: Link, asked: AnnouncementsPlace): AnnouncementsAnswer {
     const { links, log, engine } = this.#parts
     const { backlog } = log
-    const { lost, scans } = links.knownHorizon(replica, link, true)
-    const isUnseen = (site: number, position: Position): boolean =>
-      link.sender(site) !== undefined && !hasSeen(seen, site, position)
-    if (lost.some((cursor) => isUnseen(cursor.site, cursor))) return 0
-    let record = replica.firstRecord
-    for (const scan of scans.values())
-      if (scan.record > record && covers(seen, scan.seen)) record = scan.record
-    let stamp: number | undefined
-    while (record >= backlog.first) {
-      stamp = notedEffects(backlog, record).find(
-        ({ note, effect }) =>
-          effect.regionId === link.region.regionId &&
-          isOfTagStream(note.kind) &&
-          isUnseen(note.site, note.position),
-      )?.note.mark
-      if (stamp !== undefined || backlog.next(record) === NO_RECORD) break
+    // Both only rise. Records are numbered by each node, and former members do not count.
+    const generation = replica.partitionEpoch + link.sites.version
+    let last = asked.generation === generation ? asked.record - 1 : -1
+    const isKept =
+      last >= Math.max(replica.firstRecord, backlog.first) &&
+      last < backlog.end &&
+      backlog.partition(last) === replica.partition
+    let record = isKept ? backlog.next(last) : replica.firstRecord
+    const announced = []
+    for (
+      let left = PAGE_RECORDS, bytes = 0;
+      record >= backlog.first && left > 0 && bytes < PAGE_BYTES;
+      left--
+    ) {
+      const noted = backlog.firstByte(record) === EffectKind.batch ? notedEffects(backlog, record) : []
+      for (const { note, effect, bytes: view } of noted) {
+        const isOfRegion = isOfTagStream(note.kind) && effect.regionId === link.region.regionId
+        if (!isOfRegion || link.sender(note.site) === undefined) continue
+        announced.push({ announcement: note, tag: view.subarray(effect.keyStart, effect.keyEnd) })
+        bytes += 24 + effect.keyEnd - effect.keyStart
+      }
+      last = record
       record = backlog.next(record)
     }
-    scans.set(record, { seen, record })
-    for (const oldest of scans.keys())
-      if (scans.size > SCANS_MAX * link.sites.members.length) scans.delete(oldest)
-    return stamp ?? engine.marks.highest
+    return {
+      place: { generation, record: last + 1 },
+      lost: links
+        .knownHorizon(replica, link, true)
+        .lost.filter(({ site }) => link.sender(site) !== undefined),
+      announced,
+      highest: record < backlog.first ? engine.marks.highest : undefined,
+    }
   }
 
   /** For a search that stands for invalidations which are lost: it clears the region, and refuses older values. */

@@ -1,0 +1,195 @@
+/** Two sites on an ordinary day: what applications and operators do every day must cost no values. */
+
+import { expect, test } from 'vitest'
+import type { Cache } from '../../../src/client/cache.ts'
+import { invalidateAnnounced } from '../../../src/client/searches/announced-tags.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
+import { direct, type Synchronizer, synchronizer } from '../../../src/sites/index.ts'
+import { SiteClient } from '../../../src/sites/site-client.ts'
+import type { TestClusterOptions } from '../../../src/testing/test-cluster.ts'
+import type { SiteMode } from '../../../src/topology/sites.ts'
+import { Opcode } from '../../../src/wire/operations.ts'
+import { ANNOUNCE_REQUEST, ANNOUNCEMENT, encode, readAnswer } from '../../../src/wire/site-requests.ts'
+import { type LinkedSite, linkedSites } from '../../support/linked-sites.ts'
+import { isFull } from '../../support/test-size.ts'
+
+const DELAY_MS = 100
+
+async function farApart(cluster: TestClusterOptions, mode: SiteMode = 'copy') {
+  const linked = await linkedSites(['eu', 'us'], {
+    cluster: { nodes: 3, network: { slowShare: 0 }, ...cluster },
+    sites: { mode },
+  })
+  const { eu, us, run, settle } = linked
+  const { network } = eu.cluster
+  const synchronizers = new Map<LinkedSite, Synchronizer>()
+  /** Replaces the synchronizer of the site, as a new release of the application does. */
+  const deploy = async (site: LinkedSite): Promise<void> => {
+    const other = site === eu ? us : eu
+    await (synchronizers.get(site) ?? site.sync).close()
+    const far = await site.cluster.connect(
+      { nodes: other.cluster.nodes.map(({ address }) => address) },
+      'far',
+    )
+    for (const { host } of other.cluster.nodes) {
+      network.delay(`${site.name}-far`, host.name, DELAY_MS)
+      network.delay(host.name, `${site.name}-far`, DELAY_MS)
+    }
+    const options = { bus: direct({ [other.name]: far }), onError: () => {} }
+    synchronizers.set(site, await synchronizer(site.cache, options))
+  }
+  for (const site of [eu, us]) await run(deploy(site))
+  await settle()
+  return { ...linked, deploy }
+}
+
+test('with one invalidation in 100 calls in both sites, tagged values arrive and stay', async () => {
+  const { eu, us, run, settle } = await farApart({ node: { partitionCount: 64 } })
+  const { time } = eu.cluster
+  const rounds = isFull ? 40 : 8
+  const lags: number[] = []
+  const watch = await run(us.cache.watch<number>({ pattern: 'eu:*' }))
+  void (async () => {
+    for await (const change of watch)
+      if (change.type === 'set') lags.push(time.monotonicMs() - (change.value ?? 0))
+  })()
+  const work = async ({ name, cache }: LinkedSite): Promise<string[]> => {
+    const keys: string[] = []
+    const set = (tag: string) => {
+      keys.push(`${name}:${keys.length}`)
+      return cache.set(keys.at(-1) ?? '', time.monotonicMs(), { tags: [tag, 'all'] })
+    }
+    for (let round = 0; round < rounds; round++) {
+      // The page of a product whose price has changed is rendered again at once.
+      await cache.invalidateTags(`${name}:${round}`)
+      await set(`${name}:${round}`)
+      for (let step = 0; step < 7; step++) {
+        const tags = Array.from({ length: 14 }, (_, i) => (i === 0 ? `${name}:${round}` : 'unchanged'))
+        await Promise.all([...tags.map(set), sleep(time, 20)])
+      }
+    }
+    return keys
+  }
+  const [ofEu, ofUs] = await run(Promise.all([work(eu), work(us)]))
+  await settle()
+  await settle()
+  const missing = async (cache: Cache, keys: string[]) =>
+    (await run(cache.mget(keys))).filter((value) => value === undefined).length
+  expect([await missing(us.cache, ofEu), await missing(eu.cache, ofUs)]).toEqual([0, 0])
+  // Virtual time. The slowest value waits for two runs of three round trips each.
+  expect(Math.max(...lags)).toBeLessThan(15 * DELAY_MS)
+})
+
+test.each(['copy', 'invalidate'] as const)(
+  'in the mode %s, an invalidation crosses the link once',
+  async (mode) => {
+    const { eu, us, run, settle } = await farApart({ nodes: 1 }, mode)
+    const tags = ['a', 'b', 'c']
+    for (const tag of tags) await run(us.cache.getOrSet(tag, () => 'old', { tags: [tag] }))
+    for (const tag of tags) {
+      await run(eu.cache.invalidateTags(tag))
+      await eu.cluster.time.advance(1.8 * DELAY_MS)
+      expect(await run(us.cache.getOrSet(tag, () => 'new', { tags: [tag] }))).toBe('new')
+    }
+    await settle()
+    expect(await run(us.cache.mget(tags))).not.toContain(mode === 'copy' ? 'old' : undefined)
+  },
+)
+
+test.runIf(isFull)(
+  'new releases and a rolling restart make no gap in pages of 2 to 60 kB and sessions',
+  async () => {
+    const { eu, us, run, settle, deploy } = await farApart({ node: { partitionCount: 16 } })
+    const { time } = eu.cluster
+    const keys: string[] = []
+    const page = (n: number) => Buffer.alloc(2000 + ((n * 7919) % 58_000), `page ${n}`)
+    let isOpen = true
+    const serve = async ({ name, cache }: LinkedSite): Promise<void> => {
+      for (let n = 0; isOpen; n++) {
+        const [key, session] = [`${name}:page:${n}`, `${name}:session:${n >> 2}`]
+        if (n % 4 === 0) await cache.invalidateTags(key)
+        await cache.getOrSet(key, () => page(n), { ttl: '1h', grace: '1h', tags: [key, 'pages'] })
+        await (n % 4 === 0 ? cache.set(session, n, { ttl: '5s' }) : cache.expire(session, '1h'))
+        await cache.rateLimit('customer', { limit: 1000, window: '1m' })
+        keys.push(key, ...(n % 4 === 1 ? [session] : []))
+        await sleep(time, 200)
+      }
+    }
+    const operate = async (): Promise<void> => {
+      for (const site of [eu, us]) {
+        await sleep(time, 1000)
+        await deploy(site)
+      }
+      for (const { cluster } of [eu, us]) {
+        for (const node of cluster.nodes) {
+          await cluster.stopNode(node)
+          cluster.startNode(node)
+          await sleep(time, 2000)
+          while (!cluster.isServing()) await sleep(time, 100)
+        }
+      }
+      isOpen = false
+    }
+    await run(Promise.all([serve(eu), serve(us), operate()]))
+    await settle()
+    await settle()
+    for (const { cache } of [eu, us]) {
+      const values = await run(cache.mget(keys))
+      // Those that were on their way during a restart may be dropped.
+      expect(values.filter((value) => value === undefined).length).toBeLessThanOrEqual(keys.length / 20)
+    }
+    expect([await eu.from(us), await us.from(eu)]).toMatchObject([{ gaps: 0 }, { gaps: 0 }])
+  },
+)
+
+test('a full region takes arriving values, and its evictions stay in their site', async () => {
+  const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
+    cluster: { regions: [{ maxEntries: 50 }] },
+  })
+  for (let n = 0; n < 200; n++) await run(eu.cache.set(`k${n}`, n))
+  await settle()
+  expect(await run(us.cache.get('k199'))).toBe(199)
+  expect((await run(us.cache.keys())).length).toBeLessThanOrEqual(50)
+  expect([await us.from(eu), await eu.from(us)]).toMatchObject([
+    { imported: 200, dropped: 0 },
+    { imported: 0 },
+  ])
+})
+
+test('a copy made between the announcement of an invalidation and its search does not outlive it', async () => {
+  const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
+  await run(eu.cache.set('page', 'old', { tags: ['t'] }))
+  const client = new SiteClient(eu.cache, 'default')
+  const tags = [Buffer.from('t')]
+  const request = () => encode(ANNOUNCE_REQUEST, { tags, staleMs: 0 })
+  const announcement = await run(
+    client.ask({ opcode: Opcode.announce, at: 0, request, answer: readAnswer(ANNOUNCEMENT) }),
+  )
+  await settle()
+  await run(eu.sync.syncAcrossRegions('page'))
+  await run(invalidateAnnounced(client.calls, announcement, tags, 0, undefined))
+  await settle()
+  expect([await run(eu.cache.get('page')), await run(us.cache.get('page'))]).toEqual([undefined, undefined])
+})
+
+test('thousands of invalidations during a cut that overflows the queue clear nothing else', async () => {
+  const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'], {
+    queueBytes: 512 * 1024,
+    client: { compression: false },
+    cluster: { node: { partitionCount: 64 } },
+  })
+  await run(eu.cache.set('kept', 1, { tags: ['other'] }))
+  await run(eu.cache.set('gone', 1, { tags: ['product:1999'] }))
+  await settle()
+  cut(true)
+  await settle()
+  await run(eu.cache.invalidateTags(Array.from({ length: 2000 }, (_, n) => `product:${n}`)))
+  for (let n = 0; n < 40; n++) await run(eu.cache.set(`page:${n}`, Buffer.alloc(60_000)))
+  await settle()
+  cut(false)
+  await settle()
+  await run(eu.cache.set('new', 1, { tags: ['product:1999'] }))
+  await settle()
+  expect(await run(us.cache.mget(['kept', 'gone', 'new']))).toEqual([1, undefined, 1])
+  expect(await us.from(eu)).toMatchObject({ gaps: 0 })
+})
