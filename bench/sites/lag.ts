@@ -18,7 +18,7 @@ export interface Lags {
 const SAMPLES_PER_SECOND = 200
 const POLL_MS = 5
 const READ_KEYS = 1_000
-const WARM_UP_SECONDS = 4
+const WARM_UP_SECONDS = 12
 
 export async function lag(run: Run): Promise<void> {
   const { delayMs, loadSeconds } = run.options
