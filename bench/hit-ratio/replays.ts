@@ -19,9 +19,7 @@ export interface Hits {
 
 const REGION = 1
 const PARTITIONS = 16
-/** A client asks for this share of the capacity at once, which changes hardly any hit. */
-const BATCH_SHARE = 1 / 25
-const BATCH_KEYS_MAX = 256
+const BATCH_KEYS = 256
 const DAY_MS = 86_400_000
 
 export function lastQuarterStart(keys: Uint32Array): number {
@@ -72,11 +70,10 @@ export async function replayOnCluster({ keys, capacity, policy }: Replay, killsN
     regions: [{ maxEntries: capacity, policy }],
   })
   const hits = { all: 0, lastQuarter: 0 }
-  const batchKeys = Math.min(BATCH_KEYS_MAX, Math.ceil(capacity * BATCH_SHARE))
   const replay = async (cache: Cache, from: number, to: number): Promise<number> => {
     let found = 0
-    for (let start = from; start < to; start += batchKeys)
-      found += await request(cache, keys.subarray(start, Math.min(to, start + batchKeys)))
+    for (let start = from; start < to; start += BATCH_KEYS)
+      found += await request(cache, keys.subarray(start, Math.min(to, start + BATCH_KEYS)))
     return found
   }
   try {
@@ -93,20 +90,18 @@ export async function replayOnCluster({ keys, capacity, policy }: Replay, killsN
   }
 }
 
-/** Reads the keys and stores those that are missing. A key that comes again is read after that. @returns the hits */
+/**
+ * Sends each read with a write that applies only if the key is missing. A node executes them in this order, so the result
+ * is that of one request after the other. @returns the hits
+ */
 async function request(cache: Cache, ids: Uint32Array): Promise<number> {
-  const [first, again] = [new Set<string>(), [] as string[]]
+  const reads: Promise<unknown>[] = []
+  const writes: Promise<unknown>[] = []
   for (const id of ids) {
     const key = String(id).padStart(8, '0')
-    if (first.has(key)) again.push(key)
-    else first.add(key)
+    reads.push(cache.get(key))
+    writes.push(cache.set(key, 1, { when: 'absent' }))
   }
-  let hits = 0
-  for (const round of [[...first], again]) {
-    const values = await Promise.all(round.map((key) => cache.get(key)))
-    const missing = round.filter((_, i) => values[i] === undefined)
-    hits += round.length - missing.length
-    await Promise.all(missing.map((key) => cache.set(key, 1)))
-  }
-  return hits
+  const [values] = await Promise.all([Promise.all(reads), Promise.all(writes)])
+  return values.filter((value) => value !== undefined).length
 }
