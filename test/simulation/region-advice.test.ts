@@ -56,11 +56,11 @@ async function play(cache: Cache<string>, round: Round, rounds = ROUNDS): Promis
 const valueFor = (key: string): string => 'v'.repeat(Number(key) % 7 === 0 ? 900 : 30)
 const tagOf = (key: string | number): string => `tag:${Number(key) % 20}`
 
-function cacheAside(isStored: (key: string) => boolean = () => true): Round {
+function cacheAside(isStored: (key: string) => boolean = () => true, load = valueFor): Round {
   return async (cache, keys) => {
     const values = await cache.mget(keys)
     const missed = keys.filter((_, at) => values[at] === undefined)
-    await Promise.all(missed.filter(isStored).map((key) => cache.set(key, valueFor(key))))
+    await Promise.all(missed.filter(isStored).map((key) => cache.set(key, load(key))))
     return keys.length - missed.length
   }
 }
@@ -122,6 +122,11 @@ const WORKLOADS: readonly (readonly [string, Settings, Round, nodes?: number])[]
     after(async (_, round) => round === 25 && killThirdNode(), cacheAside()),
     3,
   ],
+  [
+    'entries that are too large to keep',
+    { sizeBytes: 30_000, maxEntryBytes: 4096 },
+    cacheAside(undefined, (key) => valueFor(key).repeat(5)),
+  ],
   ['the policy fifo', { maxEntries: 200, policy: 'fifo' }, cacheAside()],
 ]
 
@@ -137,7 +142,7 @@ describe('the curve of a region', () => {
       }))
       cluster = await createTestCluster({ nodes, regions })
       const caches: Cache<string>[] = []
-      for (const { name } of regions) caches.push(await cluster.connect({ region: name }))
+      for (const { name } of regions) caches.push(await cluster.connect({ region: name, compression: false }))
       const truths = await cluster.run(Promise.all(caches.map((cache) => play(cache, round))))
       const { sizes, summary } = await adviceFor('r1')
       const errors = truths.map((truth, at) => Math.abs(truth - (sizes[at]?.hitRatio ?? Number.NaN)))

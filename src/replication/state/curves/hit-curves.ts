@@ -49,6 +49,8 @@ export class HitCurves {
   readonly #entry = new SampledEntry()
   readonly #tags = new ByteWriter(64)
   readonly #tagReader = new ByteReader(new Uint8Array(0))
+  /** The hash of the last entry above `maxEntryBytes`. It is evicted at once, whatever the size of its region. */
+  #oversized: number | undefined
   #bytes = 0
   #calls = 0
   #periodSinceMs: number
@@ -87,6 +89,12 @@ export class HitCurves {
   written(regionId: number, hash: number, entry: EntryIndex): void {
     const sampled = this.#byId[regionId] ?? this.#open(regionId)
     if (sampled === undefined || !sampled.sample.includes(hash)) return
+    const bytesMax = this.#regions.get(regionId)?.maxEntryBytes
+    if (bytesMax && this.#engine.keyBytes(entry) + this.#engine.valueBytes(entry) > bytesMax) {
+      this.#oversized = hash
+      sampled.sample.deleted(hash | 0)
+      return
+    }
     const nowMs = this.#clock.monotonicMs()
     sampled.sample.written(hash | 0, this.#described(entry, nowMs), nowMs)
     this.#spend(sampled, nowMs)
@@ -105,7 +113,7 @@ export class HitCurves {
   /** Before the entry is removed. */
   evicted(regionId: number, hash: number): void {
     const sample = this.#sampleOf(regionId, hash)
-    if (sample === undefined) return
+    if (sample === undefined || hash === this.#oversized) return
     if (this.#engine.overBudget(regionId)) sample.counts.budgetEvictions++
     else sample.counts.memoryEvictions++
     sample.left(hash | 0)
