@@ -4,6 +4,7 @@
  */
 
 import type { NetworkKind } from '../kernel/failure-times.ts'
+import { NODES_MAX } from '../kernel/ids.ts'
 import { PARTITIONS_MAX } from '../topology/codec.ts'
 import type { Durability, EvictionPolicyName, WriteMode } from '../topology/region-settings.ts'
 import { type AccessSection, access } from './access.ts'
@@ -145,7 +146,6 @@ interface RegionOptions {
 type Read = 'primary' | 'replica' | 'nearest'
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent'
 
-export const NODES_MAX = 100
 /** Most regions in one file. */
 export const REGIONS_MAX = 1000
 

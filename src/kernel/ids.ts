@@ -29,3 +29,6 @@ export interface Version {
 export function compareVersions(a: Version, b: Version): number {
   return a.partitionEpoch - b.partitionEpoch || a.sequence - b.sequence
 }
+
+/** Most nodes in cluster.yaml, and in a test cluster. */
+export const NODES_MAX = 100

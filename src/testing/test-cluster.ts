@@ -16,6 +16,7 @@ import {
 import { ByteReader } from '../kernel/bytes.ts'
 import type { DurableStore } from '../kernel/durable-store.ts'
 import { invalidArgument } from '../kernel/errors.ts'
+import { NODES_MAX } from '../kernel/ids.ts'
 import { type Log, silentLog } from '../kernel/log.ts'
 import { SeededRandom } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
@@ -35,7 +36,7 @@ import { TraceHash } from './trace-hash.ts'
 import { VirtualTime } from './virtual-time.ts'
 
 export interface TestClusterOptions {
-  /** Number of nodes, 1..9. Default 3. */
+  /** Number of nodes, 1..100. Default 3. */
   readonly nodes?: number
   /** Seed of every random choice of the run. Default 1, or one that follows from that of `beside`. */
   readonly seed?: number
@@ -126,6 +127,9 @@ export class TestCluster {
     const { site, beside } = options
     if (beside !== undefined && (site === undefined || site === beside.#options.site))
       throw invalidArgument("a cluster beside another needs a site of its own, such as { site: 'us' }")
+    const { nodes = 3 } = options
+    if (!Number.isInteger(nodes) || nodes < 1 || nodes > NODES_MAX)
+      throw invalidArgument(`nodes is ${nodes}; give a whole number from 1 to ${NODES_MAX}`)
     this.#options = options
     this.#prefix = site === undefined ? '' : `${site}-`
     this.time = beside?.time ?? new VirtualTime()
@@ -135,7 +139,7 @@ export class TestCluster {
       beside?.network ??
       new SimulatedNetwork(this.time, new SeededRandom(this.random.uint32()), options.network)
     this.network.onDelivery = (from, to, body) => this.trace.add(this.time.monotonicMs(), from, to, body)
-    this.#bootstrapCount = options.nodes ?? 3
+    this.#bootstrapCount = nodes
     for (let i = 0; i < this.#bootstrapCount; i++) this.addNode()
   }
 

@@ -2,8 +2,8 @@
 
 import { writeFile } from 'node:fs/promises'
 import { parse } from 'node:path'
-import { NODES_MAX } from '../../config/schema.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import { NODES_MAX } from '../../kernel/ids.ts'
 import { wholeNumberUpTo } from '../arguments/whole-number.ts'
 import { Command } from '../command.ts'
 import { DEFAULT_CONFIG, withConfig } from '../launcher/command-line.ts'
