@@ -43,6 +43,7 @@ import { ControlTicker } from './control-ticker.ts'
 import { CoordinatorTasks } from './coordinator-tasks.ts'
 import { FailureReports } from './failure-reports.ts'
 import { JoinRequests } from './join-requests.ts'
+import { contactedLinks } from './links/contacted-links.ts'
 import type { ControlLink, ControlLinkHandler } from './links/control-link.ts'
 import { ControlLinks } from './links/control-links.ts'
 import { ControlSession, type ControlSessionHandler } from './links/control-session.ts'
@@ -70,6 +71,8 @@ export interface ControlPlanePorts {
   readonly mayJoin?: () => boolean
   /** Whether the node has shown no sign of life for a second, long before it is declared dead. */
   isHung(nodeId: string): boolean
+  /** Whether replication has nothing to do, and all its peers answer. Default: never. */
+  readonly isIdle?: () => boolean
   /** A stream to the node ended, or could not be opened. */
   streamLost(nodeId: string, error: CacheError | undefined): void
   /**
@@ -152,7 +155,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       topologyLog: this.#topologyLog,
       consensus: () => this.#consensus,
       isMember: () => this.self >= 0,
-      sendToAll: (message) => this.#links.sendToAll(message),
+      send: (message) => this.#contact(message),
     })
     this.calls = new NodeCalls(options.nodeId, { ...ports, linkTo: (nodeId) => this.#links.to(nodeId) })
     this.#claims = new RecordClaims(
@@ -491,6 +494,26 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       })
       this.#adopted(true)
     }
+  }
+
+  /** A node that lacks the answers of the voters asks all nodes, since the voters may have changed. */
+  #contact(message: ControlMessage): void {
+    const { topology, self } = this
+    if (topology === undefined) return
+    const rounds = this.#voterRounds
+    const { clock, liveness, isIdle } = this.#ports
+    const links = [...this.#links.all()]
+    const asked =
+      self < 0 || rounds.isOverdue(clock.monotonicMs())
+        ? links
+        : contactedLinks(links, {
+            voters: topology.voters,
+            ownVote: this.#consensus?.isSound === true ? this.#consensus.voter : undefined,
+            liveness,
+            turn:
+              isIdle?.() === true && rounds.answered === rounds.begun - 1 ? self + rounds.begun : undefined,
+          })
+    for (const link of asked) link.send(message)
   }
 
   #contactSoon(): void {

@@ -47,6 +47,8 @@ export class CoordinatorTasks {
   readonly #lackingMs = new Map<number, number>()
   #checkedMs = Number.NEGATIVE_INFINITY
   #epoch = 0
+  /** The last topology in which every partition had a valid in-sync set. */
+  #valid: Topology | undefined
 
   /**
    * @param levelsOf the feature levels a process announced
@@ -105,7 +107,7 @@ export class CoordinatorTasks {
 
   #recovered(topology: Topology, nowMs: number): TopologyChange | undefined {
     this.#positions.keep(topology)
-    if (this.#options.onMajorityLoss === 'block') return undefined
+    if (this.#options.onMajorityLoss === 'block' || topology === this.#valid) return undefined
     const partitions: NodeAt[] = []
     const lacking = new Set<number>()
     const primaries = new Array<number>(topology.nodes.length).fill(0)
@@ -129,6 +131,7 @@ export class CoordinatorTasks {
       partitions.push({ partition: p, partitionEpoch: partition.partitionEpoch, node })
     })
     for (const p of this.#lackingMs.keys()) if (!lacking.has(p)) this.#lackingMs.delete(p)
+    if (lacking.size === 0) this.#valid = topology
     return partitions.length === 0 ? undefined : { kind: 'Recovered', partitions }
   }
 }

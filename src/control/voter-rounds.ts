@@ -8,7 +8,7 @@ import type { TopologyConsensus } from '../consensus/topology-consensus.ts'
 import type { TopologyLog } from '../consensus/topology-log.ts'
 import { VoterContact } from '../consensus/voter-contact.ts'
 import type { Clock } from '../kernel/clock.ts'
-import type { Scheduler } from '../kernel/scheduler.ts'
+import { alignedMs, type Scheduler } from '../kernel/scheduler.ts'
 import type { Topology } from '../topology/topology.ts'
 import { voterNames } from '../topology/voters.ts'
 import type { Contacted, ControlMessage } from '../wire/control-frames.ts'
@@ -19,8 +19,8 @@ export interface VoterRoundsPorts {
   readonly topologyLog: Pick<TopologyLog, 'topology'>
   /** This node's own vote. Undefined until the disk is open. */
   consensus(): Pick<TopologyConsensus, 'isSound' | 'voter' | 'highestAccepted'> | undefined
-  /** Sends to every connected node. */
-  sendToAll(message: ControlMessage): void
+  /** Sends to the voters, and to whoever else should answer. */
+  send(message: ControlMessage): void
   /** Whether this process has a role. */
   isMember(): boolean
 }
@@ -73,10 +73,10 @@ export class VoterRounds {
   /** Begins a round if one is due. */
   tick(topology: Topology, nowMs: number): void {
     if (nowMs < this.#dueMs) return
-    const { consensus, isMember, sendToAll } = this.#ports
-    this.#dueMs = nowMs + (isMember() ? ROUND_INTERVAL_MS : ROUND_INTERVAL_OUTSIDE_MS)
+    const { consensus, isMember, send, scheduler } = this.#ports
+    this.#dueMs = nowMs + (isMember() ? alignedMs(scheduler, ROUND_INTERVAL_MS) : ROUND_INTERVAL_OUTSIDE_MS)
     const round = this.#contact.begin(nowMs, topology.epoch)
-    sendToAll({ kind: 'contact', round, epoch: topology.epoch })
+    send({ kind: 'contact', round, epoch: topology.epoch })
     const own = consensus()
     if (own?.isSound === true)
       this.heard({ round, voter: own.voter, epoch: topology.epoch, accepted: own.highestAccepted })

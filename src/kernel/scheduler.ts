@@ -12,14 +12,33 @@ export interface Scheduler {
   endOfTurn(task: () => void): void
   /** Runs `task` in the next event-loop turn, after pending I/O. */
   nextTurn(task: () => void): void
+  /** See `alignedMs`. Missing where time is virtual. */
+  alignedMs?(delayMs: number): number
+}
+
+/**
+ * The delay for periodic work of a node that may as well run earlier. It ends at a moment that all such work shares, at
+ * most 250 ms earlier or 5 ms later: waking up costs a process more than the work does.
+ */
+export function alignedMs(scheduler: Scheduler, delayMs: number): number {
+  return scheduler.alignedMs?.(delayMs) ?? delayMs
 }
 
 /** Repeats `task` until cancelled. The delay counts from the end of a run, so runs never overlap. */
 export function every(scheduler: Scheduler, periodMs: number, task: () => void): Timer {
+  return repeat(scheduler, () => periodMs, task)
+}
+
+/** As `every`, at the moments of `alignedMs`. @param periodMs a multiple of 250 */
+export function everyAligned(scheduler: Scheduler, periodMs: number, task: () => void): Timer {
+  return repeat(scheduler, () => alignedMs(scheduler, periodMs), task)
+}
+
+function repeat(scheduler: Scheduler, delayMs: () => number, task: () => void): Timer {
   let timer: Timer | undefined
   let cancelled = false
   const arm = (): void => {
-    timer = scheduler.after(periodMs, () => {
+    timer = scheduler.after(delayMs(), () => {
       task()
       if (!cancelled) arm()
     })

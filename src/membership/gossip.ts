@@ -24,7 +24,7 @@ import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import type { Random } from '../kernel/random.ts'
-import type { Scheduler, Timer } from '../kernel/scheduler.ts'
+import { alignedMs, type Scheduler, type Timer } from '../kernel/scheduler.ts'
 import { decodeGossip, encodeGossip, isGossipAnswer } from '../wire/gossip-frames.ts'
 import { negotiate } from '../wire/handshake.ts'
 import { encodePeerWelcome, type PeerHello, type Prove } from '../wire/peer-frames.ts'
@@ -103,6 +103,7 @@ export class Gossip implements GossipLinkHandler {
       resolveMembershipOptions(options),
       ports.random,
       ports.clock.monotonicMs(),
+      (longestMs) => alignedMs(ports.scheduler, longestMs),
     )
   }
 

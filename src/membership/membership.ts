@@ -69,7 +69,14 @@ export class Membership {
   #unaware: Set<string> | undefined
   #nowMs: number
 
-  constructor(self: MembershipIdentity, options: MembershipOptions, random: Random, nowMs: number) {
+  /** @param pauseMs may shorten the pause after a probe that was answered */
+  constructor(
+    self: MembershipIdentity,
+    options: MembershipOptions,
+    random: Random,
+    nowMs: number,
+    pauseMs: (longestMs: number) => number = (ms) => ms,
+  ) {
     this.#self = self
     this.#options = options
     this.#random = random
@@ -89,6 +96,7 @@ export class Membership {
         ping: (target, sequence) => this.#ping(target, sequence),
         ask: (target, sequence) => this.#ask(target, sequence),
         failed: (target) => this.#failed(target),
+        pauseMs,
       },
       nowMs,
     )

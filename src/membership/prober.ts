@@ -20,6 +20,8 @@ export interface ProberPorts {
   /** Asks other nodes to ping the target. @returns the nodes asked */
   ask(target: Member, sequence: number): readonly string[]
   failed(target: Member): void
+  /** The pause before the next round, given the longest one. */
+  pauseMs(longestMs: number): number
 }
 
 type Round =
@@ -95,7 +97,7 @@ export class Prober {
     if (round.step === 'idle' || round.sequence !== sequence) return
     if (from !== round.target.nodeId && !round.helpers.has(from)) return
     this.#awareness.change(-1)
-    this.#round = { step: 'idle', nextMs: Math.max(nowMs, this.#endMs(round.startedMs)) }
+    this.#round = { step: 'idle', nextMs: this.#nextMs(round.startedMs, nowMs) }
   }
 
   nack(sequence: number, from: string): void {
@@ -135,6 +137,12 @@ export class Prober {
       this.#turn = shuffled(this.#ports.candidates().filter(isProbed), this.#random)
     }
     return undefined
+  }
+
+  #nextMs(startedMs: number, nowMs: number): number {
+    const endMs = Math.max(nowMs, this.#endMs(startedMs))
+    const longestMs = endMs - nowMs
+    return endMs - (longestMs - this.#ports.pauseMs(longestMs))
   }
 
   #endMs(startedMs: number): number {

@@ -26,7 +26,7 @@ import type { DurableStore } from '../kernel/durable-store.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import { type Log, silentLog } from '../kernel/log.ts'
 import { MemoryStore } from '../kernel/memory-store.ts'
-import { every, type Timer } from '../kernel/scheduler.ts'
+import { alignedMs, every, type Timer } from '../kernel/scheduler.ts'
 import { PeerAccess } from '../membership/peer-access.ts'
 import { FoldedLog } from '../observability/folded-log.ts'
 import { GuardedLog } from '../observability/guarded-log.ts'
@@ -259,9 +259,8 @@ export class CacheNode implements AsyncDisposable {
 
   #report(): void {
     const { health, server } = this.#parts
-    const { failure } = this.#core
+    const { failure, state } = this.#core
     if (failure !== undefined) this.#fail?.(failure)
-    const { state } = this.#core.status()
     const { hasMajority } = this.#core.control
     health.alive = failure === undefined
     health.answering = hasMajority && failure === undefined
@@ -271,7 +270,7 @@ export class CacheNode implements AsyncDisposable {
     if (ring?.nodes.every(({ nodeId }) => nodeId !== this.nodeId) === true) server.loadServices()
     const delayMs =
       state === 'starting' || (state === 'no-role' && !hasMajority) ? START_CHECK_MS : STATE_CHECK_MS
-    this.#stateCheck = systemScheduler.after(delayMs, () => this.#report())
+    this.#stateCheck = systemScheduler.after(alignedMs(systemScheduler, delayMs), () => this.#report())
   }
 }
 

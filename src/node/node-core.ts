@@ -16,7 +16,7 @@ import { MemoryAccount, type MemorySample } from '../kernel/memory-account.ts'
 import { MemoryStore } from '../kernel/memory-store.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
-import { every, type Scheduler, type Timer } from '../kernel/scheduler.ts'
+import { everyAligned, type Scheduler, type Timer } from '../kernel/scheduler.ts'
 import { sleep } from '../kernel/sleep.ts'
 import { Gossip } from '../membership/gossip.ts'
 import { GossipLiveness } from '../membership/gossip-liveness.ts'
@@ -162,7 +162,7 @@ export class NodeCore implements NodeContext {
     const { nodeId } = this.options
     const details = { address: ownAddress(this.options), incarnation: this.incarnation }
     this.observer.raise('node.started', { message: `${nodeId} started`, details })
-    this.#timer = every(this.ports.scheduler, OBSERVE_MS, () => this.#observe())
+    this.#timer = everyAligned(this.ports.scheduler, OBSERVE_MS, () => this.#observe())
     this.modules.start().catch((error: unknown) => this.#failed(toCacheError(error)))
     this.control.start()
     this.#gossip.start()
@@ -186,6 +186,12 @@ export class NodeCore implements NodeContext {
     return this.#plane?.replicator.counters.diverged ?? 0
   }
 
+  get state(): NodeStatus['state'] {
+    if (this.#state === 'stopped') return 'stopped'
+    if (this.#plane === undefined) return 'starting'
+    return isUp(this.control.topology?.nodes[this.control.self]?.state) ? 'serving' : 'no-role'
+  }
+
   status(): NodeStatus {
     const plane = this.#plane
     let backups = 0
@@ -197,7 +203,7 @@ export class NodeCore implements NodeContext {
     return {
       nodeId: this.options.nodeId,
       incarnation: this.incarnation,
-      state: this.#stateName(),
+      state: this.state,
       clusterId: plane?.clusterId,
       epoch: plane?.topology.epoch ?? 0,
       peers: this.#links.status(this.control),
@@ -280,6 +286,7 @@ export class NodeCore implements NodeContext {
       store: ports.store ?? new MemoryStore(),
       liveness: this.#liveness,
       isHung: (nodeId) => this.#plane?.replicator.isHung(nodeId) === true,
+      isIdle: () => this.#plane?.replicator.isIdle === true,
       streamLost: (nodeId, error) => this.#gossip.streamLost(nodeId, error),
       adopted: (topology, self) => this.#adopted(topology, self),
       lineageChanged: () => {
@@ -407,12 +414,6 @@ export class NodeCore implements NodeContext {
   #failed(error: CacheError): void {
     this.#failure = error
     this.ports.log.error('the node cannot continue', { code: error.code, reason: error.message })
-  }
-
-  #stateName(): NodeStatus['state'] {
-    if (this.#state === 'stopped') return 'stopped'
-    if (this.#plane === undefined) return 'starting'
-    return isUp(this.control.topology?.nodes[this.control.self]?.state) ? 'serving' : 'no-role'
   }
 
   #observe(): void {

@@ -15,10 +15,17 @@ import { FAILURE_TIMES, type FailureTimes, QUARANTINE_AFTER_MS } from '../kernel
 import type { Log } from '../kernel/log.ts'
 import type { MemoryAccount } from '../kernel/memory-account.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
-import { every, onDemand, type Scheduler, type SleepingTimer, type Timer } from '../kernel/scheduler.ts'
+import {
+  everyAligned,
+  onDemand,
+  type Scheduler,
+  type SleepingTimer,
+  type Timer,
+} from '../kernel/scheduler.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { lacksReplica } from '../topology/placement/redundancy.ts'
 import type { NodeIndex, RegionRecord, Topology } from '../topology/topology.ts'
+import { FrameType } from '../wire/frames.ts'
 import type { Ack, ReplicaPosition } from '../wire/peer-frames.ts'
 import type { FrameStream } from '../wire/transport.ts'
 import { AntiEntropy } from './catch-up/anti-entropy.ts'
@@ -31,6 +38,7 @@ import { Roles } from './failover/roles.ts'
 import { SilenceWatch } from './failover/silence-watch.ts'
 import { FollowerAnswers } from './follower-answers.ts'
 import { FollowerServices } from './follower-services.ts'
+import { HEARTBEAT_MS } from './followers/heartbeat-turns.ts'
 import type { LogReceiver, LogReceiverParts } from './followers/log-receiver.ts'
 import { FrameStamps } from './followers/log-sender.ts'
 import { LogShipping } from './followers/log-shipping.ts'
@@ -65,6 +73,7 @@ import { AdoptedTopology } from './state/cluster/adopted-topology.ts'
 import { ChangeBatcher } from './state/cluster/change-batcher.ts'
 import { type ClusterPort, staticCluster } from './state/cluster/cluster-port.ts'
 import { Hearing } from './state/cluster/hearing.ts'
+import { Idleness } from './state/cluster/idleness.ts'
 import { LEASE_MS, LeaseGrants } from './state/cluster/lease-grants.ts'
 import { LedTime } from './state/cluster/led-time.ts'
 import { Quarantine } from './state/cluster/quarantine.ts'
@@ -97,7 +106,8 @@ export interface ReplicatorPorts {
 
 /** Outcomes past their deadline fail at most this much later. */
 const WAIT_SWEEP_MS = 50
-const HEARTBEAT_MS = 250
+/** Heartbeats between two visits of the partitions of an idle node. */
+const VISIT_HEARTBEATS = 10
 /** Heartbeats between two comparisons of replicas. Few large frames cost less than many small ones. */
 const COMPARE_HEARTBEATS = 20
 const SESSION_SWEEP_MS = 5000
@@ -168,6 +178,7 @@ export class Replicator {
   readonly #timers: Timer[]
   /** Runs while outcomes wait. */
   readonly #sweep: SleepingTimer
+  readonly #idleness = new Idleness()
   #heartbeats = 0
 
   constructor(ports: ReplicatorPorts, options: ReplicationOptions) {
@@ -364,8 +375,8 @@ export class Replicator {
     })
 
     this.#timers = [
-      every(scheduler, HEARTBEAT_MS, () => this.#heartbeat()),
-      every(scheduler, SESSION_SWEEP_MS, () => operations.sweep(clock.monotonicMs())),
+      everyAligned(scheduler, HEARTBEAT_MS, () => this.#heartbeat()),
+      everyAligned(scheduler, SESSION_SWEEP_MS, () => operations.sweep(clock.monotonicMs())),
     ]
   }
 
@@ -376,6 +387,11 @@ export class Replicator {
   /** Position of this process in the topology; −1: it has no role in it. */
   get self(): NodeIndex {
     return this.#topology.self
+  }
+
+  /** Whether there is nothing to do but heartbeats, and all linked peers answer them. */
+  get isIdle(): boolean {
+    return this.#idleness.isIdle(this.pace.quietMs)
   }
 
   get backlog(): Backlog {
@@ -390,6 +406,7 @@ export class Replicator {
     const before = this.#topology.current
     if (before !== undefined && topology.epoch <= before.epoch) return
     const isOther = before !== undefined && this.#topology.self !== self
+    this.#idleness.disturb()
     this.#topology.current = topology
     this.#topology.self = self
     this.#hearing.adopt(before, topology)
@@ -457,15 +474,18 @@ export class Replicator {
 
   /** A log stream to the peer is up. */
   peerLinked(node: NodeIndex, stream: FrameStream, positions: readonly ReplicaPosition[]): void {
+    this.#idleness.disturb()
     this.#answers.linked(node, stream, positions)
   }
 
   peerLost(node: NodeIndex): void {
+    this.#idleness.disturb()
     this.shipping.peer(node)?.stop()
     this.#allowances.end(node)
   }
 
   peerAcked(node: NodeIndex, ack: Ack): void {
+    if (ack.rejected.length > 0) this.#idleness.disturb()
     this.#answers.acknowledged(node, ack)
   }
 
@@ -474,6 +494,7 @@ export class Replicator {
    * @throws CacheError PROTOCOL_ERROR if it is malformed or of an unknown type.
    */
   peerAnswered(node: NodeIndex, body: Uint8Array): void {
+    if (body[0] !== FrameType.compared) this.#idleness.disturb()
     this.#answers.answered(node, body)
   }
 
@@ -487,6 +508,7 @@ export class Replicator {
    * @throws CacheError PROTOCOL_ERROR if it is malformed or of an unknown type.
    */
   peerAsked(receiver: LogReceiver, body: Uint8Array): void {
+    if (body[0] !== FrameType.compare) this.#idleness.disturb()
     this.#services.asked(receiver, body)
     this.room.check()
   }
@@ -552,17 +574,31 @@ export class Replicator {
     return isAwaited || isLoading || isLocking || this.reads.waiting > 0
   }
 
+  #checkIdleness(): void {
+    const isMissed = this.shipping.isAnySilent(Math.min(1.5 * HEARTBEAT_MS, this.#options.replicaTimeoutMs))
+    // Near caches lose their answers when a lease ends, so those leases are renewed with every heartbeat.
+    if (isMissed || this.kept.partitions.size > 0) this.#idleness.disturb()
+    this.#idleness.check(this.#clock.monotonicMs(), this.backlog.end)
+  }
+
   #heartbeat(): void {
     const { primaries } = this.#replicas
-    this.shipping.heartbeat(this.#options.replicaTimeoutMs)
-    this.failover.tick(primaries)
+    this.#heartbeats = (this.#heartbeats + 1) % COMPARE_HEARTBEATS
+    this.#checkIdleness()
+    const { isIdle } = this
+    const visits = !isIdle || this.#heartbeats % VISIT_HEARTBEATS === 0
+    if (isIdle) this.shipping.idleHeartbeat()
+    else this.shipping.heartbeat(this.#options.replicaTimeoutMs)
+    if (isIdle && visits) this.shipping.askAgain()
+    this.failover.tick(visits ? primaries : [])
     this.#fence.review()
     this.syncs.tick()
-    this.#heartbeats = (this.#heartbeats + 1) % COMPARE_HEARTBEATS
     if (this.#heartbeats === 0) this.antiEntropy.tick(primaries, COMPARE_HEARTBEATS * HEARTBEAT_MS)
     this.roles.dropSoon()
-    this.room.divide()
-    this.tagSweeps.tick()
+    if (visits) {
+      this.room.divide()
+      this.tagSweeps.tick()
+    }
     this.locks.tick()
     this.expiryAndEviction.clearDropped(this.#regions.dropped(), primaries)
   }

@@ -1,11 +1,12 @@
 /** What a cluster does that nobody asks anything: each timer that fires and each message wakes a process, all day long. */
 
 import { afterEach, expect, test } from 'vitest'
-import { TestCluster } from '../../src/testing/test-cluster.ts'
+import { TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
+import { FrameType } from '../../src/wire/frames.ts'
 
 const SECONDS = 30
 /** Most of them are frames that show the other nodes four times a second that this one is there, and their ACKs. */
-const MESSAGES_MAX = 30
+const MESSAGES_MAX = 18
 let cluster: TestCluster
 
 afterEach(() => {
@@ -68,4 +69,87 @@ test('a client that asks nothing costs a node nothing', async () => {
   expect.soft(timers).toBeLessThan(12)
   expect.soft(messages).toBeLessThan(MESSAGES_MAX)
   await cluster.run(cache.close())
+})
+
+/** Moments within the two heartbeats after which the turns repeat. */
+const PHASES_MS = [0, 120, 240, 260, 380, 495]
+
+async function idleCluster(nodes = 3): Promise<[TestNode, TestNode, ...TestNode[]]> {
+  cluster = new TestCluster({ nodes, network: { slowShare: 0 } })
+  await cluster.start()
+  await cluster.time.advance(8000)
+  const [first, second, ...others] = cluster.nodes
+  if (first === undefined || second === undefined) throw new Error('too few nodes')
+  return [first, second, ...others]
+}
+
+/** To whom the node sends frames of the type while `work` runs. */
+async function receiversOf(node: TestNode, type: number, work: () => Promise<unknown>): Promise<string[]> {
+  const receivers: string[] = []
+  cluster.network.onDelivery = (from, to, body) => {
+    if (from === node.nodeId && body[0] === type) receivers.push(to)
+  }
+  await work()
+  cluster.network.onDelivery = undefined
+  return receivers
+}
+
+test('idle nodes take turns in sending heartbeats and keep their leases; a node with clients sends all', async () => {
+  const [first] = await idleCluster()
+  const replicator = first.core?.dataPlane?.replicator
+  const idle = await receiversOf(first, FrameType.replicate, async () => {
+    for (let ms = 0; ms < 2000; ms += 10) {
+      expect(replicator?.primaries.every((replica) => replicator.reads.hasLease(replica))).toBe(true)
+      await cluster.time.advance(10)
+    }
+  })
+  expect(idle).toHaveLength(2 * 4)
+
+  const cache = await cluster.connect()
+  await cluster.run(cache.mget(Array.from({ length: 40 }, (_, at) => `key ${at}`)))
+  await cluster.time.advance(100)
+  expect(await receiversOf(first, FrameType.replicate, () => cluster.time.advance(2000))).toHaveLength(2 * 8)
+})
+
+test('idle nodes whose heartbeats do not coincide send all of them', async () => {
+  const [first, second] = await idleCluster()
+  first.host.suspend()
+  await cluster.time.advance(100)
+  first.host.resume()
+  await cluster.time.advance(8000)
+  const receivers = await receiversOf(second, FrameType.replicate, () => cluster.time.advance(2000))
+  expect(receivers.filter((nodeId) => nodeId === first.nodeId)).toHaveLength(8)
+})
+
+test.each(PHASES_MS)('a stall of 0.8 s costs an idle node no partition (at %i ms)', async (phaseMs) => {
+  const [first, second] = await idleCluster()
+  const epoch = first.core?.control.epoch
+  await cluster.time.advance(phaseMs)
+  second.host.pause()
+  await cluster.time.advance(800)
+  second.host.resume()
+  await cluster.time.advance(3000)
+  expect(first.core?.control.epoch).toBe(epoch)
+})
+
+test.each(PHASES_MS)('an idle node that hangs is replaced after 1.1 s (at %i ms)', async (phaseMs) => {
+  const [first, second, ...others] = await idleCluster()
+  await cluster.time.advance(phaseMs)
+  second.host.pause()
+  await cluster.time.advance(1200)
+  expect(first.core?.control.voterContactMs()).toBeGreaterThan(first.host.monotonicMs() - 1000)
+  const primaries = [first, ...others].flatMap(({ core }) => core?.dataPlane?.replicator.primaries ?? [])
+  expect(primaries).toHaveLength(8)
+})
+
+test('a node contacts only the voters, and all nodes while it reaches no majority of them', async () => {
+  const [first] = await idleCluster(8)
+  const voters: string[] = first.core?.control.topology?.voters.map(({ nodeId }) => nodeId) ?? []
+  const [node = first, ...others] = cluster.nodes.filter(({ nodeId }) => !voters.includes(nodeId))
+  const contacted = async (): Promise<Set<string>> =>
+    new Set(await receiversOf(node, FrameType.contact, () => cluster.time.advance(2000)))
+  expect(await contacted()).toEqual(new Set(voters))
+  expect(await receiversOf(node, FrameType.contact, () => cluster.time.advance(2000))).toHaveLength(4 * 3)
+  for (const voter of voters) cluster.network.cut(node.nodeId, voter)
+  expect([...(await contacted())]).toEqual(expect.arrayContaining(others.map(({ nodeId }) => nodeId)))
 })

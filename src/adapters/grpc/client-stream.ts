@@ -242,6 +242,11 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     return heard
   }
 
+  /** A client may be sent something at any time. A node expects only answers. */
+  get expectsData(): boolean {
+    return this.#isOfClient || this.isUnanswered
+  }
+
   /** Nodes judge each other by gossip, which allows for their own pauses. */
   thawed(): void {
     if (!this.#isOfClient) return
@@ -266,6 +271,7 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
       clearTimeout(deadline)
       if (this.#pingDeadline === deadline) this.#pingDeadline = undefined
       this.heard = true
+      this.isUnanswered = false
     })
   }
 }

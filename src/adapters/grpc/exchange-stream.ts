@@ -31,6 +31,8 @@ export abstract class ExchangeStream implements FrameStream {
   protected state: State
   /** Whether data has arrived. */
   protected heard = false
+  /** Whether nothing has arrived since the last frame was sent. */
+  protected isUnanswered = false
   /** The reason why this side aborted; reported instead of the resulting errors. */
   protected failure: CacheError | undefined
   #stream: Http2Stream | undefined
@@ -121,6 +123,7 @@ export abstract class ExchangeStream implements FrameStream {
     this.#handler = handler
     stream.on('data', (chunk: Buffer) => {
       this.heard = true
+      this.isUnanswered = false
       if (this.state === 'closing') return
       this.#reads.arrived(chunk)
       this.#reader.push(chunk)
@@ -188,7 +191,9 @@ export abstract class ExchangeStream implements FrameStream {
     return isOpen && stream !== undefined && !stream.destroyed ? stream : undefined
   }
 
+  /** To be called after each write. */
   #mayGoOn(stream: Http2Stream): boolean {
+    this.isUnanswered = true
     if (stream.writableLength <= QUEUE_HIGH_BYTES) return true
     this.#aboveMark = true
     return false

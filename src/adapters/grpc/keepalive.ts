@@ -1,7 +1,8 @@
 /**
  * Sends HTTP/2 pings on silent connections, to detect a node that hangs or is unreachable within `KEEPALIVE_TIME_MS +
  * KEEPALIVE_TIMEOUT_MS` of its last data. One timer serves all connections of a dialer, so that an idle process wakes
- * up only once for all of them. Connections with other traffic need no pings.
+ * up only once for all of them. Connections with other traffic need no pings. Those on which nothing is expected get one
+ * every 30 s: a node has several to each other node, and most of them are rarely used.
  *
  * A process that was frozen, such as a serverless function between two requests, may have lost its connections without a
  * sign. So when the timer is far too late, all of them are checked at once. The wall clock tells that, because the
@@ -13,23 +14,27 @@ import { KEEPALIVE_TIME_MS } from './channel-options.ts'
 export interface Watched {
   /** Whether data has arrived since the last call. */
   takeHeard(): boolean
+  /** Whether silence means that the peer may hang. */
+  readonly expectsData: boolean
   ping(): void
   /** The process has not run for a while. */
   thawed(): void
 }
 
 const CHECKS = 4
+/** Checks until a connection on which nothing is expected is pinged. */
+const UNUSED_CHECKS = 60
 /** Checks that are further apart than this, in milliseconds, show that the process was frozen. */
 const FROZEN_MS = 5_000
 
 export class Keepalive {
-  /** The number of checks for which each connection has been silent. */
-  readonly #silent = new Map<Watched, number>()
+  /** The number of checks for which each connection has been silent, and in how many of them data was expected. */
+  readonly #silent = new Map<Watched, { checks: number; expected: number }>()
   #timer: NodeJS.Timeout | undefined
   #checkedAtMs = 0
 
   watch(connection: Watched): void {
-    this.#silent.set(connection, 0)
+    this.#silent.set(connection, { checks: 0, expected: 0 })
     if (this.#timer !== undefined) return
     this.#checkedAtMs = Date.now()
     this.#timer = setInterval(() => this.#check(), KEEPALIVE_TIME_MS / CHECKS)
@@ -46,12 +51,13 @@ export class Keepalive {
     const nowMs = Date.now()
     const wasFrozen = nowMs - this.#checkedAtMs > FROZEN_MS
     this.#checkedAtMs = nowMs
-    for (const [connection, checks] of this.#silent) {
-      const silent = connection.takeHeard() ? 0 : checks + 1
-      this.#silent.set(connection, silent)
+    for (const [connection, silent] of this.#silent) {
+      const isHeard = connection.takeHeard()
+      silent.checks = isHeard ? 0 : silent.checks + 1
+      silent.expected = isHeard || !connection.expectsData ? 0 : silent.expected + 1
       if (wasFrozen) connection.thawed()
       // The last data may have arrived right after a check.
-      if (silent === CHECKS - 1) connection.ping()
+      if (silent.expected === CHECKS - 1 || silent.checks === UNUSED_CHECKS) connection.ping()
     }
   }
 }

@@ -18,6 +18,17 @@ import { systemClock } from './clock.ts'
 
 /** The event loop counts as held when it has not turned for this long, in milliseconds. */
 const HELD_MS = 5
+/** Aligned delays end at multiples of this on the wall clock. So the nodes of a cluster wake up together, too. */
+const GRID_MS = 250
+/** A timer that has fired a little early must not be set to the same moment again. */
+const EARLY_MS = 5
+
+/** Implements `alignedMs` of kernel/scheduler.ts. */
+export function alignedTo(wallMs: number, delayMs: number): number {
+  if (delayMs < GRID_MS / 2) return delayMs
+  const aligned = Math.floor((wallMs + delayMs + EARLY_MS) / GRID_MS) * GRID_MS - wallMs
+  return aligned > EARLY_MS ? aligned : delayMs
+}
 
 class SystemTimer implements Timer {
   readonly #handle: NodeJS.Timeout
@@ -73,6 +84,10 @@ export class SystemScheduler implements LoopScheduler {
 
   nextTurn(task: () => void): void {
     inSharedContext(setImmediate, task)
+  }
+
+  alignedMs(delayMs: number): number {
+    return alignedTo(systemClock.wallMs(), delayMs)
   }
 
   isLoopHeld(): boolean {

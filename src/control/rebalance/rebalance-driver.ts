@@ -20,7 +20,7 @@
 import { isNamed } from '../../topology/apply-nodes.ts'
 import type { TopologyChange } from '../../topology/changes.ts'
 import { takersOf } from '../../topology/placement/groups.ts'
-import type { GroupRecord, NodeIndex, RingNode, Topology } from '../../topology/topology.ts'
+import type { GroupRecord, RingNode, Topology } from '../../topology/topology.ts'
 import { Absence, type AbsenceOptions } from './absence.ts'
 import { nextMoves, type TransferLimits } from './plan.ts'
 import { fullRing, ringChange } from './ring-change.ts'
@@ -55,6 +55,8 @@ export class RebalanceDriver {
   #plannedEpoch = -1
   #plannedMs = Number.NEGATIVE_INFINITY
   #proposedMs = Number.NEGATIVE_INFINITY
+  /** The last state in which nothing was to move. */
+  #settled: { readonly topology: Topology; readonly reachable: string } | undefined
 
   constructor(options: Partial<RebalanceOptions> = {}) {
     this.#options = { ...REBALANCE_DEFAULTS, ...options }
@@ -78,11 +80,7 @@ export class RebalanceDriver {
     const ring = ringChange(topology, this.#nextRing(topology, nowMs))
     // While the record is unchanged, the earlier proposals are still under way.
     if (topology.epoch === this.#plannedEpoch && nowMs - this.#proposedMs < repeatMs) return []
-    const isReachable = (node: NodeIndex): boolean => {
-      const record = nodes[node]
-      return record !== undefined && isAlive(record.nodeId, record.incarnation)
-    }
-    const changes = nextMoves(topology, this.#options, isReachable)
+    const changes = this.#nextMoves(topology, isAlive)
     if (ring !== undefined) changes.unshift(ring)
     changes.push(...emptied(topology))
     if (changes.length > 0) {
@@ -90,6 +88,15 @@ export class RebalanceDriver {
       this.#proposedMs = nowMs
     }
     return changes
+  }
+
+  #nextMoves(topology: Topology, isAlive: IsAlive): TopologyChange[] {
+    const alive = topology.nodes.map(({ nodeId, incarnation }) => isAlive(nodeId, incarnation))
+    const reachable = alive.join()
+    if (this.#settled?.topology === topology && this.#settled.reachable === reachable) return []
+    const moves = nextMoves(topology, this.#options, (node) => alive[node] === true)
+    if (moves.length === 0) this.#settled = { topology, reachable }
+    return moves
   }
 
   #nextRing(topology: Topology, nowMs: number): readonly RingNode[] {

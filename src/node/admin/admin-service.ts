@@ -8,7 +8,7 @@ import { EtaEstimator, progressOf, stepsLeft } from '../../control/rebalance/pro
 import { cancelledRing, drainedRing, fullRing, ringChange } from '../../control/rebalance/ring-change.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import { every, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
+import { everyAligned, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
 import { levelOf, levelOfChange } from '../../topology/feature-levels/features.ts'
 import { ownTakersOf, starvedGroup } from '../../topology/placement/groups.ts'
@@ -58,10 +58,12 @@ export class AdminService implements Partial<api.AdminApi> {
   /** Samples the progress of rebalances, to estimate when they end. */
   start(): void {
     const ports = this.#ports
-    this.#timer = every(ports.scheduler, PACE_MS, () => {
+    let counted: { readonly topology: Topology; readonly steps: number } | undefined
+    this.#timer = everyAligned(ports.scheduler, PACE_MS, () => {
       const topology = ports.control.topology()
-      if (topology !== undefined)
-        this.#eta.observe(stepsLeft(progressOf(topology)), ports.clock.monotonicMs())
+      if (topology === undefined) return
+      if (counted?.topology !== topology) counted = { topology, steps: stepsLeft(progressOf(topology)) }
+      this.#eta.observe(counted.steps, ports.clock.monotonicMs())
     })
   }
 

@@ -1,7 +1,7 @@
 /** Watches the node and its cluster: vital signs, events and alerts, all on one timer. */
 
 import { postJson } from '../../adapters/http/post-json.ts'
-import { every, type Timer } from '../../kernel/scheduler.ts'
+import { everyAligned, type Timer } from '../../kernel/scheduler.ts'
 import { TopologyEvents } from '../events/topology-events.ts'
 import { VITALS_MS, VitalSigns } from '../events/vital-signs.ts'
 import type { NodeContext } from '../node-context.ts'
@@ -21,7 +21,7 @@ export function monitoringModule(node: NodeContext, { config, admin }: ProcessCo
   return {
     start() {
       admin.register(alerts)
-      timer = every(node.ports.scheduler, VITALS_MS, () => {
+      timer = everyAligned(node.ports.scheduler, VITALS_MS, () => {
         ticks++
         if (ticks % (1000 / VITALS_MS) === 0) events.tick()
         if (ticks % (ALERTS_MS / VITALS_MS) === 0) alerts.tick()

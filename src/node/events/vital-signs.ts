@@ -3,6 +3,7 @@
  * its memory. Nothing here runs on the hot path.
  */
 
+import { alignedMs } from '../../kernel/scheduler.ts'
 import { LoopLag } from '../../membership/loop-lag.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
@@ -26,7 +27,7 @@ export class VitalSigns {
   /** The end of a log at an earlier check, until all its members have confirmed it. */
   readonly #marks = new Map<Replica, { sequence: number; epoch: number; atMs: number }>()
   #checks = 0
-  #checkedMs: number | undefined
+  #dueMs: number | undefined
   #checksWithoutMajority = 0
   #isPressed = false
 
@@ -46,13 +47,13 @@ export class VitalSigns {
   }
 
   check(): void {
-    const { clock } = this.#node.ports
+    const { clock, scheduler } = this.#node.ports
     const nowMs = clock.monotonicMs()
-    this.#loopLag.note(nowMs - (this.#checkedMs ?? nowMs) - VITALS_MS, nowMs)
+    this.#loopLag.note(nowMs - (this.#dueMs ?? nowMs), nowMs)
     this.#checkLag(nowMs)
     this.#checkMajority()
     this.#checkMemory()
-    this.#checkedMs = clock.monotonicMs()
+    this.#dueMs = clock.monotonicMs() + alignedMs(scheduler, VITALS_MS)
   }
 
   metrics(families: FamilyBuilder): void {

@@ -99,7 +99,7 @@ export class SyncTarget {
     const invalidations = r.remaining > 0 ? TagInvalidations.read(r) : undefined
     this.#parts.engine.setInvalidations(replica.partition, invalidations)
     replica.clock.follow(begin.clockMs, this.#parts.clock.monotonicMs())
-    replica.isClockLate = true
+    this.#parts.replicas.lateClocks.add(replica)
     const { low, high } = differing(begin.digests, this.#parts.engine.digest(replica.partition))
     learner.begin(name.attempt, name.partitionEpoch, begin.lastSequence, low, high)
     this.#list(from, name, low, high)

@@ -11,7 +11,7 @@
  */
 
 import { keeps } from '../../kernel/rule-switch.ts'
-import type { Timer } from '../../kernel/scheduler.ts'
+import { alignedMs, type Timer } from '../../kernel/scheduler.ts'
 import type { NodeAt } from '../../topology/changes.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { isUp, majorityOf, type NodeIndex, type PartitionRecord } from '../../topology/topology.ts'
@@ -215,6 +215,6 @@ export class SilenceWatch {
       const leftMs = silentAfterMs - hearing.silentMs(node, nowMs)
       if (leftMs >= 0) nextMs = Math.min(nextMs, leftMs + 1)
     })
-    return nextMs
+    return Math.min(nextMs, alignedMs(this.#parts.scheduler, nextMs))
   }
 }

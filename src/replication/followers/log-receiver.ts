@@ -213,7 +213,7 @@ export class LogReceiver {
       this.#hasFrame = false
       const { grants, hearing, clock } = this.#parts
       const nowMs = clock.monotonicMs()
-      hearing.heard(this.node, nowMs)
+      hearing.heardLog(this.node, nowMs)
       // An ACK that only reports refusals acknowledges nothing new, so it grants nothing new.
       grants.granted(this.node, nowMs)
     }

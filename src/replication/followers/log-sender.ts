@@ -31,6 +31,7 @@ import type { NodeState } from '../state/node-state.ts'
 import { NO_RECORD } from '../state/replicas/backlog.ts'
 import type { LogEnd } from '../state/replicas/log-end.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
+import { isPeersTurn } from './heartbeat-turns.ts'
 import { markFrames } from './mark-frames.ts'
 
 export interface LogSenderParts extends NodeState {
@@ -112,7 +113,9 @@ export class LogSender {
   readonly #spare: SentFrame[] = []
   readonly #catchUps: { replica: Replica; member: FollowerProgress; record: number }[] = []
   #w: ByteWriter = new ByteWriter(16 * 1024)
-  lastAckMs = 0
+  #ackMs = 0
+  /** A heartbeat was left out, and no frame was sent since. */
+  #isPeersTurn = false
   lastSentMs = 0
   /** When the newest acknowledged frame was sent. The peer's lease counts from then (R20). */
   grantSentMs: number = Number.NEGATIVE_INFINITY
@@ -149,6 +152,11 @@ export class LogSender {
     return this.#available
   }
 
+  /** When the peer last answered. While it is the peer's turn, its heartbeat counts as an answer. */
+  get lastAckMs(): number {
+    return this.#isPeersTurn ? Math.max(this.#ackMs, this.#parts.hearing.logMs(this.node)) : this.#ackMs
+  }
+
   get linked(): boolean {
     return this.#following
   }
@@ -167,7 +175,7 @@ export class LogSender {
     if (this.#resendsMarks) this.#marksSent = this.marksAcked
     this.#following = true
     this.#available = true
-    this.lastAckMs = this.#parts.clock.monotonicMs()
+    this.#ackMs = this.#parts.clock.monotonicMs()
     this.#cursor = this.#parts.log.backlog.end
     const held = new Map<number, ReplicaPosition>()
     for (const position of positions) held.set(position.partition, position)
@@ -193,6 +201,7 @@ export class LogSender {
   }
 
   stop(): void {
+    this.#endPeersTurn()
     this.#stream = undefined
     this.#following = false
     this.#available = false
@@ -323,11 +332,27 @@ export class LogSender {
     this.#send(frame)
   }
 
+  /** As `heartbeat`, unless it would tell the peer nothing and it is the peer's turn. */
+  heartbeatInTurn(): void {
+    const { clock, engine, hearing, topology } = this.#parts
+    const nowMs = clock.monotonicMs()
+    const isTold =
+      this.#sent.length === 0 && this.moved.size === 0 && this.#marksSent === engine.marks.changes
+    const receivedAgoMs = nowMs - hearing.logMs(this.node)
+    if (
+      this.#following &&
+      isTold &&
+      isPeersTurn(nowMs - this.lastSentMs, receivedAgoMs, topology.self > this.node)
+    )
+      this.#isPeersTurn = true
+    else this.heartbeat()
+  }
+
   /** @returns the replicas of which the follower holds more than was known */
   acked(ack: Ack): ReadonlySet<Replica> {
     this.#available = this.#following
-    this.lastAckMs = this.#parts.clock.monotonicMs()
-    this.#parts.hearing.heard(this.node, this.lastAckMs)
+    this.#ackMs = this.#parts.clock.monotonicMs()
+    this.#parts.hearing.heard(this.node, this.#ackMs)
     const { rejected } = ack
     const touched = new Set<Replica>()
     let done = 0
@@ -536,7 +561,13 @@ export class LogSender {
     }
   }
 
+  #endPeersTurn(): void {
+    this.#ackMs = this.lastAckMs
+    this.#isPeersTurn = false
+  }
+
   #send(frame: SentFrame): void {
+    if (this.#isPeersTurn) this.#endPeersTurn()
     frame.frameNumber = this.#frameNumber
     frame.stamp = this.#parts.stamps.next()
     frame.bytes = this.#w.length

@@ -196,6 +196,25 @@ export class LogShipping {
     }
   }
 
+  /** The heartbeat of a node that has no records to send, and whose peers all answer. */
+  idleHeartbeat(): void {
+    for (const peer of this.#peers) peer?.heartbeatInTurn()
+  }
+
+  /** Asks again for missing answers. `heartbeat` includes this. */
+  askAgain(): void {
+    for (const peer of this.#peers) {
+      peer?.askAgain()
+      peer?.staged()
+    }
+  }
+
+  /** Whether a linked peer has not answered for more than `silentMs`. */
+  isAnySilent(silentMs: number): boolean {
+    const sinceMs = this.#parts.clock.monotonicMs() - silentMs
+    return this.#peers.some((peer) => peer?.linked === true && peer.lastAckMs < sinceMs)
+  }
+
   /** Nothing is sent by timers any more. */
   close(): void {
     this.#closed = true

@@ -44,10 +44,12 @@ export class LogFollower {
    * partition.
    */
   heard(node: NodeIndex, timeMs: number): void {
+    const { lateClocks } = this.#parts.replicas
+    if (lateClocks.size === 0) return
     const nowMs = this.#parts.clock.monotonicMs()
-    for (const replica of this.#parts.replicas) {
-      if (!replica.isClockLate || replica.primary !== node) continue
-      replica.isClockLate = false
+    for (const replica of lateClocks) {
+      if (replica.primary !== node) continue
+      lateClocks.delete(replica)
       replica.clock.heard(timeMs, nowMs)
     }
   }

@@ -6,8 +6,8 @@
  * - Regions with a budget get the room first. The others share what is left (R104).
  * - An allowance is an amount, not a request to remove something. One that is late or repeated evicts nothing twice.
  *
- * The room is divided with each heartbeat, and whenever the entries have changed by a step. That visits each replica
- * once. A node that is less than half full sends nothing.
+ * The room is divided with each heartbeat of a node that is not idle, and whenever the entries have changed by a step.
+ * That visits each replica once. A node that is less than half full sends nothing.
  */
 
 import { keeps } from '../../kernel/rule-switch.ts'

@@ -19,7 +19,7 @@ function setUp() {
     topologyLog: { topology },
     consensus: () => ({ isSound: true, voter: names[0] ?? '', highestAccepted: topology.epoch }),
     isMember: () => true,
-    sendToAll: (message) => {
+    send: (message) => {
       if (message.kind === 'contact') sent.push(message.round)
     },
   })

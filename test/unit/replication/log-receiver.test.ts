@@ -119,10 +119,11 @@ describe('a backup', () => {
     replica?.clock.follow(nowMs - 60_000, node.time.monotonicMs())
     replicate([])
     expect(timeMs()).toBe(nowMs - 60_000)
-    if (replica !== undefined) replica.isClockLate = true
+    const lateClocks = node.core.dataPlane?.replicator.receiverParts().replicas.lateClocks
+    if (replica !== undefined) lateClocks?.add(replica)
     replicate([])
     expect(timeMs()).toBe(nowMs)
-    expect(replica?.isClockLate).toBe(false)
+    expect(lateClocks?.size).toBe(0)
   })
 
   it('refuses records behind a gap, and says from where to go on', async () => {

@@ -12,6 +12,8 @@ import type { NodeIndex, Topology } from '../../../topology/topology.ts'
 
 interface Heard {
   lastMs: number
+  /** When the last frame of its log arrived. */
+  logMs: number
   /** Start of the present time without a gap. */
   sinceMs: number
   /** Gaps that still count. */
@@ -41,7 +43,7 @@ export class Hearing {
     const heard = this.#heard
     this.#heard = topology.nodes.map(({ incarnation }, node) => {
       const known = before?.nodes[node]?.incarnation === incarnation ? heard[node] : undefined
-      return known ?? { lastMs: nowMs, sinceMs: nowMs, gaps: 0 }
+      return known ?? { lastMs: nowMs, logMs: Number.NEGATIVE_INFINITY, sinceMs: nowMs, gaps: 0 }
     })
   }
 
@@ -54,6 +56,18 @@ export class Hearing {
       heard.sinceMs = nowMs
     }
     heard.lastMs = nowMs
+  }
+
+  /** As `heard`, for a frame of its log. */
+  heardLog(node: NodeIndex, nowMs: number): void {
+    this.heard(node, nowMs)
+    const heard = this.#heard[node]
+    if (heard !== undefined) heard.logMs = nowMs
+  }
+
+  /** Monotonic time at which the last frame of its log arrived; −∞: none has. */
+  logMs(node: NodeIndex): number {
+    return this.#heard[node]?.logMs ?? Number.NEGATIVE_INFINITY
   }
 
   /** For how long the process has not been heard, in milliseconds. */

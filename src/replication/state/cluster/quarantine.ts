@@ -11,7 +11,7 @@
  */
 
 import type { Clock } from '../../../kernel/clock.ts'
-import type { Scheduler, Timer } from '../../../kernel/scheduler.ts'
+import { alignedMs, type Scheduler, type Timer } from '../../../kernel/scheduler.ts'
 import type { Replica } from '../replicas/replica.ts'
 
 export interface QuarantinePorts {
@@ -74,6 +74,7 @@ export class Quarantine {
   }
 
   #checkIn(delayMs: number): Timer {
-    return this.#ports.scheduler.after(delayMs, () => this.#check())
+    const { scheduler } = this.#ports
+    return scheduler.after(Math.min(delayMs, alignedMs(scheduler, delayMs)), () => this.#check())
   }
 }

@@ -14,6 +14,11 @@ import type { Replica } from './replica.ts'
 export class ReplicaTable {
   /** The time in log frames of the led replicas. */
   readonly time: LedTime
+  /**
+   * Learners whose clocks were set by SYNC_BEGIN only. There, nodes of older versions send the time of the last record,
+   * not the present time.
+   */
+  readonly lateClocks: Set<Replica> = new Set()
   readonly #regions: RegionTable
   readonly #scheduler: Scheduler
   readonly #replicas: (Replica | undefined)[] = []
@@ -33,6 +38,8 @@ export class ReplicaTable {
   }
 
   set(partition: number, replica: Replica | undefined): void {
+    const before = this.#replicas[partition]
+    if (before !== undefined && before !== replica) this.lateClocks.delete(before)
     this.#replicas[partition] = replica
   }
 

@@ -111,11 +111,6 @@ export class Replica {
   enteredMs = 0
   /** The clock by which its entries expire: that of the engine's partition. */
   readonly clock: PartitionClock
-  /**
-   * Whether a learner's clock was set by SYNC_BEGIN only. There, nodes of older versions send the time of the last
-   * record, not the present time.
-   */
-  isClockLate = false
   /** Test switch: learners' acknowledgements count. */
   countsLearners = false
   /** Test switch: a quorum is this much smaller than a majority. */

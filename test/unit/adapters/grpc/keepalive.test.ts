@@ -1,0 +1,33 @@
+import { expect, it, onTestFinished, vi } from 'vitest'
+import { Keepalive } from '../../../../src/adapters/grpc/keepalive.ts'
+
+/** A connection on which nothing arrives. */
+function silentConnection(expectsData: boolean) {
+  vi.useFakeTimers()
+  const connection = { expectsData, takeHeard: () => false, ping: vi.fn(), thawed: vi.fn() }
+  const keepalive = new Keepalive()
+  keepalive.watch(connection)
+  onTestFinished(() => {
+    keepalive.unwatch(connection)
+    vi.useRealTimers()
+  })
+  return connection
+}
+
+it('pings a connection on which nothing is expected only after 30 s', () => {
+  const { ping } = silentConnection(false)
+  vi.advanceTimersByTime(29_900)
+  expect(ping).not.toHaveBeenCalled()
+  vi.advanceTimersByTime(100)
+  expect(ping).toHaveBeenCalledOnce()
+})
+
+it('pings within 2 s once an answer is missing, however long the connection was unused', () => {
+  const connection = silentConnection(false)
+  vi.advanceTimersByTime(10_000)
+  connection.expectsData = true
+  vi.advanceTimersByTime(1000)
+  expect(connection.ping).not.toHaveBeenCalled()
+  vi.advanceTimersByTime(1000)
+  expect(connection.ping).toHaveBeenCalledOnce()
+})
