@@ -1,75 +1,118 @@
 /**
- * `npm run bench -- idle`: measures the cost of an idle cluster: user and system time of each of three nodes, as a
- * share of one core. `--clients` adds that number of connected idle clients.
+ * `npm run bench -- idle`: measures the cost of an idle cluster: user and system time of each node, as a share of one
+ * core. With `--build`, the nodes of both builds run at the same time, so that both meet the same machine.
  */
 
 import { writeFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
+import { NODES_MAX } from '../src/kernel/ids.ts'
+import { runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { THIS_BUILD } from './peers/build.ts'
 import { connectRingcache } from './peers/clients/ringcache.ts'
-import { busyCores, cpuUsOf } from './peers/process-usage.ts'
+import type { Servers } from './peers/peer.ts'
+import { busyCores, cpuUsOf, writesOf } from './peers/process-usage.ts'
 import { topFunctions } from './peers/profile.ts'
 import { missingRingcache, startRingcache } from './peers/servers/ringcache.ts'
 
-const HELP = `npm run bench -- idle [options]
+const usage = `npm run bench -- idle [options]
 
-  --seconds N      how long the nodes are watched (30)
-  --settle N       seconds before that: a node that has just started optimizes its code (10)
+  --nodes N        nodes of the cluster (3)
+  --build DIR      also measures the built checkout there, at the same time
+  --seconds N      how long the nodes are watched (60)
+  --settle N       seconds before that: a node that has just started optimizes its code and shrinks its heap (60)
   --clients N      connected clients that ask nothing (0)
   --port-base N    first of the loopback ports used (8300)
-  --profile DIR    CPU profiles of the nodes, over their whole life; they cost time themselves
+  --profile DIR    CPU profiles of this build's nodes, over their whole life; they cost time themselves
   --json FILE      also write the results there
 `
 
+type Options = Exclude<ReturnType<typeof parse>, 'help'>
+
 /** @returns the exit code: 0; 2 for invalid arguments or when there is nothing to measure. */
-export async function run(args: readonly string[]): Promise<number> {
-  const text = { type: 'string' } as const
-  const { values } = parseArgs({
-    args: [...args],
-    options: {
-      ...{ seconds: text, settle: text, clients: text, 'port-base': text, profile: text, json: text },
-      help: { type: 'boolean' },
-    },
-  })
-  const problem = missingRingcache()
-  const [seconds, settle, clients, firstPort] = [
-    Number(values.seconds ?? 30),
-    Number(values.settle ?? 10),
-    Number(values.clients ?? 0),
-    Number(values['port-base'] ?? 8300),
-  ]
-  const isWrong = ![seconds, settle, clients, firstPort].every(
-    (value) => Number.isInteger(value) && value >= 0,
-  )
-  if (values.help === true || problem !== undefined || isWrong || seconds === 0) {
-    console.error(problem ?? HELP)
-    return values.help === true ? 0 : 2
+export function run(args: readonly string[]): Promise<number> {
+  return runCommand(args, { usage, parse, run: measure })
+}
+
+function parse(args: readonly string[]) {
+  const values = valuesOf(args)
+  if (values.help === true) return 'help'
+  const builds = values.build === undefined ? [THIS_BUILD] : [THIS_BUILD, resolve(values.build)]
+  const problem = builds.map((build) => missingRingcache(build)).find(Boolean)
+  if (problem !== undefined) throw new UsageError(problem)
+  return {
+    builds,
+    nodes: wholeNumberOf(values.nodes ?? '3', '--nodes', 1, NODES_MAX),
+    seconds: wholeNumberOf(values.seconds ?? '60', '--seconds', 1, 86_400),
+    settle: wholeNumberOf(values.settle ?? '60', '--settle', 0, 86_400),
+    clients: wholeNumberOf(values.clients ?? '0', '--clients', 0, 1000),
+    firstPort: wholeNumberOf(values['port-base'] ?? '8300', '--port-base', 1, 65_535 - 2 * NODES_MAX),
+    profile: values.profile,
+    json: values.json,
   }
-  const others = await busyCores(1000)
-  const profileFolder = values.profile === undefined ? {} : { profileFolder: resolve(values.profile) }
-  const servers = await startRingcache(firstPort, profileFolder)
-  const connected = await Promise.all(
-    Array.from({ length: clients }, () => connectRingcache<string>(servers.addresses)),
-  )
-  let shares: number[]
+}
+
+function valuesOf(args: readonly string[]) {
+  const text = { type: 'string' } as const
+  const figures = { nodes: text, seconds: text, settle: text, clients: text, 'port-base': text }
+  const options = { ...figures, build: text, profile: text, json: text, help: { type: 'boolean' } } as const
   try {
-    for (const client of connected) await client.set('a key', 'a value')
+    return parseArgs({ args: [...args], options }).values
+  } catch (error) {
+    throw new UsageError(error instanceof Error ? error.message : String(error))
+  }
+}
+
+async function measure(options: Options): Promise<number> {
+  const { builds, nodes, seconds, settle, clients, firstPort, profile, json } = options
+  const others = await busyCores(1000)
+  const clusters: Servers[] = []
+  const connected: { close(): Promise<void> }[] = []
+  let results: Awaited<ReturnType<typeof watch>>[]
+  try {
+    for (const [at, build] of builds.entries()) {
+      console.error(`starting ${nodes} nodes of ${build}`)
+      const profiled = profile === undefined || at > 0 ? {} : { profileFolder: resolve(profile) }
+      const servers = await startRingcache(firstPort + at * nodes, { nodes, ...profiled }, build)
+      clusters.push(servers)
+      for (let count = 0; count < clients; count++) {
+        const client = await connectRingcache<string>(servers.addresses)
+        connected.push(client)
+        await client.set('a key', 'a value')
+      }
+    }
+    console.error(`${settle + seconds} s left`)
     await sleep(1000 * settle)
-    const before = servers.pids.map((pid) => cpuUsOf([pid]))
-    const startMs = performance.now()
-    await sleep(1000 * seconds)
-    const elapsedUs = 1000 * (performance.now() - startMs)
-    shares = servers.pids.map((pid, at) => (100 * (cpuUsOf([pid]) - (before[at] as number))) / elapsedUs)
+    results = await Promise.all(clusters.map((servers) => watch(servers, seconds)))
   } finally {
     await Promise.all(connected.map((client) => client.close()))
-    await servers.stop()
+    await Promise.all(clusters.map((servers) => servers.stop()))
   }
-  if (others > 0.1)
-    console.log(`other processes kept ${others.toFixed(2)} cores busy: the figures are too high`)
-  for (const [at, share] of shares.entries()) console.log(`node${at + 1}  ${share.toFixed(2)} % of a core`)
-  for (const file of servers.profiles ?? []) console.log(['', file, ...topFunctions(file)].join('\n'))
-  if (values.json !== undefined)
-    writeFileSync(values.json, `${JSON.stringify({ seconds, clients, others, shares }, undefined, 2)}\n`)
+  if (others > 0.1) console.log(`other processes kept ${others.toFixed(2)} cores busy: compare ratios only`)
+  console.log(
+    '| build | nodes | % of a core, mean | busiest node | writes per second |\n|---|--:|--:|--:|--:|',
+  )
+  for (const [at, { mean, shares, writes }] of results.entries()) {
+    const figures = [nodes, mean.toFixed(2), Math.max(...shares).toFixed(2), writes.toFixed(0)]
+    console.log(`| ${at === 0 ? 'this' : '--build'} | ${figures.join(' | ')} |`)
+  }
+  const [own, other] = results
+  if (own && other) console.log(`\nthis build takes ${(own.mean / other.mean).toFixed(2)} times the CPU`)
+  for (const file of clusters[0]?.profiles ?? []) console.log(['', file, ...topFunctions(file)].join('\n'))
+  if (json !== undefined)
+    writeFileSync(json, `${JSON.stringify({ seconds, clients, others, ...own, other }, undefined, 2)}\n`)
   return 0
+}
+
+/** Percent of a core for each node, and the writes to sockets and files per node and second. */
+async function watch({ pids }: Servers, seconds: number) {
+  const before = pids.map((pid) => cpuUsOf([pid]))
+  const writesBefore = writesOf(pids)
+  const startMs = performance.now()
+  await sleep(1000 * seconds)
+  const elapsedUs = 1000 * (performance.now() - startMs)
+  const shares = pids.map((pid, at) => (100 * (cpuUsOf([pid]) - (before[at] ?? 0))) / elapsedUs)
+  const mean = shares.reduce((sum, share) => sum + share) / pids.length
+  return { shares, mean, writes: (1e6 * (writesOf(pids) - writesBefore)) / elapsedUs / pids.length }
 }

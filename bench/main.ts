@@ -28,6 +28,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   peers: () => import('./peers.ts'),
   rebalance: () => import('./rebalance.ts'),
   restart: () => import('./restart.ts'),
+  scale: () => import('./scale.ts'),
   security: () => import('./security.ts'),
   shop: () => import('./shop.ts'),
   sites: () => import('./sites.ts'),

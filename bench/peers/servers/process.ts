@@ -49,9 +49,12 @@ export class ServerProcess {
     return readFileSync(join(this.folder, 'output.log'), 'utf8')
   }
 
-  /** Polls until the condition holds. @throws with the last output of the process when it ends or takes too long. */
-  async waitFor(what: string, isTrue: () => Promise<boolean> | boolean): Promise<void> {
-    const deadline = performance.now() + START_TIMEOUT_MS
+  /**
+   * Polls until the condition holds. @throws with the last output of the process when it ends or takes too long.
+   * @param starting how many processes start together
+   */
+  async waitFor(what: string, isTrue: () => Promise<boolean> | boolean, starting = 1): Promise<void> {
+    const deadline = performance.now() + START_TIMEOUT_MS * Math.ceil(starting / 3)
     while (!(await isTrue())) {
       if (this.ended || performance.now() > deadline) {
         const state = this.ended ? 'ended' : 'is still not there'

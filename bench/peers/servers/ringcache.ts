@@ -13,6 +13,8 @@ import type { Durability, Servers } from '../peer.ts'
 import { requireFreePorts, ServerProcess } from './process.ts'
 
 export interface RingcacheSettings {
+  /** Default 3. */
+  readonly nodes?: number
   /** Size limit of the default region in the whole cluster. Default: none. */
   readonly regionBytes?: number
   /** Whether the default region is coherent. */
@@ -42,7 +44,7 @@ export async function startRingcache(
   settings: RingcacheSettings,
   build: string = THIS_BUILD,
 ): Promise<Servers> {
-  const ports = Array.from({ length: NODES }, (_, at) => firstPort + at)
+  const ports = Array.from({ length: settings.nodes ?? NODES }, (_, at) => firstPort + at)
   await requireFreePorts(ports)
   const processes = ports.map(
     (_, at) =>
@@ -65,7 +67,7 @@ export async function startRingcache(
   }
   try {
     for (const [at, node] of processes.entries()) {
-      await node.waitFor('serving', () => serves(`127.0.0.1:${ports[at]}`))
+      await node.waitFor('serving', () => serves(`127.0.0.1:${ports[at]}`), ports.length)
     }
   } catch (error) {
     await stop()
@@ -105,7 +107,7 @@ function configuration(ports: readonly number[], settings: RingcacheSettings): s
     'name: bench',
     'nodes:',
     ...nodes,
-    `replication: { factor: ${settings.copies ?? 3}, durability: ${settings.durability ?? 'quorum'}, read: primary }`,
+    `replication: { factor: ${settings.copies ?? Math.min(3, ports.length)}, durability: ${settings.durability ?? 'quorum'}, read: primary }`,
     'log: { level: warn }',
     `regions: { default: ${region} }`,
     ...(settings.sections ?? []),

@@ -1,0 +1,32 @@
+/** What the nodes of a large cluster send each other. `npm run bench -- scale` prints the same counts. */
+
+import { expect, test } from 'vitest'
+import { measureTraffic, type Occasion } from '../../scripts/harness/cluster-traffic.ts'
+import { TestCluster } from '../../src/testing/test-cluster.ts'
+import { isFull } from '../support/test-size.ts'
+
+/** Per node: messages, bytes, messages of the busiest node, and virtual milliseconds. */
+const BOUNDS: Readonly<Record<Occasion, readonly [number, number, number, number]>> = {
+  idle: [150, 3500, 190, 0],
+  tag: [150, 2200, 160, 150],
+  kill: [45, 2500, 150, 150],
+  join: [180, 20_000, 1400, 5000],
+  hang: [90, 5000, 500, 1300],
+}
+
+test.runIf(isFull)('30 nodes send a bounded number of messages when idle, and for each event', async () => {
+  const seen: Occasion[] = []
+  for await (const [occasion, { messages, bytes, busiest, ms }] of measureTraffic(30)) {
+    seen.push(occasion)
+    for (const [at, figure] of [messages, bytes, busiest, ms].entries())
+      expect.soft(figure, `${occasion}, figure ${at}`).toBeLessThanOrEqual(BOUNDS[occasion][at] ?? 0)
+    expect(messages).toBeGreaterThan(0)
+  }
+  expect(seen).toEqual(Object.keys(BOUNDS))
+})
+
+test('a test cluster takes as many nodes as cluster.yaml', () => {
+  expect(new TestCluster({ nodes: 100 }).nodes).toHaveLength(100)
+  for (const nodes of [0, 2.5, 101])
+    expect(() => new TestCluster({ nodes })).toThrow('give a whole number from 1 to 100')
+})
