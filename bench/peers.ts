@@ -25,6 +25,7 @@ import { PEERS, startServers } from './peers/registry.ts'
 import { type Cell, joinPasses, type Report, ratiosOf, soakTable, tableOf } from './peers/report.ts'
 import { SOAK_CONCURRENCY, SOAK_REGION_BYTES, type SoakResult } from './peers/soak.ts'
 import { isBatch } from './peers/workload.ts'
+import { isYcsbPeer, ycsbTable } from './peers/ycsb.ts'
 
 /** The load that warms up the servers, in concurrent calls and batches. */
 const WARMUP_CONCURRENCY = { single: 256, batch: 8 } as const
@@ -82,6 +83,7 @@ class PeersBench {
     const versions = this.#versions(available)
     const report: Report = { cells, ratios, versions, ...(soaked && { soak: soaked }), skipped }
     if (cells.length > 0) console.log(`\n${tableOf(cells, ratios)}\n`)
+    if (this.#options.isYcsb) console.log(`${ycsbTable(cells)}\n`)
     if (soaked !== undefined) console.log(`${soakTable(soaked)}\n`)
     for (const peer of available) console.log(`${peer}: ${PEERS[peer].about}`)
     const { copies, durability } = this.#options
@@ -103,10 +105,12 @@ class PeersBench {
   }
 
   async #measureAll(available: readonly PeerName[]): Promise<Cell[]> {
-    const { workloads, concurrencyOf } = this.#options
+    const { workloads, concurrencyOf, isYcsb } = this.#options
     const cells: Cell[] = []
     for (const workload of workloads) {
-      const peers = available.filter((peer) => PEERS[peer].workloads.includes(workload))
+      const peers = available.filter((peer) =>
+        isYcsb ? isYcsbPeer(peer, workload) : PEERS[peer].workloads.includes(workload),
+      )
       await this.#startAndLoad(peers, workload)
       for (const concurrency of concurrencyOf(workload)) {
         cells.push(...(await this.#measureCells(peers, workload, concurrency)))

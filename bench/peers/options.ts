@@ -13,6 +13,7 @@ import {
 } from './peer.ts'
 import { PORTS_USED } from './registry.ts'
 import { isBatch } from './workload.ts'
+import { YCSB_ROWS } from './ycsb.ts'
 
 export const SPECIAL_WORKLOADS = ['large', 'soak'] as const
 export type SpecialWorkload = (typeof SPECIAL_WORKLOADS)[number]
@@ -26,6 +27,8 @@ export interface PeersOptions {
   readonly special: readonly SpecialWorkload[]
   /** The given concurrencies apply to every workload. */
   readonly concurrencyOf: (workload: WorkloadName) => readonly number[]
+  /** Whether only the rows of ycsb.ts are measured. */
+  readonly isYcsb: boolean
   readonly seconds: number
   /** Per cell. */
   readonly warmupSeconds: number
@@ -67,6 +70,7 @@ export const USAGE: string = `npm run bench -- peers [options]
   --durability D       what its writes wait for: quorum, one, all (quorum)
   --port-base N        first of the ${PORTS_USED} loopback ports used (7700)
   --no-install         don't install missing client libraries
+  --ycsb               A, B and C with few and many calls, each against its ioredis peer, in three minutes
   --quick              a short look: workload B, mget100, concurrency 32 and 1, half a second, one pass
 `
 
@@ -74,15 +78,22 @@ export function parseOptions(args: readonly string[]): PeersOptions | 'help' {
   const { values } = parse(args)
   if (values.help) return 'help'
   const quick = values.quick === true
-  const chosen = list(values.workload, [...WORKLOAD_NAMES, ...SPECIAL_WORKLOADS], '--workload')
+  const isYcsb = values.ycsb === true
+  if (isYcsb && (values.workload ?? values.against) !== undefined)
+    throw new UsageError('--ycsb chooses workloads and peers itself: leave out --workload and --against')
+  const chosen = isYcsb
+    ? YCSB_ROWS.map(({ workload }) => workload)
+    : list(values.workload, [...WORKLOAD_NAMES, ...SPECIAL_WORKLOADS], '--workload')
   const workloads =
     chosen ?? (quick ? (['B', 'mget100'] as const) : [...WORKLOAD_NAMES, ...SPECIAL_WORKLOADS])
-  const against = list(values.against, OTHERS, '--against') ?? (values.build === undefined ? FOREIGN : [])
+  const against = isYcsb
+    ? [...new Set(YCSB_ROWS.map(({ peer }) => peer))]
+    : (list(values.against, OTHERS, '--against') ?? (values.build === undefined ? FOREIGN : []))
   const build = values.build === undefined ? undefined : resolve(values.build)
   const concurrency = values.concurrency
     ?.flatMap(split)
     .map((text) => wholeNumberOf(text, '--concurrency', 1, 65_536))
-  const seconds = numberOf(values.seconds ?? (quick ? '0.5' : '3'), '--seconds', 0.05, 3_600)
+  const seconds = numberOf(values.seconds ?? (quick ? '0.5' : isYcsb ? '1.5' : '3'), '--seconds', 0.05, 3_600)
   return {
     peers: [
       ...(values['without-ringcache'] ? [] : (['ringcache'] as const)),
@@ -94,19 +105,22 @@ export function parseOptions(args: readonly string[]): PeersOptions | 'help' {
     special: SPECIAL_WORKLOADS.filter((name) => workloads.includes(name)),
     concurrencyOf: (workload) => {
       if (concurrency !== undefined) return concurrency
+      const row = isYcsb ? YCSB_ROWS.find((each) => each.workload === workload) : undefined
+      if (row !== undefined) return row.concurrency
       if (quick) return isBatch(workload) ? [1] : [32]
       return isBatch(workload) ? BATCH_CONCURRENCY : SINGLE_CONCURRENCY
     },
+    isYcsb,
     seconds,
     warmupSeconds: Math.min(2, seconds),
     serverWarmupSeconds: numberOf(
-      values['server-warmup'] ?? (quick ? '1' : '10'),
+      values['server-warmup'] ?? (quick ? '1' : isYcsb ? '8' : '10'),
       '--server-warmup',
       0,
       3_600,
     ),
     soakSeconds: wholeNumberOf(values['soak-seconds'] ?? '60', '--soak-seconds', 4, 86_400),
-    passes: wholeNumberOf(values.passes ?? (quick ? '1' : '2'), '--passes', 1, 100),
+    passes: wholeNumberOf(values.passes ?? (quick || isYcsb ? '1' : '2'), '--passes', 1, 100),
     keys: wholeNumberOf(values.keys ?? (quick ? '10000' : '100000'), '--keys', 1_000, 10_000_000),
     portBase: wholeNumberOf(values['port-base'] ?? '7700', '--port-base', 1_024, 65_535 - PORTS_USED),
     json: values.json,
@@ -138,6 +152,7 @@ function parse(args: readonly string[]) {
         durability: { type: 'string' },
         'port-base': { type: 'string' },
         'no-install': { type: 'boolean' },
+        ycsb: { type: 'boolean' },
         quick: { type: 'boolean' },
         help: { type: 'boolean', short: 'h' },
       },

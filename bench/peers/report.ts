@@ -169,7 +169,7 @@ export function soakTable(result: SoakResult): string {
 }
 
 /** @param left indexes of the left-aligned columns. */
-function markdown(rows: readonly (readonly string[])[], left: readonly number[]): string {
+export function markdown(rows: readonly (readonly string[])[], left: readonly number[]): string {
   const widths = (rows[0] ?? []).map((_, column) =>
     Math.max(...rows.map((row) => (row[column] ?? '').length)),
   )
