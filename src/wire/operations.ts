@@ -16,7 +16,7 @@ import { ByteReader, type ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import { KEY_BYTES_MAX } from '../kernel/key.ts'
 import { ROLE_TAG, type RoleTags } from '../kernel/role-tags.ts'
-import { beginFrame, FrameType } from './frames.ts'
+import { beginFrame, FRAME_HEADROOM, FrameType } from './frames.ts'
 import { SESSION } from './handshake.ts'
 
 /** operation-specs.ts has a row for each. */
@@ -341,6 +341,11 @@ export function beginRequest(
   w.uint32(frameNumber)
   w.uint32(firstRequestId)
   w.varint(firstIncomplete)
+}
+
+/** Sets the number of a finished REQUEST to 0, which asks for no RESPONSE without results. */
+export function unnumberRequest(message: Uint8Array): void {
+  message.fill(0, FRAME_HEADROOM + 1, FRAME_HEADROOM + 5)
 }
 
 /** Writes opcode, flags and timeout. Call it before the body. `timeoutMs` 0: the stream's timeout. */

@@ -112,6 +112,7 @@ export class Frame {
   count = 0
   /** Operations neither answered, cancelled nor failed. */
   live = 0
+  hasOnlyWrites = true
   /** The earliest deadline of its operations. */
   deadlineMs: number = Number.POSITIVE_INFINITY
   state: 'open' | 'queued' | 'sent' = 'open'

@@ -17,6 +17,8 @@ export const REWRITE_VERSION: number = 6
 export const NOT_FOUND_VERSION: number = 7
 /** From this version on a node reports its times for an operation that asks for them. */
 export const TIMED_VERSION: number = 7
+/** The first version in which a request may have the frame number 0. */
+export const UNNUMBERED_VERSION = 7
 
 /** As `needVersion`, for the version that introduced the operation. */
 export function needOperation(opcode: Opcode, link: Link): void {

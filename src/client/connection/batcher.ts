@@ -6,15 +6,19 @@
  * with the load, and nothing waits while the node is idle. Results that wait at the node (for a quorum) arrive later,
  * in any order.
  *
+ * The response to a frame of writes would be empty. If nothing else is pending at the node, such a frame has no number
+ * and gets only its results. It does not count as in flight. If its results are late, an empty frame follows, to tell
+ * a slow quorum from a node that hangs.
+ *
  * One timer watches all deadlines. An operation abandoned before its frame was sent is overwritten by a no-op; one that
  * was sent is cancelled at the node.
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import { onDemand, type Scheduler, type SleepingTimer, type Timer } from '../../kernel/scheduler.ts'
 import { beginFrame, FRAME_HEADROOM, FrameType, finishFrame, sealFrame } from '../../wire/frames.ts'
-import { beginRequest, Opcode, TIMED } from '../../wire/operations.ts'
+import { beginRequest, Opcode, TIMED, unnumberRequest } from '../../wire/operations.ts'
 import {
   type Call,
   type FailureStage,
@@ -24,7 +28,7 @@ import {
   PendingRing,
   reserve,
 } from '../calls/pending.ts'
-import { TIMED_VERSION } from '../calls/protocol-version.ts'
+import { TIMED_VERSION, UNNUMBERED_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { TurnClock } from './turn-clock.ts'
 
@@ -34,6 +38,8 @@ const FRAME_BODY_BYTES_MAX = 60 * 1024
 const DEADLINE_GRAIN_MS = 10
 /** A frame without an answer for this long, in milliseconds, means that the node hangs. */
 const ANSWER_TIMEOUT_MS = 5_000
+/** How often to look for late results of an unnumbered frame, in milliseconds. */
+const UNNUMBERED_CHECK_MS = 20
 /** Frames in flight to a node of another site. */
 const PIPELINED_FRAMES = 64
 const FIRST_FRAME_BYTES = 1024
@@ -68,6 +74,9 @@ export class Batcher {
   readonly #queue: Frame[] = []
   #open: Frame | undefined
   #inFlight = 0
+  /** The last frame sent, if it has no number. */
+  #unnumbered: Frame | undefined
+  readonly #unnumberedCheck: SleepingTimer
   #window: number
   #sentAtMs = 0
   /** When the last response was read. */
@@ -88,6 +97,10 @@ export class Batcher {
   constructor(options: BatcherOptions) {
     this.#options = options
     this.#window = options.window
+    this.#unnumberedCheck = onDemand(options.scheduler, UNNUMBERED_CHECK_MS, () => {
+      if (this.#unnumbered !== undefined && this.#unnumbered.live > 0) this.ask()
+      return false
+    })
   }
 
   /** Moving average of the time from sending a frame to its answer, in milliseconds. */
@@ -187,6 +200,7 @@ export class Batcher {
     const w = new ByteWriter(32)
     beginRequest(w, this.#takeFrameNumber(), this.#nextId, this.#options.link.ids.firstIncomplete)
     this.#inFlight++
+    this.#unnumbered = undefined
     this.#sentAtMs = this.#options.clock.nowMs()
     this.#send(finishFrame(w))
     if (this.#timerMs > this.#sentAtMs + ANSWER_TIMEOUT_MS) this.#arm(this.#sentAtMs + ANSWER_TIMEOUT_MS)
@@ -249,6 +263,7 @@ export class Batcher {
   close(): void {
     this.#timer?.cancel()
     this.#timer = undefined
+    this.#unnumberedCheck.cancel()
     this.hold()
   }
 
@@ -272,6 +287,7 @@ export class Batcher {
     this.#nextId = (this.#nextId + 1) >>> 0
     frame.count++
     frame.live++
+    if (!call.isWrite) frame.hasOnlyWrites = false
     if (call.deadlineMs < frame.deadlineMs) {
       frame.deadlineMs = call.deadlineMs
       if (call.deadlineMs < this.#timerMs) this.#arm(call.deadlineMs)
@@ -340,14 +356,26 @@ export class Batcher {
       if (this.#sentLive > 0 && !this.#hasCredit(frame)) return
       this.#queue.shift()
       frame.state = 'sent'
-      this.#inFlight++
+      const message = frame.message as Uint8Array
+      frame.message = undefined
+      if (this.#needsNumber(frame)) {
+        this.#inFlight++
+        this.#unnumbered = undefined
+      } else {
+        unnumberRequest(message)
+        this.#unnumbered = frame
+        this.#unnumberedCheck.wake()
+      }
       this.#sentBytes += frame.bytes
       this.#sentLive += frame.live
       this.#sentAtMs = this.#options.clock.nowMs()
-      const message = frame.message as Uint8Array
-      frame.message = undefined
       this.#send(message)
     }
+  }
+
+  #needsNumber(frame: Frame): boolean {
+    const isAlone = this.#sentLive === 0 && this.#inFlight === 0
+    return !frame.hasOnlyWrites || !isAlone || this.#options.link.protocolVersion < UNNUMBERED_VERSION
   }
 
   #hasCredit(frame: Frame): boolean {

@@ -1,0 +1,56 @@
+import { describe, expect, it } from 'vitest'
+import { FrameType } from '../../../src/wire/frames.ts'
+import { shareCluster } from '../../support/client-on-cluster.ts'
+
+const open = shareCluster()
+
+/** A client that has written `key` once, and the frames that it has exchanged since. */
+async function watched() {
+  const client = await open({ timeout: '1s' })
+  const { cluster, cache, run, time, requests } = client
+  await run(cache.set('key', 0))
+  await time.advance(100)
+  const [primary = ''] = requests
+  const frames: string[] = []
+  cluster.network.onDelivery = (from, to, body) => {
+    if (from === 'app' && to === primary && body[0] === FrameType.request) frames.push('request')
+    if (to === 'app' && from === primary && body[0] === FrameType.response) frames.push('response')
+  }
+  return { ...client, primary, frames }
+}
+
+describe('a write while nothing else is pending at its node', () => {
+  it('takes one request and one response', async () => {
+    const { cache, run, time, frames } = await watched()
+    await run(cache.set('key', 1))
+    await time.advance(100)
+    expect(frames).toEqual(['request', 'response'])
+  })
+
+  it('holds up no read, and its slow quorum is not taken for a node that hangs', async () => {
+    const { cluster, cache, run, time, primary, frames } = await watched()
+    for (const { nodeId } of cluster.nodes) cluster.network.delay(primary, nodeId, 200)
+    const first = cache.set('key', 1)
+    await time.advance(100)
+    // The second request is empty, and only asks whether the node answers.
+    expect(frames).toEqual(['request', 'request', 'response'])
+    await run(first)
+
+    const second = cache.set('key', 2)
+    await time.advance(1)
+    frames.length = 0
+    const read = cache.get('key')
+    await time.advance(1)
+    expect(frames).toEqual(['request', 'response'])
+    await run(Promise.all([second, read]))
+    for (const { nodeId } of cluster.nodes) cluster.network.delay(primary, nodeId, 0)
+  })
+
+  it('is enough to notice that the node hangs', async () => {
+    const { cluster, cache, time, failure, primary } = await watched()
+    cluster.network.cut('app', primary)
+    await failure(cache.set('key', 1))
+    await time.advance(100)
+    expect(cache.status).toBe('degraded')
+  })
+})
