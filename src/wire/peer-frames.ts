@@ -177,8 +177,12 @@ const REJECTED = list(
   'rejections',
 )
 
-export function encodeAck(frameNumber: number, rejected: readonly RejectedPartition[]): Uint8Array {
-  const w = new ByteWriter(32 + rejected.length * 16)
+/** @param w a writer to reuse, since a new one costs more than the frame */
+export function encodeAck(
+  frameNumber: number,
+  rejected: readonly RejectedPartition[],
+  w: ByteWriter = new ByteWriter(32),
+): Uint8Array {
   beginFrame(w, FrameType.ack)
   w.uint32(frameNumber)
   REJECTED.write(w, rejected)

@@ -18,6 +18,8 @@ import { systemClock } from './clock.ts'
 
 /** The event loop counts as held when it has not turned for this long, in milliseconds. */
 const HELD_MS = 5
+/** `queueMicrotask` would create an async resource for each call. */
+const RESOLVED = Promise.resolve()
 /** Aligned delays end at multiples of this on the wall clock. So the nodes of a cluster wake up together, too. */
 const GRID_MS = 250
 /** A timer that has fired a little early must not be set to the same moment again. */
@@ -79,7 +81,7 @@ export class SystemScheduler implements LoopScheduler {
   }
 
   endOfTurn(task: () => void): void {
-    if (this.#tasks.push(task) === 1) queueMicrotask(this.#hop)
+    if (this.#tasks.push(task) === 1) void RESOLVED.then(this.#hop)
   }
 
   nextTurn(task: () => void): void {

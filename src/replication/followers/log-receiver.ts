@@ -7,7 +7,7 @@
  * turn covers all its frames.
  */
 
-import { ByteReader } from '../../kernel/bytes.ts'
+import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
@@ -37,6 +37,7 @@ export class LogReceiver {
   readonly #takesAnyEpoch: boolean
   readonly #stream: FrameStream
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
+  readonly #ack: ByteWriter = new ByteWriter(32)
   #ackDue = false
   #lastFrame = 0
   /** Whether a frame of the log arrived since the last ACK. */
@@ -217,7 +218,7 @@ export class LogReceiver {
       // An ACK that only reports refusals acknowledges nothing new, so it grants nothing new.
       grants.granted(this.node, nowMs)
     }
-    this.#stream.send(encodeAck(this.#lastFrame, rejected))
+    this.#stream.send(encodeAck(this.#lastFrame, rejected, this.#ack))
   }
 }
 
