@@ -7,7 +7,6 @@
 import { compressSync, uncompressSync } from 'lz4-napi'
 import { type ByteReader, varintBytes } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import type { BlockDecoder } from './lz4-block.ts'
 
 const PREFIX_BYTES = 4
 /** An LZ4 block expands to at most 255 times its length. */
@@ -70,19 +69,6 @@ export function decompress(r: ByteReader, rawBytesMax: number): Uint8Array {
   if (raw.length !== rawBytes)
     throw new CacheError('SERIALIZATION', 'a compressed value does not have the length that it declares')
   return raw
-}
-
-/**
- * Decompresses the rest of the reader into `decoder.bytes`.
- * @returns the length, or undefined if the value is large or invalid, and is left to `decompress`
- */
-export function decompressInto(
-  decoder: BlockDecoder,
-  r: ByteReader,
-  rawBytesMax: number,
-): number | undefined {
-  const rawBytes = readRawBytes(r)
-  return rawBytes <= rawBytesMax && decoder.decode(r.raw(r.remaining), rawBytes) ? rawBytes : undefined
 }
 
 /** The length that a compressed value says it has. @throws CacheError SERIALIZATION if it says none */

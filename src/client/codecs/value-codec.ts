@@ -14,10 +14,9 @@ import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { Codec } from '../../wire/operations.ts'
 import type { RegionHandle } from '../calls/target.ts'
-import { asBuffer, compress, decompress, decompressInto, readRawBytes } from './compression.ts'
+import { asBuffer, compress, decompress, readRawBytes } from './compression.ts'
 import { keyIdOf } from './encrypted-value.ts'
 import { LateValue } from './late-value.ts'
-import { BlockDecoder } from './lz4-block.ts'
 import { type ByteRange, MsgpackCodec } from './msgpack.ts'
 import { isLeafObject } from './plain-value.ts'
 import { decodeText } from './text.ts'
@@ -63,7 +62,6 @@ export class ValueCodec implements ByteRange {
   codec = 0
   readonly #options: ValueCodecOptions
   readonly #msgpack = new MsgpackCodec()
-  readonly #blocks = new BlockDecoder()
   readonly #reader = new ByteReader(this.bytes)
 
   constructor(options: ValueCodecOptions) {
@@ -200,30 +198,14 @@ export class ValueCodec implements ByteRange {
     owned: boolean,
     format: ValueFormat | undefined,
   ): unknown {
-    if (codec & Codec.lz4) return this.#decodeCompressed(codec & ~Codec.lz4, bytes, start, end, format)
+    if (codec & Codec.lz4) {
+      const raw = decompress(this.#reader.reset(bytes, start, end), this.#options.rawBytesMax)
+      return this.decodePlain(codec & ~Codec.lz4, raw, 0, raw.length, true, format)
+    }
     // An encrypted value gets here without a key. That is an error, whatever its version is.
     if ((format === undefined && codec !== VERSIONED) || codec === Codec.encrypted)
       return this.#decodeRaw(codec, bytes, start, end, owned, this.#options.serializer)
     return this.#decodeWith(format, codec, bytes.subarray(start, end), owned)
-  }
-
-  #decodeCompressed(
-    codec: number,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    format: ValueFormat | undefined,
-  ): unknown {
-    const { rawBytesMax } = this.#options
-    // The application gets the bytes of these formats, so they need a buffer of their own.
-    const isShown =
-      (codec & Codec.mask) === Codec.bytes || ((codec & Codec.mask) === Codec.custom && codec !== VERSIONED)
-    const length = isShown
-      ? undefined
-      : decompressInto(this.#blocks, this.#reader.reset(bytes, start, end), rawBytesMax)
-    if (length !== undefined) return this.decodePlain(codec, this.#blocks.bytes, 0, length, false, format)
-    const raw = decompress(this.#reader.reset(bytes, start, end), rawBytesMax)
-    return this.decodePlain(codec, raw, 0, raw.length, true, format)
   }
 
   #encodeWith(format: ValueFormat, value: unknown): void {

@@ -1,8 +1,7 @@
 /** Values as clients store them: formats, compression, value graphs. */
 
 import { deepStrictEqual } from 'node:assert'
-import { compress, decompress, decompressInto } from '../../../src/client/codecs/compression.ts'
-import { BlockDecoder } from '../../../src/client/codecs/lz4-block.ts'
+import { compress, decompress } from '../../../src/client/codecs/compression.ts'
 import { NOT_PLAIN, PlainReader } from '../../../src/client/codecs/plain-reader.ts'
 import { ValueCodec } from '../../../src/client/codecs/value-codec.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -56,8 +55,6 @@ const rows = target<void>({
   },
 })
 
-const blocks = new BlockDecoder()
-
 const compression = target<Uint8Array>({
   name: 'LZ4',
   samples: () =>
@@ -65,12 +62,7 @@ const compression = target<Uint8Array>({
       (text) => compress(Buffer.from(text)) ?? new Uint8Array(0),
     ),
   refusals: ['SERIALIZATION', 'PROTOCOL_ERROR'],
-  read: (input) => {
-    const length = decompressInto(blocks, new ByteReader(input), RAW_BYTES_MAX)
-    const raw = new Uint8Array(decompress(new ByteReader(input), RAW_BYTES_MAX))
-    if (length !== undefined) deepStrictEqual(new Uint8Array(blocks.bytes.subarray(0, length)), raw)
-    return raw
-  },
+  read: (input) => new Uint8Array(decompress(new ByteReader(input), RAW_BYTES_MAX)),
   write: (raw) => compress(raw),
 })
 
