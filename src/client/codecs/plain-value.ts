@@ -51,7 +51,7 @@ function plain(value: unknown, depth: number): boolean {
 function plainObject(value: object, depth: number): boolean {
   if (depth === DEPTH_MAX || --partsLeft < 0) return false
   const prototype = Object.getPrototypeOf(value)
-  if (prototype === Object.prototype || prototype === null) return plainRecord(value, depth)
+  if (prototype === Object.prototype) return plainRecord(value, depth)
   if (Array.isArray(value)) {
     if (!isArrayPrototype(prototype) || isMatch(value)) return false
     partsLeft -= value.length
@@ -62,7 +62,8 @@ function plainObject(value: object, depth: number): boolean {
     }
     return true
   }
-  return isLeafObject(value) || (isRecordPrototype(prototype) && plainRecord(value, depth))
+  if (isLeafObject(value)) return true
+  return (prototype === null || isRecordPrototype(prototype)) && plainRecord(value, depth)
 }
 
 /**

@@ -74,7 +74,7 @@ export class PlainWriter {
   #object(value: object, at: number, depth: number): number {
     if (depth === DEPTH_MAX || --this.#partsLeft < 0) return NEEDS_GRAPH
     const prototype = Object.getPrototypeOf(value)
-    if (prototype === Object.prototype || prototype === null) return this.#record(value, at, depth + 1)
+    if (prototype === Object.prototype) return this.#record(value, at, depth + 1)
     if (Array.isArray(value)) {
       return isArrayPrototype(prototype) && !isMatch(value) ? this.#array(value, at, depth + 1) : NEEDS_GRAPH
     }
@@ -85,7 +85,8 @@ export class PlainWriter {
       const fits = this.#hasRoom(at + (value as ArrayBufferView).byteLength)
       return fits ? this.#raw(this.#writeElement(value), at) : UNDECIDED
     }
-    return isRecordPrototype(prototype) ? this.#record(value, at, depth + 1) : NEEDS_GRAPH
+    const isRecord = prototype === null || isRecordPrototype(prototype)
+    return isRecord ? this.#record(value, at, depth + 1) : NEEDS_GRAPH
   }
 
   #array(array: readonly unknown[], start: number, depth: number): number {

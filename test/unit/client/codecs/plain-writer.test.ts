@@ -127,6 +127,10 @@ describe('PlainWriter', () => {
       expectAsMsgpackr(writer, value)
   })
 
+  it('keeps an array without a prototype an array', () => {
+    expect(roundTrip({ list: Object.setPrototypeOf([1, 2], null) })).toStrictEqual({ list: [1, 2] })
+  })
+
   it('counts the members that it wrote when a getter removes one', () => {
     const value: Record<string, unknown> = {
       get a() {
