@@ -14,8 +14,12 @@
 const SUCCESSORS_MAX = 16
 /** One in so many names that find no place replaces the oldest successor, so that early names do not stay for ever. */
 const MISSES_PER_REPLACEMENT = 256
-/** The trie starts again at this size. */
 const SHAPES_MAX = 4096
+/**
+ * A full trie starts again after so many names that found no place. Objects with many optional members have more shapes
+ * than fit, and adding a shape costs ten times as much as writing a name.
+ */
+const MISSES_PER_RESTART = 16 * SHAPES_MAX
 const NAME_BYTES_MAX = 64
 /** Most names of a shape. */
 export const NAMES_MAX = 128
@@ -64,6 +68,7 @@ export class Shapes {
   empty: Shape = emptyShape()
   #count = 0
   #misses = 0
+  #missesWhileFull = 0
   #functions = 0
   #mayGenerate = true
 
@@ -73,17 +78,16 @@ export class Shapes {
    */
   add(parent: Shape, key: string, bytes: Uint8Array, start: number, end: number): Shape | undefined {
     if (end - start > NAME_BYTES_MAX || parent.size === NAMES_MAX || key === '__proto__') return undefined
+    if (this.#count === SHAPES_MAX) {
+      if (++this.#missesWhileFull === MISSES_PER_RESTART) this.#restart()
+      return undefined
+    }
     if (parent.successors === SUCCESSORS_MAX) {
       this.#misses = (this.#misses + 1) % MISSES_PER_REPLACEMENT
       if (this.#misses > 0) return undefined
       dropOldestSuccessor(parent)
     }
-    if (++this.#count > SHAPES_MAX) {
-      this.empty = emptyShape()
-      this.#count = 0
-      this.#functions = 0
-      return undefined
-    }
+    this.#count++
     const shape = new Shape(parent, key, bytes.subarray(start, end))
     shape.sibling = parent.next
     parent.next = shape
@@ -98,6 +102,13 @@ export class Shapes {
     const object: Members = {}
     assign(object, shape, values)
     return object
+  }
+
+  #restart(): void {
+    this.empty = emptyShape()
+    this.#count = 0
+    this.#missesWhileFull = 0
+    this.#functions = 0
   }
 
   #generate(shape: Shape): Builder | undefined {

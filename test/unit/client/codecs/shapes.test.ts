@@ -66,14 +66,17 @@ describe('Shapes', () => {
     expect(attempts).toBe(1)
   })
 
-  it('generates at most 256 functions, and starts again after 4,096 shapes', () => {
+  it('generates at most 256 functions, keeps 4,096 shapes, and starts again after 65,536 more names', () => {
     const shapes = new Shapes()
     const { empty } = shapes
     const all = [empty]
     for (let i = 0; i < 4096; i++) all.push(hotUpTo(i < 300, all[i >> 3] as Shape, `n${i}`))
     expect(all.filter((shape) => shape.builder !== undefined)).toHaveLength(256)
-    expect(shapes.empty).toBe(empty)
-    add(shapes, all[4096] as Shape, 'more')
+    const last = all[4096] as Shape
+    for (let i = 1; i < 65_536; i++) add(shapes, last, 'more')
+    expect(last.next).toBeUndefined()
+    expect(shapes.empty === empty).toBe(true)
+    add(shapes, last, 'more')
     expect(shapes.empty.next).toBeUndefined()
 
     function hotUpTo(isHot: boolean, parent: Shape, key: string): Shape {
