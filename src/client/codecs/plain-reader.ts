@@ -41,6 +41,7 @@ export class PlainReader {
   #textStart = 0
   #textEnd = 0
   #depth = 0
+  #itemsLeft = 0
   readonly #shapes = new Shapes()
 
   constructor(readElement: ReadElement) {
@@ -49,15 +50,12 @@ export class PlainReader {
 
   /** The value that is exactly `bytes[start..end)`, or NOT_PLAIN. */
   read(bytes: Buffer, start: number, end: number): unknown {
-    if (bytes !== this.#bytes) {
-      this.#bytes = bytes
-      this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-      this.#wordAtMax = bytes.length - 4
-    }
+    if (bytes !== this.#bytes) this.#use(bytes)
     this.#at = start
     this.#end = end
     this.#textEnd = 0
     this.#depth = 0
+    this.#itemsLeft = end - start
     try {
       const value = this.#value()
       return this.#at === end ? value : NOT_PLAIN
@@ -66,7 +64,15 @@ export class PlainReader {
       return NOT_PLAIN
     } finally {
       this.#text = ''
+      // A large value must not stay in memory until the next one is read.
+      if (end - start > TEXT_BYTES_MAX) this.#use(Buffer.alloc(0))
     }
+  }
+
+  #use(bytes: Buffer): void {
+    this.#bytes = bytes
+    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+    this.#wordAtMax = bytes.length - 4
   }
 
   #value(): unknown {
@@ -158,8 +164,10 @@ export class PlainReader {
 
   #array(count: number): unknown[] {
     this.#enter(count)
-    // Nested arrays may all claim the remaining bytes, so a long one grows with what is really there.
-    const array = new Array<unknown>(Math.min(count, 0xffff))
+    // Nested arrays may all claim the remaining bytes, but together they have no more items than the value has bytes.
+    this.#itemsLeft -= count
+    if (this.#itemsLeft < 0) throw GIVE_UP
+    const array = new Array<unknown>(count)
     for (let i = 0; i < count; i++) array[i] = this.#value()
     this.#depth--
     return array
