@@ -38,8 +38,10 @@ const FRAME_BODY_BYTES_MAX = 60 * 1024
 const DEADLINE_GRAIN_MS = 10
 /** A frame without an answer for this long, in milliseconds, means that the node hangs. */
 const ANSWER_TIMEOUT_MS = 5_000
-/** How often to look for late results of an unnumbered frame, in milliseconds. */
-const UNNUMBERED_CHECK_MS = 20
+/** Results of an unnumbered frame are late after this long, and it is checked as often, in milliseconds. */
+const UNNUMBERED_CHECK_MS = 10
+/** The results of a more distant node would be late, and the next frame would wait for the empty one. */
+const UNNUMBERED_LATENCY_MS_MAX = 5
 /** Frames in flight to a node of another site. */
 const PIPELINED_FRAMES = 64
 const FIRST_FRAME_BYTES = 1024
@@ -98,7 +100,9 @@ export class Batcher {
     this.#options = options
     this.#window = options.window
     this.#unnumberedCheck = onDemand(options.scheduler, UNNUMBERED_CHECK_MS, () => {
-      if (this.#unnumbered !== undefined && this.#unnumbered.live > 0) this.ask()
+      if (this.#unnumbered === undefined || this.#unnumbered.live === 0) return false
+      if (options.clock.nowMs() - this.#sentAtMs < UNNUMBERED_CHECK_MS) return true
+      this.ask()
       return false
     })
   }
@@ -374,6 +378,7 @@ export class Batcher {
   }
 
   #needsNumber(frame: Frame): boolean {
+    if (this.#latencyMs > UNNUMBERED_LATENCY_MS_MAX) return true
     const isAlone = this.#sentLive === 0 && this.#inFlight === 0
     return !frame.hasOnlyWrites || !isAlone || this.#options.link.protocolVersion < UNNUMBERED_VERSION
   }

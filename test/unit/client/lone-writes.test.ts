@@ -46,6 +46,19 @@ describe('a write while nothing else is pending at its node', () => {
     for (const { nodeId } of cluster.nodes) cluster.network.delay(primary, nodeId, 0)
   })
 
+  it.each([4, 24])('takes one round trip of %i ms', async (tripMs) => {
+    const { cluster, cache, run, time, primary } = await watched()
+    cluster.network.delay('app', primary, tripMs)
+    const write = async (count: number): Promise<void> => {
+      for (let i = 0; i < count; i++) await cache.set('key', i)
+    }
+    await run(write(10))
+    const startMs = time.monotonicMs()
+    await run(write(20))
+    expect(time.monotonicMs() - startMs).toBeLessThan(21 * tripMs)
+    cluster.network.delay('app', primary, 0)
+  })
+
   it('is enough to notice that the node hangs', async () => {
     const { cluster, cache, time, failure, primary } = await watched()
     cluster.network.cut('app', primary)
