@@ -1,6 +1,8 @@
 import type { MemoryAccount } from '../../kernel/memory-account.ts'
 
 export const NO_WORDS: Uint32Array = new Uint32Array(0)
+/** A policy that got no memory asks again after so many new entries. */
+export const RETRY_ENTRIES = 1024
 
 /**
  * Allocates `count` zeroed words in place of `held`, and counts the difference in the node's memory.

@@ -9,7 +9,7 @@
  */
 
 import type { MemoryAccount } from '../../kernel/memory-account.ts'
-import { NO_WORDS, replaceWords } from './charged-words.ts'
+import { NO_WORDS, RETRY_ENTRIES, replaceWords } from './charged-words.ts'
 
 const ROWS = 4
 const COUNT_MAX = 15
@@ -24,6 +24,7 @@ export class FrequencySketch {
   #words = NO_WORDS
   /** The entries that it was last sized for. There may have been no memory for them. */
   #wantedEntries = 0
+  #fitsToRetry = 0
   #hasAged = false
   #uses = 0
   #usesMax = 0
@@ -37,7 +38,8 @@ export class FrequencySketch {
   /** Adapts it to a region of so many entries. It forgets its counts when it shrinks. */
   fit(entries: number): void {
     const bounded = Math.min(ENTRIES_MAX, Math.max(ENTRIES_MIN, entries))
-    if (bounded > this.#wantedEntries || 8 * bounded <= this.#wantedEntries)
+    const mustRetry = this.#fitsToRetry > 0 && --this.#fitsToRetry === 0
+    if (mustRetry || bounded > this.#wantedEntries || 8 * bounded <= this.#wantedEntries)
       this.#resize(2 ** (32 - Math.clz32(bounded - 1)))
     this.#usesMax = USES_PER_ENTRY * Math.min(bounded, this.#words.length / WORDS_PER_ENTRY)
   }
@@ -83,7 +85,11 @@ export class FrequencySketch {
   #resize(entries: number): void {
     this.#wantedEntries = entries
     const old = this.#words
-    const words = replaceWords(this.#memory, old, WORDS_PER_ENTRY * entries)
+    let words = replaceWords(this.#memory, old, WORDS_PER_ENTRY * entries)
+    this.#fitsToRetry = words === undefined ? RETRY_ENTRIES : 0
+    // Without any sketch all keys would tie, and none would be admitted.
+    for (let fewer = entries / 2; words === undefined && old.length === 0 && fewer >= ENTRIES_MIN; fewer /= 2)
+      words = replaceWords(this.#memory, old, WORDS_PER_ENTRY * fewer)
     if (words === undefined) return
     this.#words = words
     this.#unhalvedWords = 0

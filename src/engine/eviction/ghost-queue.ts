@@ -10,7 +10,7 @@
  */
 
 import type { MemoryAccount } from '../../kernel/memory-account.ts'
-import { NO_WORDS, replaceWords } from './charged-words.ts'
+import { NO_WORDS, RETRY_ENTRIES, replaceWords } from './charged-words.ts'
 
 const SLOTS_MIN = 64
 const SLOTS_MAX = 2 ** 22
@@ -23,6 +23,7 @@ export class GhostQueue {
   #slots = 0
   /** The slots that were last asked for. There may have been no memory for them. */
   #wantedSlots = 0
+  #fitsToRetry = 0
   /** The slot that is written next. */
   #head = 0
   /** Slots from the oldest one to the head, holes included. */
@@ -38,7 +39,8 @@ export class GhostQueue {
     const slots = Math.min(SLOTS_MAX, Math.max(SLOTS_MIN, 2 * countMax))
     const wanted = this.#wantedSlots
     const mustGrow = slots > 1.5 * wanted || (slots === SLOTS_MAX && wanted < slots)
-    if (mustGrow || 4 * slots < wanted) this.#resize(slots)
+    const mustRetry = this.#fitsToRetry > 0 && --this.#fitsToRetry === 0
+    if (mustGrow || mustRetry || 4 * slots < wanted) this.#resize(slots)
   }
 
   /** Adds a hash, and forgets the oldest ones beyond `countMax`. */
@@ -80,6 +82,7 @@ export class GhostQueue {
   #resize(slots: number): void {
     this.#wantedSlots = slots
     const words = replaceWords(this.#memory, this.#words, 2.5 * slots)
+    this.#fitsToRetry = words === undefined ? RETRY_ENTRIES : 0
     if (words === undefined) return
     this.#words = words
     this.#slots = slots

@@ -199,6 +199,26 @@ describe('the frequency sketch', () => {
     ghosts.add(7, 1000)
     expect([sketch.estimate(7), ghosts.take(7), memory.totalBytes]).toEqual([1, true, 512 + 640])
   })
+
+  it('and the ghost queue get their memory once the node has it', () => {
+    const memory = new MemoryAccount(100_000)
+    const [sketch, ghosts] = [new FrequencySketch(memory), new GhostQueue(memory)]
+    for (const restBytes of [100_000, -100_000]) {
+      memory.add('rest', restBytes)
+      for (let writes = 0; writes < 2000; writes++) {
+        sketch.fit(1000)
+        ghosts.fit(1000)
+      }
+    }
+    expect(memory.totalBytes).toBe(8 * 1024 + 20 * 1000)
+  })
+
+  it('is smaller than it should be rather than missing, since no key would be admitted', () => {
+    const sketch = new FrequencySketch(new MemoryAccount(5000))
+    sketch.fit(1000)
+    sketch.count(7)
+    expect(sketch.estimate(7)).toBe(1)
+  })
 })
 
 describe.each(ADMITTING)('%s', (policy) => {
