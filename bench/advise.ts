@@ -12,7 +12,7 @@ import { readTrace } from './trace.ts'
 const HELP = `npm run bench -- advise --traces DIR [--seeds N]
   --traces DIR   folder with OLTP, web12, corda and loop (.keys.gz), and kvcache_reg.pop.json and .sizes.json
   --seeds N      hash keys to try, each of which samples other keys (default 2)
-Exits with 1 if an estimate is more than 3 points off.`
+Exits with 1 if an estimate is missing, or more than 3 points off.`
 
 const POINTS_MAX = 3
 const PER_SECOND = 50_000
@@ -76,13 +76,15 @@ function compare(
     const known = factor === 1 ? runs[0] : undefined
     return 100 * (known ?? replay(trace, { ...scaled, nodes, perSecond: 0, seed: 0 })).hitRatio
   })
-  const estimates = runs.map(({ advice }) =>
-    truths.map((_, at) => 100 * (advice?.sizes[at]?.hitRatio ?? Number.NaN)),
+  const estimates = runs.map(({ advice }) => advice?.sizes.map(({ hitRatio }) => 100 * hitRatio) ?? [])
+  const errors = estimates.flatMap((one) =>
+    truths.map((truth, at) => Math.abs((one[at] ?? Number.POSITIVE_INFINITY) - truth)),
   )
-  const points = Math.max(...estimates.flatMap((one) => one.map((e, at) => Math.abs(e - (truths[at] ?? 0)))))
-  const pairs = truths.map((truth, at) => `${truth.toFixed(1)} / ${estimates[0]?.[at]?.toFixed(1)}`)
+  const points = Math.max(...errors)
+  const pairs = truths.map((truth, at) => `${truth.toFixed(1)} / ${estimates[0]?.[at]?.toFixed(1) ?? 'none'}`)
+  const worst = Number.isFinite(points) ? points.toFixed(1) : 'no estimate'
   const bytes = Math.max(...runs.map(({ sampleBytes }) => sampleBytes))
-  return { points, cells: [...pairs, points.toFixed(1), roundedSize(bytes)] }
+  return { points, cells: [...pairs, worst, roundedSize(bytes)] }
 }
 
 function costRows(trace: Trace): string[][] {

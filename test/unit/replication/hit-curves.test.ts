@@ -136,6 +136,26 @@ describe('the sample of a region', () => {
     expect(node.curves.curve(0)?.rate).toBe(1)
   })
 
+  it('keeps enough keys of a small region if the load is only somewhat too high', () => {
+    const node = new SampledNode(200)
+    node.readUniformly(1000, 250_000, 0.022)
+    expect(node.curves.curve(0)?.rate).toBeLessThan(0.4)
+    expect(node.advice()?.sizes).toHaveLength(4)
+  })
+
+  it('follows the eviction of a key that once had too large a value', () => {
+    const node = new SampledNode(100)
+    const region = node.regions[0] as RegionRecord
+    node.regions[0] = { ...region, maxEntryBytes: 1 }
+    node.engine.setEntryBytesMax(0, 1)
+    node.read(0)
+    node.regions[0] = region
+    node.engine.setEntryBytesMax(0, 0)
+    for (let id = 0; id <= 100; id++) node.read(id)
+    node.read(0)
+    expect(node.curves.curve(0)?.gains.map(Math.sign)).toEqual([0, 0, 1, 1])
+  })
+
   it('counts hits of entries that it has not seen as hits, and says so', () => {
     const node = new SampledNode(2000)
     for (let id = 0; id < 1500; id++) node.read(id, 0, false)

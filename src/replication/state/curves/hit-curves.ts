@@ -25,6 +25,8 @@ const PERIOD_MS = 5000
 /** Sampled reads and writes of all regions in a period. With more, the rates of the busiest regions fall. */
 const CALLS_MAX = 100_000
 const FALL_MAX = 1 / 16
+/** An estimate needs nearly so many keys at the present size. To keep them, a rate may be twice what the load allows. */
+const PRESENT_KEYS_LOW = 64
 /** A rate that leaves fewer keys rises again, if there is time for it. */
 const KEYS_LOW = 1024
 const HALF_LIFE_MS = 5 * 60_000
@@ -113,7 +115,11 @@ export class HitCurves {
   /** Before the entry is removed. */
   evicted(regionId: number, hash: number): void {
     const sample = this.#sampleOf(regionId, hash)
-    if (sample === undefined || hash === this.#oversized) return
+    if (sample === undefined) return
+    if (hash === this.#oversized) {
+      this.#oversized = undefined
+      return
+    }
     if (this.#engine.overBudget(regionId)) sample.counts.budgetEvictions++
     else sample.counts.memoryEvictions++
     sample.left(hash | 0)
@@ -212,9 +218,11 @@ export class HitCurves {
       }
       sample.counts.scale(0.5 ** (elapsedMs / HALF_LIFE_MS))
       const isSparse = sample.rate < 1 && sample.keys < Math.min(KEYS_LOW, sample.slots / 2)
-      if (isOverspent && calls >= meanCalls)
-        sample.scaleRate(Math.max(FALL_MAX, (0.75 * elapsedMs) / PERIOD_MS))
-      else if (isSparse && this.#calls < CALLS_MAX / 4) sample.scaleRate(2)
+      if (isOverspent && calls >= meanCalls) {
+        const allowed = (0.75 * elapsedMs) / PERIOD_MS
+        const needed = PRESENT_KEYS_LOW / sample.presentKeys
+        sample.scaleRate(Math.max(FALL_MAX, allowed, needed <= 2 * allowed ? Math.min(1, needed) : 0))
+      } else if (isSparse && this.#calls < CALLS_MAX / 4) sample.scaleRate(2)
     }
     this.#calls = 0
     this.#periodSinceMs = nowMs
