@@ -155,6 +155,16 @@ describe('an entry above maxEntryBytes', () => {
     },
   )
 
+  it('meets the condition `absent` each time, and removes the old value only if its condition holds', async () => {
+    const cache = await start()
+    const claim = () => cluster.run(cache.set('k', new Uint8Array(5000), { when: 'absent' }))
+    const [first, second] = [await claim(), await claim()]
+    expect([Boolean(first), Boolean(second)]).toEqual([true, true])
+    await cluster.run(cache.set('k', 'old'))
+    await claim()
+    expect(await cluster.run(cache.get('k'))).toBe('old')
+  })
+
   it('stays once the limit is raised or removed, and one of just the limit stays anyway', async () => {
     const cache = await start()
     const { regions } = adminOf(cluster)

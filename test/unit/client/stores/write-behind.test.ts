@@ -41,6 +41,16 @@ describe('write-behind', () => {
     expect(store.loads).toEqual([])
   })
 
+  it('shows and stores a write above maxEntryBytes, and then keeps no copy', async () => {
+    const { users, copies, store, run } = await open({ region: { maxEntryBytes: 4096 } })
+    const large = randomBytes(6000).toString('base64')
+    await run(users.set('k', large))
+    expect(await run(users.get('k'))).toBe(large)
+    await run(users.flush())
+    expect([store.rows.get('k'), await run(copies.get('k'))]).toEqual([large, undefined])
+    expect(await run(users.get('k'))).toBe(large)
+  })
+
   it('keeps no batch in memory after it is stored', async () => {
     const { users, store, run, time } = await open()
     const batches: WeakRef<object>[] = []
