@@ -23,9 +23,9 @@ const BYTES_MAX = 16 * 1024 * 1024
 const GROWTH_SHARE = 3 / 4
 const PERIOD_MS = 5000
 /** Sampled reads and writes of all regions in a period. With more, the rates of the busiest regions fall. */
-const CALLS_MAX = 100_000
+const CALLS_MAX = 50_000
 const FALL_MAX = 1 / 16
-/** An estimate needs nearly so many keys at the present size. To keep them, a rate may be twice what the load allows. */
+/** An estimate needs nearly so many keys at the present size. To keep them, a rate may be four times what the load allows. */
 const PRESENT_KEYS_LOW = 64
 /** A rate that leaves fewer keys rises again, if there is time for it. */
 const KEYS_LOW = 1024
@@ -221,7 +221,7 @@ export class HitCurves {
       if (isOverspent && calls >= meanCalls) {
         const allowed = (0.75 * elapsedMs) / PERIOD_MS
         const needed = PRESENT_KEYS_LOW / sample.presentKeys
-        sample.scaleRate(Math.max(FALL_MAX, allowed, needed <= 2 * allowed ? Math.min(1, needed) : 0))
+        sample.scaleRate(Math.max(FALL_MAX, allowed, needed <= 4 * allowed ? Math.min(1, needed) : 0))
       } else if (isSparse && this.#calls < CALLS_MAX / 4) sample.scaleRate(2)
     }
     this.#calls = 0
