@@ -5,7 +5,8 @@
  *   KiB. The accepting end opens the same window for other nodes, and 256 KiB for the first BULK_STREAMS_WIDE bulk
  *   streams of clients, and 4 MiB for the first FAR_STREAMS_WIDE streams from other sites. All other
  *   streams keep HTTP/2's 64 KiB, which bounds a node's memory.
- * - Keepalive pings detect a peer that hangs or is unreachable within `KEEPALIVE_TIME_MS + KEEPALIVE_TIMEOUT_MS`.
+ * - Keepalive pings detect a peer that hangs or is unreachable within `KEEPALIVE_TIME_MS + KEEPALIVE_TIMEOUT_MS`. Unused
+ *   streams between nodes are pinged less often (keepalive.ts).
  */
 
 import { FRAME_BYTES_MAX, FRAME_HEADROOM } from '../../wire/frames.ts'

@@ -242,9 +242,9 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     return heard
   }
 
-  /** A client may be sent something at any time. A node expects only answers. */
+  /** A client may be sent something at any time. A node expects answers, and that the peer takes what is queued. */
   get expectsData(): boolean {
-    return this.#isOfClient || this.isUnanswered
+    return this.#isOfClient || this.isUnanswered || this.queuedBytes > 0
   }
 
   /** Nodes judge each other by gossip, which allows for their own pauses. */

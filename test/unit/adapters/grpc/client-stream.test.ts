@@ -1,0 +1,51 @@
+/** When a node expects data on its stream to another node, so that silence there is checked by a ping. */
+
+import { once } from 'node:events'
+import { createServer, type ServerHttp2Stream } from 'node:http2'
+import type { AddressInfo } from 'node:net'
+import { expect, it, onTestFinished, vi } from 'vitest'
+import { GrpcClientStream } from '../../../../src/adapters/grpc/client-stream.ts'
+
+/** A gRPC message with a frame of one byte. */
+const ANSWER = Uint8Array.of(0, 0, 0, 0, 3, 0x0a, 1, 0xb2)
+
+/** A stream to a peer that reads nothing. `answer` resolves once a frame of that peer has arrived. */
+async function streamToPeer() {
+  const server = createServer()
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  // A server on a TCP port has an address of this type.
+  const { port } = server.address() as AddressInfo
+  const handler = { frame: vi.fn(), drained() {}, closed() {} }
+  const options = { service: 'cluster', connectTimeoutMs: 30_000 } as const
+  const stream = new GrpcClientStream(`127.0.0.1:${port}`, options, handler, undefined, () => {})
+  onTestFinished(() => {
+    stream.close(true)
+    server.close()
+  })
+  const peer = await new Promise<ServerHttp2Stream>((resolve) => server.once('stream', resolve))
+  peer.on('error', () => {})
+  peer.respond({ 'content-type': 'application/grpc' })
+  const answer = (): Promise<void> =>
+    new Promise((resolve) => {
+      handler.frame.mockImplementationOnce(resolve)
+      peer.write(ANSWER)
+    })
+  return { stream, answer }
+}
+
+it('expects data from when a frame is sent until one arrives', async () => {
+  const { stream, answer } = await streamToPeer()
+  expect(stream.expectsData).toBe(false)
+  stream.send(Uint8Array.of(1))
+  expect(stream.expectsData).toBe(true)
+  await expect.poll(() => stream.queuedBytes, { timeout: 10_000 }).toBe(0)
+  await answer()
+  expect(stream.expectsData).toBe(false)
+})
+
+it('still expects data after an answer while frames wait to be sent', async () => {
+  const { stream, answer } = await streamToPeer()
+  expect(stream.send(new Uint8Array(1024 * 1024))).toBe(false)
+  await answer()
+  expect(stream.expectsData).toBe(true)
+})
