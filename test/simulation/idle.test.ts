@@ -1,6 +1,7 @@
 /** What a cluster does that nobody asks anything: each timer that fires and each message wakes a process, all day long. */
 
 import { afterEach, expect, test } from 'vitest'
+import { alignedTo } from '../../src/adapters/system/scheduler.ts'
 import { TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
 import { FrameType } from '../../src/wire/frames.ts'
 
@@ -119,6 +120,27 @@ test('idle nodes whose heartbeats do not coincide send all of them', async () =>
   await cluster.time.advance(8000)
   const receivers = await receiversOf(second, FrameType.replicate, () => cluster.time.advance(2000))
   expect(receivers.filter((nodeId) => nodeId === first.nodeId)).toHaveLength(8)
+})
+
+test('timers that are aligned to the wall clock keep leases and partitions while it jumps', async () => {
+  const [first, second] = await idleCluster()
+  for (const { host } of cluster.nodes)
+    Object.assign(host, { alignedMs: (delayMs: number) => alignedTo(Math.floor(host.wallMs()), delayMs) })
+  const epoch = first.core?.control.epoch
+  const replicator = second.core?.dataPlane?.replicator
+  const hasLeases = () => replicator?.primaries.every((replica) => replicator.reads.hasLease(replica))
+  for (const jumpMs of [20, -40, 140, -120, -3_600_010, 3_600_010]) {
+    second.host.jumpWallClock(jumpMs)
+    // A long jump voids the leases until the next heartbeat (R24).
+    if (Math.abs(jumpMs) > 500) await cluster.waitFor(() => hasLeases() === true, 600)
+    for (let ms = 0; ms < 2000; ms += 20) {
+      await cluster.time.advance(20)
+      expect(hasLeases()).toBe(true)
+    }
+  }
+  expect(first.core?.control.epoch).toBe(epoch)
+  // The clocks agree again, so the nodes take turns again.
+  expect(await receiversOf(first, FrameType.replicate, () => cluster.time.advance(2000))).toHaveLength(2 * 4)
 })
 
 test.each(PHASES_MS)('a stall of 0.8 s costs an idle node no partition (at %i ms)', async (phaseMs) => {

@@ -3,7 +3,7 @@
  * nodes"). A heartbeat and its ACK let both hear each other, so one of the two per interval is enough.
  *
  * Invariants:
- * - A node never leaves out two heartbeats in a row, so its lease does not end.
+ * - A node leaves out a heartbeat only if it sent one an interval ago, so its lease does not end.
  * - It leaves one out only if the peer's arrives at the same moment. So silence begins as it does otherwise (R59).
  *
  * Nodes whose heartbeats do not coincide send all of them.
