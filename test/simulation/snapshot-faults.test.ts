@@ -322,7 +322,7 @@ describe('the snapshot of an orderly stop', () => {
     await start(1, { intervalMs: 3_600_000 })
     await fill('a')
     const stops = cluster.nodes.slice(0, count).map((node) => {
-      diskOf(node).slowness = 1000
+      diskOf(node).slowness = 1300
       return node.core && stopInOrder(node.core, node.host, node.host)
     })
     await soon(() => cluster.nodes.slice(0, count).every((node) => diskOf(node).unsynced > 0))
