@@ -42,7 +42,7 @@ beforeEach(() => {
   folder = mkdtempSync(join(tmpdir(), 'ringcache-prepare-'))
   for (const name of ['scripts/prepare.mjs', 'scripts/node-version.cjs'])
     cpSync(join(root, name), join(folder, name))
-  for (const name of ['lib', 'commonjs']) write(`scripts/build-${name}.mjs`, stepNamed(name))
+  for (const name of ['chunks', 'lib', 'commonjs']) write(`scripts/build-${name}.mjs`, stepNamed(name))
   for (const name of ['src', 'npm', 'node_modules/typescript/bin'])
     mkdirSync(join(folder, name), { recursive: true })
   write('package.json', '{}')
