@@ -61,7 +61,7 @@ describe('while no answer arrives', () => {
     const { cache, run, cluster, time, requests } = opened
     cutAnswers(opened)
     const sum = cache.increment('n', 5)
-    await time.advance(10)
+    await time.advance(5)
     for (const { nodeId } of cluster.nodes) cluster.network.reset(nodeId, 'app')
     cluster.network.healAll()
     expect(await run(sum)).toBe(5)
