@@ -111,6 +111,12 @@ export class PairProxy {
   }
 }
 
+/** A socket that is being shut down can't be reset. It would stay open, and the process would never exit. */
+function abort(socket: Socket): void {
+  if (socket.writableEnded && !socket.writableFinished) socket.destroy()
+  else socket.resetAndDestroy()
+}
+
 /** One connection through the proxy: two sockets, and what is between them. */
 class ProxyLink {
   readonly #near: Socket
@@ -141,7 +147,7 @@ class ProxyLink {
   reset(): void {
     if (this.#ended) return
     this.#ended = true
-    for (const socket of [this.#near, this.#far]) if (socket?.destroyed === false) socket.resetAndDestroy()
+    for (const socket of [this.#near, this.#far]) if (socket?.destroyed === false) abort(socket)
     this.#onEnd()
   }
 
@@ -255,7 +261,7 @@ class ProxyPipe {
     const how = this.#ending
     if (how === undefined || this.isFinished) return
     this.isFinished = true
-    if (how === 'reset') this.#to.resetAndDestroy()
+    if (how === 'reset') abort(this.#to)
     else this.#to.end()
     this.#onFinished()
   }
