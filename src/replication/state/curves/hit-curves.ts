@@ -24,6 +24,9 @@ const GROWTH_SHARE = 3 / 4
 const PERIOD_MS = 5000
 /** Sampled reads and writes of all regions in a period. With more, the rates of the busiest regions fall. */
 const CALLS_MAX = 50_000
+/** With more in a period, a region keeps only as many keys at its present size as a good estimate needs. */
+const CALLS_LOW = 5000
+const PRESENT_KEYS_ENOUGH = 512
 const FALL_MAX = 1 / 16
 /** An estimate needs nearly so many keys at the present size. To keep them, a rate may be four times what the load allows. */
 const PRESENT_KEYS_LOW = 64
@@ -218,11 +221,14 @@ export class HitCurves {
       }
       sample.counts.scale(0.5 ** (elapsedMs / HALF_LIFE_MS))
       const isSparse = sample.rate < 1 && sample.keys < Math.min(KEYS_LOW, sample.slots / 2)
+      const surplus = sample.presentKeys / PRESENT_KEYS_ENOUGH
+      const mayRise = this.#calls < CALLS_MAX / 4 && (calls < CALLS_LOW / 2 || surplus < 0.5)
       if (isOverspent && calls >= meanCalls) {
         const allowed = (0.75 * elapsedMs) / PERIOD_MS
         const needed = PRESENT_KEYS_LOW / sample.presentKeys
         sample.scaleRate(Math.max(FALL_MAX, allowed, needed <= 4 * allowed ? Math.min(1, needed) : 0))
-      } else if (isSparse && this.#calls < CALLS_MAX / 4) sample.scaleRate(2)
+      } else if (calls > CALLS_LOW && surplus > 1.5) sample.scaleRate(1 / surplus)
+      else if (isSparse && mayRise) sample.scaleRate(2)
     }
     this.#calls = 0
     this.#periodSinceMs = nowMs
