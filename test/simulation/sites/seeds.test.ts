@@ -11,6 +11,7 @@ const PINNED: readonly (readonly [number, string])[] = [
   [12, 'a link goes on after a gap between two messages that arrive together'],
   [22, 'a site that has lost its memory sends while it grants no locks'],
   [425, 'no conflict is raised between two values that a third has replaced'],
+  [2658, 'a former source refuses to send copies'],
 ]
 
 /** Rules whose absence shows within a few seeds. `--sites --mutations` tries all. */
