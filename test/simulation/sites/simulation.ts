@@ -117,11 +117,7 @@ class SitesRun {
     const world = this.#world
     if (world.mode === 'invalidate' || site.sendsSinceMs === undefined) return
     const what = world.chance(0.5) ? { keys: [world.pick(world.keys)] } : { pattern: '{a}:*' }
-    synchronizers.copy(what).catch((error: unknown) => {
-      // Another site was promoted meanwhile.
-      const isRightlyRefused = site.sendsSinceMs === undefined && /is sent by \w+ only/.test(String(error))
-      if (!isRightlyRefused) noteError(world, error)
-    })
+    synchronizers.copy(what).catch((error: unknown) => noteError(world, error))
   }
 
   #strike({ site, synchronizers }: Member): Promise<void> | undefined {

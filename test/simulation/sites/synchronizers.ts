@@ -105,7 +105,12 @@ export class Synchronizers {
     const copy = world.witness.beginCopy(this.#site.name)
     world.log.say(`${host.name} copies ${JSON.stringify(what)}`)
     await this.#track(process, async () => {
-      const { sent } = await sync.syncAcrossRegions(what)
+      const result = await sync.syncAcrossRegions(what).catch((error: unknown) => {
+        // Another site was promoted meanwhile.
+        if (this.#site.sendsSinceMs !== undefined || !/is sent by \w+ only/.test(String(error))) throw error
+      })
+      if (result === undefined) return
+      const { sent } = result
       copy.endedMs = world.nowMs()
       world.count('copies', `${host.name} has sent ${sent}`, sent)
     })
