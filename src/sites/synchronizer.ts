@@ -142,8 +142,12 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
     }
     const answers = await Promise.allSettled(client.core.router.nodes.map((at) => client.ask({ ...ask, at })))
     const [first] = answers
-    if (first?.status === 'rejected' && answers.every(({ status }) => status === 'rejected'))
+    if (first?.status === 'rejected' && answers.every(({ status }) => status === 'rejected')) {
+      // The connections to a cluster that was replaced are closed, while the client goes on.
+      if (toCacheError(first.reason).code === 'CLOSED' && client.core.status.state !== 'closed')
+        throw new CacheError('UNAVAILABLE', 'the cluster was created anew during this call: try again')
       throw first.reason
+    }
     const bySite = new Map<string, SiteLinkStatus>()
     for (const row of answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : [])))
       bySite.set(row.site, merged(row, bySite.get(row.site)))

@@ -12,6 +12,7 @@ const PINNED: readonly (readonly [number, string])[] = [
   [22, 'a site that has lost its memory sends while it grants no locks'],
   [425, 'no conflict is raised between two values that a third has replaced'],
   [2658, 'a former source refuses to send copies'],
+  [4379, 'a status call to a cluster that is replaced does not say that the client is closed'],
 ]
 
 /** Rules whose absence shows within a few seeds. `--sites --mutations` tries all. */
