@@ -133,7 +133,12 @@ export class Application {
       if (wasCutOff && this.#isCutOff()) world.tally('writes during a cut')
     } finally {
       const tookMs = world.nowMs() - begunMs
-      if (site.isSpared && begunMs >= world.changingUntilMs && tookMs > LOCAL_CALL_MS_MAX)
+      if (
+        site.isSpared &&
+        !site.losesBackups &&
+        begunMs >= world.changingUntilMs &&
+        tookMs > LOCAL_CALL_MS_MAX
+      )
         world.log.violation(`a write in ${site.name}, whose nodes are sound, took ${tookMs.toFixed(0)} ms`)
     }
   }

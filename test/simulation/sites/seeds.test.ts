@@ -13,6 +13,7 @@ const PINNED: readonly (readonly [number, string])[] = [
   [425, 'no conflict is raised between two values that a third has replaced'],
   [2658, 'a former source refuses to send copies'],
   [4379, 'a status call to a cluster that is replaced does not say that the client is closed'],
+  [4720, 'a value that the other site has cleared is in no conflict'],
 ]
 
 /** Rules whose absence shows within a few seeds. `--sites --mutations` tries all. */

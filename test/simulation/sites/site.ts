@@ -19,6 +19,8 @@ export class Site {
   readonly cluster: TestCluster
   /** Whether nothing ever happens to its nodes, so that no call has a reason to wait. */
   isSpared: boolean
+  /** With a tiny backlog a backup falls behind by itself, and calls wait while it leaves the in-sync set. */
+  readonly losesBackups: boolean
   /** Whether a fault of its nodes is under way. There is one at a time, so that only a disaster loses data. */
   isTroubled = false
   /** Since when its changes travel. Undefined while they don't, and while the operator changes that. */
@@ -41,6 +43,7 @@ export class Site {
     this.#wallOffsetMs = world.between(0, world.skewMs)
     const backlogBytes =
       world.hasFaults && world.chance(0.4) ? world.pick([512, 1024, 4096, 131_072]) : undefined
+    this.losesBackups = this.#hasBackups && backlogBytes !== undefined
     world.log.say(
       `${name}: ${JSON.stringify({ hasBackups: this.#hasBackups, backlogBytes, wallOffsetMs: this.#wallOffsetMs })}`,
     )

@@ -213,6 +213,8 @@ export class Imports {
     if (kind === 'clear' || kind === 'restart') {
       if (kind === 'restart') run.arrivals.gaps++
       const isKept = kind === 'restart' && link.sites.onGap === 'keep'
+      if (!isKept && name.length === 0)
+        run.arrivals.emptiedAt.set(replica.partition, this.#parts.log.backlog.end)
       writeNamed(w, isKept ? EffectKind.unchanged : EffectKind.clear, regionId, name)
       return
     }
@@ -365,6 +367,8 @@ export class Imports {
   ): void {
     const { engine, log, brokenRules } = this.#parts
     const { replica, link, origin } = run
+    // A merge would bring back what that site has cleared.
+    if (own.record < (run.arrivals.emptiedAt.get(replica.partition) ?? 0)) return
     run.arrivals.conflicts++
     const isRaised = link.self.name < origin.name || !this.#keeps('site-one-resolver')
     if (!isRaised || !link.takesConflicts || own.record < log.backlog.first) return

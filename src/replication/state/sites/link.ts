@@ -20,6 +20,8 @@ export class Arrivals {
   heardMs: number | undefined
   /** By stream that this node leads: the wall-clock time up to which it is complete. */
   readonly asOfMs: Map<number, number> = new Map()
+  /** By partition: the record of the backlog with which that site last emptied it. */
+  readonly emptiedAt: Map<number, number> = new Map()
 
   /** @param isBehind whether the cursor is beyond the section: it is a repeat, or another sender has got further */
   arrived(stream: number, asOfMs: number, isBehind: boolean, nowMs: number): void {
