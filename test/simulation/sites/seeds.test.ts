@@ -11,6 +11,9 @@ const PINNED: readonly (readonly [number, string])[] = [
   [12, 'a link goes on after a gap between two messages that arrive together'],
   [22, 'a site that has lost its memory sends while it grants no locks'],
   [425, 'no conflict is raised between two values that a third has replaced'],
+]
+/** In some of these no value travels. */
+const PINNED_UPHEAVALS: readonly (readonly [seed: number, what: string])[] = [
   [2658, 'a former source refuses to send copies'],
   [4379, 'a status call to a cluster that is replaced does not say that the client is closed'],
   [4720, 'a value that the other site has cleared is in no conflict'],
@@ -30,6 +33,10 @@ describe('sites under faults', () => {
     const { violations, errors } = await simulateSites(seed)
     expect(violations).toEqual([])
     expect(errors.get('values from another site')).toBeGreaterThan(0)
+  })
+
+  it.each(PINNED_UPHEAVALS)('seed %i: %s', async (seed) => {
+    expect((await simulateSites(seed)).violations).toEqual([])
   })
 
   describe.runIf(isFull)('in a batch', () => {
