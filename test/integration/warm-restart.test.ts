@@ -12,6 +12,8 @@ it('a cluster all of whose processes were killed comes back with what its snapsh
   const options = { replication: { partitions: 64 }, snapshots: { interval: '1s' } }
   await using processes = await startNodeProcesses(7810, sized(1, 3), options)
   await using cache = await connect({ ...PATIENT, nodes: processes.addresses })
+  // The entries that probed the start would count for keys that a snapshot still lacks.
+  await cache.clear()
   const versions = await cache.mset(
     Array.from({ length: KEYS }, (_, i) => [`key-${i}`, `value ${i}`] as const),
   )
