@@ -43,7 +43,7 @@ export class Site {
     this.#wallOffsetMs = world.between(0, world.skewMs)
     const backlogBytes =
       world.hasFaults && world.chance(0.4) ? world.pick([512, 1024, 4096, 131_072]) : undefined
-    this.losesBackups = this.#hasBackups && backlogBytes !== undefined
+    this.losesBackups = this.#hasBackups && backlogBytes === 512
     world.log.say(
       `${name}: ${JSON.stringify({ hasBackups: this.#hasBackups, backlogBytes, wallOffsetMs: this.#wallOffsetMs })}`,
     )
