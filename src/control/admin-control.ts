@@ -2,20 +2,34 @@
  * Implements `ClusterControl` (cluster-control.ts), through which the administration uses the control plane.
  */
 
+import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { Incarnation, NodeId } from '../kernel/ids.ts'
+import type { Scheduler } from '../kernel/scheduler.ts'
 import type { MemberView as GossipMember } from '../membership/events.ts'
 import type { TopologyChange } from '../topology/changes.ts'
 import { majorityOf, type NodeIndex, type Topology } from '../topology/topology.ts'
 import type { ClusterControl, MemberView } from './cluster-control.ts'
 import type { ControlPlane } from './control-plane.ts'
 import { chooseRecoveryPrimary } from './coordinator-tasks.ts'
+import { EpochSpread } from './epoch-spread.ts'
 
 export class AdminControl implements ClusterControl {
   readonly #control: ControlPlane
   readonly #members: () => readonly GossipMember[]
+  readonly #spread: EpochSpread
 
-  constructor(control: ControlPlane, members: () => readonly GossipMember[]) {
+  constructor(
+    control: ControlPlane,
+    members: () => readonly GossipMember[],
+    { clock, scheduler }: { readonly clock: Clock; readonly scheduler: Scheduler },
+  ) {
+    this.#spread = new EpochSpread({
+      clock,
+      scheduler,
+      calls: control.calls,
+      topology: () => control.topology,
+    })
     this.#control = control
     this.#members = members
   }
@@ -35,6 +49,10 @@ export class AdminControl implements ClusterControl {
         'OUTCOME_UNKNOWN',
         'no majority of the voters answered in time: the change may still be made; see `ringcache cluster check`',
       )
+  }
+
+  reachPrimaries(): Promise<void> {
+    return this.#spread.reachPrimaries()
   }
 
   chooseRecoveryPrimary(

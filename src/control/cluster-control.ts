@@ -33,6 +33,11 @@ export interface ClusterControl {
    */
   propose(transforms: readonly TopologyChange[]): Promise<void>
   /**
+   * Settles once every primary has adopted this node's present topology.
+   * @throws CacheError UNAVAILABLE if one does not say so in time
+   */
+  reachPrimaries(): Promise<void>
+  /**
    * Chooses the node that restarts a partition without a valid in-sync set. Undefined if no node can.
    * @param primaries number of partitions each node is primary of
    */

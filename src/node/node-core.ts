@@ -132,7 +132,7 @@ export class NodeCore implements NodeContext {
     this.#gossip = this.#createGossip(streamPorts)
     this.#links = new PeerLinks(options, this.control.identity, streamPorts)
     this.#peers = new PeerSessions(this, this.#gossip, this.#links, ports.access ?? new PeerAccess())
-    this.admin = new AdminControl(this.control, () => this.#gossip.members())
+    this.admin = new AdminControl(this.control, () => this.#gossip.members(), ports)
 
     this.callers = this.#createCallers()
     this.calls = new CallMonitor(ports, Number.parseInt(this.incarnation.slice(0, 8), 16))

@@ -48,6 +48,7 @@ export interface RenumberRegionRequest {
 /** Each call concerns one cluster only, and throws a CacheError when it fails. */
 export interface SitesApi {
   listSites(request: Readonly<Record<never, never>>): Promise<ListSitesReply>
+  /** Answers once every primary has the list, also if it was stored before. */
   changeSites(request: ChangeSitesRequest): Promise<SiteRegionMessage>
   /** Replaces a region by an empty one with the same settings, unless it has that number already. */
   renumberRegion(request: RenumberRegionRequest): Promise<SiteRegionMessage>

@@ -30,10 +30,11 @@ class World {
     name: string,
     regions: TestClusterOptions['regions'] = [{}],
     partitionCount = 2,
+    nodes = 1,
   ): Promise<TestSite> {
     const seed = ++this.#count
     const beside = this.#first && { beside: this.#first }
-    const options = { site: `${name}${seed}`, seed, nodes: 1, regions, node: { partitionCount }, ...beside }
+    const options = { site: `${name}${seed}`, seed, nodes, regions, node: { partitionCount }, ...beside }
     const cluster = await createTestCluster(options)
     onTestFinished(() => cluster.close())
     this.#first ??= cluster
@@ -89,6 +90,25 @@ it('a new site gets the missing regions with their numbers and settings, and a s
   await world.run(eu.admin.regions.alter('carts', { ttl: '1h' }))
   await world.expectLinked(eu, us)
   await expect(world.run(eu.admin.regions.drop('carts'))).rejects.toThrow('ringcache site remove eu')
+})
+
+it('a site is added only once every primary has its list', async () => {
+  const world = new World()
+  const eu = await world.site('eu', WITH_CARTS, 12)
+  const us = await world.site('us', WITH_CARTS, 12, 3)
+  const [, , slow] = us.cluster.nodes
+  if (slow === undefined) throw new Error('three nodes are needed')
+  const knows = () => slow.core?.dataPlane?.topology.regions.at(-1)?.sites?.members.length === 2
+  // The region is cleared just before the list is stored.
+  const clear = async () => {
+    for (const { nodeId } of us.cluster.nodes) us.cluster.network.cut(nodeId, slow.nodeId)
+  }
+  const cache = { region: () => ({ clear }) }
+
+  await world.run(addSite({ ...us, cache }, [eu]))
+  const { nodes, partitions } = us.cluster.nodes[0]?.core?.dataPlane?.topology ?? {}
+  const leads = partitions?.some(({ primary }) => nodes?.[primary]?.nodeId === slow.nodeId)
+  expect({ knows: knows(), leads }).toEqual({ knows: false, leads: false })
 })
 
 it('nothing is emptied until the caller agrees, and then only the newcomer', async () => {

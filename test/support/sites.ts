@@ -18,7 +18,7 @@ export function adminOf(cluster: TestCluster, before?: (method: keyof AdminApi) 
   const open = (address: string) => ({
     address,
     close: () => {},
-    async call(method: keyof AdminApi, request: object): Promise<object> {
+    async call(method: keyof AdminApi, request: object, timeoutMs: number): Promise<object> {
       before?.(method)
       const core = cluster.nodes.find((node) => node.address === address)?.core
       if (core === undefined) throw new CacheError('UNAVAILABLE', `${address} is down`)
@@ -29,7 +29,13 @@ export function adminOf(cluster: TestCluster, before?: (method: keyof AdminApi) 
       router.register(groupsAdmin(control))
       router.register(sitesAdmin(control))
       router.register({ getMetrics: async () => ({ nodeId, incarnation, families: core.metrics() }) })
-      return router.api[method](request as never)
+      // A node that is killed meanwhile never answers.
+      return new Promise((resolve, reject) => {
+        const timer = time.after(timeoutMs, () => reject(new CacheError('TIMEOUT', `${address} is silent`)))
+        router.api[method](request as never)
+          .then(resolve, reject)
+          .finally(() => timer.cancel())
+      })
     },
   })
   const addresses = cluster.nodes.map(({ address }) => address)

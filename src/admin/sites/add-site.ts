@@ -114,7 +114,11 @@ async function planRegion(
   const joining = keepsNumber ? behind : all.filter((one) => one !== anchor)
   const staying = all.filter((one) => !joining.includes(one))
   const wanted = wantedList(anchor, all, joining, options)
-  if (joining.length === 0 && all.every(({ sites }) => isSameList(sites, wanted))) return undefined
+  if (joining.length === 0 && all.every(({ sites }) => isSameList(sites, wanted))) {
+    // This changes nothing, but waits for the primaries that an interrupted run has not reached.
+    if (options.dryRun !== true) for (const one of all) await one.write(wanted)
+    return undefined
+  }
 
   const create = await planCreation(anchor, joining, keepsNumber)
   const source = joining.find(({ site }) => site.name === wanted.source)

@@ -83,12 +83,13 @@ export class SiteRegion {
     return members.some((member) => member.name === name && member.clusterId === cluster.clusterId)
   }
 
-  /** Stores the list here, unless it is here already. */
+  /** Stores the list here. One that is here already is sent again, since a former run may not have reached every primary. */
   async write(wanted: SitesMessage): Promise<void> {
     const { version } = this.#sites
     const site = wanted.members.length === 0 ? '' : this.site.name
-    if (site === this.#sites.site && isSameList(wanted, this.#sites)) return
-    const sites = { ...wanted, site, version: Math.max(wanted.version, version + 1) }
+    const isHere = site === this.#sites.site && isSameList(wanted, this.#sites)
+    if (isHere && version === 0) return
+    const sites = isHere ? this.#sites : { ...wanted, site, version: Math.max(wanted.version, version + 1) }
     await inSite(this.site, () => this.site.admin.sites.change(this.name, version, sites))
     this.#sites = sites
   }

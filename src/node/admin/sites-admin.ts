@@ -34,6 +34,8 @@ export function sitesAdmin(control: ClusterControl): SitesApi {
         const isDone = known !== undefined && JSON.stringify(sitesOf(known)) === JSON.stringify(sites)
         return isDone ? [] : [{ kind: 'SitesChanged', regionId, expectedVersion, sites }]
       })
+      // The changes of a primary travel only once it has the list.
+      await control.reachPrimaries()
       return reply(region)
     },
 

@@ -1,0 +1,65 @@
+/** Waits until primaries have adopted a topology. Its commit only proves that a majority of the voters has it. */
+
+import type { Clock } from '../kernel/clock.ts'
+import { CacheError } from '../kernel/errors.ts'
+import type { Scheduler } from '../kernel/scheduler.ts'
+import { sleep } from '../kernel/sleep.ts'
+import { isUp, type Topology } from '../topology/topology.ts'
+import type { NodeCalls } from './node-calls.ts'
+
+export interface EpochSpreadPorts {
+  readonly clock: Clock
+  readonly scheduler: Scheduler
+  readonly calls: NodeCalls
+  topology(): Topology | undefined
+}
+
+/** The topic of the call. */
+const EPOCH = 'epoch'
+const CALL_MS = 500
+const RETRY_MS = 50
+/** Below the default timeout of an admin call. */
+const WAIT_MS = 4000
+
+export class EpochSpread {
+  readonly #ports: EpochSpreadPorts
+
+  constructor(ports: EpochSpreadPorts) {
+    this.#ports = ports
+    ports.calls.serve(EPOCH, async () => ({ epoch: ports.topology()?.epoch ?? 0 }))
+  }
+
+  /**
+   * A later primary needs no question: it takes over through a later topology.
+   * @throws CacheError UNAVAILABLE if a primary is neither reached nor replaced in time
+   */
+  async reachPrimaries(): Promise<void> {
+    const { clock, scheduler, calls, topology } = this.#ports
+    const wanted = topology()?.epoch ?? 0
+    const endMs = clock.monotonicMs() + WAIT_MS
+    const reached = new Set<string>()
+    const missing = (): string[] => primariesOf(topology()).filter((nodeId) => !reached.has(nodeId))
+    const ask = async (nodeId: string): Promise<void> => {
+      const reply = await calls.call(nodeId, EPOCH, {}, { timeoutMs: CALL_MS })
+      if ('epoch' in reply && Number(reply.epoch) >= wanted) reached.add(nodeId)
+    }
+    for (;;) {
+      await Promise.allSettled(missing().map(ask))
+      const left = missing()
+      if (left.length === 0) return
+      if (clock.monotonicMs() >= endMs)
+        throw new CacheError(
+          'UNAVAILABLE',
+          `the change is made, but ${left.join(', ')} may not know of it yet: see \`ringcache cluster check\`, and run this again`,
+        )
+      await sleep(scheduler, RETRY_MS)
+    }
+  }
+}
+
+function primariesOf(topology: Topology | undefined): string[] {
+  const primaries = new Set(topology?.partitions.map(({ primary }) => primary))
+  return (topology?.nodes ?? []).flatMap(({ nodeId, state }, at) =>
+    primaries.has(at) && isUp(state) ? [nodeId] : [],
+  )
+}
