@@ -222,7 +222,9 @@ export class TagImporter {
     } finally {
       if (clears) void read.then(() => this.#clearings--)
     }
-    await this.#step({ ...range, step: 'finish', tags: [] })
+    // Another sender may have brought the first ones.
+    const count = changes.filter(({ position }) => isAfter(position, cursor)).length
+    await this.#step({ ...range, step: 'finish', changes: count, tags: [] })
     return { read }
   }
 

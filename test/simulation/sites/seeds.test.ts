@@ -17,6 +17,10 @@ const PINNED_UPHEAVALS: readonly (readonly [seed: number, what: string])[] = [
   [2658, 'a former source refuses to send copies'],
   [4379, 'a status call to a cluster that is replaced does not say that the client is closed'],
   [4720, 'a value that the other site has cleared is in no conflict'],
+  [10382, 'deletes travel from the moment that the addition of a site has ended'],
+  [10444, 'the expiry of another site does not extend a load in the mode invalidate'],
+  [11608, 'the operator goes on when a node dies during its call'],
+  [12541, 'a tag invalidation that two senders bring is counted once'],
 ]
 
 /** Rules whose absence shows within a few seeds. `--sites --mutations` tries all. */

@@ -259,7 +259,9 @@ export class Imports {
   #expiry(run: Import, arrival: Arrival): void {
     const { change } = arrival
     const unseen = this.#unseen(run, change)
-    const hasSeenAll = unseen.areKnown(change) && unseen.of(change, []).length === 0
+    // Where no values travel, the sender has another entry than this site.
+    const isShared = run.link.sites.mode === 'copy'
+    const hasSeenAll = isShared && unseen.areKnown(change) && unseen.of(change, []).length === 0
     this.#endAt(run, arrival, endOf(run, change), hasSeenAll || !this.#keeps('site-extends-seen-only'))
   }
 
