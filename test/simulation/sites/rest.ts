@@ -42,6 +42,7 @@ export class Rest {
       const askedMs = nowMs()
       const status = await synchronizers.status().catch(() => undefined)
       if (!this.#members.every((one) => one.synchronizers.isIdle)) return 'a copy or a resolver does not end'
+      if (this.#members.length === 1 && status?.isActive) return `${site.name} sends, although it is alone`
       const lastMs = Math.max(startMs, ...this.#members.map((one) => one.synchronizers.lastWriteMs))
       for (const { name } of this.#senders.map((one) => one.site).filter((one) => one !== site)) {
         const link = status?.incoming.find((one) => one.site === name)
@@ -50,11 +51,13 @@ export class Rest {
       }
       return undefined
     }
-    for (;;) {
+    // Twice in a row, since a conflict may be on its way from a node to the synchronizer.
+    for (let calm = 0; calm < 2; ) {
       await this.#sleep(250)
       const found = (await Promise.all(this.#members.map(problem))).find((one) => one !== undefined)
-      if (found === undefined) return
-      if (nowMs() - startMs > SETTLING_MS_MAX) throw new Error(`the sites never come to rest: ${found}`)
+      calm = found === undefined ? calm + 1 : 0
+      if (found !== undefined && nowMs() - startMs > SETTLING_MS_MAX)
+        throw new Error(`the sites never come to rest: ${found}`)
     }
   }
 

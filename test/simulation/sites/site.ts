@@ -126,9 +126,11 @@ export class Site {
 
   async #inTrouble(fault: () => Promise<void>): Promise<void> {
     this.isTroubled = true
+    this.#world.witness.troubled(this.name, false)
     await fault()
     await this.#until(() => unhealed({ nodes: this.#nodes })[0])
     this.isTroubled = false
+    this.#world.witness.troubled(this.name, true)
   }
 
   /** Clients still reach the node, so it logs writes that will be rolled back. */

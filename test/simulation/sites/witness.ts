@@ -29,6 +29,8 @@ export interface Write {
   decidedMs: number
   /** When it was acknowledged or first read. */
   storedMs: number
+  /** When its call returned. */
+  ackedMs?: number
   /** By site, when it was first read there. */
   readonly servedMs: Map<string, number>
   /** Whether a further site may have sent it on as a copy, so that it may overtake the log of its own. */
@@ -68,12 +70,16 @@ interface WitnessPorts {
 const UNKNOWN = Number.POSITIVE_INFINITY
 /** Logs hold whole milliseconds. */
 const ROUNDING_MS = 2
+/** The slowest frame of the simulated network. */
+const RECORD_DELAY_MS = 100
 
 export class SiteWitness {
   readonly #ports: WitnessPorts
   readonly #writes: Write[] = []
   readonly #changes: Change[] = []
   readonly #expiries: Expiry[] = []
+  /** By site, until when its primaries may have changed. */
+  readonly #troubledMs = new Map<string, number>()
   readonly #copies: { readonly site: string; endedMs: number }[] = []
   readonly #rebuiltMs = new Map<string, number>()
   /** Reads of a value from another site, for the first time in the reader's. */
@@ -111,6 +117,7 @@ export class SiteWitness {
     const { mode, skewMs } = this.#ports
     const { site, key, begunMs } = write
     write.isSent = isSent
+    write.ackedMs = this.#ports.nowMs()
     this.#served(write, site)
     if (!isSent) return
     const beats = (old: Write): boolean => {
@@ -158,10 +165,14 @@ export class SiteWitness {
       if (knownMs < sinceMs && outdates(write))
         fail(`though ${what} of ${origin} (at ${ackedMs.toFixed(1)}) had arrived by ${knownMs.toFixed(1)}`)
     }
-    let endMs = write.storedMs + write.ttlMs
+    const hadTrouble = (one: string): boolean => (this.#troubledMs.get(one) ?? -1) >= write.begunMs
+    // A site that loses its memory may execute a call again.
+    let endMs = ((hadTrouble(write.site) && write.ackedMs) || write.storedMs) + write.ttlMs
     for (const expiry of this.#expiries)
       if (expiry.key === key && expiry.ackedMs >= write.begunMs)
         endMs = Math.max(endMs, expiry.ackedMs + expiry.ttlMs)
+    // The clock of a new primary is late by the delay of its last record (`PartitionClock`).
+    if (hadTrouble(site) || hadTrouble(write.site)) endMs += RECORD_DELAY_MS
     if (sinceMs > endMs + this.#ports.skewMs + ROUNDING_MS) fail(`which expired at ${endMs.toFixed(1)}`)
   }
 
@@ -178,6 +189,10 @@ export class SiteWitness {
     for (const change of this.#changes)
       if (change.isOrdered && change.site === write.site && change.ackedMs < write.begunMs)
         this.#arrived(change, site, key)
+  }
+
+  troubled(site: string, isOver: boolean): void {
+    this.#troubledMs.set(site, isOver ? this.#ports.nowMs() : UNKNOWN)
   }
 
   /** A new cluster knows nothing of what had arrived in the one before. */
