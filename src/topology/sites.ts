@@ -20,7 +20,7 @@ const SITE_ADDRESS_BYTES_MAX = 1024
 export interface SiteMember {
   readonly name: string
   readonly clusterId: string
-  /** The `version` that added it, the same in every site. A site that is added again gets a new id, and so new cursors. */
+  /** Above every `version` before it was added, and the same in every site. A site that is added again gets a new id, and so new cursors. */
   readonly id: number
   /** Its nodes, such as `us1:7401,us2:7401`. Empty: unknown. */
   readonly address: string
@@ -60,6 +60,11 @@ export function isLinked(sites: RegionSites | undefined): sites is RegionSites {
 /** Whether the changes of that site travel to the others. */
 export function isSender({ source }: Pick<SiteSettings, 'source'>, site: string): boolean {
   return source === '' || source === site
+}
+
+/** Whether this site is being added: a finished list has a version above all ids. Its clears do not travel yet. */
+export function isJoining({ members, version }: SitesMessage): boolean {
+  return members.some(({ id }) => id === version)
 }
 
 function isSiteName(name: string): boolean {

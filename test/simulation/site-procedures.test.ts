@@ -111,6 +111,19 @@ it('a site is added only once every primary has its list', async () => {
   expect({ knows: knows(), leads }).toEqual({ knows: false, leads: false })
 })
 
+it('what a site stores while it is being added does not stay there alone', async () => {
+  const world = new World()
+  const [eu, us] = [await world.site('eu', WITH_CARTS), await world.site('us', WITH_CARTS)]
+  const carts = us.cache.region('carts')
+  const clear = async () => {
+    const isLinked = (await us.admin.regions.get('carts'))?.sites?.members.length === 2
+    await carts.clear()
+    if (!isLinked) await carts.set('cart', 1)
+  }
+  await world.run(addSite({ ...us, cache: { region: () => ({ clear }) } }, [eu]))
+  expect(await world.filled(us)).toEqual([])
+})
+
 it('nothing is emptied until the caller agrees, and then only the newcomer', async () => {
   const world = new World()
   const [eu, us] = [await world.site('eu', WITH_CARTS), await world.site('us', WITH_CARTS)]

@@ -2,7 +2,7 @@
  * Adds a site to regions. The member with the latest list is the anchor. A site joins if it is the new one, or if its list
  * differs from the anchor's because it missed a change. A site that joins is emptied and gets a new id.
  *
- * The steps for a region: unlink those that join, settle the region's number, tell those that stay, then empty and tell
+ * The steps for a region: unlink those that join, settle the region's number, tell those that stay, then tell and empty
  * each that joins. The anchor never loses its list, so a second run finds all members.
  */
 
@@ -11,6 +11,7 @@ import { invalidArgument } from '../../kernel/errors.ts'
 import {
   GAP_POLICIES,
   type GapPolicy,
+  isJoining,
   isSender,
   problemOfSites,
   SITE_MODES,
@@ -114,7 +115,8 @@ async function planRegion(
   const joining = keepsNumber ? behind : all.filter((one) => one !== anchor)
   const staying = all.filter((one) => !joining.includes(one))
   const wanted = wantedList(anchor, all, joining, options)
-  if (joining.length === 0 && all.every(({ sites }) => isSameList(sites, wanted))) {
+  const unfinished = staying.filter(({ sites }) => isJoining(sites))
+  if (joining.length + unfinished.length === 0 && all.every(({ sites }) => isSameList(sites, wanted))) {
     // This changes nothing, but waits for the primaries that an interrupted run has not reached.
     if (options.dryRun !== true) for (const one of all) await one.write(wanted)
     return undefined
@@ -134,19 +136,17 @@ async function planRegion(
     missing: [],
     emptied: [
       ...(reason === undefined ? [] : staying.map((one) => one.emptying(reason))),
-      ...joining.filter(({ found }) => found !== undefined).map((one) => one.emptying('it joins')),
+      ...[...unfinished, ...joining]
+        .filter(({ found }) => found !== undefined)
+        .map((one) => one.emptying('it joins')),
     ],
     async run() {
       for (const one of joining) await one.unlink()
       await create()
       await (keepsNumber ? renumber(joining, regionId) : renumber(all))
       if (reason !== undefined && keepsNumber) for (const one of staying) await one.clear()
-      for (const one of staying) await one.write(wanted)
-      for (const one of joining) {
-        // The clear must not travel.
-        await one.clear()
-        await one.write(wanted)
-      }
+      for (const one of staying) await (unfinished.includes(one) ? one.join(wanted) : one.write(wanted))
+      for (const one of joining) await one.join(wanted)
     },
   }
 }
@@ -190,7 +190,8 @@ function wantedList(
   const lastVersion = Math.max(...all.map(({ sites }) => sites.version)) + 1
   // An anchor that no site follows starts afresh, too, so that it sends nothing from before.
   const renewed = joining.length === all.length - 1 ? [anchor, ...joining] : joining
-  const version = lastVersion + renewed.length
+  // Above all ids: see `isJoining`.
+  const version = lastVersion + renewed.length + 1
   const order = (one: SiteRegion): number => {
     const at = present.members.findIndex(({ name }) => name === one.site.name)
     return at < 0 ? all.length : at

@@ -124,8 +124,9 @@ function planPromotion(name: string, given: readonly SiteRegion[]): RegionPlan |
   if (promoted === undefined)
     throw invalidArgument(`${name} must answer, and be a site of the region ${region}, to become its source`)
   // The new id tells the others that its log is not the one they have followed.
-  const version = present.version + 1
-  const members = present.members.map((one) => (one.name === name ? { ...one, id: version } : one))
+  const id = present.version + 1
+  const version = id + 1
+  const members = present.members.map((one) => (one.name === name ? { ...one, id } : one))
   const wanted = present.source === name ? present : { ...present, source: name, members, version }
   const behind = reached.filter(({ sites }) => !isSameList(sites, wanted))
   if (behind.length === 0) return undefined

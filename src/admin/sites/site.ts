@@ -5,7 +5,7 @@
  */
 
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
-import { NO_SITES } from '../../topology/sites.ts'
+import { isJoining, NO_SITES } from '../../topology/sites.ts'
 import type { ListSitesReply, SiteRegionMessage, SitesMessage } from '../../wire/admin-sites.ts'
 import type { Admin } from '../admin.ts'
 import { checkList } from '../link.ts'
@@ -87,11 +87,33 @@ export class SiteRegion {
   async write(wanted: SitesMessage): Promise<void> {
     const { version } = this.#sites
     const site = wanted.members.length === 0 ? '' : this.site.name
-    const isHere = site === this.#sites.site && isSameList(wanted, this.#sites)
+    const isHere = site === this.#sites.site && isSameList(wanted, this.#sites) && !isJoining(this.#sites)
     if (isHere && version === 0) return
-    const sites = isHere ? this.#sites : { ...wanted, site, version: Math.max(wanted.version, version + 1) }
+    await this.#store(
+      isHere ? this.#sites : { ...wanted, site, version: Math.max(wanted.version, version + 1) },
+    )
+  }
+
+  async #store(sites: SitesMessage): Promise<void> {
+    const { version } = this.#sites
     await inSite(this.site, () => this.site.admin.sites.change(this.name, version, sites))
     this.#sites = sites
+  }
+
+  /**
+   * Makes it a member, with nothing left of what it held. It is emptied once it notes its changes, since a value from
+   * before that would stay here alone.
+   */
+  async join(wanted: SitesMessage): Promise<void> {
+    if (isJoining(this.#sites)) await this.#store(this.#sites)
+    else {
+      // Nothing old may be copied to the others meanwhile.
+      await this.clear()
+      const version = Math.max(...wanted.members.map(({ id }) => id))
+      await this.#store({ ...wanted, site: this.site.name, version })
+    }
+    await this.clear()
+    await this.write(wanted)
   }
 
   /** From now on it neither sends nor receives. */

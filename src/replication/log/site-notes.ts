@@ -5,6 +5,7 @@
 
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { isJoining } from '../../topology/sites.ts'
 import {
   advanced,
   CHANGE_KIND,
@@ -250,7 +251,8 @@ function readNote(r: ByteReader, site: number, kind: ChangeKind, backlog: Backlo
   }
 }
 
-/** Where sets travel as deletes, a load must not remove what the other sites have loaded (X2). */
 function staysHere({ sites }: Link, kind: ChangeKind, brokenRules: BrokenRules | undefined): boolean {
+  if (kind === 'clear') return isJoining(sites)
+  // Where sets travel as deletes, a load must not remove what the other sites have loaded (X2).
   return sites.mode === 'invalidate' && kind === 'load' && keeps(brokenRules, 'site-loads-stay')
 }

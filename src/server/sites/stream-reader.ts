@@ -128,6 +128,7 @@ export class StreamReader {
   ): Found[] {
     const byName = new Map<string, Found>()
     const bytesEnd = budget.bytes - RECORD_BYTES_MAX
+    const { beforeNewest } = this.#ports.replicator.sites.horizon(replica, link.region.regionId, false)
     for (const one of noted) {
       let found = one.note.kind === 'copy' ? this.#copy(replica, one) : this.#change(replica, one)
       if (found === undefined) continue
@@ -138,10 +139,10 @@ export class StreamReader {
         roles !== undefined &&
         !admits(value.tags, 0, value.tags.length, roles)
       if (kind === 'copy' && isHidden) continue
-      if (
-        hasValue(kind) &&
-        (link.sites.mode === 'invalidate' || isHidden || one.effect.staged || budget.bytes < bytesEnd)
-      ) {
+      // A new site has not seen what has replaced that value since.
+      const isOld = kind !== 'copy' && !isAfter(position, beforeNewest)
+      const isLeftOut = isOld || isHidden || one.effect.staged || budget.bytes < bytesEnd
+      if (hasValue(kind) && (link.sites.mode === 'invalidate' || isLeftOut)) {
         const instead = link.sites.mode === 'invalidate' ? 'delete' : 'dropped'
         found = { change: removal(instead, name, position), large: undefined }
       }

@@ -21,6 +21,8 @@ const PINNED_UPHEAVALS: readonly (readonly [seed: number, what: string])[] = [
   [10444, 'the expiry of another site does not extend a load in the mode invalidate'],
   [11608, 'the operator goes on when a node dies during its call'],
   [12541, 'a tag invalidation that two senders bring is counted once'],
+  [22805, 'a new site is not sent values from before its addition'],
+  [22956, 'what a site stores while it is being added does not stay there alone'],
 ]
 
 /** Rules whose absence shows within a few seeds. `--sites --mutations` tries all. */

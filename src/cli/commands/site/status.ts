@@ -3,6 +3,7 @@
 import { isSameList, type Site } from '../../../admin/sites/site.ts'
 import { durationText } from '../../../kernel/figures.ts'
 import type { SiteLink } from '../../../observability/cluster/site-links.ts'
+import { isJoining } from '../../../topology/sites.ts'
 import { LAGGING_MS } from '../../../wire/site-status.ts'
 import { listed } from '../../arguments/listed.ts'
 import type { Command } from '../../command.ts'
@@ -66,6 +67,7 @@ async function examine(site: Pick<Site, 'name' | 'admin'>, home: Home): Promise<
       )
     else if (!theirs || !isSameList(theirs, sites))
       problems.add(`${to} has another list of the sites of ${region}: ${add}`)
+    else if (isJoining(theirs)) problems.add(`the addition of ${to} to ${region} was interrupted: ${add}`)
     else
       for (const { site: from, ...link } of status.filter((one) => one.region === region)) {
         links.push({ from, to, ...link })

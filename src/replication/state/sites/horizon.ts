@@ -14,6 +14,8 @@ export class Horizon {
   blindUntil: Position | undefined
   /** All other sites have this site's changes up to there. Known to a primary only. */
   delivered: Position = START
+  /** This site's changes up to there are older than the newest member. */
+  beforeNewest: Position = START
   /** The announcements that the last copy of a tagged entry had seen. Known to a primary only. */
   seenByCopy: readonly Cursor[] = []
   /** For each site that sends: what its last change had seen, and the first record that this does not cover. */

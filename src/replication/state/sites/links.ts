@@ -66,8 +66,15 @@ export class Links {
       if (!isLinked(sites) || self === undefined) continue
       const group = groupOf(topology, region)
       let link = before.get(regionId)
-      if (link?.self.id === self.id) link.adopt(region, group, sites)
-      else {
+      if (link?.self.id === self.id) {
+        const knownVersion = link.sites.version
+        if (sites.members.some(({ id }) => id > knownVersion))
+          for (const replica of this.#replicas) {
+            const { lastEpoch: epoch, lastSequence: sequence } = replica
+            this.horizon(replica, regionId, false).beforeNewest = { epoch, sequence }
+          }
+        link.adopt(region, group, sites)
+      } else {
         link = new Link(region, group, sites, self)
         for (const replica of this.#replicas) this.#begin(replica, regionId)
       }
