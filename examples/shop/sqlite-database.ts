@@ -14,7 +14,8 @@ export class SqliteDatabase implements Database {
   /** @param products how many a new database gets. */
   constructor(file: string, products: number) {
     this.#sqlite = new Sqlite(file)
-    this.#sqlite.exec('PRAGMA busy_timeout = 30000; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL')
+    this.#sqlite.exec('PRAGMA busy_timeout = 30000; PRAGMA synchronous = NORMAL')
+    useWal(this.#sqlite)
     fillOnce(this.#sqlite, products)
     this.secret = (this.#sqlite.prepare('SELECT secret FROM shop').get() as { secret: string }).secret
   }
@@ -60,6 +61,16 @@ export class SqliteDatabase implements Database {
     const statement = this.#statements.get(sql) ?? this.#sqlite.prepare(sql)
     this.#statements.set(sql, statement)
     return statement
+  }
+}
+
+/** SQLite ignores `busy_timeout` if two processes switch at the same moment: one of them fails at once. */
+function useWal(sqlite: Sqlite.Database, attempts = 100): void {
+  try {
+    sqlite.exec('PRAGMA journal_mode = WAL')
+  } catch (error) {
+    if (attempts === 1 || !String(error).includes('database is locked')) throw error
+    useWal(sqlite, attempts - 1)
   }
 }
 
