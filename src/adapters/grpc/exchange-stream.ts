@@ -13,6 +13,7 @@ import { constants } from 'node:http2'
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import { isChunk, openFrame } from '../../wire/frames.ts'
 import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
+import { noteReceived } from '../system/young-collections.ts'
 import { MESSAGE_BYTES_MAX, QUEUE_HIGH_BYTES } from './channel-options.ts'
 import { MessageReader, MessageWriter } from './message-framing.ts'
 import { SpentReads } from './spent-reads.ts'
@@ -206,7 +207,10 @@ export abstract class ExchangeStream implements FrameStream {
         if (message === undefined) break
         const body = openFrame(message)
         const isUsedUp = isChunk(body[0])
-        if (!isUsedUp) this.#reads.keep()
+        if (!isUsedUp) {
+          this.#reads.keep()
+          noteReceived(message.length)
+        }
         this.#handler?.frame(body)
         if (isUsedUp) this.#reader.done()
       }

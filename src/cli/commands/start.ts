@@ -2,6 +2,7 @@
 
 import { inspect } from 'node:util'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
+import { collectYoungOften } from '../../adapters/system/young-collections.ts'
 import { Command } from '../command.ts'
 import { NodeRun } from '../node-run.ts'
 import { report } from '../terminal/output.ts'
@@ -15,6 +16,7 @@ export function startCommand(): Command {
     .action(async ({ node: nodeId, config }: { node: string; config: string }) => {
       // Takes longer to load than everything that the other commands need.
       const { CacheNode } = await import('../../node/cache-node.ts')
+      collectYoungOften()
       const run = new NodeRun({
         start: () => CacheNode.start({ config, nodeId }),
         scheduler: systemScheduler,
