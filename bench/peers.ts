@@ -2,9 +2,8 @@
  * `npm run bench -- peers`: compares ringcache with Redis and memcached, using the clients of Node.js applications, the
  * same work and the same values, one peer at a time (docs/reference/benchmarks.md describes the method and the rows).
  *
- * The servers of all peers start once, and are idle while others are measured. Each cell (workload, concurrency) is
- * measured for every peer before the next cell, first in one order, then in reverse, so that drift of the machine
- * affects all peers alike.
+ * The servers of all peers start once, and are idle while others are measured. Within a cell (workload, concurrency)
+ * the peers take short turns, so that drift of the machine affects all alike.
  */
 
 import { writeFileSync } from 'node:fs'
@@ -24,6 +23,7 @@ import { topFunctions } from './peers/profile.ts'
 import { PEERS, startServers } from './peers/registry.ts'
 import { type Cell, joinPasses, type Report, ratiosOf, soakTable, tableOf } from './peers/report.ts'
 import { SOAK_CONCURRENCY, SOAK_REGION_BYTES, type SoakResult } from './peers/soak.ts'
+import { Turns } from './peers/turns.ts'
 import { isBatch } from './peers/workload.ts'
 import { isYcsbPeer, ycsbTable } from './peers/ycsb.ts'
 
@@ -155,10 +155,13 @@ class PeersBench {
   ): Promise<Cell[]> {
     const passes = new Map<PeerName, Measurement[]>(peers.map((peer) => [peer, []]))
     for (let pass = 0; pass < this.#options.passes; pass++) {
-      for (const peer of pass % 2 === 0 ? peers : [...peers].reverse()) {
-        const measurement = await this.#measure(peer, workload, concurrency)
-        if (measurement !== undefined) passes.get(peer)?.push(measurement)
-      }
+      const turns = new Turns(peers.length)
+      await Promise.all(
+        peers.map(async (peer) => {
+          const measurement = await this.#measure(peer, workload, concurrency, turns)
+          if (measurement !== undefined) passes.get(peer)?.push(measurement)
+        }),
+      )
     }
     return [...passes]
       .filter(([, measured]) => measured.length > 0)
@@ -169,15 +172,19 @@ class PeersBench {
     peer: PeerName,
     workload: WorkloadName,
     concurrency: number,
+    turns: Turns,
   ): Promise<Measurement | undefined> {
-    const { seconds, warmupSeconds, keys, profileFolder } = this.#options
+    const { seconds, warmupSeconds, keys, profileFolder, peers } = this.#options
     const what = `${workload} × ${concurrency} ${peer}`
     const servers = this.#servers.get(PEERS[peer].servers) as Servers
     const profileFile =
       profileFolder === undefined
         ? undefined
         : resolve(profileFolder, `${peer}-${workload}-${concurrency}.cpuprofile`)
-    const limits: JobOptions = { timeoutMs: (seconds + warmupSeconds) * 2_000 + JOB_MARGIN_MS }
+    const limits: JobOptions = {
+      timeoutMs: peers.length * (seconds + warmupSeconds) * 2_000 + JOB_MARGIN_MS,
+      turns,
+    }
     try {
       const measurement = await runJob(
         {

@@ -1,17 +1,21 @@
 /** The process that runs one job (jobs.ts): connects one peer, does the work, sends the result and exits. */
 
+import { once } from 'node:events'
 import { connectRingcache, type RingcacheClient } from './clients/ringcache.ts'
 import type { Answer, Job, JobResults, LoadJob, MeasureJob, SmallJob, SoakJob } from './jobs.ts'
 import { measureLarge, measureSmall, type SmallLatencies, writeLargest } from './large.ts'
-import { measure } from './measure.ts'
+import { joinMeasurements, type Measurement, measure } from './measure.ts'
 import type { Entry, PeerClient } from './peer.ts'
 import { startProfile } from './profile.ts'
 import { makeDataSet } from './records.ts'
 import { PEERS } from './registry.ts'
 import { SOAK_RECORDS, soak } from './soak.ts'
+import { TURN_SECONDS } from './turns.ts'
 import { BATCH_KEYS, makeOperations } from './workload.ts'
 
 const LOAD_BATCHES_AT_ONCE = 8
+/** Not counted at the start of a turn, while the calls fill the pipelines. */
+const RAMP_SECONDS = 0.02
 
 process.once('message', (job: Job) => void answer(job))
 
@@ -67,10 +71,18 @@ async function measureCell(job: MeasureJob): Promise<JobResults['measure']> {
   const operations = makeOperations(job.workload, data)
   const client: PeerClient = await PEERS[job.peer].connect(job.addresses)
   const finishProfile = job.profileFile === undefined ? undefined : await startProfile(job.profileFile)
-  const measurement = await measure(client, operations, data, job)
+  const inTurn = async (seconds: number): Promise<Measurement> => {
+    process.send?.('turn')
+    await once(process, 'message')
+    return measure(client, operations, data, { ...job, warmupSeconds: RAMP_SECONDS, seconds })
+  }
+  if (job.warmupSeconds > 0) await inTurn(job.warmupSeconds)
+  const count = Math.ceil(job.seconds / TURN_SECONDS)
+  const turns: Measurement[] = []
+  while (turns.length < count) turns.push(await inTurn(job.seconds / count))
   await finishProfile?.()
   await client.close()
-  return measurement
+  return joinMeasurements(turns)
 }
 
 async function withRingcache<T>(

@@ -10,6 +10,7 @@ import type { LargeDirection, LargeOptions, SmallLatencies } from './large.ts'
 import type { Measurement, MeasureOptions } from './measure.ts'
 import type { PeerName, WorkloadName } from './peer.ts'
 import type { SoakOptions, SoakResult } from './soak.ts'
+import type { Turns } from './turns.ts'
 
 interface Target {
   readonly peer: PeerName
@@ -75,6 +76,8 @@ const tsx = pathToFileURL(createRequire(import.meta.url).resolve('tsx')).href
 
 export interface JobOptions {
   readonly timeoutMs: number
+  /** Shared with the drivers that run at the same time. */
+  readonly turns?: Turns
 }
 
 /** @throws with the driver's own message when the job failed. */
@@ -88,12 +91,17 @@ export function runJob<J extends Job>(job: J, options: JobOptions): Promise<JobR
     }, options.timeoutMs)
     const abandon = (): void => void child.kill('SIGKILL')
     process.once('exit', abandon)
-    child.on('message', (message: Answer) => {
-      answer = message
+    child.on('message', async (message: Answer | 'turn') => {
+      if (message !== 'turn') answer = message
+      else {
+        await options.turns?.next()
+        if (child.connected) child.send('turn')
+      }
     })
     child.once('error', reject)
     child.once('exit', () => {
       clearTimeout(timer)
+      options.turns?.leave()
       process.off('exit', abandon)
       if ('error' in answer) reject(new Error(answer.error))
       // The driver answers a job of kind K with JobResults[K]; the IPC channel is untyped.

@@ -107,6 +107,24 @@ export async function measure(
   }
 }
 
+export function joinMeasurements(parts: readonly Measurement[]): Measurement {
+  const latencies = new LatencyHistogram()
+  for (const part of parts) latencies.add(part.latencies)
+  const sum = (field: Exclude<keyof Measurement, 'latencies'>): number =>
+    parts.reduce((total, part) => total + (part[field] ?? 0), 0)
+  return {
+    calls: sum('calls'),
+    seconds: sum('seconds'),
+    latencies: latencies.toSparse(),
+    clientCpuUs: sum('clientCpuUs'),
+    serverCpuUs: sum('serverCpuUs'),
+    clientWrites: sum('clientWrites'),
+    serverWrites: sum('serverWrites'),
+    verified: sum('verified'),
+    mismatches: sum('mismatches'),
+  }
+}
+
 /** Sleeps for `seconds`, and on a slow machine until at least one call is counted, to avoid a division by zero. */
 export async function sleepUntilCounted(seconds: number, counted: LatencyHistogram): Promise<void> {
   await sleep(seconds * 1000)

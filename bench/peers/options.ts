@@ -62,7 +62,7 @@ export const USAGE: string = `npm run bench -- peers [options]
   --seconds N          measured time of each cell and pass (3)
   --server-warmup N    seconds of calls that servers get once they are loaded (10; 1 if --quick)
   --soak-seconds N     length of the soak (60)
-  --passes N           how often each cell is measured, the order of peers turning round each time (2)
+  --passes N           how often each cell is measured, each time in new client processes (2)
   --keys N             records stored (100000)
   --json FILE          also write the results there
   --profile DIR        write CPU profiles of the measured client processes and of ringcache's nodes there
@@ -70,7 +70,7 @@ export const USAGE: string = `npm run bench -- peers [options]
   --durability D       what its writes wait for: quorum, one, all (quorum)
   --port-base N        first of the ${PORTS_USED} loopback ports used (7700)
   --no-install         don't install missing client libraries
-  --ycsb               A, B and C with few and many calls, each against its ioredis peer, in three minutes
+  --ycsb               A, B and C with few and many calls, each against its ioredis peer, in four minutes
   --quick              a short look: workload B, mget100, concurrency 32 and 1, half a second, one pass
 `
 
@@ -93,7 +93,7 @@ export function parseOptions(args: readonly string[]): PeersOptions | 'help' {
   const concurrency = values.concurrency
     ?.flatMap(split)
     .map((text) => wholeNumberOf(text, '--concurrency', 1, 65_536))
-  const seconds = numberOf(values.seconds ?? (quick ? '0.5' : isYcsb ? '1.5' : '3'), '--seconds', 0.05, 3_600)
+  const seconds = numberOf(values.seconds ?? (quick ? '0.5' : '3'), '--seconds', 0.05, 3_600)
   return {
     peers: [
       ...(values['without-ringcache'] ? [] : (['ringcache'] as const)),
@@ -112,7 +112,7 @@ export function parseOptions(args: readonly string[]): PeersOptions | 'help' {
     },
     isYcsb,
     seconds,
-    warmupSeconds: Math.min(2, seconds),
+    warmupSeconds: Math.min(1.5, seconds),
     serverWarmupSeconds: numberOf(
       values['server-warmup'] ?? (quick ? '1' : isYcsb ? '8' : '10'),
       '--server-warmup',

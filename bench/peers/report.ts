@@ -4,7 +4,7 @@
  */
 
 import { LatencyHistogram } from './latency-histogram.ts'
-import type { Measurement } from './measure.ts'
+import { joinMeasurements, type Measurement } from './measure.ts'
 import type { PeerName } from './peer.ts'
 import type { SoakResult } from './soak.ts'
 import { BATCH_KEYS, isBatch } from './workload.ts'
@@ -56,22 +56,17 @@ export function joinPasses(
   passes: readonly Measurement[],
   valueBytes = 0,
 ): Cell {
+  const {
+    calls,
+    seconds,
+    latencies,
+    clientCpuUs,
+    serverCpuUs,
+    clientWrites = 0,
+    serverWrites = 0,
+  } = joinMeasurements(passes)
   const histogram = new LatencyHistogram()
-  let calls = 0
-  let seconds = 0
-  let clientCpuUs = 0
-  let serverCpuUs = 0
-  let clientWrites = 0
-  let serverWrites = 0
-  for (const pass of passes) {
-    histogram.add(pass.latencies)
-    calls += pass.calls
-    seconds += pass.seconds
-    clientCpuUs += pass.clientCpuUs
-    serverCpuUs += pass.serverCpuUs
-    clientWrites += pass.clientWrites ?? 0
-    serverWrites += pass.serverWrites ?? 0
-  }
+  histogram.add(latencies)
   const opsPerSecond = calls / seconds
   return {
     peer,
