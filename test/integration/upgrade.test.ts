@@ -12,6 +12,7 @@ import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import type { Version } from '../../src/kernel/ids.ts'
 import { buildRelease, hasCommit } from '../support/earlier-release.ts'
+import { MixedLoad } from '../support/mixed-load.ts'
 import { MixedProcesses, THIS_RELEASE } from '../support/mixed-processes.ts'
 import { until } from '../support/patience.ts'
 import { WriteLoad } from '../support/write-load.ts'
@@ -55,7 +56,7 @@ async function serving(processes: MixedProcesses, client: typeof connect): Promi
 
 describe('a cluster of an earlier release', () => {
   it.runIf(hasCommit(WITHOUT_MARKS))(
-    'invalidates tags for clients of both releases at each step of an upgrade',
+    'fails no call of its clients during an upgrade, and invalidates tags for both releases at each step',
     async () => {
       const earlier = buildRelease(WITHOUT_MARKS)
       const before: { connect: typeof connect } = await import(
@@ -66,6 +67,12 @@ describe('a cluster of an earlier release', () => {
       await serving(processes, before.connect)
       await using oldCache = await before.connect({ nodes: processes.addresses, timeout: 20_000 })
       await using newCache = await connect({ nodes: processes.addresses, timeout: 20_000 })
+      await using oldNear = await before.connect({
+        nodes: processes.addresses,
+        timeout: 20_000,
+        nearCache: true,
+      })
+      const load = new MixedLoad(oldCache, oldNear)
 
       const keys = Array.from({ length: 50 }, (_, i) => `k${i}`)
       const none = keys.map(() => undefined)
@@ -87,12 +94,19 @@ describe('a cluster of an earlier release', () => {
       }
       for (const id of processes.ids) {
         await invalidate()
-        await processes.stop(id)
+        await load.progress()
+        expect(await processes.stop(id)).toBe(0)
+        await load.progress()
         processes.start(id, THIS_RELEASE)
         await processes.safe()
       }
       await until(async () => !(await processes.isHeldBack()), 500)
+      // The cluster accepts this policy only at the raised level.
+      await processes.command(THIS_RELEASE, 'region', 'create', 'pages', '--policy', 's3-fifo')
       await invalidate()
+      await load.progress()
+      await load.stop()
+      expect(load.failures).toEqual([])
 
       await Promise.all(processes.ids.map((id) => processes.stop(id)))
       for (const id of processes.ids) processes.start(id, THIS_RELEASE)
