@@ -4,11 +4,17 @@
  */
 
 import { readFileSync } from 'node:fs'
-import { parseArgs } from 'node:util'
 import { parseHistory } from '../src/testing/history.ts'
 import { checkLinearizability, describeViolation } from '../src/testing/linearizability.ts'
+import { scriptArguments } from './script-arguments.ts'
 
-const { values, positionals } = parseArgs({
+const USAGE = `Usage: npm run check-history -- [--steps N] FILE...
+
+Checks whether recorded histories are linearizable.
+
+  --steps N   gives up on a key after this many steps (default: 2000000)`
+
+const { values, positionals } = scriptArguments(USAGE, {
   allowPositionals: true,
   options: { steps: { type: 'string', default: '2000000' } },
 })

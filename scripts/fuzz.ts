@@ -1,15 +1,15 @@
 /**
- * `npm run fuzz -- --minutes N [--target NAME] [--seed S]`: feeds the parsers of the product with inputs made from valid ones
- * (test/fuzz), and prints what each target has read and refused. Without a seed each run tries other inputs.
+ * `npm run fuzz`: feeds the parsers of the product with inputs made from valid ones (test/fuzz), and prints what each target has
+ * read and refused.
  *
- * `--cases N` in place of minutes ends after that many cases of each target. A finding is printed with its input, as short as it could
- * be made, and the command that repeats it. A parser that does not end is reported after 20 seconds of computing.
+ * A finding is printed with its input, as short as it could be made, and the command that repeats it. A parser that does not end is
+ * reported after 20 seconds of computing.
  */
 
-import { parseArgs } from 'node:util'
 import { Worker } from 'node:worker_threads'
 import { countSteps, type Finding, Fuzzer } from '../test/fuzz/fuzzer.ts'
 import { TARGETS } from '../test/fuzz/targets.ts'
+import { scriptArguments } from './script-arguments.ts'
 
 /** Cases of a target before the next one has its turn. */
 const ROUND = 500
@@ -19,7 +19,16 @@ const HANG_MS = 20_000
 const FINDINGS_MAX = 5
 const SHOWN_BYTES = 400
 
-const { values } = parseArgs({
+const USAGE = `Usage: npm run fuzz -- [options]
+
+Feeds the parsers with damaged input.
+
+  --minutes N     how long to run (default: 1)
+  --cases N       instead of minutes: ends after this many cases of each target
+  --target NAME   runs only this target
+  --seed N        repeats the inputs of an earlier run`
+
+const { values } = scriptArguments(USAGE, {
   options: {
     minutes: { type: 'string' },
     cases: { type: 'string' },

@@ -1,25 +1,11 @@
 /**
- * `npm run simulate -- --seeds 1000 [--seed N] [--nodes 3..7] [--workers 2] [--trace] [--history FILE]`: runs random
- * seeds, or one. Each run is a cluster under faults on virtual time. Prints each failed run with the command that
- * repeats it. A batch also fails if it never reached the situations that it must test (takeovers, blocked partitions,
- * …).
- *
- * `npm run simulate -- --mutations [--rule NAME] [--seeds 2000]`: breaks each rule of the protocol in turn. Reports
- * which schedules detect it (test/simulation/rules), and how many seeds random runs need. A rule that neither detects
- * is a failure.
+ * `npm run simulate`: runs clusters under random faults on virtual time, and prints each failed run with the command that
+ * repeats it. A batch also fails if it never reached the situations that it must test (takeovers, blocked partitions, …).
  *
  * From seed 100,000,000 on, every fifth run also loses its majority and is recovered by force.
- *
- * With `--stores`, each run is a region with a database behind it, whose applications and database fail, too.
- *
- * With `--sites`, each run is two or three clusters that follow each other, whose links and synchronizers fail, too.
- *
- * `npm run simulate -- --traces 1..10`: prints one line for each of these seeds, with a hash of all events of its run.
- * A change that preserves behaviour does not change the lines.
  */
 
 import { writeFileSync } from 'node:fs'
-import { parseArgs } from 'node:util'
 import { RULES, type Rule } from '../src/kernel/rule-switch.ts'
 import { historyLine } from '../src/testing/history.ts'
 import {
@@ -31,6 +17,7 @@ import {
 import { ANY_SIZE, type ScenarioLimits } from '../test/simulation/harness/scenario.ts'
 import { schedulesOf } from '../test/simulation/rules/schedules.ts'
 import { missingEvents } from '../test/simulation/sites/simulation.ts'
+import { scriptArguments } from './script-arguments.ts'
 import { type RunKind, SIMULATIONS } from './simulate-kinds.ts'
 import { WorkerPool } from './simulate-pool.ts'
 
@@ -40,7 +27,27 @@ const SLICE = 5
 const BATCH_MIN = 100
 const PROGRESS_MS = 10_000
 
-const { values } = parseArgs({
+const USAGE = `Usage: npm run simulate -- [options]
+
+Runs clusters under random faults on virtual time. Each seed is one run.
+
+  --seeds N        the number of seeds (default: 100)
+  --from N         the first seed (default: taken from the clock, or 1 with --mutations)
+  --workers N      the seeds that run at a time (default: 2)
+  --nodes 3..7     the size of the clusters, as a number or a range
+  --stores         simulates a region with a database, whose applications and database fail, too
+  --sites          simulates two or three linked clusters, whose links and synchronizers fail, too
+
+  --seed N         replays one seed
+  --trace          with --seed: prints the events of the run
+  --history FILE   with --seed: writes what the clients asked and received
+
+  --traces 1..10   prints a hash of the events of each seed; a refactoring changes none
+  --mutations      breaks each rule of the protocol in turn, and fails if neither a schedule
+                   (test/simulation/rules) nor a seed detects it
+  --rule NAME      with --mutations or --seed: breaks only this rule`
+
+const { values } = scriptArguments(USAGE, {
   options: {
     seeds: { type: 'string', default: '100' },
     seed: { type: 'string' },
