@@ -32,6 +32,7 @@ class Desk {
         },
         chooseRecoveryPrimary: (topology: Topology, partition: number, primaries: readonly number[]) =>
           chooseRecoveryPrimary(topology, partition, primaries, new SnapshotPositions()),
+        reachPrimaries: async () => {},
         hasMajority: () => true,
         members: () =>
           this.cluster.topology.nodes.map(({ nodeId, incarnation, address, state }) => {
