@@ -3,7 +3,7 @@
  * the benchmarks are in bench/test, in folders of the same names.
  *
  * Tests that only compute (unit, simulation) run first. Those that need the machine to answer in real time follow (contract,
- * integration). Their files run side by side, so each has ports of its own.
+ * integration, acceptance). Their files run side by side, so each has ports of its own.
  */
 
 import { availableParallelism } from 'node:os'
@@ -31,6 +31,7 @@ const kinds: readonly Kind[] = [
   // They wait more than they compute.
   { name: 'contract', groupOrder: 1, maxWorkers: cores + 1, isolate: true },
   { name: 'integration', groupOrder: 1, maxWorkers: cores + 1, isolate: true },
+  { name: 'acceptance', groupOrder: 1, maxWorkers: cores + 1, isolate: false },
   { name: 'services', groupOrder: 2, maxWorkers: 1, isolate: true },
 ]
 

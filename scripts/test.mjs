@@ -7,7 +7,7 @@ import { spawnSync } from 'node:child_process'
 import path from 'node:path'
 import { prepare, root, runScript } from './prepare.mjs'
 
-const PROJECTS = ['unit', 'contract', 'simulation', 'integration']
+const PROJECTS = ['unit', 'contract', 'simulation', 'integration', 'acceptance']
 
 /** Runs vitest once and returns its exit code. */
 export function runTests(projects, args) {

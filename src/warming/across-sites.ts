@@ -39,7 +39,9 @@ export function acrossSites(
   options: AcrossRegionsOptions,
 ): { readonly plan: Plan<string>; readonly source: WarmSource<string> } {
   if (typeof copier?.syncAcrossRegions !== 'function')
-    throw invalidArgument('warmAcrossRegions needs the synchronizer of the region: see ringcache/sites')
+    throw invalidArgument(
+      'warmAcrossRegions needs the synchronizer of the region, and warms all sites of that region: see ringcache/sites',
+    )
   const { keys = [], hotKeys, ...ofRun } = options ?? {}
   refuseUnknown(options ?? {}, ['keys', 'hotKeys', 'rate', 'onProgress', 'signal'], 'warmAcrossRegions')
   const patterns = [...new Set([keys].flat())]

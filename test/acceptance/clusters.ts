@@ -1,0 +1,131 @@
+/**
+ * The clusters of the acceptance tests. These tests import the built package by its name, as an application does, and
+ * nothing from src.
+ */
+
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { type Cache, type ConnectOptions, connect } from 'ringcache'
+import { type Admin, connectAdmin } from 'ringcache/admin'
+import { CacheNode } from 'ringcache/node'
+import { createTestCluster, type TestCluster, type TestClusterOptions } from 'ringcache/testing'
+import { type Printed, runCommand } from '../support/launched-command.ts'
+import { PATIENT, PATIENT_COMMAND, WAIT_MS_MAX } from '../support/patience.ts'
+
+export interface VirtualOptions extends TestClusterOptions {
+  readonly client?: ConnectOptions
+  /** Default: the same as `client`. */
+  readonly otherClient?: ConnectOptions
+}
+
+export interface VirtualCluster {
+  readonly cluster: TestCluster
+  /** A client on the machine `app`. */
+  readonly cache: Cache
+  /** A client on the machine `other`. */
+  readonly other: Cache
+  sleep(ms: number): Promise<void>
+  /** Cuts the machine `app` off from every node. */
+  disconnect(): void
+}
+
+/** Returns a test that runs on a new cluster. Virtual time advances whenever the test waits. */
+export function virtual(
+  { client = {}, otherClient = client, ...options }: VirtualOptions,
+  test: (given: VirtualCluster) => Promise<void>,
+): () => Promise<void> {
+  return async () => {
+    const cluster = await createTestCluster(options)
+    try {
+      const given: VirtualCluster = {
+        cluster,
+        cache: await cluster.connect(client),
+        other: await cluster.connect(otherClient, 'other'),
+        sleep: (ms) => new Promise((resolve) => cluster.time.after(ms, resolve)),
+        disconnect() {
+          for (const { nodeId } of cluster.nodes) cluster.network.cut('app', nodeId)
+        },
+      }
+      await cluster.run(test(given), 300_000)
+    } finally {
+      cluster.close()
+    }
+  }
+}
+
+/** Nodes of a cluster.yaml on real sockets, in this process. They are named `node1`, `node2` and so on. */
+export class RealCluster {
+  readonly folder: string = mkdtempSync(join(tmpdir(), 'ringcache-acceptance-'))
+  readonly file: string = join(this.folder, 'cluster.yaml')
+  readonly addresses: readonly string[]
+  readonly #firstPort: number
+  readonly #nodes = new Map<string, CacheNode>()
+  readonly #clients: { close(): Promise<void> }[] = []
+
+  /** Uses 20 ports from `firstPort` on. The upper ten are for HTTP. */
+  constructor(firstPort: number, count: number) {
+    this.#firstPort = firstPort
+    this.addresses = Array.from({ length: count }, (_, i) => `127.0.0.1:${firstPort + i}`)
+  }
+
+  /** The HTTP port of `node1`. */
+  get url(): string {
+    return `http://127.0.0.1:${this.#firstPort + 10}`
+  }
+
+  /** @param yaml all sections but `nodes` and `log` */
+  configure(yaml: string): this {
+    const nodes = this.addresses.map(
+      (address, i) =>
+        `  - { id: node${i + 1}, address: '${address}', http: '127.0.0.1:${this.#firstPort + 10 + i}' }`,
+    )
+    writeFileSync(this.file, ['nodes:', ...nodes, 'log: { level: silent }', yaml].join('\n'))
+    return this
+  }
+
+  /** @param nodeIds default: all */
+  async start(nodeIds: readonly string[] = this.addresses.map((_, i) => `node${i + 1}`)): Promise<void> {
+    for (const nodeId of nodeIds)
+      this.#nodes.set(nodeId, await CacheNode.start({ config: this.file, nodeId }))
+    await Promise.all([...this.#nodes.values()].map((node) => node.whenServing(WAIT_MS_MAX)))
+  }
+
+  async stop(nodeId: string): Promise<void> {
+    await this.#nodes.get(nodeId)?.close()
+    this.#nodes.delete(nodeId)
+  }
+
+  async connect(options: ConnectOptions = {}): Promise<Cache> {
+    const cache = await connect({ nodes: this.addresses, ...PATIENT, ...options })
+    this.#clients.push(cache)
+    return cache
+  }
+
+  async admin(): Promise<Admin> {
+    const admin = await connectAdmin({ nodes: this.addresses, ...PATIENT })
+    this.#clients.push(admin)
+    return admin
+  }
+
+  /** Runs `ringcache` against this cluster. */
+  command(...args: string[]): Promise<Printed> {
+    return runCommand([...args, '--config', this.file, ...PATIENT_COMMAND])
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(this.#clients.map((client) => client.close()))
+    await Promise.all([...this.#nodes.values()].map((node) => node.close(1000)))
+    rmSync(this.folder, { recursive: true, force: true })
+  }
+}
+
+/** `numbered('a', 2)` is `['a:0', 'a:1']`. */
+export function numbered(prefix: string, count: number): string[] {
+  return Array.from({ length: count }, (_, i) => `${prefix}:${i}`)
+}
+
+/** Entries for `mset` whose values are their keys. */
+export function entriesOf(keys: readonly string[]): [string, string][] {
+  return keys.map((key) => [key, key])
+}

@@ -1,0 +1,74 @@
+import { connect } from 'ringcache'
+import { createTestCluster } from 'ringcache/testing'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { entriesOf, numbered, virtual } from './clusters.ts'
+
+describe('a client', () => {
+  it(
+    'finds all nodes from the address of one',
+    virtual({ client: { nodes: ['10.0.0.1:7401'] } }, async ({ cache }) => {
+      await cache.mset(entriesOf(numbered('book', 60)))
+      const { nodes, entries } = await cache.stats()
+      expect(nodes.filter((node) => node.entries > 0)).toHaveLength(3)
+      expect(entries).toBe(60)
+    }),
+  )
+
+  it(
+    'makes a thousand calls in one round trip, without a pool or a pipeline',
+    virtual({}, async ({ cluster, cache }) => {
+      const keys = numbered('book', 1000)
+      await cache.mset(entriesOf(keys))
+      for (const { nodeId } of cluster.nodes) cluster.network.delay('app', nodeId, 300)
+      const startMs = cluster.time.monotonicMs()
+      expect(await Promise.all(keys.map((key) => cache.get(key)))).toEqual(keys)
+      expect(cluster.time.monotonicMs() - startMs).toBeLessThan(600)
+    }),
+  )
+
+  it(
+    'ends a call at its timeout',
+    virtual({ client: { timeout: '500ms' } }, async ({ cluster, cache, disconnect }) => {
+      disconnect()
+      const startMs = cluster.time.monotonicMs()
+      await expect(cache.get('book:1')).rejects.toMatchObject({ code: 'TIMEOUT' })
+      expect(cluster.time.monotonicMs() - startMs).toBeCloseTo(500, -2)
+    }),
+  )
+
+  it('retries as the application says', () => {
+    const retry = vi.fn((attempt: number) => attempt < 3 && 10)
+    return virtual({ nodes: 1, client: { retry } }, async ({ cluster, cache }) => {
+      for (const node of cluster.nodes) cluster.killNode(node)
+      await expect(cache.get('book:1')).rejects.toMatchObject({ code: 'UNAVAILABLE' })
+      expect(retry.mock.calls.map(([attempt]) => attempt)).toEqual([1, 2, 3])
+    })()
+  })
+
+  it('gives up connecting at its connectTimeout', async () => {
+    const cluster = await createTestCluster({ nodes: 1 })
+    onTestFinished(() => cluster.close())
+    cluster.network.cut('app', 'node-1')
+    const startMs = cluster.time.monotonicMs()
+    await expect(cluster.connect({ connectTimeout: '1s' })).rejects.toMatchObject({ code: 'UNAVAILABLE' })
+    expect(cluster.time.monotonicMs() - startMs).toBeCloseTo(1000, -3)
+  })
+
+  it.for(['connectionPool', 'pipelining', 'password', 'db'])(
+    'refuses the option %s of other clients',
+    async (name) => {
+      await expect(connect({ embedded: true, [name]: 1 })).rejects.toMatchObject({
+        code: 'INVALID_ARGUMENT',
+        message: expect.stringContaining(name),
+      })
+    },
+  )
+
+  it('needs no cluster when it is embedded, and takes no calls once it is closed', async () => {
+    const cache = await connect({ embedded: true, timeout: '30s' })
+    await cache.set('book:1', 'Emma')
+    expect(await cache.get('book:1')).toBe('Emma')
+    await cache.close()
+    await expect(cache.get('book:1')).rejects.toMatchObject({ code: 'CLOSED' })
+  })
+})

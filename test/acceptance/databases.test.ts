@@ -1,0 +1,111 @@
+/** Regions in front of a store of the application. test/services has the stores for PostgreSQL and Cassandra. */
+
+import { type DataStore, StoreRefusal } from 'ringcache'
+import { describe, expect, it } from 'vitest'
+import { entriesOf, numbered, virtual } from './clusters.ts'
+
+class Table implements DataStore<string> {
+  readonly rows = new Map<string, string>()
+  readonly loaded: string[] = []
+  readonly batchSizes: number[] = []
+
+  load: DataStore<string>['load'] = async (keys) => {
+    this.loaded.push(...keys)
+    return new Map([...this.rows].filter(([key]) => keys.includes(key)))
+  }
+
+  write: NonNullable<DataStore<string>['write']> = async (rows) => {
+    if (rows.some(({ value }) => value === '')) throw new StoreRefusal('a title is required')
+    this.batchSizes.push(rows.length)
+    for (const { key, value } of rows) {
+      if (value === undefined) this.rows.delete(key)
+      else this.rows.set(key, value)
+    }
+  }
+}
+
+describe('read-through', () => {
+  it(
+    'loads a row at its first read, for all processes',
+    virtual({}, async ({ cache, other }) => {
+      const store = new Table()
+      store.rows.set('book:1', 'Emma')
+      expect(await cache.region('default', { store }).get('book:1')).toBe('Emma')
+      expect(await other.region('default', { store }).mget(['book:1', 'book:2'])).toEqual(['Emma', undefined])
+      expect(store.loaded).toEqual(['book:1', 'book:2'])
+    }),
+  )
+})
+
+describe('write-through', () => {
+  const regions = [{}, { name: 'books', write: 'through' as const }]
+
+  it(
+    'has changed the database and the cache when a call resolves',
+    virtual({ regions }, async ({ cache, other }) => {
+      const store = new Table()
+      const [books, theirs] = [cache.region('books', { store }), other.region('books', { store })]
+      await books.set('book:1', 'Emma', { durability: 'all' })
+      expect(store.rows.get('book:1')).toBe('Emma')
+      expect(await theirs.get('book:1', { read: 'linearizable' })).toBe('Emma')
+      expect(store.loaded).toEqual([])
+      await books.delete('book:1')
+      expect(store.rows.size).toBe(0)
+      expect(await theirs.get('book:1')).toBeUndefined()
+    }),
+  )
+
+  it(
+    'writes many rows in batches',
+    virtual({ regions }, async ({ cache }) => {
+      const store = new Table()
+      await cache.region('books', { store, batchSize: 10 }).mset(entriesOf(numbered('book', 25)))
+      expect(store.rows.size).toBe(25)
+      expect(Math.max(...store.batchSizes)).toBeLessThanOrEqual(10)
+      expect(store.batchSizes.length).toBeLessThan(25)
+    }),
+  )
+
+  it(
+    'caches no value that the database refuses',
+    virtual({ regions }, async ({ cache }) => {
+      const books = cache.region('books', { store: new Table() })
+      await books.set('book:1', 'Emma')
+      await expect(books.set('book:1', '')).rejects.toThrow('a title is required')
+      expect(await books.get('book:1')).toBe('Emma')
+    }),
+  )
+})
+
+describe('write-behind', () => {
+  const regions = [{}, { name: 'books', write: 'behind' as const }]
+
+  it(
+    'answers at once, and stores the last value of each key later, in batches',
+    virtual({ regions }, async ({ cache, sleep }) => {
+      const store = new Table()
+      const books = cache.region('books', { store, flushInterval: '3s', batchSize: 10 })
+      await books.mset(entriesOf(numbered('book', 25)))
+      await books.set('book:0', 'Emma')
+      expect(await books.get('book:0')).toBe('Emma')
+      expect(store.rows.size).toBe(0)
+      await sleep(7000)
+      expect(store.rows.get('book:0')).toBe('Emma')
+      expect(store.batchSizes.reduce((sum, size) => sum + size)).toBe(25)
+      expect(Math.max(...store.batchSizes)).toBeLessThanOrEqual(10)
+    }),
+  )
+
+  it(
+    'loses no write when its process dies before the flush',
+    virtual({ regions }, async ({ cluster, cache, other, disconnect }) => {
+      const store = new Table()
+      await cache.region('books', { store, flushInterval: '1m' }).set('book:1', 'Emma')
+      disconnect()
+      cluster.clientHost('app').crash()
+      expect(store.rows.size).toBe(0)
+      await other.region('books', { store }).flush()
+      expect(store.rows.get('book:1')).toBe('Emma')
+    }),
+  )
+})

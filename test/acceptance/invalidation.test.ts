@@ -1,0 +1,84 @@
+import { describe, expect, it } from 'vitest'
+import { entriesOf, virtual } from './clusters.ts'
+
+describe('an invalidation', () => {
+  it(
+    'by tag removes the entries that carry it',
+    virtual({}, async ({ cache, other }) => {
+      await cache.set('a', 1, { tags: ['red', 'round'] })
+      await cache.set('b', 2, { tags: ['blue'] })
+      await cache.set('c', 3, { tags: ['green'] })
+      await other.invalidateTags('round')
+      expect(await cache.mget(['a', 'b', 'c'])).toEqual([undefined, 2, 3])
+      await other.invalidate('tag', 'blue')
+      expect(await cache.mget(['a', 'b', 'c'])).toEqual([undefined, undefined, 3])
+    }),
+  )
+
+  it(
+    'in a cascade removes a key and those below it',
+    virtual({}, async ({ cache }) => {
+      await cache.mset(entriesOf(['team:1', 'team:1:members', 'team:1:members:ada', 'team:12']))
+      await cache.invalidate('cascade', 'team:1')
+      expect(await cache.keys()).toEqual(['team:12'])
+    }),
+  )
+
+  it(
+    'by pattern removes the keys that match',
+    virtual({}, async ({ cache }) => {
+      await cache.mset(entriesOf(['page:de:home', 'page:de:help', 'page:en:home']))
+      await cache.invalidate('pattern', 'page:de:*')
+      expect(await cache.keys()).toEqual(['page:en:home'])
+    }),
+  )
+
+  it(
+    'can be a strategy of the application',
+    virtual({}, async ({ cache }) => {
+      await cache.mset(entriesOf(['cart:7', 'wishes:7', 'cart:8']))
+      cache.registerInvalidationStrategy('customer', (id: number) =>
+        cache.mdelete([`cart:${id}`, `wishes:${id}`]),
+      )
+      await cache.invalidate('customer', 7)
+      expect(await cache.keys()).toEqual(['cart:8'])
+    }),
+  )
+
+  it(
+    'of one version spares a later write',
+    virtual({}, async ({ cache, other }) => {
+      const first = await cache.set('price', 10)
+      const second = await other.set('price', 11)
+      expect(await cache.delete('price', { when: { version: first } })).toBe(false)
+      expect(await cache.delete('price', { when: { version: second } })).toBe(true)
+    }),
+  )
+})
+
+describe('other processes', () => {
+  it(
+    'read the changes of entries as a stream',
+    virtual({}, async ({ cache, other }) => {
+      const changes = await other.watch({ pattern: 'price:*' })
+      await cache.set('stock:lamp', 3)
+      await cache.set('price:lamp', 10)
+      await cache.delete('price:lamp')
+      const seen: unknown[] = []
+      for await (const change of changes) if (seen.push(change) === 2) break
+      expect(seen).toMatchObject([
+        { type: 'set', key: 'price:lamp', value: 10 },
+        { type: 'delete', key: 'price:lamp' },
+      ])
+    }),
+  )
+
+  it(
+    'are notified on a channel of the application',
+    virtual({}, async ({ cache, other }) => {
+      const messages = (await other.subscribe('outdated'))[Symbol.asyncIterator]()
+      expect(await cache.publish('outdated', ['price:lamp'])).toBe(1)
+      expect((await messages.next()).value).toEqual({ channel: 'outdated', message: ['price:lamp'] })
+    }),
+  )
+})

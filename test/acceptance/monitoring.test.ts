@@ -1,0 +1,97 @@
+import { type Cache, prometheusText } from 'ringcache'
+import type { Admin } from 'ringcache/admin'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { entriesOf, numbered, RealCluster } from './clusters.ts'
+
+const cluster = new RealCluster(25620, 3).configure(`
+replication: { partitions: 8 }
+regions:
+  tiny: { maxEntries: 16 }
+alerts:
+  rules:
+    memory: { threshold: 0.8 }
+    churn: { metric: evictionRate, region: tiny, threshold: 1, for: none }
+`)
+let cache: Cache
+let admin: Admin
+
+beforeAll(async () => {
+  await cluster.start()
+  cache = await cluster.connect()
+  admin = await cluster.admin()
+  // Counts stay with a node, so no partition may move from here on.
+  await admin.checkSafe({ wait: true })
+  await cache.mset(entriesOf(numbered('book', 30)))
+  await cache.mget(numbered('book', 40))
+})
+afterAll(() => cluster.close())
+
+describe('after 30 hits and 10 misses', () => {
+  it('a client has the statistics of its region, and metrics of its own', async () => {
+    const stats = await cache.stats()
+    expect(stats).toMatchObject({ hits: 30, misses: 10, hitRate: 0.75, entries: 30, evictions: 0 })
+    expect(stats.bytes).toBeGreaterThan(30 * 'book:0'.length)
+    expect(prometheusText(cache)).toMatch(/^ringcache_client_\w+\{.*region="default".*\} [1-9]/m)
+  })
+
+  it('an administrator has the hit rate, the latencies and the distribution', async () => {
+    const metrics = await admin.getMetrics()
+    expect(metrics).toMatchObject({ hitRate: 75, entries: 30, missing: [] })
+    expect(metrics.avgNetworkLatency).toBeGreaterThan(0)
+    expect(metrics.avgReplicationLag).toBeGreaterThanOrEqual(0)
+    const { keyDistribution, nodeUtilization } = await admin.getDistribution()
+    expect(Object.values(keyDistribution).reduce((sum, count) => sum + count)).toBe(30)
+    for (const node of ['node1', 'node2', 'node3']) {
+      expect(keyDistribution[node]).toBeGreaterThan(0)
+      expect(nodeUtilization[node]).toBeGreaterThan(0)
+    }
+  })
+
+  it('Prometheus and the command get the same counts', async () => {
+    const sum = (text: string, name: string) =>
+      [...text.matchAll(new RegExp(`^${name}\\{.*\\} (\\d+)$`, 'gm'))].reduce(
+        (all, [, n]) => all + Number(n),
+        0,
+      )
+    const scraped = await (await fetch(`${cluster.url}/metrics`)).text()
+    const { nodes } = await cache.stats()
+    expect(sum(scraped, 'ringcache_region_hits_total')).toBe(nodes.find(({ node }) => node === 'node1')?.hits)
+    const { stdout } = await cluster.command('metrics', 'show')
+    expect([
+      sum(stdout, 'ringcache_region_hits_total'),
+      sum(stdout, 'ringcache_region_misses_total'),
+    ]).toEqual([30, 10])
+  })
+})
+
+describe('the cluster', () => {
+  it('tells that it is healthy to programs, probes and operators', async () => {
+    await expect.poll(async () => (await admin.getHealth()).status, { interval: 200 }).toBe('healthy')
+    expect((await fetch(`${cluster.url}/readyz`)).status).toBe(200)
+    const { code, stdout } = await cluster.command('status')
+    expect(code).toBe(0)
+    for (const address of cluster.addresses) expect(stdout).toContain(address)
+  })
+
+  it('names the keys above a rate of requests', async () => {
+    const hotKeys = async () => {
+      await Promise.all(Array.from({ length: 500 }, () => cache.get('book:7')))
+      return (await admin.getHotKeys({ threshold: 1000, timeWindow: '5m' })).map(({ key }) => key)
+    }
+    await expect.poll(hotKeys).toEqual(['book:7'])
+  })
+
+  it('raises an alert of cluster.yaml as an event', async () => {
+    expect(await admin.alerts.list()).toContainEqual(
+      expect.objectContaining({ name: 'memory', threshold: 0.8 }),
+    )
+    const isFiring = async () => {
+      await cache.region('tiny').mset(entriesOf(numbered('page', 100)))
+      return (await admin.alerts.list()).find(({ name }) => name === 'churn')?.firing
+    }
+    await expect.poll(isFiring, { interval: 250 }).toBe(true)
+    for await (const { events } of admin.followEvents({ kinds: ['alert'] }))
+      if (events.some(({ message }) => message.includes('churn'))) break
+    expect((await cluster.command('events', 'tail')).stdout).toContain('churn')
+  })
+})

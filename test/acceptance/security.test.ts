@@ -1,0 +1,88 @@
+import { createHash, randomBytes } from 'node:crypto'
+import { join } from 'node:path'
+import type { Cache } from 'ringcache'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { runCommand } from '../support/launched-command.ts'
+import { RealCluster } from './clusters.ts'
+
+const TOKENS = { web: randomBytes(32).toString('hex'), billing: randomBytes(32).toString('hex') }
+const hashOf = (token: string): string => `sha256:${createHash('sha256').update(token).digest('hex')}`
+const newKey = (id: string) => ({ id, key: randomBytes(32) })
+
+const cluster = new RealCluster(25680, 1).configure(`
+replication: { partitions: 4 }
+auth:
+  tokens:
+    - { name: shop, hash: '${hashOf(TOKENS.web)}', roles: [web] }
+    - { name: accounts, hash: '${hashOf(TOKENS.billing)}', roles: [billing] }
+access:
+  - { pattern: 'cart:*', permissions: [read, write], roles: [web] }
+  - { pattern: '*', permissions: [read, write, delete], roles: [billing] }
+`)
+const certificate = (name: string): string => join(cluster.folder, 'certs', name)
+const tls = { ca: certificate('ca.crt') }
+const asBilling = { tls, auth: { token: TOKENS.billing } }
+let web: Cache
+let billing: Cache
+
+beforeAll(async () => {
+  expect(await runCommand(['cert', 'init', '--config', cluster.file])).toMatchObject({ code: 0 })
+  await cluster.start()
+  web = await cluster.connect({ tls, auth: { token: TOKENS.web } })
+  billing = await cluster.connect(asBilling)
+})
+afterAll(() => cluster.close())
+
+describe('a secured cluster', () => {
+  it('lets in a client with a certificate', async () => {
+    const cache = await cluster.connect({
+      tls: { ...tls, cert: certificate('admin.crt'), key: certificate('admin.key') },
+    })
+    await cache.set('notice', 'closed today')
+    expect(await billing.get('notice')).toBe('closed today')
+  })
+
+  it.for([
+    ['without TLS', { auth: asBilling.auth }],
+    ['without credentials', { tls }],
+    ['with a wrong token', { tls, auth: { token: 'x'.repeat(64) } }],
+  ] as const)('refuses a client %s', async ([, options]) => {
+    await expect(cluster.connect(options)).rejects.toMatchObject({ code: 'UNAUTHENTICATED' })
+  })
+
+  it('allows each role what the rules say for the key', async () => {
+    await web.set('cart:1', ['lamp'])
+    expect(await web.get('cart:1')).toEqual(['lamp'])
+    await expect(web.delete('cart:1')).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
+    await expect(web.get('invoice:1')).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
+    expect(await billing.delete('cart:1')).toBe(true)
+  })
+
+  it('hides an entry that is reserved for another role', async () => {
+    await billing.set('cart:2', ['desk'], { accessControl: { roles: ['billing'] } })
+    expect([await billing.get('cart:2'), await web.get('cart:2')]).toEqual([['desk'], undefined])
+  })
+})
+
+describe('an encrypted value', () => {
+  it('is read only with its key, and each write may choose', async () => {
+    const encryption = { keys: [newKey('one')], algorithm: 'AES-256-GCM', enabled: false } as const
+    const cache = await cluster.connect({ ...asBilling, encryption })
+    await cache.set('iban', 'DE02', { encryption: true })
+    await cache.set('currency', 'EUR')
+    expect(await cache.get('iban')).toBe('DE02')
+    expect(await billing.get('currency')).toBe('EUR')
+    await expect(billing.get('iban')).rejects.toThrow(/encrypted/)
+  })
+
+  it('stays readable when the keys are rotated', async () => {
+    const [old, current] = [newKey('old'), newKey('current')]
+    const withKeys = (...keys: (typeof old)[]) =>
+      cluster.connect({ ...asBilling, keyPrefix: 'vault:', encryption: { keys, keyRotationInterval: '12h' } })
+    await (await withKeys(old)).set('iban', 'DE02')
+    const after = await withKeys(current)
+    await expect(after.get('iban')).rejects.toThrow(/old/)
+    expect(await (await withKeys(current, old)).reencrypt()).toMatchObject({ reencrypted: 1, failed: 0 })
+    expect(await after.get('iban')).toBe('DE02')
+  })
+})

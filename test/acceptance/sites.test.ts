@@ -1,0 +1,101 @@
+/** Three sites on the direct bus. test/services has the same over Kafka. */
+
+import type { Cache } from 'ringcache'
+import { addSite, type Site } from 'ringcache/admin'
+import { type Synchronizer, synchronizer } from 'ringcache/sites'
+import { Warmer } from 'ringcache/warming'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { until } from '../support/patience.ts'
+import { entriesOf, RealCluster } from './clusters.ts'
+
+const clusters: RealCluster[] = []
+const synchronizers: Synchronizer[] = []
+let eu: Site & { cache: Cache }
+let us: typeof eu
+let jp: typeof eu
+let sync: Synchronizer
+
+async function startSite(name: string, firstPort: number): Promise<typeof eu> {
+  const cluster = new RealCluster(firstPort, 1).configure(`name: ${name}\nreplication: { partitions: 2 }`)
+  clusters.push(cluster)
+  await cluster.start()
+  return { name, address: cluster.addresses[0], admin: await cluster.admin(), cache: await cluster.connect() }
+}
+
+async function startSynchronizers(): Promise<void> {
+  sync = await synchronizer(eu.cache)
+  synchronizers.push(sync, await synchronizer(us.cache), await synchronizer(jp.cache))
+}
+
+const stopSynchronizers = () => Promise.all(synchronizers.splice(0).map((one) => one.close()))
+const abroad = (key: string) => Promise.all([us.cache.get(key), jp.cache.get(key)])
+
+beforeAll(async () => {
+  eu = await startSite('eu', 25700)
+  us = await startSite('us', 25720)
+  jp = await startSite('jp', 25740)
+  await eu.cache.mset(entriesOf(['motto', 'setting:a', 'setting:b', 'chart:1', 'draft:1']))
+  await addSite(us, [eu], { regions: ['default'] })
+  await addSite(jp, [eu, us], { regions: ['default'] })
+  await startSynchronizers()
+  // Until a site has heard from another, it may still empty itself.
+  for (const one of synchronizers)
+    await until(
+      async () => (await one.status()).incoming.filter(({ silentMs }) => silentMs !== undefined).length === 2,
+      50,
+    )
+})
+
+afterAll(async () => {
+  await stopSynchronizers()
+  await Promise.all(clusters.map((cluster) => cluster.close()))
+})
+
+describe('the sites of a region', () => {
+  it('get the sets and deletes of each other', async () => {
+    await eu.cache.set('greeting', 'hello')
+    await expect.poll(() => abroad('greeting')).toEqual(['hello', 'hello'])
+    await jp.cache.delete('greeting')
+    await expect.poll(() => eu.cache.has('greeting')).toBe(false)
+  })
+
+  it('are sent an entry that is older than the link, on request', async () => {
+    expect(await abroad('motto')).toEqual([undefined, undefined])
+    expect(await sync.syncAcrossRegions('motto')).toMatchObject({ sent: 1 })
+    expect(await abroad('motto')).toEqual(['motto', 'motto'])
+  })
+
+  it('are all warmed by one call, with the keys that match', async () => {
+    const result = await new Warmer(eu.cache).warmAcrossRegions(sync, { keys: ['setting:*', 'chart:*'] })
+    expect(result).toMatchObject({ stored: 3, complete: true })
+    for (const { cache } of [us, jp])
+      expect(await cache.mget(['setting:a', 'setting:b', 'chart:1', 'draft:1'])).toEqual([
+        'setting:a',
+        'setting:b',
+        'chart:1',
+        undefined,
+      ])
+  })
+
+  it('cannot be chosen for one call, and the error says so', async () => {
+    // @ts-expect-error The region has the list of sites.
+    const warming = new Warmer(eu.cache).warmAcrossRegions(['us'], { keys: '*' })
+    await expect(warming).rejects.toThrow('warms all sites')
+    // @ts-expect-error The same.
+    await expect(sync.syncAcrossRegions('draft:1', { regions: ['us'] })).rejects.toThrow(
+      'no option "regions"',
+    )
+    expect(await abroad('draft:1')).toEqual([undefined, undefined])
+  })
+
+  it('agree on the value that the application merges from a conflict', async () => {
+    await stopSynchronizers()
+    await Promise.all([eu.cache.set('cart', ['tea']), us.cache.set('cart', ['coffee'])])
+    sync = await synchronizer(eu.cache)
+    sync.on('conflict', (key, versions) =>
+      sync.resolveConflict(key, versions.flatMap(({ value }) => value).sort(), versions),
+    )
+    synchronizers.push(sync, await synchronizer(us.cache), await synchronizer(jp.cache))
+    for (const { cache } of [eu, us]) await expect.poll(() => cache.get('cart')).toEqual(['coffee', 'tea'])
+  })
+})

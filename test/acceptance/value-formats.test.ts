@@ -1,0 +1,76 @@
+import { avro } from 'ringcache/avro'
+import { describe, expect, it } from 'vitest'
+import { virtual } from './clusters.ts'
+
+describe('a value', () => {
+  it(
+    'is compressed from the threshold on, and any client reads it',
+    virtual(
+      {
+        client: { compression: { algorithm: 'lz4', threshold: '8kb' } },
+        otherClient: { compression: false },
+      },
+      async ({ cache, other }) => {
+        await cache.set('text', 'a'.repeat(6000))
+        expect((await cache.stats()).bytes).toBeGreaterThan(6000)
+        await cache.set('text', 'a'.repeat(60_000))
+        expect((await cache.stats()).bytes).toBeLessThan(1000)
+        expect(await other.get('text')).toBe('a'.repeat(60_000))
+      },
+    ),
+  )
+
+  it(
+    'keeps its types in MessagePack, and becomes plain data in JSON',
+    virtual(
+      { client: { serializer: 'msgpack' }, otherClient: { serializer: 'json' } },
+      async ({ cache, other }) => {
+        const value = { at: new Date(0) }
+        await cache.set('packed', value)
+        await other.set('json', value)
+        expect(await cache.mget(['packed', 'json'])).toEqual([value, { at: '1970-01-01T00:00:00.000Z' }])
+      },
+    ),
+  )
+
+  it(
+    'follows an Avro schema, which may evolve',
+    virtual({}, async ({ cache, other }) => {
+      const first = { type: 'record', name: 'Book', fields: [{ name: 'title', type: 'string' }] }
+      const second = { ...first, fields: [...first.fields, { name: 'pages', type: 'int', default: 0 }] }
+      const writer = cache.region('default', { serializer: avro(first) })
+      const reader = other.region('default', { serializer: avro(second, { alsoReads: [first] }) })
+      await writer.set('book:1', { title: 'Emma' })
+      expect(await reader.get('book:1')).toEqual({ title: 'Emma', pages: 0 })
+      await expect(writer.set('book:2', { title: 2 })).rejects.toMatchObject({ code: 'SERIALIZATION' })
+    }),
+  )
+})
+
+describe('a new version of the values', () => {
+  it(
+    'misses the old entries, and removes them',
+    virtual({}, async ({ cache }) => {
+      await cache.region('default', { version: 'v1' }).set('author:1', 'Jane Austen')
+      const authors = cache.region('default', { version: 'v2' })
+      await authors.set('author:2', ['Mary', 'Shelley'])
+      expect(await authors.get('author:1')).toBeUndefined()
+      expect(await authors.removeOldVersions()).toEqual({ migrated: 0, deleted: 1 })
+      expect(await cache.keys()).toEqual(['author:2'])
+    }),
+  )
+
+  it(
+    'converts the old entries that it has a migration for',
+    virtual({}, async ({ cache }) => {
+      await cache.region('default', { version: 'v1' }).set('author:1', 'Jane Austen')
+      const authors = cache.region('default', {
+        version: 'v2',
+        migrate: { v1: (name: string) => name.split(' ') },
+      })
+      expect(await authors.get('author:1')).toEqual(['Jane', 'Austen'])
+      expect(await authors.removeOldVersions()).toEqual({ migrated: 1, deleted: 0 })
+      expect(await cache.region('default', { version: 'v2' }).get('author:1')).toEqual(['Jane', 'Austen'])
+    }),
+  )
+})
