@@ -4,9 +4,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { entriesOf, numbered, RealCluster } from './clusters.ts'
 
 const KEYS = numbered('order', 100)
-const cluster = new RealCluster(25660, 3).configure(
-  'replication: { factor: 2, partitions: 12, network: local }',
-)
+const cluster = new RealCluster(25660, 3).configure('replication: { factor: 2, partitions: 12 }')
 let cache: Cache
 let admin: Admin
 

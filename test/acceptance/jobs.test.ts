@@ -52,6 +52,9 @@ describe('on the schedule of cluster.yaml', () => {
     const [newest] = await complete()
     await cache.delete('book:1')
     await admin.jobs.schedule('backup', { schedule: 'never' })
+    await expect
+      .poll(async () => (await admin.jobs.list()).runs.map(({ job }) => job))
+      .not.toContain('backup')
     await admin.backups.restore(String(newest?.name))
     expect(await cache.get('book:1')).toBe('Emma')
   })

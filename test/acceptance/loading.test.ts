@@ -26,8 +26,8 @@ describe('a missing entry', () => {
   it(
     'is the only miss of its key while the cache has room',
     virtual({ nodes: 1 }, async ({ cache }) => {
-      for (let round = 0; round < 1100; round++)
-        await cache.getOrSetMany(numbered('book', 3), (keys) => keys, { ttl: '1h' })
+      const read = () => cache.getOrSet('book:1', () => 'Emma', { ttl: '1h' })
+      for (let round = 0; round < 1100; round++) await read()
       expect((await cache.stats()).hitRate).toBeGreaterThan(0.999)
     }),
   )
@@ -36,7 +36,7 @@ describe('a missing entry', () => {
 describe('an entry near its end', () => {
   it(
     'is refreshed ahead while callers get the present value',
-    virtual({}, async ({ cache, sleep }) => {
+    virtual({ nodes: 1 }, async ({ cache, sleep }) => {
       let edition = 0
       const read = () =>
         cache.getOrSet('news', () => sleep(200).then(() => ++edition), { ttl: '10s', refreshAhead: 0.25 })
@@ -52,7 +52,7 @@ describe('an entry near its end', () => {
 
   it(
     'is reloaded at a random time before it, so that no caller finds it missing',
-    virtual({}, async ({ cache, sleep }) => {
+    virtual({ nodes: 1 }, async ({ cache, sleep }) => {
       let edition = 0
       const load = () => sleep(500).then(() => ++edition)
       const read = () => cache.getOrSet('news', load, { ttl: '10s', earlyExpiration: 2 })
@@ -71,7 +71,7 @@ describe('an expired entry with a grace period', () => {
 
   it(
     'is served while a slow load replaces it',
-    virtual({}, async ({ cache, sleep }) => {
+    virtual({ nodes: 1 }, async ({ cache, sleep }) => {
       await cache.getOrSet('news', () => 'old', options)
       await sleep(1500)
       expect(await cache.getOrSet('news', () => sleep(800).then(() => 'new'), options)).toBe('old')

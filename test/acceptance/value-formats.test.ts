@@ -35,7 +35,7 @@ describe('a value', () => {
 
   it(
     'follows an Avro schema, which may evolve',
-    virtual({}, async ({ cache, other }) => {
+    virtual({ nodes: 1 }, async ({ cache, other }) => {
       const first = { type: 'record', name: 'Book', fields: [{ name: 'title', type: 'string' }] }
       const second = { ...first, fields: [...first.fields, { name: 'pages', type: 'int', default: 0 }] }
       const writer = cache.region('default', { serializer: avro(first) })
@@ -50,7 +50,7 @@ describe('a value', () => {
 describe('a new version of the values', () => {
   it(
     'misses the old entries, and removes them',
-    virtual({}, async ({ cache }) => {
+    virtual({ nodes: 1 }, async ({ cache }) => {
       await cache.region('default', { version: 'v1' }).set('author:1', 'Jane Austen')
       const authors = cache.region('default', { version: 'v2' })
       await authors.set('author:2', ['Mary', 'Shelley'])
@@ -62,7 +62,7 @@ describe('a new version of the values', () => {
 
   it(
     'converts the old entries that it has a migration for',
-    virtual({}, async ({ cache }) => {
+    virtual({ nodes: 1 }, async ({ cache }) => {
       await cache.region('default', { version: 'v1' }).set('author:1', 'Jane Austen')
       const authors = cache.region('default', {
         version: 'v2',

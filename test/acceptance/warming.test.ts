@@ -12,7 +12,7 @@ const key = ({ id }: { id: number }): string => `book:${id}`
 describe('a warmer', () => {
   it(
     'stores the rows of a query',
-    virtual({}, async ({ cluster, cache, other }) => {
+    virtual({ nodes: 1 }, async ({ cluster, cache, other }) => {
       const warmer = new Warmer(cache, { host: cluster.clientHost('app') })
       const result = await warmer.warm(async () => BOOKS, { key, ttl: '2h', ttlJitter: 0 })
       expect(result).toMatchObject({ stored: 2, complete: true })
@@ -23,7 +23,7 @@ describe('a warmer', () => {
 
   it(
     'runs at the hours of its schedule, in one of the processes',
-    virtual({}, async ({ cluster, cache, other, sleep }) => {
+    virtual({ nodes: 1 }, async ({ cluster, cache, other, sleep }) => {
       const source = vi.fn(() => BOOKS)
       for (const [name, client] of Object.entries({ app: cache, other })) {
         const host = cluster.clientHost(name)
@@ -40,7 +40,7 @@ describe('a warmer', () => {
 
   it(
     'loads what an event or a message announces',
-    virtual({}, async ({ cluster, cache, other, sleep }) => {
+    virtual({ nodes: 1 }, async ({ cluster, cache, other, sleep }) => {
       const warmer = new Warmer(cache, { host: cluster.clientHost('app') })
       const shop = new EventEmitter()
       const options = {
