@@ -360,8 +360,9 @@ function requireEnough(topology: Topology, nodeId: string): void {
   const group = starvedGroup(topology, next)
   if (group === undefined) return
   const ofGroup = topology.groups.length > 1 ? ` of the group ${group.name}` : ''
+  const left = ownTakersOf(next, group).length
   throw invalidArgument(
-    `without ${nodeId} there are ${ownTakersOf(next, group).length} nodes for ${group.replicationFactor} copies of each partition${ofGroup}: add a node first, or use --force to continue with fewer copies`,
+    `without ${nodeId} there ${left === 1 ? 'is 1 node' : `are ${left} nodes`} for ${group.replicationFactor} copies of each partition${ofGroup}: add a node first, or use --force to continue with fewer copies`,
   )
 }
 
