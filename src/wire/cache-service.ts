@@ -1,10 +1,17 @@
 /**
- * The unary calls of proto/cache.proto as plain objects and functions, without gRPC. The gateway implements them; an
- * adapter serves them. Field names are those of the proto file in camel case; enum values are their names.
+ * The unary calls of proto/cache.proto as plain objects and functions, without gRPC; cache-streams.ts has its streams. The
+ * gateway implements them; an adapter serves them. Field names are those of the proto file in camel case; enum values are their names.
  */
 
 export type EncodingName = 'BYTES' | 'MSGPACK' | 'JSON' | 'TEXT' | 'COUNTER' | 'CUSTOM' | 'ENCRYPTED'
-export type ReadName = 'READ_DEFAULT' | 'READ_PRIMARY' | 'READ_REPLICA' | 'READ_NEAREST'
+export type ReadName =
+  | 'READ_DEFAULT'
+  | 'READ_PRIMARY'
+  | 'READ_REPLICA'
+  | 'READ_NEAREST'
+  | 'READ_MAJORITY'
+  | 'READ_LINEARIZABLE'
+export type AlgorithmName = 'ALGORITHM_FIXED' | 'ALGORITHM_SLIDING' | 'ALGORITHM_TOKEN_BUCKET'
 export type DurabilityName = 'DURABILITY_DEFAULT' | 'DURABILITY_ONE' | 'DURABILITY_QUORUM' | 'DURABILITY_ALL'
 
 export interface ValueMessage {
@@ -92,6 +99,42 @@ export interface IncrementReply {
   readonly value: number
 }
 
+export interface TouchRequest extends Target {
+  readonly durability: DurabilityName
+}
+export interface TouchReply {
+  readonly found: boolean
+}
+
+export interface GetAndDeleteRequest extends Target {
+  readonly durability: DurabilityName
+  readonly acceptLz4: boolean
+}
+export interface GetAndDeleteReply {
+  readonly found: boolean
+  readonly value?: ValueMessage
+}
+
+export interface DeleteIfRequest extends Target {
+  readonly version: VersionMessage | null
+  readonly durability: DurabilityName
+}
+
+export interface RateLimitRequest extends Target {
+  readonly limit: number
+  readonly windowMs: number
+  readonly cost?: number
+  readonly algorithm: AlgorithmName
+  readonly blockForMs?: number
+  readonly durability: DurabilityName
+}
+export interface RateLimitReply {
+  readonly allowed: boolean
+  readonly remaining: number
+  readonly resetAtMs: number
+  readonly retryAfterMs: number
+}
+
 /** `operation` names the member that is set. */
 export interface BatchOperation {
   readonly operation?: keyof BatchMembers
@@ -101,6 +144,10 @@ export interface BatchOperation {
   readonly has?: HasRequest
   readonly expire?: ExpireRequest
   readonly increment?: IncrementRequest
+  readonly touch?: TouchRequest
+  readonly getAndDelete?: GetAndDeleteRequest
+  readonly deleteIf?: DeleteIfRequest
+  readonly rateLimit?: RateLimitRequest
 }
 export interface BatchMembers {
   get: GetReply
@@ -109,6 +156,10 @@ export interface BatchMembers {
   has: HasReply
   expire: ExpireReply
   increment: IncrementReply
+  touch: TouchReply
+  getAndDelete: GetAndDeleteReply
+  deleteIf: DeleteReply
+  rateLimit: RateLimitReply
 }
 export interface BatchRequest {
   readonly operations: readonly BatchOperation[]
@@ -122,6 +173,20 @@ export interface ErrorMessage {
 export type BatchResult = Partial<BatchMembers> & { readonly error?: ErrorMessage }
 export interface BatchReply {
   readonly results: readonly BatchResult[]
+}
+
+export type AtomicWrite = Pick<BatchOperation, 'set' | 'delete' | 'increment' | 'getAndDelete' | 'rateLimit'>
+export interface AtomicRequest {
+  readonly region: string
+  readonly checks: readonly { readonly key: string; readonly condition: ConditionMessage | null }[]
+  readonly writes: readonly AtomicWrite[]
+  readonly durability: DurabilityName
+}
+export interface AtomicReply {
+  readonly applied: boolean
+  readonly results?: readonly BatchResult[]
+  readonly failedCheck?: number
+  readonly refusedBy?: { readonly key: string; readonly rateLimit: RateLimitReply }
 }
 
 export interface ScanRequest {
@@ -150,6 +215,47 @@ export interface StatsReply {
   readonly json: string
 }
 
+export interface InvalidateTagsRequest {
+  readonly region: string
+  readonly tags: readonly string[]
+  readonly keepStale: boolean
+}
+
+export interface InvalidatePatternRequest {
+  readonly region: string
+  readonly pattern: string
+}
+
+export interface AcquireLockRequest extends Target {
+  readonly ttlMs?: number
+  readonly waitMs: number
+}
+export interface AcquireLockReply {
+  readonly acquired: boolean
+  readonly handle?: string
+  readonly fencingToken?: string
+  readonly validForMs?: number
+}
+/** Of ExtendLock and ReleaseLock. */
+export interface HeldLockRequest {
+  readonly handle: string
+}
+export interface ExtendLockReply {
+  readonly validForMs: number
+}
+export interface ReleaseLockReply {
+  readonly released: boolean
+}
+
+export interface PublishRequest {
+  readonly region: string
+  readonly channel: string
+  readonly value: ValueMessage | null
+}
+export interface PublishReply {
+  readonly receivers: number
+}
+
 /** Deadline and cancellation of a call. */
 export interface CallContext {
   /** Milliseconds left; undefined: the default. */
@@ -170,6 +276,17 @@ export interface CacheService {
   scan(request: ScanRequest, call: CallContext): Promise<ScanReply>
   clear(request: ClearRequest, call: CallContext): Promise<ClearReply>
   stats(request: StatsRequest, call: CallContext): Promise<StatsReply>
+  touch(request: TouchRequest, call: CallContext): Promise<TouchReply>
+  getAndDelete(request: GetAndDeleteRequest, call: CallContext): Promise<GetAndDeleteReply>
+  deleteIf(request: DeleteIfRequest, call: CallContext): Promise<DeleteReply>
+  atomic(request: AtomicRequest, call: CallContext): Promise<AtomicReply>
+  invalidateTags(request: InvalidateTagsRequest, call: CallContext): Promise<object>
+  invalidatePattern(request: InvalidatePatternRequest, call: CallContext): Promise<ClearReply>
+  rateLimit(request: RateLimitRequest, call: CallContext): Promise<RateLimitReply>
+  acquireLock(request: AcquireLockRequest, call: CallContext): Promise<AcquireLockReply>
+  extendLock(request: HeldLockRequest, call: CallContext): Promise<ExtendLockReply>
+  releaseLock(request: HeldLockRequest, call: CallContext): Promise<ReleaseLockReply>
+  publish(request: PublishRequest, call: CallContext): Promise<PublishReply>
 }
 
 /** Makes one of these calls for its caller. */

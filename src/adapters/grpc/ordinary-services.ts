@@ -1,20 +1,23 @@
 /**
- * The services of a node besides Exchange: unary calls, administration, and server reflection for tools such as
+ * The services of a node besides Exchange: unary calls and their streams, administration, and server reflection for tools such as
  * grpcurl. They are loaded after the start.
  */
 
 import type { EventEmitter } from 'node:events'
 import type { PackageDefinition } from '@grpc/proto-loader'
 import { toCacheError } from '../../kernel/errors.ts'
-import type { CalledAdmin } from '../../security/audited-admin.ts'
+import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
 import type { Identity } from '../../security/identity.ts'
 import type { CacheCalls } from '../../wire/cache-service.ts'
+import type { CacheStreams } from '../../wire/cache-streams.ts'
 import { type CalledBy, type CallPorts, callerOf } from './call-caller.ts'
 import type { GrpcService, LateService } from './server.ts'
-import { adminService, statusOf, unaryService } from './unary-service.ts'
+import { streamMethods } from './stream-methods.ts'
+import { adminService, cacheMethods, statusOf } from './unary-service.ts'
 
 export function ordinaryServices(
   cache: CacheCalls<Identity>,
+  streams: CacheStreams<Caller>,
   admin: CalledAdmin,
   ports: CallPorts,
 ): readonly LateService[] {
@@ -30,7 +33,12 @@ export function ordinaryServices(
     {
       path: '/ringcache.v1.Cache/',
       isUsual: true,
-      load: async () => unaryService((await protos()).cache, cache, ports),
+      load: async () => {
+        // GrpcServer itself serves Exchange.
+        const { Exchange: _, ...definition } = (await protos()).cache
+        const methods = { ...cacheMethods(cache, ports), ...streamMethods(streams, ports) }
+        return (server) => server.addService(definition, methods)
+      },
     },
     {
       path: '/ringcache.v1.Admin/',

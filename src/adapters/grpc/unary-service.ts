@@ -7,6 +7,7 @@ import { setMaxListeners } from 'node:events'
 import {
   Metadata,
   type ServerUnaryCall,
+  type ServerWritableStream,
   type sendUnaryData,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js'
@@ -34,22 +35,30 @@ const CACHE_METHODS: readonly (keyof CacheService)[] = [
   'scan',
   'clear',
   'stats',
+  'touch',
+  'getAndDelete',
+  'deleteIf',
+  'atomic',
+  'invalidateTags',
+  'invalidatePattern',
+  'rateLimit',
+  'extendLock',
+  'releaseLock',
+  'publish',
 ]
 
 type UnaryCall = ServerUnaryCall<object, object>
 
-/** @param definition of `ringcache.v1.Cache`; GrpcServer itself serves its Exchange method. */
-export function unaryService(
-  definition: ServiceDefinition,
-  calls: CacheCalls<Identity>,
-  ports: CallPorts,
-): GrpcService {
-  const { Exchange: _, ...methods } = definition
-  return serveMethods(methods, CACHE_METHODS, async (method, call) => {
+/** The unary methods of `ringcache.v1.Cache`. */
+export function cacheMethods(calls: CacheCalls<Identity>, ports: CallPorts): UntypedServiceImplementation {
+  const handle = async (method: keyof CacheService, call: UnaryCall): Promise<object> => {
     const context = contextOf(call)
     const { identity } = await callerOf(call, 'client.called', ports)
     return calls(method, call.request, context, identity)
-  })
+  }
+  // Counted apart, so that callers who wait for a lock cannot keep its holder from releasing it.
+  const waiting = unaryMethods(['acquireLock'], handle, 'requests for locks')
+  return { ...unaryMethods(CACHE_METHODS, handle), ...waiting }
 }
 
 /** @param definition of `ringcache.v1.Admin` */
@@ -58,18 +67,20 @@ export function adminService(
   service: CalledAdmin,
   ports: CallPorts,
 ): GrpcService {
-  return serveMethods(definition, ADMIN_METHODS, async (method, call) => {
+  const methods = unaryMethods(ADMIN_METHODS, async (method, call) => {
     const caller = await callerOf(call, 'admin.called', ports)
     const handler = service[method] as (request: object, caller: Caller) => Promise<object>
     return handler.call(service, call.request, caller)
   })
+  return (server) => server.addService(definition, methods)
 }
 
-function serveMethods<Method extends string>(
-  definition: ServiceDefinition,
+/** The methods share one bound. */
+function unaryMethods<Method extends string>(
   names: readonly Method[],
   handle: (method: Method, call: UnaryCall) => Promise<object>,
-): GrpcService {
+  what = 'unary calls',
+): UntypedServiceImplementation {
   let calls = 0
 
   const serve =
@@ -78,10 +89,7 @@ function serveMethods<Method extends string>(
       if (calls >= CALLS_MAX) {
         reply(
           statusOf(
-            new CacheError(
-              'OVERLOADED',
-              `this node has ${calls} unary calls in progress, which is the limit`,
-            ),
+            new CacheError('OVERLOADED', `this node has ${calls} ${what} in progress, which is the limit`),
           ),
         )
         return
@@ -99,14 +107,10 @@ function serveMethods<Method extends string>(
       )
     }
 
-  return (server) => {
-    const implementation: UntypedServiceImplementation = {}
-    for (const method of names) implementation[method] = serve(method)
-    server.addService(definition, implementation)
-  }
+  return Object.fromEntries(names.map((method) => [method, serve(method)]))
 }
 
-function contextOf(call: UnaryCall): CallContext {
+export function contextOf(call: UnaryCall | ServerWritableStream<object, object>): CallContext {
   const controller = new AbortController()
   // Each operation of a batch adds a listener.
   setMaxListeners(0, controller.signal)

@@ -9,7 +9,7 @@
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
-import { fencingToken, type LockToken } from '../../wire/locks.ts'
+import { type Attempt, fencingToken, type LockToken } from '../../wire/locks.ts'
 import type { CallOptions } from '../options/client-options.ts'
 
 /** A lock that this client holds. It ends when the client releases it, or does not extend it within its `ttl`. */
@@ -31,7 +31,7 @@ export interface Lock extends AsyncDisposable {
 }
 
 /** Node and client end the lock at different times, since their clocks may differ by 5 % each. */
-const HELD_SHARE = 0.9
+export const HELD_SHARE: number = 0.9
 /** A machine was suspended, with its monotonic clock, if the wall clock has advanced by so much more. */
 const SUSPENDED_MS = 500
 
@@ -52,6 +52,7 @@ export interface HeldLockServices {
 
 export class HeldLock implements Lock {
   readonly key: string
+  readonly attempt: Attempt
   readonly token: LockToken
   readonly ttlMs: number
   readonly #services: HeldLockServices
@@ -62,9 +63,17 @@ export class HeldLock implements Lock {
   #state: 'held' | 'lost' | 'released' = 'held'
   #released: Promise<void> | undefined
 
-  constructor(services: HeldLockServices, key: string, token: LockToken, ttlMs: number, since: Moment) {
+  constructor(
+    services: HeldLockServices,
+    key: string,
+    attempt: Attempt,
+    token: LockToken,
+    ttlMs: number,
+    since: Moment,
+  ) {
     this.#services = services
     this.key = key
+    this.attempt = attempt
     this.token = token
     this.ttlMs = ttlMs
     this.#since = since

@@ -21,7 +21,7 @@ const EXTEND_AFTER = 1 / 3
 /** If that fails, it is tried again after this share. */
 const EXTEND_AGAIN = 1 / 20
 
-function locking(core: ClientCore): Locking {
+export function locking(core: ClientCore): Locking {
   const { clock, scheduler, random, brokenRules } = core.ports
   return new Locking({ core, clock, scheduler, random, timeoutMs: core.settings.timeoutMs, brokenRules })
 }
@@ -136,7 +136,7 @@ async function acquire(
   }
 }
 
-function settingsOf(core: ClientCore, options: LockOptions | undefined): LockSettings {
+export function settingsOf(core: ClientCore, options: LockOptions | undefined): LockSettings {
   const ttlMs = options?.ttl === undefined ? TTL_MS : Math.round(parseDurationMs(options.ttl, 'ttl'))
   if (ttlMs < 1 || ttlMs > LOCK_TTL_MS_MAX)
     throw invalidArgument(

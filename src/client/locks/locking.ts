@@ -187,7 +187,7 @@ export class Locking {
         await this.#unlock('release', place, attempt, token, this.#timeoutMs(options), options?.signal)
       },
     }
-    const lock = new HeldLock(services, place.key, token, ttlMs, since)
+    const lock = new HeldLock(services, place.key, attempt, token, ttlMs, since)
     this.#held.set(lock, place)
     lock.signal.addEventListener('abort', () => this.#held.delete(lock), { once: true })
     return lock

@@ -59,14 +59,18 @@ export async function clearRegion(calls: RegionCalls, options: WriteOptions | un
 }
 
 /** Has the other sites of the region remove the keys with this prefix. */
-export function clearElsewhere(calls: RegionCalls, prefix: string): Promise<void> {
+export function clearElsewhere(
+  calls: RegionCalls,
+  prefix: string,
+  options: WriteOptions | undefined,
+): Promise<void> {
   const { core, region, defaults } = calls
   const keys = new RegionHandle(region.name, region.prefix + prefix)
   return onPartitions(calls, partitionsOf(calls), ELSEWHERE_STEPS, async (partition) => {
-    const deadline = core.deadline(undefined)
+    const deadline = core.deadline(options)
     await calls.send(
       new ClearCall(keys, partition, defaults.durability, deadline, 0, Flag.elsewhere),
-      undefined,
+      options,
     )
   })
 }

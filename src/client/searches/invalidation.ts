@@ -7,6 +7,7 @@ import { WriteCall } from '../calls/write-call.ts'
 import { DeleteMutation } from '../operations/delete.ts'
 import { deleteMany } from '../operations/many-keys.ts'
 import { clearElsewhere } from '../operations/whole-region.ts'
+import type { CallOptions } from '../options/client-options.ts'
 import { invalidateTags } from './tag-invalidation.ts'
 import { keysToDelete } from './thorough-scan.ts'
 
@@ -31,16 +32,28 @@ async function cascade(calls: RegionCalls, [key]: readonly unknown[]): Promise<v
   ])
 }
 
-/** The keys include stale entries and keys that are being loaded: a delete ends their loads (R49). */
 async function byPattern(calls: RegionCalls, [pattern]: readonly unknown[]): Promise<void> {
-  const glob = nonEmpty(pattern, "the pattern: invalidate('pattern', 'user:*')")
+  await deleteMatching(calls, nonEmpty(pattern, "the pattern: invalidate('pattern', 'user:*')"), undefined)
+}
+
+/**
+ * The keys include stale entries and keys that are being loaded: a delete ends their loads (R49).
+ * @returns how many entries were deleted
+ */
+export async function deleteMatching(
+  calls: RegionCalls,
+  glob: string,
+  options: CallOptions | undefined,
+): Promise<number> {
+  let deleted = 0
   if (travels(calls)) {
     // A scan misses the keys that only other sites hold. These remove all that begin as the pattern does (X1).
     const [literal = ''] = /^(?:[^*?[\\]|\\.)*/su.exec(glob) ?? []
     const prefix = literal.replaceAll(/\\(.)/gsu, '$1')
-    await (literal === glob ? deleteMany(calls, [prefix], undefined) : clearElsewhere(calls, prefix))
+    if (literal === glob) deleted = await deleteMany(calls, [prefix], options)
+    else await clearElsewhere(calls, prefix, options)
   }
-  await deleteMany(calls, keysToDelete(calls, glob), undefined)
+  return deleted + (await deleteMany(calls, keysToDelete(calls, glob), options))
 }
 
 async function byTag(calls: RegionCalls, tags: readonly unknown[]): Promise<void> {

@@ -1,5 +1,5 @@
 /**
- * Serves unary calls on behalf of their callers. Each caller has a client inside the node, which proves with a token of
+ * Serves unary calls and streams on behalf of their callers. Each caller has a client inside the node, which proves with a token of
  * this node who it speaks for (security/caller-token.ts). So sessions alone decide what a caller may do, here and on the
  * nodes that own the keys.
  *
@@ -11,7 +11,7 @@ import type { Callers } from '../../security/callers.ts'
 import type { Identity } from '../../security/identity.ts'
 import type { CacheCalls, CallContext } from '../../wire/cache-service.ts'
 import { Gateway } from './gateway.ts'
-import type { GatewayClient } from './gateway-client.ts'
+import type { GatewayClient, RegionClients } from './gateway-client.ts'
 
 /** Above this many clients, unused ones are closed. */
 const CLIENTS_KEPT = 64
@@ -19,7 +19,6 @@ const CLIENTS_MAX = 512
 const READY_MS = 1_000
 
 interface CallerGateway {
-  readonly gateway: Gateway
   readonly client: GatewayClient
   calls: number
 }
@@ -45,13 +44,20 @@ export class CallerGateways {
     return this.#gateways.size
   }
 
-  readonly call: CacheCalls<Identity> = async (method, request, context, caller) => {
+  readonly call: CacheCalls<Identity> = (method, request, context, caller) =>
+    this.use(caller, (clients) => {
+      const gateway = new Gateway(clients, this.#ports.valueBytesMax)
+      const serve = gateway[method] as (request: object, call: CallContext) => Promise<object>
+      return serve.call(gateway, request, context)
+    })
+
+  /** The caller's client stays open until `run` has ended. */
+  async use<T>(caller: Identity, run: (clients: RegionClients) => Promise<T>): Promise<T> {
     await this.#ports.callers.ready(READY_MS)
     const used = this.#gatewayOf(caller)
     used.calls++
     try {
-      const serve = used.gateway[method] as (request: object, call: CallContext) => Promise<object>
-      return await serve.call(used.gateway, request, context)
+      return await run((region, prefix) => used.client.region(region, prefix))
     } finally {
       used.calls--
     }
@@ -75,9 +81,7 @@ export class CallerGateways {
     if (this.#gateways.size >= CLIENTS_KEPT) this.#closeUnused()
     if (this.#gateways.size >= CLIENTS_MAX)
       throw new CacheError('OVERLOADED', `${CLIENTS_MAX} callers use this node at once: try again later`)
-    const client = this.#ports.open(identity)
-    const gateway = new Gateway((region, prefix) => client.region(region, prefix), this.#ports.valueBytesMax)
-    const opened = { gateway, client, calls: 0 }
+    const opened = { client: this.#ports.open(identity), calls: 0 }
     this.#gateways.set(key, opened)
     return opened
   }

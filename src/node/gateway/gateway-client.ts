@@ -10,6 +10,9 @@ import { RawClientCore } from '../../client/raw-client.ts'
 
 const CONNECT_TIMEOUT_MS = 1_000
 
+/** The client of a region, limited to keys that begin with `prefix`. '' is the default region. */
+export type RegionClients = (region: string, prefix?: string) => Promise<CacheClient<RawValue>>
+
 export interface GatewayClientOptions {
   /** Shown to operators. Default `unary gateway`. */
   readonly name?: string

@@ -5,36 +5,30 @@
  * Calls made in the same turn of the event loop are batched, as in any client. Values pass through as they are stored.
  */
 
-import type { CacheClient } from '../../client/cache-client.ts'
+import { RegionCalls } from '../../client/calls/region-calls.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { Entry } from '../../client/operations/entry.ts'
-import type { SetOptions, WriteOptions } from '../../client/options/client-options.ts'
+import type { SetOptions } from '../../client/options/client-options.ts'
+import { deleteMatching } from '../../client/searches/invalidation.ts'
 import { invalidArgument, toCacheError } from '../../kernel/errors.ts'
-import type { Durability, ReadKind } from '../../topology/topology.ts'
 import type * as api from '../../wire/cache-service.ts'
-import { rawValueOf, valueMessage } from './value-message.ts'
-
-/** The client of a region, limited to keys that begin with `prefix`. '' is the default region. */
-export type RegionClients = (region: string, prefix?: string) => Promise<CacheClient<RawValue>>
+import { runAtomic } from './atomic-call.ts'
+import type { RegionClients } from './gateway-client.ts'
+import { acquireLock, extendLock, releaseLock } from './lock-calls.ts'
+import {
+  callOptions,
+  conditionOf,
+  counterOptions,
+  entryOptions,
+  limitOptions,
+  read,
+  writeOptions,
+} from './request-options.ts'
+import { foundReply, rateLimitReply, rawValueOf, valueMessage } from './value-message.ts'
 
 const OPERATIONS_MAX = 10_000
-/** Upper bound of an operation's timeout, even if the caller would wait longer. */
-const TIMEOUT_MAX_MS = 30_000
 const SCAN_LIMIT_DEFAULT = 1_000
 const SCAN_LIMIT_MAX = 10_000
-
-const READS: Readonly<Record<api.ReadName, ReadKind | undefined>> = {
-  READ_DEFAULT: undefined,
-  READ_PRIMARY: 'primary',
-  READ_REPLICA: 'replica',
-  READ_NEAREST: 'nearest',
-}
-const DURABILITIES: Readonly<Record<api.DurabilityName, Durability | undefined>> = {
-  DURABILITY_DEFAULT: undefined,
-  DURABILITY_ONE: 'one',
-  DURABILITY_QUORUM: 'quorum',
-  DURABILITY_ALL: 'all',
-}
 
 export class Gateway implements api.CacheService {
   readonly #clients: RegionClients
@@ -60,11 +54,7 @@ export class Gateway implements api.CacheService {
     const value = rawValueOf(request.value)
     const when = conditionOf(request.condition)
     const client = await this.#clients(request.region)
-    const options: SetOptions = {
-      ...writeOptions(request, call),
-      ...(request.ttlMs === undefined ? {} : { ttl: request.ttlMs }),
-      ...(request.tags.length === 0 ? {} : { tags: request.tags }),
-    }
+    const options: SetOptions = { ...writeOptions(request, call), ...entryOptions(request) }
     if (when === undefined) {
       const version = await client.set(request.key, value, options as SetOptions & { when?: never })
       return { applied: true, version }
@@ -93,11 +83,7 @@ export class Gateway implements api.CacheService {
 
   async increment(request: api.IncrementRequest, call: api.CallContext): Promise<api.IncrementReply> {
     const client = await this.#clients(request.region)
-    const options = {
-      ...writeOptions(request, call),
-      ...(request.initial === undefined ? {} : { initial: request.initial }),
-      ...(request.ttlMs === undefined ? {} : { ttl: request.ttlMs }),
-    }
+    const options = { ...writeOptions(request, call), ...counterOptions(request) }
     return { value: await client.increment(request.key, request.by ?? 1, options) }
   }
 
@@ -151,6 +137,74 @@ export class Gateway implements api.CacheService {
     return { json: JSON.stringify(await client.stats()) }
   }
 
+  async touch(request: api.TouchRequest, call: api.CallContext): Promise<api.TouchReply> {
+    const client = await this.#clients(request.region)
+    return { found: await client.touch(request.key, writeOptions(request, call)) }
+  }
+
+  async getAndDelete(
+    request: api.GetAndDeleteRequest,
+    call: api.CallContext,
+  ): Promise<api.GetAndDeleteReply> {
+    const client = await this.#clients(request.region)
+    const value = await client.getAndDelete(request.key, writeOptions(request, call))
+    return foundReply(value, request.acceptLz4, this.#valueBytesMax)
+  }
+
+  async deleteIf(request: api.DeleteIfRequest, call: api.CallContext): Promise<api.DeleteReply> {
+    const { key, version } = request
+    if (version === null) throw invalidArgument('DeleteIf needs the version that Get or Set returned')
+    const client = await this.#clients(request.region)
+    return { deleted: await client.delete(key, { ...writeOptions(request, call), when: { version } }) }
+  }
+
+  async atomic(request: api.AtomicRequest, call: api.CallContext): Promise<api.AtomicReply> {
+    return runAtomic(await this.#clients(request.region), request, call, this.#valueBytesMax)
+  }
+
+  async invalidateTags(request: api.InvalidateTagsRequest, call: api.CallContext): Promise<object> {
+    const client = await this.#clients(request.region)
+    const mode = request.keepStale ? 'stale' : 'delete'
+    await client.invalidateTags(request.tags, { ...callOptions(call), mode })
+    return {}
+  }
+
+  async invalidatePattern(
+    request: api.InvalidatePatternRequest,
+    call: api.CallContext,
+  ): Promise<api.ClearReply> {
+    const { core, handle } = await this.#clients(request.region)
+    if (request.pattern === '') throw invalidArgument('InvalidatePattern needs a pattern, such as "user:*"')
+    // `invalidate` of the client takes no signal, and would go on after the deadline.
+    return {
+      removed: await deleteMatching(new RegionCalls(core, handle), request.pattern, callOptions(call)),
+    }
+  }
+
+  async rateLimit(request: api.RateLimitRequest, call: api.CallContext): Promise<api.RateLimitReply> {
+    const client = await this.#clients(request.region)
+    const options = { ...writeOptions(request, call), ...limitOptions(request) }
+    return rateLimitReply(await client.rateLimit(request.key, options))
+  }
+
+  acquireLock(request: api.AcquireLockRequest, call: api.CallContext): Promise<api.AcquireLockReply> {
+    return acquireLock(this.#clients, request, call)
+  }
+
+  extendLock(request: api.HeldLockRequest, call: api.CallContext): Promise<api.ExtendLockReply> {
+    return extendLock(this.#clients, request, call)
+  }
+
+  releaseLock(request: api.HeldLockRequest, call: api.CallContext): Promise<api.ReleaseLockReply> {
+    return releaseLock(this.#clients, request, call)
+  }
+
+  async publish(request: api.PublishRequest, call: api.CallContext): Promise<api.PublishReply> {
+    const value = rawValueOf(request.value, 'a message')
+    const client = await this.#clients(request.region)
+    return { receivers: await client.publish(request.channel, value, callOptions(call)) }
+  }
+
   async #one(operation: api.BatchOperation, region: string, call: api.CallContext): Promise<api.BatchResult> {
     const within = <T extends { readonly region: string }>(request: T): T =>
       request.region === '' ? { ...request, region } : request
@@ -160,6 +214,11 @@ export class Gateway implements api.CacheService {
     if (operation.has) return { has: await this.has(within(operation.has), call) }
     if (operation.expire) return { expire: await this.expire(within(operation.expire), call) }
     if (operation.increment) return { increment: await this.increment(within(operation.increment), call) }
+    if (operation.touch) return { touch: await this.touch(within(operation.touch), call) }
+    if (operation.getAndDelete)
+      return { getAndDelete: await this.getAndDelete(within(operation.getAndDelete), call) }
+    if (operation.deleteIf) return { deleteIf: await this.deleteIf(within(operation.deleteIf), call) }
+    if (operation.rateLimit) return { rateLimit: await this.rateLimit(within(operation.rateLimit), call) }
     throw invalidArgument('an operation of the batch is empty, or unknown to this release')
   }
 
@@ -172,28 +231,4 @@ export class Gateway implements api.CacheService {
       tags: entry.tags,
     }
   }
-}
-
-function callOptions(call: api.CallContext): { timeout?: number; signal: AbortSignal } {
-  const { timeoutMs, signal } = call
-  return timeoutMs === undefined ? { signal } : { signal, timeout: Math.min(timeoutMs, TIMEOUT_MAX_MS) }
-}
-
-function writeOptions(
-  request: { readonly durability: api.DurabilityName },
-  call: api.CallContext,
-): WriteOptions {
-  const durability = DURABILITIES[request.durability]
-  return durability === undefined ? callOptions(call) : { ...callOptions(call), durability }
-}
-
-function read(name: api.ReadName): { read?: ReadKind } {
-  const kind = READS[name]
-  return kind === undefined ? {} : { read: kind }
-}
-
-function conditionOf(condition: api.ConditionMessage | null): SetOptions['when'] {
-  if (condition?.when === undefined) return undefined
-  if (condition.when !== 'version') return condition.when
-  return { version: condition.version ?? { partitionEpoch: 0, sequence: 0 } }
 }

@@ -1,4 +1,4 @@
-/** Serves the unary gRPC calls: those of proto/cache.proto through clients inside the node, and the admin API. */
+/** Serves the ordinary gRPC calls: those of proto/cache.proto through clients inside the node, and the admin API. */
 
 import { ordinaryServices } from '../../adapters/grpc/ordinary-services.ts'
 import { protoFolder } from '../../adapters/grpc/proto-folder.ts'
@@ -6,6 +6,7 @@ import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 import type { ProcessContext } from '../process/process-context.ts'
 import { CallerGateways } from './caller-gateways.ts'
+import { OpenStreams } from './open-streams.ts'
 
 export function gatewayModule({ callers, options, ports }: NodeContext, host: ProcessContext): NodeModule {
   const gateways = new CallerGateways({
@@ -13,12 +14,16 @@ export function gatewayModule({ callers, options, ports }: NodeContext, host: Pr
     open: (identity) => host.openClient({ token: callers.tokensOf(identity) }),
     valueBytesMax: options.valueBytesMax,
   })
+  const streams = new OpenStreams({ ...ports, callers, gateways, valueBytesMax: options.valueBytesMax })
   return {
     start: () => {
       // The proto files are loaded later, but a missing folder should fail the start.
       protoFolder()
-      host.serveGrpc(ordinaryServices(gateways.call, host.guardedAdmin, { callers, audit: ports.audit }))
+      host.serveGrpc(
+        ordinaryServices(gateways.call, streams.serve, host.guardedAdmin, { callers, audit: ports.audit }),
+      )
     },
+    drain: () => streams.stop(),
     close: () => gateways.close(),
   }
 }

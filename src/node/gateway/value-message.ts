@@ -1,13 +1,19 @@
 /**
- * Converts values of the unary calls. The gateway's client neither encodes nor decodes them: callers in other languages
+ * Converts values and results of the unary calls. The gateway's client neither encodes nor decodes them: callers in other languages
  * exchange bytes and their encoding.
  */
 
 import { decompress } from '../../client/codecs/compression.ts'
 import { RawValue } from '../../client/codecs/raw-value.ts'
+import type { RateLimitResult } from '../../client/operations/rate-limit.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import type { EncodingName, ValueMessage } from '../../wire/cache-service.ts'
+import type {
+  EncodingName,
+  GetAndDeleteReply,
+  RateLimitReply,
+  ValueMessage,
+} from '../../wire/cache-service.ts'
 import { Codec } from '../../wire/operations.ts'
 
 const NAMES: Readonly<Record<number, EncodingName>> = {
@@ -36,8 +42,8 @@ export function valueMessage(value: RawValue, acceptLz4: boolean, rawBytesMax: n
 }
 
 /** @throws CacheError INVALID_ARGUMENT when the message is not a value that can be stored */
-export function rawValueOf(message: ValueMessage | null | undefined): RawValue {
-  if (message === null || message === undefined) throw invalidArgument('a set needs a value')
+export function rawValueOf(message: ValueMessage | null | undefined, what = 'a set'): RawValue {
+  if (message === null || message === undefined) throw invalidArgument(`${what} needs a value`)
   const codec = CODECS.get(message.encoding)
   if (codec === undefined || codec === Codec.counter) {
     throw invalidArgument(
@@ -47,4 +53,23 @@ export function rawValueOf(message: ValueMessage | null | undefined): RawValue {
   if (message.lz4 && codec === Codec.encrypted)
     throw invalidArgument('an encrypted value is compressed before encryption: do not set lz4')
   return new RawValue(message.lz4 ? codec | Codec.lz4 : codec, message.data)
+}
+
+export function foundReply(
+  value: RawValue | undefined,
+  acceptLz4: boolean,
+  rawBytesMax: number,
+): GetAndDeleteReply {
+  return value === undefined
+    ? { found: false }
+    : { found: true, value: valueMessage(value, acceptLz4, rawBytesMax) }
+}
+
+export function rateLimitReply({
+  allowed,
+  remaining,
+  resetAt,
+  retryAfterMs,
+}: RateLimitResult): RateLimitReply {
+  return { allowed, remaining, resetAtMs: resetAt, retryAfterMs }
 }

@@ -7,6 +7,7 @@ import { parseClusterConfig } from '../../../src/config/load.ts'
 import { parseSchedule } from '../../../src/jobs/schedule.ts'
 import { parseAddress } from '../../../src/kernel/address.ts'
 import { parseBytes, parseDurationMs } from '../../../src/kernel/units.ts'
+import { decodeHandle, encodeHandle } from '../../../src/node/gateway/lock-calls.ts'
 import { bytesOfText, type Target, target, textOfBytes } from '../target.ts'
 import { exportedLines } from './lines.ts'
 
@@ -44,6 +45,14 @@ const cursor = text({
   refusals: ['INVALID_ARGUMENT'],
   readText: (given) => decodeCursor(given, scope),
   writeText: (positions) => encodeCursor(scope, positions),
+})
+
+const lockHandle = text({
+  name: 'handles of locks',
+  texts: ['AXIBawECAwQFBgcICawCBWQ'],
+  refusals: ['INVALID_ARGUMENT'],
+  readText: decodeHandle,
+  writeText: encodeHandle,
 })
 
 const surroundings = { variables: { NAME: 'shop' }, home: '/data', memoryBytes: 2 ** 36 }
@@ -141,6 +150,7 @@ const places = text({
 
 export const textTargets: readonly Target[] = [
   cursor,
+  lockHandle,
   configuration,
   schedules,
   addresses,

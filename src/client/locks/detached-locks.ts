@@ -1,0 +1,66 @@
+/**
+ * Locks that a client takes for somebody else and then forgets, as the gateway does for its callers. Any client can extend
+ * or release such a lock, because the primary knows a grant by its token and not by a connection (R90).
+ */
+
+import type { Attempt, LockToken } from '../../wire/locks.ts'
+import { RegionCalls } from '../calls/region-calls.ts'
+import { checkKey, type RegionHandle } from '../calls/target.ts'
+import type { ClientCore } from '../client-core.ts'
+import type { CallOptions } from '../options/client-options.ts'
+import type { LockOptions } from '../options/methods.ts'
+import { HELD_SHARE } from './lock.ts'
+import { ExtendCall, UnlockCall } from './lock-calls.ts'
+import { locking, settingsOf } from './locking-calls.ts'
+
+export interface DetachedLock {
+  readonly key: string
+  /** A release without it would count as breaking the lock. */
+  readonly attempt: Attempt
+  readonly token: LockToken
+  readonly ttlMs: number
+}
+
+export class DetachedLocks {
+  readonly #calls: RegionCalls
+
+  constructor(core: ClientCore, region: RegionHandle) {
+    this.#calls = new RegionCalls(core, region)
+  }
+
+  /** Resolves to undefined if others have the lock for all of `waitTimeout`. `leftMs` is how long it can be relied on. */
+  async acquire(
+    key: string,
+    options: LockOptions,
+  ): Promise<{ lock: DetachedLock; leftMs: number } | undefined> {
+    const { core, region } = this.#calls
+    checkKey(region, key)
+    const held = await core.features.get(locking).acquire('lock', { region, key }, settingsOf(core, options))
+    if (held === undefined) return undefined
+    const { attempt, token, ttlMs, leftMs } = held
+    held.lose('it was handed on')
+    return { lock: { key, attempt, token, ttlMs }, leftMs: Math.max(0, Math.floor(leftMs)) }
+  }
+
+  /** Resolves to how long the lock can be relied on, or to undefined if it is lost. */
+  async extend({ key, token, ttlMs }: DetachedLock, options: CallOptions): Promise<number | undefined> {
+    const { core, region } = this.#calls
+    const { clock } = core.ports
+    const begunMs = clock.monotonicMs()
+    const call = new ExtendCall('extend', { region, key }, clock, begunMs + core.timeoutMs(options), token)
+    if (!(await this.#calls.send(call, options))) return undefined
+    const sentMs = call.sent?.ms ?? begunMs
+    return Math.max(0, Math.floor(sentMs + ttlMs * HELD_SHARE - clock.monotonicMs()))
+  }
+
+  /** Resolves to whether the cluster still had this grant. */
+  release({ key, attempt, token }: DetachedLock, options: CallOptions): Promise<boolean> {
+    const { core, region } = this.#calls
+    const { clock } = core.ports
+    const deadlineMs = clock.monotonicMs() + core.timeoutMs(options)
+    return this.#calls.send(
+      new UnlockCall('release', { region, key }, clock, deadlineMs, attempt, token),
+      options,
+    )
+  }
+}

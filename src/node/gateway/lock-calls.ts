@@ -1,0 +1,104 @@
+/**
+ * The calls for locks. The gateway keeps nothing of a lock and never extends one: the caller's handle holds all that names
+ * the grant. So any node serves the next call, and a lock whose caller is gone ends with its time to live.
+ *
+ * A handle is no credential. Each call needs the permission to write the key, with which a client can break a lock anyway.
+ */
+
+import { type DetachedLock, DetachedLocks } from '../../client/locks/detached-locks.ts'
+import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import { CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
+import type * as api from '../../wire/cache-service.ts'
+import { SESSION } from '../../wire/handshake.ts'
+import { atEnd, struct, text, varint } from '../../wire/layouts.ts'
+import { fencingToken, LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
+import type { RegionClients } from './gateway-client.ts'
+import { callOptions } from './request-options.ts'
+
+/** The caller's credentials are not checked again while it waits. */
+const WAIT_MS_MAX = 30_000
+const NAME_BYTES_MAX = 1024
+
+interface Handle extends DetachedLock {
+  readonly region: string
+}
+
+/** Nodes of two releases read each other's handles, so this layout must not change. */
+const HANDLE = struct<Handle>({
+  region: text(NAME_BYTES_MAX),
+  key: text(NAME_BYTES_MAX),
+  attempt: struct<Handle['attempt']>({ client: SESSION, number: varint }),
+  token: struct<Handle['token']>({ epoch: varint, sequence: varint }),
+  ttlMs: varint,
+})
+
+export async function acquireLock(
+  clients: RegionClients,
+  { region, key, ttlMs, waitMs }: api.AcquireLockRequest,
+  call: api.CallContext,
+): Promise<api.AcquireLockReply> {
+  if (!(waitMs >= 0 && waitMs <= WAIT_MS_MAX))
+    throw invalidArgument(`wait_ms is ${waitMs}; give 0 to ${WAIT_MS_MAX}, and call again to wait longer`)
+  if (ttlMs !== undefined && !(ttlMs >= 1 && ttlMs <= LOCK_TTL_MS_MAX))
+    throw invalidArgument(
+      `ttl_ms is ${ttlMs}; give 1 to ${LOCK_TTL_MS_MAX}, and hold the lock longer with ExtendLock`,
+    )
+  const options = {
+    ...callOptions(call),
+    waitTimeout: waitMs,
+    ...(ttlMs === undefined ? {} : { ttl: ttlMs }),
+  }
+  const granted = await (await locksOf(clients, region)).acquire(key, options)
+  if (granted === undefined) return { acquired: false }
+  const { lock, leftMs } = granted
+  return {
+    acquired: true,
+    handle: encodeHandle({ ...lock, region }),
+    fencingToken: String(fencingToken(lock.token)),
+    validForMs: leftMs,
+  }
+}
+
+export async function extendLock(
+  clients: RegionClients,
+  request: api.HeldLockRequest,
+  call: api.CallContext,
+): Promise<api.ExtendLockReply> {
+  const lock = decodeHandle(request.handle)
+  const validForMs = await (await locksOf(clients, lock.region)).extend(lock, callOptions(call))
+  if (validForMs !== undefined) return { validForMs }
+  throw new CacheError(
+    'LOCK_LOST',
+    `the lock ${quoteKey(lock.key)} has ended, and another caller may have it: stop the work that it guards`,
+  )
+}
+
+export async function releaseLock(
+  clients: RegionClients,
+  request: api.HeldLockRequest,
+  call: api.CallContext,
+): Promise<api.ReleaseLockReply> {
+  const lock = decodeHandle(request.handle)
+  return { released: await (await locksOf(clients, lock.region)).release(lock, callOptions(call)) }
+}
+
+async function locksOf(clients: RegionClients, region: string): Promise<DetachedLocks> {
+  const { core, handle } = await clients(region)
+  return new DetachedLocks(core, handle)
+}
+
+export function encodeHandle(handle: Handle): string {
+  const w = new ByteWriter(64)
+  HANDLE.write(w, handle)
+  return Buffer.from(w.toBytes()).toString('base64url')
+}
+
+/** @throws CacheError INVALID_ARGUMENT */
+export function decodeHandle(handle: string): Handle {
+  try {
+    const r = new ByteReader(Buffer.from(handle, 'base64url'))
+    return atEnd(r, HANDLE.read(r))
+  } catch (cause) {
+    throw new CacheError('INVALID_ARGUMENT', 'handle is not one that AcquireLock returned', { cause })
+  }
+}

@@ -1,0 +1,88 @@
+/**
+ * The life of the streams of Subscribe and Watch. One ends when its caller cancels, when the node stops, and when the
+ * credentials with which it began no longer hold. The caller's client cannot notice the last: it speaks with tokens of the node.
+ */
+
+import { abortedError, CacheError, toCacheError } from '../../kernel/errors.ts'
+import { everyAligned, type Scheduler } from '../../kernel/scheduler.ts'
+import type { Audit } from '../../security/audit.ts'
+import type { Caller } from '../../security/audited-admin.ts'
+import type { Callers } from '../../security/callers.ts'
+import type { CacheStreams, StreamContext } from '../../wire/cache-streams.ts'
+import type { CallerGateways } from './caller-gateways.ts'
+import { Outbox, type WaitingBytes } from './outbox.ts'
+import { callOptions } from './request-options.ts'
+import { FEEDS } from './stream-feeds.ts'
+
+/** How often the credentials of a quiet stream are checked. They also are before each reply. */
+const CHECK_MS = 1_000
+
+export interface OpenStreamsPorts {
+  readonly gateways: Pick<CallerGateways, 'use'>
+  readonly callers: Pick<Callers, 'refusal'>
+  readonly audit: Audit
+  readonly scheduler: Scheduler
+  readonly valueBytesMax: number
+}
+
+export class OpenStreams {
+  readonly #ports: OpenStreamsPorts
+  /** Each is aborted with the error that ends its stream. */
+  readonly #open = new Set<AbortController>()
+  readonly #waiting: WaitingBytes = { bytes: 0 }
+  #isStopped = false
+
+  constructor(ports: OpenStreamsPorts) {
+    this.#ports = ports
+  }
+
+  readonly serve: CacheStreams<Caller> = async (method, request, call, caller) => {
+    if (this.#isStopped) throw stopping()
+    if (call.signal.aborted) throw abortedError(call.signal)
+    const { gateways, scheduler, valueBytesMax } = this.#ports
+    const end = new AbortController()
+    const { signal } = end
+    const ended = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()))
+    call.signal.addEventListener('abort', () => end.abort(abortedError(call.signal)))
+    const send: StreamContext['send'] = (reply, sent) => {
+      this.#check(caller, end)
+      if (!signal.aborted) call.send(reply, sent)
+    }
+    const outbox = new Outbox(send, this.#waiting)
+    signal.addEventListener('abort', () => outbox.close())
+    const checks = everyAligned(scheduler, CHECK_MS, () => this.#check(caller, end))
+    const options = callOptions({ timeoutMs: call.timeoutMs, signal })
+    this.#open.add(end)
+    try {
+      await gateways.use(caller.identity, async (clients) => {
+        const client = await clients(request.region)
+        await FEEDS[method](request, { client, outbox, options, ended, scheduler, valueBytesMax })
+      })
+    } catch (error) {
+      end.abort(toCacheError(error))
+    } finally {
+      checks.cancel()
+      this.#open.delete(end)
+    }
+    throw signal.reason
+  }
+
+  /** Ends all streams, and refuses new ones. */
+  stop(): void {
+    this.#isStopped = true
+    for (const end of this.#open) end.abort(stopping())
+  }
+
+  #check({ identity, address }: Caller, end: AbortController): void {
+    const { callers, audit } = this.#ports
+    const refusal = callers.refusal(identity)
+    if (refusal === undefined || end.signal.aborted) return
+    const details = { code: refusal.code, reason: refusal.message }
+    audit.record({ action: 'client.expired', outcome: 'refused', caller: identity, address, details })
+    end.abort(refusal)
+  }
+}
+
+function stopping(): CacheError {
+  return new CacheError('UNAVAILABLE', 'this node is stopping: open the stream at another one')
+}

@@ -1,0 +1,83 @@
+/** Turns the fields of requests into options of the client, which checks them. */
+
+import type {
+  CallOptions,
+  IncrementOptions,
+  SetOptions,
+  WriteOptions,
+} from '../../client/options/client-options.ts'
+import type { RateLimitOptions } from '../../client/options/methods.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
+import type { Durability, ReadKind } from '../../topology/topology.ts'
+import type * as api from '../../wire/cache-service.ts'
+
+/** Upper bound of an operation's timeout, even if the caller would wait longer. */
+const TIMEOUT_MAX_MS = 30_000
+
+const READS: Readonly<Record<api.ReadName, ReadKind | undefined>> = {
+  READ_DEFAULT: undefined,
+  READ_PRIMARY: 'primary',
+  READ_REPLICA: 'replica',
+  READ_NEAREST: 'nearest',
+  READ_MAJORITY: 'majority',
+  READ_LINEARIZABLE: 'linearizable',
+}
+const DURABILITIES: Readonly<Record<api.DurabilityName, Durability | undefined>> = {
+  DURABILITY_DEFAULT: undefined,
+  DURABILITY_ONE: 'one',
+  DURABILITY_QUORUM: 'quorum',
+  DURABILITY_ALL: 'all',
+}
+const ALGORITHMS: Readonly<Record<api.AlgorithmName, RateLimitOptions['algorithm']>> = {
+  ALGORITHM_FIXED: 'fixed',
+  ALGORITHM_SLIDING: 'sliding',
+  ALGORITHM_TOKEN_BUCKET: 'token-bucket',
+}
+
+export function callOptions({ timeoutMs, signal }: api.CallContext): CallOptions {
+  return timeoutMs === undefined ? { signal } : { signal, timeout: Math.min(timeoutMs, TIMEOUT_MAX_MS) }
+}
+
+export function writeOptions(
+  request: { readonly durability: api.DurabilityName },
+  call: api.CallContext,
+): WriteOptions {
+  const durability = DURABILITIES[request.durability]
+  return durability === undefined ? callOptions(call) : { ...callOptions(call), durability }
+}
+
+export function read(name: api.ReadName): { read?: ReadKind } {
+  const kind = READS[name]
+  return kind === undefined ? {} : { read: kind }
+}
+
+export function conditionOf(condition: api.ConditionMessage | null): SetOptions['when'] {
+  if (condition?.when === undefined) return undefined
+  if (condition.when !== 'version') return condition.when
+  return { version: condition.version ?? { partitionEpoch: 0, sequence: 0 } }
+}
+
+export function entryOptions({ ttlMs, tags }: api.SetRequest): Pick<SetOptions, 'ttl' | 'tags'> {
+  return { ...(ttlMs === undefined ? {} : { ttl: ttlMs }), ...(tags.length === 0 ? {} : { tags }) }
+}
+
+export function counterOptions({
+  initial,
+  ttlMs,
+}: api.IncrementRequest): Pick<IncrementOptions, 'initial' | 'ttl'> {
+  return { ...(initial === undefined ? {} : { initial }), ...(ttlMs === undefined ? {} : { ttl: ttlMs }) }
+}
+
+export function limitOptions(request: api.RateLimitRequest): RateLimitOptions {
+  const { limit, windowMs, cost = 1, blockForMs } = request
+  const algorithm = ALGORITHMS[request.algorithm]
+  if (algorithm === undefined)
+    throw invalidArgument(`the algorithm ${request.algorithm} is unknown to this release`)
+  return {
+    limit,
+    window: windowMs,
+    cost,
+    algorithm,
+    ...(blockForMs === undefined ? {} : { blockFor: blockForMs }),
+  }
+}

@@ -1,0 +1,129 @@
+/**
+ * Feeds the outbox of a stream from a subscription or a watch of the client, until the signal of `options` fires.
+ *
+ * Invariant: the reader gets every message or change, or a gap in its place. Nothing waits in the client, whose buffers
+ * are sized for a process with a few subscriptions.
+ */
+
+import type { CacheClient } from '../../client/cache-client.ts'
+import type { RawValue } from '../../client/codecs/raw-value.ts'
+import type { CallOptions } from '../../client/options/client-options.ts'
+import type { Change } from '../../client/watching/watch.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
+import type { Scheduler } from '../../kernel/scheduler.ts'
+import type { ValueMessage } from '../../wire/cache-service.ts'
+import type { ChangeTypeName, StreamRequests, WatchReply } from '../../wire/cache-streams.ts'
+import type { Outbox } from './outbox.ts'
+import { valueMessage } from './value-message.ts'
+
+export interface FeedPorts {
+  readonly client: CacheClient<RawValue>
+  readonly outbox: Outbox
+  readonly options: CallOptions
+  /** Resolves when the signal has fired. */
+  readonly ended: Promise<void>
+  readonly scheduler: Scheduler
+  readonly valueBytesMax: number
+}
+
+type Feeds = {
+  readonly [Method in keyof StreamRequests]: (
+    request: StreamRequests[Method],
+    ports: FeedPorts,
+  ) => Promise<void>
+}
+
+export const FEEDS: Feeds = { subscribe, watch }
+
+const CHANGE_TYPES: Readonly<Record<Exclude<Change['type'], 'missed'>, ChangeTypeName>> = {
+  set: 'CHANGE_SET',
+  delete: 'CHANGE_DELETE',
+  expire: 'CHANGE_EXPIRE',
+  evict: 'CHANGE_EVICT',
+}
+
+async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts): Promise<void> {
+  const { client, outbox, options } = ports
+  /** The last reply, if it is a gap that still waits. It stands for later losses, too. */
+  let openGap: object | undefined
+  const missed = (): void => {
+    if (openGap !== undefined) return
+    const gap = {}
+    openGap = gap
+    outbox.add(() => {
+      if (openGap === gap) openGap = undefined
+      return { gap }
+    })
+  }
+  const received = (raw: RawValue, channel: string): void => {
+    if (outbox.isFull) {
+      missed()
+      return
+    }
+    openGap = undefined
+    outbox.add(() => {
+      const value = readable(raw, request.acceptLz4, ports.valueBytesMax)
+      return value === undefined ? { gap: {} } : { message: { channel, value } }
+    }, channel.length + raw.bytes.length)
+  }
+  const name = nameOf(request.channel, request.pattern, 'Subscribe needs a channel or a pattern')
+  await client.subscribe(name, received, { ...options, onMissed: missed })
+  outbox.start({ started: {} })
+  await ports.ended
+}
+
+/** While the outbox is full there is no watch. The next one begins at its cursor, so the log of the nodes is the queue. */
+async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promise<void> {
+  const { client, outbox, options, scheduler } = ports
+  const name = nameOf(request.key, request.pattern, 'Watch needs a key or a pattern')
+  let from = request.cursor
+  while (options.signal?.aborted !== true) {
+    const changes = await client.watch(name, from === '' ? options : { ...options, from })
+    outbox.start({ started: {}, cursor: changes.cursor })
+    let isPausing = false
+    for await (const change of changes) {
+      const bytes =
+        change.type === 'missed' ? 0 : change.key.length + (valueOfChange(change)?.bytes.length ?? 0)
+      outbox.add(() => watchReply(change, request.acceptLz4, ports.valueBytesMax), bytes)
+      if (isPausing || !outbox.isFull) continue
+      isPausing = true
+      // After the rest of the nodes' answers, because a cursor inside an atomic group would repeat a part of it.
+      scheduler.endOfTurn(() => void changes.close())
+    }
+    from = changes.cursor
+    await outbox.emptied()
+  }
+}
+
+function watchReply(change: Change<RawValue>, acceptLz4: boolean, valueBytesMax: number): WatchReply {
+  const { cursor } = change
+  if (change.type === 'missed') return { gap: {}, cursor }
+  const what = { type: CHANGE_TYPES[change.type], key: change.key }
+  const raw = valueOfChange(change)
+  if (raw === undefined) return { change: what, cursor }
+  const value = readable(raw, acceptLz4, valueBytesMax)
+  return value === undefined ? { gap: {}, cursor } : { change: { ...what, value }, cursor }
+}
+
+function valueOfChange(change: Change<RawValue>): RawValue | undefined {
+  return change.type === 'set' ? change.value : undefined
+}
+
+/** A value that another caller has damaged must not end the stream. */
+function readable(raw: RawValue, acceptLz4: boolean, valueBytesMax: number): ValueMessage | undefined {
+  try {
+    return valueMessage(raw, acceptLz4, valueBytesMax)
+  } catch {
+    return undefined
+  }
+}
+
+function nameOf(
+  one: string | undefined,
+  pattern: string | undefined,
+  missing: string,
+): string | { pattern: string } {
+  if (pattern !== undefined) return { pattern }
+  if (one === undefined) throw invalidArgument(missing)
+  return one
+}
