@@ -10,6 +10,7 @@
 #   prometheus         the distribution's package, with promtool; only by name
 #   dashboard          the distribution's Chromium; only by name
 #   kubernetes         kube-apiserver, etcd and Helm, fetched from conda-forge with micromamba; only by name
+#   python             grpcio-tools and msgpack, installed with pip into a virtual environment in .ringcache/services
 #   s3                 versitygw, a server of the S3 protocol, built with Go into .ringcache/services
 #   collector          an OpenTelemetry Collector, built likewise, which takes minutes
 #
@@ -60,6 +61,19 @@ install_kubernetes() {
   echo "services: fetched kube-apiserver, etcd and Helm (at $SECONDS s)"
 }
 
+install_python() {
+  local folder=$services/python pins=$root/scripts/harness/python/requirements.txt
+  ! cmp -s "$pins" "$folder/requirements.txt" || return 0
+  has python3 || fail "missing grpcio-tools; it needs Python 3, which is not installed"
+  mkdir -p "$services"
+  { python3 -m venv --clear "$folder" &&
+    timeout 900 "$folder/bin/pip" install --disable-pip-version-check --no-compile --only-binary :all: --requirement "$pins"; } \
+    >"$folder.log" 2>&1 || fail "pip could not install grpcio-tools; see $folder.log"
+  # The copy says that the environment is complete.
+  cp "$pins" "$folder"
+  echo "services: installed grpcio-tools (at $SECONDS s)"
+}
+
 # fetch_jars NAME TITLE FOLDER_OF_POM
 fetch_jars() {
   local folder=$services/$1
@@ -105,7 +119,7 @@ install_packages() {
   echo "services: installed $* (at $SECONDS s)"
 }
 
-[ $# -gt 0 ] || set -- redis memcached postgres cassandra kafka s3
+[ $# -gt 0 ] || set -- redis memcached postgres cassandra kafka python s3
 packages=()
 steps=()
 for name in "$@"; do
@@ -118,9 +132,9 @@ for name in "$@"; do
       has initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || packages+=(postgresql)
       has pgbouncer || packages+=(pgbouncer)
       ;;
-    cassandra | collector | kafka | kubernetes | s3) steps+=("install_$name") ;;
+    cassandra | collector | kafka | kubernetes | python | s3) steps+=("install_$name") ;;
     *)
-      echo "services: unknown name $name; choose from redis, memcached, postgres, cassandra, kafka, prometheus, dashboard, collector, kubernetes and s3" >&2
+      echo "services: unknown name $name; choose from redis, memcached, postgres, cassandra, kafka, prometheus, dashboard, collector, kubernetes, python and s3" >&2
       exit 2
       ;;
   esac

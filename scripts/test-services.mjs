@@ -21,6 +21,7 @@ const FILES = {
   prometheus: ['services/prometheus'],
   dashboard: ['services/dashboard'],
   kubernetes: ['services/kubernetes'],
+  python: ['services/python'],
   redis: PEERS,
   memcached: PEERS,
 }
