@@ -421,7 +421,7 @@ it.runIf(isFull)(
     const streams = await Promise.all(many(0, (stub, i) => stub.open('Watch', { key: `many:${i}` })))
     expect(await codeOf(a.open('Subscribe', { channel: 'many' }))).toBe('OVERLOADED')
     await a.call('Set', { key: 'many:7', value: text('x') })
-    expect((await streams[7]?.next()).change.key).toBe('many:7')
+    expect(await streams[7]?.next()).toMatchObject({ change: { key: 'many:7' } })
     for (const stream of streams) stream[Symbol.dispose]()
     await expect.poll(() => codeOf(a.open('Subscribe', { channel: 'many' }))).toBe('OK')
 
