@@ -83,7 +83,11 @@ function writeEntry(entry) {
   const file = path.join(target, `${entry}.js`)
   fs.mkdirSync(path.dirname(file), { recursive: true })
   fs.writeFileSync(file, `module.exports = require('${specifier(entry, BUNDLE)}')['${entry}']()\n`)
-  fs.writeFileSync(path.join(target, `${entry}.d.mts`), `export * from './${path.basename(file)}'\n`)
+  const from = `from './${path.basename(file)}'\n`
+  // `export *` leaves the default export out, and the default of a CommonJS module is the whole module.
+  const name = /^export default (\w+);/m.exec(fs.readFileSync(path.join(dist, `${entry}.d.ts`), 'utf8'))?.[1]
+  const named = name === undefined ? '' : `export { ${name} as default } ${from}`
+  fs.writeFileSync(path.join(target, `${entry}.d.mts`), `export * ${from}${named}`)
 }
 
 /** Copies the declarations that the entry points reach. All but their own go into one folder, since each folder takes a block. */

@@ -25,6 +25,8 @@ const ENTRY_POINTS: Readonly<Record<string, string>> = {
   'ringcache/keyv': 'src/integrations/keyv.ts',
   'ringcache/bentocache': 'src/integrations/bentocache.ts',
   'ringcache/express-session': 'src/integrations/express-session.ts',
+  'ringcache/express-rate-limit': 'src/integrations/express-rate-limit.ts',
+  'ringcache/unstorage': 'src/integrations/unstorage.ts',
   'ringcache/postgres': 'src/integrations/postgres.ts',
   'ringcache/cassandra': 'src/integrations/cassandra.ts',
 }

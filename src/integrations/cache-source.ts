@@ -77,6 +77,12 @@ export function checkCacheOption(options: unknown, user: string): void {
   )
 }
 
-function isCache(from: CacheOrOptions): from is Cache {
+/** For libraries whose keys have no limit: makes `longKeys: 'hash'` the default. Leaves wrong arguments for CacheSource to refuse. */
+export function withLongKeys(from: CacheOrOptions): CacheOrOptions {
+  if (typeof from !== 'object' || from === null || 'then' in from || isCache(from)) return from
+  return { longKeys: 'hash', ...from }
+}
+
+export function isCache(from: CacheOrOptions): from is Cache {
   return 'getEntry' in from && typeof from.getEntry === 'function'
 }

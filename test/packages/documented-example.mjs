@@ -54,20 +54,21 @@ export async function runExample(heading, { exports = [], packages = {} } = {}) 
   }
 }
 
-/** Starts a cluster of one node. @returns {Promise<{ address: string, close: () => Promise<void> }>} */
-export async function startNode() {
+/** Starts a cluster of one node, by default on a free port. @returns {Promise<{ address: string, close: () => Promise<void> }>} */
+export async function startNode(given) {
   const { CacheNode } = require('ringcache/node')
-  const address = `127.0.0.1:${await freePort()}`
+  const address = given ?? `127.0.0.1:${await freePort()}`
   const config = { nodes: [{ id: 'a', address, dataDir: 'none' }], memory: { limit: '256mb' } }
   const node = await CacheNode.start({ config, nodeId: 'a', log: SILENT })
   await node.whenServing()
   return { address, close: () => node.close() }
 }
 
-function codeAfter(heading) {
+/** Returns the first example after the heading, or the one with this index. */
+export function codeAfter(heading, index = 0) {
   const page = fs.readFileSync(PAGE, 'utf8')
   const start = page.indexOf(`\n## ${heading}\n`)
-  const code = /\n```ts\n(.*?)\n```\n/s.exec(page.slice(start))?.[1]
+  const code = [...page.slice(start).matchAll(/\n```ts\n(.*?)\n```\n/gs)][index]?.[1]
   if (start < 0 || code === undefined)
     throw new Error(`docs/guide/integrations.md has no example of ${heading}`)
   return code
@@ -81,7 +82,7 @@ function compile(file) {
   if (status !== 0) throw new Error(`the example has errors:\n${stdout}`)
 }
 
-async function freePort() {
+export async function freePort() {
   const server = net.createServer().listen(0, '127.0.0.1')
   await new Promise((resolve) => server.once('listening', resolve))
   const { port } = server.address()

@@ -1,0 +1,171 @@
+/**
+ * A driver for unstorage, and through it for the caches of Nitro and Nuxt. What Nitro does decides its shape:
+ *
+ * - It imports the default export by the name in its configuration, and writes the options into the build as JSON, with
+ *   `driver` among them.
+ * - It passes a `ttl` only where stale-while-revalidate is off. Without a default, cached routes would never expire.
+ * - It creates the driver during the build, so the cache is opened by the first call.
+ * - It never disposes of the storage of its prerenderer, and an open client keeps a process alive. So the driver closes its own
+ *   client when that is idle, and the next call opens another.
+ *
+ * unstorage calls the methods without `this`. It also splits `getItems` and `setItems` into single calls, which the client batches.
+ */
+
+import { backgroundScheduler } from '../adapters/system/scheduler.ts'
+import type { Cache } from '../client/cache.ts'
+import { parseTtlMs, refuseUnknown } from '../client/options/client-options.ts'
+import { invalidArgument } from '../kernel/errors.ts'
+import type { Timer } from '../kernel/scheduler.ts'
+import { type CacheOrOptions, CacheSource, checkCacheOption, isCache, withLongKeys } from './cache-source.ts'
+import { clearUnder, keysUnder } from './key-range.ts'
+import { timeToLive } from './time-to-live.ts'
+
+const NAME = 'ringcache/unstorage'
+/** A client that the driver opened is closed after this time without a call. */
+const IDLE_MS = 5_000
+
+export interface UnstorageDriverOptions {
+  /** An open cache, which stays open after `dispose`, or the options of `connect`, where `longKeys` defaults to `'hash'`. */
+  readonly cache: CacheOrOptions
+  /** Stands before every key, followed by a colon. Default `unstorage`. With `''`, `clear` deletes the whole region. */
+  readonly base?: string
+  /**
+   * Time to live of items that are written without one: seconds, as everywhere in unstorage, or a string with a unit. 0 and
+   * `'never'` mean no expiry. Default `1d`.
+   */
+  readonly ttl?: number | string
+  /** Passed on by Nitro, and ignored. */
+  readonly driver?: string
+}
+
+const OPTIONS: readonly (keyof UnstorageDriverOptions)[] = ['cache', 'base', 'ttl', 'driver']
+
+/** The part of unstorage's `Driver` that is implemented. A `ttl` is given like that of the driver, and returned in seconds. */
+export interface UnstorageDriver {
+  readonly name: string
+  readonly flags: { readonly ttl: boolean }
+  hasItem(key: string): Promise<boolean>
+  getItem(key: string): Promise<string | null>
+  getItemRaw(key: string): Promise<unknown>
+  setItem(key: string, value: string, options?: { readonly ttl?: number | string }): Promise<void>
+  setItemRaw(key: string, value: unknown, options?: { readonly ttl?: number | string }): Promise<void>
+  removeItem(key: string): Promise<void>
+  getMeta(key: string): Promise<{ ttl?: number } | null>
+  getKeys(base?: string): Promise<string[]>
+  clear(base?: string): Promise<void>
+  dispose(): Promise<void>
+}
+
+/**
+ * Creates the driver without connecting. It is also the default export.
+ * @throws CacheError INVALID_ARGUMENT when an option is wrong.
+ */
+export function unstorageDriver(options: UnstorageDriverOptions): UnstorageDriver {
+  checkCacheOption(options, NAME)
+  refuseUnknown(options, OPTIONS, NAME)
+  const { base = 'unstorage', ttl: defaultTtl = '1d' } = options
+  if (typeof base !== 'string') throw invalidArgument("base must be a string, such as 'shop'")
+  if (ttlOf(defaultTtl) === 'passed') throw wrongTtl(defaultTtl)
+  const prefix = withColon(base)
+  const source = new IdleClosingSource(withLongKeys(options.cache))
+
+  const getItemRaw = (key: string): Promise<unknown> =>
+    source.use(async (cache) => (await cache.get(prefix + key)) ?? null)
+  const setItemRaw: UnstorageDriver['setItemRaw'] = (key, value, own) =>
+    source.use(async (cache) => {
+      const ttl = ttlOf(own?.ttl ?? defaultTtl)
+      await (ttl === 'passed' ? cache.delete(prefix + key) : cache.set(prefix + key, value, { ttl }))
+    })
+
+  return {
+    name: 'ringcache',
+    flags: { ttl: true },
+    hasItem: (key) => source.use((cache) => cache.has(prefix + key)),
+    getItem: async (key) => textOf(await getItemRaw(key)),
+    getItemRaw,
+    setItem: setItemRaw,
+    setItemRaw,
+    removeItem: (key) => source.use(async (cache) => void (await cache.delete(prefix + key))),
+    getMeta: async (key) => {
+      const ms = await source.use((cache) => cache.ttl(prefix + key))
+      if (ms === undefined) return null
+      return Number.isFinite(ms) ? { ttl: Math.ceil(ms / 1000) } : {}
+    },
+    getKeys: (under = '') =>
+      source.use(async (cache) => {
+        const found = new Set<string>()
+        for await (const keys of keysUnder(cache, prefix + withColon(under)))
+          for (const key of keys) found.add(key.slice(prefix.length))
+        return [...found]
+      }),
+    clear: (under = '') => source.use((cache) => clearUnder(cache, prefix + withColon(under))),
+    dispose: () => source.close(),
+  }
+}
+
+// biome-ignore lint/style/noDefaultExport: Nitro imports a driver as the default export of its module.
+export default unstorageDriver
+
+/** Lends the cache to calls. A client of a remote cluster that it has opened is closed after IDLE_MS without one. */
+class IdleClosingSource {
+  readonly #from: CacheOrOptions
+  #source: CacheSource
+  #closesWhenIdle: boolean
+  #calls = 0
+  #idle: Timer | undefined
+
+  constructor(from: CacheOrOptions) {
+    this.#from = from
+    this.#source = new CacheSource(from, NAME)
+    // An embedded node would lose its data.
+    this.#closesWhenIdle = !isCache(from) && !from.embedded
+  }
+
+  async use<T>(call: (cache: Cache) => Promise<T>): Promise<T> {
+    this.#idle?.cancel()
+    this.#calls++
+    try {
+      return await call(await this.#source.cache())
+    } finally {
+      if (--this.#calls === 0 && this.#closesWhenIdle)
+        this.#idle = backgroundScheduler.after(IDLE_MS, () => this.#replace())
+    }
+  }
+
+  close(): Promise<void> {
+    this.#closesWhenIdle = false
+    this.#idle?.cancel()
+    return this.#source.close()
+  }
+
+  #replace(): void {
+    void this.#source.close()
+    this.#source = new CacheSource(this.#from, NAME)
+  }
+}
+
+function ttlOf(ttl: number | string): ReturnType<typeof timeToLive> {
+  if (typeof ttl === 'number' && !Number.isNaN(ttl)) return timeToLive(ttl * 1000)
+  // Digits, as from an environment variable, are seconds too.
+  if (/^\d+$/.test(String(ttl))) return ttlOf(Number(ttl))
+  try {
+    return timeToLive(parseTtlMs(ttl))
+  } catch {
+    // The client's own message asks for milliseconds.
+    throw wrongTtl(ttl)
+  }
+}
+
+function wrongTtl(ttl: unknown): Error {
+  return invalidArgument(`ttl is ${String(ttl)}; give seconds as a number, a string such as '1h', or 'never'`)
+}
+
+function withColon(base: string): string {
+  return base === '' || base.endsWith(':') ? base : `${base}:`
+}
+
+/** What `getItem` makes of an item that may have been written raw. unstorage parses the text. */
+function textOf(stored: unknown): string | null {
+  if (stored === null || typeof stored === 'string') return stored
+  return stored instanceof Uint8Array ? new TextDecoder().decode(stored) : JSON.stringify(stored)
+}

@@ -1,0 +1,7 @@
+import ringcache, { unstorageDriver } from 'ringcache/unstorage'
+import { createStorage, type Driver } from 'unstorage'
+
+export const driver: Driver = unstorageDriver({ cache: { embedded: true } })
+createStorage({ driver: ringcache({ cache: { embedded: true } }) })
+// @ts-expect-error the default export has its types
+ringcache({})
