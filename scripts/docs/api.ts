@@ -23,6 +23,7 @@ const ENTRY_POINTS: Readonly<Record<string, string>> = {
   'ringcache/admin': 'src/admin/index.ts',
   'ringcache/otel': 'src/integrations/otel.ts',
   'ringcache/keyv': 'src/integrations/keyv.ts',
+  'ringcache/next': 'src/integrations/next.ts',
   'ringcache/bentocache': 'src/integrations/bentocache.ts',
   'ringcache/express-session': 'src/integrations/express-session.ts',
   'ringcache/express-rate-limit': 'src/integrations/express-rate-limit.ts',

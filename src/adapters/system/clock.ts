@@ -6,3 +6,6 @@ export const systemClock: Clock = {
   monotonicMs: () => performance.now(),
   wallMs: () => Date.now(),
 }
+
+/** The wall time at which the monotonic clock was 0. */
+export const timeOriginMs: number = performance.timeOrigin

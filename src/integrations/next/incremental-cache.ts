@@ -1,0 +1,134 @@
+/**
+ * The `cacheHandler` of one request: pages, route handlers, `fetch`, `unstable_cache` and images.
+ *
+ * Next.js reads a key before it renders it, in the same request. The first read of a key provides the start record for all
+ * that the request stores under that key.
+ */
+
+import type { Durations } from './invalidations.ts'
+import { fitted } from './names.ts'
+import type { NextPorts } from './ports.ts'
+import type { Hit, Results, Start } from './results.ts'
+
+/** Seconds. */
+export interface CacheControl {
+  readonly revalidate: number | false
+  readonly expire: number | undefined
+}
+
+/** What Next.js stores, as far as it is looked at. `null` is a page that was not found. */
+export type IncrementalValue = {
+  readonly kind: string
+  readonly headers?: Readonly<Record<string, unknown>> | undefined
+  readonly revalidate?: number | false | undefined
+} | null
+
+export interface IncrementalEntry {
+  /** Milliseconds since the Unix epoch. */
+  readonly lastModified: number
+  readonly value: IncrementalValue
+  readonly cacheControl?: CacheControl | undefined
+}
+
+export interface GetContext {
+  readonly kind: string
+  readonly tags?: readonly string[] | undefined
+  readonly softTags?: readonly string[] | undefined
+  readonly revalidate?: number | false | undefined
+}
+
+export interface SetContext {
+  readonly fetchCache?: boolean | undefined
+  readonly tags?: readonly string[] | undefined
+  readonly cacheControl?: CacheControl | undefined
+}
+
+export interface IncrementalCacheHandler {
+  get(key: string, context: GetContext): Promise<IncrementalEntry | null>
+  set(key: string, value: IncrementalValue, context: SetContext): Promise<void>
+  revalidateTag(tags: string | string[], durations?: Durations): Promise<void>
+  resetRequestCache(): void
+}
+
+/** What a request has read, by key. */
+export type Reads = Map<string, { readonly start: Start | undefined; readonly stale: StaleValue | undefined }>
+
+interface StaleValue {
+  readonly value: IncrementalValue
+  readonly start: Start
+}
+
+export interface IncrementalCacheParts {
+  readonly results: Results
+  readonly ports: NextPorts
+  readonly reads: Reads
+  /** Undefined if it is unknown. */
+  build(): Promise<string | undefined>
+}
+
+export class IncrementalCache implements IncrementalCacheHandler {
+  readonly #parts: IncrementalCacheParts
+
+  constructor(parts: IncrementalCacheParts) {
+    this.#parts = parts
+  }
+
+  async get(nextKey: string, context: GetContext): Promise<IncrementalEntry | null> {
+    const { results, reads } = this.#parts
+    const key = await this.#keyOf(nextKey, context.kind)
+    if (key === undefined) return null
+    const hit = await results.read<IncrementalEntry>(key, [
+      ...(context.tags ?? []),
+      ...(context.softTags ?? []),
+    ])
+    // One handler serves all images, and they have no tags.
+    if (context.kind !== 'IMAGE' && !reads.has(key)) {
+      const start = hit?.isStale === false ? hit.start : await results.begin()
+      const stale = hit?.isStale === true ? { value: hit.value.value, start: hit.start } : undefined
+      if (!reads.has(key)) reads.set(key, { start, stale })
+    }
+    if (hit === undefined) return null
+    return hit.isStale ? this.#aged(hit, context) : hit.value
+  }
+
+  async set(nextKey: string, value: IncrementalValue, context: SetContext): Promise<void> {
+    const { results, reads, ports } = this.#parts
+    const { cacheControl } = context
+    const header = value?.headers?.['x-next-cache-tags']
+    const tags = typeof header === 'string' ? header.split(',') : (context.tags ?? [])
+    const key = await this.#keyOf(nextKey, context.fetchCache === true ? 'FETCH' : value?.kind)
+    if (key === undefined) return
+    const read = reads.get(key)
+    // After a failed render Next.js stores the stale value again. That does not undo its invalidation.
+    const before = value !== null && read?.stale?.value === value ? read.stale : read
+    const start = value?.kind === 'IMAGE' ? await results.begin() : before?.start
+    // An on-demand revalidation fetches without reading. The next read will fetch once more.
+    if (start === undefined) return read === undefined ? results.remove(key) : undefined
+    const entry = { lastModified: ports.timeOriginMs + ports.clock.monotonicMs(), value, cacheControl }
+    await results.write(key, start, { value: entry, tags }, cacheControl?.expire)
+  }
+
+  revalidateTag(tags: string | string[], durations?: Durations): Promise<void> {
+    return this.#parts.results.invalidate([tags].flat(), durations)
+  }
+
+  resetRequestCache(): void {}
+
+  /** Data and images outlive a build, as they do in the cache of Next.js itself. Pages refer to its scripts. */
+  async #keyOf(nextKey: string, kind: string | undefined): Promise<string | undefined> {
+    if (kind === 'FETCH' || kind === 'IMAGE') return `next:${kind.toLowerCase()}:${fitted(nextKey)}`
+    const build = await this.#parts.build()
+    return build === undefined ? undefined : `next:page:${fitted(build)}:${fitted(nextKey)}`
+  }
+
+  /** Next.js has no flag for a stale entry. It serves one and renews it if it is older than its `revalidate`. */
+  #aged({ value: entry }: Hit<IncrementalEntry>, context: GetContext): IncrementalEntry {
+    const { clock, timeOriginMs } = this.#parts.ports
+    const olderThan = (seconds: number): number =>
+      Math.min(entry.lastModified, timeOriginMs + clock.monotonicMs() - seconds * 1000 - 1)
+    if (context.kind === 'FETCH')
+      return { ...entry, lastModified: olderThan(context.revalidate || entry.value?.revalidate || 0) }
+    const cacheControl = { revalidate: 1, expire: entry.cacheControl?.expire }
+    return { ...entry, lastModified: olderThan(1), cacheControl }
+  }
+}

@@ -1,0 +1,104 @@
+/**
+ * Invalidates tags, and repeats that until the cluster has confirmed it.
+ *
+ * Next.js has changed the data by then, so a failure is no reason to fail the request. Invariants:
+ * - A tag is unconfirmed from the call until a request that was sent after the call has succeeded.
+ * - Reads of this process treat an unconfirmed tag as invalidated.
+ * - Too many unconfirmed tags are replaced by EVERY_RESULT, which all reads check.
+ */
+
+import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
+import { toCacheError } from '../../kernel/errors.ts'
+import { sleep } from '../../kernel/sleep.ts'
+import { timeToLive } from '../time-to-live.ts'
+import type { NextPorts } from './ports.ts'
+
+/** Of `revalidateTag`: for how many seconds old results may still be served. Without it, they may not. */
+export interface Durations {
+  readonly expire?: number | undefined
+}
+
+export type Freshness = 'fresh' | 'stale' | 'gone'
+
+export const EVERY_RESULT = 'ringcache:next'
+export const UNCONFIRMED_MAX = 10_000
+const RETRY: Backoff = { firstMs: 100, maxMs: 1000 }
+const WARNING_PAUSE_MS = 10_000
+
+export class Invalidations {
+  readonly #ports: NextPorts
+  /** Each call makes a new object, so that the answer to an earlier request does not confirm it. */
+  readonly #unconfirmed = new Map<string, { readonly staleMs: number }>()
+  #isRetrying = false
+  #quietUntilMs = Number.NEGATIVE_INFINITY
+
+  constructor(ports: NextPorts) {
+    this.#ports = ports
+  }
+
+  /** Resolves after the first attempt. Never rejects. */
+  async add(tags: readonly string[], durations: Durations | undefined): Promise<void> {
+    const staleMs = durations === undefined ? 0 : Math.max(0, durations.expire ?? Infinity) * 1000
+    const call = { staleMs }
+    for (const tag of tags) {
+      const earlier = this.#unconfirmed.get(tag)
+      this.#unconfirmed.set(tag, earlier !== undefined && earlier.staleMs < staleMs ? { ...earlier } : call)
+    }
+    if (!(await this.#send(tags)) && !this.#isRetrying) void this.#retry()
+  }
+
+  /** What the unconfirmed invalidations make of a result with these tags. */
+  freshness(tags: readonly string[]): Freshness {
+    if (this.#unconfirmed.size === 0) return 'fresh'
+    const found = tags.flatMap((tag) => this.#unconfirmed.get(tag) ?? [])
+    if (found.length === 0) return 'fresh'
+    return found.some(({ staleMs }) => staleMs === 0) ? 'gone' : 'stale'
+  }
+
+  async #retry(): Promise<void> {
+    const { scheduler, random } = this.#ports
+    this.#isRetrying = true
+    for (let retries = 0; this.#unconfirmed.size > 0; retries++) {
+      await sleep(scheduler, backoffMs(RETRY, retries, random))
+      await this.#send([...this.#unconfirmed.keys()])
+    }
+    this.#isRetrying = false
+  }
+
+  /** Returns whether the cluster has confirmed the tags. */
+  async #send(tags: readonly string[]): Promise<boolean> {
+    const sent = new Map(tags.map((tag) => [tag, this.#unconfirmed.get(tag)]))
+    const byStaleMs = new Map<number, string[]>()
+    for (const [tag, { staleMs } = { staleMs: 0 }] of sent) {
+      if (byStaleMs.get(staleMs)?.push(tag) === undefined) byStaleMs.set(staleMs, [tag])
+    }
+    try {
+      const cache = await this.#ports.cache()
+      for (const [staleMs, group] of byStaleMs) {
+        const expireAfter = timeToLive(Math.ceil(staleMs))
+        await cache.invalidateTags(group, staleMs === 0 ? {} : { mode: 'stale', expireAfter })
+        for (const tag of group)
+          if (this.#unconfirmed.get(tag) === sent.get(tag)) this.#unconfirmed.delete(tag)
+      }
+      return true
+    } catch (error) {
+      this.#report(error)
+      if (this.#unconfirmed.size > UNCONFIRMED_MAX) {
+        this.#unconfirmed.clear()
+        this.#unconfirmed.set(EVERY_RESULT, { staleMs: 0 })
+      }
+      return false
+    }
+  }
+
+  #report(error: unknown): void {
+    const nowMs = this.#ports.clock.monotonicMs()
+    if (nowMs < this.#quietUntilMs) return
+    this.#quietUntilMs = nowMs + WARNING_PAUSE_MS
+    this.#ports.warn(
+      'RINGCACHE_NEXT_INVALIDATION_DELAYED',
+      `an invalidation of Next.js failed, and is repeated until it succeeds. If this process ends before that, run ` +
+        `"ringcache tag invalidate ${EVERY_RESULT}". Cause: ${toCacheError(error).message}`,
+    )
+  }
+}

@@ -1,0 +1,27 @@
+/** What the handlers for Next.js need of their process. */
+
+import type { Cache } from '../../client/cache.ts'
+import type { Clock } from '../../kernel/clock.ts'
+import type { Random } from '../../kernel/random.ts'
+import type { Scheduler } from '../../kernel/scheduler.ts'
+
+/** What Next.js gives to the constructor of a `cacheHandler`, as far as it is used. */
+export interface HandlerContext {
+  readonly fs?: { readFile(path: string, encoding: 'utf8'): Promise<string> }
+  readonly serverDistDir?: string
+  /** The same object for all handlers that Next.js constructs for one request. */
+  readonly _requestHeaders: object
+}
+
+export interface NextPorts {
+  cache(): Promise<Cache>
+  readonly clock: Clock
+  /** Its timers do not keep the process alive. */
+  readonly scheduler: Scheduler
+  readonly random: Random
+  /** The timestamps of Next.js are this plus the monotonic time. */
+  readonly timeOriginMs: number
+  warn(code: 'RINGCACHE_NEXT_UNCACHED' | 'RINGCACHE_NEXT_INVALIDATION_DELAYED', message: string): void
+  /** Returns a text that differs between builds of the application. */
+  buildOf(context: HandlerContext): Promise<string>
+}

@@ -1,0 +1,172 @@
+/**
+ * The results of renders in the cluster, and whether they still hold (decision 0036).
+ *
+ * The tags of a result are known only after its render, its soft tags only when it is read, and there may be more than an
+ * entry can carry. So no entry carries any. An empty *start record* is written before the render, and the result names it.
+ * A read asks for that record with the option `tags`: the cluster shows it only if none of them was invalidated since.
+ *
+ * Invariants:
+ * - The start record of a result was written before its render began. An older record is safe, and only costs a render.
+ * - A result without its start record is a miss, so eviction revives nothing. No clocks are compared.
+ * - All start records are in one partition. An invalidation reaches them in one step, so that no page begins after it and
+ *   still finds data from before it.
+ * - No method rejects. After a timeout the cluster is left alone for a while, so that a page with many reads waits once.
+ *
+ * Cost: a hit takes two reads, one after the other.
+ */
+
+import { inSharedContext } from '../../adapters/system/async-context.ts'
+import type { Cache } from '../../client/cache.ts'
+import { toCacheError } from '../../kernel/errors.ts'
+import { type Durations, EVERY_RESULT, type Freshness, Invalidations } from './invalidations.ts'
+import { fitted } from './names.ts'
+import type { NextPorts } from './ports.ts'
+import { Recent } from './recent.ts'
+
+/** A start record, and the monotonic time at which this process knew that it exists. */
+export interface Start {
+  readonly key: string
+  readonly knownMs: number
+}
+
+export interface Result<T> {
+  readonly value: T
+  readonly tags: readonly string[]
+}
+
+export interface Hit<T> extends Result<T> {
+  readonly start: Start
+  readonly isStale: boolean
+}
+
+interface Stored<T> extends Result<T> {
+  readonly start: string
+}
+
+/** The result of a longer render is not stored. */
+export const RENDER_MS_MAX = 300_000
+/** Nobody asks for the results of an old build again, so each has to expire. */
+const LIFE_MS_MAX = 30 * 24 * 3_600_000
+/** How long the start record of a replaced result stays, for reads that are under way. */
+const REPLACED_MS = 10_000
+const TAGS_PER_READ = 64
+const PAUSE_MS = 1000
+const WARNING_PAUSE_MS = 10_000
+
+export class Results {
+  readonly #ports: NextPorts
+  readonly #invalidations: Invalidations
+  /** For each tag, when a result with it was last found to be outdated as soon as it was complete. */
+  readonly #outdatedMs = new Recent<number>()
+  #pausedUntilMs = Number.NEGATIVE_INFINITY
+  #quietUntilMs = Number.NEGATIVE_INFINITY
+
+  constructor(ports: NextPorts) {
+    this.#ports = ports
+    this.#invalidations = new Invalidations(ports)
+  }
+
+  /** @param furtherTags are checked besides the tags of the result */
+  read<T>(key: string, furtherTags: readonly string[]): Promise<Hit<T> | undefined> {
+    return this.#attempt(async (cache) => {
+      const stored = await cache.get<Stored<T>>(key)
+      if (stored === undefined) return undefined
+      const freshness = await this.#freshness(cache, stored.start, [...stored.tags, ...furtherTags])
+      if (freshness === 'gone') return undefined
+      const start = { key: stored.start, knownMs: this.#ports.clock.monotonicMs() }
+      return { ...stored, start, isStale: freshness === 'stale' }
+    })
+  }
+
+  /** Writes a start record. The render has to wait for it. */
+  begin(): Promise<Start | undefined> {
+    return this.#attempt(async (cache) => {
+      const { clock, random } = this.#ports
+      const id = Array.from({ length: 3 }, () => random.uint32().toString(36))
+      const key = `next:{start}:${id.join('-')}`
+      await cache.set(key, null, { ttl: RENDER_MS_MAX })
+      return { key, knownMs: clock.monotonicMs() }
+    })
+  }
+
+  /** @param lifeSeconds undefined: as long as possible */
+  async write<T>(
+    key: string,
+    start: Start,
+    result: Result<T>,
+    lifeSeconds: number | undefined,
+  ): Promise<void> {
+    const ttl = Math.min(LIFE_MS_MAX, Math.ceil((lifeSeconds ?? Infinity) * 1000))
+    if (!(ttl > 0) || result.tags.some((tag) => (this.#outdatedMs.get(tag) ?? -1) > start.knownMs)) return
+    await this.#attempt(async (cache) => {
+      const [isKept, replaced] = await Promise.all([
+        cache.expire(start.key, ttl + REPLACED_MS),
+        cache.get<Stored<T>>(key),
+      ])
+      if (!isKept) return
+      await cache.set(key, { ...result, start: start.key }, { ttl })
+      if (replaced !== undefined && replaced.start !== start.key)
+        await cache.expire(replaced.start, REPLACED_MS)
+    })
+  }
+
+  /**
+   * For a result that Next.js also hands to renders that began after its own. If it was invalidated meanwhile, their start
+   * records may be newer than the invalidation. So the renders under way that have one of its tags are not stored.
+   */
+  async checkShared(start: Start, tags: readonly string[]): Promise<void> {
+    if (tags.length === 0) return
+    if ((await this.#attempt((cache) => this.#freshness(cache, start.key, tags))) === 'fresh') return
+    for (const tag of tags) this.#outdatedMs.set(tag, this.#ports.clock.monotonicMs())
+  }
+
+  async remove(key: string): Promise<void> {
+    await this.#attempt((cache) => cache.delete(key))
+  }
+
+  invalidate(tags: readonly string[], durations: Durations | undefined): Promise<void> {
+    return inSharedContext((names) => this.#invalidations.add(names, durations), tags.map(fitted))
+  }
+
+  /** Tells the operator that something is not cached, though not for each request. */
+  report(error: unknown): void {
+    const nowMs = this.#ports.clock.monotonicMs()
+    if (nowMs < this.#quietUntilMs) return
+    this.#quietUntilMs = nowMs + WARNING_PAUSE_MS
+    this.#ports.warn(
+      'RINGCACHE_NEXT_UNCACHED',
+      `Next.js renders without its cache: ${toCacheError(error).message}`,
+    )
+  }
+
+  async #freshness(cache: Cache, startKey: string, tags: readonly string[]): Promise<Freshness> {
+    const names = [EVERY_RESULT, ...new Set(tags.map(fitted))]
+    const portions: string[][] = []
+    for (let at = 0; at < names.length; at += TAGS_PER_READ)
+      portions.push(names.slice(at, at + TAGS_PER_READ))
+    const isShown = async (allowStale: boolean): Promise<boolean> => {
+      const reads = portions.map((tags) => cache.get(startKey, { tags, allowStale, read: 'primary' }))
+      return (await Promise.all(reads)).every((value) => value !== undefined)
+    }
+    const unconfirmed = this.#invalidations.freshness(names)
+    if (unconfirmed === 'gone') return 'gone'
+    // One read with `allowStale` would tell both, but a node that is cut off may answer it.
+    if (await isShown(false)) return unconfirmed
+    return (await isShown(true)) ? 'stale' : 'gone'
+  }
+
+  /** Leaves the context of the request, where Next.js would take the client's use of the clock for dynamic data. */
+  #attempt<R>(task: (cache: Cache) => Promise<R>): Promise<R | undefined> {
+    return inSharedContext(async ({ clock }) => {
+      if (clock.monotonicMs() < this.#pausedUntilMs) return undefined
+      try {
+        return await task(await this.#ports.cache())
+      } catch (error) {
+        const { retryable, code } = toCacheError(error)
+        if (retryable || code === 'OUTCOME_UNKNOWN') this.#pausedUntilMs = clock.monotonicMs() + PAUSE_MS
+        this.report(error)
+        return undefined
+      }
+    }, this.#ports)
+  }
+}

@@ -1,0 +1,113 @@
+/**
+ * The handler of `'use cache'`: one of `cacheHandlers`. The keys of Next.js contain the build and the arguments of the call.
+ *
+ * Nothing links a `set` to the `get` before it but the key and the time at which the render began. So the process remembers
+ * one start record for each key, and uses it only for a render that began later.
+ */
+
+import type { Durations } from './invalidations.ts'
+import { digest } from './names.ts'
+import type { NextPorts } from './ports.ts'
+import { Recent } from './recent.ts'
+import { type Hit, RENDER_MS_MAX, type Results, type Start } from './results.ts'
+
+export interface UseCacheEntry {
+  value: ReadableStream<Uint8Array>
+  tags: string[]
+  /** When the render began, in milliseconds since the Unix epoch. */
+  timestamp: number
+  /** Seconds, as `revalidate` and `expire`. */
+  stale: number
+  revalidate: number
+  expire: number
+}
+
+export interface UseCacheHandler {
+  get(key: string, softTags: string[]): Promise<UseCacheEntry | undefined>
+  set(key: string, pendingEntry: Promise<UseCacheEntry>): Promise<void>
+  refreshTags(): Promise<void>
+  getExpiration(tags: string[]): Promise<number>
+  updateTags(tags: string[], durations?: Durations): Promise<void>
+}
+
+type Value = Omit<UseCacheEntry, 'value' | 'tags'> & { readonly bytes: Uint8Array }
+
+export function createUseCacheHandler(results: Results, { clock, timeOriginMs }: NextPorts): UseCacheHandler {
+  /** `isUnused`: written for a render that has not ended. Later misses leave it, or no slow render would be stored. */
+  const starts = new Recent<{ readonly start: Start; readonly isUnused: boolean }>()
+  const writes = new Map<string, Promise<void>>()
+
+  async function prepareRender(key: string, hit: Hit<Value> | undefined): Promise<void> {
+    const known = starts.get(key)
+    if (hit === undefined || hit.isStale) {
+      if (known?.isUnused === true && clock.monotonicMs() - known.start.knownMs < RENDER_MS_MAX) return
+      const start = await results.begin()
+      if (start !== undefined) starts.set(key, { start, isUnused: true })
+    } else if (known?.start.key !== hit.start.key) {
+      // Next.js may still find the entry too old.
+      starts.set(key, { start: hit.start, isUnused: false })
+    }
+  }
+
+  async function write(key: string, pendingEntry: Promise<UseCacheEntry>): Promise<void> {
+    const rendered = await read(pendingEntry)
+    const start = starts.get(key)?.start
+    if (rendered === undefined || start === undefined) return
+    if (timeOriginMs + start.knownMs > rendered.value.timestamp) return
+    starts.delete(key)
+    await results.write(key, start, rendered, rendered.value.expire)
+    await results.checkShared(start, rendered.tags)
+  }
+
+  return {
+    async get(nextKey, softTags) {
+      const key = keyOf(nextKey)
+      await writes.get(key)
+      const hit = await results.read<Value>(key, softTags)
+      await prepareRender(key, hit)
+      if (hit === undefined) return undefined
+      const { bytes, ...times } = hit.value
+      const revalidate = hit.isStale ? -1 : times.revalidate
+      return { ...times, revalidate, tags: [...hit.tags], value: streamOf(bytes) }
+    },
+    async set(nextKey, pendingEntry) {
+      const key = keyOf(nextKey)
+      const written = write(key, pendingEntry)
+      writes.set(key, written)
+      await written
+      if (writes.get(key) === written) writes.delete(key)
+    },
+    refreshTags: async () => {},
+    // Tells Next.js that `get` checks the soft tags.
+    getExpiration: async () => Infinity,
+    updateTags: (tags, durations) => results.invalidate(tags, durations),
+  }
+}
+
+function keyOf(nextKey: string): string {
+  return `next:use-cache:${digest(nextKey)}`
+}
+
+/** Returns undefined if the render failed, which Next.js reports itself. */
+async function read(
+  pendingEntry: Promise<UseCacheEntry>,
+): Promise<{ value: Value; tags: string[] } | undefined> {
+  try {
+    const { value, tags, timestamp, stale, revalidate, expire } = await pendingEntry
+    const chunks: Uint8Array[] = []
+    for await (const chunk of value) chunks.push(chunk)
+    return { value: { bytes: Buffer.concat(chunks), timestamp, stale, revalidate, expire }, tags }
+  } catch {
+    return undefined
+  }
+}
+
+function streamOf(bytes: Uint8Array): ReadableStream<Uint8Array> {
+  return new ReadableStream({
+    start(controller) {
+      // A copy: a byte stream further on detaches the buffer, which other values may share.
+      controller.enqueue(new Uint8Array(bytes))
+      controller.close()
+    },
+  })
+}

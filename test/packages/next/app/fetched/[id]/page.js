@@ -1,0 +1,8 @@
+import { load } from '../../../data.js'
+
+export const generateStaticParams = () => [{ id: 'built' }]
+
+export default async function Page({ params }) {
+  const { id } = await params
+  return <output>{await load(id, { cache: 'force-cache', next: { tags: [id] } })}</output>
+}

@@ -1,0 +1,13 @@
+import { cacheLife, cacheTag } from 'next/cache'
+
+export async function load(name, options) {
+  const response = await fetch(`${process.env.ORIGIN}/${name}`, options)
+  return response.text()
+}
+
+export async function cached(name, _padding) {
+  'use cache'
+  cacheLife('days')
+  cacheTag(name)
+  return load(name)
+}

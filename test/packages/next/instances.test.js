@@ -1,0 +1,256 @@
+/** Two instances of a built Next.js application on a cluster of three nodes. The tests depend on their order. */
+
+import assert from 'node:assert/strict'
+import { after, before, test } from 'node:test'
+import { connect } from 'ringcache'
+import {
+  build,
+  configure,
+  freePorts,
+  kill,
+  killAll,
+  primaryOf,
+  startInstance,
+  startNode,
+  startOrigin,
+  until,
+} from './processes.js'
+
+/** A static page with 'use cache', one with `fetch`, a dynamic page with 'use cache', and a route with `unstable_cache`. */
+const KINDS = ['/cached/', '/fetched/', '/dynamic?name=', '/wrapped?name=']
+
+let addresses, origin, nodes, cache, a, b, buildOutput
+let names = 0
+
+async function visit(instance, path) {
+  const response = await fetch(instance.url + path)
+  const html = await response.text()
+  assert.equal(response.status, 200, instance.output)
+  const value = Number(/<output>(\d+)</.exec(html)?.[1])
+  return { html, value, cache: response.headers.get('x-nextjs-cache') }
+}
+
+const shown = async (instance, path) => (await visit(instance, path)).value
+const shows = (instance, path, value) =>
+  until(`${path} shows ${value}`, async () => (await shown(instance, path)) === value)
+
+/** Next.js may answer before it invalidates. */
+async function revalidate(instance, what) {
+  const response = await fetch(`${instance.url}/revalidate`, { method: 'POST', body: JSON.stringify(what) })
+  assert.equal(response.status, 200)
+}
+
+/** Submits the form of a server action, as a browser without JavaScript does. */
+async function updateTag(instance, tag) {
+  const body = new FormData()
+  body.set(/name="(\$ACTION_ID_\w+)"/.exec((await visit(instance, '/edit')).html)[1], '')
+  body.set('tag', tag)
+  const response = await fetch(`${instance.url}/edit`, {
+    method: 'POST',
+    body,
+    headers: { origin: instance.url },
+  })
+  await response.text()
+  assert.equal(response.status, 200)
+}
+
+/** Returns a new page that both instances get from the cache. Its data has changed from 1 to 2 since. */
+async function outdatedPage(kind, instances = [a, b]) {
+  const name = `name${++names}`
+  const path = kind + name
+  await until(`${path} is cached`, async () => {
+    const loads = origin.loads.get(name)
+    for (const instance of instances) {
+      const { value, cache } = await visit(instance, path)
+      assert.equal(value, 1)
+      if (!path.includes('?') && cache !== 'HIT') return false
+    }
+    return origin.loads.get(name) === loads
+  })
+  origin.values.set(name, 2)
+  return { name, path }
+}
+
+const outdatedPages = (instances) => Promise.all(KINDS.map((kind) => outdatedPage(kind, instances)))
+
+before(async () => {
+  addresses = (await freePorts(3)).map((port) => `127.0.0.1:${port}`)
+  configure(addresses)
+  origin = await startOrigin()
+  buildOutput = await build('one', origin)
+  nodes = addresses.map((_, index) => startNode(index))
+  cache = await connect({ nodes: addresses, connectTimeout: '60s', timeout: '30s' })
+  ;[a, b] = await Promise.all([startInstance('one', origin), startInstance('one', origin)])
+})
+
+after(async () => {
+  await cache?.close()
+  await killAll()
+})
+
+test('the build needs no cluster', () => {
+  assert.doesNotMatch(buildOutput, /warning/i)
+})
+
+test('one instance serves what the other has rendered', async () => {
+  await outdatedPages()
+  for (const kind of KINDS) {
+    const { path } = await outdatedPage(kind, [a])
+    assert.equal(await shown(b, path), 1, path)
+  }
+})
+
+test('updateTag on one instance is seen by the next request to the other', async () => {
+  for (const { name, path } of await outdatedPages()) {
+    await updateTag(a, name)
+    assert.equal(await shown(b, path), 2, path)
+  }
+})
+
+test('after revalidateTag with a profile, the other instance serves the old page while it renders the new one', async () => {
+  for (const { name, path } of await outdatedPages()) {
+    const loads = origin.loads.get(name)
+    let release
+    origin.held.set(name, new Promise((resolve) => (release = resolve)))
+    await revalidate(a, { tags: [name], profile: 'max' })
+    await until(`${path} is being renewed`, async () => {
+      assert.equal(await shown(b, path), 1)
+      return origin.loads.get(name) > loads
+    })
+    release()
+    await shows(b, path, 2)
+    await shows(a, path, 2)
+  }
+})
+
+test('revalidatePath on one instance renews the page and its data on the other', async () => {
+  for (const { path } of await outdatedPages()) {
+    await revalidate(a, { path: path.split('?')[0] })
+    await shows(b, path, 2)
+  }
+})
+
+test('another service invalidates a route handler', async () => {
+  await until('the feed is cached', async () => (await visit(a, '/feed')).cache === 'HIT')
+  origin.values.set('feed', 2)
+  assert.equal(await shown(b, '/feed'), 1)
+  await cache.invalidateTags('feed')
+  assert.equal(await shown(b, '/feed'), 2)
+})
+
+test('a page of the pages router is renewed when its time has passed', async () => {
+  await shows(a, '/classic/timed', 1)
+  origin.values.set('timed', 2)
+  assert.equal(await shown(b, '/classic/timed'), 1)
+  await shows(b, '/classic/timed', 2)
+  assert.equal(await shown(a, '/classic/timed'), 2)
+})
+
+test('a page of the build is served, and an unknown one is not found', async () => {
+  for (const path of ['/fixed/built', '/cached/built']) assert.equal(await shown(b, path), 1)
+  for (const path of ['/fixed/unknown', '/unknown']) assert.equal((await fetch(b.url + path)).status, 404)
+})
+
+test('the page that replaces a shell is shared', async () => {
+  const keys = () => cache.keys('next:page:*/shell/late')
+  await until('the page is stored', async () => (await shown(a, '/shell/late')) && (await keys()).length > 0)
+  assert.equal((await visit(b, '/shell/late')).cache, 'HIT')
+})
+
+test('a page that joins a call from before an invalidation is not kept', async () => {
+  let release
+  origin.held.set('joined', new Promise((resolve) => (release = resolve)))
+  const first = shown(a, '/cached/joined-1')
+  await until('the call has read its data', () => origin.loads.has('joined'))
+  origin.values.set('joined', 2)
+  await updateTag(b, 'joined')
+  const second = shown(a, '/cached/joined-2')
+  // Gives the second page time to join. If it is late, it reads the new value.
+  await outdatedPages([a])
+  release()
+  await Promise.all([first, second])
+  assert.equal(await shown(b, '/cached/joined-2'), 2)
+})
+
+test('an invalidation during a render leaves no old result', async () => {
+  for (const kind of KINDS) {
+    const name = `name${++names}`
+    let release
+    origin.held.set(name, new Promise((resolve) => (release = resolve)))
+    const rendered = shown(a, kind + name)
+    await until('the render has read its data', () => origin.loads.has(name))
+    origin.values.set(name, 2)
+    await updateTag(b, name)
+    release()
+    await rendered
+    assert.equal(await shown(b, kind + name), 2, kind)
+    await shows(a, kind + name, 2)
+  }
+})
+
+test('20,000 invalidations of other tags cost no hit', async () => {
+  const pages = (await Promise.all(Array.from({ length: 10 }, () => outdatedPages()))).flat()
+  const last = await outdatedPage('/cached/')
+  for (let portion = 0; portion < 40; portion++) {
+    const tags = Array.from({ length: 500 }, (_, i) => `other:${portion}:${i}`)
+    await revalidate(a, { tags, profile: { expire: 0 } })
+  }
+  await updateTag(a, last.name)
+  await shows(b, last.path, 2)
+  for (const { path } of pages) assert.equal(await shown(b, path), 1, path)
+})
+
+test('a new build serves no page of the old one, and its invalidations reach both', async () => {
+  await build('two', origin)
+  const pages = await Promise.all(KINDS.slice(0, 3).map((kind) => outdatedPage(kind)))
+  const next = await startInstance('two', origin)
+  for (const { path } of pages) {
+    const { html, value } = await visit(next, path)
+    assert.match(html, /data-release="two"/)
+    // The result of `fetch` outlives a build.
+    assert.equal(value, path.startsWith('/fetched') ? 1 : 2, path)
+    assert.match((await visit(a, path)).html, /data-release="one"/)
+  }
+  for (const { name, path } of await outdatedPages([a, next])) {
+    await updateTag(next, name)
+    assert.deepEqual([await shown(a, path), await shown(next, path)], [2, 2], path)
+  }
+  assert.doesNotMatch(next.output, /error/i)
+  await kill(next)
+})
+
+test('a killed node fails no request and loses no invalidation', async () => {
+  const pages = await outdatedPages()
+  // Every hit needs this node.
+  const victim = nodes[await primaryOf('next:{start}:', addresses[0])]
+  let isOver = false
+  const visitors = [a, b].map(async (instance) => {
+    while (!isOver) for (const { path } of pages) assert.ok((await shown(instance, path)) >= 1)
+  })
+  const failover = async () => {
+    await kill(victim)
+    for (const { name } of pages) await updateTag(a, name)
+    for (const { path } of pages) await shows(b, path, 2)
+    await outdatedPages()
+  }
+  await Promise.all([...visitors, failover().finally(() => (isOver = true))])
+})
+
+test('pages render while the cluster is away, and an invalidation arrives when it is back', async () => {
+  const pages = await outdatedPages()
+  for (const node of nodes) node.kill('SIGSTOP')
+  for (const { name, path } of pages) {
+    assert.equal(await shown(b, path), 2, path)
+    await updateTag(a, name)
+  }
+  assert.match(a.output, /RINGCACHE_NEXT_INVALIDATION_DELAYED/)
+  assert.match(b.output, /RINGCACHE_NEXT_UNCACHED/)
+  for (const node of nodes) node.kill('SIGCONT')
+  for (const { path } of pages.slice(0, 2)) {
+    await until(`${path} is cached anew`, async () => {
+      const { value, cache } = await visit(b, path)
+      return value === 2 && cache === 'HIT'
+    })
+  }
+  assert.doesNotMatch(a.output + b.output, /⨯|Error:/)
+})

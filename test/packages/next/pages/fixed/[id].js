@@ -1,0 +1,3 @@
+export { default, getStaticProps } from '../classic/[id].js'
+
+export const getStaticPaths = () => ({ paths: ['/fixed/built'], fallback: false })

@@ -1,0 +1,247 @@
+/** The handlers for Next.js, called as Next.js calls them, on a simulated cluster. test/packages/next has the real one. */
+
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { connect } from '../../../src/index.ts'
+import { handlerOver } from '../../../src/integrations/next/handler.ts'
+import type { IncrementalValue } from '../../../src/integrations/next/incremental-cache.ts'
+import { UNCONFIRMED_MAX } from '../../../src/integrations/next/invalidations.ts'
+import type { UseCacheEntry } from '../../../src/integrations/next/use-cache.ts'
+import { createCacheHandler } from '../../../src/integrations/next.ts'
+import { SeededRandom } from '../../../src/kernel/random.ts'
+import { createTestCluster, type TestCluster } from '../../../src/testing/index.ts'
+
+const PAGE = { kind: 'APP_PAGE' }
+const LIFE = { cacheControl: { revalidate: false, expire: 3600 } } as const
+
+let cluster: TestCluster
+const run = <T>(promise: Promise<T>): Promise<T> => cluster.run(promise)
+
+function page(html: string, tags: readonly string[]) {
+  const segmentData = new Map([['/_tree', Buffer.from(html)]])
+  return { ...PAGE, html, segmentData, headers: { 'x-next-cache-tags': tags.join(',') } }
+}
+
+/** A process of the application. */
+async function instance(name: string) {
+  const cache = await cluster.connect({ timeout: '1s' }, name)
+  const host = cluster.clientHost(name)
+  const warnings: string[] = []
+  const Handler = handlerOver({
+    cache: async () => cache,
+    clock: host,
+    scheduler: host,
+    random: new SeededRandom(cluster.random.uint32()),
+    timeOriginMs: 0,
+    warn: (code) => warnings.push(code),
+    buildOf: async () => 'build',
+  })
+  const request = () => new Handler({ _requestHeaders: {} })
+  const get = (key: string) => run(request().get(key, PAGE))
+  /** Begins a render, and returns what ends it. */
+  const begin = async (key: string) => {
+    const handler = request()
+    await run(handler.get(key, PAGE))
+    return (value: IncrementalValue) => run(handler.set(key, value, LIFE))
+  }
+  const render = async (key: string, value: IncrementalValue) => (await begin(key))(value)
+  /** The same for 'use cache'. */
+  const beginCall = async (key: string) => {
+    await run(Handler.get(key, []))
+    const times = { timestamp: host.monotonicMs(), stale: 1, revalidate: 60, expire: Infinity }
+    return (text: string, tags: string[], changes: Partial<UseCacheEntry> = {}) =>
+      run(Handler.set(key, Promise.resolve({ ...times, tags, value: new Blob([text]).stream(), ...changes })))
+  }
+  const textOf = async (key: string, softTags: string[] = []) => {
+    const entry = await run(Handler.get(key, softTags))
+    return entry && new Response(entry.value).text()
+  }
+  return { Handler, cache, host, warnings, request, get, begin, render, beginCall, textOf }
+}
+
+describe('on a cluster', () => {
+  let a: Awaited<ReturnType<typeof instance>>
+  let b: typeof a
+
+  beforeEach(async () => {
+    cluster = await createTestCluster()
+    a = await instance('a')
+    b = await instance('b')
+  })
+  afterEach(() => cluster.close())
+
+  it('another instance gets a page with its buffers and lifetime, or that it was not found', async () => {
+    const key = `/${'long'.repeat(1000)}`
+    await a.render(key, page('one', ['t']))
+    await a.render('/missing', null)
+    expect(await b.get(key)).toMatchObject({ value: page('one', ['t']), ...LIFE })
+    expect(await b.get('/missing')).toMatchObject({ value: null })
+    await cluster.time.advance(1000)
+    expect(a.warnings).toEqual([])
+  })
+
+  it('each of 200 tags invalidates a page, also a long one', async () => {
+    const tags = [...Array.from({ length: 199 }, (_, i) => `t${i}`), 'x'.repeat(1024)]
+    for (const tag of ['t0', 't63', 't198', 'x'.repeat(1024)]) {
+      await a.render('/', page('one', tags))
+      expect(await a.get('/')).not.toBeNull()
+      await run(b.request().revalidateTag(tag))
+      expect(await a.get('/')).toBeNull()
+    }
+  })
+
+  it('a render that an invalidation has overtaken is not served, even if it ends last', async () => {
+    const endOld = await a.begin('/')
+    await run(b.request().revalidateTag('t'))
+    await a.render('/', page('new', ['t']))
+    await endOld(page('old', ['t']))
+    expect(await b.get('/')).toBeNull()
+
+    const endOldCall = await a.beginCall('k')
+    await run(b.Handler.updateTags(['u']))
+    await (await a.beginCall('k'))('new', ['u'])
+    await a.beginCall('k')
+    await endOldCall('old', ['u'])
+    expect(await b.textOf('k')).toBeUndefined()
+  })
+
+  it('a page is not stored if it may have joined a call from before an invalidation', async () => {
+    const endCall = await a.beginCall('k')
+    await run(b.Handler.updateTags(['t']))
+    const endPage = await a.begin('/')
+    await endCall('old', ['t'])
+    await endPage(page('old', ['t']))
+    expect(await b.get('/')).toBeNull()
+    await a.render('/', page('new', ['t']))
+    expect(await b.get('/')).not.toBeNull()
+  })
+
+  it('the loss of a start record is a miss, and a page leaves only one behind', async () => {
+    for (let i = 0; i < 3; i++) {
+      await run(b.Handler.updateTags(['t']))
+      await a.render('/', page('one', ['t']))
+    }
+    await cluster.time.advance(11_000)
+    expect(await run(a.cache.mdelete(a.cache.scan('next:{start}:*')))).toBe(1)
+    expect(await a.get('/')).toBeNull()
+  })
+
+  it('after an invalidation with a profile, results are stale until it expires', async () => {
+    const fetching = { kind: 'FETCH', tags: ['t'], revalidate: 0xfffffffe }
+    const handler = a.request()
+    await run(handler.get('f', fetching))
+    await run(handler.set('f', { kind: 'FETCH' }, { fetchCache: true, tags: ['t'] }))
+    await a.render('/', page('one', ['t']))
+    await (await a.beginCall('k'))('one', ['t'])
+    await run(b.Handler.updateTags(['t'], { expire: 2 }))
+
+    const ageMs = (entry: { lastModified: number } | null) =>
+      a.host.monotonicMs() - (entry?.lastModified ?? NaN)
+    expect(ageMs(await run(a.request().get('f', fetching)))).toBeGreaterThan(fetching.revalidate * 1000)
+    expect(await run(a.Handler.get('k', []))).toMatchObject({ revalidate: -1 })
+    const failing = a.request()
+    const stale = await run(failing.get('/', PAGE))
+    expect(stale).toMatchObject({ value: { html: 'one' }, cacheControl: { revalidate: 1, expire: 3600 } })
+    expect(ageMs(stale)).toBeGreaterThan(1000)
+    // What Next.js does when the render fails.
+    await run(failing.set('/', stale?.value ?? null, LIFE))
+
+    await cluster.time.advance(2000)
+    expect([await a.get('/'), await a.textOf('k')]).toEqual([null, undefined])
+  })
+
+  it('a slow renewal is stored although others keep reading the stale result', async () => {
+    await (await a.beginCall('k'))('old', ['t'])
+    await run(b.Handler.updateTags(['t'], { expire: Infinity }))
+    const end = await a.beginCall('k')
+    expect(await a.textOf('k')).toBe('old')
+    await end('new', ['t'])
+    expect(await run(b.Handler.get('k', []))).toMatchObject({ revalidate: 60, expire: Infinity })
+    expect(await b.textOf('k')).toBe('new')
+  })
+
+  it('a soft tag hides a result only from readers that name it', async () => {
+    await (await a.beginCall('k'))('one', [])
+    await run(b.Handler.updateTags(['_N_T_/a']))
+    expect([await a.textOf('k', ['_N_T_/a']), await a.textOf('k', ['_N_T_/b'])]).toEqual([undefined, 'one'])
+  })
+
+  it('a stream that fails stores nothing, and a read waits for one that is slow', async () => {
+    const failing = new ReadableStream({ pull: (controller) => controller.error(new Error('render')) })
+    await (await a.beginCall('k'))('', [], { value: failing })
+    expect(await a.textOf('k')).toBeUndefined()
+
+    const value = new ReadableStream<Uint8Array>({
+      start(controller) {
+        controller.enqueue(Buffer.from('sl'))
+        a.host.after(100, () => {
+          controller.enqueue(Buffer.from('ow'))
+          controller.close()
+        })
+      },
+    })
+    const entry = { value, tags: [], timestamp: a.host.monotonicMs(), stale: 1, revalidate: 1, expire: 9 }
+    void a.Handler.set('k', Promise.resolve(entry))
+    expect(await a.textOf('k')).toBe('slow')
+  })
+
+  it('a request waits only once for a cluster that is silent', async () => {
+    for (const node of cluster.nodes) cluster.killNode(node, { what: 'power' })
+    const beganMs = a.host.monotonicMs()
+    for (const key of ['/a', '/b', '/c']) await a.render(key, page('one', []))
+    expect(a.host.monotonicMs() - beganMs).toBeLessThan(1500)
+    expect(a.warnings).toEqual(['RINGCACHE_NEXT_UNCACHED'])
+  })
+
+  it.each([
+    { others: 0, unrelated: { value: { html: 'one' } } },
+    { others: UNCONFIRMED_MAX, unrelated: null },
+  ])('a failed invalidation of $others further tags is repeated', async ({ others, unrelated }) => {
+    await a.render('/', page('one', ['t']))
+    await a.render('/unrelated', page('one', ['u']))
+    const failure = vi.spyOn(a.cache, 'invalidateTags').mockRejectedValue(new Error('away'))
+    await run(a.Handler.updateTags(['t', ...Array.from({ length: others }, (_, i) => `other${i}`)]))
+    // A milder one does not replace it.
+    await run(a.Handler.updateTags(['t'], { expire: 60 }))
+    await cluster.time.advance(3000)
+    expect(a.warnings).toEqual(['RINGCACHE_NEXT_INVALIDATION_DELAYED'])
+    expect(await a.get('/')).toBeNull()
+    expect(await b.get('/')).not.toBeNull()
+
+    failure.mockRestore()
+    await cluster.time.advance(1100)
+    expect([await b.get('/'), await b.get('/unrelated')]).toMatchObject([null, unrelated])
+  })
+})
+
+describe('createCacheHandler', () => {
+  afterEach(() => vi.unstubAllEnvs())
+
+  /** Returns whether the page was cached already. */
+  async function visit(Handler: ReturnType<typeof createCacheHandler>, buildId: string): Promise<boolean> {
+    const handler = new Handler({ fs: { readFile: async () => buildId }, _requestHeaders: {} })
+    const found = await handler.get('/', PAGE)
+    await handler.set('/', page('one', []), LIFE)
+    return found !== null
+  }
+
+  it('keeps the pages of builds and of deployments apart', async () => {
+    await using cache = await connect({ embedded: true })
+    const hits = []
+    for (const buildId of ['one', 'one', 'two']) hits.push(await visit(createCacheHandler(cache), buildId))
+    vi.stubEnv('NEXT_DEPLOYMENT_ID', 'next')
+    hits.push(await visit(createCacheHandler(cache), 'one'))
+    expect(hits).toEqual([false, true, false, false])
+  })
+
+  it('caches within the process during a build', async () => {
+    await using cache = await connect({ embedded: true })
+    vi.stubEnv('NEXT_PHASE', 'phase-production-build')
+    const Handler = createCacheHandler(cache)
+    expect([await visit(Handler, ''), await visit(Handler, '')]).toEqual([false, true])
+    expect(await cache.keys()).toEqual([])
+  })
+
+  it('says what it needs', () => {
+    expect(() => createCacheHandler(undefined as never)).toThrow(/createCacheHandler needs a cache/)
+  })
+})
