@@ -28,7 +28,8 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
     constructor(context: HandlerContext) {
       const reads: Reads = readsOfRequests.get(context._requestHeaders) ?? new Map()
       readsOfRequests.set(context._requestHeaders, reads)
-      super({ results, ports, reads, build: () => buildOf(context) })
+      const isOnDemand = 'x-prerender-revalidate' in context._requestHeaders
+      super({ results, ports, reads, isOnDemand, build: () => buildOf(context) })
     }
   }
   return Object.assign(Handler, createUseCacheHandler(results, ports))

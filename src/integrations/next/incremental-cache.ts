@@ -62,6 +62,8 @@ export interface IncrementalCacheParts {
   readonly results: Results
   readonly ports: NextPorts
   readonly reads: Reads
+  /** The request comes from `res.revalidate`. */
+  readonly isOnDemand: boolean
   /** Undefined if it is unknown. */
   build(): Promise<string | undefined>
 }
@@ -78,6 +80,8 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const key = await this.#keyOf(nextKey, context.kind)
     if (key === undefined) return null
     const hit = await results.read<IncrementalEntry>(key, [
+      // The key is a tag, too: see `set`.
+      key,
       ...(context.tags ?? []),
       ...(context.softTags ?? []),
     ])
@@ -92,20 +96,27 @@ export class IncrementalCache implements IncrementalCacheHandler {
   }
 
   async set(nextKey: string, value: IncrementalValue, context: SetContext): Promise<void> {
+    const { results, isOnDemand } = this.#parts
+    const key = await this.#keyOf(nextKey, context.fetchCache === true ? 'FETCH' : value?.kind)
+    if (key === undefined) return
+    const isReplaced = await this.#replace(key, value, context)
+    // `res.revalidate` invalidates by writing. Unlike a write, an invalidation is repeated until it succeeds.
+    if (isOnDemand && !isReplaced) await results.invalidate([key], undefined)
+  }
+
+  async #replace(key: string, value: IncrementalValue, context: SetContext): Promise<boolean> {
     const { results, reads, ports } = this.#parts
     const { cacheControl } = context
     const header = value?.headers?.['x-next-cache-tags']
     const tags = typeof header === 'string' ? header.split(',') : (context.tags ?? [])
-    const key = await this.#keyOf(nextKey, context.fetchCache === true ? 'FETCH' : value?.kind)
-    if (key === undefined) return
     const read = reads.get(key)
     // After a failed render Next.js stores the stale value again. That does not undo its invalidation.
     const before = value !== null && read?.stale?.value === value ? read.stale : read
     const start = value?.kind === 'IMAGE' ? await results.begin() : before?.start
     // An on-demand revalidation fetches without reading. The next read will fetch once more.
-    if (start === undefined) return read === undefined ? results.remove(key) : undefined
+    if (start === undefined) return read === undefined ? results.remove(key) : false
     const entry = { lastModified: ports.timeOriginMs + ports.clock.monotonicMs(), value, cacheControl }
-    await results.write(key, start, { value: entry, tags }, cacheControl?.expire)
+    return results.write(key, start, { value: entry, tags }, cacheControl?.expire)
   }
 
   revalidateTag(tags: string | string[], durations?: Durations): Promise<void> {

@@ -58,6 +58,8 @@ export class Results {
   readonly #invalidations: Invalidations
   /** For each tag, when a result with it was last found to be outdated as soon as it was complete. */
   readonly #outdatedMs = new Recent<number>()
+  /** The calls of `checkShared` that are under way. */
+  readonly #checks = new Set<Promise<void>>()
   #pausedUntilMs = Number.NEGATIVE_INFINITY
   #quietUntilMs = Number.NEGATIVE_INFINITY
 
@@ -89,39 +91,56 @@ export class Results {
     })
   }
 
-  /** @param lifeSeconds undefined: as long as possible */
+  /**
+   * Returns whether the result was stored.
+   * @param lifeSeconds undefined: as long as possible
+   */
   async write<T>(
     key: string,
     start: Start,
     result: Result<T>,
     lifeSeconds: number | undefined,
-  ): Promise<void> {
+  ): Promise<boolean> {
     const ttl = Math.min(LIFE_MS_MAX, Math.ceil((lifeSeconds ?? Infinity) * 1000))
-    if (!(ttl > 0) || result.tags.some((tag) => (this.#outdatedMs.get(tag) ?? -1) > start.knownMs)) return
-    await this.#attempt(async (cache) => {
-      const [isKept, replaced] = await Promise.all([
-        cache.expire(start.key, ttl + REPLACED_MS),
+    await Promise.all(this.#checks)
+    if (!(ttl > 0) || result.tags.some((tag) => (this.#outdatedMs.get(tag) ?? -1) > start.knownMs))
+      return false
+    const isStored = await this.#attempt(async (cache) => {
+      const [record, replaced] = await Promise.all([
+        cache.get(start.key, { read: 'primary' }),
         cache.get<Stored<T>>(key),
       ])
-      if (!isKept) return
+      if (record === undefined) return false
       await cache.set(key, { ...result, start: start.key }, { ttl })
-      if (replaced !== undefined && replaced.start !== start.key)
-        await cache.expire(replaced.start, REPLACED_MS)
+      // Only now, or each request for a page that is too large would leave a record for as long as the page may live.
+      await Promise.all([
+        cache.expire(start.key, ttl + REPLACED_MS),
+        replaced !== undefined && replaced.start !== start.key && cache.expire(replaced.start, REPLACED_MS),
+      ])
+      return true
     })
+    return isStored === true
   }
 
   /**
    * For a result that Next.js also hands to renders that began after its own. If it was invalidated meanwhile, their start
    * records may be newer than the invalidation. So the renders under way that have one of its tags are not stored.
+   * Call it as soon as the result is complete: those renders do not wait for it, only their writes do.
    */
   async checkShared(start: Start, tags: readonly string[]): Promise<void> {
     if (tags.length === 0) return
-    if ((await this.#attempt((cache) => this.#freshness(cache, start.key, tags))) === 'fresh') return
-    for (const tag of tags) this.#outdatedMs.set(tag, this.#ports.clock.monotonicMs())
+    const check = this.#attempt((cache) => this.#freshness(cache, start.key, tags)).then((freshness) => {
+      if (freshness === 'fresh') return
+      for (const tag of tags) this.#outdatedMs.set(tag, this.#ports.clock.monotonicMs())
+    })
+    this.#checks.add(check)
+    await check
+    this.#checks.delete(check)
   }
 
-  async remove(key: string): Promise<void> {
-    await this.#attempt((cache) => cache.delete(key))
+  /** Returns whether the result is gone. */
+  async remove(key: string): Promise<boolean> {
+    return (await this.#attempt((cache) => cache.delete(key))) !== undefined
   }
 
   invalidate(tags: readonly string[], durations: Durations | undefined): Promise<void> {

@@ -55,8 +55,10 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
     if (rendered === undefined || start === undefined) return
     if (timeOriginMs + start.knownMs > rendered.value.timestamp) return
     starts.delete(key)
-    await results.write(key, start, rendered, rendered.value.expire)
-    await results.checkShared(start, rendered.tags)
+    await Promise.all([
+      results.write(key, start, rendered, rendered.value.expire),
+      results.checkShared(start, rendered.tags),
+    ])
   }
 
   return {

@@ -5,6 +5,7 @@ import { connect } from '../../../src/index.ts'
 import { handlerOver } from '../../../src/integrations/next/handler.ts'
 import type { IncrementalValue } from '../../../src/integrations/next/incremental-cache.ts'
 import { UNCONFIRMED_MAX } from '../../../src/integrations/next/invalidations.ts'
+import { RENDER_MS_MAX } from '../../../src/integrations/next/results.ts'
 import type { UseCacheEntry } from '../../../src/integrations/next/use-cache.ts'
 import { createCacheHandler } from '../../../src/integrations/next.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
@@ -113,6 +114,41 @@ describe('on a cluster', () => {
     expect(await b.get('/')).toBeNull()
     await a.render('/', page('new', ['t']))
     expect(await b.get('/')).not.toBeNull()
+  })
+
+  it('nor if it ends while that call is still being stored', async () => {
+    await run(a.Handler.get('k', []))
+    const timestamp = a.host.monotonicMs()
+    await run(b.Handler.updateTags(['t']))
+    const endPage = await a.begin('/')
+    const value = new ReadableStream<Uint8Array>({ start: (controller) => controller.close() })
+    const entry = { value, tags: ['t'], timestamp, stale: 1, revalidate: 60, expire: 60 }
+    const call = a.Handler.set('k', Promise.resolve(entry))
+    await new Promise((resolve) => setImmediate(resolve))
+    await endPage(page('old', ['t']))
+    await run(call)
+    expect(await b.get('/')).toBeNull()
+  })
+
+  it('a page that cannot be stored leaves no lasting start record', async () => {
+    const end = await a.begin('/')
+    vi.spyOn(a.cache, 'set').mockRejectedValue(new Error('too large'))
+    await end(page('one', []))
+    const [record = ''] = await run(a.cache.keys('next:{start}:*'))
+    expect(await run(a.cache.ttl(record))).toBeLessThanOrEqual(RENDER_MS_MAX)
+  })
+
+  it('res.revalidate removes the old page if it cannot store the new one', async () => {
+    await a.render('/', page('old', []))
+    const handler = new a.Handler({ _requestHeaders: { 'x-prerender-revalidate': 'secret' } })
+    await run(handler.get('/', PAGE))
+    const failures = [vi.spyOn(a.cache, 'set'), vi.spyOn(a.cache, 'invalidateTags')]
+    for (const failure of failures) failure.mockRejectedValueOnce(new Error('away'))
+    await run(handler.set('/', page('new', []), LIFE))
+    await cluster.time.advance(1100)
+    expect(await b.get('/')).toBeNull()
+    await b.render('/', page('new', []))
+    expect(await a.get('/')).toMatchObject({ value: { html: 'new' } })
   })
 
   it('the loss of a start record is a miss, and a page leaves only one behind', async () => {
