@@ -10,6 +10,7 @@ import type { CacheClient } from '../../src/client/cache-client.ts'
 import { connect } from '../../src/client/connect.ts'
 import { decodeHandle, encodeHandle } from '../../src/node/gateway/lock-calls.ts'
 import { codeOf, type OpenStream, type Reply, Stub, text } from '../support/grpc-stub.ts'
+import { MixedProcesses, THIS_RELEASE } from '../support/mixed-processes.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, until } from '../support/patience.ts'
 import { isFull } from '../support/test-size.ts'
@@ -298,6 +299,36 @@ describe('streams', () => {
     expect(replies.map(({ change }) => change?.key)).toEqual(keys)
   })
 
+  it.runIf(isFull)('give a quick and a paused watcher every change when a primary is killed', async () => {
+    await using processes = new MixedProcesses(FIRST_PORT + 10, 3, { replication: { partitions: 64 } })
+    const children = processes.ids.map((id) => processes.start(id, THIS_RELEASE))
+    await using writer = await connect({ ...PATIENT, nodes: processes.addresses })
+    await processes.safe()
+    const stub = new Stub(processes.addresses[0] as string)
+    onTestFinished(() => stub.close())
+    // Without a deadline the node gives each of its own calls 2 seconds.
+    using quick = await stub.open('Watch', { pattern: '*' }, Number.POSITIVE_INFINITY)
+    using paused = await stub.open('Watch', { pattern: '*' }, Number.POSITIVE_INFINITY)
+    const keysOf = async (stream: OpenStream, count: number): Promise<string[]> => {
+      const keys: string[] = []
+      while (keys.length < count) keys.push((await stream.next()).change?.key ?? 'a gap')
+      return keys.sort()
+    }
+    const before = Array.from({ length: 60 }, (_, i) => `before:${i}`).sort()
+    const after = Array.from({ length: 30 }, (_, i) => `after:${i}`).sort()
+    const first = keysOf(quick, before.length)
+    for (const key of before) await stub.call('Set', { key, value: { data: LARGE } })
+    expect(await first).toEqual(before)
+
+    children[2]?.kill('SIGKILL')
+    const [late, rest] = await Promise.all([
+      keysOf(paused, before.length + after.length),
+      keysOf(quick, after.length),
+      ...after.map((key) => writer.set(key, 1)),
+    ])
+    expect([late, rest]).toEqual([[...after, ...before], after])
+  })
+
   it('show only what the caller may read', async () => {
     const guest = stubWith(await tokenOf('guest'))
     using messages = await guest.open('Subscribe', { pattern: '*' })
@@ -308,6 +339,43 @@ describe('streams', () => {
       'open:{1}',
       'open:{1}',
     ])
+  })
+
+  it('carry nothing more of a name once its permission is withdrawn', async () => {
+    const admin = stubWith(await tokenOf('admin'), 'Admin')
+    const guest = stubWith(await tokenOf('guest'))
+    const rule = { pattern: 'lent:*', channels: ['lent:*'], permissions: ['read'], roles: ['guest'] }
+    const change = async (action: string, code: string): Promise<void> => {
+      await admin.call('ChangeAccess', { action, rule })
+      // Keys of all nodes, because each learns of the rule by itself.
+      for (let i = 0; i < 24; i++)
+        await expect.poll(() => codeOf(guest.call('Has', { key: `lent:{${i}}` }))).toBe(code)
+    }
+    await change('ALLOW', 'OK')
+    using messages = await guest.open('Subscribe', { pattern: '*' })
+    using changes = await guest.open('Watch', { pattern: '*:{2}' })
+    using channel = await guest.open('Subscribe', { channel: 'lent:{2}' })
+    using key = await guest.open('Watch', { key: 'lent:{2}' })
+    const write = (name: string, value: string): Promise<unknown> =>
+      Promise.all([cache.publish(name, value), cache.set(name, value)])
+    const nextValue = async (stream: OpenStream): Promise<string> => {
+      const { message, change } = (await readUntil(stream, ({ event }) => event !== 'gap')).at(-1)
+      return String((message ?? change).value.data)
+    }
+    await write('lent:{2}', 'before')
+    for (const stream of [messages, changes, channel, key]) expect(await nextValue(stream)).toBe('before')
+
+    await change('DENY', 'PERMISSION_DENIED')
+    const leaked: string[] = []
+    for (const stream of [channel, key])
+      nextValue(stream).then(
+        (value) => leaked.push(value),
+        () => {},
+      )
+    await write('lent:{2}', 'secret')
+    await write('open:{2}', 'after')
+    for (const stream of [messages, changes]) expect(await nextValue(stream)).toBe('after')
+    expect(leaked).toEqual([])
   })
 
   it('end when their token is revoked, and not those of another token of the same caller', async () => {

@@ -43,9 +43,9 @@ export class Stub {
   }
 
   /** Resolves with the first reply. */
-  async open(method: string, request: object): Promise<OpenStream> {
+  async open(method: string, request: object, timeoutMs: number = 10 * PATIENT.timeout): Promise<OpenStream> {
     const call: ClientReadableStream<Reply> = this.#client[method](request, this.#metadata, {
-      deadline: Date.now() + 10 * PATIENT.timeout,
+      deadline: Date.now() + timeoutMs,
     })
     // It can end while nobody reads.
     call.on('error', () => {})

@@ -8,9 +8,11 @@
 import type { CacheClient } from '../../client/cache-client.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { CallOptions } from '../../client/options/client-options.ts'
-import type { Change } from '../../client/watching/watch.ts'
-import { invalidArgument } from '../../kernel/errors.ts'
+import type { Change, KeyPattern, Watch } from '../../client/watching/watch.ts'
+import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
+import { invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
+import { sleep } from '../../kernel/sleep.ts'
 import type { ValueMessage } from '../../wire/cache-service.ts'
 import type { ChangeTypeName, StreamRequests, WatchReply } from '../../wire/cache-streams.ts'
 import type { Outbox } from './outbox.ts'
@@ -34,6 +36,8 @@ type Feeds = {
 }
 
 export const FEEDS: Feeds = { subscribe, watch }
+
+const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
 
 const CHANGE_TYPES: Readonly<Record<Exclude<Change['type'], 'missed'>, ChangeTypeName>> = {
   set: 'CHANGE_SET',
@@ -76,10 +80,10 @@ async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts)
 async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promise<void> {
   const { client, outbox, options, scheduler } = ports
   const name = nameOf(request.key, request.pattern, 'Watch needs a key or a pattern')
-  let from = request.cursor
-  while (options.signal?.aborted !== true) {
-    const changes = await client.watch(name, from === '' ? options : { ...options, from })
-    outbox.start({ started: {}, cursor: changes.cursor })
+  const from = request.cursor
+  let changes = await client.watch(name, from === '' ? options : { ...options, from })
+  outbox.start({ started: {}, cursor: changes.cursor })
+  for (;;) {
     let isPausing = false
     for await (const change of changes) {
       const bytes =
@@ -90,8 +94,22 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
       // After the rest of the nodes' answers, because a cursor inside an atomic group would repeat a part of it.
       scheduler.endOfTurn(() => void changes.close())
     }
-    from = changes.cursor
     await outbox.emptied()
+    if (options.signal?.aborted === true) return
+    changes = await resume(name, changes.cursor, ports)
+  }
+}
+
+/** A stream that has started outlasts a failover, also one that takes longer than the timeout of a call. */
+async function resume(name: string | KeyPattern, from: string, ports: FeedPorts): Promise<Watch<RawValue>> {
+  const { client, options, scheduler } = ports
+  for (let retries = 0; ; retries++) {
+    try {
+      return await client.watch(name, { ...options, from })
+    } catch (error) {
+      if (!toCacheError(error).retryable) throw error
+      await sleep(scheduler, backoffMs(RETRY, retries), options.signal)
+    }
   }
 }
 

@@ -1,0 +1,37 @@
+import { expect, it } from 'vitest'
+import { systemScheduler } from '../../../src/adapters/system/scheduler.ts'
+import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
+import { Outbox } from '../../../src/node/gateway/outbox.ts'
+import { FEEDS, type FeedPorts } from '../../../src/node/gateway/stream-feeds.ts'
+
+/** Feeds from a client whose watches fail with these codes, or else end at once, as in a pause. */
+async function feed(outcomes: (ErrorCode | 'pause')[]): Promise<{ code: unknown; cursors: unknown[] }> {
+  const cursors: unknown[] = []
+  const watch = async (_: unknown, { from }: { from?: string }): Promise<object> => {
+    const outcome = outcomes[cursors.push(from) - 1] ?? 'INTERNAL'
+    if (outcome !== 'pause') throw new CacheError(outcome, 'it failed')
+    return Object.assign([], { cursor: 'paused' })
+  }
+  const ports: FeedPorts = {
+    // The feed of a watch uses no other method.
+    client: { watch } as unknown as FeedPorts['client'],
+    outbox: new Outbox((_, sent) => sent(), { bytes: 0 }),
+    options: {},
+    ended: new Promise(() => {}),
+    scheduler: systemScheduler,
+    valueBytesMax: 1024,
+  }
+  const request = { region: '', key: 'k', cursor: '', acceptLz4: false }
+  return { code: await FEEDS.watch(request, ports).catch((error: CacheError) => error.code), cursors }
+}
+
+it('a paused watch waits for a failover, and ends with an error that does not pass', async () => {
+  expect(await feed(['pause', 'TIMEOUT', 'UNAVAILABLE', 'PERMISSION_DENIED'])).toEqual({
+    code: 'PERMISSION_DENIED',
+    cursors: [undefined, 'paused', 'paused', 'paused'],
+  })
+})
+
+it('a watch that cannot begin fails at once', async () => {
+  expect(await feed(['TIMEOUT'])).toEqual({ code: 'TIMEOUT', cursors: [undefined] })
+})
