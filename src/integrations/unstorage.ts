@@ -103,6 +103,7 @@ export function unstorageDriver(options: UnstorageDriverOptions): UnstorageDrive
   }
 }
 
+/** @alias */
 // biome-ignore lint/style/noDefaultExport: Nitro imports a driver as the default export of its module.
 export default unstorageDriver
 

@@ -1,6 +1,8 @@
 /** Joins both handlers in one class, and keeps what outlives a request. */
 
+import { emptyShellOf } from './empty-shells.ts'
 import { IncrementalCache, type IncrementalCacheHandler, type Reads } from './incremental-cache.ts'
+import { PageReads } from './page-reads.ts'
 import type { HandlerContext, NextPorts } from './ports.ts'
 import { Results } from './results.ts'
 import { createUseCacheHandler, type UseCacheHandler } from './use-cache.ts'
@@ -13,6 +15,7 @@ export interface NextCacheHandler extends UseCacheHandler {
 export function handlerOver(ports: NextPorts): NextCacheHandler {
   const results = new Results(ports)
   const readsOfRequests = new WeakMap<object, Reads>()
+  const pageReads = new PageReads()
   let knownBuild: string | undefined
 
   async function buildOf(context: HandlerContext): Promise<string | undefined> {
@@ -28,8 +31,15 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
     constructor(context: HandlerContext) {
       const reads: Reads = readsOfRequests.get(context._requestHeaders) ?? new Map()
       readsOfRequests.set(context._requestHeaders, reads)
-      const isOnDemand = 'x-prerender-revalidate' in context._requestHeaders
-      super({ results, ports, reads, isOnDemand, build: () => buildOf(context) })
+      super({
+        results,
+        ports,
+        reads,
+        pageReads,
+        isOnDemand: 'x-prerender-revalidate' in context._requestHeaders,
+        build: () => buildOf(context),
+        emptyShell: (key) => emptyShellOf(context, key),
+      })
     }
   }
   return Object.assign(Handler, createUseCacheHandler(results, ports))

@@ -7,6 +7,7 @@
 
 import type { Durations } from './invalidations.ts'
 import { fitted } from './names.ts'
+import type { PageReads } from './page-reads.ts'
 import type { NextPorts } from './ports.ts'
 import type { Hit, Results, Start } from './results.ts'
 
@@ -62,21 +63,28 @@ export interface IncrementalCacheParts {
   readonly results: Results
   readonly ports: NextPorts
   readonly reads: Reads
+  readonly pageReads: PageReads
   /** The request comes from `res.revalidate`. */
   readonly isOnDemand: boolean
   /** Undefined if it is unknown. */
   build(): Promise<string | undefined>
+  emptyShell(key: string): Promise<IncrementalValue | undefined>
 }
 
 export class IncrementalCache implements IncrementalCacheHandler {
   readonly #parts: IncrementalCacheParts
+  readonly #firstPageRead: number
 
   constructor(parts: IncrementalCacheParts) {
     this.#parts = parts
+    this.#firstPageRead = parts.pageReads.end
   }
 
   async get(nextKey: string, context: GetContext): Promise<IncrementalEntry | null> {
-    const { results, reads } = this.#parts
+    const { results, reads, pageReads, ports, emptyShell } = this.#parts
+    const shell = context.kind === 'APP_PAGE' ? await emptyShell(nextKey) : undefined
+    if (shell !== undefined)
+      return { value: shell, lastModified: ports.timeOriginMs + ports.clock.monotonicMs() }
     const key = await this.#keyOf(nextKey, context.kind)
     if (key === undefined) return null
     const hit = await results.read<IncrementalEntry>(key, [
@@ -90,6 +98,7 @@ export class IncrementalCache implements IncrementalCacheHandler {
       const start = hit?.isStale === false ? hit.start : await results.begin()
       const stale = hit?.isStale === true ? { value: hit.value.value, start: hit.start } : undefined
       if (!reads.has(key)) reads.set(key, { start, stale })
+      if (context.kind === 'APP_PAGE') pageReads.add(key, start)
     }
     if (hit === undefined) return null
     return hit.isStale ? this.#aged(hit, context) : hit.value
@@ -105,11 +114,13 @@ export class IncrementalCache implements IncrementalCacheHandler {
   }
 
   async #replace(key: string, value: IncrementalValue, context: SetContext): Promise<boolean> {
-    const { results, reads, ports } = this.#parts
+    const { results, reads, pageReads, ports, isOnDemand } = this.#parts
     const { cacheControl } = context
     const header = value?.headers?.['x-next-cache-tags']
     const tags = typeof header === 'string' ? header.split(',') : (context.tags ?? [])
-    const read = reads.get(key)
+    const elsewhere =
+      isOnDemand || reads.has(key) ? undefined : pageReads.firstStart(key, this.#firstPageRead)
+    const read = elsewhere === undefined ? reads.get(key) : { start: elsewhere, stale: undefined }
     // After a failed render Next.js stores the stale value again. That does not undo its invalidation.
     const before = value !== null && read?.stale?.value === value ? read.stale : read
     const start = value?.kind === 'IMAGE' ? await results.begin() : before?.start

@@ -70,6 +70,34 @@ describe('on a cluster', () => {
   })
   afterEach(() => cluster.close())
 
+  it('a page that another handler of its request has read is stored, unless it was invalidated since', async () => {
+    for (const [key, isInvalidated] of [
+      ['/kept', false],
+      ['/outdated', true],
+    ] as const) {
+      const writer = a.request()
+      await a.get(key)
+      if (isInvalidated) await run(b.cache.invalidateTags('product'))
+      await a.get(key)
+      await run(writer.set(key, page('upgraded', ['product']), LIFE))
+      expect((await b.get(key)) === null).toBe(isInvalidated)
+    }
+  })
+
+  it('an empty shell comes from the build, without the data that the build had cached', async () => {
+    const files: Record<string, string> = {
+      'server/app/empty/[id].html': '',
+      'server/app/empty/[id].meta': JSON.stringify({ status: 200, postponed: '5:statedata' }),
+      'server/app/full/[id].html': '<html>',
+    }
+    const fs = { readFile: async (path: string) => files[path] ?? Promise.reject(new Error('ENOENT')) }
+    const handler = new a.Handler({ _requestHeaders: {}, fs, serverDistDir: 'server' })
+    const get = (path: string) => run(handler.get(`/route-cache/APP_PAGE/1f/$${path}`, PAGE))
+    expect((await get('/empty/[id]'))?.value).toMatchObject({ html: '', postponed: '5:statenull' })
+    expect(await get('/full/[id]')).toBeNull()
+    expect(await get('/page/[1]')).toBeNull()
+  })
+
   it('another instance gets a page with its buffers and lifetime, or that it was not found', async () => {
     const key = `/${'long'.repeat(1000)}`
     await a.render(key, page('one', ['t']))

@@ -1,12 +1,16 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { backgroundScheduler } from '../../../src/adapters/system/scheduler.ts'
 import { CacheSource } from '../../../src/integrations/cache-source.ts'
-import { unstorageDriver } from '../../../src/integrations/unstorage.ts'
+import defaultExport, { unstorageDriver } from '../../../src/integrations/unstorage.ts'
 import { shareCluster } from '../../support/client-on-cluster.ts'
 
 const open = shareCluster()
 
 describe('the unstorage driver', () => {
+  it('is the default export, which Nitro imports', () => {
+    expect(defaultExport).toBe(unstorageDriver)
+  })
+
   it('stores text and bytes under its base, and reads a miss as null', async () => {
     const { cache, run } = await open()
     const { setItem, setItemRaw, getItem, getItemRaw, hasItem, removeItem } = unstorageDriver({ cache })
