@@ -99,7 +99,7 @@ test.each(['copy', 'invalidate'] as const)(
 test.runIf(isFull)(
   'new releases and a rolling restart make no gap in pages of 2 to 60 kB and sessions',
   async () => {
-    const { eu, us, run, settle, deploy } = await farApart({ node: { partitionCount: 16 } })
+    const { eu, us, run, settle, deploy } = await farApart({ seed: 2, node: { partitionCount: 16 } })
     const { time } = eu.cluster
     const keys: string[] = []
     const page = (n: number) => Buffer.alloc(2000 + ((n * 7919) % 58_000), `page ${n}`)
