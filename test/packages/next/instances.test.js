@@ -197,7 +197,7 @@ test('20,000 invalidations of other tags cost no hit', async () => {
   }
   await updateTag(a, last.name)
   await shows(b, last.path, 2)
-  for (const { path } of pages) assert.equal(await shown(b, path), 1, path)
+  for (const { path } of pages) assert.equal(await shown(b, path), 1, `${path}\n${a.output}${b.output}`)
 })
 
 test('a new build serves no page of the old one, and its invalidations reach both', async () => {

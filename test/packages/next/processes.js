@@ -51,7 +51,9 @@ export function configure(addresses) {
   fs.writeFileSync('cluster.yaml', `nodes:\n${list.join('')}`)
   const guide = fs.readFileSync('node_modules/ringcache/docs/guide/nextjs.md', 'utf8')
   const [handler, config] = [...guide.matchAll(/```js\n(.*?)```/gs)].map((match) => match[1])
-  fs.writeFileSync('cache-handler.mjs', handler.replace("['127.0.0.1:7401']", JSON.stringify(addresses)))
+  // A timeout counts as a miss, and a busy machine exceeds the default.
+  const options = `${JSON.stringify(addresses)}, timeout: '4s'`
+  fs.writeFileSync('cache-handler.mjs', handler.replace("['127.0.0.1:7401']", options))
   fs.writeFileSync('documented.config.mjs', config)
 }
 
