@@ -29,7 +29,8 @@ interface Account {
 
 /** test/packages runs the examples of the integrations, with the libraries that they need; test/unit/warming its own. */
 const EXAMPLES = examples('ts').filter(
-  ({ name, code }) => !/from 'ringcache\/(?!testing|avro)/.test(code) && !name.startsWith('warming: '),
+  ({ name, code }) =>
+    !/(from|driver:) 'ringcache\/(?!testing|avro)/.test(code) && !name.startsWith('warming: '),
 )
 
 /** What the examples use without declaring it. */
