@@ -367,14 +367,14 @@ describe('streams', () => {
 
     await change('DENY', 'PERMISSION_DENIED')
     const leaked: string[] = []
-    for (const stream of [channel, key])
-      nextValue(stream).then(
-        (value) => leaked.push(value),
-        () => {},
-      )
+    nextValue(channel).then(
+      (value) => leaked.push(value),
+      () => {},
+    )
     await write('lent:{2}', 'secret')
     await write('open:{2}', 'after')
     for (const stream of [messages, changes]) expect(await nextValue(stream)).toBe('after')
+    expect(await codeOf(nextValue(key))).toBe('PERMISSION_DENIED')
     expect(leaked).toEqual([])
   })
 

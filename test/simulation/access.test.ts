@@ -1,6 +1,6 @@
 /** Rules of access, as clients meet them. */
 
-import { afterEach, describe, expect, it } from 'vitest'
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import type { CacheError } from '../../src/kernel/errors.ts'
 import { GuardedCluster } from '../support/guarded-cluster.ts'
@@ -125,5 +125,26 @@ describe('with rules', () => {
     ])
     await run(watch.close())
     await run(watched)
+  })
+
+  it('a watch that loses its permission warns once, and goes on once it is back', async () => {
+    guarded = await GuardedCluster.open({ seed: 6 })
+    const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
+    onTestFinished(() => warn.mockRestore())
+    const allow = (pattern: string) => guarded.allow({ pattern, permissions: ['read'], roles: ['web'] })
+    await allow('user:*')
+    const [admin, web] = [await guarded.connect('admin'), await guarded.connect('web')]
+    const changes = (await run(web.watch('user:1')))[Symbol.asyncIterator]()
+    await allow('order:*')
+    await guarded.cluster.time.advance(10_000)
+    expect(warn.mock.calls).toEqual([
+      [
+        expect.stringContaining('this caller has the roles web'),
+        { type: 'CacheWarning', code: 'RINGCACHE_WATCH_REFUSED' },
+      ],
+    ])
+    await allow('user:*')
+    await run(admin.set('user:1', 'Ada'))
+    expect((await run(changes.next())).value).toMatchObject({ type: 'set', value: 'Ada' })
   })
 })

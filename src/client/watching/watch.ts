@@ -9,7 +9,7 @@
  */
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
-import { toCacheError } from '../../kernel/errors.ts'
+import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { ChangeKind, type LogPosition, SectionState } from '../../wire/watching.ts'
@@ -93,8 +93,11 @@ export class OpenWatch implements Watch {
   #failures = 0
   #isLive = false
   #closed = false
+  #wasRefused = false
   /** Runs when it ends. */
   ended: (() => void) | undefined
+  /** Runs when a node first refuses it. It keeps asking, so it goes on once it is allowed again. */
+  refused: (error: CacheError) => void = warnOfRefusal
 
   /** @param from positions of an earlier watch. Where one is missing, changes are */
   constructor(
@@ -223,10 +226,14 @@ export class OpenWatch implements Watch {
       if (away.length > 0 || (sections.length === 0 && clock.nowMs() - begunMs < RETRY.firstMs))
         restMs = RETRY.firstMs
     } catch (error) {
-      const { code, node } = toCacheError(error)
+      const failure = toCacheError(error)
       // A client that was closed. It also closes its watches.
-      if (code === 'CLOSED' && node === undefined) await this.close()
+      if (failure.code === 'CLOSED' && failure.node === undefined) await this.close()
       if (this.#closed || scope !== this.#scope) return
+      if (failure.code === 'PERMISSION_DENIED' && !this.#wasRefused) {
+        this.#wasRefused = true
+        this.refused(failure)
+      }
       away = group.map(({ partition }) => partition)
       restMs = backoffMs(RETRY, this.#failures++, this.#services.random)
     }
@@ -326,6 +333,13 @@ const TYPES: Readonly<Record<number, 'set' | 'delete' | 'evict' | 'expire' | und
   [ChangeKind.deleted]: 'delete',
   [ChangeKind.evicted]: 'evict',
   [ChangeKind.expired]: 'expire',
+}
+
+function warnOfRefusal({ message }: CacheError): void {
+  process.emitWarning(`a watch reports no changes until its permission is back: ${message}`, {
+    type: 'CacheWarning',
+    code: 'RINGCACHE_WATCH_REFUSED',
+  })
 }
 
 /** A position that is in no log. The node says that changes are missing, and where to go on. */

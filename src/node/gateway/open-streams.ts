@@ -56,7 +56,8 @@ export class OpenStreams {
     try {
       await gateways.use(caller.identity, async (clients) => {
         const client = await clients(request.region)
-        await FEEDS[method](request, { client, outbox, options, ended, scheduler, valueBytesMax })
+        const fail = (error: CacheError): void => end.abort(error)
+        await FEEDS[method](request, { client, outbox, options, ended, fail, scheduler, valueBytesMax })
       })
     } catch (error) {
       end.abort(toCacheError(error))

@@ -8,9 +8,9 @@
 import type { CacheClient } from '../../client/cache-client.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { CallOptions } from '../../client/options/client-options.ts'
-import type { Change, KeyPattern, Watch } from '../../client/watching/watch.ts'
+import type { Change, KeyPattern, OpenWatch, Watch } from '../../client/watching/watch.ts'
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
-import { invalidArgument, toCacheError } from '../../kernel/errors.ts'
+import { type CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import type { ValueMessage } from '../../wire/cache-service.ts'
@@ -24,6 +24,8 @@ export interface FeedPorts {
   readonly options: CallOptions
   /** Resolves when the signal has fired. */
   readonly ended: Promise<void>
+  /** Ends the stream with this status. */
+  fail(error: CacheError): void
   readonly scheduler: Scheduler
   readonly valueBytesMax: number
 }
@@ -84,6 +86,7 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
   let changes = await client.watch(name, from === '' ? options : { ...options, from })
   outbox.start({ started: {}, cursor: changes.cursor })
   for (;;) {
+    ;(changes as OpenWatch).refused = ports.fail
     let isPausing = false
     for await (const change of changes) {
       const bytes =
