@@ -29,6 +29,7 @@ import type { AcceptorState } from './acceptor.ts'
 const DISK_KEY = 'node/disk'
 const RECORD_KEY = 'register/record'
 const SLOT_KEY = 'register/slot'
+const TRIAL_KEY = 'node/trial'
 const CHANGE_PREFIX = 'register/change/'
 const FORMAT = 1
 /** Changes that follow a whole record. */
@@ -112,6 +113,12 @@ export class ConsensusStore {
     this.#pending.set(RECORD_KEY, { key: RECORD_KEY, value: encode() })
     await this.#write([], options)
     await this.#dropChanges(topology.epoch)
+  }
+
+  /** Writes the bytes and removes them again. @throws CacheError if the disk does not take them. */
+  async tryWriting(value: Uint8Array): Promise<void> {
+    await this.#store.write([{ key: TRIAL_KEY, value }], { sync: true })
+    await this.#store.write([{ key: TRIAL_KEY, value: undefined }], { sync: true })
   }
 
   /** Has the next write remove the changes that the whole record of this epoch includes. */

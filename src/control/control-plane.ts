@@ -326,6 +326,11 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     return this.#consensus?.acceptedChanges ?? []
   }
 
+  /** @throws CacheError if the disk would not take a record of this size now */
+  async checkDisk(topology: Topology): Promise<void> {
+    await this.#store?.tryWriting(encodeTopology(topology, 'node'))
+  }
+
   refused(nodeId: string, reason: string): void {
     this.#ports.refused(nodeId, reason)
   }

@@ -1,6 +1,6 @@
 /** A cluster that has lost the majority of its voters: what it reports, and how an operator gets it back. */
 
-import { afterEach, describe, expect, it, onTestFinished } from 'vitest'
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import { AdminService } from '../../src/node/admin/admin-service.ts'
 import type { NodeCore } from '../../src/node/node-core.ts'
@@ -227,10 +227,34 @@ describe('a forced recovery', () => {
     expect([core(1).failure, core(2).failure]).toEqual([undefined, undefined])
   })
 
+  it.each([1, 2])(
+    'is refused while the disk of survivor %i is full, and loses none of its entries',
+    async (full) => {
+      await start({ nodes: 5, node: { replicationFactor: 5 } })
+      await lose(3, 4, 5)
+      node(full).disk.full = true
+      await expect(force(1)).rejects.toMatchObject({
+        code: 'STORAGE_FAILED',
+        message: expect.stringMatching(`node-${full} cannot write .* the disk is full`),
+      })
+      await cluster.time.advance(3000)
+      expect([core(1).failure, core(2).failure]).toEqual([undefined, undefined])
+      node(full).disk.full = false
+      await cluster.time.advance(3000)
+      expect(await force(1)).toMatchObject({ survivors: ['node-1', 'node-2'], fromMemory: 8 })
+      expect(await values()).toEqual(KEYS.map(() => 'a'))
+    },
+  )
+
   it('changes nothing at the other survivors if its record cannot be written', async () => {
     await start({ nodes: 5 })
     await lose(3, 4, 5)
-    node(1).disk.full = true
+    const { lineage } = core(1).control
+    const commit = lineage.commit.bind(lineage)
+    vi.spyOn(lineage, 'commit').mockImplementation((id) => {
+      node(1).disk.full = true
+      return commit(id)
+    })
     await expect(force(1)).rejects.toThrow()
     await cluster.time.advance(10_000)
     expect(core(1).failure).toBeDefined()
@@ -248,6 +272,12 @@ it.runIf(isFull).each([100_000_050, 100_000_055])(
     expect(coverage.forced).toBe(1)
   },
 )
+
+it('seed 200200175: a survivor exited, because its disk did not take the forced record', async () => {
+  const { violations, coverage } = await simulate(200_200_175)
+  expect(violations).toEqual([])
+  expect(coverage).toMatchObject({ forced: 1, failedSyncs: 2 })
+})
 
 it('a replacement that has not joined does not hold a forced recovery up', async () => {
   const cluster = await createTestCluster({ nodes: 3 })

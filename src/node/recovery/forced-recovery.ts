@@ -2,7 +2,8 @@
  * Recovers a cluster whose majority is lost, from the nodes that still answer (docs/internals/replication.md, "Forced
  * recovery"). The node that the operator asks does three things:
  *
- * 1. It asks every node of its record where its copies end, and chooses the longest log of each partition.
+ * 1. It asks every node of its record where its copies end, and chooses the longest log of each partition. Each that
+ *    answers tries its disk, because a node that fails to write the new record stops, and loses the copies in its memory.
  * 2. It has every node that answered prepare the new record. If one fails to, nothing has changed.
  * 3. It takes the record. The others follow when they next greet it (control/recovery/lineage.ts).
  */
@@ -46,6 +47,7 @@ interface Question {
 }
 
 const SURVEY = 'recovery.survey'
+const CHECK = 'recovery.check'
 const PREPARE = 'recovery.prepare'
 /** Partitions per answer, so that it fits a call between nodes. */
 const PAGE = 4096
@@ -60,6 +62,7 @@ export class ForcedRecovery implements RecoveryApi {
     this.#ports = ports
     // The casts hold because only `forceRecovery` of an admitted node sends these topics.
     node.control.calls.serve(SURVEY, async (question) => this.#report(question as Question))
+    node.control.calls.serve(CHECK, () => this.#checkDisk())
     node.control.calls.serve(PREPARE, async (plan) => this.#prepare(plan as RecoveryPlan))
   }
 
@@ -74,6 +77,8 @@ export class ForcedRecovery implements RecoveryApi {
     const { heirs, counts } = bestCopies(reports.map(({ copies }) => copies))
     const survivors = reports.map(({ node }): string => node.nodeId)
     const reply = { survivors, lost: [...names].filter((name) => !survivors.includes(name)), ...counts }
+    // A round of its own: after a refusal in the next one, the other survivors would refuse each attempt for a while.
+    await Promise.all(survivors.map((nodeId) => control.calls.call(nodeId, CHECK, {}, CALL)))
     if (dryRun) return reply
     const plan: RecoveryPlan = {
       epoch: topology.epoch,
@@ -149,6 +154,17 @@ export class ForcedRecovery implements RecoveryApi {
       .map((_, i) => copyOf(replicator.replica(from + i), loaded.get(from + i)))
     const settings = acceptedSettings(control.acceptedChanges())
     return { node: control.ownRecord(topology), hasMajority: control.hasMajority, settings, copies }
+  }
+
+  async #checkDisk(): Promise<object> {
+    const { admin, control, options } = this.#node
+    await control.checkDisk(requireTopology(admin)).catch((error: unknown) => {
+      throw new CacheError(
+        'STORAGE_FAILED',
+        `${options.nodeId} cannot write to its data directory, so nothing was changed. Free some space while the node keeps running, and try again. Cause: ${toCacheError(error).message}`,
+      )
+    })
+    return {}
   }
 
   #prepare(plan: RecoveryPlan): object {
