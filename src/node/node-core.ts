@@ -237,6 +237,7 @@ export class NodeCore implements NodeContext {
   drain(): boolean {
     if (this.#state === 'running') this.#state = 'draining'
     this.modules.drain()
+    this.#plane?.endWaits()
     return this.#clients.all().every((session) => session.isSettled)
   }
 

@@ -7,7 +7,8 @@
  * ```
  * A node with snapshots writes one while it still serves, and the later changes once it accepts no new work. All
  * clients wait while the node drains, so a single write without its quorum must not delay it. After `DRAIN_MS` such a
- * write is aborted, and its client repeats it, with its operation id, at the new primary.
+ * write is aborted, and its client repeats it, with its operation id, at the new primary. Requests that wait for other
+ * clients, as for a lock, are ended at once.
  */
 
 import type { Clock } from '../kernel/clock.ts'

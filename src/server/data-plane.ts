@@ -278,6 +278,14 @@ export class DataPlane {
     return this.#isBusy
   }
 
+  /** Ends the requests that wait for another client. A node that stops accepts nothing that would end them. */
+  endWaits(): void {
+    this.replicator.locks.endWaits()
+    this.replicator.fillLeases.endWaits()
+    this.watches.endWaits()
+    this.sites.endWaits()
+  }
+
   close(): void {
     this.#closed = true
     this.#maintenance.cancel()

@@ -138,6 +138,11 @@ export class Watches {
     this.#looks.wake()
   }
 
+  /** Has the next look answer all who wait. */
+  endWaits(): void {
+    for (const { answer } of this.#waiting) answer.deadlineMs = Number.NEGATIVE_INFINITY
+  }
+
   close(): void {
     this.#looks.cancel()
   }

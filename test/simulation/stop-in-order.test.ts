@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import { compareVersions, type Version } from '../../src/kernel/ids.ts'
+import { sleep } from '../../src/kernel/sleep.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
 import { sized } from '../support/test-size.ts'
 
@@ -88,6 +89,32 @@ async function expectNothingLost(cache: Cache, load: Load): Promise<void> {
   }
 }
 
+/** Each makes `other` wait, and returns a function that ends the wait and checks its result. */
+const WAITS: Record<string, (key: string, cache: Cache, other: Cache) => Promise<() => Promise<void>>> = {
+  async 'a lock'(key, cache, other) {
+    const held = await cache.lock(key)
+    const next = other.lock(key)
+    return async () => {
+      await held.release()
+      expect((await next).fencingToken).toBeGreaterThan(held.fencingToken)
+    }
+  },
+  async 'a change'(key, cache, other) {
+    const next = (await other.watch(key))[Symbol.asyncIterator]().next()
+    return async () => {
+      await cache.set(key, 1)
+      expect((await next).value).toMatchObject({ type: 'set', key })
+    }
+  },
+  async 'a load'(key, cache, other) {
+    const slowly = () => sleep(cluster.time, 3000).then(() => key)
+    const first = cache.getOrSet(key, slowly)
+    await sleep(cluster.time, 50)
+    const second = other.getOrSet(key, slowly)
+    return async () => expect([await first, await second]).toEqual([key, key])
+  },
+}
+
 describe('an orderly stop of a node', () => {
   it.each(sized([1], [1, 2, 3, 4]))(
     'shows nothing to clients but a moment, node after node (seed %i)',
@@ -111,6 +138,21 @@ describe('an orderly stop of a node', () => {
       await expectNothingLost(cache, load)
     },
   )
+
+  it.each(Object.entries(WAITS))('is not held up by clients that wait for %s', async (_, begin) => {
+    cluster = await createTestCluster({ nodes: 3, seed: 6 })
+    const [cache, other] = [await cluster.connect({ timeout: 5000 }), await cluster.connect({}, 'other')]
+    // Enough to have some at each node.
+    const keys = Array.from({ length: 20 }, (_, i) => `awaited-${i}`)
+    const ends = await cluster.run(Promise.all(keys.map((key) => begin(key, cache, other))))
+    const load = new Load(cache)
+    await cluster.time.advance(100)
+    await cluster.run(cluster.stopNode(cluster.nodes[0] as TestNode))
+    await cluster.run(load.stop())
+    expect(load.worstMs).toBeLessThan(400)
+    await cluster.run(Promise.all(ends.map((end) => end())))
+    await expectNothingLost(cache, load)
+  })
 
   it('answers writes that reach their replicas late', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 5, node: { replicaTimeoutMs: 60_000 } })

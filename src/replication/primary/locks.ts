@@ -240,6 +240,13 @@ export class Locks {
     return this.#contended.size > 0
   }
 
+  /** Tells all who wait to ask again. */
+  endWaits(): void {
+    for (const lock of this.#contended)
+      for (const outcome of this.#count(lock, () => lock.expire(Number.POSITIVE_INFINITY)))
+        answerAgain(outcome)
+  }
+
   /** Removes locks that are over and that nobody wants. To be called every quarter of a second. */
   tick(): void {
     if (this.#size === 0) return

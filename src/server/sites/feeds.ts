@@ -109,6 +109,13 @@ export class Feeds {
     this.#looks.wake()
   }
 
+  /** Answers all who wait. No further request will say that a copy was delivered. */
+  endWaits(): void {
+    for (const feed of this.#feeds.splice(0)) this.#answers(feed, true)
+    for (const { answer } of this.#copies.splice(0))
+      answer.fail(new CacheError('NOT_PRIMARY', 'the partition is moving to another node'))
+  }
+
   close(): void {
     this.#looks.cancel()
   }

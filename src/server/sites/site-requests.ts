@@ -82,6 +82,10 @@ export class SiteRequests {
     }
   }
 
+  endWaits(): void {
+    this.#feeds.endWaits()
+  }
+
   close(): void {
     this.#feeds.close()
   }

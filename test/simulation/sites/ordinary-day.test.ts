@@ -142,6 +142,17 @@ test.runIf(isFull)(
   },
 )
 
+test('a synchronizer that waits for changes does not hold up the stop of a node', async () => {
+  const { eu, run, settle } = await linkedSites(['eu', 'us'])
+  const { time, nodes } = eu.cluster
+  await settle()
+  await run(eu.cache.mset(Array.from({ length: 40 }, (_, n) => [`k${n}`, n] as const)))
+  await time.advance(100)
+  const begunMs = time.monotonicMs()
+  await eu.cluster.waitFor(() => nodes[0]?.core?.drain() === true)
+  expect(time.monotonicMs() - begunMs).toBeLessThan(50)
+})
+
 test('a full region takes arriving values, and its evictions stay in their site', async () => {
   const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
     cluster: { regions: [{ maxEntries: 50 }] },

@@ -247,6 +247,12 @@ export class FillLeases {
       for (const [hash, lease] of leases) if (lease.holder === holder) this.#end(partition, hash, lease)
   }
 
+  /** Tells all who wait to ask again. */
+  endWaits(): void {
+    for (const leases of this.#leases.values())
+      for (const { waiting } of leases.values()) answerLate(waiting, Number.POSITIVE_INFINITY)
+  }
+
   /** Ends what is over, and answers those who have waited long enough. @returns whether any lease is left */
   expire(): boolean {
     const nowMs = this.#clock.monotonicMs()
