@@ -18,6 +18,7 @@ async function feed(outcomes: (ErrorCode | 'pause')[]): Promise<{ code: unknown;
     outbox: new Outbox((_, sent) => sent(), { bytes: 0 }),
     options: {},
     ended: new Promise(() => {}),
+    fail: () => {},
     scheduler: systemScheduler,
     valueBytesMax: 1024,
   }
