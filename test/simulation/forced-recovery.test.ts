@@ -264,7 +264,8 @@ describe('a forced recovery', () => {
   })
 })
 
-it.runIf(isFull).each([100_000_050, 100_000_055])(
+// In the last one, partitions continue from a learner that is whole.
+it.runIf(isFull).each([100_000_050, 100_000_055, 200_206_665])(
   'seed %i keeps every invariant across a forced recovery',
   async (seed) => {
     const { violations, coverage } = await simulate(seed)
