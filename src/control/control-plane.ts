@@ -50,6 +50,7 @@ import { ControlSession, type ControlSessionHandler } from './links/control-sess
 import { NodeCalls } from './node-calls.ts'
 import { failureTimes, type NodeOptions, ownAddress, ownLevels } from './node-options.ts'
 import { ProposalForwarder } from './proposal-forwarder.ts'
+import { isSetting } from './recovery/forced-record.ts'
 import { Lineage, lineageOf } from './recovery/lineage.ts'
 import { SnapshotPositions } from './snapshot-positions.ts'
 import { TopologyFeed } from './topology-feed.ts'
@@ -553,7 +554,9 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     this.#bootstrap?.stop()
     if (!isKept) {
       const encode = (): Uint8Array => this.#topologyLog.encoded
-      this.#store?.saveRecord(topology, encode, { sync: false }).catch((error: unknown) => {
+      // Settings must outlast a power loss on a node that has not voted for them: it may be the only survivor.
+      const sync = last === undefined || last.changes.some(isSetting)
+      this.#store?.saveRecord(topology, encode, { sync }).catch((error: unknown) => {
         log.error('the topology could not be stored', { reason: toCacheError(error).message })
       })
     }

@@ -2,6 +2,7 @@
 
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
+import { DEFAULT_REGION } from '../../src/control/node-options.ts'
 import { AdminService } from '../../src/node/admin/admin-service.ts'
 import type { NodeCore } from '../../src/node/node-core.ts'
 import {
@@ -138,6 +139,26 @@ describe('a forced recovery', () => {
     expect(core(1).control.topology?.security?.revoked).toHaveLength(1)
   })
 
+  it('keeps a region and a revocation at a survivor that has no vote and has lost power', async () => {
+    await start({ nodes: 4 })
+    const voters = core(1).control.topology?.voters.map(({ nodeId }) => nodeId)
+    expect(voters).not.toContain('node-4')
+    const region = {
+      kind: 'RegionCreated',
+      region: { ...DEFAULT_REGION, name: 'late', group: 'default' },
+    } as const
+    const revoked = { kind: 'CredentialRevoked', revocation: { id: 'old', untilMs: 0 }, nowMs: 0 } as const
+    await cluster.run(core(1).admin.propose([region, revoked]))
+    await cluster.time.advance(500)
+    node(4).disk.crash(0)
+    await lose(1, 2, 3, 4)
+    cluster.startNode(node(4))
+    await cluster.time.advance(4000)
+    await force(4)
+    expect(core(4).control.topology?.regions.map(({ name }) => name)).toContain('late')
+    expect(core(4).control.topology?.security?.revoked).toHaveLength(1)
+  })
+
   it('works in the middle of an upgrade, but only on survivors of this release', async () => {
     await start({
       nodes: 5,
@@ -264,8 +285,8 @@ describe('a forced recovery', () => {
   })
 })
 
-// In the last one, partitions continue from a learner that is whole.
-it.runIf(isFull).each([100_000_050, 100_000_055, 200_206_665])(
+// 200,206,665: partitions continued from a whole learner. 200,208,500: a survivor without a vote had forgotten a region.
+it.runIf(isFull).each([100_000_050, 100_000_055, 200_206_665, 200_208_500])(
   'seed %i keeps every invariant across a forced recovery',
   async (seed) => {
     const { violations, coverage } = await simulate(seed)

@@ -35,17 +35,21 @@ const EPOCH_LEAP = 10_000_000
 /** Versions and fencing tokens begin with the partition epoch, which has 32 bits. */
 const PARTITION_EPOCH_LEAP = 100_000
 const EPOCH_DIGITS = 12
-/** The kinds of changes that set something for good, whichever nodes there are. */
 const SETTING = /^(Region|Group|AccessRules|Credential|Alert|Job(Defined|Altered|Dropped))/
 /** So that they fit a call between nodes. */
 const SETTINGS_BYTES_MAX = 64 * 1024
+
+/** Whether the change sets something for good, whichever nodes there are. */
+export function isSetting({ kind }: TopologyChange): boolean {
+  return SETTING.test(kind)
+}
 
 /**
  * The settings among the changes that a voter has accepted, in base64. They may have been decided and acknowledged: a
  * vote is on the disk before that, but the new record only some time after.
  */
 export function acceptedSettings(changes: readonly TopologyChange[]): string | undefined {
-  const settings = changes.filter(({ kind }) => SETTING.test(kind))
+  const settings = changes.filter(isSetting)
   const bytes = Buffer.from(encodeChanges(settings))
   return settings.length > 0 && bytes.length <= SETTINGS_BYTES_MAX ? bytes.toString('base64') : undefined
 }
