@@ -86,6 +86,7 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
   let changes = await client.watch(name, from === '' ? options : { ...options, from })
   outbox.start({ started: {}, cursor: changes.cursor })
   for (;;) {
+    // The client has no other kind of watch. The hook is not public, because applications get a warning instead.
     ;(changes as OpenWatch).refused = ports.fail
     let isPausing = false
     for await (const change of changes) {
