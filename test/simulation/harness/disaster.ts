@@ -123,6 +123,7 @@ class Disaster {
       }
       this.#isOver = true
       await this.#cluster.run(Promise.all(writers.map(({ done }) => done)), 60_000)
+      for (const node of this.#cluster.nodes) this.#kill(node)
       for (const node of this.#cluster.nodes) await this.#verify(node)
     } catch (error) {
       this.#log.violation(error instanceof Error ? (error.stack ?? error.message) : String(error))
@@ -303,7 +304,7 @@ class Disaster {
     key.written = [{ ...stood, doneMs: 0 }]
   }
 
-  /** Every snapshot that a process would list has to be good. The process is dead, or at rest. */
+  /** Every snapshot that a process would list has to be good. Skips a node that runs: its snapshots change. */
   async #verify(node: TestNode): Promise<void> {
     const { host, snapshotDisk } = node
     if (snapshotDisk === undefined || snapshotDisk.hangs) return
