@@ -48,6 +48,8 @@ export class ConsensusStore {
   #last: Topology | undefined
   /** Keys of the changes since the last whole record. */
   #changes: string[]
+  /** A write that had to be synced has failed, so the one that makes up for it is synced. */
+  #owesSync = false
 
   private constructor(
     store: DurableStore,
@@ -143,7 +145,14 @@ export class ConsensusStore {
   /** Writes the changes and all that is not confirmed yet. */
   async #write(changes: readonly DurableChange[], options: { readonly sync: boolean }): Promise<void> {
     const pending = [...this.#pending.values()]
-    await this.#store.write([...changes, ...pending], options)
+    const sync = options.sync || this.#owesSync
+    this.#owesSync = false
+    try {
+      await this.#store.write([...changes, ...pending], { sync })
+    } catch (error) {
+      this.#owesSync ||= sync && pending.length > 0
+      throw error
+    }
     for (const change of pending)
       if (this.#pending.get(change.key) === change) this.#pending.delete(change.key)
   }

@@ -1,5 +1,5 @@
 import fc from 'fast-check'
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { ConsensusStore } from '../../../src/consensus/consensus-store.ts'
 import type { DurableChange } from '../../../src/kernel/durable-store.ts'
 import type { Epoch } from '../../../src/kernel/ids.ts'
@@ -24,6 +24,24 @@ describe('what a node keeps of the register', () => {
     expect(second.diskId).toBe(first.diskId)
     expect(second.kept.acceptor).toEqual(state)
     expect(second.kept.topology).toEqual(topology)
+  })
+
+  it('syncs a record that had to be synced with the next write, if its own write failed', async () => {
+    const disk = new MemoryStore()
+    const store = await ConsensusStore.open(disk, new SeededRandom(1))
+    const write = vi.spyOn(disk, 'write').mockRejectedValueOnce(new Error('full'))
+    const save = (epoch: number, sync: boolean) => {
+      const topology = { ...makeTopology({ nodes: 3 }), epoch: epoch as Epoch }
+      return store.saveRecord(topology, () => encodeTopology(topology, 'node'), { sync })
+    }
+    await expect(save(1, true)).rejects.toThrow('full')
+    await save(2, false)
+    await save(3, false)
+    expect(write.mock.calls.map((call) => call.at(1))).toEqual([
+      { sync: true },
+      { sync: true },
+      { sync: false },
+    ])
   })
 
   it('holds no later slot without the record before it, though the write of that failed', async () => {
