@@ -322,7 +322,7 @@ export class Dispatcher {
       if (expiresAtMs !== 0) freshMs = Math.floor(expiresAtMs - engine.graceMs(entry) - nowMs)
       if (expiresAtMs !== 0 && freshMs < 1) return
     }
-    near.keep(replica, hash, requestId, entry, freshMs, isCoherent)
+    near.keep(replica, hash, requestId, entry, freshMs, isCoherent ? op.regionId : undefined)
   }
 
   /** What the operation finds: the entry of its key, or else the value of a write that is not flushed yet. */

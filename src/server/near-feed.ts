@@ -63,6 +63,8 @@ export class NearFeed implements Keeper {
   /** How many of them the client has acknowledged. */
   #acknowledged = 0
   #leaseUntilMs = Number.NEGATIVE_INFINITY
+  /** The coherent regions of which it has kept answers. */
+  readonly #leasedRegions = new Set<number>()
   /** Nothing more is written: the stream has ended, or the client was told to drop everything. */
   #isOver = false
   /** Until then it keeps no answers of coherent regions. */
@@ -83,7 +85,7 @@ export class NearFeed implements Keeper {
    * Notes that the client keeps the answer that is about to be written.
    * @param entry NO_ENTRY if there is none
    * @param freshMs 0: the entry does not expire
-   * @param isCoherent whether the region is
+   * @param coherentRegion the id of the region, if it is coherent
    */
   keep(
     replica: Replica,
@@ -91,12 +93,14 @@ export class NearFeed implements Keeper {
     requestId: number,
     entry: EntryIndex,
     freshMs: number,
-    isCoherent: boolean,
+    coherentRegion: number | undefined,
   ): void {
     const { clock, engine, kept, results } = this.#ports
+    const isCoherent = coherentRegion !== undefined
     if (this.#isOver || (isCoherent && clock.monotonicMs() < this.#lateUntilMs)) return
     const record = kept.keep(replica.partition, hash, this, entry >= 0, isCoherent)
     if (record === 0) return
+    if (isCoherent) this.#leasedRegions.add(coherentRegion)
     writeResult(results, requestId, Status.kept)
     writeKept(results, replica.partition, record, freshMs, isCoherent ? NEAR_LEASE_MS : 0)
     this.#writeTags(results, engine, entry)
@@ -153,6 +157,10 @@ export class NearFeed implements Keeper {
   get leaseUntilMs(): number {
     // Who was told to drop everything has done so.
     return this.#isOver && this.#acknowledged >= this.told ? Number.NEGATIVE_INFINITY : this.#leaseUntilMs
+  }
+
+  hasLease(regionId: number | undefined): boolean {
+    return regionId === undefined ? this.#leasedRegions.size > 0 : this.#leasedRegions.has(regionId)
   }
 
   get isOver(): boolean {

@@ -383,6 +383,29 @@ describe('a near cache of a coherent region', () => {
     expect(cluster.time.monotonicMs() - beganMs).toBeLessThan(100)
   })
 
+  it.each(['has no lease', 'has a lease and hangs'])(
+    'is not held up when another region is cleared at a client that %s',
+    async (state) => {
+      const regions = [{ coherent: true }, { name: 'plain' }]
+      cluster = await createTestCluster({ nodes: 3, seed: 25, node: { partitionCount: 1 }, regions })
+      const near = await cluster.connect({ nearCache: true })
+      const other = await cluster.connect({ nearCache: true }, 'other')
+      await run(other.set('a', 0))
+      await run(other.get('a'))
+      await run(other.region('plain').set('a', 1))
+      await run(near.region('plain').get('a'))
+      expect([other.peek('a'), near.region('plain').peek('a')]).toEqual([0, 1])
+      if (state !== 'has no lease') {
+        await run(near.get('b'))
+        cluster.clientHost('app').pause()
+      }
+      const beganMs = cluster.time.monotonicMs()
+      await run(other.region('plain').clear())
+      await run(other.set('a', 1))
+      expect(cluster.time.monotonicMs() - beganMs).toBeLessThan(100)
+    },
+  )
+
   it('goes on after its primary was killed, and never returns to an older value', async () => {
     const [near, other] = await coherent(22)
     await run(other.set('a', 1))

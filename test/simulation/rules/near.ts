@@ -46,6 +46,22 @@ function primaryOf({ nodes }: TestCluster): TestNode {
   return primary
 }
 
+function handOver(cluster: TestCluster): void {
+  const { control, dataPlane } = primaryOf(cluster).core ?? {}
+  if (dataPlane?.replicator.movePrimary(0, ((control?.self ?? 0) + 1) % 3) !== true)
+    throw new Error('no move')
+}
+
+/** Changes of the key `k`, with the tag `t`, of which clients are told for a whole partition. */
+const WHOLE_PARTITION: Record<string, (cache: Cache, cluster: TestCluster) => Promise<unknown>> = {
+  'a clear': (cache) => cache.clear(),
+  'a tag invalidation': (cache) => cache.invalidateTags('t'),
+  'a handover': (cache, cluster) => {
+    handOver(cluster)
+    return cache.set('k', 'new')
+  },
+}
+
 /** Reads for a while. @returns the last answer of the near cache */
 async function peekFor({ cluster, near: cache }: Bench, key: string, ms: number): Promise<unknown> {
   for (let left = ms; left > 0; left -= 20) {
@@ -221,6 +237,20 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
       return harm(cached.peek('k'))
     },
   ),
+  ...Object.entries(WHOLE_PARTITION).map(([what, change]) =>
+    near(
+      `${what} waits for a client whose stream broke`,
+      ['coherent-lease-outlasts-stream'],
+      {},
+      async (bench) => {
+        const { cluster, cached, others } = await coherent(bench, ['t'])
+        cluster.network.reset(primaryOf(cluster).nodeId, 'app')
+        await cluster.time.advance(50)
+        await cluster.run(change(others, cluster))
+        return harm(cached.peek('k'))
+      },
+    ),
+  ),
   near(
     'a new primary shows no write that was never told',
     ['coherent-takeover-waits', 'coherent-shown-when-told'],
@@ -237,20 +267,21 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
   ),
   near('a handover does not wait for leases', ['coherent-move-drops'], {}, async (bench) => {
     const { cluster, cached, others } = await coherent(bench)
-    const { control, dataPlane } = primaryOf(cluster).core ?? {}
     const startMs = cluster.time.monotonicMs()
-    if (dataPlane?.replicator.movePrimary(0, ((control?.self ?? 0) + 1) % 3) !== true)
-      throw new Error('no move')
+    handOver(cluster)
     await cluster.run(others.set('k', 'new'))
     return cluster.time.monotonicMs() - startMs > 400 ? 'writes stall' : harm(cached.peek('k'))
   }),
 ]
 
 /** Both clients on a key of the coherent region. The first keeps it. */
-async function coherent(bench: Bench): Promise<{ cluster: TestCluster; cached: Cache; others: Cache }> {
+async function coherent(
+  bench: Bench,
+  tags: string[] = [],
+): Promise<{ cluster: TestCluster; cached: Cache; others: Cache }> {
   const { cluster } = bench
   const [cached, others] = [bench.near.region('coherent'), bench.other.region('coherent')]
-  await cluster.run(others.set('k', 'old'))
+  await cluster.run(others.set('k', 'old', { tags }))
   await cluster.run(cached.get('k'))
   return { cluster, cached, others }
 }

@@ -9,7 +9,9 @@ function keeper(forgotten: number[]): Keeper {
   return {
     leaseUntilMs: 0,
     told: 0,
+    isOver: false,
     takesValues: false,
+    hasLease: () => false,
     changed: () => {},
     replaced: () => false,
     forgotten: (partition) => forgotten.push(partition),

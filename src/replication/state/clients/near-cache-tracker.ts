@@ -20,8 +20,12 @@ export interface Keeper extends Told {
   readonly leaseUntilMs: number
   /** Changes that were written to its stream. */
   readonly told: number
+  /** It is told nothing more, but may use what it keeps until its lease is over. */
+  readonly isOver: boolean
   /** Whether it wants new values instead of dropping the old ones. */
   readonly takesValues: boolean
+  /** Whether it has kept an answer of this coherent region. Undefined: of any. */
+  hasLease(regionId: number | undefined): boolean
   /** The answer has changed, or is no longer watched. */
   changed(record: number): void
   /** The answer is now this entry. @returns whether the client keeps that, too */
@@ -179,7 +183,7 @@ export class NearCacheTracker {
 
   /** Entries of the region were removed. */
   cleared(partition: number, regionId: number): void {
-    this.#tellAll(partition, (keeper) => keeper.forgotten(partition, regionId))
+    this.#tellAll(partition, regionId, (keeper) => keeper.forgotten(partition, regionId))
   }
 
   /** The region is gone. Another one may get its name, where what clients keep is wrong, even that there is no entry. */
@@ -188,14 +192,14 @@ export class NearCacheTracker {
   }
 
   invalidated(partition: number, regionId: number, tag: Uint8Array): void {
-    this.#tellAll(partition, (keeper) => keeper.invalidated(partition, regionId, tag))
+    this.#tellAll(partition, regionId, (keeper) => keeper.invalidated(partition, regionId, tag))
   }
 
   /** This node no longer knows what changes in the partition (R72). */
   left(partition: number): void {
     if (!this.partitions.delete(partition)) return
     this.#terms[partition] = this.#termOf(partition) + 1
-    this.#tellEach(partition, (keeper) => keeper.forgotten(partition, undefined))
+    this.#tellEach(partition, undefined, (keeper) => keeper.forgotten(partition, undefined))
   }
 
   /** The client keeps nothing any more. */
@@ -281,15 +285,16 @@ export class NearCacheTracker {
     this.#remove(t, record)
   }
 
-  #tellAll(partition: number, tell: (keeper: Keeper) => void): void {
-    if (this.partitions.has(partition)) this.#tellEach(partition, tell)
+  #tellAll(partition: number, regionId: number, tell: (keeper: Keeper) => void): void {
+    if (this.partitions.has(partition)) this.#tellEach(partition, regionId, tell)
   }
 
-  #tellEach(partition: number, tell: (keeper: Keeper) => void): void {
+  /** Tells all clients of a change to a region of the partition, or to all regions. Waits for those with a lease there. */
+  #tellEach(partition: number, regionId: number | undefined, tell: (keeper: Keeper) => void): void {
     for (const keeper of this.#numbers.keys()) {
       const before = keeper.told
       tell(keeper)
-      if (this.#hasLeases && keeper.told !== before)
+      if (keeper.hasLease(regionId) && (keeper.told !== before || keeper.isOver))
         this.#unacknowledged?.wait(partition, undefined, keeper, keeper.told, keeper.leaseUntilMs)
     }
   }
