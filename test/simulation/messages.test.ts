@@ -2,6 +2,7 @@
 
 import { afterEach, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
+import type { Subscription } from '../../src/client/messages/subscription.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
 
 let cluster: TestCluster
@@ -89,6 +90,81 @@ it('a subscription to a pattern is told what it missed, though some of its chann
   cluster.network.healAll()
   await cluster.time.advance(5000)
   expect(missed).toBe(2)
+})
+
+/** Subscribes to all channels. The last node does not get the request until `goLive` is called. */
+async function subscribeSlowly(
+  subscriber: Cache,
+  events: string[],
+): Promise<{ goLive(): Promise<Subscription> }> {
+  const slow = cluster.nodes[2] as TestNode
+  cluster.network.cut('subscriber', slow.nodeId)
+  const subscribed = (async () => {
+    const subscription = await subscriber.subscribe(
+      { pattern: 'channel-*' },
+      (message) => events.push(String(message)),
+      { onMissed: () => events.push('missed'), timeout: 20_000 },
+    )
+    events.push('live')
+    return subscription
+  })()
+  await cluster.time.advance(50)
+  return {
+    goLive: async () => {
+      cluster.network.healAll()
+      const subscription = await cluster.run(subscribed)
+      await cluster.time.advance(50)
+      return subscription
+    },
+  }
+}
+
+/** @returns how many of the messages had a subscriber */
+async function publishToAll(publisher: Cache, message: string): Promise<number> {
+  const counts = await cluster.run(
+    Promise.all(CHANNELS.map((channel) => publisher.publish(channel, message))),
+  )
+  await cluster.time.advance(20)
+  return counts.reduce((sum, count) => sum + count)
+}
+
+it('a handler is not called before subscribe has resolved, and then gets what came early', async () => {
+  const [publisher, subscriber] = await open(5)
+  const events: string[] = []
+  const { goLive } = await subscribeSlowly(subscriber, events)
+  const sent = await publishToAll(publisher, 'first')
+  await publishToAll(publisher, 'second')
+  expect(sent).toBeGreaterThan(0)
+  const { gaps } = await goLive()
+  expect(events).toEqual(['live', ...Array(sent).fill('first'), ...Array(sent).fill('second')])
+  expect(gaps).toBe(0)
+})
+
+it.each([
+  ['a connection broke', () => cluster.network.reset('subscriber', primaryOfSome().nodeId)],
+  ['a node died', () => cluster.killNode(primaryOfSome())],
+])('a subscription that got messages early is told after them that %s meanwhile', async (_, fault) => {
+  const [publisher, subscriber] = await open(6)
+  const events: string[] = []
+  const { goLive } = await subscribeSlowly(subscriber, events)
+  const sent = await publishToAll(publisher, 'old')
+  fault()
+  await cluster.time.advance(3000)
+  await publishToAll(publisher, 'new')
+  const { gaps } = await goLive()
+  expect(events.slice(0, sent + 1)).toEqual(['live', ...Array(sent).fill('old')])
+  expect(events.at(-1)).toBe('missed')
+  expect(gaps).toBe(1)
+})
+
+it('a subscription that got nothing early is not told that a node died meanwhile', async () => {
+  const [, subscriber] = await open(7)
+  const events: string[] = []
+  const { goLive } = await subscribeSlowly(subscriber, events)
+  cluster.killNode(primaryOfSome())
+  await cluster.time.advance(3000)
+  await goLive()
+  expect(events).toEqual(['live'])
 })
 
 it('a subscription that ends while it is cut off counts that as a gap', async () => {

@@ -35,6 +35,7 @@ const PINNED_WITH_GROUPS: readonly (readonly [number, string])[] = [
   [100_000_214, 'a primary that learned late of its new group had a lease from members that had moved on'],
   [100_000_178, 'a call ended UNKNOWN_REGION, because a node had not heard of the new region'],
   [200_402_237, 'a handover did not wait for the lease of a client whose stream had broken'],
+  [200_409_081, 'a subscription to a pattern called the application before it was live'],
 ]
 
 /** Clients that wait for locks, with what happens meanwhile. */

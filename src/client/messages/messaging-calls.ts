@@ -56,6 +56,7 @@ export function subscribe<T>(
       const { registration, inbox } = core.features
         .get(messaging)
         .open(subscribed, handler as MessageHandler | undefined, onMissed)
+      inbox.hold()
       try {
         await registration.begin(deadline, (call) => {
           if (signal !== undefined) watchSignal(call, signal, core)
@@ -67,6 +68,7 @@ export function subscribe<T>(
         throw error
       }
       if (signal !== undefined) inbox.ended = core.signals.watch(signal, () => void inbox.close())
+      inbox.release()
       return inbox as Subscription<T>
     },
   )

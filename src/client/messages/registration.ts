@@ -22,6 +22,8 @@ import { SubscribeCall, type Subscribing, UnsubscribeCall } from './message-call
 
 /** In place of a partition. */
 const UNKNOWN = -1
+/** In place of a term. */
+const INTERRUPTED = -1
 const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
 
 export interface RegistrationServices extends CallServices {
@@ -60,6 +62,8 @@ export class Registration implements Subscribing {
   readonly #asked = new Set<Link>()
   /** The newest term from which a message of a partition was taken. */
   readonly #terms = new Map<number, number>()
+  /** The term of the first message that was taken from a partition before it was live. */
+  readonly #earlyTerms = new Map<number, number>()
   /** Whether it was complete once. */
   #isLive = false
   /** Whether messages may have been lost that arrive again, and the application was not told. */
@@ -84,7 +88,12 @@ export class Registration implements Subscribing {
   async begin(deadline: Deadline, watch: (call: SubscribeCall) => void): Promise<void> {
     await this.#cover(deadline, watch)
     this.#isLive = true
-    this.#hasGap = false
+    // Until now, a gap matters only after a message: the application may take that one for the newest.
+    this.#hasGap = [...this.#earlyTerms].some(
+      ([partition, term]) => this.#covers.get(partition)?.term !== term,
+    )
+    this.#earlyTerms.clear()
+    this.#tell()
   }
 
   /** Whether messages may be missing at present, or some were and the application was not told. */
@@ -99,7 +108,8 @@ export class Registration implements Subscribing {
   }
 
   streamLost(link: Link): void {
-    this.#asked.delete(link)
+    if (this.#asked.delete(link))
+      for (const partition of this.#earlyTerms.keys()) this.#earlyTerms.set(partition, INTERRUPTED)
     for (const [partition, cover] of this.#covers) if (cover.link === link) this.#covers.delete(partition)
     this.check()
   }
@@ -122,6 +132,7 @@ export class Registration implements Subscribing {
     const newest = this.#terms.get(partition) ?? 0
     if (term < newest) return false
     if (term > newest) this.#terms.set(partition, term)
+    if (!this.#isLive && !this.#earlyTerms.has(partition)) this.#earlyTerms.set(partition, term)
     return true
   }
 

@@ -11,7 +11,7 @@ export interface Message<T = unknown> {
   readonly message: T
 }
 
-/** Gets each message in order. A promise that it returns is not awaited. */
+/** Gets each message in order, but not before `subscribe` has resolved. A promise that it returns is not awaited. */
 export type MessageHandler<T = unknown> = (message: T, channel: string) => unknown
 
 /**
@@ -29,7 +29,7 @@ export interface Subscription<T = unknown> extends AsyncIterable<Message<T>>, As
   close(): Promise<void>
 }
 
-/** Messages that wait to be read with `for await`, and their size in encoded bytes. */
+/** Messages that wait, to be read with `for await` or for the subscription to become live, and their size in encoded bytes. */
 export const BUFFERED_MAX: number = 10_000
 const BUFFERED_BYTES_MAX = 16 * 1024 * 1024
 
@@ -48,12 +48,16 @@ interface Buffered<T> extends Message<T> {
 /** In place of messages that are missing there. */
 const MISSING = Symbol('missing')
 
+type Queue<T> = (Buffered<T> | typeof MISSING)[]
+
 export class Inbox<T> implements Subscription<T> {
   readonly #options: InboxOptions<T>
-  #buffer: (Buffered<T> | typeof MISSING)[] = []
+  #buffer: Queue<T> = []
   /** Position of the oldest message in the buffer. */
   #first = 0
-  /** Messages in the buffer. */
+  /** What has arrived between `hold` and `release`. */
+  #held: Queue<T> | undefined
+  /** Messages in the buffer, or held. */
   #waiting = 0
   #bytes = 0
   #readers: ((result: IteratorResult<Message<T>, undefined>) => void)[] = []
@@ -99,9 +103,27 @@ export class Inbox<T> implements Subscription<T> {
     }
   }
 
+  /**
+   * Keeps what arrives from the application until `release`. The first node sends while others have not answered yet, and
+   * a handler may use the subscription, which the application does not have by then.
+   */
+  hold(): void {
+    this.#held = []
+  }
+
+  /** Passes on what was held, after the code that awaits `subscribe` has run. */
+  release(): void {
+    if (this.#held?.length === 0) this.#held = undefined
+    else this.#options.scheduler.endOfTurn(() => this.#passOnHeld())
+  }
+
   /** @param bytes its encoded size */
   deliver(message: T, channel: string, bytes: number): void {
     if (this.#closed) return
+    if (this.#held !== undefined) {
+      this.#keep(this.#held, { channel, message, bytes })
+      return
+    }
     const { handler } = this.#options
     if (handler !== undefined) {
       this.#isTold = false
@@ -109,17 +131,8 @@ export class Inbox<T> implements Subscription<T> {
       return
     }
     const reader = this.#readers.shift()
-    if (reader !== undefined) {
-      reader({ done: false, value: { channel, message } })
-      return
-    }
-    if (this.#waiting >= BUFFERED_MAX || this.#bytes + bytes > BUFFERED_BYTES_MAX) {
-      this.drop(1)
-      return
-    }
-    this.#buffer.push({ channel, message, bytes })
-    this.#waiting++
-    this.#bytes += bytes
+    if (reader === undefined) this.#keep(this.#buffer, { channel, message, bytes })
+    else reader({ done: false, value: { channel, message } })
   }
 
   /** So many messages are missing here. */
@@ -142,8 +155,31 @@ export class Inbox<T> implements Subscription<T> {
     if (hasGap) this.#gaps++
     this.#closed = true
     this.#buffer = []
+    this.#held = undefined
     this.ended?.()
     for (const reader of this.#readers.splice(0)) reader({ done: true, value: undefined })
+  }
+
+  #keep(queue: Queue<T>, one: Buffered<T>): void {
+    if (this.#waiting >= BUFFERED_MAX || this.#bytes + one.bytes > BUFFERED_BYTES_MAX) {
+      this.drop(1)
+      return
+    }
+    queue.push(one)
+    this.#waiting++
+    this.#bytes += one.bytes
+  }
+
+  #passOnHeld(): void {
+    const held = this.#held ?? []
+    this.#held = undefined
+    this.#waiting = 0
+    this.#bytes = 0
+    for (const one of held) {
+      if (this.#closed) return
+      if (one === MISSING) this.#missed()
+      else this.deliver(one.message, one.channel, one.bytes)
+    }
   }
 
   /**
@@ -153,6 +189,10 @@ export class Inbox<T> implements Subscription<T> {
   #missed(): void {
     const { handler, onMissed, scheduler } = this.#options
     if (onMissed === undefined) return
+    if (this.#held !== undefined) {
+      if (this.#held.at(-1) !== MISSING) this.#held.push(MISSING)
+      return
+    }
     if (handler === undefined && this.#readers.length === 0) {
       if (this.#buffer.at(-1) === MISSING) return
       this.#buffer.push(MISSING)

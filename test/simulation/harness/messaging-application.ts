@@ -213,6 +213,7 @@ export class MessagingApplication {
     seen.newest.set(source, n)
     seen.messages.add(one)
     if (one.outcome === 'failed') violation(`${name} got ${describe(one)}, which was reported as failed`)
+    if (seen.subscription() === undefined) violation(`${name} got a message before it was live`)
     if (seen.endedMs < witness.nowMs) violation(`${name} got a message after it closed the subscription`)
   }
 

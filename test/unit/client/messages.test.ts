@@ -183,6 +183,52 @@ describe('a subscription', () => {
     expect(inbox.dropped).toBe(6)
   })
 
+  describe('that is not live yet', () => {
+    function held(handler: (message: unknown, inbox: Inbox<unknown>) => unknown, onMissed: () => void) {
+      const inbox: Inbox<unknown> = new Inbox({
+        handler: (message) => handler(message, inbox),
+        onMissed,
+        scheduler: cluster.time,
+        close: async () => inbox.end(false),
+      })
+      inbox.hold()
+      return inbox
+    }
+
+    it('keeps a bounded number of messages, and tells of the others after them', async () => {
+      const events: unknown[] = []
+      const inbox = held(
+        (n) => events.push(n),
+        () => events.push('missed'),
+      )
+      const kept = Array.from({ length: BUFFERED_MAX }, (_, i) => i)
+      for (const n of [...kept, -1, -2]) inbox.deliver(n, 'n', 1)
+      inbox.release()
+      expect(events).toEqual([])
+      await cluster.time.advance(1)
+      inbox.deliver('next', 'n', 1)
+      expect(events).toEqual([...kept, 'missed', 'next'])
+      expect(inbox.dropped).toBe(2)
+    })
+
+    it('calls nothing more once its handler has closed it', async () => {
+      const events: unknown[] = []
+      const inbox = held(
+        (n, own) => {
+          events.push(n)
+          return own.close()
+        },
+        () => events.push('missed'),
+      )
+      inbox.deliver(1, 'n', 1)
+      inbox.drop(1)
+      inbox.deliver(3, 'n', 1)
+      inbox.release()
+      await cluster.time.advance(1)
+      expect(events).toEqual([1])
+    })
+  })
+
   it('of a process that stands still loses messages, and delays nobody', async () => {
     const slow = await cluster.connect({}, 'slow')
     const seen = { slow: [] as unknown[], quick: [] as unknown[] }
