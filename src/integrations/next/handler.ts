@@ -37,6 +37,7 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
         reads,
         pageReads,
         isOnDemand: 'x-prerender-revalidate' in context._requestHeaders,
+        hasBody: 'content-type' in context._requestHeaders,
         build: () => buildOf(context),
         emptyShell: (key) => emptyShellOf(context, key),
       })

@@ -3,9 +3,12 @@
  *
  * Next.js reads a key before it renders it, in the same request. The first read of a key provides the start record for all
  * that the request stores under that key.
+ *
+ * The render of a page gets data that its request has read or stored before without a wait. Next.js holds a lock while it
+ * reads, and shares it with the prerender that the request starts in the background. That prerender fails if it has to wait.
  */
 
-import type { Durations } from './invalidations.ts'
+import { type Durations, EVERY_RESULT } from './invalidations.ts'
 import { fitted } from './names.ts'
 import type { PageReads } from './page-reads.ts'
 import type { NextPorts } from './ports.ts'
@@ -52,7 +55,15 @@ export interface IncrementalCacheHandler {
 }
 
 /** What a request has read, by key. */
-export type Reads = Map<string, { readonly start: Start | undefined; readonly stale: StaleValue | undefined }>
+export type Reads = Map<string, Read>
+
+interface Read {
+  readonly start: Start | undefined
+  readonly stale: StaleValue | undefined
+  /** What was read or stored last. It is no older than `start`. */
+  latest?: IncrementalEntry | undefined
+  readonly keepsLatest?: boolean
+}
 
 interface StaleValue {
   readonly value: IncrementalValue
@@ -66,6 +77,8 @@ export interface IncrementalCacheParts {
   readonly pageReads: PageReads
   /** The request comes from `res.revalidate`. */
   readonly isOnDemand: boolean
+  /** The request has a body, so it may run a server action. */
+  readonly hasBody: boolean
   /** Undefined if it is unknown. */
   build(): Promise<string | undefined>
   emptyShell(key: string): Promise<IncrementalValue | undefined>
@@ -87,17 +100,22 @@ export class IncrementalCache implements IncrementalCacheHandler {
       return { value: shell, lastModified: ports.timeOriginMs + ports.clock.monotonicMs() }
     const key = await this.#keyOf(nextKey, context.kind)
     if (key === undefined) return null
-    const hit = await results.read<IncrementalEntry>(key, [
-      // The key is a tag, too: see `set`.
-      key,
-      ...(context.tags ?? []),
-      ...(context.softTags ?? []),
-    ])
+    // The key is a tag, too: see `set`.
+    const tags = [key, ...(context.tags ?? []), ...(context.softTags ?? [])]
+    const earlier = reads.get(key)
+    if (earlier?.latest !== undefined) {
+      // The result of 'use cache' does not name its soft tags.
+      void results.checkShared(earlier.start, [EVERY_RESULT, ...tags])
+      return earlier.latest
+    }
+    const hit = await results.read<IncrementalEntry>(key, tags)
     // One handler serves all images, and they have no tags.
     if (context.kind !== 'IMAGE' && !reads.has(key)) {
       const start = hit?.isStale === false ? hit.start : await results.begin()
       const stale = hit?.isStale === true ? { value: hit.value.value, start: hit.start } : undefined
-      if (!reads.has(key)) reads.set(key, { start, stale })
+      const keepsLatest = this.#isDataOfPage(context)
+      const latest = keepsLatest && hit?.isStale === false ? hit.value : undefined
+      if (!reads.has(key)) reads.set(key, { start, stale, keepsLatest, latest })
       if (context.kind === 'APP_PAGE') pageReads.add(key, start)
     }
     if (hit === undefined) return null
@@ -120,13 +138,15 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const tags = typeof header === 'string' ? header.split(',') : (context.tags ?? [])
     const elsewhere =
       isOnDemand || reads.has(key) ? undefined : pageReads.firstStart(key, this.#firstPageRead)
-    const read = elsewhere === undefined ? reads.get(key) : { start: elsewhere, stale: undefined }
+    const read: Read | undefined =
+      elsewhere === undefined ? reads.get(key) : { start: elsewhere, stale: undefined }
     // After a failed render Next.js stores the stale value again. That does not undo its invalidation.
     const before = value !== null && read?.stale?.value === value ? read.stale : read
     const start = value?.kind === 'IMAGE' ? await results.begin() : before?.start
+    const entry = { lastModified: ports.timeOriginMs + ports.clock.monotonicMs(), value, cacheControl }
+    if (read?.keepsLatest === true) read.latest = entry
     // An on-demand revalidation fetches without reading. The next read will fetch once more.
     if (start === undefined) return read === undefined ? results.remove(key) : false
-    const entry = { lastModified: ports.timeOriginMs + ports.clock.monotonicMs(), value, cacheControl }
     return results.write(key, start, { value: entry, tags }, cacheControl?.expire)
   }
 
@@ -135,6 +155,11 @@ export class IncrementalCache implements IncrementalCacheHandler {
   }
 
   resetRequestCache(): void {}
+
+  /** A route handler or a server action may have another service invalidate data, and then read it again. */
+  #isDataOfPage({ kind, softTags = [] }: GetContext): boolean {
+    return kind === 'FETCH' && !this.#parts.hasBody && softTags.some((tag) => tag.endsWith('/page'))
+  }
 
   /** Data and images outlive a build, as they do in the cache of Next.js itself. Pages refer to its scripts. */
   async #keyOf(nextKey: string, kind: string | undefined): Promise<string | undefined> {

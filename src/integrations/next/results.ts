@@ -103,8 +103,8 @@ export class Results {
   ): Promise<boolean> {
     const ttl = Math.min(LIFE_MS_MAX, Math.ceil((lifeSeconds ?? Infinity) * 1000))
     await Promise.all(this.#checks)
-    if (!(ttl > 0) || result.tags.some((tag) => (this.#outdatedMs.get(tag) ?? -1) > start.knownMs))
-      return false
+    const isOutdated = (tag: string): boolean => (this.#outdatedMs.get(tag) ?? -1) > start.knownMs
+    if (!(ttl > 0) || isOutdated(EVERY_RESULT) || result.tags.some(isOutdated)) return false
     const isStored = await this.#attempt(async (cache) => {
       const [record, replaced] = await Promise.all([
         cache.get(start.key, { read: 'primary' }),
@@ -123,16 +123,19 @@ export class Results {
   }
 
   /**
-   * For a result that Next.js also hands to renders that began after its own. If it was invalidated meanwhile, their start
+   * For a result that is also handed to renders that began after its own. If it was invalidated meanwhile, their start
    * records may be newer than the invalidation. So the renders under way that have one of its tags are not stored.
    * Call it as soon as the result is complete: those renders do not wait for it, only their writes do.
+   * @param start undefined if it has none: then it counts as invalidated
    */
-  async checkShared(start: Start, tags: readonly string[]): Promise<void> {
+  async checkShared(start: Start | undefined, tags: readonly string[]): Promise<void> {
     if (tags.length === 0) return
-    const check = this.#attempt((cache) => this.#freshness(cache, start.key, tags)).then((freshness) => {
-      if (freshness === 'fresh') return
-      for (const tag of tags) this.#outdatedMs.set(tag, this.#ports.clock.monotonicMs())
-    })
+    const check = this.#attempt(async (cache) => start && this.#freshness(cache, start.key, tags)).then(
+      (freshness) => {
+        if (freshness === 'fresh') return
+        for (const tag of tags) this.#outdatedMs.set(tag, this.#ports.clock.monotonicMs())
+      },
+    )
     this.#checks.add(check)
     await check
     this.#checks.delete(check)
@@ -159,7 +162,7 @@ export class Results {
   }
 
   async #freshness(cache: Cache, startKey: string, tags: readonly string[]): Promise<Freshness> {
-    const names = [EVERY_RESULT, ...new Set(tags.map(fitted))]
+    const names = [...new Set([EVERY_RESULT, ...tags.map(fitted)])]
     const portions: string[][] = []
     for (let at = 0; at < names.length; at += TAGS_PER_READ)
       portions.push(names.slice(at, at + TAGS_PER_READ))

@@ -3,7 +3,10 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { connect } from '../../../src/index.ts'
 import { handlerOver } from '../../../src/integrations/next/handler.ts'
-import type { IncrementalValue } from '../../../src/integrations/next/incremental-cache.ts'
+import type {
+  IncrementalCacheHandler,
+  IncrementalValue,
+} from '../../../src/integrations/next/incremental-cache.ts'
 import { UNCONFIRMED_MAX } from '../../../src/integrations/next/invalidations.ts'
 import { RENDER_MS_MAX } from '../../../src/integrations/next/results.ts'
 import type { UseCacheEntry } from '../../../src/integrations/next/use-cache.ts'
@@ -156,6 +159,68 @@ describe('on a cluster', () => {
     await endPage(page('old', ['t']))
     await run(call)
     expect(await b.get('/')).toBeNull()
+  })
+
+  describe('data that a request reads again', () => {
+    const OF_PAGE = { kind: 'FETCH', tags: ['t'], softTags: ['_N_T_/layout', '_N_T_/[id]/page', '_N_T_/1'] }
+    const DATA = { kind: 'FETCH', revalidate: 60 }
+
+    async function fetched(handler: IncrementalCacheHandler, context = OF_PAGE) {
+      await run(handler.get('f', context))
+      await run(handler.set('f', DATA, { fetchCache: true, tags: ['t'] }))
+      return handler
+    }
+
+    /** Virtual time stands still, so no node answers. */
+    const atOnce = (read: Promise<unknown>) =>
+      Promise.race([read, new Promise((resolve) => setImmediate(resolve, 'waits'))])
+
+    it('comes without a wait, whether the request has stored it or found it', async () => {
+      const [writer, reader] = [await fetched(a.request()), b.request()]
+      expect(await atOnce(reader.get('f', OF_PAGE))).toBe('waits')
+      await cluster.time.advance(100)
+      for (const handler of [writer, reader])
+        expect(await atOnce(handler.get('f', OF_PAGE))).toMatchObject({ value: DATA })
+    })
+
+    it('comes without a wait while the cluster is away', async () => {
+      for (const node of cluster.nodes) cluster.killNode(node, { what: 'power' })
+      const handler = await fetched(a.request())
+      expect(await atOnce(handler.get('f', OF_PAGE))).toMatchObject({ value: DATA })
+    })
+
+    it.each([
+      { tag: 'other', stored: 'made of it' },
+      { tag: 't', stored: undefined },
+      { tag: '_N_T_/1', stored: undefined },
+    ])('leads to the stored result $stored after an invalidation of $tag', async ({ tag, stored }) => {
+      const handler = await fetched(a.request())
+      await run(b.cache.invalidateTags(tag))
+      const end = await a.beginCall('k')
+      await cluster.time.advance(1)
+      await run(handler.get('f', OF_PAGE))
+      await end('made of it', ['t'])
+      expect(await b.textOf('k')).toBe(stored)
+    })
+
+    it('leads to no stored result if it was fetched without a start record', async () => {
+      vi.spyOn(a.cache, 'set').mockRejectedValueOnce(new Error('away'))
+      const handler = await fetched(a.request())
+      const end = await a.beginCall('k')
+      await cluster.time.advance(1)
+      await run(handler.get('f', OF_PAGE))
+      await end('made of it', ['t'])
+      expect(await b.textOf('k')).toBeUndefined()
+    })
+
+    it.each([
+      ['a route handler', {}, { ...OF_PAGE, softTags: ['_N_T_/feed/route'] }],
+      ['a server action', { 'content-type': 'multipart/form-data' }, OF_PAGE],
+    ])('comes from the cluster in %s, which may have invalidated it', async (_, _requestHeaders, context) => {
+      const handler = await fetched(new a.Handler({ _requestHeaders }), context)
+      await run(a.cache.invalidateTags('t'))
+      expect(await run(handler.get('f', context))).toBeNull()
+    })
   })
 
   it('a page that cannot be stored leaves no lasting start record', async () => {
