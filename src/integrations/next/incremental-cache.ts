@@ -14,6 +14,9 @@ import type { PageReads } from './page-reads.ts'
 import type { NextPorts } from './ports.ts'
 import type { Hit, Results, Start } from './results.ts'
 
+/** Data is kept for so many of the first keys that a request reads. A build reads for many pages as one request. */
+export const KEPT_MAX = 100
+
 /** Seconds. */
 export interface CacheControl {
   readonly revalidate: number | false
@@ -60,9 +63,14 @@ export type Reads = Map<string, Read>
 interface Read {
   readonly start: Start | undefined
   readonly stale: StaleValue | undefined
-  /** What was read or stored last. It is no older than `start`. */
-  latest?: IncrementalEntry | undefined
-  readonly keepsLatest?: boolean
+  readonly kept?: Kept | undefined
+}
+
+interface Kept {
+  /** Those of the first read. Next.js uses one key for calls with different tags. */
+  readonly tags: readonly string[]
+  /** What was read or stored last. It is no older than the start record of the read. */
+  entry: IncrementalEntry | undefined
 }
 
 interface StaleValue {
@@ -102,20 +110,17 @@ export class IncrementalCache implements IncrementalCacheHandler {
     if (key === undefined) return null
     // The key is a tag, too: see `set`.
     const tags = [key, ...(context.tags ?? []), ...(context.softTags ?? [])]
-    const earlier = reads.get(key)
-    if (earlier?.latest !== undefined) {
-      // The result of 'use cache' does not name its soft tags.
-      void results.checkShared(earlier.start, [EVERY_RESULT, ...tags])
-      return earlier.latest
-    }
+    const isDataOfPage = this.#isDataOfPage(context)
+    const known = isDataOfPage ? this.#again(key, tags, context) : undefined
+    if (known !== undefined) return known
     const hit = await results.read<IncrementalEntry>(key, tags)
     // One handler serves all images, and they have no tags.
     if (context.kind !== 'IMAGE' && !reads.has(key)) {
       const start = hit?.isStale === false ? hit.start : await results.begin()
       const stale = hit?.isStale === true ? { value: hit.value.value, start: hit.start } : undefined
-      const keepsLatest = this.#isDataOfPage(context)
-      const latest = keepsLatest && hit?.isStale === false ? hit.value : undefined
-      if (!reads.has(key)) reads.set(key, { start, stale, keepsLatest, latest })
+      const entry = hit?.isStale === false ? hit.value : undefined
+      const kept = isDataOfPage && reads.size < KEPT_MAX ? { tags, entry } : undefined
+      if (!reads.has(key)) reads.set(key, { start, stale, kept })
       if (context.kind === 'APP_PAGE') pageReads.add(key, start)
     }
     if (hit === undefined) return null
@@ -144,7 +149,7 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const before = value !== null && read?.stale?.value === value ? read.stale : read
     const start = value?.kind === 'IMAGE' ? await results.begin() : before?.start
     const entry = { lastModified: ports.timeOriginMs + ports.clock.monotonicMs(), value, cacheControl }
-    if (read?.keepsLatest === true) read.latest = entry
+    if (read?.kept !== undefined) read.kept.entry = entry
     // An on-demand revalidation fetches without reading. The next read will fetch once more.
     if (start === undefined) return read === undefined ? results.remove(key) : false
     return results.write(key, start, { value: entry, tags }, cacheControl?.expire)
@@ -155,6 +160,21 @@ export class IncrementalCache implements IncrementalCacheHandler {
   }
 
   resetRequestCache(): void {}
+
+  /** Returns what the request has kept, and checks it beside the render. */
+  #again(key: string, tags: readonly string[], context: GetContext): IncrementalEntry | undefined {
+    const { results, reads } = this.#parts
+    const { start, kept } = reads.get(key) ?? {}
+    if (kept?.entry === undefined || !tags.every((tag) => kept.tags.includes(tag))) return undefined
+    void Promise.all([
+      results.checkKept(start, context.tags ?? []),
+      // A result that is made of the data need not name these tags.
+      results.checkKept(start, [EVERY_RESULT, key, ...(context.softTags ?? [])]),
+    ]).then((areFresh) => {
+      if (areFresh.includes(false)) kept.entry = undefined
+    })
+    return kept.entry
+  }
 
   /** A route handler or a server action may have another service invalidate data, and then read it again. */
   #isDataOfPage({ kind, softTags = [] }: GetContext): boolean {

@@ -58,8 +58,10 @@ export class Results {
   readonly #invalidations: Invalidations
   /** For each tag, when a result with it was last found to be outdated as soon as it was complete. */
   readonly #outdatedMs = new Recent<number>()
-  /** The calls of `checkShared` that are under way. */
-  readonly #checks = new Set<Promise<void>>()
+  /** The same for data that a request has kept. */
+  readonly #keptOutdatedMs = new Recent<number>()
+  /** The calls of `checkShared` and `checkKept` that are under way. */
+  readonly #checks = new Set<Promise<unknown>>()
   #pausedUntilMs = Number.NEGATIVE_INFINITY
   #quietUntilMs = Number.NEGATIVE_INFINITY
 
@@ -103,8 +105,7 @@ export class Results {
   ): Promise<boolean> {
     const ttl = Math.min(LIFE_MS_MAX, Math.ceil((lifeSeconds ?? Infinity) * 1000))
     await Promise.all(this.#checks)
-    const isOutdated = (tag: string): boolean => (this.#outdatedMs.get(tag) ?? -1) > start.knownMs
-    if (!(ttl > 0) || isOutdated(EVERY_RESULT) || result.tags.some(isOutdated)) return false
+    if (!(ttl > 0) || isMarked(this.#outdatedMs, start, result.tags)) return false
     const isStored = await this.#attempt(async (cache) => {
       const [record, replaced] = await Promise.all([
         cache.get(start.key, { read: 'primary' }),
@@ -123,22 +124,32 @@ export class Results {
   }
 
   /**
-   * For a result that is also handed to renders that began after its own. If it was invalidated meanwhile, their start
+   * For a result that Next.js also hands to renders that began after its own. If it was invalidated meanwhile, their start
    * records may be newer than the invalidation. So the renders under way that have one of its tags are not stored.
    * Call it as soon as the result is complete: those renders do not wait for it, only their writes do.
+   */
+  async checkShared(start: Start, tags: readonly string[]): Promise<void> {
+    if (tags.length === 0) return
+    await this.#check(
+      Promise.all([this.#isFresh(start, tags), ...this.#checks]).then(([isFresh]) => {
+        // Results that are only suspected do not count here, or renders that keep overlapping would never be stored.
+        if (!isFresh || isMarked(this.#keptOutdatedMs, start, tags)) this.#mark(this.#outdatedMs, tags)
+      }),
+    )
+  }
+
+  /**
+   * The same for data that a request has kept and uses again. Returns whether it is fresh.
    * @param start undefined if it has none: then it counts as invalidated
    */
-  async checkShared(start: Start | undefined, tags: readonly string[]): Promise<void> {
-    if (tags.length === 0) return
-    const check = this.#attempt(async (cache) => start && this.#freshness(cache, start.key, tags)).then(
-      (freshness) => {
-        if (freshness === 'fresh') return
-        for (const tag of tags) this.#outdatedMs.set(tag, this.#ports.clock.monotonicMs())
-      },
+  async checkKept(start: Start | undefined, tags: readonly string[]): Promise<boolean> {
+    if (tags.length === 0) return true
+    return this.#check(
+      this.#isFresh(start, tags).then((isFresh) => {
+        if (!isFresh) for (const marks of [this.#outdatedMs, this.#keptOutdatedMs]) this.#mark(marks, tags)
+        return isFresh
+      }),
     )
-    this.#checks.add(check)
-    await check
-    this.#checks.delete(check)
   }
 
   /** Returns whether the result is gone. */
@@ -158,6 +169,23 @@ export class Results {
     this.#ports.warn(
       'RINGCACHE_NEXT_UNCACHED',
       `Next.js renders without its cache: ${toCacheError(error).message}`,
+    )
+  }
+
+  /** Writes wait for it. */
+  #check<R>(check: Promise<R>): Promise<R> {
+    this.#checks.add(check)
+    return check.finally(() => this.#checks.delete(check))
+  }
+
+  #mark(marks: Recent<number>, tags: readonly string[]): void {
+    for (const tag of tags) marks.set(tag, this.#ports.clock.monotonicMs())
+  }
+
+  async #isFresh(start: Start | undefined, tags: readonly string[]): Promise<boolean> {
+    return (
+      start !== undefined &&
+      (await this.#attempt((cache) => this.#freshness(cache, start.key, tags))) === 'fresh'
     )
   }
 
@@ -191,4 +219,9 @@ export class Results {
       }
     }, this.#ports)
   }
+}
+
+/** Whether a render with this start record and these tags was under way when one of them was marked. */
+function isMarked(marks: Recent<number>, start: Start, tags: readonly string[]): boolean {
+  return [EVERY_RESULT, ...tags].some((tag) => (marks.get(tag) ?? -1) > start.knownMs)
 }

@@ -3,9 +3,10 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { connect } from '../../../src/index.ts'
 import { handlerOver } from '../../../src/integrations/next/handler.ts'
-import type {
-  IncrementalCacheHandler,
-  IncrementalValue,
+import {
+  type IncrementalCacheHandler,
+  type IncrementalValue,
+  KEPT_MAX,
 } from '../../../src/integrations/next/incremental-cache.ts'
 import { UNCONFIRMED_MAX } from '../../../src/integrations/next/invalidations.ts'
 import { RENDER_MS_MAX } from '../../../src/integrations/next/results.ts'
@@ -213,6 +214,50 @@ describe('on a cluster', () => {
       expect(await b.textOf('k')).toBeUndefined()
     })
 
+    it('leads to no stored page that has joined a call made of it', async () => {
+      const handler = await fetched(a.request())
+      await run(b.cache.invalidateTags('t'))
+      const endCall = await a.beginCall('k')
+      await cluster.time.advance(1)
+      await run(handler.get('f', OF_PAGE))
+      await cluster.time.advance(100)
+      const endPage = await a.begin('/')
+      await endCall('old', ['t'])
+      await endPage(page('old', ['t']))
+      expect(await b.get('/')).toBeNull()
+    })
+
+    it('is forgotten once it is found outdated, which costs pages without its tag nothing', async () => {
+      const handler = await fetched(a.request())
+      const endPage = await a.begin('/')
+      await run(b.cache.invalidateTags('t'))
+      await run(handler.get('f', OF_PAGE))
+      await endPage(page('unrelated', ['_N_T_/layout', 'u']))
+      expect(await b.get('/')).not.toBeNull()
+      expect(await run(handler.get('f', OF_PAGE))).toBeNull()
+    })
+
+    it('comes from the cluster for a read with another tag', async () => {
+      await fetched(a.request())
+      await run(b.cache.invalidateTags('u'))
+      const handler = a.request()
+      expect(await run(handler.get('f', OF_PAGE))).not.toBeNull()
+      expect(await run(handler.get('f', { ...OF_PAGE, tags: ['u'] }))).toBeNull()
+    })
+
+    it('comes from the cluster for code outside the request that is lent its handler', async () => {
+      const handler = await fetched(a.request())
+      await run(b.cache.invalidateTags('t'))
+      expect(await run(handler.get('f', { kind: 'FETCH', tags: ['t'] }))).toBeNull()
+    })
+
+    it('is kept for a limited number of keys', async () => {
+      const handler = a.request()
+      for (let i = 0; i < KEPT_MAX; i++) await run(handler.get(`other${i}`, OF_PAGE))
+      await fetched(handler)
+      expect(await atOnce(handler.get('f', OF_PAGE))).toBe('waits')
+    })
+
     it.each([
       ['a route handler', {}, { ...OF_PAGE, softTags: ['_N_T_/feed/route'] }],
       ['a server action', { 'content-type': 'multipart/form-data' }, OF_PAGE],
@@ -221,6 +266,17 @@ describe('on a cluster', () => {
       await run(a.cache.invalidateTags('t'))
       expect(await run(handler.get('f', context))).toBeNull()
     })
+  })
+
+  it('calls that keep overlapping are stored again after an invalidation', async () => {
+    let end = await a.beginCall('k0')
+    await run(b.Handler.updateTags(['t']))
+    for (let i = 1; i <= 3; i++) {
+      const next = await a.beginCall(`k${i}`)
+      await end('one', ['t'])
+      end = next
+    }
+    expect(await b.textOf('k2')).toBe('one')
   })
 
   it('a page that cannot be stored leaves no lasting start record', async () => {
