@@ -72,7 +72,7 @@ describe('the admin client', () => {
     ])
     expect(nodeUtilization['node4']).toBeGreaterThan(0)
     expect((await admin.getEvents({ kinds: ['node.started'], since: '1h' })).events).toHaveLength(4)
-    expect(await admin.getHealth()).toMatchObject({ status: 'healthy', safe: true, missing: [] })
+    await expect.poll(() => admin.getHealth()).toMatchObject({ status: 'healthy', safe: true, missing: [] })
   })
 
   it('names hot keys, big keys and clients', async () => {

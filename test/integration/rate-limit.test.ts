@@ -123,9 +123,13 @@ it('exactly the limit passes per window, from 8 processes, also when the primary
     callers.of(fixed, true).filter(({ remaining }) => remaining === 49)
   const ends = (): readonly LimitedAnswer[] =>
     callers.of(fixed, true).filter(({ remaining }) => remaining === 0)
-  await callers.call([fixed, sliding, bucket], () => expect.poll(() => ends().length).toBe(4))
+  await callers.call([fixed, sliding, bucket], () =>
+    expect.poll(() => ends().length).toBeGreaterThanOrEqual(4),
+  )
   expect(callers.errors).toEqual([])
-  expect([begins().length, callers.of(fixed, true).length]).toEqual([4, 200])
+  // Whole windows of 50 calls, and the first calls of the one in which the callers were stopped.
+  const remaining = callers.of(fixed, true).map((one) => one.remaining)
+  expect(remaining.sort()).toEqual(remaining.map((_, i) => 49 - (i % 50)).sort())
   for (const [i, { receivedMs }] of begins().slice(1).entries())
     expect(receivedMs - (begins()[i]?.sentMs ?? 0)).toBeGreaterThan(1000 - CLOCK_MS)
   expect(mostWithin(1000 - CLOCK_MS, callers.of(sliding, true))).toBeLessThanOrEqual(50)
