@@ -4,6 +4,7 @@ import { afterEach, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import type { Subscription } from '../../src/client/messages/subscription.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
+import type { RegionRecord } from '../../src/topology/topology.ts'
 
 let cluster: TestCluster
 afterEach(() => cluster.close())
@@ -94,7 +95,7 @@ it('a subscription to a pattern is told what it missed, though some of its chann
 
 /** Subscribes to all channels. The last node does not get the request until `goLive` is called. */
 async function subscribeSlowly(
-  subscriber: Cache,
+  subscriber: Pick<Cache, 'subscribe'>,
   events: string[],
 ): Promise<{ goLive(): Promise<Subscription> }> {
   const slow = cluster.nodes[2] as TestNode
@@ -120,7 +121,7 @@ async function subscribeSlowly(
 }
 
 /** @returns how many of the messages had a subscriber */
-async function publishToAll(publisher: Cache, message: string): Promise<number> {
+async function publishToAll(publisher: Pick<Cache, 'publish'>, message: string): Promise<number> {
   const counts = await cluster.run(
     Promise.all(CHANNELS.map((channel) => publisher.publish(channel, message))),
   )
@@ -154,6 +155,27 @@ it.each([
   const { gaps } = await goLive()
   expect(events.slice(0, sent + 1)).toEqual(['live', ...Array(sent).fill('old')])
   expect(events.at(-1)).toBe('missed')
+  expect(gaps).toBe(1)
+})
+
+it('a subscription that got messages early is told that its region was replaced meanwhile', async () => {
+  cluster = await createTestCluster({ nodes: 3, seed: 8, regions: [{}, { name: 'short' }] })
+  const publisher = (await cluster.connect()).region('short')
+  const subscriber = (await cluster.connect({}, 'subscriber')).region('short')
+  const control = primaryOfSome().core?.control
+  const regions = (): readonly RegionRecord[] => control?.topology?.regions ?? []
+  const { regionId, ...region } = regions().find(({ name }) => name === 'short') as RegionRecord
+  const events: string[] = []
+  const { goLive } = await subscribeSlowly(subscriber, events)
+  const sent = await publishToAll(publisher, 'old')
+  control?.propose({ kind: 'RegionDropped', regionId })
+  await cluster.waitFor(() => regions().length === 1, 5000)
+  control?.propose({ kind: 'RegionCreated', region })
+  await cluster.waitFor(() => regions().length === 2, 5000)
+  await cluster.time.advance(50)
+  expect(await publishToAll(publisher, 'new')).toBe(0)
+  const { gaps } = await goLive()
+  expect(events).toEqual(['live', ...Array(sent).fill('old'), 'missed'])
   expect(gaps).toBe(1)
 })
 

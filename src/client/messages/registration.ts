@@ -108,8 +108,7 @@ export class Registration implements Subscribing {
   }
 
   streamLost(link: Link): void {
-    if (this.#asked.delete(link))
-      for (const partition of this.#earlyTerms.keys()) this.#earlyTerms.set(partition, INTERRUPTED)
+    if (this.#asked.delete(link)) this.#interruptEarly()
     for (const [partition, cover] of this.#covers) if (cover.link === link) this.#covers.delete(partition)
     this.check()
   }
@@ -200,6 +199,7 @@ export class Registration implements Subscribing {
       this.#regionId = regionId
       this.#covers.clear()
       this.#terms.clear()
+      this.#interruptEarly()
     }
     if (this.channel !== undefined) return this.#covers.size === 0 ? [UNKNOWN] : [...this.#covers.keys()]
     const { firstPartition, partitionCount } = this.region.group(topology)
@@ -227,6 +227,11 @@ export class Registration implements Subscribing {
     this.#tell()
     const inUse = new Set([...this.#covers.values()].map((cover) => cover.link))
     void this.#leave([...this.#asked].filter((link) => !inUse.has(link)))
+  }
+
+  /** Messages may be missing after those that were taken before it is live. */
+  #interruptEarly(): void {
+    for (const partition of this.#earlyTerms.keys()) this.#earlyTerms.set(partition, INTERRUPTED)
   }
 
   #tell(): void {

@@ -113,8 +113,7 @@ export class Inbox<T> implements Subscription<T> {
 
   /** Passes on what was held, after the code that awaits `subscribe` has run. */
   release(): void {
-    if (this.#held?.length === 0) this.#held = undefined
-    else this.#options.scheduler.endOfTurn(() => this.#passOnHeld())
+    this.#options.scheduler.endOfTurn(() => this.#passOnHeld())
   }
 
   /** @param bytes its encoded size */

@@ -211,6 +211,19 @@ describe('a subscription', () => {
       expect(inbox.dropped).toBe(2)
     })
 
+    it('keeps a message that is decrypted while subscribe resolves', async () => {
+      const events: unknown[] = []
+      const inbox = held(
+        (n) => events.push(n),
+        () => events.push('missed'),
+      )
+      inbox.release()
+      inbox.deliver(1, 'n', 1)
+      expect(events).toEqual([])
+      await cluster.time.advance(1)
+      expect(events).toEqual([1])
+    })
+
     it('calls nothing more once its handler has closed it', async () => {
       const events: unknown[] = []
       const inbox = held(
