@@ -190,6 +190,8 @@ export class LogSender {
         this.#resume(replica, member, position.lastSequence)
         if (member.acked > acked) touched.add(replica)
       } else {
+        // The peer may have left the epoch while it could not say so.
+        this.#withdrawAnswer(replica)
         this.ask(replica)
       }
     }
@@ -237,7 +239,7 @@ export class LogSender {
       const replica = this.#parts.replicas.get(position.partition)
       const member = replica?.follower(this.node)
       if (replica === undefined || member === undefined) continue
-      member.movedTo = Math.max(member.movedTo, position.heldEpoch)
+      this.#reportedEpoch(replica, member, position.heldEpoch)
       if (member.state !== 'probing') continue
       if (position.partitionEpoch !== replica.partitionEpoch || position.status !== PositionStatus.adopted)
         continue
@@ -399,11 +401,21 @@ export class LogSender {
     this.flush()
   }
 
+  #reportedEpoch(replica: Replica, member: FollowerProgress, partitionEpoch: number): void {
+    member.movedTo = Math.max(member.movedTo, partitionEpoch)
+    if (partitionEpoch > replica.partitionEpoch) this.#withdrawAnswer(replica)
+  }
+
+  /** A takeover that ended with the peer's earlier answer would count its ACKs as grants of a lease (R66). */
+  #withdrawAnswer({ state }: Replica): void {
+    if (state.kind === 'taking-over') state.takeover.answers.delete(this.node)
+  }
+
   #rejected(one: RejectedPartition, touched: Set<Replica>): void {
     const replica = this.#parts.replicas.get(one.partition)
     const member = replica?.follower(this.node)
     if (replica === undefined || member === undefined) return
-    if (one.reason === Rejection.epoch) member.movedTo = Math.max(member.movedTo, one.partitionEpoch)
+    if (one.reason === Rejection.epoch) this.#reportedEpoch(replica, member, one.partitionEpoch)
     if (member.state === 'needs-sync' || member.state === 'probing') return
     const sameEpoch = one.partitionEpoch === replica.partitionEpoch
     if (sameEpoch && one.lastSequence > member.acked && one.lastSequence <= replica.lastSequence) {

@@ -7,6 +7,7 @@ import { FrameStamps, LogSender, type LogSenderParts } from '../../../src/replic
 import { OperationTable } from '../../../src/replication/state/clients/operation-table.ts'
 import { Backlog } from '../../../src/replication/state/replicas/backlog.ts'
 import { type FollowerProgress, Replica } from '../../../src/replication/state/replicas/replica.ts'
+import { Takeover } from '../../../src/replication/state/replicas/takeover.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
 import { type Ack, Rejection } from '../../../src/wire/peer-frames.ts'
 import { type Ask, decodeAsk, PositionStatus } from '../../../src/wire/replica-frames.ts'
@@ -338,6 +339,41 @@ describe('the log to a peer', () => {
     other.position(0, 0, PositionStatus.later, 5)
     other.position(0, 5)
     expect([other.member(0).state, other.member(0).acked]).toEqual(['probing', 0])
+  })
+
+  it('withdraws the answer to a takeover when its stream is replaced, or the peer is in a later epoch', () => {
+    const replica = bench.replicas[0] as Replica
+    const takeover = new Takeover({
+      members: [1],
+      former: [],
+      ownLeaseUntilMs: 0,
+      recoveredUntilMs: undefined,
+    })
+    replica.enter(6, { kind: 'taking-over', takeover }, 0, [0, 1])
+    const answer = { epoch: 0, sequence: 0, leaseUntilMs: 0, digestLow: 0, digestHigh: 0 }
+    const awaitedAfter = (event: () => void): readonly number[] => {
+      takeover.answered(1, answer)
+      event()
+      return takeover.awaited
+    }
+    const refuse = (partitionEpoch: number) => () =>
+      bench.ack({
+        frameNumber: 0,
+        rejected: [{ partition: 0, reason: Rejection.epoch, partitionEpoch, lastSequence: 0 }],
+      })
+    const position = {
+      partition: 0,
+      partitionEpoch: 6,
+      session: 0,
+      lastEpoch: 0,
+      lastSequence: 0,
+      leaseMs: 0,
+    }
+    const later = { ...position, status: PositionStatus.later, heldEpoch: 7, digestLow: 0, digestHigh: 0 }
+    expect(awaitedAfter(() => bench.start())).toEqual([1])
+    expect(awaitedAfter(refuse(6))).toEqual([])
+    expect(awaitedAfter(refuse(7))).toEqual([1])
+    expect(awaitedAfter(() => bench.log.positioned([later]))).toEqual([1])
   })
 
   it('says when a peer has no room', () => {

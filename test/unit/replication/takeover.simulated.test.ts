@@ -91,6 +91,24 @@ describe('a takeover', () => {
     expect(cluster.replica(0)).toMatchObject({ role: 'backup', partitionEpoch: 2 })
   })
 
+  it('does not end with the answers of members that have left its epoch since', async () => {
+    await start({ nodes: 4, replicas: 4 })
+    cluster.register.refuses = () => true
+    // Nodes 0 and 2 answer at once. The answer of node 3 is held up.
+    cluster.network.cut('n3', 'n1')
+    cluster.commit({ kind: 'PrimaryMoved', moves: [{ partition: 0, partitionEpoch: 1 as never, node: 1 }] })
+    await cluster.time.advance(100)
+    expect(cluster.replica(1)).toMatchObject({ role: 'taking-over', partitionEpoch: 2 })
+    cluster.register.reaches = (host) => host.name !== 'n1'
+    cluster.fail(cluster.node(1))
+    await serving(cluster.primaryOf())
+    const roles = new Set<string | undefined>()
+    cluster.time.afterEvent = () => roles.add(cluster.replica(1)?.role)
+    cluster.network.healAll()
+    await cluster.time.advance(1000)
+    expect([...roles]).toEqual(['taking-over'])
+  })
+
   it('waits for what a member granted that was set aside and came back', async () => {
     await start()
     const old = await cluster.client(0)
