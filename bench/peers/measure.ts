@@ -1,7 +1,8 @@
 /**
  * Measures one cell: `concurrency` asynchronous workers, each with one call in flight, run the same operations for a
  * warm-up and then for the measured time. The latency of every call is recorded, and one value in 64 is compared with
- * the expected one. Calls that end after the measured time are not counted.
+ * the expected one. The measured time is extended until one call is counted and one value is compared. Calls that end
+ * after it are not counted.
  *
  * The loop is minimal: two clock readings, one histogram increment and one comparison per call.
  */
@@ -35,7 +36,7 @@ export interface Measurement {
 }
 
 const VERIFY_MASK = 63
-const FIRST_CALL_SECONDS_MAX = 30
+const RESULT_SECONDS_MAX = 30
 const SECONDS_STEP = 0.05
 
 class Run {
@@ -82,7 +83,9 @@ export async function measure(
   const clientWritesBefore = writesOf([process.pid])
   const started = performance.now()
   run.latencies.reset()
-  await Promise.race([sleepUntilCounted(options.seconds, run.latencies), failed])
+  const onlyWrites = operations.kind === 'batch' && operations.update
+  const hasResult = (): boolean => run.latencies.total > 0 && (onlyWrites || run.verified > 0)
+  await Promise.race([sleepUntil(options.seconds, hasResult), failed])
 
   const seconds = (performance.now() - started) / 1000
   const clientCpu = process.cpuUsage(clientCpuBefore)
@@ -125,10 +128,10 @@ export function joinMeasurements(parts: readonly Measurement[]): Measurement {
   }
 }
 
-/** Sleeps for `seconds`, and on a slow machine until at least one call is counted, to avoid a division by zero. */
-export async function sleepUntilCounted(seconds: number, counted: LatencyHistogram): Promise<void> {
+/** Sleeps for `seconds`, and on a slow machine until there is a result, such as one counted call to divide by. */
+export async function sleepUntil(seconds: number, hasResult: () => boolean): Promise<void> {
   await sleep(seconds * 1000)
-  for (let n = 0; counted.total === 0 && n < FIRST_CALL_SECONDS_MAX / SECONDS_STEP; n++) {
+  for (let n = 0; !hasResult() && n < RESULT_SECONDS_MAX / SECONDS_STEP; n++) {
     await sleep(SECONDS_STEP * 1000)
   }
 }

@@ -1,5 +1,6 @@
 /** The parts of the bench that figures depend on: percentiles, the distribution of keys, the check of values. */
 
+import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { LatencyHistogram } from '../../peers/latency-histogram.ts'
@@ -118,6 +119,12 @@ describe('a measurement', () => {
       expect(result.mismatches).toBe(0)
       expect(result.verified).toBeGreaterThan(0)
     }
+  })
+
+  it('compares a value also when few calls fit into the measured time', async () => {
+    const slow = clientThat((key) => sleep(5).then(() => byKey.get(key)))
+    const result = await measure(slow, makeOperations('A', data), data, options)
+    expect(result.verified).toBeGreaterThan(0)
   })
 
   it('notices the values of other keys, and absent ones', async () => {
