@@ -109,6 +109,27 @@ describe('a takeover', () => {
     expect([...roles]).toEqual(['taking-over'])
   })
 
+  it('asks a member again whose stream was replaced, and ends with its new answer', async () => {
+    await start({ nodes: 4, replicas: 4 })
+    cluster.register.refuses = () => true
+    // Nodes 0 and 2 answer at once. The answer of node 3 is held up.
+    cluster.network.cut('n3', 'n1')
+    cluster.commit({ kind: 'PrimaryMoved', moves: [{ partition: 0, partitionEpoch: 1 as never, node: 1 }] })
+    await cluster.time.advance(100)
+    const awaited = new Set<number>()
+    cluster.time.afterEvent = () => {
+      const { state } = cluster.replica(1) as Replica
+      if (state.kind === 'taking-over') for (const node of state.takeover.awaited) awaited.add(node)
+    }
+    cluster.network.reset('n1', 'n2')
+    await cluster.time.advance(500)
+    expect([...awaited]).toEqual([3, 2])
+    cluster.network.healAll()
+    await serving(1)
+    const client = await cluster.client(1)
+    expect(written(await cluster.run(client.set('k', text('v'), { durability: 3 })))).toBeGreaterThan(0)
+  })
+
   it('waits for what a member granted that was set aside and came back', async () => {
     await start()
     const old = await cluster.client(0)
