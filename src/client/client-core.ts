@@ -291,12 +291,14 @@ export class ClientCore implements CallServices {
 
   async #shutDown(): Promise<void> {
     // Close near caches before the router: they must release their leases.
-    this.near?.close()
+    const releasesLeases = this.near?.close() === true
     this.#credentials.close()
     this.#keyRefresh?.cancel()
     this.router.close()
     this.copies.close()
-    this.ports.dialer.close()
+    const { dialer } = this.ports
+    if (releasesLeases && dialer.flush !== undefined) await dialer.flush()
+    dialer.close()
     await this.#onClose()
   }
 }

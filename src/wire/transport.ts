@@ -71,6 +71,11 @@ export type Lane = 'operations' | 'bulk' | 'gossip' | 'control'
  */
 export interface Dialer {
   open(address: string, options: DialOptions, handler: FrameHandler): FrameStream
+  /**
+   * Resolves when the streams that are closing in an orderly way have ended, or reached their time limit. Absent if
+   * `close` does not drop their queued frames.
+   */
+  flush?(): Promise<void>
   /** Closes resources kept between streams (connections). */
   close(): void
 }

@@ -83,6 +83,27 @@ describe('gRPC transport', () => {
     hung.close()
   })
 
+  it('flushes the frames of closing streams, and does not wait for open ones', async () => {
+    const [closing] = [open(), open()]
+    await until(() => accepted.length === 2)
+    closing.stream.send(frame(10, 1))
+    closing.stream.close()
+    await dialer.flush()
+    dialer.close()
+    await until(() => accepted.every(({ ends }) => ends.length === 1))
+    expect(accepted.flatMap(({ bodies }) => bodies)).toHaveLength(1)
+  })
+
+  it('ends a flush when the other side does not read', async () => {
+    const near = open()
+    await until(() => accepted.length === 1)
+    accepted[0]?.stream.pause()
+    near.stream.send(frame(10, 1))
+    near.stream.close()
+    await dialer.flush()
+    expect(near.ends).toEqual([undefined])
+  })
+
   it('tells a connection that breaks off from one that is refused', async () => {
     const rude: Server = createServer((socket) => socket.destroy())
     await new Promise<void>((resolve) => rude.listen(7557, '127.0.0.1', resolve))

@@ -7,7 +7,8 @@ import { GrpcClientStream } from './client-stream.ts'
 import { Keepalive } from './keepalive.ts'
 
 export class GrpcDialer implements Dialer {
-  readonly #streams: Set<GrpcClientStream> = new Set()
+  /** Each with the promise of its end. */
+  readonly #streams: Map<GrpcClientStream, Promise<void>> = new Map()
   readonly #keepalive = new Keepalive()
   readonly #tls: TlsConnector | undefined
 
@@ -21,17 +22,26 @@ export class GrpcDialer implements Dialer {
   }
 
   #open(address: string, options: DialOptions, handler: FrameHandler): FrameStream {
+    let ended: () => void
+    const end = new Promise<void>((resolve) => {
+      ended = resolve
+    })
     const stream = new GrpcClientStream(address, options, handler, this.#tls, (closed) => {
       this.#keepalive.unwatch(closed)
       this.#streams.delete(closed)
+      ended()
     })
-    this.#streams.add(stream)
+    this.#streams.set(stream, end)
     this.#keepalive.watch(stream)
     return stream
   }
 
-  /** Aborts the streams that are still open. */
+  async flush(): Promise<void> {
+    for (const [stream, end] of [...this.#streams]) if (stream.isClosing) await end
+  }
+
+  /** Aborts the streams that are still open or closing. */
   close(): void {
-    for (const stream of this.#streams) stream.close(true)
+    for (const stream of this.#streams.keys()) stream.close(true)
   }
 }

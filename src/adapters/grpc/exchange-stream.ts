@@ -53,6 +53,10 @@ export abstract class ExchangeStream implements FrameStream {
     this.#reads = new SpentReads(isAlone)
   }
 
+  get isClosing(): boolean {
+    return this.state === 'closing'
+  }
+
   get queuedBytes(): number {
     const stream = this.#stream
     return stream === undefined || this.state === 'closed' || stream.destroyed ? 0 : stream.writableLength

@@ -186,17 +186,22 @@ export class NearCaches {
     this.#tell('flush', undefined, {})
   }
 
-  close(): void {
+  /** @returns whether it has queued a frame that releases leases */
+  close(): boolean {
     this.#beat.cancel()
     this.#leaseBeat.cancel()
     this.#ending.cancel()
     for (const cache of this.#caches.values()) cache.clear()
+    let hasQueued = false
     for (const [stream, connection] of this.#streams) {
       // Otherwise writers in coherent regions would wait until its lease is over.
       const { farewell } = stream
-      if (farewell !== undefined && connection.isReady) connection.send(farewell)
+      if (farewell === undefined || !connection.isReady) continue
+      connection.send(farewell)
+      hasQueued = true
     }
     this.#streams.clear()
+    return hasQueued
   }
 
   #replace(entry: NearEntry, replacement: Parameters<NearCache['replace']>[1]): boolean {

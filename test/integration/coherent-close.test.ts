@@ -1,0 +1,23 @@
+/** A client with leases in a coherent region that closes its real connections. */
+
+import { expect, it, onTestFinished, vi } from 'vitest'
+import { connect } from '../../src/index.ts'
+import { NearFeed } from '../../src/server/near-feed.ts'
+import { KEEPS_NOTHING } from '../../src/wire/results.ts'
+import { startNodeCluster } from '../support/node-cluster.ts'
+import { until } from '../support/patience.ts'
+
+const PORT = 21_350
+
+it('tells the node that writes need not wait for it', async () => {
+  await using _cluster = await startNodeCluster(PORT, 1, { regions: { default: { coherent: true } } })
+  const acknowledged = vi.spyOn(NearFeed.prototype, 'acknowledged')
+  const ended = vi.spyOn(NearFeed.prototype, 'close')
+  onTestFinished(() => void vi.restoreAllMocks())
+  const cache = await connect({ nodes: [`127.0.0.1:${PORT}`], nearCache: true, timeout: '30s' })
+  await cache.set('theme', 'light')
+  expect(await cache.get('theme')).toBe('light')
+  await cache.close()
+  await until(() => ended.mock.calls.length > 0)
+  expect(acknowledged).toHaveBeenCalledWith(KEEPS_NOTHING)
+})
