@@ -428,12 +428,14 @@ export class Membership {
     this.#contradict(record.counter)
   }
 
-  /** Refutes a suspicion of this process that is based on its latest counter. */
+  /** Refutes a suspicion of this process. An outdated one shows that a node has missed the refutation, which is repeated. */
   #contradict(counter: number): void {
-    if (counter < this.#state.counter || this.#declaredDead) return
-    this.#state = { ...this.#state, counter: counter + 1 }
-    this.counters.selfRefuted++
-    this.#awareness.change(1)
+    if (this.#declaredDead) return
+    if (counter >= this.#state.counter) {
+      this.#state = { ...this.#state, counter: counter + 1 }
+      this.counters.selfRefuted++
+      this.#awareness.change(1)
+    }
     this.#tellOfSelf()
   }
 

@@ -37,6 +37,7 @@ const PINNED_WITH_GROUPS: readonly (readonly [number, string])[] = [
   [200_402_237, 'a handover did not wait for the lease of a client whose stream had broken'],
   [200_409_081, 'a subscription to a pattern called the application before it was live'],
   [200_506_169, 'a takeover ended with the answers of members that had left its epoch, and had a lease'],
+  [200_508_634, 'a node that had missed a refutation reported a live node as failed again and again'],
 ]
 
 /** Clients that wait for locks, with what happens meanwhile. */

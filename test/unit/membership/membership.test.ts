@@ -96,6 +96,25 @@ describe('membership', () => {
     expect(state('a')).toBe('proven dead')
   })
 
+  it.each(['suspect', 'dead'] as const)(
+    'repeats its refutation to a node that still holds it %s',
+    (status) => {
+      const me = record('me', { incarnation: life(9) })
+      const accusation = said('a', { ...me, status })
+      const refutation = said('me', { ...me, counter: 2 })
+      tell('a', accusation)
+      // Node b takes the refutation off the queue.
+      for (let sequence = 0; core.news.size > 0; sequence++)
+        hear('b', { type: 'ping', sequence, updates: [] })
+      effects = []
+      hear('a', { type: 'ping', sequence: 1, updates: [accusation] })
+      expect(effects).toMatchObject([
+        { type: 'reply', to: 'a', message: { type: 'ack', updates: [refutation] } },
+      ])
+      expect(core.counters.selfRefuted).toBe(1)
+    },
+  )
+
   it('passes its own report on at once', () => {
     down('a')
     wait(300)
