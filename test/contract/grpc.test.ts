@@ -84,11 +84,12 @@ describe('gRPC transport', () => {
   })
 
   it('flushes the frames of closing streams, and does not wait for open ones', async () => {
-    const [closing] = [open(), open()]
+    const [closing, staying] = [open(), open()]
     await until(() => accepted.length === 2)
     closing.stream.send(frame(10, 1))
     closing.stream.close()
     await dialer.flush()
+    expect([closing.ends, staying.ends]).toEqual([[undefined], []])
     dialer.close()
     await until(() => accepted.every(({ ends }) => ends.length === 1))
     expect(accepted.flatMap(({ bodies }) => bodies)).toHaveLength(1)
