@@ -170,15 +170,17 @@ export class IncrementalCache implements IncrementalCacheHandler {
       results.checkKept(start, context.tags ?? []),
       // A result that is made of the data need not name these tags.
       results.checkKept(start, [EVERY_RESULT, key, ...(context.softTags ?? [])]),
-    ]).then((areFresh) => {
-      if (areFresh.includes(false)) kept.entry = undefined
+    ]).then((areOutdated) => {
+      if (areOutdated.includes(true)) kept.entry = undefined
     })
     return kept.entry
   }
 
   /** A route handler or a server action may have another service invalidate data, and then read it again. */
   #isDataOfPage({ kind, softTags = [] }: GetContext): boolean {
-    return kind === 'FETCH' && !this.#parts.hasBody && softTags.some((tag) => tag.endsWith('/page'))
+    // One soft tag is the address of the request, which may end in anything.
+    const has = (file: string): boolean => softTags.some((tag) => tag.endsWith(file))
+    return kind === 'FETCH' && !this.#parts.hasBody && has('/page') && !has('/route')
   }
 
   /** Data and images outlive a build, as they do in the cache of Next.js itself. Pages refer to its scripts. */

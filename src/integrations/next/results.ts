@@ -96,16 +96,18 @@ export class Results {
   /**
    * Returns whether the result was stored.
    * @param lifeSeconds undefined: as long as possible
+   * @param softTags those of the render, unless they are among the tags of the result
    */
   async write<T>(
     key: string,
     start: Start,
     result: Result<T>,
     lifeSeconds: number | undefined,
+    softTags: readonly string[] = [],
   ): Promise<boolean> {
     const ttl = Math.min(LIFE_MS_MAX, Math.ceil((lifeSeconds ?? Infinity) * 1000))
     await Promise.all(this.#checks)
-    if (!(ttl > 0) || isMarked(this.#outdatedMs, start, result.tags)) return false
+    if (!(ttl > 0) || isMarked(this.#outdatedMs, start, [...result.tags, ...softTags])) return false
     const isStored = await this.#attempt(async (cache) => {
       const [record, replaced] = await Promise.all([
         cache.get(start.key, { read: 'primary' }),
@@ -126,28 +128,32 @@ export class Results {
   /**
    * For a result that Next.js also hands to renders that began after its own. If it was invalidated meanwhile, their start
    * records may be newer than the invalidation. So the renders under way that have one of its tags are not stored.
-   * Call it as soon as the result is complete: those renders do not wait for it, only their writes do.
+   * Call it as soon as the result is complete, for renders that have it already, and again when no more can get it.
+   * @param start undefined if it has none: then it counts as invalidated
    */
-  async checkShared(start: Start, tags: readonly string[]): Promise<void> {
-    if (tags.length === 0) return
+  async checkShared(
+    start: Start | undefined,
+    tags: readonly string[],
+    softTags: readonly string[],
+  ): Promise<void> {
     await this.#check(
-      Promise.all([this.#isFresh(start, tags), ...this.#checks]).then(([isFresh]) => {
+      Promise.all([this.#outdatedAmong(start, tags, softTags), ...this.#checks]).then(([outdated]) => {
+        this.#mark(this.#outdatedMs, outdated)
         // Results that are only suspected do not count here, or renders that keep overlapping would never be stored.
-        if (!isFresh || isMarked(this.#keptOutdatedMs, start, tags)) this.#mark(this.#outdatedMs, tags)
+        if (start !== undefined && isMarked(this.#keptOutdatedMs, start, tags))
+          this.#mark(this.#outdatedMs, tags)
       }),
     )
   }
 
-  /**
-   * The same for data that a request has kept and uses again. Returns whether it is fresh.
-   * @param start undefined if it has none: then it counts as invalidated
-   */
+  /** The same for data that a request has kept and uses again. Returns whether the cluster has found it outdated. */
   async checkKept(start: Start | undefined, tags: readonly string[]): Promise<boolean> {
-    if (tags.length === 0) return true
+    if (tags.length === 0) return false
     return this.#check(
-      this.#isFresh(start, tags).then((isFresh) => {
-        if (!isFresh) for (const marks of [this.#outdatedMs, this.#keptOutdatedMs]) this.#mark(marks, tags)
-        return isFresh
+      this.#freshnessIfKnown(start, tags).then((freshness) => {
+        if (freshness === 'fresh') return false
+        for (const marks of [this.#outdatedMs, this.#keptOutdatedMs]) this.#mark(marks, tags)
+        return freshness !== undefined
       }),
     )
   }
@@ -182,11 +188,20 @@ export class Results {
     for (const tag of tags) marks.set(tag, this.#ports.clock.monotonicMs())
   }
 
-  async #isFresh(start: Start | undefined, tags: readonly string[]): Promise<boolean> {
-    return (
-      start !== undefined &&
-      (await this.#attempt((cache) => this.#freshness(cache, start.key, tags))) === 'fresh'
-    )
+  /** The tags that may have been invalidated. Soft tags are told apart, because all pages share some of them. */
+  async #outdatedAmong(
+    start: Start | undefined,
+    tags: readonly string[],
+    softTags: readonly string[],
+  ): Promise<string[]> {
+    if ((await this.#freshnessIfKnown(start, [...tags, ...softTags])) === 'fresh') return []
+    const groups = [tags, ...[EVERY_RESULT, ...softTags].map((tag) => [tag])]
+    const found = await Promise.all(groups.map((group) => this.#freshnessIfKnown(start, group)))
+    return groups.filter((_, i) => found[i] !== 'fresh').flat()
+  }
+
+  async #freshnessIfKnown(start: Start | undefined, tags: readonly string[]): Promise<Freshness | undefined> {
+    return start && this.#attempt((cache) => this.#freshness(cache, start.key, tags))
   }
 
   async #freshness(cache: Cache, startKey: string, tags: readonly string[]): Promise<Freshness> {

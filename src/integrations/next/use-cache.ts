@@ -32,33 +32,45 @@ export interface UseCacheHandler {
 
 type Value = Omit<UseCacheEntry, 'value' | 'tags'> & { readonly bytes: Uint8Array }
 
+/** What the last read of a key has prepared for a render. */
+interface Prepared {
+  /** Undefined if it could not be written. */
+  readonly start: Start | undefined
+  /** The record was written for a render that has not ended. Later misses leave it, or no slow render would be stored. */
+  readonly isUnused: boolean
+  readonly softTags: readonly string[]
+}
+
 export function createUseCacheHandler(results: Results, { clock, timeOriginMs }: NextPorts): UseCacheHandler {
-  /** `isUnused`: written for a render that has not ended. Later misses leave it, or no slow render would be stored. */
-  const starts = new Recent<{ readonly start: Start; readonly isUnused: boolean }>()
+  const prepared = new Recent<Prepared>()
   const writes = new Map<string, Promise<void>>()
 
-  async function prepareRender(key: string, hit: Hit<Value> | undefined): Promise<void> {
-    const known = starts.get(key)
-    if (hit === undefined || hit.isStale) {
-      if (known?.isUnused === true && clock.monotonicMs() - known.start.knownMs < RENDER_MS_MAX) return
-      const start = await results.begin()
-      if (start !== undefined) starts.set(key, { start, isUnused: true })
-    } else if (known?.start.key !== hit.start.key) {
+  async function prepareRender(key: string, hit: Hit<Value> | undefined, softTags: string[]): Promise<void> {
+    const { start, isUnused = false } = prepared.get(key) ?? {}
+    if (hit?.isStale === false && hit.start.key !== start?.key) {
       // Next.js may still find the entry too old.
-      starts.set(key, { start: hit.start, isUnused: false })
+      prepared.set(key, { start: hit.start, isUnused: false, softTags })
+      return
     }
+    const isAwaited = isUnused && start !== undefined && clock.monotonicMs() - start.knownMs < RENDER_MS_MAX
+    if (hit?.isStale === false || isAwaited) prepared.set(key, { start, isUnused, softTags })
+    else prepared.set(key, { start: await results.begin(), isUnused: true, softTags })
   }
 
   async function write(key: string, pendingEntry: Promise<UseCacheEntry>): Promise<void> {
     const rendered = await read(pendingEntry)
-    const start = starts.get(key)?.start
-    if (rendered === undefined || start === undefined) return
-    if (timeOriginMs + start.knownMs > rendered.value.timestamp) return
-    starts.delete(key)
+    const known = prepared.get(key)
+    if (rendered === undefined || known === undefined) return
+    const { start, softTags } = known
+    // Nobody has joined such a render: Next.js does not read a key while it shares a call for it.
+    if (start !== undefined && timeOriginMs + start.knownMs > rendered.value.timestamp) return
+    prepared.delete(key)
     await Promise.all([
-      results.write(key, start, rendered, rendered.value.expire),
-      results.checkShared(start, rendered.tags),
+      start !== undefined && results.write(key, start, rendered, rendered.value.expire, softTags),
+      results.checkShared(start, rendered.tags, softTags),
     ])
+    // Other requests can join the call until `set` resolves.
+    await results.checkShared(start, rendered.tags, softTags)
   }
 
   return {
@@ -66,7 +78,7 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
       const key = keyOf(nextKey)
       await writes.get(key)
       const hit = await results.read<Value>(key, softTags)
-      await prepareRender(key, hit)
+      await prepareRender(key, hit, softTags)
       if (hit === undefined) return undefined
       const { bytes, ...times } = hit.value
       const revalidate = hit.isStale ? -1 : times.revalidate

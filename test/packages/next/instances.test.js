@@ -157,19 +157,33 @@ test('the page that replaces a shell is shared', async () => {
   assert.equal((await visit(b, '/shell/late')).cache, 'HIT')
 })
 
-test('a page that joins a call from before an invalidation is not kept', async () => {
+/** Returns what `b` shows for a page that has begun on `a` after the invalidation, while an older call was running. */
+async function afterJoining(name, invalidate) {
   let release
-  origin.held.set('joined', new Promise((resolve) => (release = resolve)))
-  const first = shown(a, '/cached/joined-1')
-  await until('the call has read its data', () => origin.loads.has('joined'))
-  origin.values.set('joined', 2)
-  await updateTag(b, 'joined')
-  const second = shown(a, '/cached/joined-2')
+  origin.held.set(name, new Promise((resolve) => (release = resolve)))
+  const first = shown(a, `/cached/${name}-1`)
+  await until('the call has read its data', () => origin.loads.has(name))
+  origin.values.set(name, 2)
+  await invalidate()
+  const second = shown(a, `/cached/${name}-2`)
   // Gives the second page time to join. If it is late, it reads the new value.
   await outdatedPages([a])
   release()
   await Promise.all([first, second])
-  assert.equal(await shown(b, '/cached/joined-2'), 2)
+  return shown(b, `/cached/${name}-2`)
+}
+
+test('a page that joins a call from before an invalidation is not kept', async () => {
+  assert.equal(await afterJoining('joined', () => updateTag(b, 'joined')), 2)
+})
+
+test('nor is one that joins a call from before revalidatePath of their layout', async () => {
+  const { path } = await outdatedPage('/cached/')
+  const invalidate = async () => {
+    await revalidate(b, { path: '/cached', type: 'layout' })
+    await shows(b, path, 2)
+  }
+  assert.equal(await afterJoining('layout', invalidate), 2)
 })
 
 test('an invalidation during a render leaves no old result', async () => {

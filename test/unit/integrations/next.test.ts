@@ -13,6 +13,7 @@ import { RENDER_MS_MAX } from '../../../src/integrations/next/results.ts'
 import type { UseCacheEntry } from '../../../src/integrations/next/use-cache.ts'
 import { createCacheHandler } from '../../../src/integrations/next.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/index.ts'
 
 const PAGE = { kind: 'APP_PAGE' }
@@ -50,8 +51,8 @@ async function instance(name: string) {
   }
   const render = async (key: string, value: IncrementalValue) => (await begin(key))(value)
   /** The same for 'use cache'. */
-  const beginCall = async (key: string) => {
-    await run(Handler.get(key, []))
+  const beginCall = async (key: string, softTags: string[] = []) => {
+    await run(Handler.get(key, softTags))
     const times = { timestamp: host.monotonicMs(), stale: 1, revalidate: 60, expire: Infinity }
     return (text: string, tags: string[], changes: Partial<UseCacheEntry> = {}) =>
       run(Handler.set(key, Promise.resolve({ ...times, tags, value: new Blob([text]).stream(), ...changes })))
@@ -148,18 +149,79 @@ describe('on a cluster', () => {
     expect(await b.get('/')).not.toBeNull()
   })
 
+  /** Ends a call with the tag `t`, and lets no virtual time pass for storing it. */
+  async function endWithoutWait(timestamp: number) {
+    const value = new ReadableStream<Uint8Array>({ start: (controller) => controller.close() })
+    const entry = { value, tags: ['t'], timestamp, stale: 1, revalidate: 60, expire: 60 }
+    const stored = a.Handler.set('k', Promise.resolve(entry))
+    await new Promise((resolve) => setImmediate(resolve))
+    return { stored }
+  }
+
   it('nor if it ends while that call is still being stored', async () => {
     await run(a.Handler.get('k', []))
     const timestamp = a.host.monotonicMs()
     await run(b.Handler.updateTags(['t']))
     const endPage = await a.begin('/')
-    const value = new ReadableStream<Uint8Array>({ start: (controller) => controller.close() })
-    const entry = { value, tags: ['t'], timestamp, stale: 1, revalidate: 60, expire: 60 }
-    const call = a.Handler.set('k', Promise.resolve(entry))
-    await new Promise((resolve) => setImmediate(resolve))
+    const { stored } = await endWithoutWait(timestamp)
     await endPage(page('old', ['t']))
-    await run(call)
+    await run(stored)
     expect(await b.get('/')).toBeNull()
+  })
+
+  it('nor if it begins while that call is still being stored', async () => {
+    await run(a.Handler.get('k', []))
+    const timestamp = a.host.monotonicMs()
+    await run(b.Handler.updateTags(['t']))
+    vi.spyOn(a.cache, 'expire').mockImplementationOnce(() => sleep(a.host, 500).then(() => true))
+    const { stored } = await endWithoutWait(timestamp)
+    await cluster.time.advance(100)
+    const endPage = await a.begin('/')
+    await run(stored)
+    await endPage(page('old', ['t']))
+    expect(await b.get('/')).toBeNull()
+  })
+
+  it('nor if that call got no start record', async () => {
+    vi.spyOn(a.cache, 'set').mockRejectedValueOnce(new Error('away'))
+    const endCall = await a.beginCall('k')
+    await run(b.Handler.updateTags(['t']))
+    const endPage = await a.begin('/')
+    await cluster.time.advance(1)
+    await endCall('old', ['t'])
+    await endPage(page('old', ['t']))
+    expect(await b.get('/')).toBeNull()
+  })
+
+  it.each([
+    { tag: 'other', stored: ['page', 'call', 'elsewhere'] },
+    { tag: '_N_T_/shop/layout', stored: ['elsewhere'] },
+    { tag: 'ringcache:next', stored: [] },
+  ])('of the renders beside a call without tags, $tag leaves $stored', async ({ tag, stored }) => {
+    const ofShop = ['_N_T_/layout', '_N_T_/shop/layout']
+    const endCall = await a.beginCall('k', ofShop)
+    await run(b.Handler.updateTags([tag]))
+    const endPage = await a.begin('/shop')
+    const endOuterCall = await a.beginCall('outer', ofShop)
+    const endElsewhere = await a.begin('/blog')
+    await endCall('old', [])
+    await endPage(page('page', ofShop))
+    await endOuterCall('call', [])
+    await endElsewhere(page('elsewhere', ['_N_T_/layout']))
+    const found = {
+      page: await b.get('/shop'),
+      call: await b.textOf('outer', ofShop),
+      elsewhere: await b.get('/blog'),
+    }
+    expect(Object.entries(found).flatMap(([name, result]) => (result ? [name] : []))).toEqual(stored)
+  })
+
+  it('a result that nobody has asked for, as Next.js writes for root params, costs no page', async () => {
+    const endPage = await a.begin('/')
+    await cluster.time.advance(1)
+    await run((await endWithoutWait(a.host.monotonicMs())).stored)
+    await endPage(page('one', ['t']))
+    expect(await b.get('/')).not.toBeNull()
   })
 
   describe('data that a request reads again', () => {
@@ -187,7 +249,10 @@ describe('on a cluster', () => {
     it('comes without a wait while the cluster is away', async () => {
       for (const node of cluster.nodes) cluster.killNode(node, { what: 'power' })
       const handler = await fetched(a.request())
-      expect(await atOnce(handler.get('f', OF_PAGE))).toMatchObject({ value: DATA })
+      for (let i = 0; i < 2; i++) {
+        expect(await atOnce(handler.get('f', OF_PAGE))).toMatchObject({ value: DATA })
+        await cluster.time.advance(100)
+      }
     })
 
     it.each([
@@ -260,6 +325,7 @@ describe('on a cluster', () => {
 
     it.each([
       ['a route handler', {}, { ...OF_PAGE, softTags: ['_N_T_/feed/route'] }],
+      ['a route handler at /page', {}, { ...OF_PAGE, softTags: ['_N_T_/[id]/route', '_N_T_/page'] }],
       ['a server action', { 'content-type': 'multipart/form-data' }, OF_PAGE],
     ])('comes from the cluster in %s, which may have invalidated it', async (_, _requestHeaders, context) => {
       const handler = await fetched(new a.Handler({ _requestHeaders }), context)
