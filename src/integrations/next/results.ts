@@ -45,6 +45,8 @@ interface Stored<T> extends Result<T> {
 
 /** The result of a longer render is not stored. */
 export const RENDER_MS_MAX = 300_000
+/** An outdated result is followed through so many calls that are nested in each other. */
+export const NESTING_MAX = 3
 /** Nobody asks for the results of an old build again, so each has to expire. */
 const LIFE_MS_MAX = 30 * 24 * 3_600_000
 /** How long the start record of a replaced result stays, for reads that are under way. */
@@ -56,10 +58,11 @@ const WARNING_PAUSE_MS = 10_000
 export class Results {
   readonly #ports: NextPorts
   readonly #invalidations: Invalidations
-  /** For each tag, when a result with it was last found to be outdated as soon as it was complete. */
-  readonly #outdatedMs = new Recent<number>()
-  /** The same for data that a request has kept. */
-  readonly #keptOutdatedMs = new Recent<number>()
+  /**
+   * For each tag, when a result with it was last found to be outdated while renders were using it. Each further map is for
+   * results that may be made of one in the map before. Without an end, renders that keep overlapping would never be stored.
+   */
+  readonly #outdatedMs = Array.from({ length: NESTING_MAX }, () => new Recent<number>())
   /** The calls of `checkShared` and `checkKept` that are under way. */
   readonly #checks = new Set<Promise<unknown>>()
   #pausedUntilMs = Number.NEGATIVE_INFINITY
@@ -107,7 +110,7 @@ export class Results {
   ): Promise<boolean> {
     const ttl = Math.min(LIFE_MS_MAX, Math.ceil((lifeSeconds ?? Infinity) * 1000))
     await Promise.all(this.#checks)
-    if (!(ttl > 0) || isMarked(this.#outdatedMs, start, [...result.tags, ...softTags])) return false
+    if (!(ttl > 0) || this.#markedDepth(start, [...result.tags, ...softTags]) >= 0) return false
     const isStored = await this.#attempt(async (cache) => {
       const [record, replaced] = await Promise.all([
         cache.get(start.key, { read: 'primary' }),
@@ -138,10 +141,9 @@ export class Results {
   ): Promise<void> {
     await this.#check(
       Promise.all([this.#outdatedAmong(start, tags, softTags), ...this.#checks]).then(([outdated]) => {
-        this.#mark(this.#outdatedMs, outdated)
-        // Results that are only suspected do not count here, or renders that keep overlapping would never be stored.
-        if (start !== undefined && isMarked(this.#keptOutdatedMs, start, tags))
-          this.#mark(this.#outdatedMs, tags)
+        const depth = start === undefined ? -1 : this.#markedDepth(start, [...tags, ...softTags])
+        if (depth >= 0) this.#mark(depth + 1, tags)
+        this.#mark(0, outdated)
       }),
     )
   }
@@ -152,7 +154,7 @@ export class Results {
     return this.#check(
       this.#freshnessIfKnown(start, tags).then((freshness) => {
         if (freshness === 'fresh') return false
-        for (const marks of [this.#outdatedMs, this.#keptOutdatedMs]) this.#mark(marks, tags)
+        this.#mark(0, tags)
         return freshness !== undefined
       }),
     )
@@ -184,8 +186,15 @@ export class Results {
     return check.finally(() => this.#checks.delete(check))
   }
 
-  #mark(marks: Recent<number>, tags: readonly string[]): void {
-    for (const tag of tags) marks.set(tag, this.#ports.clock.monotonicMs())
+  #mark(depth: number, tags: readonly string[]): void {
+    for (const tag of tags) this.#outdatedMs[depth]?.set(tag, this.#ports.clock.monotonicMs())
+  }
+
+  /** The lowest depth at which one of the tags was marked while a render with this start record was under way, or -1. */
+  #markedDepth(start: Start, tags: readonly string[]): number {
+    return this.#outdatedMs.findIndex((marks) =>
+      [EVERY_RESULT, ...tags].some((tag) => (marks.get(tag) ?? -1) >= start.knownMs),
+    )
   }
 
   /** The tags that may have been invalidated. Soft tags are told apart, because all pages share some of them. */
@@ -234,9 +243,4 @@ export class Results {
       }
     }, this.#ports)
   }
-}
-
-/** Whether a render with this start record and these tags was under way when one of them was marked. */
-function isMarked(marks: Recent<number>, start: Start, tags: readonly string[]): boolean {
-  return [EVERY_RESULT, ...tags].some((tag) => (marks.get(tag) ?? -1) > start.knownMs)
 }

@@ -61,10 +61,13 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
     const rendered = await read(pendingEntry)
     const known = prepared.get(key)
     if (rendered === undefined || known === undefined) return
-    const { start, softTags } = known
+    const { softTags } = known
+    const beganMs = rendered.value.timestamp - timeOriginMs
     // Nobody has joined such a render: Next.js does not read a key while it shares a call for it.
-    if (start !== undefined && timeOriginMs + start.knownMs > rendered.value.timestamp) return
+    if (known.start !== undefined && known.start.knownMs > beganMs) return
     prepared.delete(key)
+    // The record of a hit may be known for long. What was outdated before the render began is no part of it.
+    const start = known.start && { key: known.start.key, knownMs: beganMs }
     await Promise.all([
       start !== undefined && results.write(key, start, rendered, rendered.value.expire, softTags),
       results.checkShared(start, rendered.tags, softTags),

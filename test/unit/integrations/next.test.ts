@@ -9,7 +9,7 @@ import {
   KEPT_MAX,
 } from '../../../src/integrations/next/incremental-cache.ts'
 import { UNCONFIRMED_MAX } from '../../../src/integrations/next/invalidations.ts'
-import { RENDER_MS_MAX } from '../../../src/integrations/next/results.ts'
+import { NESTING_MAX, RENDER_MS_MAX } from '../../../src/integrations/next/results.ts'
 import type { UseCacheEntry } from '../../../src/integrations/next/use-cache.ts'
 import { createCacheHandler } from '../../../src/integrations/next.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
@@ -337,12 +337,23 @@ describe('on a cluster', () => {
   it('calls that keep overlapping are stored again after an invalidation', async () => {
     let end = await a.beginCall('k0')
     await run(b.Handler.updateTags(['t']))
-    for (let i = 1; i <= 3; i++) {
+    for (let i = 1; i <= NESTING_MAX + 2; i++) {
       const next = await a.beginCall(`k${i}`)
       await end('one', ['t'])
       end = next
     }
-    expect(await b.textOf('k2')).toBe('one')
+    // Each may have joined the one before it.
+    expect(await b.textOf(`k${NESTING_MAX}`)).toBeUndefined()
+    expect(await b.textOf(`k${NESTING_MAX + 1}`)).toBe('one')
+  })
+
+  it('a renewal is stored although another call was outdated since the result was first read', async () => {
+    await (await a.beginCall('k'))('one', ['t'])
+    await a.textOf('k')
+    vi.spyOn(a.cache, 'set').mockRejectedValueOnce(new Error('away'))
+    await (await a.beginCall('other'))('one', ['t'])
+    await (await a.beginCall('k'))('two', ['t'])
+    expect(await b.textOf('k')).toBe('two')
   })
 
   it('a page that cannot be stored leaves no lasting start record', async () => {

@@ -1,0 +1,126 @@
+/**
+ * Pages of Next.js that are made of shared, nested 'use cache' calls, under random invalidations and slow links.
+ *
+ * - A page that comes from the cache is as new as each invalidation that had ended when it was asked for.
+ * - Once the invalidations and faults end, every page is cached again.
+ */
+
+import { expect, it } from 'vitest'
+import { handlerOver } from '../../src/integrations/next/handler.ts'
+import { NESTING_MAX } from '../../src/integrations/next/results.ts'
+import { integerBetween, SeededRandom } from '../../src/kernel/random.ts'
+import { sleep } from '../../src/kernel/sleep.ts'
+import { createTestCluster, type TestCluster } from '../../src/testing/index.ts'
+import { sized } from '../support/test-size.ts'
+
+const PAGE = { kind: 'APP_PAGE' }
+const LIFE = { cacheControl: { revalidate: false, expire: 3600 } } as const
+const TAG = 'product'
+const LAYOUT = '_N_T_/layout'
+const PATHS = Array.from({ length: 8 }, (_, i) => `/${i}`)
+
+/** Calls the handlers as Next.js 16.5 does. Its function returns the version of the data that a page shows. */
+async function instance(cluster: TestCluster, name: string, load: () => Promise<number>) {
+  const cache = await cluster.connect({ timeout: '1s' }, name)
+  const host = cluster.clientHost(name)
+  const Handler = handlerOver({
+    cache: async () => cache,
+    clock: host,
+    scheduler: host,
+    random: new SeededRandom(cluster.random.uint32()),
+    timeOriginMs: 0,
+    warn: () => {},
+    buildOf: async () => 'build',
+  })
+  const pending = new Map<string, Promise<number>>()
+
+  /** Whoever makes a call while the same one is being read, rendered or written gets the result of that one. */
+  function call(key: string, softTags: string[], render: () => Promise<number>): Promise<number> {
+    const joined = pending.get(key)
+    if (joined !== undefined) return joined
+    const rendered = (async () => {
+      const hit = await Handler.get(key, softTags)
+      // The version travels in a field that the handler only stores.
+      if (hit !== undefined) return { version: hit.stale, written: undefined }
+      const timestamp = host.monotonicMs()
+      const version = await render()
+      const value = new ReadableStream<Uint8Array>({ start: (controller) => controller.close() })
+      const entry = { value, tags: [TAG], timestamp, stale: version, revalidate: 3600, expire: 3600 }
+      return { version, written: Handler.set(key, Promise.resolve(entry)) }
+    })()
+    const shared = rendered.then(async ({ version, written }) => {
+      await written
+      pending.delete(key)
+      return version
+    })
+    pending.set(key, shared)
+    return rendered.then(({ version }) => version)
+  }
+
+  return async (path: string) => {
+    const handler = new Handler({ _requestHeaders: {} })
+    const hit = await handler.get(path, PAGE)
+    if (hit !== null) return { isHit: true, version: Number(hit.value?.headers?.['version']) }
+    const softTags = [LAYOUT, `_N_T_${path}`]
+    const nested = (depth: number): Promise<number> =>
+      call(`call${depth}`, softTags, depth === 0 ? load : () => nested(depth - 1))
+    const version = await nested(PATHS.indexOf(path) % NESTING_MAX)
+    const headers = { version, 'x-next-cache-tags': [TAG, ...softTags].join(',') }
+    await handler.set(path, { ...PAGE, headers }, LIFE)
+    return { isHit: false, version }
+  }
+}
+
+const seeds = Array.from({ length: sized(3, 30) }, (_, i) => i + 1)
+
+it.each(seeds)('no cached page is older than an invalidation, seed %i', async (seed) => {
+  const cluster = await createTestCluster({ seed })
+  const random = new SeededRandom(seed)
+  const pick = <T>(items: readonly T[]) => items[integerBetween(random, 0, items.length - 1)] as T
+  const wait = (maxMs: number) => sleep(cluster.clientHost('app'), integerBetween(random, 1, maxMs))
+  const data = { version: 0, invalidated: 0 }
+  const load = async () => {
+    const { version } = data
+    await wait(60)
+    return version
+  }
+  const names = ['a', 'b']
+  const instances = [await instance(cluster, 'a', load), await instance(cluster, 'b', load)]
+  const writer = await cluster.connect({ timeout: '30s' })
+  const outdated: string[] = []
+  let hits = 0
+  let isOver = false
+
+  async function visitor() {
+    while (!isOver) {
+      const [path, { invalidated }] = [pick(PATHS), data]
+      const { isHit, version } = await pick(instances)(path)
+      if (isHit) hits++
+      if (isHit && version < invalidated) outdated.push(`${path} shows ${version} after ${invalidated}`)
+      await wait(30)
+    }
+  }
+
+  async function editor() {
+    for (let i = 0; i < 30; i++) {
+      await wait(pick([30, 300]))
+      cluster.network.healAll()
+      cluster.network.delay(pick(cluster.nodes).nodeId, pick(names), pick([0, 5, 40]))
+      data.version++
+      await writer.invalidateTags(pick([TAG, LAYOUT, 'ringcache:next']))
+      data.invalidated = data.version
+    }
+    await sleep(cluster.clientHost('app'), 2000)
+    isOver = true
+  }
+
+  try {
+    await cluster.run(Promise.all([editor(), ...Array.from({ length: 6 }, visitor)]))
+    expect(outdated).toEqual([])
+    expect(hits).toBeGreaterThan(100)
+    for (const path of PATHS)
+      expect(await cluster.run(pick(instances)(path))).toEqual({ isHit: true, version: data.version })
+  } finally {
+    cluster.close()
+  }
+})
