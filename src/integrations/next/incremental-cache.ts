@@ -178,9 +178,7 @@ export class IncrementalCache implements IncrementalCacheHandler {
 
   /** A route handler or a server action may have another service invalidate data, and then read it again. */
   #isDataOfPage({ kind, softTags = [] }: GetContext): boolean {
-    // One soft tag is the address of the request, which may end in anything.
-    const has = (file: string): boolean => softTags.some((tag) => tag.endsWith(file))
-    return kind === 'FETCH' && !this.#parts.hasBody && has('/page') && !has('/route')
+    return kind === 'FETCH' && !this.#parts.hasBody && softTags.some((tag) => tag.endsWith('/page'))
   }
 
   /** Data and images outlive a build, as they do in the cache of Next.js itself. Pages refer to its scripts. */

@@ -202,8 +202,11 @@ export class Results {
     start: Start | undefined,
     tags: readonly string[],
     softTags: readonly string[],
-  ): Promise<string[]> {
+  ): Promise<readonly string[]> {
     if ((await this.#freshnessIfKnown(start, [...tags, ...softTags])) === 'fresh') return []
+    // A full region can evict the record of each slow call. That must not stop all other renders from being stored.
+    const record = start && (await this.#attempt((cache) => cache.get(start.key, { read: 'primary' })))
+    if (record === undefined) return tags
     const groups = [tags, ...[EVERY_RESULT, ...softTags].map((tag) => [tag])]
     const found = await Promise.all(groups.map((group) => this.#freshnessIfKnown(start, group)))
     return groups.filter((_, i) => found[i] !== 'fresh').flat()

@@ -39,6 +39,8 @@ interface Prepared {
   /** The record was written for a render that has not ended. Later misses leave it, or no slow render would be stored. */
   readonly isUnused: boolean
   readonly softTags: readonly string[]
+  /** When the first render since that read ended. One that begins later has had no read, as for the key of root params. */
+  readonly usedMs?: number
 }
 
 export function createUseCacheHandler(results: Results, { clock, timeOriginMs }: NextPorts): UseCacheHandler {
@@ -61,11 +63,12 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
     const rendered = await read(pendingEntry)
     const known = prepared.get(key)
     if (rendered === undefined || known === undefined) return
-    const { softTags } = known
+    const { softTags, usedMs } = known
     const beganMs = rendered.value.timestamp - timeOriginMs
     // Nobody has joined such a render: Next.js does not read a key while it shares a call for it.
     if (known.start !== undefined && known.start.knownMs > beganMs) return
-    prepared.delete(key)
+    if (usedMs !== undefined && beganMs > usedMs) return
+    prepared.set(key, { ...known, isUnused: false, usedMs: usedMs ?? clock.monotonicMs() })
     // The record of a hit may be known for long. What was outdated before the render began is no part of it.
     const start = known.start && { key: known.start.key, knownMs: beganMs }
     await Promise.all([

@@ -216,7 +216,29 @@ describe('on a cluster', () => {
     expect(Object.entries(found).flatMap(([name, result]) => (result ? [name] : []))).toEqual(stored)
   })
 
+  it('nor if a renewal of the same key has ended during that call', async () => {
+    await (await a.beginCall('k'))('one', ['t'])
+    const [endRenewal, endCall] = [await a.beginCall('k'), await a.beginCall('k')]
+    await endRenewal('two', ['t'])
+    await run(b.Handler.updateTags(['t']))
+    const endPage = await a.begin('/')
+    await endCall('old', ['t'])
+    await endPage(page('old', ['t']))
+    expect(await b.get('/')).toBeNull()
+  })
+
+  it('a call whose start record was evicted costs pages without its tags nothing', async () => {
+    const endCall = await a.beginCall('k', ['_N_T_/layout'])
+    expect(await run(a.cache.mdelete(a.cache.scan('next:{start}:*')))).toBe(1)
+    const endPage = await a.begin('/')
+    await endCall('one', ['t'])
+    await endPage(page('one', ['_N_T_/layout', 'u']))
+    expect(await b.get('/')).not.toBeNull()
+  })
+
   it('a result that nobody has asked for, as Next.js writes for root params, costs no page', async () => {
+    await (await a.beginCall('k'))('one', ['t'])
+    await run(b.Handler.updateTags(['t']))
     const endPage = await a.begin('/')
     await cluster.time.advance(1)
     await run((await endWithoutWait(a.host.monotonicMs())).stored)
@@ -244,6 +266,12 @@ describe('on a cluster', () => {
       await cluster.time.advance(100)
       for (const handler of [writer, reader])
         expect(await atOnce(handler.get('f', OF_PAGE))).toMatchObject({ value: DATA })
+    })
+
+    it('comes without a wait for a page whose address ends in /route', async () => {
+      const context = { ...OF_PAGE, softTags: ['_N_T_/layout', '_N_T_/[id]/page', '_N_T_/route'] }
+      const handler = await fetched(a.request(), context)
+      expect(await atOnce(handler.get('f', context))).toMatchObject({ value: DATA })
     })
 
     it('comes without a wait while the cluster is away', async () => {
@@ -325,7 +353,6 @@ describe('on a cluster', () => {
 
     it.each([
       ['a route handler', {}, { ...OF_PAGE, softTags: ['_N_T_/feed/route'] }],
-      ['a route handler at /page', {}, { ...OF_PAGE, softTags: ['_N_T_/[id]/route', '_N_T_/page'] }],
       ['a server action', { 'content-type': 'multipart/form-data' }, OF_PAGE],
     ])('comes from the cluster in %s, which may have invalidated it', async (_, _requestHeaders, context) => {
       const handler = await fetched(new a.Handler({ _requestHeaders }), context)
