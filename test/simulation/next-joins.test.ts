@@ -1,7 +1,7 @@
 /**
  * Pages of Next.js that are made of shared, nested 'use cache' calls, under random invalidations and slow links.
  *
- * - A page that comes from the cache is as new as each invalidation that had ended when it was asked for.
+ * - A page that comes from the cache as fresh is as new as each invalidation that had ended when it was asked for.
  * - Once the invalidations and faults end, every page is cached again.
  */
 
@@ -19,6 +19,12 @@ const TAG = 'product'
 const LAYOUT = '_N_T_/layout'
 const PATHS = Array.from({ length: 8 }, (_, i) => `/${i}`)
 
+interface Outcome {
+  version: number
+  tags: string[]
+  revalidate: number
+}
+
 /** Calls the handlers as Next.js 16.5 does. Its function returns the version of the data that a page shows. */
 async function instance(cluster: TestCluster, name: string, load: () => Promise<number>) {
   const cache = await cluster.connect({ timeout: '1s' }, name)
@@ -32,40 +38,60 @@ async function instance(cluster: TestCluster, name: string, load: () => Promise<
     warn: () => {},
     buildOf: async () => 'build',
   })
-  const pending = new Map<string, Promise<number>>()
+  const pending = new Map<string, Promise<Outcome>>()
+  const renewing = new Set<string>()
 
-  /** Whoever makes a call while the same one is being read, rendered or written gets the result of that one. */
-  function call(key: string, softTags: string[], render: () => Promise<number>): Promise<number> {
+  async function generate(key: string, render: () => Promise<Outcome>) {
+    const timestamp = host.monotonicMs()
+    // Each call names its own lifetime, so it inherits only the tags.
+    const outcome = { ...(await render()), revalidate: 3600 }
+    const value = new ReadableStream<Uint8Array>({ start: (controller) => controller.close() })
+    // The version travels in a field that the handler only stores.
+    const entry = { ...outcome, value, timestamp, stale: outcome.version, expire: 3600 }
+    return { outcome, written: Handler.set(key, Promise.resolve(entry)) }
+  }
+
+  /**
+   * Whoever makes a call while the same one is being read, rendered or written gets the result of that one.
+   * Only a dynamic request takes a stale hit of its own read, and renews it in the background.
+   */
+  function call(key: string, softTags: string[], render: () => Promise<Outcome>, isDynamic = false) {
     const joined = pending.get(key)
     if (joined !== undefined) return joined
     const rendered = (async () => {
       const hit = await Handler.get(key, softTags)
-      // The version travels in a field that the handler only stores.
-      if (hit !== undefined) return { version: hit.stale, written: undefined }
-      const timestamp = host.monotonicMs()
-      const version = await render()
-      const value = new ReadableStream<Uint8Array>({ start: (controller) => controller.close() })
-      const entry = { value, tags: [TAG], timestamp, stale: version, revalidate: 3600, expire: 3600 }
-      return { version, written: Handler.set(key, Promise.resolve(entry)) }
+      const isStale = hit !== undefined && host.monotonicMs() > hit.timestamp + hit.revalidate * 1000
+      if (hit === undefined || (isStale && !isDynamic)) return generate(key, render)
+      if (isStale && !renewing.has(key)) {
+        renewing.add(key)
+        void generate(key, render).then(({ written }) => written.then(() => renewing.delete(key)))
+      }
+      return { outcome: { ...hit, version: hit.stale }, written: undefined }
     })()
-    const shared = rendered.then(async ({ version, written }) => {
+    const shared = rendered.then(async ({ outcome, written }) => {
       await written
       pending.delete(key)
-      return version
+      return outcome
     })
     pending.set(key, shared)
-    return rendered.then(({ version }) => version)
+    return rendered.then(({ outcome }): Outcome => outcome)
   }
 
-  return async (path: string) => {
+  return async (path: string, isDynamic = false) => {
+    const softTags = [LAYOUT, `_N_T_${path}`]
+    const leaf = async () => ({ version: await load(), tags: [TAG], revalidate: 3600 })
+    const nested = (depth: number, isDynamic = false): Promise<Outcome> =>
+      call(`call${depth}`, softTags, depth === 0 ? leaf : () => nested(depth - 1), isDynamic)
+    const depth = PATHS.indexOf(path) % NESTING_MAX
+    if (isDynamic) return { isHit: false, version: (await nested(depth, true)).version }
     const handler = new Handler({ _requestHeaders: {} })
     const hit = await handler.get(path, PAGE)
-    if (hit !== null) return { isHit: true, version: Number(hit.value?.headers?.['version']) }
-    const softTags = [LAYOUT, `_N_T_${path}`]
-    const nested = (depth: number): Promise<number> =>
-      call(`call${depth}`, softTags, depth === 0 ? load : () => nested(depth - 1))
-    const version = await nested(PATHS.indexOf(path) % NESTING_MAX)
-    const headers = { version, 'x-next-cache-tags': [TAG, ...softTags].join(',') }
+    if (hit?.cacheControl?.revalidate === false)
+      return { isHit: true, version: Number(hit.value?.headers?.['version']) }
+    const { version, tags, revalidate } = await nested(depth)
+    // Next.js fails the request otherwise.
+    expect(revalidate).toBeGreaterThanOrEqual(1)
+    const headers = { version, 'x-next-cache-tags': [...tags, ...softTags].join(',') }
     await handler.set(path, { ...PAGE, headers }, LIFE)
     return { isHit: false, version }
   }
@@ -94,7 +120,7 @@ it.each(seeds)('no cached page is older than an invalidation, seed %i', async (s
   async function visitor() {
     while (!isOver) {
       const [path, { invalidated }] = [pick(PATHS), data]
-      const { isHit, version } = await pick(instances)(path)
+      const { isHit, version } = await pick(instances)(path, pick([true, false]))
       if (isHit) hits++
       if (isHit && version < invalidated) outdated.push(`${path} shows ${version} after ${invalidated}`)
       await wait(30)
@@ -107,7 +133,7 @@ it.each(seeds)('no cached page is older than an invalidation, seed %i', async (s
       cluster.network.healAll()
       cluster.network.delay(pick(cluster.nodes).nodeId, pick(names), pick([0, 5, 40]))
       data.version++
-      await writer.invalidateTags(pick([TAG, LAYOUT, 'ringcache:next']))
+      await writer.invalidateTags(pick([TAG, LAYOUT, 'ringcache:next']), pick([{}, { mode: 'stale' }]))
       data.invalidated = data.version
     }
     await sleep(cluster.clientHost('app'), 2000)
@@ -115,7 +141,7 @@ it.each(seeds)('no cached page is older than an invalidation, seed %i', async (s
   }
 
   try {
-    await cluster.run(Promise.all([editor(), ...Array.from({ length: 6 }, visitor)]))
+    await cluster.run(Promise.all([editor(), ...Array.from({ length: 12 }, visitor)]))
     expect(outdated).toEqual([])
     expect(hits).toBeGreaterThan(100)
     for (const path of PATHS)

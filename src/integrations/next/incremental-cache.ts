@@ -178,7 +178,7 @@ export class IncrementalCache implements IncrementalCacheHandler {
 
   /** A route handler or a server action may have another service invalidate data, and then read it again. */
   #isDataOfPage({ kind, softTags = [] }: GetContext): boolean {
-    return kind === 'FETCH' && !this.#parts.hasBody && softTags.some((tag) => tag.endsWith('/page'))
+    return kind === 'FETCH' && !this.#parts.hasBody && isPage(softTags)
   }
 
   /** Data and images outlive a build, as they do in the cache of Next.js itself. Pages refer to its scripts. */
@@ -198,4 +198,12 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const cacheControl = { revalidate: 1, expire: entry.cacheControl?.expire }
     return { ...entry, lastModified: olderThan(1), cacheControl }
   }
+}
+
+/** The soft tags name each folder of the route, then its file, then its address. A folder and an address may end in `/page`, too. */
+function isPage(softTags: readonly string[]): boolean {
+  const file = softTags.find(
+    (tag, i) => /\/(page|route)$/.test(tag) && !softTags[i + 1]?.startsWith(`${tag}/`),
+  )
+  return file?.endsWith('/page') === true
 }

@@ -43,6 +43,8 @@ interface Stored<T> extends Result<T> {
   readonly start: string
 }
 
+/** The tag of a stale hit. Next.js passes it on to all that is made of the hit, which is then not stored. */
+export const MADE_OF_STALE = 'ringcache:stale'
 /** The result of a longer render is not stored. */
 export const RENDER_MS_MAX = 300_000
 /** An outdated result is followed through so many calls that are nested in each other. */
@@ -108,6 +110,7 @@ export class Results {
     lifeSeconds: number | undefined,
     softTags: readonly string[] = [],
   ): Promise<boolean> {
+    if (result.tags.includes(MADE_OF_STALE)) return false
     const ttl = Math.min(LIFE_MS_MAX, Math.ceil((lifeSeconds ?? Infinity) * 1000))
     await Promise.all(this.#checks)
     if (!(ttl > 0) || this.#markedDepth(start, [...result.tags, ...softTags]) >= 0) return false

@@ -8,8 +8,8 @@
 import type { Durations } from './invalidations.ts'
 import { digest } from './names.ts'
 import type { NextPorts } from './ports.ts'
-import { Recent } from './recent.ts'
-import { type Hit, RENDER_MS_MAX, type Results, type Start } from './results.ts'
+import { RECENT_MAX, Recent } from './recent.ts'
+import { type Hit, MADE_OF_STALE, RENDER_MS_MAX, type Results, type Start } from './results.ts'
 
 export interface UseCacheEntry {
   value: ReadableStream<Uint8Array>
@@ -44,31 +44,46 @@ interface Prepared {
 }
 
 export function createUseCacheHandler(results: Results, { clock, timeOriginMs }: NextPorts): UseCacheHandler {
-  const prepared = new Recent<Prepared>()
+  const prepared = new Recent<Prepared & { readonly setMs: number }>()
   const writes = new Map<string, Promise<void>>()
+
+  function remember(key: string, known: Prepared): void {
+    prepared.set(key, { ...known, setMs: clock.monotonicMs() })
+  }
+
+  /** Whether the reads since then have pushed out all earlier ones. */
+  function hasForgotten(atMs: number): boolean {
+    const [oldest] = prepared.values()
+    return prepared.size >= RECENT_MAX && oldest !== undefined && oldest.setMs >= atMs
+  }
 
   async function prepareRender(key: string, hit: Hit<Value> | undefined, softTags: string[]): Promise<void> {
     const { start, isUnused = false } = prepared.get(key) ?? {}
     if (hit?.isStale === false && hit.start.key !== start?.key) {
       // Next.js may still find the entry too old.
-      prepared.set(key, { start: hit.start, isUnused: false, softTags })
+      remember(key, { start: hit.start, isUnused: false, softTags })
       return
     }
     const isAwaited = isUnused && start !== undefined && clock.monotonicMs() - start.knownMs < RENDER_MS_MAX
-    if (hit?.isStale === false || isAwaited) prepared.set(key, { start, isUnused, softTags })
-    else prepared.set(key, { start: await results.begin(), isUnused: true, softTags })
+    if (hit?.isStale === false || isAwaited) remember(key, { start, isUnused, softTags })
+    else remember(key, { start: await results.begin(), isUnused: true, softTags })
   }
 
   async function write(key: string, pendingEntry: Promise<UseCacheEntry>): Promise<void> {
     const rendered = await read(pendingEntry)
-    const known = prepared.get(key)
-    if (rendered === undefined || known === undefined) return
-    const { softTags, usedMs } = known
+    if (rendered === undefined) return
     const beganMs = rendered.value.timestamp - timeOriginMs
+    const known = prepared.get(key)
+    if (known === undefined) {
+      // Others may have joined a render whose read was forgotten.
+      if (hasForgotten(beganMs)) await results.checkShared(undefined, rendered.tags, [])
+      return
+    }
+    const { softTags, usedMs } = known
     // Nobody has joined such a render: Next.js does not read a key while it shares a call for it.
     if (known.start !== undefined && known.start.knownMs > beganMs) return
     if (usedMs !== undefined && beganMs > usedMs) return
-    prepared.set(key, { ...known, isUnused: false, usedMs: usedMs ?? clock.monotonicMs() })
+    remember(key, { ...known, isUnused: false, usedMs: usedMs ?? clock.monotonicMs() })
     // The record of a hit may be known for long. What was outdated before the render began is no part of it.
     const start = known.start && { key: known.start.key, knownMs: beganMs }
     await Promise.all([
@@ -87,8 +102,15 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
       await prepareRender(key, hit, softTags)
       if (hit === undefined) return undefined
       const { bytes, ...times } = hit.value
-      const revalidate = hit.isStale ? -1 : times.revalidate
-      return { ...times, revalidate, tags: [...hit.tags], value: streamOf(bytes) }
+      const entry = { ...times, tags: [...hit.tags], value: streamOf(bytes) }
+      if (!hit.isStale) return entry
+      // Renders that have joined this read inherit the tags and `revalidate`, so that must be valid for a page.
+      return {
+        ...entry,
+        tags: [...hit.tags, MADE_OF_STALE],
+        revalidate: Math.min(times.revalidate, 1),
+        timestamp: Math.min(times.timestamp, timeOriginMs + clock.monotonicMs() - 1001),
+      }
     },
     async set(nextKey, pendingEntry) {
       const key = keyOf(nextKey)

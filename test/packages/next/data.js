@@ -11,3 +11,10 @@ export async function cached(name, _padding) {
   cacheTag(name)
   return load(name)
 }
+
+/** Its own lifetime replaces that of the inner call. */
+export async function outer(name) {
+  'use cache'
+  cacheLife('days')
+  return cached(name)
+}

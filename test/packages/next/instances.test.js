@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from 'ringcache'
 import {
   build,
@@ -184,6 +185,20 @@ test('nor is one that joins a call from before revalidatePath of their layout', 
     await shows(b, path, 2)
   }
   assert.equal(await afterJoining('layout', invalidate), 2)
+})
+
+test('a page that joins the stale hit of a dynamic page does not fail and is not kept', async () => {
+  // The page joins only while the call is being read, so it takes several tries.
+  for (let gapMs = 1; gapMs <= 8; gapMs++) {
+    for (const kind of ['/cached/', '/nested/']) {
+      const { name, path } = await outdatedPage(kind, [a])
+      await cache.invalidateTags(name, { mode: 'stale' })
+      const others = [0, 1, 2, 3].map((i) => sleep(i * gapMs).then(() => visit(a, `/sharing?name=${name}`)))
+      await Promise.all([visit(a, path), ...others])
+      await shows(a, path, 2)
+    }
+  }
+  assert.doesNotMatch(a.output, /Invalid revalidate/)
 })
 
 test('an invalidation during a render leaves no old result', async () => {

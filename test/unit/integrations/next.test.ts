@@ -9,6 +9,7 @@ import {
   KEPT_MAX,
 } from '../../../src/integrations/next/incremental-cache.ts'
 import { UNCONFIRMED_MAX } from '../../../src/integrations/next/invalidations.ts'
+import { RECENT_MAX } from '../../../src/integrations/next/recent.ts'
 import { NESTING_MAX, RENDER_MS_MAX } from '../../../src/integrations/next/results.ts'
 import type { UseCacheEntry } from '../../../src/integrations/next/use-cache.ts'
 import { createCacheHandler } from '../../../src/integrations/next.ts'
@@ -227,6 +228,27 @@ describe('on a cluster', () => {
     expect(await b.get('/')).toBeNull()
   })
 
+  it('nor if so many keys were read during that call that its own read was forgotten', async () => {
+    const endCall = await a.beginCall('k')
+    await run(b.Handler.updateTags(['t']))
+    const endPage = await a.begin('/')
+    for (let at = 0; at < RECENT_MAX; at += 500)
+      await run(Promise.all(Array.from({ length: 500 }, (_, i) => a.Handler.get(`other${at + i}`, []))))
+    await endCall('old', ['t'])
+    await endPage(page('old', ['t']))
+    expect(await b.get('/')).toBeNull()
+
+    // A full table alone costs no page: Next.js writes results for root params without a read.
+    const [endNext, endBase] = [await a.begin('/'), await a.beginCall('base')]
+    const times = { timestamp: a.host.monotonicMs(), stale: 1, revalidate: 60, expire: Infinity }
+    await run(
+      a.Handler.set('unread', Promise.resolve({ ...times, tags: ['t'], value: new Blob([]).stream() })),
+    )
+    await endBase('new', ['t'])
+    await endNext(page('new', ['t']))
+    expect(await b.get('/')).not.toBeNull()
+  })
+
   it('a call whose start record was evicted costs pages without its tags nothing', async () => {
     const endCall = await a.beginCall('k', ['_N_T_/layout'])
     expect(await run(a.cache.mdelete(a.cache.scan('next:{start}:*')))).toBe(1)
@@ -353,6 +375,12 @@ describe('on a cluster', () => {
 
     it.each([
       ['a route handler', {}, { ...OF_PAGE, softTags: ['_N_T_/feed/route'] }],
+      ['a route handler at /page', {}, { ...OF_PAGE, softTags: ['_N_T_/[id]/route', '_N_T_/page'] }],
+      [
+        'a route handler in a folder named page',
+        {},
+        { ...OF_PAGE, softTags: ['_N_T_/layout', '_N_T_/page', '_N_T_/page/route'] },
+      ],
       ['a server action', { 'content-type': 'multipart/form-data' }, OF_PAGE],
     ])('comes from the cluster in %s, which may have invalidated it', async (_, _requestHeaders, context) => {
       const handler = await fetched(new a.Handler({ _requestHeaders }), context)
@@ -426,7 +454,9 @@ describe('on a cluster', () => {
     const ageMs = (entry: { lastModified: number } | null) =>
       a.host.monotonicMs() - (entry?.lastModified ?? NaN)
     expect(ageMs(await run(a.request().get('f', fetching)))).toBeGreaterThan(fetching.revalidate * 1000)
-    expect(await run(a.Handler.get('k', []))).toMatchObject({ revalidate: -1 })
+    const call = await run(a.Handler.get('k', []))
+    expect(call).toMatchObject({ revalidate: 1 })
+    expect(a.host.monotonicMs() - (call?.timestamp ?? NaN)).toBeGreaterThan(1000)
     const failing = a.request()
     const stale = await run(failing.get('/', PAGE))
     expect(stale).toMatchObject({ value: { html: 'one' }, cacheControl: { revalidate: 1, expire: 3600 } })
@@ -436,6 +466,16 @@ describe('on a cluster', () => {
 
     await cluster.time.advance(2000)
     expect([await a.get('/'), await a.textOf('k')]).toEqual([null, undefined])
+  })
+
+  it('a page or a call that has joined a stale hit is not stored', async () => {
+    await (await a.beginCall('k'))('old', ['t'])
+    await run(b.Handler.updateTags(['t'], { expire: Infinity }))
+    const [endPage, endOuter] = [await a.begin('/'), await a.beginCall('outer')]
+    const { tags = [] } = (await run(a.Handler.get('k', []))) ?? {}
+    await endOuter('old', tags)
+    await endPage(page('old', tags))
+    expect([await b.get('/'), await b.textOf('outer')]).toEqual([null, undefined])
   })
 
   it('a slow renewal is stored although others keep reading the stale result', async () => {

@@ -1,0 +1,15 @@
+import { Suspense } from 'react'
+import { cached } from '../../data.js'
+
+async function Value({ searchParams }) {
+  return <output>{await cached((await searchParams).name)}</output>
+}
+
+/** A dynamic page that makes the same call as the static ones. */
+export default function Page({ searchParams }) {
+  return (
+    <Suspense>
+      <Value searchParams={searchParams} />
+    </Suspense>
+  )
+}
