@@ -139,7 +139,7 @@ async function openPlace(
     if (storage === undefined)
       throw new CacheError(
         'CONFIGURATION',
-        'no backup location is configured: set `backup.storage` in cluster.yaml, or name one with --to',
+        'no backup location is configured: name one with --to, or set `backup.storage` in cluster.yaml and restart the nodes',
       )
     if (storage.type === 'directory') return DirectoryStore.open({ path: storage.path, worker })
     return S3Store.open(storage)
