@@ -128,6 +128,8 @@ export class Results {
       ])
       return true
     })
+    // If each renewal is too large or loses its record to eviction, the stale result would be served until it expires.
+    if (isStored !== true) await this.remove(key)
     return isStored === true
   }
 

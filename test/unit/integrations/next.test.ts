@@ -1,5 +1,6 @@
 /** The handlers for Next.js, called as Next.js calls them, on a simulated cluster. test/packages/next has the real one. */
 
+import { randomBytes } from 'node:crypto'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { connect } from '../../../src/index.ts'
 import { handlerOver } from '../../../src/integrations/next/handler.ts'
@@ -476,6 +477,28 @@ describe('on a cluster', () => {
     await endOuter('old', tags)
     await endPage(page('old', tags))
     expect([await b.get('/'), await b.textOf('outer')]).toEqual([null, undefined])
+  })
+
+  it('a stale page is not served again once its renewal has lost its start record', async () => {
+    await a.render('/', page('old', ['t']))
+    const { value: first } = await run(a.cache.scan('next:{start}:*')[Symbol.asyncIterator]().next())
+    await run(b.Handler.updateTags(['t'], { expire: Infinity }))
+    const end = await a.begin('/')
+    const evict = async () => {
+      for await (const key of a.cache.scan('next:{start}:*')) if (key !== first) await a.cache.delete(key)
+    }
+    await run(evict())
+    expect(await b.get('/')).toMatchObject({ value: { html: 'old' } })
+    await end(page('new', ['t']))
+    expect(await b.get('/')).toBeNull()
+  })
+
+  it('nor once its renewal is too large', async () => {
+    await a.render('/', page('old', ['t']))
+    await run(b.Handler.updateTags(['t'], { expire: Infinity }))
+    await a.render('/', page(randomBytes(5 * 2 ** 20).toString('hex'), ['t']))
+    expect(a.warnings).toEqual(['RINGCACHE_NEXT_UNCACHED'])
+    expect(await b.get('/')).toBeNull()
   })
 
   it('a slow renewal is stored although others keep reading the stale result', async () => {
