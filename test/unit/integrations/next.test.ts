@@ -424,7 +424,7 @@ describe('on a cluster', () => {
     await a.render('/', page('old', []))
     const handler = new a.Handler({ _requestHeaders: { 'x-prerender-revalidate': 'secret' } })
     await run(handler.get('/', PAGE))
-    const failures = [vi.spyOn(a.cache, 'set'), vi.spyOn(a.cache, 'invalidateTags')]
+    const failures = (['set', 'delete', 'invalidateTags'] as const).map((call) => vi.spyOn(a.cache, call))
     for (const failure of failures) failure.mockRejectedValueOnce(new Error('away'))
     await run(handler.set('/', page('new', []), LIFE))
     await cluster.time.advance(1100)
