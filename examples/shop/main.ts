@@ -1,5 +1,5 @@
 /**
- * Runs the shop (docs/guide/getting-started.md). Without arguments the cache is in this process. With the addresses of a cluster, any
+ * Runs the shop (README.md in this folder). Without arguments the cache is in this process. With the addresses of a cluster, any
  * number of processes share it. The database is an SQLite file, or PostgreSQL if SHOP_DATABASE is its URL:
  *
  *   npm run shop

@@ -1,5 +1,5 @@
 /**
- * An open cluster of the release before TLS becomes a secure one, as docs/guide/security.md describes it, while applications use
+ * An open cluster of the release before TLS becomes a secure one, as docs/reference/security.md says, while applications use
  * it.
  */
 

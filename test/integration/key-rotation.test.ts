@@ -1,4 +1,4 @@
-/** The rotation of docs/guide/security.md, with a file of keys and the command, while two clients read and write. */
+/** The rotation of docs/reference/security.md, with a file of keys and the command, while two clients read and write. */
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,4 +1,4 @@
-/** `ringcache site` as processes, with two sites that have their own tokens. The steps are the drills of the guide. */
+/** `ringcache site` as processes, with two sites that have their own tokens. The steps are those of the manual. */
 
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'

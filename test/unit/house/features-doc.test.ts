@@ -1,4 +1,4 @@
-/** docs/internals/features.md names a test for each feature and the tests exist. */
+/** docs/internals names a test for each feature and each promise, and these tests exist. */
 
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -13,15 +13,16 @@ it('the files that are listed for a size exist', () => {
   ).toEqual([])
 })
 
-it('each available feature names tests that exist', () => {
-  const document = readFileSync(join(ROOT, 'docs/internals/features.md'), 'utf8')
-  const [available = '', missing] = document.split(/^## Not available yet$/m)
-  expect(missing).toBeDefined()
-  const rows = available.split('\n').filter((line) => line.startsWith('| ') && !line.startsWith('| feature '))
-  expect(rows.length).toBeGreaterThan(40)
+it.for([
+  ['feature', 'features.md', /^# Features$.*^## Not available yet$/ms, 40],
+  ['promise', 'testing.md', /^## Promises and their tests$.*?^## /ms, 15],
+] as const)('each %s names tests that exist', ([subject, page, section, rowsMin]) => {
+  const [text = ''] = section.exec(readFileSync(join(ROOT, 'docs/internals', page), 'utf8')) ?? []
+  const rows = text.split('\n').filter((line) => line.startsWith('| ') && !line.startsWith(`| ${subject} `))
+  expect(rows.length).toBeGreaterThan(rowsMin)
   for (const row of rows) {
     const tests = [
-      ...(row.split(' | ').at(-1) ?? '').matchAll(/`([\w/.-]+\.test\.ts|packages\/[\w-]+)`(?: › ([^;|]+))?/g),
+      ...(row.split(' | ').at(-1) ?? '').matchAll(/`([\w/.-]+\.ts|packages\/[\w-]+)`(?: › ([^;|]+))?/g),
     ]
     expect(tests, row).not.toEqual([])
     for (const [, file = '', name] of tests) {
