@@ -4,7 +4,8 @@
  */
 
 import { CacheError, toCacheError } from '../kernel/errors.ts'
-import { ADMIN_METHODS, type AdminApi } from '../wire/admin.ts'
+import { ADMIN_METHODS, handlingOf } from '../security/admin-calls.ts'
+import type { AdminApi } from '../wire/admin.ts'
 
 /** A connection to one node. */
 export interface AdminChannelPort {
@@ -16,16 +17,12 @@ export interface AdminChannelPort {
 
 type Callable = Pick<AdminChannelPort, 'call'>
 
-/** Calls that change nothing, and that any node answers alike. */
-const QUESTIONS = /^(status|cluster(Check|Safe)|verifyReplicas|getNode|jobHistory|list.*)$/
-
 /** @param timeoutMs time limit for the answer of each node */
 export function adminClient(channels: readonly Callable[], timeoutMs: number): AdminApi {
   let answering: Callable | undefined
   const call = async (method: keyof AdminApi, request: object): Promise<object> => {
     const order =
       answering === undefined ? channels : [answering, ...channels.filter((one) => one !== answering)]
-    const isQuestion = QUESTIONS.test(method) || ('action' in request && request.action === 'SHOW')
     const failures: CacheError[] = []
     for (const channel of order) {
       try {
@@ -35,8 +32,8 @@ export function adminClient(channels: readonly Callable[], timeoutMs: number): A
       } catch (error) {
         const failure = toCacheError(error)
         const { code } = failure
-        if (code !== 'UNAVAILABLE' && code !== 'NOT_READY' && !(code === 'TIMEOUT' && isQuestion))
-          throw failure
+        const isLateQuestion = code === 'TIMEOUT' && handlingOf(method, request).isQuestion
+        if (code !== 'UNAVAILABLE' && code !== 'NOT_READY' && !isLateQuestion) throw failure
         failures.push(failure)
       }
     }

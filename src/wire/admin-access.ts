@@ -46,5 +46,3 @@ export interface AccessApi {
   changeAccess(request: ChangeAccessRequest): Promise<ListAccessReply>
   testAccess(request: TestAccessRequest): Promise<TestAccessReply>
 }
-
-export const ACCESS_METHODS: readonly (keyof AccessApi)[] = ['listAccess', 'changeAccess', 'testAccess']

@@ -32,5 +32,3 @@ export interface AlertsApi {
   setAlert(request: AlertRuleMessage): Promise<AlertsReply>
   removeAlert(request: { readonly name: string }): Promise<AlertsReply>
 }
-
-export const ALERTS_METHODS: readonly (keyof AlertsApi)[] = ['listAlerts', 'setAlert', 'removeAlert']

@@ -17,9 +17,3 @@ export interface CredentialsApi {
   revokeCredential(request: RevocationMessage): Promise<RevokedReply>
   restoreCredential(request: { readonly id: string }): Promise<RevokedReply>
 }
-
-export const CREDENTIALS_METHODS: readonly (keyof CredentialsApi)[] = [
-  'listRevoked',
-  'revokeCredential',
-  'restoreCredential',
-]

@@ -40,5 +40,3 @@ export interface GroupsApi {
   /** Answers once the change is committed. The data moves afterwards. */
   alterGroup(request: AlterGroupRequest): Promise<GroupMessage>
 }
-
-export const GROUPS_METHODS: readonly (keyof GroupsApi)[] = ['listGroups', 'createGroup', 'alterGroup']

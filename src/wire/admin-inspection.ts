@@ -118,11 +118,3 @@ export interface InspectionApi {
   listClients(request: Pick<InspectionRequest, 'limit'>): Promise<ListClientsReply>
   listHitCurves(request: InspectionRequest): Promise<ListHitCurvesReply>
 }
-
-export const INSPECTION_METHODS: readonly (keyof InspectionApi)[] = [
-  'listHotKeys',
-  'listBigKeys',
-  'listSlowCalls',
-  'listClients',
-  'listHitCurves',
-]

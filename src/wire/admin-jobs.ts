@@ -90,12 +90,3 @@ export interface JobsApi {
   setJob(request: SetJobRequest): Promise<Readonly<Record<never, never>>>
   dropJob(request: JobRequest): Promise<Readonly<Record<never, never>>>
 }
-
-export const JOBS_METHODS: readonly (keyof JobsApi)[] = [
-  'listJobs',
-  'runJob',
-  'cancelJob',
-  'jobHistory',
-  'setJob',
-  'dropJob',
-]

@@ -53,5 +53,3 @@ export interface ObservabilityApi {
   listEvents(request: ListEventsRequest): Promise<ListEventsReply>
   getMetrics(request: Readonly<Record<never, never>>): Promise<GetMetricsReply>
 }
-
-export const OBSERVABILITY_METHODS: readonly (keyof ObservabilityApi)[] = ['listEvents', 'getMetrics']

@@ -53,5 +53,3 @@ export interface SitesApi {
   /** Replaces a region by an empty one with the same settings, unless it has that number already. */
   renumberRegion(request: RenumberRegionRequest): Promise<SiteRegionMessage>
 }
-
-export const SITES_METHODS: readonly (keyof SitesApi)[] = ['listSites', 'changeSites', 'renumberRegion']

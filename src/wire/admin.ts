@@ -4,15 +4,15 @@
  */
 
 import type { ErrorCode } from '../kernel/errors.ts'
-import { ACCESS_METHODS, type AccessApi } from './admin-access.ts'
-import { ALERTS_METHODS, type AlertsApi } from './admin-alerts.ts'
-import { CREDENTIALS_METHODS, type CredentialsApi } from './admin-credentials.ts'
-import { GROUPS_METHODS, type GroupsApi } from './admin-groups.ts'
-import { INSPECTION_METHODS, type InspectionApi } from './admin-inspection.ts'
-import { JOBS_METHODS, type JobsApi } from './admin-jobs.ts'
-import { OBSERVABILITY_METHODS, type ObservabilityApi } from './admin-observability.ts'
+import type { AccessApi } from './admin-access.ts'
+import type { AlertsApi } from './admin-alerts.ts'
+import type { CredentialsApi } from './admin-credentials.ts'
+import type { GroupsApi } from './admin-groups.ts'
+import type { InspectionApi } from './admin-inspection.ts'
+import type { JobsApi } from './admin-jobs.ts'
+import type { ObservabilityApi } from './admin-observability.ts'
 import type { RecoveryApi } from './admin-recovery.ts'
-import { SITES_METHODS, type SitesApi, type SitesMessage } from './admin-sites.ts'
+import type { SitesApi, SitesMessage } from './admin-sites.ts'
 
 export interface ProgressMessage {
   readonly state: 'idle' | 'running' | 'paused'
@@ -284,34 +284,3 @@ export interface AdminApi
   /** Called by other nodes only. */
   writeParts(request: WritePartsRequest): Promise<WritePartsReply>
 }
-
-export const ADMIN_METHODS: readonly (keyof AdminApi)[] = [
-  'status',
-  'clusterCheck',
-  'clusterSafe',
-  'verifyReplicas',
-  'rebalance',
-  'recover',
-  'forceRecovery',
-  'listNodes',
-  'getNode',
-  'drainNode',
-  'decommissionNode',
-  'removeNode',
-  'failoverNode',
-  'listRegions',
-  'createRegion',
-  'alterRegion',
-  'dropRegion',
-  'startBackupRun',
-  'getBackupRun',
-  'writeParts',
-  ...INSPECTION_METHODS,
-  ...ALERTS_METHODS,
-  ...GROUPS_METHODS,
-  ...SITES_METHODS,
-  ...JOBS_METHODS,
-  ...OBSERVABILITY_METHODS,
-  ...ACCESS_METHODS,
-  ...CREDENTIALS_METHODS,
-]

@@ -9,7 +9,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import { toCacheError } from '../../src/kernel/errors.ts'
 import { silentLog } from '../../src/kernel/log.ts'
 import { CacheNode } from '../../src/node/cache-node.ts'
-import { ADMIN_METHODS } from '../../src/wire/admin.ts'
+import { ADMIN_METHODS } from '../../src/security/admin-calls.ts'
 import { ObservedNode } from '../support/observed-node.ts'
 import { WAIT_MS_MAX } from '../support/patience.ts'
 

@@ -1,8 +1,9 @@
 /** Composes the admin API from the parts that modules register. */
 
 import { CacheError } from '../../kernel/errors.ts'
+import { ADMIN_METHODS } from '../../security/admin-calls.ts'
 import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
-import { ADMIN_METHODS, type AdminApi } from '../../wire/admin.ts'
+import type { AdminApi } from '../../wire/admin.ts'
 
 export class AdminRouter {
   readonly #parts: Partial<CalledAdmin>[] = []

@@ -3,6 +3,7 @@
 import { expect, it } from 'vitest'
 import { type AdminChannelPort, adminClient } from '../../../src/admin/admin-client.ts'
 import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
+import type { AdminApi } from '../../../src/wire/admin.ts'
 
 class Channel implements AdminChannelPort {
   readonly address: string
@@ -36,6 +37,14 @@ it('takes the first word of a node for an answer, for a change may be under way'
   const api = adminClient(channels, 1000)
   await expect(api.removeNode({ nodeId: 'x' })).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' })
   expect(channels[1]?.asked).toEqual([])
+})
+
+it('asks the next node after a timeout only if the request is a question', async () => {
+  const late = (): AdminApi => adminClient([new Channel('a', 'TIMEOUT'), new Channel('b')], 1000)
+  expect(await late().listRevoked({})).toEqual({ from: 'b' })
+  expect(await late().rebalance({ action: 'SHOW', includeDrained: false })).toEqual({ from: 'b' })
+  await expect(late().rebalance({ action: 'START', includeDrained: false })).rejects.toThrow('a says no')
+  await expect(late().getBackupRun({ runId: '1', cancel: false })).rejects.toThrow('a says no')
 })
 
 it('says what each node said when none answers', async () => {

@@ -1,9 +1,10 @@
 import { describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
+import { ADMIN_METHODS } from '../../../src/security/admin-calls.ts'
 import type { AuditEntry } from '../../../src/security/audit.ts'
 import { auditedAdmin, type CalledAdmin } from '../../../src/security/audited-admin.ts'
 import type { Identity } from '../../../src/security/identity.ts'
-import { ADMIN_METHODS, type StartBackupRunRequest } from '../../../src/wire/admin.ts'
+import type { StartBackupRunRequest } from '../../../src/wire/admin.ts'
 
 const ada: Identity = { name: 'ada', roles: ['operator'], proof: 'token', credential: 'ada-laptop' }
 const caller = { identity: ada, address: '127.0.0.1:50000' }

@@ -1,33 +1,18 @@
 import { describe, expect, it } from 'vitest'
 import { AccessTable } from '../../../src/security/access.ts'
+import { ADMIN_METHODS } from '../../../src/security/admin-calls.ts'
 import type { CalledAdmin } from '../../../src/security/audited-admin.ts'
 import { guardedAdmin } from '../../../src/security/guarded-admin.ts'
 import type { Identity } from '../../../src/security/identity.ts'
 import type { Permission } from '../../../src/topology/security-record.ts'
-import { ADMIN_METHODS } from '../../../src/wire/admin.ts'
 
 /** Requests that change something if the call can. */
 const CHANGE = { action: 'START', cancel: true }
+/** These read too, but show credentials and rules, or can cancel. */
+const GUARDED_VIEWS = ['listAccess', 'listRevoked', 'getBackupRun']
 const VIEWS = [
-  'status',
-  'clusterCheck',
-  'clusterSafe',
-  'verifyReplicas',
-  'listNodes',
-  'getNode',
-  'listRegions',
-  'listGroups',
-  'listSites',
-  'listHotKeys',
-  'listBigKeys',
-  'listSlowCalls',
-  'listClients',
-  'listHitCurves',
-  'listJobs',
-  'jobHistory',
-  'listEvents',
-  'getMetrics',
-  'listAlerts',
+  ...['status', 'clusterCheck', 'clusterSafe', 'verifyReplicas', 'jobHistory'],
+  ...ADMIN_METHODS.filter((method) => /^(list|get)/.test(method) && !GUARDED_VIEWS.includes(method)),
 ]
 
 const api = Object.fromEntries(
