@@ -38,7 +38,7 @@ function committedFiles(root: string): string[] {
 }
 
 function outdated(root: string): string[] {
-  return generatedDocs()
+  return [...generatedDocs()]
     .filter(
       ({ path, text }) => !existsSync(join(root, path)) || readFileSync(join(root, path), 'utf8') !== text,
     )

@@ -82,7 +82,7 @@ const steps: readonly Step[] = [
   },
   {
     name: 'docs',
-    what: 'documents (`npm run docs` writes the generated ones)',
+    what: 'documents and the types of the admin calls (`npm run docs` writes the generated ones)',
     run: () => report(docProblems(root)),
   },
 ]

@@ -1,5 +1,6 @@
-/** The documents generated from code. */
+/** The files that `npm run docs` generates. */
 
+import { adminTypes } from './admin-types.ts'
 import { apiDoc } from './api.ts'
 import { commandsDoc } from './commands.ts'
 import { configurationDoc } from './configuration.ts'
@@ -12,12 +13,12 @@ export interface GeneratedDoc {
   readonly text: string
 }
 
-export function generatedDocs(): GeneratedDoc[] {
-  return [
-    { path: 'docs/reference/commands.md', text: commandsDoc() },
-    { path: 'docs/reference/api.md', text: apiDoc() },
-    { path: 'docs/reference/configuration.md', text: configurationDoc() },
-    { path: 'docs/reference/observability.md', text: observabilityDoc() },
-    { path: 'docs/reference/security.md', text: securityDoc() },
-  ]
+/** One at a time, because api.md is made from the types that were written before it. */
+export function* generatedDocs(): Generator<GeneratedDoc> {
+  yield { path: 'src/wire/admin.ts', text: adminTypes() }
+  yield { path: 'docs/reference/commands.md', text: commandsDoc() }
+  yield { path: 'docs/reference/api.md', text: apiDoc() }
+  yield { path: 'docs/reference/configuration.md', text: configurationDoc() }
+  yield { path: 'docs/reference/observability.md', text: observabilityDoc() }
+  yield { path: 'docs/reference/security.md', text: securityDoc() }
 }

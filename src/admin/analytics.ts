@@ -4,7 +4,7 @@ import { invalidArgument } from '../kernel/errors.ts'
 import { refuseUnknown } from '../kernel/option-checks.ts'
 import { mergedMetrics } from '../observability/cluster/merged-metrics.ts'
 import type { MetricName } from '../observability/metrics.ts'
-import type { MetricFamilyMessage, MetricSampleMessage } from '../wire/admin-observability.ts'
+import type { MetricFamilyMessage, MetricSampleMessage } from '../wire/admin.ts'
 import type { SilentNode } from './every-node.ts'
 import type { AdminLink } from './link.ts'
 

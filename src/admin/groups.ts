@@ -5,7 +5,7 @@ import { integerIn, refuseUnknown } from '../kernel/option-checks.ts'
 import { sleep } from '../kernel/sleep.ts'
 import { FACTOR_MAX } from '../topology/placement/groups.ts'
 import { PARTITIONS_MAX } from '../topology/record-codec.ts'
-import type { GroupMessage } from '../wire/admin-groups.ts'
+import type { GroupMessage } from '../wire/admin.ts'
 import { type AdminLink, checkList, WAIT_OPTIONS, type WaitOptions } from './link.ts'
 
 export interface GroupChanges {

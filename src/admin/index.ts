@@ -1,17 +1,20 @@
 /** `ringcache/admin`: monitors and administers a cluster from code. */
 
-export type { FailoverReply, NodeViewMessage, RebalanceReply, RegionMessage } from '../wire/admin.ts'
-export type { AlertMessage } from '../wire/admin-alerts.ts'
-export type { AdvisedSize, RegionAdvice } from '../wire/admin-curves.ts'
-export type { GroupMessage } from '../wire/admin-groups.ts'
 export type {
+  AlertMessage,
   BigKeyMessage,
   ClientMessage,
+  FailoverReply,
+  ForceRecoveryReply,
+  GroupMessage,
   HotKeyMessage,
-  KeyMessage,
+  NodeViewMessage,
+  RebalanceReply,
+  RegionMessage,
   SlowCallMessage,
-} from '../wire/admin-inspection.ts'
-export type { ForceRecoveryReply } from '../wire/admin-recovery.ts'
+} from '../wire/admin.ts'
+export type { AdvisedSize, RegionAdvice } from '../wire/admin-curves.ts'
+export type { KeyMessage } from '../wire/admin-inspection.ts'
 export type { Admin, Health } from './admin.ts'
 export type { AdminAlerts, AlertChanges } from './alerts.ts'
 export type { Distribution, Metrics } from './analytics.ts'

@@ -3,14 +3,14 @@
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
 import { sleep } from '../kernel/sleep.ts'
-import type { AdminApi } from '../wire/admin.ts'
 import type {
+  AdminApi,
   EndedRunMessage,
   JobDefinitionMessage,
   JobMessage,
   ListJobsReply,
   OpenRunMessage,
-} from '../wire/admin-jobs.ts'
+} from '../wire/admin.ts'
 import type { AdminLink, WaitOptions } from './link.ts'
 
 export interface ScheduleChanges {

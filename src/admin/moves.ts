@@ -4,8 +4,8 @@ import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { refuseUnknown } from '../kernel/option-checks.ts'
 import { sleep } from '../kernel/sleep.ts'
 import type {
+  FailoverNodeRequest,
   FailoverReply,
-  FailoverRequest,
   NodeViewMessage,
   ProgressMessage,
   RebalanceReply,
@@ -71,7 +71,7 @@ export async function leave(
 
 export async function failover(
   link: AdminLink,
-  request: FailoverRequest,
+  request: FailoverNodeRequest,
   options: WaitOptions<FailoverReply>,
 ): Promise<FailoverResult> {
   if (typeof request.from !== 'string' || typeof request.to !== 'string')

@@ -8,8 +8,7 @@
 
 import { CacheError } from '../kernel/errors.ts'
 import type { NewGroup } from '../topology/topology.ts'
-import type { RegionMessage, RegionSettingsMessage } from '../wire/admin.ts'
-import type { AccessRuleMessage } from '../wire/admin-access.ts'
+import type { AccessRuleMessage, RegionMessage, RegionSettingsMessage } from '../wire/admin.ts'
 import type { ClusterConfig, RegionConfig } from './cluster-config.ts'
 import { grantsBeyond } from './grants.ts'
 import { DEFAULT_GROUP } from './groups.ts'

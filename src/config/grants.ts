@@ -1,6 +1,6 @@
 /** Compares lists of access rules by what they grant, however the grants are divided among the rules. */
 
-import type { AccessRuleMessage } from '../wire/admin-access.ts'
+import type { AccessRuleMessage } from '../wire/admin.ts'
 
 /** What `rules` grant and `others` do not, as rules with one role and one permission each. */
 export function grantsBeyond(

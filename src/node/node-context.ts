@@ -17,9 +17,7 @@ import type { Callers } from '../security/callers.ts'
 import type { DataPlane } from '../server/data-plane.ts'
 import type { CallMonitor } from '../server/inspection/call-monitor.ts'
 import type { Topology } from '../topology/topology.ts'
-import type { AdminApi } from '../wire/admin.ts'
-import type { ClientMessage } from '../wire/admin-inspection.ts'
-import type { RecoveryApi } from '../wire/admin-recovery.ts'
+import type { AdminApi, ClientMessage } from '../wire/admin.ts'
 import type { NodeJobs } from './jobs/node-jobs.ts'
 
 export interface NodeContext {
@@ -46,7 +44,7 @@ export interface NodeContext {
   readonly replicaChecks: Pick<AdminApi, 'verifyReplicas'> & {
     findings(topology: Topology): Promise<Finding[]>
   }
-  readonly recovery: RecoveryApi
+  readonly recovery: Pick<AdminApi, 'forceRecovery'>
   /** The entries and logs of this node. Undefined until the first topology. */
   readonly dataPlane: DataPlane | undefined
   readonly memory: MemoryAccount

@@ -3,7 +3,7 @@
  * in its own topology, so no site needs another one to decide anything. `ringcache/admin` keeps the copies alike.
  */
 
-import type { SitesMessage } from '../wire/admin-sites.ts'
+import type { SitesMessage } from '../wire/admin.ts'
 import { checked, choice, type Layout, list, struct, text, varint } from '../wire/layouts.ts'
 
 /** `copy`: values travel. `invalidate`: a set travels as a delete. */

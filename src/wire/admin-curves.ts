@@ -1,36 +1,11 @@
-/** What a node has sampled of the hit ratio of its regions at other sizes, and the advice that follows from all nodes. */
+/** The sizes at which nodes sample the hit ratio of their regions, and the advice that follows from all nodes. */
+
+import type { HitCurveMessage } from './admin.ts'
 
 /** The sizes of a curve, as multiples of the present one. */
 export const SIZE_FACTORS: readonly number[] = [0.5, 1, 2, 4]
 /** The position of the present size. */
 export const PRESENT = 1
-
-/** Of the partitions of which the node is primary. All counts halve every five minutes, and can be added across nodes. */
-export interface HitCurveMessage {
-  readonly region: string
-  /** Counted, not sampled. */
-  readonly reads: number
-  readonly hits: number
-  /** For half, once, twice and four times the size: the estimated hits, less `hits`. */
-  readonly gains: readonly number[]
-  /** Estimated hits of entries that are older than the sample, as after a takeover. */
-  readonly unseenHits: number
-  /** The share of the keys that is sampled. */
-  readonly rate: number
-  readonly sampledReads: number
-  /** Of those that fit into the present size. */
-  readonly sampledKeys: number
-  /** What has made the region evict lately: its own `size` or `maxEntries`, or the memory of the nodes. */
-  readonly limit: 'budget' | 'memory' | 'none'
-  /** What the region holds. */
-  readonly bytes: number
-}
-
-export interface ListHitCurvesReply {
-  readonly nodeId: string
-  /** The region with the most reads first. */
-  readonly curves: readonly HitCurveMessage[]
-}
 
 export interface AdvisedSize {
   /** 0.5, 1, 2 or 4 times the present size. */

@@ -1,11 +1,19 @@
 /** The JSON that a node gives to the dashboard's page. Both come from one build, so this is no public interface. */
 
-import type { NodeViewMessage, RegionMessage, StatusReply } from './admin.ts'
+import type {
+  BigKeyMessage,
+  ClientMessage,
+  EndedRunMessage,
+  EventMessage,
+  GroupMessage,
+  HotKeyMessage,
+  JobMessage,
+  NodeViewMessage,
+  RegionMessage,
+  SlowCallMessage,
+  StatusReply,
+} from './admin.ts'
 import type { RegionAdvice } from './admin-curves.ts'
-import type { GroupMessage } from './admin-groups.ts'
-import type { BigKeyMessage, ClientMessage, HotKeyMessage, SlowCallMessage } from './admin-inspection.ts'
-import type { EndedRunMessage, JobMessage } from './admin-jobs.ts'
-import type { EventMessage } from './admin-observability.ts'
 import type { SiteLinkStatus } from './site-status.ts'
 
 export const STEP_MS = 5_000

@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import { AccessAdmin } from '../../src/node/admin/access-admin.ts'
 import type { Identity } from '../../src/security/identity.ts'
 import { createTestCluster } from '../../src/testing/test-cluster.ts'
-import type { AccessRuleMessage, ChangeAccessRequest } from '../../src/wire/admin-access.ts'
+import type { AccessRuleMessage, ChangeAccessRequest } from '../../src/wire/admin.ts'
 import { GuardedCluster, rule } from '../support/guarded-cluster.ts'
 
 let guarded: GuardedCluster

@@ -3,8 +3,7 @@
 import { AdminChannel } from '../../src/adapters/grpc/admin-channel.ts'
 import { adminServiceOf, loadProtos } from '../../src/adapters/grpc/proto.ts'
 import { adminClient } from '../../src/admin/admin-client.ts'
-import type { AdminApi } from '../../src/wire/admin.ts'
-import type { EventMessage, GetMetricsReply, ListEventsReply } from '../../src/wire/admin-observability.ts'
+import type { AdminApi, EventMessage, GetMetricsReply, ListEventsReply } from '../../src/wire/admin.ts'
 import { PATIENT } from './patience.ts'
 
 export class ObservedNode implements Disposable {

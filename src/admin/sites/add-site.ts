@@ -17,7 +17,7 @@ import {
   SITE_MODES,
   type SiteMode,
 } from '../../topology/sites.ts'
-import type { SitesMessage } from '../../wire/admin-sites.ts'
+import type { SitesMessage } from '../../wire/admin.ts'
 import { fitsNumber, planCreation, renumber } from './matching-regions.ts'
 import {
   absent,

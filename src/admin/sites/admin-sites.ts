@@ -3,7 +3,7 @@
 import { toCacheError } from '../../kernel/errors.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import { type SiteLink, siteEmptyings, siteLinks } from '../../observability/cluster/site-links.ts'
-import type { ListSitesReply, SitesMessage } from '../../wire/admin-sites.ts'
+import type { ListSitesReply, SitesMessage } from '../../wire/admin.ts'
 import type { SiteEmptying } from '../../wire/site-status.ts'
 import { type Listing, listing } from '../inspection.ts'
 import type { AdminLink } from '../link.ts'

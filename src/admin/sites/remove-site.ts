@@ -3,7 +3,7 @@
 import { invalidArgument } from '../../kernel/errors.ts'
 import { refuseUnknown } from '../../kernel/option-checks.ts'
 import { isSender } from '../../topology/sites.ts'
-import type { SitesMessage } from '../../wire/admin-sites.ts'
+import type { SitesMessage } from '../../wire/admin.ts'
 import {
   absent,
   carryOut,

@@ -7,7 +7,7 @@
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { warnOfUnknown } from '../../kernel/option-checks.ts'
 import { isJoining, NO_SITES } from '../../topology/sites.ts'
-import type { ListSitesReply, SiteRegionMessage, SitesMessage } from '../../wire/admin-sites.ts'
+import type { ListSitesReply, SiteRegionMessage, SitesMessage } from '../../wire/admin.ts'
 import type { Admin } from '../admin.ts'
 import { checkList } from '../link.ts'
 

@@ -2,7 +2,7 @@
 
 import type { AlertChanges } from '../../admin/alerts.ts'
 import { typedDuration } from '../../kernel/unit-text.ts'
-import type { AlertMessage } from '../../wire/admin-alerts.ts'
+import type { AlertMessage } from '../../wire/admin.ts'
 import { timeToLive } from '../arguments/quantities.ts'
 import { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'

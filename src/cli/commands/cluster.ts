@@ -1,7 +1,8 @@
 /** `ringcache cluster`: finds problems, checks whether a node may stop, and controls rebalancing. */
 
 import type { VerifiedReplicas, VerifyProgress } from '../../admin/verify.ts'
-import { REPAIR_ADVICE, type RebalanceReply } from '../../wire/admin.ts'
+import type { RebalanceReply } from '../../wire/admin.ts'
+import { REPAIR_ADVICE } from '../../wire/admin-inspection.ts'
 import { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
 import { EXIT } from '../exit-codes.ts'

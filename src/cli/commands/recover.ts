@@ -1,7 +1,7 @@
 /** `ringcache cluster recover`: continues after the loss of replicas, or of the majority of the voters. */
 
 import { invalidArgument } from '../../kernel/errors.ts'
-import type { ForceRecoveryReply } from '../../wire/admin-recovery.ts'
+import type { ForceRecoveryReply } from '../../wire/admin.ts'
 import type { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
 import { print, report } from '../terminal/output.ts'

@@ -2,7 +2,7 @@
 
 import type { JSX } from 'preact'
 import { onOneLine } from '../../kernel/one-line.ts'
-import type { GroupMessage } from '../../wire/admin-groups.ts'
+import type { GroupMessage } from '../../wire/admin.ts'
 import type { Overview } from '../../wire/dashboard.ts'
 import { Badge, Panel, Table } from '../parts/elements.tsx'
 

@@ -179,11 +179,11 @@ export class AdminService implements Partial<api.AdminApi> {
     return { nodes: present.map((node) => nodeView(topology, node, availability.liveness(node))) }
   }
 
-  async getNode({ nodeId }: api.NodeRequest): Promise<api.NodeReply> {
+  async getNode({ nodeId }: api.GetNodeRequest): Promise<api.NodeReply> {
     return this.#reply(nodeId)
   }
 
-  async drainNode({ nodeId, undo, force }: api.UndoableNodeRequest): Promise<api.NodeReply> {
+  async drainNode({ nodeId, undo, force }: api.DrainNodeRequest): Promise<api.NodeReply> {
     await this.#change((topology) => {
       const node = find(topology, nodeId)
       const listed = topology.ring.nodes.find((one) => one.nodeId === nodeId)
@@ -194,7 +194,7 @@ export class AdminService implements Partial<api.AdminApi> {
     return this.#reply(nodeId)
   }
 
-  async decommissionNode({ nodeId, undo, force }: api.UndoableNodeRequest): Promise<api.NodeReply> {
+  async decommissionNode({ nodeId, undo, force }: api.DecommissionNodeRequest): Promise<api.NodeReply> {
     await this.#change((topology) => {
       const node = find(topology, nodeId)
       const { state, incarnation } = node
@@ -216,7 +216,7 @@ export class AdminService implements Partial<api.AdminApi> {
     return node === undefined ? { node: this.#left(nodeId) } : this.#reply(nodeId)
   }
 
-  async removeNode({ nodeId }: api.NodeRequest): Promise<api.Nothing> {
+  async removeNode({ nodeId }: api.RemoveNodeRequest): Promise<api.Nothing> {
     find(this.#topology(), nodeId)
     this.#requireMajority()
     await this.#change((topology) => {

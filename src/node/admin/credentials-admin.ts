@@ -7,13 +7,13 @@ import { isSecret } from '../../security/tokens.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { CREDENTIAL_ID_BYTES_MAX, type SecurityChange } from '../../topology/security-record.ts'
 import type { Topology } from '../../topology/topology.ts'
-import type * as api from '../../wire/admin-credentials.ts'
+import type * as api from '../../wire/admin.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 
 /** SHA-256 as openssl and browsers show it, with or without colons. */
 const FINGERPRINT = /^[0-9a-f]{2}(:?[0-9a-f]{2}){31}$/i
 
-export class CredentialsAdmin implements api.CredentialsApi {
+export class CredentialsAdmin implements Partial<api.AdminApi> {
   readonly #control: ClusterControl
   readonly #clock: Clock
 

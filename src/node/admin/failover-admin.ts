@@ -6,12 +6,12 @@ import { isSupported } from '../../topology/feature-levels/features.ts'
 import { failoverOf, standIn } from '../../topology/placement/failovers.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import type { NodeIndex, NodeRecord, Topology } from '../../topology/topology.ts'
-import type { AdminApi, FailoverReply, FailoverRequest } from '../../wire/admin.ts'
+import type { AdminApi, FailoverNodeRequest, FailoverReply } from '../../wire/admin.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 
 export function failoverAdmin(control: ClusterControl): Pick<AdminApi, 'failoverNode'> {
   return {
-    async failoverNode({ action, from, to }: FailoverRequest): Promise<FailoverReply> {
+    async failoverNode({ action, from, to }: FailoverNodeRequest): Promise<FailoverReply> {
       if (action !== 'SHOW' && action !== 'START' && action !== 'UNDO')
         throw invalidArgument(`unknown failover action ${String(action)}`)
       await commitChanges(control, (topology) => {

@@ -10,11 +10,11 @@ import { FACTOR_MAX, GROUP_PARTITIONS, isSamePlacing, placingOf } from '../../to
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { PARTITIONS_MAX } from '../../topology/record-codec.ts'
 import type { GroupPlacing, GroupRecord, NodeRecord, Topology } from '../../topology/topology.ts'
-import type { GroupMessage, GroupsApi } from '../../wire/admin-groups.ts'
+import type { AdminApi, GroupMessage } from '../../wire/admin.ts'
 import { checkName } from './region-settings.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 
-export function groupsAdmin(control: ClusterControl): GroupsApi {
+export function groupsAdmin(control: ClusterControl): Partial<AdminApi> {
   const reply = (name: string): GroupMessage => {
     const topology = requireTopology(control)
     return groupView(topology, findGroup(topology, name))

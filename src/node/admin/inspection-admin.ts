@@ -7,9 +7,8 @@ import type { DataPlane } from '../../server/data-plane.ts'
 import { BigKeys } from '../../server/inspection/big-keys.ts'
 import { requestsOf } from '../../server/inspection/hot-keys.ts'
 import { entryOf, maySee } from '../../server/inspection/key-lookup.ts'
-import type { ListHitCurvesReply } from '../../wire/admin-curves.ts'
-import type * as api from '../../wire/admin-inspection.ts'
-import { HOT_WINDOW_MS_MAX } from '../../wire/admin-inspection.ts'
+import type * as api from '../../wire/admin.ts'
+import { HOT_WINDOW_MS_MAX, type KeyMessage } from '../../wire/admin-inspection.ts'
 import type { NodeContext } from '../node-context.ts'
 
 const LIMIT_DEFAULT = 100
@@ -17,7 +16,7 @@ const LIMIT_MAX = 1000
 const WINDOW_DEFAULT_MS = 60_000
 
 /** Without a caller, every key is hidden. */
-export class InspectionAdmin implements api.InspectionApi {
+export class InspectionAdmin implements Partial<api.AdminApi> {
   readonly #node: NodeContext
   readonly #bigKeys: BigKeys
 
@@ -88,7 +87,7 @@ export class InspectionAdmin implements api.InspectionApi {
     return { nodeId: this.#node.options.nodeId, clients, total: byId.size }
   }
 
-  async listHitCurves(request: api.InspectionRequest): Promise<ListHitCurvesReply> {
+  async listHitCurves(request: api.InspectionRequest): Promise<api.ListHitCurvesReply> {
     const { topology, replicator } = this.#plane()
     const curves = topology.regions
       .filter(this.#inRegion(request))
@@ -122,7 +121,7 @@ export class InspectionAdmin implements api.InspectionApi {
     }
   }
 
-  #shown(regionId: number | undefined, key: Uint8Array | undefined, caller?: Caller): api.KeyMessage {
+  #shown(regionId: number | undefined, key: Uint8Array | undefined, caller?: Caller): KeyMessage {
     const region = this.#regionName(regionId) ?? ''
     if (regionId === undefined || key === undefined) return { region, key: '', hidden: false }
     const isShown = caller !== undefined && maySee(this.#plane(), caller.identity, regionId, key)

@@ -4,15 +4,13 @@ import { parseSchedule } from '../../jobs/schedule.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { EndedRun, JobRecord, OpenRun } from '../../topology/jobs.ts'
-import type * as api from '../../wire/admin-jobs.ts'
+import type * as api from '../../wire/admin.ts'
 import type { NodeJobs } from '../jobs/node-jobs.ts'
-
-type Nothing = Readonly<Record<never, never>>
 
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 const TIME_LIMIT_MAX_MS = 7 * 86_400_000
 
-export class JobsAdmin implements api.JobsApi {
+export class JobsAdmin implements Partial<api.AdminApi> {
   readonly #jobs: NodeJobs
   readonly #clock: Clock
 
@@ -35,7 +33,7 @@ export class JobsAdmin implements api.JobsApi {
     return { atMs }
   }
 
-  async cancelJob({ name }: api.JobRequest): Promise<Nothing> {
+  async cancelJob({ name }: api.CancelJobRequest): Promise<api.Nothing> {
     await this.#jobs.cancel(name)
     return {}
   }
@@ -45,7 +43,7 @@ export class JobsAdmin implements api.JobsApi {
     return { runs: history.filter(({ job }) => name === '' || job === name).map(endedView) }
   }
 
-  async setJob({ definition }: api.SetJobRequest): Promise<Nothing> {
+  async setJob({ definition }: api.SetJobRequest): Promise<api.Nothing> {
     if (definition === null || !NAME.test(definition.name))
       throw invalidArgument(
         'a job name must have 1 to 64 letters, digits, dots, hyphens or underscores, and begin with a letter or digit',
@@ -59,7 +57,7 @@ export class JobsAdmin implements api.JobsApi {
     return {}
   }
 
-  async dropJob({ name }: api.JobRequest): Promise<Nothing> {
+  async dropJob({ name }: api.DropJobRequest): Promise<api.Nothing> {
     await this.#jobs.drop(name)
     return {}
   }

@@ -1,10 +1,10 @@
 /** Serves events and metrics of this node to operators. */
 
 import type { NodeEvent } from '../../observability/event-log.ts'
-import type * as api from '../../wire/admin-observability.ts'
+import type * as api from '../../wire/admin.ts'
 import type { NodeContext } from '../node-context.ts'
 
-export class ObservabilityAdmin implements api.ObservabilityApi {
+export class ObservabilityAdmin implements Partial<api.AdminApi> {
   readonly #node: NodeContext
 
   constructor(node: NodeContext) {

@@ -5,11 +5,13 @@ import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { GAP_POLICIES, type RegionSites, SITE_MODES } from '../../topology/sites.ts'
 import { groupOf, type RegionRecord, type Topology } from '../../topology/topology.ts'
-import type { SiteRegionMessage, SitesApi, SitesMessage } from '../../wire/admin-sites.ts'
+import type { AdminApi, SiteRegionMessage, SitesMessage } from '../../wire/admin.ts'
 import { choice, findRegion } from './region-settings.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 
-export function sitesAdmin(control: ClusterControl): SitesApi {
+export function sitesAdmin(
+  control: ClusterControl,
+): Pick<AdminApi, 'listSites' | 'changeSites' | 'renumberRegion'> {
   const current = (): Topology => {
     const topology = requireTopology(control)
     if (isSupported(topology, 'sites')) return topology

@@ -71,7 +71,7 @@ interface Named {
 
 interface Run {
   readonly id: string
-  readonly action: api.BackupAction
+  readonly action: api.BackupRunMessage['action']
   readonly abort: AbortController
   state: api.BackupRunMessage['state']
   progress: Partial<BackupProgress & RestoreProgress>
@@ -188,7 +188,7 @@ export class BackupControl implements ClusterBackups {
   }
 
   /** @throws CacheError INVALID_ARGUMENT when this node does not know the run */
-  look({ runId, cancel }: api.BackupRunRequest): api.BackupRunMessage {
+  look({ runId, cancel }: api.GetBackupRunRequest): api.BackupRunMessage {
     const run = this.#runs.get(runId)
     if (run === undefined) throw invalidArgument(`unknown backup run ${runId}: this node may have restarted`)
     if (cancel) run.abort.abort()

@@ -12,8 +12,7 @@ import { regionAdvice } from '../../observability/cluster/region-advice.ts'
 import { siteLinks } from '../../observability/cluster/site-links.ts'
 import type { Caller } from '../../security/audited-admin.ts'
 import type { Topology } from '../../topology/topology.ts'
-import type { AdminApi } from '../../wire/admin.ts'
-import type { AlertMessage } from '../../wire/admin-alerts.ts'
+import type { AdminApi, AlertMessage } from '../../wire/admin.ts'
 import {
   type DashboardRoutes,
   HISTORY_STEPS,

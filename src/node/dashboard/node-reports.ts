@@ -8,9 +8,7 @@ import { EVENT_KINDS } from '../../observability/event-kinds.ts'
 import type { MetricFamily, MetricSample } from '../../observability/metric-families.ts'
 import type { MetricName } from '../../observability/metrics.ts'
 import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
-import type { ListHitCurvesReply } from '../../wire/admin-curves.ts'
-import type * as inspection from '../../wire/admin-inspection.ts'
-import type { EventMessage } from '../../wire/admin-observability.ts'
+import type * as api from '../../wire/admin.ts'
 import { type NodeLoad, type Problem, type RegionLoad, STEP_MS } from '../../wire/dashboard.ts'
 import type { NodeContext } from '../node-context.ts'
 import { LoadHistory, type PackedHistory, type RegionCounts, summed } from './load-history.ts'
@@ -30,12 +28,12 @@ export interface Summary {
 export interface Reports {
   readonly summary: Summary
   readonly history: PackedHistory
-  readonly hot: inspection.ListHotKeysReply
-  readonly big: inspection.ListBigKeysReply
-  readonly slow: inspection.ListSlowCallsReply
-  readonly clients: inspection.ListClientsReply
-  readonly curves: ListHitCurvesReply
-  readonly events: { readonly events: readonly EventMessage[] }
+  readonly hot: api.ListHotKeysReply
+  readonly big: api.ListBigKeysReply
+  readonly slow: api.ListSlowCallsReply
+  readonly clients: api.ListClientsReply
+  readonly curves: api.ListHitCurvesReply
+  readonly events: { readonly events: readonly api.EventMessage[] }
 }
 
 export interface ReportRequest {

@@ -8,7 +8,7 @@ import {
   type WholeCopies,
 } from '../../control/copy-positions.ts'
 import type { SpareCopies } from '../../replication/state/replicas/spare-copies.ts'
-import type { RecoveredPartitions } from '../../wire/admin-recovery.ts'
+import type { ForceRecoveryReply } from '../../wire/admin.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 
@@ -55,7 +55,7 @@ export function copiesModule(node: NodeContext): NodeModule {
  */
 export function bestCopies(held: readonly (readonly (Copy | null)[])[]): {
   readonly heirs: number[]
-  readonly counts: RecoveredPartitions
+  readonly counts: Omit<ForceRecoveryReply, 'survivors' | 'lost'>
 } {
   const counts = { fromMemory: 0, fromSnapshots: 0, empty: 0 }
   const survivors = held.map((copies, index) => ({ copies, index, primaries: 0 }))

@@ -22,7 +22,7 @@ import { randomHex } from '../../kernel/random.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import { isInLevel } from '../../topology/feature-levels/features.ts'
 import { majorityOf, type Topology } from '../../topology/topology.ts'
-import type { ForceRecoveryReply, ForceRecoveryRequest, RecoveryApi } from '../../wire/admin-recovery.ts'
+import type { AdminApi, ForceRecoveryReply, ForceRecoveryRequest } from '../../wire/admin.ts'
 import { requireTopology } from '../admin/topology-changes.ts'
 import type { NodeContext } from '../node-context.ts'
 import { bestCopies, type Copy, copyOf } from './copies.ts'
@@ -53,7 +53,7 @@ const PREPARE = 'recovery.prepare'
 const PAGE = 4096
 const CALL = { timeoutMs: 2000 }
 
-export class ForcedRecovery implements RecoveryApi {
+export class ForcedRecovery implements Partial<AdminApi> {
   readonly #node: NodeContext
   readonly #ports: ForcedRecoveryPorts
 

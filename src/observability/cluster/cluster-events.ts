@@ -5,7 +5,7 @@
  * Reports are the same event if they have the same kind and `cause`, come from different nodes and are close in time.
  */
 
-import type { EventMessage } from '../../wire/admin-observability.ts'
+import type { EventMessage } from '../../wire/admin.ts'
 
 /** Nodes see an event within seconds. The rest is for clocks that differ. */
 const SAME_WITHIN_MS = 60_000

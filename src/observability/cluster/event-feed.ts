@@ -3,7 +3,7 @@
  * events from 1 again, so all of its events are requested.
  */
 
-import type { EventMessage, ListEventsReply, ListEventsRequest } from '../../wire/admin-observability.ts'
+import type { EventMessage, ListEventsReply, ListEventsRequest } from '../../wire/admin.ts'
 import { ClusterEventFilter } from './cluster-events.ts'
 
 export interface FeedOptions {

@@ -1,6 +1,7 @@
 /** Merges what the nodes report of hot keys, big keys, slow calls and clients. Callers cut the lists to their limit. */
 
-import type * as api from '../../wire/admin-inspection.ts'
+import type * as api from '../../wire/admin.ts'
+import type { KeyMessage } from '../../wire/admin-inspection.ts'
 
 /** Of a hot key, `nodeId` serves the most requests. */
 export type OnNode<T> = T & { readonly nodeId: string }
@@ -43,7 +44,7 @@ export function mergedClients(replies: readonly api.ListClientsReply[]): api.Cli
   )
 }
 
-function nameOf(one: api.KeyMessage): string | object {
+function nameOf(one: KeyMessage): string | object {
   return one.hidden ? one : `${one.region}/${one.key}`
 }
 

@@ -1,15 +1,8 @@
 /** Adds up the curves that the nodes have sampled, and puts into words what more memory would buy. */
 
 import { countText, percentText } from '../../kernel/figures.ts'
-import type { RegionMessage } from '../../wire/admin.ts'
-import {
-  type AdvisedSize,
-  type HitCurveMessage,
-  type ListHitCurvesReply,
-  PRESENT,
-  type RegionAdvice,
-  SIZE_FACTORS,
-} from '../../wire/admin-curves.ts'
+import type { HitCurveMessage, ListHitCurvesReply, RegionMessage } from '../../wire/admin.ts'
+import { type AdvisedSize, PRESENT, type RegionAdvice, SIZE_FACTORS } from '../../wire/admin-curves.ts'
 
 type Region = Pick<RegionMessage, 'name' | 'sizeBytes' | 'maxEntries' | 'policy'>
 type Count = 'reads' | 'hits' | 'unseenHits' | 'sampledReads' | 'sampledKeys' | 'bytes'

@@ -1,6 +1,6 @@
 /** What the regions of a cluster hold, from the metrics of its nodes. Each entry is counted once, at its primary. */
 
-import type { GetMetricsReply } from '../../wire/admin-observability.ts'
+import type { GetMetricsReply } from '../../wire/admin.ts'
 
 export interface RegionContents {
   readonly entries: number

@@ -3,7 +3,7 @@
  * the least slow of the older entries goes first. So a flood of slightly slow calls does not push out the very slow ones.
  */
 
-import type { SlowCallMessage } from '../../wire/admin-inspection.ts'
+import type { SlowCallMessage } from '../../wire/admin.ts'
 
 export const SLOW_MS: number = 10
 const ENTRIES_MAX = 256

@@ -9,7 +9,7 @@ import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 import { isUp } from '../../../src/topology/topology.ts'
-import type { AdminApi, RebalanceAction, RebalanceReply } from '../../../src/wire/admin.ts'
+import type { AdminApi, RebalanceReply, RebalanceRequest } from '../../../src/wire/admin.ts'
 import { RebalanceCluster } from '../../support/rebalance-cluster.ts'
 
 class Desk {
@@ -55,7 +55,7 @@ class Desk {
     this.service = router.api
   }
 
-  rebalance(action: RebalanceAction, includeDrained = false): Promise<RebalanceReply> {
+  rebalance(action: RebalanceRequest['action'], includeDrained = false): Promise<RebalanceReply> {
     return this.service.rebalance({ action, includeDrained })
   }
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { regionContents } from '../../../src/observability/cluster/region-contents.ts'
-import type { MetricFamilyMessage } from '../../../src/wire/admin-observability.ts'
+import type { MetricFamilyMessage } from '../../../src/wire/admin.ts'
 
 const family = (name: string, counts: Readonly<Record<string, number>>): MetricFamilyMessage => ({
   name,

@@ -1,0 +1,109 @@
+/**
+ * Generates src/wire/admin.ts, the types of the admin calls, from proto/admin.proto and its comments.
+ *
+ * The types describe what src/adapters/grpc/proto.ts decodes. A message that a caller left out of a request is null, while
+ * nodes fill in all messages of a reply. proto-loader's own generator writes two mutable types for each message, under other
+ * names than `ringcache/admin` exports, so this file prints what protobufjs parses.
+ */
+
+import { readFileSync } from 'node:fs'
+import { resolve } from 'node:path'
+import protobuf from 'protobufjs'
+
+const PROTO = resolve(import.meta.dirname, '../../proto/admin.proto')
+
+const HEAD = `// Written by \`npm run docs\` from proto/admin.proto. Edit that file.
+
+import type { ErrorCode } from '../kernel/errors.ts'
+
+/** A message without fields. */
+export type Nothing = Readonly<Record<never, never>>`
+
+const SCALARS: Readonly<Record<string, string>> = {
+  string: 'string',
+  bool: 'boolean',
+  double: 'number',
+  int32: 'number',
+  uint32: 'number',
+  int64: 'number',
+}
+
+/** Messages that the package exports under another name. */
+const NAMES: Readonly<Record<string, string>> = { FailoverNodeReply: 'FailoverReply' }
+
+/** Fields whose type does not follow from the proto file. */
+const DECLARATIONS: Readonly<Record<string, string>> = {
+  'BackupRun.code': "code: ErrorCode | ''",
+  'WritePartsReply.code': "code: ErrorCode | ''",
+  'Region.coherent': 'coherent?: boolean',
+  'DropRegionRequest.force': 'force?: boolean',
+  'OpenRun.progress': 'progress?: JobProgressMessage',
+  'SiteRegion.sites': 'sites: SitesMessage | null',
+  'TestAccessReply.rule': 'rule?: AccessRuleMessage | null',
+}
+
+/** Returns the whole file. @throws Error for a kind of field that has no TypeScript type here */
+export function adminTypes(): string {
+  const proto = readFileSync(PROTO, 'utf8')
+  const { root } = protobuf.parse(proto, { alternateCommentMode: true })
+  const service = root.resolveAll().lookupService('Admin')
+  const calls = service.methodsArray.map((method) => {
+    const name = method.name.replace(/^./, (first) => first.toLowerCase())
+    const [request, reply] = [method.requestType, method.responseType].map((type) =>
+      nameOf(service.lookupType(type)),
+    )
+    return `${docOf(method, '  ')}  ${name}(request: ${request}): Promise<${reply}>`
+  })
+  const messages = (service.parent?.nestedArray ?? [])
+    .filter((type) => type instanceof protobuf.Type)
+    .filter((type) => type.fieldsArray.length > 0)
+    .map((type) => {
+      const fields = type.fieldsArray.map(
+        (field) => `${docOf(field, '  ')}  readonly ${declarationOf(field, type)}`,
+      )
+      return `${docOf(type)}${interfaceOf(nameOf(type), fields)}`
+    })
+  const api = `/** Each call throws a CacheError when it fails. */\n${interfaceOf('AdminApi', calls)}`
+  return `${[HEAD, api, ...messages].join('\n\n')}\n`
+}
+
+function interfaceOf(name: string, members: readonly string[]): string {
+  return [`export interface ${name} {`, ...members, '}'].join('\n')
+}
+
+function nameOf({ name, fieldsArray }: protobuf.Type): string {
+  if (fieldsArray.length === 0) return 'Nothing'
+  return NAMES[name] ?? (/(Request|Reply)$/.test(name) ? name : `${name}Message`)
+}
+
+function declarationOf(field: protobuf.Field, message: protobuf.Type): string {
+  const { name } = field
+  const declared = DECLARATIONS[`${message.name}.${name}`]
+  if (declared !== undefined) return declared
+  const type = typeOf(field)
+  if (field.map) return `${name}: Readonly<Record<string, ${type}>>`
+  if (field.repeated) return `${name}: readonly ${type.includes('|') ? `(${type})` : type}[]`
+  // An optional field is the only member of a `oneof`.
+  if (field.partOf) return `${name}?: ${type}`
+  const isNullable = field.resolvedType instanceof protobuf.Type && message.name.endsWith('Request')
+  return `${name}: ${type}${isNullable ? ' | null' : ''}`
+}
+
+function typeOf({ resolvedType, type, comment, fullName }: protobuf.Field): string {
+  if (resolvedType instanceof protobuf.Type) return nameOf(resolvedType)
+  const values = resolvedType
+    ? Object.keys(resolvedType.values)
+    : /^One of .*/.exec(comment ?? '')?.[0].match(/(?<=")[\w-]+(?=")/g)
+  const known = values?.map((value) => `'${value}'`).join(' | ') ?? SCALARS[type]
+  if (known === undefined) throw new Error(`${fullName} has the type ${type}: add it to SCALARS`)
+  return known
+}
+
+/** Names of fields in backticks turn into camel case, as the fields do. */
+function docOf({ comment }: protobuf.ReflectionObject, indent = ''): string {
+  if (!comment) return ''
+  const lines = comment.replace(/`[a-z]+(_[a-z]+)+`/g, protobuf.util.camelCase).split('\n')
+  const doc =
+    lines.length === 1 ? [`/** ${lines[0]} */`] : ['/**', ...lines.map((line) => ` * ${line}`), ' */']
+  return doc.map((line) => `${indent}${line}\n`).join('')
+}
