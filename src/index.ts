@@ -13,7 +13,6 @@ export type {
   StoreError,
 } from './client/connection/connection-status.ts'
 export type { GivenToken, TokenSource } from './client/connection/credentials.ts'
-export type { OldVersions } from './client/formats/old-versions.ts'
 export type { StandardSchema } from './client/formats/standard-schema.ts'
 export type { KeyArguments, KeyBuilder, KeyPart, KeyPatterns } from './client/keys/key-patterns.ts'
 export type {
@@ -79,6 +78,7 @@ export type { InvalidationStrategy } from './client/searches/invalidation.ts'
 export type { Scan } from './client/searches/scan.ts'
 export { type DataStore, StoreRefusal, type StoreRow } from './client/stores/data-store.ts'
 export type { StoreOptions } from './client/stores/store-options.ts'
+export type { OldVersions } from './client/sweeps/old-versions.ts'
 export type { Change, KeyPattern, Watch } from './client/watching/watch.ts'
 export { CacheError, type ErrorCode } from './kernel/errors.ts'
 export { compareVersions, type Version } from './kernel/ids.ts'

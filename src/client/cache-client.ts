@@ -22,7 +22,6 @@ import type {
   NotStored,
   StoreError,
 } from './connection/connection-status.ts'
-import { type OldVersions, removeOldVersions } from './formats/old-versions.ts'
 import { formatOf } from './formats/region-format.ts'
 import { generateKey, type KeyArguments, type KeyBuilder, registerKeyPattern } from './keys/key-patterns.ts'
 import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
@@ -84,13 +83,14 @@ import type {
   WithLockOptions,
 } from './options/methods.ts'
 import { checkRegionOptions, type RegionOptions } from './options/region-options.ts'
-import { reencrypt } from './reencryption/reencryption.ts'
 import { type InvalidationStrategy, invalidate, registerStrategy } from './searches/invalidation.ts'
 import { allKeys, type Scan, scan } from './searches/scan.ts'
 import { invalidateTags } from './searches/tag-invalidation.ts'
 import { StoreInspector } from './stores/store-inspector.ts'
 import { type StoreOptions, storeSettings } from './stores/store-options.ts'
 import { StoredRegion } from './stores/stored-region.ts'
+import { type OldVersions, removeOldVersions } from './sweeps/old-versions.ts'
+import { reencrypt } from './sweeps/reencryption.ts'
 import type { KeyPattern, Watch } from './watching/watch.ts'
 import { watch } from './watching/watching-calls.ts'
 

@@ -14,7 +14,6 @@ import type {
   NotStored,
   StoreError,
 } from './connection/connection-status.ts'
-import type { OldVersions } from './formats/old-versions.ts'
 import type { KeyArguments, KeyBuilder } from './keys/key-patterns.ts'
 import type { GetOrSetOptions, Loader, LoaderOfMany, WrapOptions } from './loading/load-options.ts'
 import type { Lock } from './locks/lock.ts'
@@ -58,6 +57,7 @@ import type { RegionOptions } from './options/region-options.ts'
 import type { InvalidationStrategy } from './searches/invalidation.ts'
 import type { Scan } from './searches/scan.ts'
 import type { StoreOptions } from './stores/store-options.ts'
+import type { OldVersions } from './sweeps/old-versions.ts'
 import type { KeyPattern, Watch } from './watching/watch.ts'
 
 /**
@@ -198,7 +198,7 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   reencrypt(options?: ReencryptOptions): Promise<ReencryptProgress>
   /**
    * Rewrites the entries of older versions that `migrate` converts, and deletes the other older ones, while the application keeps
-   * running. Expiry and tags stay. Entries without a version are never deleted. Needs a region with a `version`.
+   * running. Stale entries are included. Expiry and tags stay. Entries without a version are never deleted. Needs a region with a `version`.
    */
   removeOldVersions(options?: RemoveOldVersionsOptions): Promise<OldVersions>
 

@@ -65,7 +65,7 @@ export async function allKeys(
 /** @param thorough lists stale entries and keys that are being loaded, too */
 export function pages(
   calls: RegionCalls,
-  method: 'scan' | 'keys' | 'reencrypt',
+  method: string,
   options: ScanOptions | undefined,
   thorough?: { readonly readKind: number; readonly versionMin: number },
 ): FetchPage {

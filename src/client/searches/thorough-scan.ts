@@ -7,19 +7,15 @@ import type { ScanOptions } from '../options/client-options.ts'
 import { encodePattern, type FetchPage, pages, Scan } from './scan.ts'
 import { partitionsWithKeys } from './search.ts'
 
-/** All keys, for `reencrypt`. @param versionMin nodes of an older protocol version fail the scan */
+/** All keys that match, for a sweep. @param versionMin nodes of an older protocol version fail the scan */
 export function thoroughScan(
   calls: RegionCalls,
-  pattern: string,
-  options: ScanOptions | undefined,
+  method: string,
+  options: (ScanOptions & { readonly pattern?: string }) | undefined,
   versionMin: number,
 ): Scan {
-  return new Scan(
-    calls,
-    pages(calls, 'reencrypt', options, { readKind: ReadCode.primary, versionMin }),
-    pattern,
-    options,
-  )
+  const fetch = pages(calls, method, options, { readKind: ReadCode.primary, versionMin })
+  return new Scan(calls, fetch, options?.pattern ?? '*', options)
 }
 
 /**

@@ -3,6 +3,7 @@
  *
  * 1. Once a key is deleted, invalidated, expired, evicted or overwritten, no process reads an earlier value of it.
  * 2. Neither a read nor `removeOldVersions` loses a value that `migrate` converts, or changes its expiry or tags.
+ * 3. After `removeOldVersions` no entry has an older version, not even a stale one.
  */
 
 import fc from 'fast-check'
@@ -95,6 +96,46 @@ it.for([
     expect(await run(old.get('a'))).toBe(2)
   },
 )
+
+it('removeOldVersions leaves no entry in its grace period behind, and makes none fresh', async () => {
+  const { cache, run, time } = await open()
+  const at = (version: `v${number}`) => cache.region('default', { version })
+  const keysOf = (version: string) => [`${version}:expired`, `${version}:invalidated`]
+  for (const version of ['v1', 'v2'] as const) {
+    await run(at(version).set(`${version}:expired`, 1, { ttl: '1s', grace: '1h' }))
+    await run(at(version).set(`${version}:invalidated`, 2, { ttl: '1h', grace: '1h', tags: 't' }))
+  }
+  await run(cache.invalidateTags('t', { mode: 'stale' }))
+  await time.advance(2000)
+  const stale = { allowStale: true }
+  expect(await run(at('v1').mget(keysOf('v1'), stale))).toEqual([1, 2])
+
+  const present = cache.region('default', { version: 'v3', migrate: { v2: (old: unknown) => [old] } })
+  expect(await run(present.removeOldVersions())).toEqual({ migrated: 2, deleted: 2 })
+  expect(await run(at('v1').mget(keysOf('v1'), stale))).toEqual([undefined, undefined])
+  expect(await run(at('v3').mget(keysOf('v2'), stale))).toEqual([[1], [2]])
+  expect(await run(cache.keys())).toEqual([])
+})
+
+it.for([
+  ['fresh', '1h'],
+  ['stale', '1s'],
+] as const)('removeOldVersions looks again at a %s entry that is replaced meanwhile', async ([, ttl]) => {
+  const { cache, run, time } = await open()
+  const old = cache.region('default', V1)
+  await run(old.set('a', 1, { ttl, grace: '1h' }))
+  await time.advance(2000)
+  const writes: Promise<unknown>[] = []
+  const v1 = (n: number): unknown => {
+    if (n === 2) return { n }
+    writes.push(old.set('a', 2))
+    return undefined
+  }
+  const sweep = cache.region('default', { version: 'v2', migrate: { v1 } }).removeOldVersions()
+  expect(await run(sweep)).toEqual({ migrated: 1, deleted: 0 })
+  await run(Promise.all(writes))
+  expect(await run(cache.region('default', { version: 'v2' }).get('a'))).toEqual({ n: 2 })
+})
 
 it('migrate.v0 converts entries without a version, but no rate limits', async () => {
   const { cache, run } = await open()

@@ -1,15 +1,19 @@
-/** `reencrypt`: goes through the entries of a region, a few at a time, so that old master keys can be removed. */
+/**
+ * `reencrypt`: encrypts the values of a region with the first master key, a few at a time, so that the others can be
+ * removed. Values are not decoded, so their serializer does not matter.
+ */
 
-import { type ErrorCode, invalidArgument } from '../../kernel/errors.ts'
+import { type ErrorCode, invalidArgument, serializationError } from '../../kernel/errors.ts'
 import { checkType, numberIn } from '../../kernel/option-checks.ts'
 import { Throttle } from '../../kernel/throttle.ts'
+import { Codec } from '../../wire/operations.ts'
 import { REWRITE_VERSION } from '../calls/protocol-version.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { EncryptingCodec } from '../codecs/encrypting-codec.ts'
 import type { ReencryptOptions, ReencryptProgress } from '../options/methods.ts'
 import type { Scan } from '../searches/scan.ts'
 import { thoroughScan } from '../searches/thorough-scan.ts'
-import { EntryReencryption } from './reencrypted-entry.ts'
+import { isReadByNodes, type StoredEntry, Sweep, visitInSteps } from './sweep.ts'
 
 const RATE_DEFAULT = 5000
 /** Entries under way, whose values are in memory. */
@@ -35,12 +39,14 @@ export async function reencrypt(
 
 class Reencryption {
   readonly #calls: RegionCalls
-  readonly #entries: EntryReencryption
+  readonly #codec: EncryptingCodec
+  readonly #encryptsPlain: boolean
+  readonly #sweep: Sweep
   readonly #scan: Scan
   readonly #stepSize: number
   readonly #throttle: Throttle
   readonly #onProgress: ReencryptOptions['onProgress']
-  readonly #counts = { reencrypted: 0, current: 0, plain: 0, failed: 0 }
+  readonly #counts = { reencrypted: 0, current: 0, gone: 0, plain: 0, failed: 0 }
   readonly #failures: ReencryptProgress['failures'][number][] = []
   readonly #startMs: number
   readonly #startShare: number
@@ -49,7 +55,7 @@ class Reencryption {
   #reportedMs: number
 
   constructor(calls: RegionCalls, codec: EncryptingCodec, options: ReencryptOptions) {
-    const { pattern = '*', encryptPlain = false, rate = RATE_DEFAULT, onProgress } = options
+    const { encryptPlain = false, rate = RATE_DEFAULT, onProgress } = options
     numberIn(rate, 'rate', 1)
     checkType(encryptPlain, 'encryptPlain', 'boolean')
     if (onProgress !== undefined) checkType(onProgress, 'onProgress', 'function')
@@ -57,8 +63,11 @@ class Reencryption {
     this.#stepSize = Math.min(AT_ONCE, Math.ceil(rate / STEPS_PER_SECOND_MIN))
     this.#throttle = new Throttle(rate)
     this.#onProgress = onProgress
-    this.#entries = new EntryReencryption(calls, codec, options, encryptPlain)
-    this.#scan = thoroughScan(calls, pattern, options, REWRITE_VERSION)
+    this.#codec = codec
+    this.#encryptsPlain = encryptPlain
+    // Once the old key is gone, a failover must not bring back what it encrypted.
+    this.#sweep = new Sweep(calls, 'reencrypt', { ...options, durability: 'quorum' })
+    this.#scan = thoroughScan(calls, 'reencrypt', options, REWRITE_VERSION)
     this.#done = { cursor: this.#scan.cursor, share: this.#scan.share }
     this.#startShare = this.#done.share
     this.#startMs = calls.core.clock.nowMs()
@@ -66,25 +75,21 @@ class Reencryption {
   }
 
   async finish(): Promise<ReencryptProgress> {
-    const keys: string[] = []
     try {
-      for await (const key of this.#scan)
-        if (keys.push(key) === this.#stepSize) await this.#step(keys.splice(0))
-      await this.#step(keys)
+      await visitInSteps(
+        this.#scan,
+        this.#stepSize,
+        (key) => this.#visit(key),
+        () => this.#afterStep(),
+      )
       return this.#progress()
     } finally {
       this.#onProgress?.(this.#progress())
     }
   }
 
-  async #step(keys: readonly string[]): Promise<void> {
+  async #afterStep(): Promise<void> {
     const { core } = this.#calls
-    this.#throttle.spend(keys.length, core.clock.nowMs())
-    // The scan names an entry twice while it is being loaded again.
-    const distinct = [...new Set(keys)]
-    // Nothing is under way any more when the call ends with an error.
-    for (const result of await Promise.allSettled(distinct.map((key) => this.#visit(key))))
-      if (result.status === 'rejected') throw result.reason
     this.#done = { cursor: this.#scan.cursor, share: this.#scan.share }
     const nowMs = core.clock.nowMs()
     if (nowMs - this.#reportedMs >= PROGRESS_MS) {
@@ -96,8 +101,13 @@ class Reencryption {
   }
 
   async #visit(key: string): Promise<void> {
+    this.#throttle.spend(1, this.#calls.core.clock.nowMs())
     try {
-      const outcome = await this.#entries.run(key)
+      const outcome = await this.#sweep.change(key, (entry) => this.#change(key, entry))
+      if (outcome === 'raced')
+        throw serializationError(
+          'another process keeps writing this entry without the first key: give the keys to all processes',
+        )
       this.#counts[outcome]++
     } catch (cause) {
       const error = this.#calls.failure(cause, 'reencrypt', key)
@@ -106,13 +116,22 @@ class Reencryption {
     }
   }
 
+  /** @throws CacheError SERIALIZATION if the value can't be decrypted, and the errors of any write */
+  async #change(key: string, entry: StoredEntry): Promise<'reencrypted' | 'current' | 'plain' | 'raced'> {
+    const { value } = entry
+    if (this.#codec.hasFirstKey(key, value)) return 'current'
+    if (value.codec !== Codec.encrypted && (!this.#encryptsPlain || isReadByNodes(value))) return 'plain'
+    this.#codec.encodeAnew(this.#calls.region, key, value)
+    return (await this.#sweep.rewrite(key, entry)) ? 'reencrypted' : 'raced'
+  }
+
   #progress(): ReencryptProgress {
-    const { reencrypted, current, plain, failed } = this.#counts
+    const { reencrypted, current, gone, plain, failed } = this.#counts
     const { cursor, share } = this.#done
     const elapsedMs = this.#calls.core.clock.nowMs() - this.#startMs
     const gained = share - this.#startShare
     return {
-      scanned: reencrypted + current + plain + failed,
+      scanned: reencrypted + current + gone + plain + failed,
       reencrypted,
       plain,
       failed,

@@ -1,0 +1,92 @@
+/**
+ * `removeOldVersions`: rewrites the entries that `migrate` converts, and deletes the other older ones.
+ * Entries without a version may belong to other code, so they are never deleted.
+ */
+
+import { invalidArgument } from '../../kernel/errors.ts'
+import { Codec } from '../../wire/operations.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import type { RegionHandle } from '../calls/target.ts'
+import { LateValue } from '../codecs/late-value.ts'
+import type { RawValue } from '../codecs/raw-value.ts'
+import { ValueMismatch } from '../codecs/value-format.ts'
+import { RegionFormat } from '../formats/region-format.ts'
+import type { RemoveOldVersionsOptions } from '../options/methods.ts'
+import { thoroughScan } from '../searches/thorough-scan.ts'
+import { isReadByNodes, type StoredEntry, Sweep, visitInSteps } from './sweep.ts'
+
+/** How many entries of older versions `removeOldVersions` has changed. */
+export interface OldVersions {
+  /** Rewritten in the present version. */
+  readonly migrated: number
+  readonly deleted: number
+}
+
+/** What becomes of an entry. */
+type Plan = { readonly kind: 'kept' | 'deleted' } | { readonly kind: 'migrated'; readonly value: unknown }
+
+/** Entries that are worked on at the same time. */
+const AT_ONCE = 64
+const METHOD = 'removeOldVersions'
+
+export async function removeOldVersions(
+  calls: RegionCalls,
+  options: RemoveOldVersionsOptions | undefined,
+): Promise<OldVersions> {
+  const { core, region } = calls
+  const { format } = region
+  if (!(format instanceof RegionFormat) || format.version === 0)
+    throw invalidArgument(`${METHOD} needs a region with a version: region('users', { version: 'v2' })`)
+  const planning = region.sibling(region.name, {
+    ...format,
+    check: (value) => value,
+    read: (version, decode) => planOf(format, version, decode),
+  })
+  const sweep = new Sweep(calls, METHOD, options)
+  const change = async (key: string, entry: StoredEntry): Promise<Plan['kind'] | 'raced'> => {
+    if (isReadByNodes(entry.value)) return 'kept'
+    const plan = await decodePlan(calls, planning, key, entry.value)
+    if (plan.kind === 'deleted') return (await sweep.delete(key, entry)) ? 'deleted' : 'raced'
+    if (plan.kind !== 'migrated') return 'kept'
+    // What was encrypted stays so, whatever the client's default is.
+    core.values.encodeFor(region, key, plan.value, entry.value.codec === Codec.encrypted ? true : undefined)
+    return (await sweep.rewrite(key, entry)) ? 'migrated' : 'raced'
+  }
+  const counts = { migrated: 0, deleted: 0 }
+  await visitInSteps(thoroughScan(calls, METHOD, options, 0), AT_ONCE, async (key) => {
+    try {
+      const outcome = await sweep.change(key, (entry) => change(key, entry))
+      if (outcome === 'migrated' || outcome === 'deleted') counts[outcome]++
+    } catch (error) {
+      throw calls.failure(error, METHOD, key)
+    }
+  })
+  return counts
+}
+
+/** @param planning a region whose format decodes a value to its plan */
+async function decodePlan(
+  { core }: RegionCalls,
+  planning: RegionHandle,
+  key: string,
+  { codec, bytes }: RawValue,
+): Promise<Plan> {
+  try {
+    return core.values.decode(codec, bytes, 0, bytes.length, true, planning, key) as Plan
+  } catch (error) {
+    if (error instanceof LateValue) return (error as LateValue<Plan>).later()
+    throw error
+  }
+}
+
+function planOf(format: RegionFormat, version: number, decode: () => unknown): Plan {
+  if (version >= format.version) return { kind: 'kept' }
+  try {
+    const value = format.migrate(version, decode)
+    if (value !== undefined) format.check(value)
+    return { kind: 'migrated', value }
+  } catch (error) {
+    if (error instanceof ValueMismatch) return { kind: version === 0 ? 'kept' : 'deleted' }
+    throw error
+  }
+}

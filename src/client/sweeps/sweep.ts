@@ -1,0 +1,131 @@
+/**
+ * Goes through the entries of a region, stale ones included, and changes their stored form while the application runs.
+ *
+ * - A write is conditional on the entry that was read, so it never undoes a write, a delete or an invalidation. If it loses
+ *   the race, the entry is read again.
+ * - REWRITE changes the value alone: expiry, tags and roles stay.
+ */
+
+import { ByteReader } from '../../kernel/bytes.ts'
+import { Codec, Flag, LIMIT_MARK, Opcode, ReadCode } from '../../wire/operations.ts'
+import { Status } from '../../wire/results.ts'
+import type { CallServices } from '../calls/call.ts'
+import type { Mutation } from '../calls/mutation.ts'
+import { ReadCall } from '../calls/read-call.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
+import { WriteCall } from '../calls/write-call.ts'
+import { type RawValue, RawValueCodec } from '../codecs/raw-value.ts'
+import { DeleteMutation } from '../operations/delete.ts'
+import type { Entry } from '../operations/entry.ts'
+import { SetMutation } from '../operations/set.ts'
+import type { WriteOptions } from '../options/client-options.ts'
+import { allAnswers } from '../searches/search.ts'
+
+export type StoredEntry = Entry<RawValue>
+
+const ATTEMPTS_MAX = 5
+
+export class Sweep {
+  readonly #calls: RegionCalls
+  readonly #method: string
+  readonly #options: WriteOptions | undefined
+  /** Reads values as they are stored. */
+  readonly #raw: CallServices
+
+  constructor(calls: RegionCalls, method: string, options: WriteOptions | undefined) {
+    const { core } = calls
+    const { router, clock, signals } = core
+    this.#calls = calls
+    this.#method = method
+    this.#options = options
+    this.#raw = { router, clock, signals, values: new RawValueCodec(), wallMs: () => core.wallMs() }
+  }
+
+  /**
+   * @param change resolves to `raced` if its write found another entry
+   * @returns `raced` if others kept writing the key
+   */
+  async change<Outcome>(
+    key: string,
+    change: (entry: StoredEntry) => Promise<Outcome | 'raced'>,
+  ): Promise<Outcome | 'raced' | 'gone'> {
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const entry = await this.#read(key)
+      const outcome = entry === undefined ? 'gone' : await change(entry)
+      if (outcome !== 'raced') return outcome
+    }
+    return 'raced'
+  }
+
+  /** Stores the value that the client's codec has just encoded. @returns false if the entry has changed */
+  rewrite(key: string, { valueVersion }: StoredEntry): Promise<boolean> {
+    const { core, defaults } = this.#calls
+    const mutation = new SetMutation(Opcode.rewrite, this.#options, defaults)
+    mutation.setValue(core.values, core.valueBytesMax, core.copies)
+    mutation.setCondition({ valueVersion })
+    return this.#write(key, mutation)
+  }
+
+  /** @returns false if the entry has changed */
+  delete(key: string, { valueVersion, stale }: StoredEntry): Promise<boolean> {
+    const mutation = new SweptDeletion(this.#options, this.#calls.defaults)
+    // To a delete, a stale entry is absent. So a value that was both written and outdated since the read goes, too.
+    mutation.setCondition(stale ? 'absent' : { valueVersion })
+    return this.#write(key, mutation)
+  }
+
+  #read(key: string): Promise<StoredEntry | undefined> {
+    const { core, region } = this.#calls
+    const deadline = core.deadline(this.#options)
+    // With `allowStale` alone, a node that is cut off would answer.
+    const kind = ReadCode.majority
+    const call = new ReadCall(
+      this.#raw,
+      region,
+      key,
+      Opcode.getEntry,
+      kind,
+      Flag.allowStale,
+      deadline,
+      undefined,
+    )
+    return this.#calls.send(call, this.#options) as Promise<StoredEntry | undefined>
+  }
+
+  #write(key: string, mutation: Mutation): Promise<boolean> {
+    const { core, region } = this.#calls
+    const call = new WriteCall(core, region, key, mutation, core.deadline(this.#options), this.#method)
+    return this.#calls.send(call, this.#options) as Promise<boolean>
+  }
+}
+
+/** Its outcome is whether the condition held, because nodes report a deleted stale entry as absent. */
+class SweptDeletion extends DeleteMutation {
+  override readResult(...result: Parameters<DeleteMutation['readResult']>): boolean {
+    super.readResult(...result)
+    return result[0] !== Status.conditionFailed
+  }
+}
+
+/** Visits up to `size` keys at a time. Nothing is under way any more when it rejects. */
+export async function visitInSteps(
+  keys: AsyncIterable<string>,
+  size: number,
+  visit: (key: string) => Promise<void>,
+  afterStep?: () => Promise<void>,
+): Promise<void> {
+  const waiting: string[] = []
+  const step = async (): Promise<void> => {
+    // A thorough scan names a key twice while its entry is being loaded again.
+    await allAnswers([...new Set(waiting.splice(0))].map(visit))
+    await afterStep?.()
+  }
+  for await (const key of keys) if (waiting.push(key) === size) await step()
+  await step()
+}
+
+/** Counters and rate limits, whose form must stay. */
+export function isReadByNodes({ codec, bytes }: RawValue): boolean {
+  if (codec === Codec.counter) return true
+  return codec === Codec.bytes && bytes.length >= 4 && new ByteReader(bytes).uint32() === LIMIT_MARK
+}
