@@ -49,7 +49,7 @@ function withSecurity(topology: Topology, security: SecurityRecord): Topology {
   return others
 }
 
-function isSameRules(some: readonly AccessRule[], others: readonly AccessRule[]): boolean {
+export function isSameRules(some: readonly AccessRule[], others: readonly AccessRule[]): boolean {
   return some.length === others.length && some.every((rule, i) => isSameRule(rule, others[i] as AccessRule))
 }
 

@@ -2,6 +2,7 @@
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { AccessAdmin } from '../../src/node/admin/access-admin.ts'
+import { ClusterSecurity } from '../../src/node/backup/security-target.ts'
 import type { Identity } from '../../src/security/identity.ts'
 import { createTestCluster } from '../../src/testing/test-cluster.ts'
 import type { AccessRuleMessage, ChangeAccessRequest } from '../../src/wire/admin-access.ts'
@@ -87,6 +88,18 @@ describe('access rules', () => {
     )
     expect(await change('ALLOW', { pattern: 'b*' })).toHaveLength(2)
     expect(await run(web.get('b'))).toBeUndefined()
+  })
+
+  it('of a backup are set once, with more revocations than one proposal holds', async () => {
+    guarded = await GuardedCluster.open({ seed: 38 })
+    const core = guarded.cluster.nodes[0]?.core
+    if (core === undefined) throw new Error('a node is down')
+    const rules = [rule({ pattern: 'a*', permissions: ['read'], roles: ['web'] })]
+    const revoked = Array.from({ length: 260 }, (_, i) => ({ id: `token:${i}`, untilMs: 0 }))
+    await run(new ClusterSecurity(core).secure({ rules, revoked }))
+    const others = [rule({ pattern: 'b*', permissions: ['read'], roles: ['web'] })]
+    await run(new ClusterSecurity(core).secure({ rules: others, revoked }))
+    expect(core.admin.topology()?.security).toMatchObject({ rules, revoked: { length: revoked.length } })
   })
 
   it('that mean nothing are refused with what to write', async () => {

@@ -5,9 +5,11 @@ import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { type AccessTable, PERMISSIONS, ruleFor } from '../../security/access.ts'
 import { mistakeIn, mistakeInAll, withoutRule, withRule } from '../../security/access-rules.ts'
 import { ADMIN_ROLE } from '../../security/identity.ts'
+import { isSameRules } from '../../topology/apply-security.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { type AccessRule, NO_SECURITY, type Permission } from '../../topology/security-record.ts'
 import type * as api from '../../wire/admin-access.ts'
+import { commitChanges } from './topology-changes.ts'
 
 export interface AccessAdminPorts {
   readonly control: ClusterControl
@@ -16,8 +18,6 @@ export interface AccessAdminPorts {
   /** Whether this node asks callers who they are. */
   areCallersProven(): boolean
 }
-
-const ATTEMPTS_MAX = 5
 
 export class AccessAdmin implements api.AccessApi {
   readonly #ports: AccessAdminPorts
@@ -37,25 +37,24 @@ export class AccessAdmin implements api.AccessApi {
       throw invalidArgument(
         'a rule would lock everybody out, because this cluster does not authenticate callers: add `tls` or `auth` to cluster.yaml first',
       )
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-      const topology = this.#ports.control.topology()
-      if (topology !== undefined && !isSupported(topology, 'security'))
+    let after: readonly AccessRule[] | undefined
+    await commitChanges(this.#ports.control, (topology) => {
+      const expected = (topology.security ?? NO_SECURITY).rules
+      if (after !== undefined && isSameRules(after, expected)) return []
+      if (!isSupported(topology, 'security'))
         throw new CacheError(
           'UNSUPPORTED',
           'access rules can be changed once every node runs a release that supports them: finish the upgrade',
         )
       // Those of cluster.yaml hold until the record has some.
       const before = this.#rules()
-      const after = action === 'ALLOW' ? withRule(before, given) : denied(before, given, open)
-      const expected = (topology?.security ?? NO_SECURITY).rules
-      if (JSON.stringify(after) === JSON.stringify(expected)) return { rules: after }
+      after = action === 'ALLOW' ? withRule(before, given) : denied(before, given, open)
+      if (isSameRules(after, expected)) return []
       const mistake = mistakeInAll(after)
-      if (mistake !== undefined) throw new CacheError('INVALID_ARGUMENT', mistake)
-      await this.#ports.control.propose([{ kind: 'AccessRulesChanged', expected, rules: after }])
-      const changed = this.#ports.control.topology()?.security ?? NO_SECURITY
-      if (JSON.stringify(changed.rules) === JSON.stringify(after)) return { rules: after }
-    }
-    throw new CacheError('UNAVAILABLE', 'the access rules keep being changed concurrently: try again')
+      if (mistake !== undefined) throw invalidArgument(mistake)
+      return [{ kind: 'AccessRulesChanged', expected, rules: after }]
+    })
+    return { rules: after ?? [] }
   }
 
   async testAccess(request: api.TestAccessRequest): Promise<api.TestAccessReply> {
