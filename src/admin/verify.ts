@@ -1,8 +1,8 @@
 /** Compares the replicas of all partitions, in steps that each take a fraction of a second. */
 
-import { throwIfAborted, toCacheError } from '../kernel/errors.ts'
+import type { CacheError } from '../kernel/errors.ts'
 import { refuseUnknown } from '../kernel/option-checks.ts'
-import { sleep } from '../kernel/sleep.ts'
+import { retrying } from '../kernel/retrying.ts'
 import type { AdminApi, VerifyReplicasReply, VerifyReplicasRequest } from '../wire/admin.ts'
 import type { AdminLink } from './link.ts'
 
@@ -33,7 +33,7 @@ export interface VerifiedReplicas {
 
 const PARTITIONS_AT_ONCE = 4
 const PROGRESS_MS = 1000
-const RETRY_MS = 100
+const BACKOFF = { firstMs: 100, maxMs: 100 }
 /** Longer than a failover. */
 const RETRY_FOR_MS = 15_000
 
@@ -86,20 +86,13 @@ export async function verify(link: AdminLink, options: VerifyOptions): Promise<V
   }
 }
 
-async function step(
+function step(
   link: AdminLink,
   api: AdminApi,
   request: VerifyReplicasRequest,
   signal: AbortSignal,
 ): Promise<VerifyReplicasReply> {
   const untilMs = link.clock.monotonicMs() + RETRY_FOR_MS
-  for (;;) {
-    throwIfAborted(signal)
-    try {
-      return await api.verifyReplicas(request)
-    } catch (error) {
-      if (!toCacheError(error).retryable || link.clock.monotonicMs() > untilMs) throw error
-    }
-    await sleep(link.scheduler, RETRY_MS, signal)
-  }
+  const goesOn = ({ retryable }: CacheError): boolean => retryable && link.clock.monotonicMs() <= untilMs
+  return retrying(link, { ...BACKOFF, goesOn }, signal, () => api.verifyReplicas(request))
 }

@@ -23,6 +23,7 @@ import { backoffMs } from '../kernel/backoff.ts'
 import { CacheError, type ErrorCode, invalidArgument, quoteKey, toCacheError } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import { uniform } from '../kernel/random.ts'
+import { isOutage } from '../kernel/retrying.ts'
 import { nextTurn, sleep } from '../kernel/sleep.ts'
 import type { Plan } from './options.ts'
 import type { Services } from './services.ts'
@@ -77,7 +78,7 @@ export class BatchWriter<T> {
     return this.#retrying([...byKey.keys()], (keys) => (load ? this.#load(keys, load) : this.#read(keys)))
   }
 
-  /** @param attempt returns the items that met an outage */
+  /** @param attempt returns the items that met an outage. What it throws may be the loader's, and is never retried. */
   async #retrying<I>(items: I[], attempt: (items: I[]) => Promise<I[]>): Promise<void> {
     const { scheduler, random } = this.#services
     for (let left = items, retries = 0; left.length > 0; retries++) {
@@ -127,7 +128,7 @@ export class BatchWriter<T> {
         this.stored++
         sample ??= [key, outcome]
       } else if (outcome.code === 'CONDITION_FAILED') this.skipped++
-      else if (this.#isOutage(key, outcome)) again.add(key)
+      else if (this.#isRetried(key, outcome)) again.add(key)
     }
     if (this.lacksTtl && sample !== undefined) await this.#learnTtl(...sample)
     return again.size === 0 ? [] : rows.filter(([key]) => again.has(key))
@@ -172,7 +173,7 @@ export class BatchWriter<T> {
       this.skipped += keys.length - sent - dropped
       return []
     } catch (error) {
-      if (!(error instanceof CacheError && error.retryable)) throw error
+      if (!(error instanceof CacheError && isOutage(error))) throw error
       this.#outage = error
       return keys
     }
@@ -196,7 +197,7 @@ export class BatchWriter<T> {
       throw invalidArgument('refresh and ttlJitter need the option load, or a region with a store')
     return keys.filter((key, i) => {
       const value = values[i]
-      if (value instanceof FailedLoad) return this.#isOutage(key, toCacheError(value.error))
+      if (value instanceof FailedLoad) return this.#isRetried(key, toCacheError(value.error))
       return this.#count(key, value !== undefined, misses.get(key))
     })
   }
@@ -232,7 +233,7 @@ export class BatchWriter<T> {
     if (!isLoaded || miss?.reason === 'superseded') this.skipped++
     else if (miss === undefined) this.stored++
     else if (miss.reason === 'late') this.#fail(key, tooLate(key))
-    else return this.#isOutage(key, toCacheError(miss.error))
+    else return this.#isRetried(key, toCacheError(miss.error))
     return false
   }
 
@@ -248,12 +249,12 @@ export class BatchWriter<T> {
   }
 
   /** Counts the error if it is of this value alone. @throws it if it is neither that nor an outage */
-  #isOutage(key: string, error: CacheError): boolean {
+  #isRetried(key: string, error: CacheError): boolean {
     if (OF_ONE_VALUE.has(error.code)) {
       this.#fail(key, error)
       return false
     }
-    if (!error.retryable && error.code !== 'OUTCOME_UNKNOWN') throw error
+    if (!isOutage(error)) throw error
     this.#outage = error
     return true
   }

@@ -8,8 +8,8 @@
  */
 
 import type { Schedule } from '../jobs/schedule.ts'
-import { backoffMs } from '../kernel/backoff.ts'
 import { CacheError } from '../kernel/errors.ts'
+import { type Retry, retrying } from '../kernel/retrying.ts'
 import { sleep } from '../kernel/sleep.ts'
 import type { Services } from './services.ts'
 
@@ -27,8 +27,12 @@ const MARKER_TTL_MS = 86_400_000
 /** Timers follow the monotonic clock, so the wall clock is read again after this time. */
 const NAP_MS = 60_000
 /** An occurrence waits about a minute for a cluster that is away. */
-const RETRIES_MAX = 6
-const BACKOFF = { firstMs: 1000, maxMs: 30_000 }
+const RETRY: Retry = {
+  firstMs: 1000,
+  maxMs: 30_000,
+  // The unknown outcomes include a lost lock.
+  goesOn: ({ retryable, outcome }, retries) => (retryable || outcome === 'unknown') && retries < 6,
+}
 
 /** Resolves when the signal fires. Occurrences that pass during a run are left out. */
 export async function runOccurrences(services: Services, job: SharedJob, signal: AbortSignal): Promise<void> {
@@ -68,16 +72,15 @@ async function runOnce(
     hasRun = true
     await state.set(marker, true, { ttl: MARKER_TTL_MS })
   }
-  for (let retries = 0; ; ) {
-    try {
-      return await state.withLock(job.key, runLocked, { signal })
-    } catch (error) {
-      if (!(error instanceof CacheError)) throw error
-      if (error.code === 'LOCK_TIMEOUT') continue
-      if (!(error.retryable || error.outcome === 'unknown') || retries === RETRIES_MAX) throw error
-      await sleep(background, backoffMs(BACKOFF, retries++, random), signal)
+  await retrying({ scheduler: background, random }, RETRY, signal, async () => {
+    for (;;) {
+      try {
+        return await state.withLock(job.key, runLocked, { signal })
+      } catch (error) {
+        if (!(error instanceof CacheError && error.code === 'LOCK_TIMEOUT')) throw error
+      }
     }
-  }
+  })
 }
 
 /** Says what to do if the region for the state can't hold it. */

@@ -8,6 +8,8 @@
 import type { Cache } from '../../client/cache.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import { CacheError, type ErrorCode, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
+import type { Random } from '../../kernel/random.ts'
+import { isOutage, type Retry, retrying } from '../../kernel/retrying.ts'
 import type { RegionMessage } from '../../wire/admin.ts'
 import { type EntryLine, EntryLines, type HeadLine } from './entry-line.ts'
 import type { LargeIntegers } from './exact-json.ts'
@@ -17,7 +19,7 @@ import { RateLimiter, type TimePorts } from './rate-limiter.ts'
 const WRITES_MAX = 256
 const WRITE_BYTES_MAX = 32 * 1024 * 1024
 /** A write with an unknown outcome can be repeated, because it stores the same value. */
-const ATTEMPTS_MAX = 3
+const RETRY: Retry = { firstMs: 500, maxMs: 1000, goesOn: (error, retries) => isOutage(error) && retries < 2 }
 const REGION_DEFAULT = 'default'
 
 /** Errors caused by the line, not by the cluster. */
@@ -27,6 +29,8 @@ const LINE_FAULTS: readonly ErrorCode[] = [
   'KEY_TOO_LARGE',
   'VALUE_TOO_LARGE',
 ]
+
+type ImportPorts = TimePorts & { readonly random: Random }
 
 export interface ImportOptions {
   /** The name of the source, for messages. */
@@ -97,7 +101,7 @@ export class Importer {
     problems: [],
   }
   readonly #client: Cache<RawValue>
-  readonly #ports: TimePorts
+  readonly #ports: ImportPorts
   readonly #options: ImportOptions
   readonly #requireRegion: RequireRegion
   readonly #pace: RateLimiter
@@ -118,7 +122,7 @@ export class Importer {
 
   constructor(
     client: Cache<RawValue>,
-    ports: TimePorts,
+    ports: ImportPorts,
     options: ImportOptions,
     requireRegion: RequireRegion,
   ) {
@@ -202,7 +206,8 @@ export class Importer {
         this.#wake = resolve
       })
     this.#writeBytes += bytes
-    const write = this.#write(cache, entry)
+    const write = retrying(this.#ports, RETRY, this.#options.signal, () => this.#write(cache, entry))
+      .then((outcome) => void this.counts[outcome]++)
       .catch((error: unknown) => this.#failed(line, toCacheError(error)))
       .finally(() => {
         this.#writes.delete(id)
@@ -212,38 +217,19 @@ export class Importer {
     this.#writes.set(id, write)
   }
 
-  async #write(cache: Cache<RawValue> | undefined, entry: EntryLine): Promise<void> {
+  async #write(cache: Cache<RawValue> | undefined, entry: EntryLine): Promise<'stored' | 'kept' | 'expired'> {
     const { overwrite, dryRun, signal } = this.#options
     const { key, value, tags, accessControl, expiresAtMs } = entry
-    if (cache === undefined || dryRun) {
-      if (!overwrite && (await cache?.has(key, { signal })) === true) this.counts.kept++
-      else this.counts.stored++
-      return
-    }
-    for (let attempt = 1; ; attempt++) {
-      // The entry may have expired while others were written.
-      const nowMs = this.#ports.clock.wallMs()
-      if (this.#isExpired(entry)) {
-        this.counts.expired++
-        return
-      }
-      const ttl = expiresAtMs === undefined ? 'never' : Math.max(1, expiresAtMs - nowMs)
-      try {
-        if (overwrite) {
-          await cache.set(key, value, { ttl, tags, accessControl, signal })
-          this.counts.stored++
-        } else {
-          const { ok } = await cache.set(key, value, { ttl, tags, accessControl, signal, when: 'absent' })
-          if (ok) this.counts.stored++
-          else this.counts.kept++
-        }
-        return
-      } catch (error) {
-        const { code, retryable } = toCacheError(error)
-        const mayRepeat = (retryable || code === 'OUTCOME_UNKNOWN') && !signal.aborted
-        if (attempt === ATTEMPTS_MAX || !mayRepeat) throw error
-      }
-    }
+    if (cache === undefined || dryRun)
+      return !overwrite && (await cache?.has(key, { signal })) === true ? 'kept' : 'stored'
+    // The entry may have expired while others were written.
+    if (this.#isExpired(entry)) return 'expired'
+    const ttl = expiresAtMs === undefined ? 'never' : Math.max(1, expiresAtMs - this.#ports.clock.wallMs())
+    const options = { ttl, tags, accessControl, signal } as const
+    if (!overwrite)
+      return (await cache.set(key, value, { ...options, when: 'absent' })).ok ? 'stored' : 'kept'
+    await cache.set(key, value, options)
+    return 'stored'
   }
 
   #isExpired({ expiresAtMs }: EntryLine): boolean {

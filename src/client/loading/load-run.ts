@@ -8,6 +8,7 @@
 
 import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
+import { isOutage } from '../../kernel/retrying.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { encodeTags } from '../calls/mutation.ts'
 import type { RegionHandle } from '../calls/target.ts'
@@ -242,9 +243,8 @@ export class LoadRun {
       if (await this.#write(mutation)) return undefined
       return { reason: loadMs >= settings.leaseMs ? 'late' : 'superseded' }
     } catch (error) {
-      const { retryable, code } = toCacheError(error)
       // While the cluster is away nothing can be stored, which is no fault of the value.
-      if (retryable || code === 'OUTCOME_UNKNOWN') return { reason: 'unavailable', error }
+      if (isOutage(toCacheError(error))) return { reason: 'unavailable', error }
       report(key, error)
       return { reason: 'refused', error }
     }

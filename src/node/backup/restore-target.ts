@@ -12,13 +12,13 @@ import type { SetResult } from '../../client/calls/shown-entry.ts'
 import { RawValue } from '../../client/codecs/raw-value.ts'
 import type { Entry } from '../../client/operations/entry.ts'
 import type { SetOptions } from '../../client/options/client-options.ts'
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
+import type { Backoff } from '../../kernel/backoff.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { CacheError, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
+import { CacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import type { Random } from '../../kernel/random.ts'
+import { isOutage, retrying } from '../../kernel/retrying.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { sleep } from '../../kernel/sleep.ts'
 import type { RegionRecord, Topology } from '../../topology/topology.ts'
 
 export interface RestoreTargetPorts {
@@ -34,7 +34,7 @@ export interface RestoreTargetPorts {
 
 const PATIENCE_MS = 120_000
 const NEW_REGION_MS = 10_000
-const RETRY: Backoff = { firstMs: 50, maxMs: 2000 }
+const BACKOFF: Backoff = { firstMs: 50, maxMs: 2000 }
 /** Most lost races with other writers over one key. */
 const RACES_MAX = 20
 
@@ -66,19 +66,12 @@ export class ClusterTarget implements RestoreTarget {
     return this.#ports.createRegion(region)
   }
 
-  async write(region: string, entry: RestoredEntry, options: WriteOptions): Promise<WriteResult> {
-    const { clock, scheduler, random } = this.#ports
+  write(region: string, entry: RestoredEntry, options: WriteOptions): Promise<WriteResult> {
+    const { clock } = this.#ports
     const begunMs = clock.monotonicMs()
-    for (let retries = 0; ; retries++) {
-      throwIfAborted(options.signal)
-      try {
-        return await this.#attempt(region, entry, options)
-      } catch (error) {
-        const failure = toCacheError(error)
-        if (clock.monotonicMs() - begunMs > patienceMs(failure)) throw failure
-        await sleep(scheduler, backoffMs(RETRY, retries, random))
-      }
-    }
+    const goesOn = (error: CacheError): boolean => clock.monotonicMs() - begunMs < patienceMs(error)
+    const attempt = (): Promise<WriteResult> => this.#attempt(region, entry, options)
+    return retrying(this.#ports, { ...BACKOFF, goesOn }, options.signal, attempt)
   }
 
   async #attempt(region: string, entry: RestoredEntry, { mode, dryRun }: WriteOptions): Promise<WriteResult> {
@@ -161,9 +154,8 @@ function rawValueOf({ codec, value }: RestoredEntry): RawValue {
 }
 
 /** How long to keep retrying after this error. */
-function patienceMs({ code, retryable }: CacheError): number {
+function patienceMs(error: CacheError): number {
   // The client may not have received the new region yet.
-  if (code === 'UNKNOWN_REGION') return NEW_REGION_MS
-  // Repeating a write with an unknown outcome is safe: it writes the same entry.
-  return retryable || code === 'OUTCOME_UNKNOWN' ? PATIENCE_MS : 0
+  if (error.code === 'UNKNOWN_REGION') return NEW_REGION_MS
+  return isOutage(error) ? PATIENCE_MS : 0
 }

@@ -9,10 +9,9 @@ import type { CacheClient } from '../../client/cache-client.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { CallOptions } from '../../client/options/client-options.ts'
 import type { Change, KeyPattern, OpenWatch, Watch } from '../../client/watching/watch.ts'
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
-import { type CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
+import { type CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { type Retry, retrying } from '../../kernel/retrying.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { sleep } from '../../kernel/sleep.ts'
 import type { ValueMessage } from '../../wire/cache-service.ts'
 import type { ChangeTypeName, StreamRequests, WatchReply } from '../../wire/cache-streams.ts'
 import type { Outbox } from './outbox.ts'
@@ -39,7 +38,7 @@ type Feeds = {
 
 export const FEEDS: Feeds = { subscribe, watch }
 
-const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
+const RETRY: Retry = { firstMs: 20, maxMs: 1000, goesOn: ({ retryable }) => retryable }
 
 const CHANGE_TYPES: Readonly<Record<Exclude<Change['type'], 'missed'>, ChangeTypeName>> = {
   set: 'CHANGE_SET',
@@ -105,16 +104,9 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
 }
 
 /** A stream that has started outlasts a failover, also one that takes longer than the timeout of a call. */
-async function resume(name: string | KeyPattern, from: string, ports: FeedPorts): Promise<Watch<RawValue>> {
-  const { client, options, scheduler } = ports
-  for (let retries = 0; ; retries++) {
-    try {
-      return await client.watch(name, { ...options, from })
-    } catch (error) {
-      if (!toCacheError(error).retryable) throw error
-      await sleep(scheduler, backoffMs(RETRY, retries), options.signal)
-    }
-  }
+function resume(name: string | KeyPattern, from: string, ports: FeedPorts): Promise<Watch<RawValue>> {
+  const { client, options } = ports
+  return retrying(ports, RETRY, options.signal, () => client.watch(name, { ...options, from }))
 }
 
 function watchReply(change: Change<RawValue>, acceptLz4: boolean, valueBytesMax: number): WatchReply {

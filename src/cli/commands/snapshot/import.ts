@@ -1,6 +1,7 @@
 /** `ringcache snapshot import`: stores the entries of a file written by `snapshot export` or by hand. */
 
 import { Option } from 'commander'
+import { systemRandom } from '../../../adapters/system/random.ts'
 import { decryptedExport } from '../../../admin/export/encrypted-export.ts'
 import type { LargeIntegers } from '../../../admin/export/exact-json.ts'
 import { Importer, type RequireRegion } from '../../../admin/export/importer.ts'
@@ -66,7 +67,7 @@ async function runImport(options: ImportCommandOptions, transfer: Transfer): Pro
   const createdRegions: string[] = []
   const importer = new Importer(
     client,
-    ports,
+    { ...ports, random: systemRandom },
     {
       source: source.name,
       overwrite: options.overwrite === true,

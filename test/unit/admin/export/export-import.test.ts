@@ -20,7 +20,7 @@ afterEach(() => cluster.close())
 
 const regionNamed = (name: string): RegionMessage => ({ name, group: 'default' }) as RegionMessage
 
-async function rawClient(): Promise<Cache<RawValue>> {
+async function rawClient(timeout: '30s' | '50ms' = '30s'): Promise<Cache<RawValue>> {
   const host = cluster.clientHost('tool')
   const ports = {
     clock: host,
@@ -29,7 +29,7 @@ async function rawClient(): Promise<Cache<RawValue>> {
     dialer: cluster.network.dialer(host),
   }
   const nodes = cluster.nodes.map((node) => node.address)
-  const core = new RawClientCore(ports, resolveSettings({ nodes, read: 'primary', timeout: '30s' }))
+  const core = new RawClientCore(ports, resolveSettings({ nodes, read: 'primary', timeout }))
   return cluster
     .run(core.contact())
     .then(() => new CacheClient<RawValue>(core, new RegionHandle('default', '')))
@@ -69,7 +69,7 @@ function importerOf(
     ...more,
   }
   const host = cluster.clientHost('tool')
-  return new Importer(client, { clock: host, scheduler: host }, options, require)
+  return new Importer(client, { clock: host, scheduler: host, random: new SeededRandom(1) }, options, require)
 }
 
 async function* bytesOf(...texts: string[]): AsyncGenerator<Uint8Array> {
@@ -350,6 +350,16 @@ describe('an import', () => {
     expect(await cluster.run(cache.region('other').mget(['x:1', 'x:2']))).toEqual([1, 2])
     const only = await imported(importerOf(client, { region: 'default' }, require), text)
     expect([only.stored, only.filtered, asked]).toEqual([2, 1, ['other', 'default']])
+  })
+
+  it('pauses between its attempts, and names the line when the cluster stays away', async () => {
+    cluster = await createTestCluster({ nodes: 1 })
+    const importer = importerOf(await rawClient('50ms'))
+    cluster.killNode(cluster.nodes[0] as never)
+    const begunMs = cluster.time.monotonicMs()
+    const { message } = await failure(importer.run(bytesOf('{"key":"a","value":1}\n')))
+    expect(message).toContain('dump.jsonl:1')
+    expect(cluster.time.monotonicMs() - begunMs).toBeGreaterThan(750)
   })
 
   it('rides through the death of a node', async () => {
