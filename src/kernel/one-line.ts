@@ -32,3 +32,8 @@ export function shortened(text: string, lengthMax: number = LENGTH_MAX): string 
     ? text
     : `${text.slice(0, lengthMax)}… (${text.length - lengthMax} more characters)`
 }
+
+/** The text as one word of a POSIX shell, for commands that operators paste. */
+export function shellWord(text: string): string {
+  return /^[\w:./@+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`
+}

@@ -56,6 +56,7 @@ import { NodeCore } from './node-core.ts'
 import type { NodeModule } from './node-module.ts'
 import type { NodeStatus } from './node-status.ts'
 import { stopInOrder } from './orderly-stop.ts'
+import { ConfigWatch } from './process/config-watch.ts'
 import {
   auditMedium,
   compressionOf,
@@ -93,7 +94,7 @@ const PROCESS_MODULES: readonly ((node: NodeContext, host: ProcessContext) => No
 ]
 
 /** The parts that outlive the modules, because the core uses them until it is closed. */
-interface Parts extends Pick<ProcessContext, 'config' | 'configPath' | 'tls' | 'compression' | 'isWhole'> {
+interface Parts extends Pick<ProcessContext, 'config' | 'configWatch' | 'tls' | 'compression' | 'isWhole'> {
   readonly core: NodeCore
   readonly dialer: GrpcDialer
   readonly audit: NodeAudit
@@ -320,9 +321,10 @@ async function createParts(
       ? undefined
       : processMemory(tls === undefined ? STREAM_BYTES : TLS_STREAM_BYTES),
   })
-  const configPath = typeof source === 'string' ? resolvePath(source) : undefined
+  const configWatch =
+    typeof source === 'string' ? new ConfigWatch(core, config, resolvePath(source)) : undefined
   const isWhole = await readLastStop(given.store, core)
-  return { config, configPath, core, dialer, audit, tls, compression, isWhole }
+  return { config, configWatch, core, dialer, audit, tls, compression, isWhole }
 }
 
 /** Starts the modules, then opens the port with the services that they added. A failure closes the modules. */
@@ -361,7 +363,7 @@ function processContext(parts: Parts, services: LateService[]): ProcessContext {
   const guarded = guardedAdmin(admin.api, () => core.dataPlane?.access)
   return {
     config,
-    configPath: parts.configPath,
+    configWatch: parts.configWatch,
     tls,
     compression,
     isWhole: parts.isWhole,

@@ -3,7 +3,7 @@
 import type { ClusterControl } from '../control/cluster-control.ts'
 import type { ControlPlane } from '../control/control-plane.ts'
 import type { NodeOptions } from '../control/node-options.ts'
-import type { Finding } from '../control/rebalance/cluster-check.ts'
+import type { Finding } from '../control/rebalance/findings.ts'
 import type { Clock } from '../kernel/clock.ts'
 import type { CacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'

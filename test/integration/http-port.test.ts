@@ -1,16 +1,22 @@
 /** The HTTP port of a real node. */
 
 import { once } from 'node:events'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { get as getPlain, type IncomingMessage } from 'node:http'
 import { get, type RequestOptions } from 'node:https'
 import { connect } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { CertificateFolder, TestAuthority } from '../../scripts/harness/certificates.ts'
 import { HttpPort } from '../../src/adapters/http/http-port.ts'
 import { systemRandom } from '../../src/adapters/system/random.ts'
 import { resolveClusterConfig } from '../../src/config/load.ts'
+import { silentLog } from '../../src/kernel/log.ts'
+import { CacheNode } from '../../src/node/cache-node.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
+import { WAIT_MS_MAX } from '../support/patience.ts'
 
 const PORT = 21_330
 const HTTP = { host: '127.0.0.1', port: PORT + 1, text: `127.0.0.1:${PORT + 1}` }
@@ -44,6 +50,20 @@ it('serves metrics and probes, to its own names only', async () => {
   await expect(startNodeCluster(PORT, 1, { nodes: [other] })).rejects.toThrow(
     /21331 is already in use.*`http` port/,
   )
+})
+
+it('shows on the dashboard what `cluster check` finds, also about cluster.yaml', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'ringcache-http-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  const config = join(folder, 'cluster.yaml')
+  const file = { nodes: [node], memory: { limit: '1gb' }, replication: { partitions: 8 } }
+  writeFileSync(config, JSON.stringify(file))
+  await using started = await CacheNode.start({ config, nodeId: node.id, log: silentLog })
+  await started.whenServing(WAIT_MS_MAX)
+  writeFileSync(config, JSON.stringify({ ...file, regions: { pages: {} } }))
+  await expect
+    .poll(async () => (await fetch(`http://${HTTP.text}/dashboard/overview`)).text())
+    .toContain('The cluster.yaml of node1 has the region pages, which the cluster lacks')
 })
 
 it('applies TLS, credentials and permissions, but not to the probes', async () => {

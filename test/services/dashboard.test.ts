@@ -237,7 +237,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
 
     it('claims no health without a majority, or without its own node', async () => {
       await shop.cluster.kill('node2')
-      await shows(page, 'Health', /^The majority of the voters is gone.*node2, node3 are down/s)
+      await shows(page, 'Health', /^node1 reaches no majority of the 3 voters.*node2, node3 are down/s)
       expect(await page.getByRole('status').textContent()).toBe('Critical')
       await expectAccessible(page, 'majority')
       await shop.cluster.kill('node1')

@@ -59,7 +59,7 @@ describe('the regular comparison', () => {
       expect.objectContaining({ labels: { check: 'digests' }, value: 1 }),
     )
     expect(await findings()).toMatchObject([
-      { code: 'replicas-repaired', message: expect.stringContaining(nodeId) },
+      { code: 'replicas-repaired', cause: expect.stringContaining(nodeId) },
     ])
   })
 
@@ -90,7 +90,7 @@ describe('the regular comparison', () => {
     cluster.startNode(restarted)
     await cluster.time.advance(1500)
     const nodes = [primary.nodeId, backup.nodeId].sort().join(', ')
-    expect(await findings()).toMatchObject([{ message: expect.stringContaining(`hour, ${nodes} had`) }])
+    expect(await findings()).toMatchObject([{ cause: expect.stringContaining(`hour, ${nodes} had`) }])
   })
 
   it('is answered before a copy gets a vote', async () => {

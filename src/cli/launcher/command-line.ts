@@ -1,11 +1,12 @@
 /** Commands that the launcher suggests, in a form that can be pasted into a shell. */
 
 import { resolve } from 'node:path'
+import { shellWord } from '../../kernel/one-line.ts'
 
 export const DEFAULT_CONFIG = 'cluster.yaml'
 
 /** Adds `--config`, unless the file is the default one. */
 export function withConfig(command: string, file: string, defaultFile: string = DEFAULT_CONFIG): string {
   if (resolve(file) === resolve(defaultFile)) return command
-  return `${command} --config ${/^[\w./-]+$/.test(file) ? file : `'${file.replaceAll("'", "'\\''")}'`}`
+  return `${command} --config ${shellWord(file)}`
 }

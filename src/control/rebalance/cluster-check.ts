@@ -9,18 +9,7 @@
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, majorityOf, type Topology } from '../../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
-
-export type Severity = 'critical' | 'warning' | 'info'
-
-export interface Finding {
-  readonly severity: Severity
-  /** An identifier for programs. */
-  readonly code: string
-  readonly message: string
-  readonly count: number
-  /** Whether one more failure could lose data or cause an outage. */
-  readonly unsafe: boolean
-}
+import { type Finding, found, startCommand } from './findings.ts'
 
 export interface PartitionCounts {
   readonly all: number
@@ -54,104 +43,72 @@ export function countPartitions(topology: Topology): PartitionCounts {
   return counts
 }
 
-/** The most severe first. */
 export function checkCluster(topology: Topology, liveness: Liveness): Finding[] {
-  const findings: Finding[] = []
-  const add = (severity: Severity, unsafe: boolean, code: string, count: number, message: string): void => {
-    if (count > 0) findings.push({ severity, unsafe, code, count, message })
-  }
+  return [...checkPartitions(topology), ...checkNodes(topology, liveness), ...checkVoters(topology)]
+}
+
+function checkPartitions(topology: Topology): Finding[] {
   const { all, full, blocked, lost, unsettled, learning, single } = countPartitions(topology)
   const of = (count: number): string => `${count} of ${all} partitions`
-  add(
-    'critical',
-    true,
-    'partitions-lost',
-    lost,
-    `${of(lost)} have too few copies to serve: start the failed nodes again, or run \`ringcache cluster recover --accept-loss\` and lose the data that only they held`,
-  )
-  add('critical', true, 'partitions-blocked', blocked - lost, `${of(blocked - lost)} wait for a primary`)
-  add(
-    'warning',
-    true,
-    'partitions-single',
-    single,
-    `${of(single)} have one copy: the next failure may lose it`,
-  )
-  add(
-    'warning',
-    true,
-    'partitions-incomplete',
-    all - full,
-    `${of(all - full)} do not have all their copies in sync yet`,
-  )
-  add('info', true, 'partitions-unsettled', unsettled, `${of(unsettled)} are settling after a change`)
-  add('info', true, 'partitions-learning', learning, `${of(learning)} are being copied`)
-  checkNodes(topology, liveness, add)
-  checkVoters(topology, add)
-  return bySeverity(findings)
+  const recover = 'ringcache cluster recover --accept-loss'
+  const ifLost = `start the failed nodes again, or run \`${recover}\` and lose the data that only they held`
+  return [
+    ...found('partitions-lost', lost, `${of(lost)} have too few copies to serve`, ifLost, [recover]),
+    ...found('partitions-blocked', blocked - lost, `${of(blocked - lost)} wait for a primary`),
+    ...found('partitions-single', single, `${of(single)} have one copy`, 'the next failure may lose it'),
+    ...found(
+      'partitions-incomplete',
+      all - full,
+      `${of(all - full)} do not have all their copies in sync yet`,
+    ),
+    ...found('partitions-unsettled', unsettled, `${of(unsettled)} are settling after a change`),
+    ...found('partitions-learning', learning, `${of(learning)} are being copied`),
+  ]
 }
 
-/** Sorts in place, the most severe first. */
-export function bySeverity(findings: Finding[]): Finding[] {
-  const order: readonly Severity[] = ['critical', 'warning', 'info']
-  return findings.sort((a, b) => order.indexOf(a.severity) - order.indexOf(b.severity))
-}
-
-type Add = (severity: Severity, unsafe: boolean, code: string, count: number, message: string) => void
-
-function checkNodes(topology: Topology, liveness: Liveness, add: Add): void {
-  const present = topology.nodes.filter(({ state }) => state !== 'gone')
-  const failed = present.filter(({ state }) => state === 'failed').map(({ nodeId }) => nodeId)
-  const silent = present
+function checkNodes({ nodes, ring }: Topology, liveness: Liveness): Finding[] {
+  const failed = nodes.filter(({ state }) => state === 'failed').map(({ nodeId }) => nodeId)
+  const silent = nodes
     .filter(({ state, nodeId, incarnation }) => isUp(state) && liveness(nodeId, incarnation) !== 'alive')
     .map(({ nodeId }) => nodeId)
-  const leaving = present.filter(({ state }) => state === 'leaving').map(({ nodeId }) => nodeId)
-  const drained = topology.ring.nodes.filter(({ weight }) => weight === 0).map(({ nodeId }) => nodeId)
+  const leaving = nodes.filter(({ state }) => state === 'leaving').map(({ nodeId }) => nodeId)
+  const drained = ring.nodes.filter(({ weight }) => weight === 0).map(({ nodeId }) => nodeId)
+  const failovers = (ring.failovers ?? []).map(({ from, to }) => `${from} to ${to}`)
   // A failed node that was replaced is no further risk.
-  const missed = topology.ring.nodes.some(({ nodeId, weight }) => weight > 0 && failed.includes(nodeId))
-  add(
-    'warning',
-    missed,
-    'nodes-failed',
-    failed.length,
-    `failed: ${failed.join(', ')}; start them again, or \`ringcache node remove\` those that are gone for good`,
-  )
-  add('warning', true, 'nodes-silent', silent.length, `not answering: ${silent.join(', ')}`)
-  add('info', false, 'nodes-leaving', leaving.length, `leaving: ${leaving.join(', ')}`)
-  add('info', false, 'nodes-drained', drained.length, `drained: ${drained.join(', ')}`)
-  const failovers = (topology.ring.failovers ?? []).map(({ from, to }) => `${from} to ${to}`)
-  add(
-    'info',
-    false,
-    'nodes-failed-over',
-    failovers.length,
-    `failed over: ${failovers.join(', ')}; \`ringcache node failback\` returns the primaries`,
-  )
-  add('info', false, 'rebalance-paused', topology.ring.paused ? 1 : 0, 'the rebalance is paused')
+  const unsafe = ring.nodes.some(({ nodeId, weight }) => weight > 0 && failed.includes(nodeId))
+  const ifFailed = 'start them again, or `ringcache node remove` those that are gone for good'
+  const ifFailedOver = '`ringcache node failback` returns the primaries'
+  return [
+    ...found(
+      'nodes-failed',
+      failed.length,
+      `failed: ${failed.join(', ')}`,
+      ifFailed,
+      failed.map(startCommand),
+    ).map((finding) => ({ ...finding, unsafe })),
+    ...found('nodes-silent', silent.length, `not answering: ${silent.join(', ')}`),
+    ...found('nodes-leaving', leaving.length, `leaving: ${leaving.join(', ')}`),
+    ...found('nodes-drained', drained.length, `drained: ${drained.join(', ')}`),
+    ...found('nodes-failed-over', failovers.length, `failed over: ${failovers.join(', ')}`, ifFailedOver),
+    ...found('rebalance-paused', ring.paused ? 1 : 0, 'the rebalance is paused', undefined, [
+      'ringcache cluster resume',
+    ]),
+  ]
 }
 
-function checkVoters(topology: Topology, add: Add): void {
-  const { nodes, voters } = topology
-  const alive = voters.filter((voter) =>
-    nodes.some((node) => node.nodeId === voter.nodeId && isUp(node.state)),
-  )
+function checkVoters({ nodes, voters }: Topology): Finding[] {
+  const up = voters.filter((voter) => nodes.some((node) => node.nodeId === voter.nodeId && isUp(node.state)))
   const needed = majorityOf(voters.length)
-  const names = voters.map(({ nodeId }) => nodeId).join(', ')
-  add(
-    'critical',
-    true,
-    'voters-lost',
-    alive.length < needed ? voters.length - alive.length : 0,
-    `${alive.length} of ${voters.length} voters (${names}) are up, ${needed} are needed: nothing can be changed`,
-  )
-  const tight = alive.length >= needed && alive.length - 1 < needed
-  add(
-    'warning',
-    true,
-    'voters-tight',
-    tight ? 1 : 0,
-    voters.length < 3
-      ? `${voters.length === 1 ? 'a cluster of one node' : 'two nodes'} cannot fail over automatically: run three or more`
-      : `${alive.length} of ${voters.length} voters are up: one more failure and nothing can be changed`,
-  )
+  if (up.length > needed) return []
+  const share = `${up.length} of ${voters.length} voters`
+  if (up.length < needed) {
+    const names = voters.map(({ nodeId }) => nodeId).join(', ')
+    const cause = `${share} (${names}) are up, ${needed} are needed`
+    const starts = voters.filter((voter) => !up.includes(voter)).map(({ nodeId }) => startCommand(nodeId))
+    return found('voters-lost', starts.length, cause, 'nothing can be changed', starts)
+  }
+  if (voters.length >= 3)
+    return found('voters-tight', 1, `${share} are up`, 'one more failure and nothing can be changed')
+  const few = voters.length === 1 ? 'a cluster of one node' : 'two nodes'
+  return found('voters-tight', 1, `${few} cannot fail over automatically`, 'run three or more')
 }

@@ -2,8 +2,7 @@
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
 import { DEFAULT_REGION } from '../../control/node-options.ts'
-import { bySeverity, type Finding } from '../../control/rebalance/cluster-check.ts'
-import { checkGroups } from '../../control/rebalance/group-check.ts'
+import { bySeverity, type Finding, messageOf } from '../../control/rebalance/findings.ts'
 import { EtaEstimator, progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
 import { cancelledRing, drainedRing, fullRing, ringChange } from '../../control/rebalance/ring-change.ts'
 import type { Clock } from '../../kernel/clock.ts'
@@ -19,30 +18,17 @@ import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
 import type * as api from '../../wire/admin.ts'
 import { Availability } from './availability.ts'
 import { findGroup } from './groups-admin.ts'
-import { checkMemory } from './memory-check.ts'
-import type { MemoryReport } from './memory-reports.ts'
 import { findRegion, requireAdmission, withSettings, writeModeOf } from './region-settings.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
-import {
-  copiesToBuild,
-  levelFindings,
-  loadsView,
-  nodeView,
-  plannedPlacement,
-  progressView,
-  regionView,
-} from './views.ts'
+import { copiesToBuild, loadsView, nodeView, plannedPlacement, progressView, regionView } from './views.ts'
 
 export interface AdminPorts {
   readonly control: ClusterControl
   readonly nodeId: string
   readonly clock: Clock
   readonly scheduler: Scheduler
-  /** Undefined: memory is not checked. */
-  readonly memoryReports?: (topology: Topology) => Promise<ReadonlyMap<NodeIndex, MemoryReport>>
-  readonly replicaFindings?: (topology: Topology) => Promise<Finding[]>
-  /** Where the node's cluster.yaml differs from the topology. Undefined: it has no file. */
-  readonly configFindings?: ((topology: Topology) => Promise<Finding[]>) | undefined
+  /** The findings that the topology does not show. */
+  readonly survey?: (topology: Topology) => Promise<Finding[]>
 }
 
 const PACE_MS = 1000
@@ -77,7 +63,7 @@ export class AdminService implements Partial<api.AdminApi> {
     const present = topology.nodes.filter(({ state }) => state !== 'gone')
     const availability = this.#availability(topology)
     const { all, full, blocked, unsettled } = availability.partitions
-    const findings = this.#findings(topology)
+    const { findings } = availability
     return {
       clusterId: topology.clusterId,
       clusterName: topology.clusterName,
@@ -93,34 +79,29 @@ export class AdminService implements Partial<api.AdminApi> {
       regions: topology.regions.map(({ name }) => name),
       safe: !findings.some(({ unsafe }) => unsafe),
       majorityLost: !availability.hasMajority,
-      problem: findings.find(({ severity }) => severity === 'critical')?.message ?? '',
+      problem: problemOf(findings),
       progress: this.#progress(topology),
     }
   }
 
   async clusterCheck(): Promise<api.ClusterCheckReply> {
     const topology = this.#topology()
-    const [reports = new Map(), differences = []] = await Promise.all([
-      this.#ports.memoryReports?.(topology),
-      this.#ports.replicaFindings?.(topology),
-    ])
-    const placement = [...checkGroups(topology), ...((await this.#ports.configFindings?.(topology)) ?? [])]
-    const findings = bySeverity([
-      ...this.#findings(topology),
-      ...checkMemory(topology, reports),
-      ...differences,
-      ...placement,
-    ])
+    const surveyed = (await this.#ports.survey?.(topology)) ?? []
+    const findings = bySeverity([...this.#availability(topology).findings, ...surveyed])
     return {
       safe: !findings.some(({ unsafe }) => unsafe),
-      findings: findings.map(({ severity, code, message, count }) => ({ severity, code, message, count })),
+      findings: findings.map((one) => ({
+        severity: one.severity,
+        code: one.code,
+        message: messageOf(one),
+        count: one.count,
+      })),
     }
   }
 
   async clusterSafe(): Promise<api.ClusterSafeReply> {
-    const reasons = this.#findings(this.#topology())
-      .filter(({ unsafe }) => unsafe)
-      .map(({ message }) => message)
+    const { findings } = this.#availability(this.#topology())
+    const reasons = findings.filter(({ unsafe }) => unsafe).map(messageOf)
     return { safe: reasons.length === 0, reasons }
   }
 
@@ -329,10 +310,6 @@ export class AdminService implements Partial<api.AdminApi> {
     return requireTopology(this.#ports.control)
   }
 
-  #findings(topology: Topology): Finding[] {
-    return [...this.#availability(topology).findings, ...levelFindings(topology)]
-  }
-
   #availability(topology: Topology): Availability {
     return new Availability(this.#ports.control, topology, this.#ports.nodeId)
   }
@@ -340,7 +317,7 @@ export class AdminService implements Partial<api.AdminApi> {
   /** @throws CacheError UNAVAILABLE, with the cause and the next step */
   #requireMajority(): void {
     const availability = this.#availability(this.#topology())
-    if (!availability.hasMajority) throw new CacheError('UNAVAILABLE', availability.lostMajority)
+    if (!availability.hasMajority) throw new CacheError('UNAVAILABLE', problemOf(availability.findings))
   }
 
   #progress(topology: Topology): api.ProgressMessage {
@@ -399,4 +376,9 @@ function lostPartitions(
     load[heir] = (load[heir] ?? 0) + 1
     return [{ partition, partitionEpoch: record.partitionEpoch, node: heir }]
   })
+}
+
+/** The first critical finding, or the empty string. */
+function problemOf([worst]: readonly Finding[]): string {
+  return worst?.severity === 'critical' ? messageOf(worst) : ''
 }

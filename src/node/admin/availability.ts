@@ -1,29 +1,48 @@
 /**
  * What can be served now, as far as this node can tell. The record alone does not show that: only a majority of the
  * voters can enter a failure there. So the record is combined with the verdicts of gossip and the contact with the voters.
+ * `ringcache status`, `cluster check`, `cluster safe` and the dashboard all take their verdict from here.
  */
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
+import { checkCluster, countPartitions, type PartitionCounts } from '../../control/rebalance/cluster-check.ts'
+import { bySeverity, type Finding, found, startCommand } from '../../control/rebalance/findings.ts'
+import { checkGroups } from '../../control/rebalance/group-check.ts'
 import {
-  checkCluster,
-  countPartitions,
-  type Finding,
-  type PartitionCounts,
-} from '../../control/rebalance/cluster-check.ts'
-import { isUp, type NodeRecord, type Topology, type VoterRecord } from '../../topology/topology.ts'
+  isUp,
+  majorityOf,
+  type NodeRecord,
+  type Topology,
+  type VoterRecord,
+} from '../../topology/topology.ts'
+import { levelFindings } from './views.ts'
 
 export class Availability {
   readonly hasMajority: boolean
   readonly #nodeId: string
   readonly #members: ReturnType<ClusterControl['members']>
+  readonly #silent: ReadonlySet<string>
   /** The record, in which the processes that are known to be dead have failed. */
   readonly #seen: Topology
 
-  /** Describes this moment. @param nodeId of this node */
-  constructor(control: ClusterControl, topology: Topology, nodeId: string) {
+  /**
+   * Describes this moment.
+   * @param nodeId of this node
+   * @param silent nodes that have just failed to answer a call, which gossip may not know yet
+   */
+  constructor(
+    control: ClusterControl,
+    topology: Topology,
+    nodeId: string,
+    silent: ReadonlySet<string> = new Set(),
+  ) {
+    const { voters } = topology
     this.#nodeId = nodeId
     this.#members = control.members()
-    this.hasMajority = control.hasMajority()
+    this.#silent = silent
+    this.hasMajority =
+      control.hasMajority() &&
+      voters.filter((one) => !silent.has(one.nodeId)).length >= majorityOf(voters.length)
     const isDown = (node: NodeRecord): boolean => isUp(node.state) && this.#isDown(node)
     this.#seen = topology.nodes.some(isDown)
       ? {
@@ -45,20 +64,13 @@ export class Availability {
     return this.hasMajority ? counts : { ...counts, full: 0, blocked: counts.all }
   }
 
-  /** The most severe first. Without a majority, the advice of all other findings could not be followed. */
+  /** The most severe first. Without a majority, the advice about partitions and nodes could not be followed. */
   get findings(): Finding[] {
-    if (this.hasMajority)
-      return checkCluster(this.#seen, (nodeId, incarnation) => this.liveness({ nodeId, incarnation }))
-    const count = Math.max(1, this.#seen.voters.filter((voter) => !this.#answers(voter)).length)
-    return [{ severity: 'critical', unsafe: true, code: 'voters-lost', count, message: this.lostMajority }]
-  }
-
-  /** The cause and the next step. */
-  get lostMajority(): string {
-    const { voters } = this.#seen
-    const missing = voters.filter((voter) => !this.#answers(voter)).map(({ nodeId }) => nodeId)
-    const who = missing.length === 0 ? '' : ` (missing: ${missing.join(', ')})`
-    return `${this.#nodeId} reaches no majority of the ${voters.length} voters${who}, so it serves no calls and nothing can be changed: start the missing voters with their data directories, or mend the network. If those directories are lost, do not restart the nodes that are left, and see \`ringcache cluster recover --force --dry-run\``
+    const seen = this.#seen
+    const state = this.hasMajority
+      ? checkCluster(seen, (nodeId, incarnation) => this.liveness({ nodeId, incarnation }))
+      : this.#lostMajority()
+    return bySeverity([...state, ...levelFindings(seen), ...checkGroups(seen)])
   }
 
   /** The verdict of gossip; `restarted` if a later process of the node runs, which the record does not have yet. */
@@ -69,6 +81,20 @@ export class Availability {
     return verdict ?? (nodeId === this.#nodeId ? 'alive' : 'unknown')
   }
 
+  #lostMajority(): Finding[] {
+    const { voters } = this.#seen
+    const missing = voters.filter((voter) => !this.#answers(voter)).map(({ nodeId }) => nodeId)
+    const who = missing.length === 0 ? '' : ` (missing: ${missing.join(', ')})`
+    const force = 'ringcache cluster recover --force --dry-run'
+    return found(
+      'voters-lost',
+      Math.max(1, missing.length),
+      `${this.#nodeId} reaches no majority of the ${voters.length} voters${who}, so it serves no calls and nothing can be changed`,
+      `start the missing voters with their data directories, or mend the network. If those directories are lost, do not restart the nodes that are left, and see \`${force}\``,
+      [...missing.map(startCommand), force],
+    )
+  }
+
   /** With a majority, a node that is only suspected still has its roles. */
   #isDown(node: NodeRecord): boolean {
     const liveness = this.liveness(node)
@@ -77,6 +103,7 @@ export class Availability {
 
   /** A node that has returned with another disk is not that voter. */
   #answers({ nodeId, diskId }: VoterRecord): boolean {
+    if (this.#silent.has(nodeId)) return false
     return this.#members.some(
       (member) =>
         member.nodeId === nodeId && member.liveness === 'alive' && (member.diskId ?? diskId) === diskId,

@@ -1,6 +1,6 @@
 /** The findings of `cluster check` about memory: budgets that do not fit, and nodes that are filled unevenly. */
 
-import type { Finding } from '../../control/rebalance/cluster-check.ts'
+import { type Finding, found } from '../../control/rebalance/findings.ts'
 import type { NodeIndex, Topology } from '../../topology/topology.ts'
 import type { MemoryReport } from './memory-reports.ts'
 
@@ -29,10 +29,9 @@ export function checkMemory(topology: Topology, reports: ReadonlyMap<NodeIndex, 
 
 function budgets(nodes: readonly NodeMemory[]): Finding[] {
   const short = nodes.filter(({ budgetBytes, roomBytes }) => budgetBytes > roomBytes)
-  if (short.length === 0) return []
   const each = short.map((one) => `${one.nodeId} needs ${mib(one.budgetBytes)} and has ${mib(one.roomBytes)}`)
-  const message = `the sizes of the regions do not fit into the memory for entries (${each.join(', ')}): lower them, raise memory.limit, or add nodes`
-  return [{ severity: 'warning', unsafe: false, code: 'budgets-exceed-memory', count: short.length, message }]
+  const cause = `the sizes of the regions do not fit into the memory for entries (${each.join(', ')})`
+  return found('budgets-exceed-memory', short.length, cause, 'lower them, raise memory.limit, or add nodes')
 }
 
 function holdings(nodes: readonly NodeMemory[]): Finding[] {
@@ -45,16 +44,16 @@ function holdings(nodes: readonly NodeMemory[]): Finding[] {
   const [most, least] = ends.map(
     (one) => `${one.nodeId} leads ${mib(one.primaryBytes)} in ${one.primaries} partitions`,
   )
-  const message = `${most}, ${least}: look for many keys with one hash tag, or a group with few partitions`
-  return [{ severity: 'warning', unsafe: false, code: 'holdings-uneven', count: 1, message }]
+  const advice = 'look for many keys with one hash tag, or a group with few partitions'
+  return found('holdings-uneven', 1, `${most}, ${least}`, advice)
 }
 
 function fills(nodes: readonly NodeMemory[]): Finding[] {
   const ends = unevenEnds(nodes, fillOf)
   if (ends === undefined) return []
   const [most, least] = ends.map((one) => `${one.nodeId} uses ${mib(one.heldBytes)} of ${mib(one.roomBytes)}`)
-  const message = `${most} for entries, ${least}: the fullest node limits the cluster, so raise its memory.limit or lower its weight`
-  return [{ severity: 'info', unsafe: false, code: 'memory-uneven', count: 1, message }]
+  const advice = 'the fullest node limits the cluster, so raise its memory.limit or lower its weight'
+  return found('memory-uneven', 1, `${most} for entries, ${least}`, advice)
 }
 
 /** The nodes with the most and the least, if they are too far apart. */

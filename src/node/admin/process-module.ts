@@ -2,8 +2,8 @@
 
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
-import { ConfigWatch } from '../process/config-watch.ts'
 import type { ProcessContext } from '../process/process-context.ts'
+import { survey } from '../process/survey.ts'
 import { AccessAdmin } from './access-admin.ts'
 import { AdminService } from './admin-service.ts'
 import { CredentialsAdmin } from './credentials-admin.ts'
@@ -11,20 +11,17 @@ import { failoverAdmin } from './failover-admin.ts'
 import { groupsAdmin } from './groups-admin.ts'
 import { InspectionAdmin } from './inspection-admin.ts'
 import { JobsAdmin } from './jobs-admin.ts'
-import { gatherMemoryReports } from './memory-reports.ts'
 import { ObservabilityAdmin } from './observability-admin.ts'
 import { sitesAdmin } from './sites-admin.ts'
 
-export function adminModule(node: NodeContext, { admin, config, configPath }: ProcessContext): NodeModule {
+export function adminModule(node: NodeContext, host: ProcessContext): NodeModule {
   const { admin: control, ports } = node
-  const file = configPath === undefined ? undefined : new ConfigWatch(node, config, configPath)
+  const { admin, configWatch } = host
   const cluster = new AdminService({
     ...ports,
     control,
     nodeId: node.options.nodeId,
-    memoryReports: (topology) => gatherMemoryReports(node.control.calls, topology),
-    replicaFindings: (topology) => node.replicaChecks.findings(topology),
-    configFindings: file && ((topology) => file.findings(topology)),
+    survey: (topology) => survey(node, host, topology),
   })
   const inspection = new InspectionAdmin(node)
   const table = () => node.dataPlane?.access
@@ -43,9 +40,9 @@ export function adminModule(node: NodeContext, { admin, config, configPath }: Pr
       admin.register(new CredentialsAdmin(control, ports.clock))
       cluster.start()
     },
-    onTopology: (topology) => file?.adopted(topology),
+    onTopology: (topology) => configWatch?.adopted(topology),
     close: () => {
-      file?.close()
+      configWatch?.close()
       inspection.close()
       cluster.close()
     },

@@ -3,7 +3,7 @@
  * of `cluster verify`, which any node passes on to the primary.
  */
 
-import type { Finding } from '../../control/rebalance/cluster-check.ts'
+import { type Finding, found } from '../../control/rebalance/findings.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { nextTurn } from '../../kernel/sleep.ts'
 import { HASHES } from '../../replication/catch-up/content-check.ts'
@@ -79,21 +79,14 @@ export class ReplicaChecks implements NodeModule {
     return [true, false].flatMap((lasts): Finding[] => {
       const some = all.filter(({ foundBy }) => (foundBy === 'verify') === lasts)
       const count = new Set(some.map(({ partition }) => partition)).size
-      if (count === 0) return []
       const nodes = [...new Set(some.flatMap(({ nodeIds }) => nodeIds))].sort().join(', ')
       const where = `${count} of ${topology.partitions.length} partitions`
-      const message = lasts
-        ? `\`ringcache cluster verify\` found other entries on ${nodes} in ${where}. ${REPAIR_ADVICE}`
-        : `within the last hour, ${nodes} had other entries in ${where}, which were copied again: run \`ringcache cluster verify\`, and please report it`
-      return [
-        {
-          severity: 'warning',
-          unsafe: false,
-          code: lasts ? 'replicas-differ' : 'replicas-repaired',
-          count,
-          message,
-        },
-      ]
+      const verify = 'ringcache cluster verify'
+      const cause = lasts
+        ? `\`${verify}\` found other entries on ${nodes} in ${where}`
+        : `within the last hour, ${nodes} had other entries in ${where}, which were copied again`
+      const advice = lasts ? REPAIR_ADVICE : `run \`${verify}\`, and please report it`
+      return found(lasts ? 'replicas-differ' : 'replicas-repaired', count, cause, advice, [verify])
     })
   }
 

@@ -1,6 +1,6 @@
 /** Builds the operators' views of the topology. */
 
-import type { Finding } from '../../control/rebalance/cluster-check.ts'
+import { type Finding, found } from '../../control/rebalance/findings.ts'
 import { copiesToMove, type EtaEstimator, progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
 import { levelOf } from '../../topology/feature-levels/features.ts'
 import { placeAsBefore, placeOnRing, wantedPlacement } from '../../topology/placement/placement.ts'
@@ -48,8 +48,8 @@ export function levelFindings(topology: Topology): Finding[] {
   const level = levelOf(topology)
   const { max } = SUPPORTED_LEVELS
   if (level >= max) return []
-  const message = `the feature level is ${level} of ${max}: it rises once every node runs a release that supports more and the rebalance is not paused`
-  return [{ severity: 'info', unsafe: false, code: 'feature-level', message, count: 1 }]
+  const advice = 'it rises once every node runs a release that supports more and the rebalance is not paused'
+  return found('feature-level', 1, `the feature level is ${level} of ${max}`, advice)
 }
 
 /** Copies per node: current, and as this ring places them. */

@@ -1,6 +1,6 @@
 /** Gathers the reports of all nodes, with the caller's permissions, and merges them into what the page shows. */
 
-import { checkCluster } from '../../control/rebalance/cluster-check.ts'
+import type { Finding } from '../../control/rebalance/findings.ts'
 import { ClusterEventFilter } from '../../observability/cluster/cluster-events.ts'
 import {
   mergedBigKeys,
@@ -25,8 +25,6 @@ import {
   STEP_MS,
 } from '../../wire/dashboard.ts'
 import { Availability } from '../admin/availability.ts'
-import { checkMemory } from '../admin/memory-check.ts'
-import { gatherMemoryReports } from '../admin/memory-reports.ts'
 import { requireTopology } from '../admin/topology-changes.ts'
 import type { NodeContext } from '../node-context.ts'
 import { diagnose } from './diagnosis.ts'
@@ -49,7 +47,7 @@ const FRESH_MS: Readonly<Record<keyof Reports, number>> = {
   events: 1_500,
 }
 const ADVISED_REGIONS_MAX = 12
-const MEMORY_FRESH_MS = 10_000
+const SURVEY_FRESH_MS = 10_000
 /** Nodes record a step within this time after its end. */
 const SETTLE_MS = 500
 
@@ -63,29 +61,24 @@ interface Gathering<Reply> {
 export class ClusterViews {
   readonly #node: NodeContext
   readonly #admin: AdminApi
+  readonly #survey: () => Promise<Finding[]>
   readonly #shared: SharedAnswers
 
   /** The HTTP port has checked that each caller has the permission `monitor`. */
-  constructor(node: NodeContext, admin: AdminApi) {
+  constructor(node: NodeContext, admin: AdminApi, survey: () => Promise<Finding[]>) {
     this.#node = node
     this.#admin = admin
+    this.#survey = survey
     this.#shared = new SharedAnswers(node.ports)
   }
 
   async overview(caller: Caller): Promise<Overview> {
-    const {
-      admin: control,
-      control: { calls },
-      ports,
-    } = this.#node
-    const before = requireTopology(control)
-    const [summaries, hot, big, memory, alerts] = await Promise.all([
+    const { admin: control, ports } = this.#node
+    const [summaries, hot, big, surveyed, alerts] = await Promise.all([
       this.#gather('summary', caller),
       this.hot(caller),
       this.big(caller),
-      this.#shared.get('memory', MEMORY_FRESH_MS, async () =>
-        checkMemory(before, await gatherMemoryReports(calls, before)),
-      ),
+      this.#shared.get('survey', SURVEY_FRESH_MS, this.#survey),
       this.#shared.get(
         'alerts',
         FRESH_MS.summary,
@@ -138,12 +131,9 @@ export class ClusterViews {
       stopped: topology.ring.nodes.flatMap(({ nodeId, weight }) =>
         weight > 0 && !silences.has(nodeId) ? nodeId : [],
       ),
-      // Whether nodes answer was just tried.
       findings: [
-        ...(status.majorityLost
-          ? new Availability(control, topology, status.nodeId).findings
-          : checkCluster(topology, () => 'alive')),
-        ...(memory.reply ?? []),
+        ...new Availability(control, topology, status.nodeId, silent).findings,
+        ...(surveyed.reply ?? []),
       ],
       hot: hot.rows,
       big: big.rows,

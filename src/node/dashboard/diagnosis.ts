@@ -1,9 +1,11 @@
-/** Turns what the nodes report into problems, each with its cause and what to do. Causes come before their effects. */
+/**
+ * The problems that the page shows: the findings of `cluster check`, and what only the nodes' reports reveal. Causes come
+ * before their effects.
+ */
 
-import type { Finding } from '../../control/rebalance/cluster-check.ts'
+import { bySeverity, type Finding, messageOf, startCommand } from '../../control/rebalance/findings.ts'
 import { countText, durationText, percentText, sizeText } from '../../kernel/figures.ts'
-import { onOneLine, shortened } from '../../kernel/one-line.ts'
-import { majorityOf } from '../../topology/topology.ts'
+import { onOneLine, shellWord, shortened } from '../../kernel/one-line.ts'
 import type { AlertMessage } from '../../wire/admin-alerts.ts'
 import type { BigKeyMessage, HotKeyMessage, KeyMessage } from '../../wire/admin-inspection.ts'
 import type { NodeRow, OnNode, Problem, RegionLoad } from '../../wire/dashboard.ts'
@@ -33,12 +35,6 @@ const ERROR_SHARE = 0.01
 const BIG_BYTES = 2 ** 20
 const HUGE_BYTES = 4 * 2 ** 20
 const PROBLEMS_MAX = 6
-const SEVERITIES: readonly Problem['severity'][] = ['critical', 'warning', 'info']
-
-/** The problems of nodes say the same with more detail. */
-const REPLACED = /^(nodes-failed|nodes-silent)$/
-/** These follow from an absent node or from a rebalance. */
-const EFFECTS = /^(partitions-(single|incomplete|unsettled|learning)|voters-tight)$/
 
 /** By the metric of an alert: what to do, and a command. */
 const ALERT_ADVICE: Readonly<Record<string, readonly [string, string]>> = {
@@ -54,17 +50,8 @@ const ALERT_ADVICE: Readonly<Record<string, readonly [string, string]>> = {
 }
 
 export function diagnose(symptoms: Symptoms): Problem[] {
-  const lost = lostMajority(symptoms)
-  // Without a majority, no node can be removed.
-  const absent = absentNodes(symptoms).map((one) =>
-    lost.length > 0 ? { ...one, advice: '', commands: [] } : one,
-  )
-  const findings = symptoms.findings.filter(
-    ({ code }) =>
-      code !== 'voters-lost' && !(absent.length > 0 && (REPLACED.test(code) || EFFECTS.test(code))),
-  )
-  const problems = [
-    ...lost,
+  const absent = absentNodes(symptoms)
+  const problems = bySeverity([
     ...absent,
     ...pausedNodes(symptoms),
     ...failingRegions(symptoms),
@@ -72,8 +59,8 @@ export function diagnose(symptoms: Symptoms): Problem[] {
     ...bigKey(symptoms),
     ...firingAlerts(symptoms, absent.length > 0),
     ...new Map(symptoms.reported.map((problem) => [problem.title, problem])).values(),
-    ...fromFindings(findings),
-  ].sort((a, b) => SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity))
+    ...fromFindings(symptoms, absent.length > 0),
+  ])
   if (problems.length <= PROBLEMS_MAX) return problems
   const more = problems.splice(PROBLEMS_MAX - 1)
   const advice = shortened(more.map(({ title }) => title).join('. '))
@@ -83,26 +70,13 @@ export function diagnose(symptoms: Symptoms): Problem[] {
   ]
 }
 
-/** Without a majority the topology cannot record any failure, so this counts the voters that answer. */
-function lostMajority({ nodes, findings }: Symptoms): Problem[] {
-  const voters = nodes.filter(({ voter }) => voter)
-  const silent = voters.filter(({ silence }) => silence !== undefined)
-  const hasMajority = voters.length - silent.length >= majorityOf(voters.length)
-  if (hasMajority && !findings.some(({ code }) => code === 'voters-lost')) return []
-  const advice =
-    'The cluster cannot fail over, and calls fail wherever most copies are missing. Bring the voters back with their data directories. If they run, this node is cut off: open the dashboard of another one. If the directories are lost, keep the other nodes running, and force a recovery.'
-  const commands = [
-    ...silent.map(({ nodeId }) => start(nodeId)),
-    'ringcache cluster recover --force --dry-run',
-  ]
-  return [{ severity: 'critical', title: 'The majority of the voters is gone', advice, commands }]
-}
-
 function absentNodes({ nodes, isAllServed, stopped, findings }: Symptoms): Problem[] {
   const named = (silence: string): string[] =>
     nodes.flatMap((node) => (node.silence === silence ? node.nodeId : []))
-  const effect = findings.find(({ code }) => code === 'partitions-single' || code === 'partitions-incomplete')
-  const risk = effect === undefined ? '' : ` ${sentence(effect.message)}.`
+  const effect = findings.find(({ role, severity }) => role === 'effect' && severity === 'warning')
+  const risk = effect === undefined ? '' : ` ${sentence(messageOf(effect))}`
+  // Without a majority, no node can be removed, and that finding has the advice.
+  const isStuck = findings.some(({ code }) => code === 'voters-lost')
   const problem = (
     ids: readonly string[],
     state: string,
@@ -115,8 +89,10 @@ function absentNodes({ nodes, isAllServed, stopped, findings }: Symptoms): Probl
           {
             severity: 'warning',
             title: `${ids.join(', ')} ${ids.length > 1 ? 'are' : 'is'} ${state}`,
-            advice: `${isAllServed ? 'The other nodes serve every partition. ' : ''}${advice}${risk}`,
-            commands: commands(ids[0]),
+            advice: isStuck
+              ? ''
+              : `${isAllServed ? 'The other nodes serve every partition. ' : ''}${advice}${risk}`,
+            commands: isStuck ? [] : commands(ids[0]),
           },
         ]
   return [
@@ -124,19 +100,19 @@ function absentNodes({ nodes, isAllServed, stopped, findings }: Symptoms): Probl
       named('unreachable'),
       'down',
       'Start the process again, or remove the node if it is gone for good.',
-      (id) => [start(id), `ringcache node remove ${quoted(id)}`],
+      (id) => [startCommand(id), `ringcache node remove ${shellWord(id)}`],
     ),
     ...problem(
       named('stalled'),
       'stalled',
       'No answer arrives, and no connection is refused. The process is frozen or lacks CPU or memory, or its machine or network has failed. Restart it if it stays so.',
-      (id) => [`ringcache node info ${quoted(id)}`, start(id)],
+      (id) => [`ringcache node info ${shellWord(id)}`, startCommand(id)],
     ),
     ...problem(
       stopped,
       'stopped',
       'Start the process again, or its copies are rebuilt on the other nodes.',
-      (id) => [start(id)],
+      (id) => [startCommand(id)],
     ),
   ]
 }
@@ -149,7 +125,7 @@ function pausedNodes({ nodes }: Symptoms): Problem[] {
       title: `${nodeId} stalled for ${durationText(load.pauseMs)} within the last minute`,
       advice:
         'Its event loop stood still, and calls waited. Look for CPU limits, swapping or other processes on its machine. If it recurs, move its work to the other nodes.',
-      commands: ['ringcache slow', `ringcache node drain ${quoted(nodeId)}`],
+      commands: ['ringcache slow', `ringcache node drain ${shellWord(nodeId)}`],
     }
   })
 }
@@ -189,7 +165,7 @@ function hotKey({ hot, nodes }: Symptoms): Problem[] {
       severity: heavy === undefined ? 'info' : 'warning',
       title: `Hot key: ${nameOf(key)}`,
       advice: `It gets ${countText(perSecond)} requests a second, ${percentText(Math.min(1, perSecond / all))} of all${from}. ${remedy}`,
-      commands: [`ringcache key hot --region ${quoted(key.region)}`],
+      commands: [`ringcache key hot --region ${shellWord(key.region)}`],
     },
   ]
 }
@@ -197,7 +173,7 @@ function hotKey({ hot, nodes }: Symptoms): Problem[] {
 function bigKey({ big }: Symptoms): Problem[] {
   const [key, ...others] = big.filter(({ bytes }) => bytes >= BIG_BYTES)
   if (key === undefined) return []
-  const region = `--region ${quoted(key.region)}`
+  const region = `--region ${shellWord(key.region)}`
   const canBeTyped = !key.hidden && onOneLine(key.key) === key.key && !key.key.startsWith('-')
   const more = others.length === 0 ? '' : ` At least ${others.length} more have over ${sizeText(BIG_BYTES)}.`
   return [
@@ -207,7 +183,7 @@ function bigKey({ big }: Symptoms): Problem[] {
       advice: `Each read and write of it delays other calls on ${key.nodeId}. Split the value, or keep it out of the cache.${more}`,
       commands: [
         `ringcache key big ${region}`,
-        ...(canBeTyped ? [`ringcache key delete ${quoted(key.key)} ${region}`] : []),
+        ...(canBeTyped ? [`ringcache key delete ${shellWord(key.key)} ${region}`] : []),
       ],
     },
   ]
@@ -229,31 +205,22 @@ function firingAlerts(symptoms: Symptoms, isNodeAbsent: boolean): Problem[] {
   })
 }
 
-/** A finding reads "what is wrong: what to do". Of the effects of one cause, the first is enough. */
-function fromFindings(findings: readonly Finding[]): Problem[] {
-  const effect = findings.find(({ code }) => EFFECTS.test(code))
+/** The problems of absent nodes say more than the findings about them. Of the effects of one cause, the first is enough. */
+function fromFindings({ findings, nodes }: Symptoms, isNodeAbsent: boolean): Problem[] {
+  const effect = findings.find(({ role }) => role === 'effect')
   return findings
-    .filter((finding) => finding === effect || !EFFECTS.test(finding.code))
-    .map(({ severity, code, message }) => {
-      const [title = '', ...advice] = code.startsWith('nodes-') ? [message] : message.split(/: (?![^(]*\))/)
-      const waiting = EFFECTS.test(code)
-        ? 'The cluster repairs this by itself. Stop no node until it has.'
-        : ''
-      const named = [...message.matchAll(/`(ringcache cluster [^`]+)`/g)].map(([, command = '']) => command)
+    .filter((one) => one.role === undefined || (!isNodeAbsent && (one.role === 'absence' || one === effect)))
+    .map(({ severity, role, cause, advice, commands = ['ringcache cluster check'] }) => {
+      const title = cause.replaceAll('`', '')
+      const waiting =
+        role === 'effect' ? 'The cluster repairs this by itself. Stop no node until it has.' : ''
       return {
         severity,
-        title: sentence(title),
-        advice: advice.length === 0 ? waiting : `${sentence(advice.join(': ').replaceAll('`', ''))}.`,
-        commands: [
-          code === 'rebalance-paused' ? 'ringcache cluster resume' : 'ringcache cluster check',
-          ...named,
-        ],
+        title: nodes.some(({ nodeId }) => title.startsWith(`${nodeId} `)) ? title : capitalized(title),
+        advice: advice === undefined ? waiting : sentence(advice),
+        commands,
       }
     })
-}
-
-function start(nodeId: string): string {
-  return `ringcache start --node ${quoted(nodeId)}`
 }
 
 function nameOf({ key, hidden, region }: KeyMessage): string {
@@ -261,10 +228,9 @@ function nameOf({ key, hidden, region }: KeyMessage): string {
 }
 
 function sentence(text: string): string {
-  return /^\S+ leads /.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1)
+  return `${capitalized(text.replaceAll('`', ''))}${text.endsWith('.') ? '' : '.'}`
 }
 
-/** Users choose keys, and operators paste these commands into a shell. */
-function quoted(word: string): string {
-  return /^[\w:./@+-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`
+function capitalized(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1)
 }

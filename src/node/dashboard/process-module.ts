@@ -13,6 +13,7 @@ import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 import { findNode } from '../process/node-setup.ts'
 import type { ProcessContext } from '../process/process-context.ts'
+import { survey } from '../process/survey.ts'
 import { backupsOf } from './backup-view.ts'
 import { ClusterViews } from './cluster-views.ts'
 import { inspectKey } from './key-inspection.ts'
@@ -48,7 +49,9 @@ type DataRoutes = {
 export function dashboardModule(node: NodeContext, host: ProcessContext): NodeModule {
   const url = dashboardUrl(findNode(host.config, node.options.nodeId), host.config)
   const reports = new NodeReports(node, host.guardedAdmin, url)
-  const views = new ClusterViews(node, host.admin.api)
+  const views = new ClusterViews(node, host.admin.api, async () =>
+    survey(node, host, requireTopology(node.admin)),
+  )
   const data: DataRoutes = {
     overview: (caller) => views.overview(caller),
     history: (caller, query) => {

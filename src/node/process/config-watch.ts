@@ -8,7 +8,7 @@
 import type { ClusterConfig } from '../../config/cluster-config.ts'
 import { type Difference, differences, edits } from '../../config/differences.ts'
 import { loadClusterConfig } from '../../config/load.ts'
-import type { Finding } from '../../control/rebalance/cluster-check.ts'
+import { bySeverity, type Finding } from '../../control/rebalance/findings.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { within } from '../../kernel/sleep.ts'
 import type { Topology } from '../../topology/topology.ts'
@@ -37,14 +37,10 @@ export class ConfigWatch {
   }
 
   async findings(topology: Topology): Promise<Finding[]> {
-    const found = await this.#compare(topology)
-    const worstFirst = found.toSorted(
-      (a, b) => Number(b.severity === 'warning') - Number(a.severity === 'warning'),
-    )
-    return worstFirst.slice(0, FINDINGS_MAX).map(({ severity, text }) => {
-      const message = `the cluster.yaml of ${this.#node.options.nodeId} ${text}`
-      return { severity, unsafe: false, code: 'config-differs', count: 1, message }
-    })
+    const file = `the cluster.yaml of ${this.#node.options.nodeId}`
+    return bySeverity(await this.#compare(topology))
+      .slice(0, FINDINGS_MAX)
+      .map(({ severity, text }) => ({ severity, code: 'config-differs', count: 1, cause: `${file} ${text}` }))
   }
 
   adopted(topology: Topology): void {
@@ -66,9 +62,9 @@ export class ConfigWatch {
     this.#timer = undefined
     const findings = await this.findings(topology)
     const { log } = this.#node.ports
-    for (const { severity, message } of findings)
-      if (!this.#logged.has(message)) log[severity === 'info' ? 'info' : 'warn'](message)
-    this.#logged = new Set(findings.map(({ message }) => message))
+    for (const { severity, cause } of findings)
+      if (!this.#logged.has(cause)) log[severity === 'info' ? 'info' : 'warn'](cause)
+    this.#logged = new Set(findings.map(({ cause }) => cause))
   }
 
   async #compare(topology: Topology): Promise<Difference[]> {

@@ -10,11 +10,12 @@ import type { AdminRouter } from '../admin/admin-router.ts'
 import type { WholeCheck } from '../events/topology-events.ts'
 import type { GatewayClient, GatewayClientOptions } from '../gateway/gateway-client.ts'
 import type { HttpRoute } from '../http/http-route.ts'
+import type { ConfigWatch } from './config-watch.ts'
 
 export interface ProcessContext {
   readonly config: ClusterConfig
-  /** The file from which `config` was read. Undefined: it was given as an object. */
-  readonly configPath?: string | undefined
+  /** Compares the file of `config` with the cluster. Undefined: `config` was given as an object. */
+  readonly configWatch: ConfigWatch | undefined
   readonly tls: NodeTls | undefined
   /** Compresses the records of snapshots and backups, and encrypts them if the configuration has keys. */
   readonly compression: Compression

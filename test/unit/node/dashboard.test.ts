@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest'
+import { found } from '../../../src/control/rebalance/findings.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
+import { Availability } from '../../../src/node/admin/availability.ts'
 import { diagnose, type Symptoms } from '../../../src/node/dashboard/diagnosis.ts'
 import { listKeys } from '../../../src/node/dashboard/key-listing.ts'
 import { LoadHistory, type RegionCounts, summed, unpacked } from '../../../src/node/dashboard/load-history.ts'
@@ -163,13 +165,46 @@ describe('the diagnosis', () => {
       ],
     })
 
-  it('counts the voters that answer, whatever the topology says', () => {
-    const nodes = [node('a'), node('b', { silence: 'stalled' }), node('c', { silence: 'unreachable' })]
-    expect(problemsOf({ nodes }).map(({ severity, title }) => `${severity}: ${title}`)).toEqual([
-      'critical: The majority of the voters is gone',
-      'warning: c is down',
-      'warning: b is stalled',
+  it('counts the voters that answer, whatever the topology and gossip say', async () => {
+    const { cluster } = await openOwnCluster({}, { nodes: 3 })
+    const control = cluster.nodes[0]?.core?.admin
+    const topology = control?.topology()
+    if (control === undefined || topology === undefined) throw new Error('the node is down')
+    const { findings } = new Availability(control, topology, 'node-1', new Set(['node-2', 'node-3']))
+    const nodes = [
+      node('node-1'),
+      node('node-2', { silence: 'stalled' }),
+      node('node-3', { silence: 'unreachable' }),
+    ]
+    expect(problemsOf({ nodes, findings }).filter(({ severity }) => severity !== 'info')).toMatchObject([
+      {
+        severity: 'critical',
+        title: expect.stringMatching(/^node-1 reaches no majority .*missing: node-2, node-3/),
+        commands: ['start --node node-2', 'start --node node-3', 'cluster recover --force --dry-run'].map(
+          (command) => `ringcache ${command}`,
+        ),
+      },
+      { title: 'node-3 is down', commands: [] },
+      { title: 'node-2 is stalled', commands: [] },
     ])
+  })
+
+  it('shows each finding, but one effect at most, and none beside an absent node', () => {
+    const findings = [
+      ...found('partitions-single', 2, '2 partitions have one copy'),
+      ...found('partitions-incomplete', 2, '2 partitions lack copies'),
+      ...found('nodes-failed', 1, 'failed: c'),
+      ...found('memory-uneven', 1, 'b uses most', 'lower its `weight`', ['ringcache node list']),
+    ]
+    const note = { title: 'b uses most', advice: 'Lower its weight.', commands: ['ringcache node list'] }
+    expect(problemsOf({ findings })).toMatchObject([
+      { title: '2 partitions have one copy' },
+      { title: 'Failed: c' },
+      note,
+    ])
+    expect(problemsOf({ findings, nodes: [node('b'), node('c', { silence: 'unreachable' })] })).toMatchObject(
+      [{ title: 'c is down', advice: expect.stringMatching(/ 2 partitions have one copy\.$/) }, note],
+    )
   })
 
   it('says first that everything is served while a node is down, if that is so', () => {

@@ -1,0 +1,21 @@
+/** The findings that the topology does not show. Nodes are asked for them and files are read, which can take seconds. */
+
+import type { Finding } from '../../control/rebalance/findings.ts'
+import type { Topology } from '../../topology/topology.ts'
+import { checkMemory } from '../admin/memory-check.ts'
+import { gatherMemoryReports } from '../admin/memory-reports.ts'
+import type { NodeContext } from '../node-context.ts'
+import type { ProcessContext } from './process-context.ts'
+
+export async function survey(
+  node: NodeContext,
+  host: ProcessContext,
+  topology: Topology,
+): Promise<Finding[]> {
+  const [reports, replicas, config = []] = await Promise.all([
+    gatherMemoryReports(node.control.calls, topology),
+    node.replicaChecks.findings(topology),
+    host.configWatch?.findings(topology),
+  ])
+  return [...checkMemory(topology, reports), ...replicas, ...config]
+}
