@@ -1,5 +1,6 @@
 /** `ringcache/admin`: monitors and administers a cluster from code. */
 
+export type { NewRegion, RegionChanges } from '../topology/region-settings.ts'
 export type { FailoverReply, NodeViewMessage, RebalanceReply, RegionMessage } from '../wire/admin.ts'
 export type { AlertMessage } from '../wire/admin-alerts.ts'
 export type { AdvisedSize, RegionAdvice } from '../wire/admin-curves.ts'
@@ -23,7 +24,7 @@ export type { AdminGroups, GroupChanges, NewGroup } from './groups.ts'
 export type { BigKey, Clients, HotKey, HotKeyOptions, Listing, SlowCall } from './inspection.ts'
 export type { AdminJobs } from './jobs.ts'
 export type { FailoverResult } from './moves.ts'
-export type { AdminRegions, NewRegion, RegionChanges, RegionUsage } from './regions.ts'
+export type { AdminRegions, RegionUsage } from './regions.ts'
 export { type AddSiteOptions, addSite } from './sites/add-site.ts'
 export type { AdminSites } from './sites/admin-sites.ts'
 export { promoteSite, type RemoveSiteOptions, removeSite } from './sites/remove-site.ts'

@@ -1,33 +1,21 @@
 /** Lists, creates, alters and drops the regions of a running cluster. */
 
-import { parseTtlMs } from '../client/options/client-options.ts'
-import { integerIn, refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
-import { type Bytes, type Duration, parseBytes } from '../kernel/units.ts'
+import { refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
 import { regionAdvice } from '../observability/cluster/region-advice.ts'
 import { regionContents } from '../observability/cluster/region-contents.ts'
-import type { RegionSettings } from '../topology/region-settings.ts'
-import type { RegionMessage, RegionSettingsMessage } from '../wire/admin.ts'
+import { mistakesIn, mistakeText, settingsFrom, warnOfMistake } from '../topology/region-checks.ts'
+import {
+  CHANGEABLE_SETTINGS,
+  type NewRegion,
+  REGION_SETTINGS,
+  type RegionChanges,
+  type RegionSettings,
+  SETTINGS,
+} from '../topology/region-settings.ts'
+import type { RegionMessage } from '../wire/admin.ts'
 import type { RegionAdvice } from '../wire/admin-curves.ts'
 import { type Listing, listing } from './inspection.ts'
 import type { AdminLink } from './link.ts'
-
-/** Limits apply to the whole cluster, and 0 removes one. */
-export interface RegionChanges
-  extends Partial<Pick<RegionSettings, 'policy' | 'durability' | 'read' | 'minInSync'>> {
-  /** Such as `'64mb'`. */
-  readonly size?: Bytes
-  readonly maxEntries?: number
-  /** An entry with more bytes of key and stored value is evicted as soon as it is written. At least `'4kb'`. */
-  readonly maxEntryBytes?: Bytes
-  /** The default time to live, such as `'30m'`, or `'never'`. */
-  readonly ttl?: Duration
-  readonly maxPendingBytes?: Bytes
-}
-
-export interface NewRegion extends RegionChanges, Pick<RegionSettings, 'coherent' | 'write'> {
-  /** The placement group. Default `default`. */
-  readonly group?: string
-}
 
 /** The counts are null if a primary did not answer: sums that lack nodes would mislead. */
 export interface RegionUsage extends RegionMessage {
@@ -35,17 +23,8 @@ export interface RegionUsage extends RegionMessage {
   readonly bytes: number | null
 }
 
-const CHANGES = [
-  'size',
-  'maxEntries',
-  'maxEntryBytes',
-  'ttl',
-  'maxPendingBytes',
-  'policy',
-  'durability',
-  'read',
-  'minInSync',
-]
+const CREATE_OPTIONS = [...REGION_SETTINGS.map((name) => SETTINGS[name].option), 'group']
+const ALTER_OPTIONS = CHANGEABLE_SETTINGS.map((name) => SETTINGS[name].option)
 
 /** More than a node samples. */
 const CURVES_MAX = 1000
@@ -92,15 +71,21 @@ export class AdminRegions {
   }
 
   async create(name: string, options: NewRegion = {}): Promise<RegionMessage> {
-    refuseUnknown(options, [...CHANGES, 'group', 'coherent', 'write'], 'regions.create')
-    const { group = '', ...settings } = options
-    return (await this.#link.nodes.any().createRegion({ name, group, settings: messageOf(settings) })).region
+    refuseUnknown(options, CREATE_OPTIONS, 'regions.create')
+    const { group = '' } = options
+    const settings = settingsFrom(options, name)
+    const { region } = await this.#link.nodes.any().createRegion({ name, group, settings })
+    await this.#warnOfMistakes(settings, region)
+    return region
   }
 
   /** Settings that are left out keep their values. */
   async alter(name: string, changes: RegionChanges): Promise<RegionMessage> {
-    refuseUnknown(changes ?? {}, CHANGES, 'regions.alter')
-    return (await this.#link.nodes.any().alterRegion({ name, settings: messageOf(changes ?? {}) })).region
+    refuseUnknown(changes ?? {}, ALTER_OPTIONS, 'regions.alter')
+    const settings = settingsFrom(changes ?? {}, name)
+    const { region } = await this.#link.nodes.any().alterRegion({ name, settings })
+    await this.#warnOfMistakes(settings, region)
+    return region
   }
 
   /** Deletes the region and its entries. One with `write` needs `force`, because its database may lack some writes. */
@@ -109,17 +94,15 @@ export class AdminRegions {
     const { force = false } = options
     await this.#link.nodes.any().dropRegion({ name, force })
   }
-}
 
-function messageOf({ size, ttl, maxEntryBytes, maxPendingBytes, ...rest }: NewRegion): RegionSettingsMessage {
-  for (const name of ['maxEntries', 'minInSync'] as const) integerIn(rest[name] ?? 0, name, 0)
-  return {
-    ...rest,
-    ...(size === undefined ? {} : { sizeBytes: parseBytes(size) }),
-    ...(ttl === undefined ? {} : { ttlMs: ttl === 0 ? 0 : parseTtlMs(ttl) }),
-    ...(maxEntryBytes === undefined ? {} : { maxEntryBytes: parseBytes(maxEntryBytes, 'maxEntryBytes') }),
-    ...(maxPendingBytes === undefined
-      ? {}
-      : { maxPendingBytes: parseBytes(maxPendingBytes, 'maxPendingBytes') }),
+  /** Nodes accept some wrong settings because releases did. The change is made, so a failure here must not reject. */
+  async #warnOfMistakes(
+    given: Partial<RegionSettings>,
+    { name, group, write }: RegionMessage,
+  ): Promise<void> {
+    const asking = (given.minInSync ?? 1) > 1 ? this.#link.nodes.any().listGroups({}) : undefined
+    const groups = (await asking?.catch(() => undefined))?.groups
+    const factor = groups?.find((one) => one.name === group)?.factor ?? Number.POSITIVE_INFINITY
+    for (const mistake of mistakesIn(given, write, factor)) warnOfMistake(mistakeText(mistake, name))
   }
 }

@@ -105,8 +105,8 @@ async function startEmbedded<V>(options: ConnectOptions, embedded: EmbeddedOptio
   const settings = resolveSettings({ ...options, nodes: [EMBEDDED_ADDRESS] })
   // Imported lazily: a client of a remote cluster does not need the engine.
   const { NodeCore } = await import('../node/node-core.ts')
-  const { DEFAULT_REGION, SINGLE_NODE } = await import('../control/node-options.ts')
-  const regions = resolveRegions(embedded).map((region) => ({ ...DEFAULT_REGION, ...region }))
+  const { SINGLE_NODE } = await import('../control/node-options.ts')
+  const regions = resolveRegions(embedded)
   const memoryLimitBytes = resolveMemoryBytes(embedded)
   // Nobody else can use this node, so it must not keep the process alive: only pending calls do.
   const processHold = new SystemProcessHold()

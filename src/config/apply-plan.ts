@@ -7,6 +7,7 @@
  */
 
 import { CacheError } from '../kernel/errors.ts'
+import { FIXED_SETTINGS, REGION_SETTINGS, settingOf } from '../topology/region-settings.ts'
 import type { NewGroup } from '../topology/topology.ts'
 import type { RegionMessage, RegionSettingsMessage } from '../wire/admin.ts'
 import type { AccessRuleMessage } from '../wire/admin-access.ts'
@@ -32,7 +33,7 @@ export type Step =
       readonly settings: RegionSettingsMessage
     }
 
-const FIXED = ['group', 'coherent', 'write']
+const FIXED = ['group', ...FIXED_SETTINGS]
 
 /** @throws CacheError CONFIGURATION if the file changes what is fixed in a region, or asks for more copies than there are */
 export function planOf(wanted: Applied, used: Used, earlier?: Applied): Step[] {
@@ -81,15 +82,7 @@ function regionSteps(region: RegionConfig, { regions, groups }: Used, earlier: A
   return [{ kind: 'alter region', name, group, settings: Object.fromEntries(changes) }]
 }
 
-/** The file and the wire leave out different defaults. */
 function settingsOf(region: RegionConfig | RegionMessage): Record<string, unknown> {
-  const { sizeBytes, maxEntries, ttlMs, policy, durability, read, minInSync } = region
-  return {
-    ...{ sizeBytes, maxEntries, ttlMs, policy, durability, read, minInSync },
-    maxEntryBytes: region.maxEntryBytes ?? 0,
-    maxPendingBytes: region.maxPendingBytes ?? 0,
-    group: region.group ?? DEFAULT_GROUP,
-    coherent: region.coherent === true,
-    write: region.write || undefined,
-  }
+  const settings = REGION_SETTINGS.map((name) => [name, settingOf(region, name)])
+  return { group: region.group ?? DEFAULT_GROUP, ...Object.fromEntries(settings) }
 }

@@ -5,10 +5,11 @@
 import { FAILURE_TIMES, type NetworkKind } from '../kernel/failure-times.ts'
 import type { JobDefinition } from '../topology/jobs.ts'
 import {
+  DEFAULT_SETTINGS,
   type Durability,
+  newSettings,
   type ReadKind,
   type RegionSettings,
-  storeDefaults,
 } from '../topology/region-settings.ts'
 import type { AccessRule } from '../topology/security-record.ts'
 import type { SiteSettings } from '../topology/sites.ts'
@@ -21,6 +22,7 @@ import { type EncryptionConfig, encryptionOf } from './encryption.ts'
 import { factorOf, groupsOf } from './groups.ts'
 import { jobsOf } from './jobs.ts'
 import type { NamedAddress } from './kinds.ts'
+import { givenIn } from './regions.ts'
 import type { ClusterFile, LogLevel } from './schema.ts'
 import { type PeersConfig, peersOf } from './secret.ts'
 import { type TlsConfig, tlsOf } from './tls.ts'
@@ -246,23 +248,14 @@ function snapshotsOf({
 
 function regionsOf(file: ClusterFile): RegionConfig[] {
   const others = Object.keys(file.regions).filter((region) => region !== DEFAULT_REGION)
+  const { durability, read, minInSync } = file.replication
+  const defaults = { ...DEFAULT_SETTINGS, durability, read, minInSync }
   return [DEFAULT_REGION, ...others].map((region) => {
-    const { replication } = file
     const own = file.regions[region]
-    const store = own?.write === undefined ? undefined : storeDefaults(own.write, factorOf(file, own.group))
     return {
       name: region,
       ...(own?.group === undefined ? {} : { group: own.group }),
-      sizeBytes: own?.size ?? 0,
-      maxEntries: own?.maxEntries ?? own?.policy.maxItems ?? 0,
-      ttlMs: own?.ttl || (store?.ttlMs ?? 0),
-      policy: own?.policy.type ?? 'lru',
-      ...(own?.maxEntryBytes ? { maxEntryBytes: own.maxEntryBytes } : {}),
-      durability: own?.durability ?? replication.durability,
-      read: own?.read ?? replication.read,
-      minInSync: own?.minInSync ?? Math.max(replication.minInSync, store?.minInSync ?? 0),
-      ...(own?.coherent === true ? { coherent: true } : {}),
-      ...(store && { write: store.write, maxPendingBytes: own?.maxPendingBytes ?? store.maxPendingBytes }),
+      ...newSettings(own ? givenIn(own, region) : {}, factorOf(file, own?.group), defaults),
       ...(own?.sites && { sites: { ...own.sites, source: own.sites.source ?? '' } }),
     }
   })

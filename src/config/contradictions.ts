@@ -1,6 +1,8 @@
 /** Conflicts between options, such as a replication factor above the number of nodes or a duplicate address. */
 
 import { isLoopback, isWildcard } from '../kernel/address.ts'
+import { mistakesIn } from '../topology/region-checks.ts'
+import { SETTINGS } from '../topology/region-settings.ts'
 import { accessContradictions } from './access.ts'
 import { alertContradictions } from './alerts.ts'
 import { authContradictions, needsTokens } from './auth.ts'
@@ -12,6 +14,7 @@ import { factorOf, groupContradictions } from './groups.ts'
 import { jobContradictions } from './jobs.ts'
 import { name as nameKind } from './kinds.ts'
 import { conflict, type Problem } from './problems.ts'
+import { givenIn } from './regions.ts'
 import { type ClusterFile, REGIONS_MAX } from './schema.ts'
 import { tlsContradictions } from './tls.ts'
 
@@ -132,7 +135,8 @@ function replicationContradictions(file: ClusterFile): Problem[] {
     problems.push(conflict(['replication', 'factor'], factor, reason))
   }
   if (replication.minInSync > factor) {
-    problems.push(conflict(['replication', 'minInSync'], replication.minInSync, aboveFactor(factor)))
+    const reason = `replication.factor is ${factor}, so quorum writes would always be rejected; lower it`
+    problems.push(conflict(['replication', 'minInSync'], replication.minInSync, reason))
   }
   const path = ['replication', 'backlog']
   const backlog = backlogOf(file)
@@ -158,10 +162,6 @@ function regionContradictions(file: ClusterFile): Problem[] {
   }
   for (const [name, region] of Object.entries(file.regions)) {
     const path = ['regions', name]
-    if (region.maxPendingBytes !== undefined && region.write === undefined) {
-      const reason = 'the region writes to no database; add `write: behind`, or remove this option'
-      problems.push(conflict([...path, 'maxPendingBytes'], region.maxPendingBytes, reason))
-    }
     if (region.sites !== undefined && region.write !== undefined)
       problems.push(
         conflict([...path, 'write'], region.write, 'a region with `sites` cannot write to a database'),
@@ -176,12 +176,12 @@ function regionContradictions(file: ClusterFile): Problem[] {
     }
     const { group = 'default', minInSync } = region
     const factor = factorOf(file, group)
-    const needed = minInSync ?? file.replication.minInSync
-    if (group !== 'default' && needed > factor) {
-      const reason = `its factor is ${factor} and minInSync is ${needed}, so quorum writes would always be rejected; lower the region's minInSync`
+    // Releases have accepted `ttl: none` with `write`, so that is one of the warnings.
+    for (const { setting, found, message } of mistakesIn(givenIn(region, name), region.write, factor))
+      if (setting !== 'ttlMs') problems.push({ path: [...path, SETTINGS[setting].option], found, message })
+    if (group !== 'default' && minInSync === undefined && file.replication.minInSync > factor) {
+      const reason = `its factor is ${factor} and minInSync is ${file.replication.minInSync}, so quorum writes would always be rejected; lower the region's minInSync`
       problems.push(conflict([...path, 'group'], group, reason))
-    } else if (minInSync !== undefined && minInSync > factor) {
-      problems.push(conflict([...path, 'minInSync'], minInSync, aboveFactor(factor)))
     }
     if (region.maxEntries !== undefined && region.policy.maxItems !== undefined) {
       const message = 'maxEntries is also set and means the same; remove one of them'
@@ -189,8 +189,4 @@ function regionContradictions(file: ClusterFile): Problem[] {
     }
   }
   return problems
-}
-
-function aboveFactor(factor: number): string {
-  return `replication.factor is ${factor}, so quorum writes would always be rejected; lower it`
 }

@@ -7,9 +7,17 @@
  */
 
 import { isDeepStrictEqual } from 'node:util'
-import { typedDuration, typedSize } from '../kernel/unit-text.ts'
 import { isSameNodes } from '../topology/placement/groups.ts'
-import type { RegionSettings } from '../topology/region-settings.ts'
+import {
+  CHANGEABLE_SETTINGS,
+  DEFAULT_SETTINGS,
+  FIXED_SETTINGS,
+  type RegionSettings,
+  SETTINGS,
+  type SettingName,
+  settingOf,
+  typedValue,
+} from '../topology/region-settings.ts'
 import { isLinked, type SiteSettings } from '../topology/sites.ts'
 import type { NewGroup, Topology } from '../topology/topology.ts'
 import type { FindingMessage } from '../wire/admin.ts'
@@ -20,30 +28,6 @@ import { DEFAULT_GROUP } from './groups.ts'
 export interface Difference extends Pick<FindingMessage, 'severity'> {
   /** Continues "cluster.yaml ". */
   readonly text: string
-}
-
-/** The options of `region alter` that give a region these settings. */
-const REGION_FLAGS: readonly ((region: RegionSettings) => string)[] = [
-  ({ sizeBytes }) => `--size ${typedSize(sizeBytes)}`,
-  ({ maxEntries }) => `--entries ${maxEntries}`,
-  ({ ttlMs }) => `--ttl ${typedDuration(ttlMs)}`,
-  ({ policy }) => `--policy ${policy}`,
-  ({ maxEntryBytes = 0 }) => `--max-entry-bytes ${typedSize(maxEntryBytes)}`,
-  ({ durability }) => `--durability ${durability}`,
-  ({ read }) => `--read ${read}`,
-  ({ minInSync }) => `--min-in-sync ${minInSync}`,
-  ({ maxPendingBytes = 0 }) => `--max-pending-bytes ${typedSize(maxPendingBytes)}`,
-]
-
-/** What `region create` gives a region by itself. */
-const USUAL: RegionSettings = {
-  sizeBytes: 0,
-  maxEntries: 0,
-  ttlMs: 0,
-  policy: 'lru',
-  durability: 'quorum',
-  read: 'primary',
-  minInSync: 1,
 }
 
 /** Sections that a node reads when it starts. */
@@ -156,7 +140,7 @@ function regionDifferences(region: RegionConfig, { regions }: Topology): Differe
   const used = regions.find((one) => one.name === name)
   if (used === undefined) {
     // With `write`, the default of minInSync follows the factor.
-    const usual = region.write === undefined ? USUAL : { ...USUAL, minInSync: 0 }
+    const usual = region.write === undefined ? DEFAULT_SETTINGS : { ...DEFAULT_SETTINGS, minInSync: 0 }
     return [missing('region', name, [...fixedFlags(region), ...flagsFrom(usual, region)])]
   }
   const [fixed, fixedNow] = [region, used].map((one) => fixedFlags(one).join(' ') || 'no such option')
@@ -193,16 +177,22 @@ function siteDifferences({ name, sites }: RegionConfig, { regions }: Topology): 
   ]
 }
 
-function flagsFrom(before: RegionSettings, after: RegionSettings): string[] {
-  return REGION_FLAGS.filter((flag) => flag(before) !== flag(after)).map((flag) => flag(after))
+/** The options of a command that turn one region into the other. */
+function flagsFrom(
+  before: RegionSettings,
+  after: RegionSettings,
+  names: readonly SettingName[] = CHANGEABLE_SETTINGS,
+): string[] {
+  return names.flatMap((name) => {
+    const value = settingOf(after, name)
+    if (value === settingOf(before, name)) return []
+    return value === true ? SETTINGS[name].flag : `${SETTINGS[name].flag} ${typedValue(name, value)}`
+  })
 }
 
-function fixedFlags({ group = DEFAULT_GROUP, coherent, write }: RegionConfig): string[] {
-  return [
-    ...(group === DEFAULT_GROUP ? [] : [`--group ${group}`]),
-    ...(coherent === true ? ['--coherent'] : []),
-    ...(write === undefined ? [] : [`--write ${write}`]),
-  ]
+function fixedFlags({ group = DEFAULT_GROUP, ...region }: RegionConfig): string[] {
+  const flags = flagsFrom(DEFAULT_SETTINGS, region, FIXED_SETTINGS)
+  return group === DEFAULT_GROUP ? flags : [`--group ${group}`, ...flags]
 }
 
 /** The cluster creates missing jobs by itself, and uses the access rules of the file until it has its own. */

@@ -2,6 +2,7 @@
 
 import { isTimeZone, SCHEDULE_ALLOWED, TIME_ZONE_ALLOWED } from '../jobs/schedule.ts'
 import { type Address, parseAddress } from '../kernel/address.ts'
+import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
 import { parseBytes, parseDurationMs } from '../kernel/units.ts'
 
 export interface Kind<T> {
@@ -64,12 +65,13 @@ export function share(min: number, max: number): Kind<number> {
   }
 }
 
-/** Also accepts `none` and 0, both as 0. */
-export function orNone(kind: Kind<number>): Kind<number> {
+/** Also accepts `none` and 0, and `synonym` if there is one, all as 0. */
+export function orNone(kind: Kind<number>, synonym: string = 'none'): Kind<number> {
   return {
     ...kind,
     allowed: `none, or ${kind.allowed}`,
-    parse: (value) => (value === 'none' || numberOf(value) === 0 ? 0 : kind.parse(value)),
+    parse: (value) =>
+      value === 'none' || value === synonym || numberOf(value) === 0 ? 0 : kind.parse(value),
   }
 }
 
@@ -88,13 +90,11 @@ export function choice<const T extends string>(...choices: readonly T[]): Kind<T
   }
 }
 
-const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
-
 /** A short identifier. */
 export const name: Kind<string> = {
-  allowed: '1 to 64 letters, digits, dots, hyphens and underscores, starting with a letter or digit',
+  allowed: NAME_ALLOWED,
   text: true,
-  parse: (value) => (typeof value === 'string' && NAME.test(value) ? value : undefined),
+  parse: (value) => (typeof value === 'string' && isName(value) ? value : undefined),
 }
 
 export const address: Kind<NamedAddress> = {

@@ -6,7 +6,7 @@
 import type { NetworkKind } from '../kernel/failure-times.ts'
 import { NODES_MAX } from '../kernel/ids.ts'
 import { PARTITIONS_MAX } from '../topology/codec.ts'
-import type { Durability, EvictionPolicyName, WriteMode } from '../topology/region-settings.ts'
+import { DURABILITIES, type Durability, READ_KINDS, type ReadKind } from '../topology/region-settings.ts'
 import { type AccessSection, access } from './access.ts'
 import { type AlertsSection, alertsSchema } from './alerts.ts'
 import { type AuditOptions, auditSchema } from './audit.ts'
@@ -33,8 +33,8 @@ import {
   urlWithPath,
   wholeNumber,
 } from './kinds.ts'
-import { inherited, list, named, option, optional, required, type Schema, section } from './option.ts'
-import { type SitesSection, sitesSchema } from './sites.ts'
+import { inherited, list, option, optional, required, type Schema, section } from './option.ts'
+import { type RegionSection, regionsSchema } from './regions.ts'
 import { type TlsSection, tls } from './tls.ts'
 
 /**
@@ -62,7 +62,7 @@ export interface ClusterFile {
     factor?: number | undefined
     partitions: number
     durability: Durability
-    read: Read
+    read: ReadKind
     minInSync: number
     network: NetworkKind
     replicaTimeout?: number | undefined
@@ -80,7 +80,7 @@ export interface ClusterFile {
     timeoutMax: number
   }
   groups: Record<string, GroupSection>
-  regions: Record<string, RegionOptions>
+  regions: Record<string, RegionSection>
   snapshots?:
     | { interval: number; onStop: boolean; stopTimeout: number; keep: number; bytesPerSecond: number }
     | undefined
@@ -128,30 +128,11 @@ export interface MaintenanceTask {
   threshold?: number | undefined
 }
 
-interface RegionOptions {
-  group?: string | undefined
-  size: number
-  maxEntries?: number | undefined
-  maxEntryBytes?: number | undefined
-  ttl: number
-  policy: { type: EvictionPolicyName; maxItems?: number | undefined }
-  durability?: Durability | undefined
-  read?: Read | undefined
-  minInSync?: number | undefined
-  coherent: boolean
-  write?: WriteMode | undefined
-  maxPendingBytes?: number | undefined
-  sites?: SitesSection | undefined
-}
-
-type Read = 'primary' | 'replica' | 'nearest'
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent'
 
 /** Most regions in one file. */
 export const REGIONS_MAX = 1000
 
-const durability = choice('one', 'quorum', 'all')
-const read = choice('primary', 'replica', 'nearest')
 const replicas = wholeNumber(1, 7)
 
 const node = section({
@@ -206,14 +187,14 @@ const replication = section({
       'The number of partitions that the keys are divided into. A partition is the unit of ownership and replication. The number is fixed when the cluster first starts.',
     default: 1024,
   }),
-  durability: option(durability, {
+  durability: option(choice(...DURABILITIES), {
     description:
       'The replicas that must apply a write before it is acknowledged. `one` waits for the primary, so the write is lost if that node fails right away. `quorum` waits for a majority, and `all` waits for every in-sync replica.',
     default: 'quorum',
   }),
-  read: option(read, {
+  read: option(choice(...READ_KINDS), {
     description:
-      'The replica that serves reads. `primary` reads from the primary, which has every write. `replica` reads from a backup, which may lag slightly. `nearest` reads from the replica that responds fastest.',
+      'The replica that serves reads. `primary` reads from the primary, which has every write. `replica` reads from a backup, which may lag slightly. `nearest` reads from the replica that responds fastest. `majority` returns a value that no failover can undo, and `linearizable` the newest acknowledged one.',
     default: 'primary',
   }),
   minInSync: option(replicas, {
@@ -287,77 +268,6 @@ const limits = section({
       'The maximum timeout of an operation. Nodes remember the results of writes for twice as long.',
     default: '30s',
   }),
-})
-
-const maxEntries = orNone(wholeNumber(1, 1_000_000_000_000))
-
-const region = section({
-  group: inherited(name, {
-    description:
-      'The placement group, which decides the nodes and the number of replicas. It is fixed when the region is created.',
-    otherwise: 'default',
-  }),
-  size: option(orNone(size('64kb', '1048576gb')), {
-    description:
-      'The cluster-wide size limit of the region. It counts keys, values and their overhead, but not replicas. Above the limit, entries are evicted.',
-    default: 'none',
-  }),
-  maxEntries: inherited(maxEntries, {
-    description:
-      'The cluster-wide limit on the number of entries in the region, not counting replicas. Above the limit, entries are evicted.',
-    otherwise: 'none',
-  }),
-  maxEntryBytes: inherited(orNone(size('4kb', '1048576gb')), {
-    description:
-      'The largest entry that the region keeps, counted as key and stored value. A write of a larger one succeeds and removes the old value, and the entry is evicted at once.',
-    otherwise: 'none',
-  }),
-  ttl: option(orNone(duration('1ms', '36525d')), {
-    description: 'The time to live of entries that are written without one.',
-    default: 'none',
-  }),
-  policy: section(
-    {
-      type: option(choice('lru', 'fifo', 's3-fifo', 'w-tinylfu'), {
-        description:
-          'The eviction policy. `lru` evicts the least recently used entry, and `fifo` evicts the entry that was written first. `s3-fifo` and `w-tinylfu` prefer entries that are used again and again. `policy: lru` is short for `policy: { type: lru }`.',
-        default: 'lru',
-      }),
-      maxItems: inherited(maxEntries, {
-        description: 'An alias of `maxEntries`. Set only one of them.',
-        otherwise: 'none',
-      }),
-    },
-    { short: 'type' },
-  ),
-  durability: inherited(durability, {
-    description: 'Overrides `replication.durability` for this region.',
-    otherwise: 'replication.durability',
-  }),
-  read: inherited(read, {
-    description: 'Overrides `replication.read` for this region.',
-    otherwise: 'replication.read',
-  }),
-  minInSync: inherited(replicas, {
-    description: 'Overrides `replication.minInSync` for this region.',
-    otherwise: 'replication.minInSync',
-  }),
-  coherent: option(flag, {
-    description:
-      'Whether near caches always agree with the cluster. A write to a coherent region waits for the clients that have cached the old value. The setting is fixed when the region is created.',
-    default: false,
-  }),
-  write: inherited(choice('through', 'behind'), {
-    description:
-      'How writes reach the database behind the region: `through` before they are acknowledged, or `behind`, in batches. The setting is fixed when the region is created. With it, `ttl` defaults to 1h, and with `behind`, `minInSync` defaults to 2.',
-    otherwise: 'none',
-  }),
-  maxPendingBytes: inherited(size('64kb', '1048576gb'), {
-    description:
-      'With `write`: the cluster-wide limit on writes that the database does not have yet. Above the limit, writes wait and then fail.',
-    otherwise: '64mb',
-  }),
-  sites: optional(sitesSchema),
 })
 
 const snapshots = section({
@@ -517,7 +427,7 @@ export const clusterSchema: Schema<ClusterFile> = section(
     memory,
     limits,
     groups: groupsSchema,
-    regions: named(region),
+    regions: regionsSchema,
     snapshots: optional(snapshots),
     backup: optional(backup),
     maintenance: optional(maintenance),

@@ -1,9 +1,11 @@
 /** What a valid configuration probably does not mean. A node logs it when it starts. */
 
 import { isLoopback, isWildcard } from '../kernel/address.ts'
+import { mistakesIn } from '../topology/region-checks.ts'
 import { misleadingCharacter } from './characters.ts'
 import { exposure } from './exposure.ts'
 import type { OptionPath, Problem } from './problems.ts'
+import { givenIn } from './regions.ts'
 import type { ClusterFile } from './schema.ts'
 
 const MIB = 1024 * 1024
@@ -46,12 +48,13 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
         message: `: the node advertises this address, but clients on other machines cannot connect to it. Use the host name or IP address of the machine, such as 10.0.0.5:${address.port}, and add \`listen: ${address.text}\``,
       })
   }
-  for (const [name, { ttl }] of Object.entries(regions)) {
-    if (ttl > 0 && ttl < TTL_MIN_MS)
-      warnings.push({
-        path: ['regions', name, 'ttl'],
-        message: ` is ${ttl} milliseconds. Write ${ttl}s if you mean seconds`,
-      })
+  for (const [name, region] of Object.entries(regions)) {
+    const path = ['regions', name, 'ttl']
+    const { ttlMs, write } = givenIn(region, name)
+    if (ttlMs && ttlMs < TTL_MIN_MS)
+      warnings.push({ path, message: ` is ${ttlMs} milliseconds. Write ${ttlMs}s if you mean seconds` })
+    for (const { message } of mistakesIn({ ttlMs }, write, 1))
+      warnings.push({ path, message: ` is none${message}` })
   }
   for (const [i, rule] of (file.access ?? []).entries())
     for (const name of rule.regions ?? [])

@@ -15,9 +15,9 @@ import type { Clock } from '../kernel/clock.ts'
 import type { Epoch, Incarnation, NodeId, RegionId } from '../kernel/ids.ts'
 import type { Random } from '../kernel/random.ts'
 import { newClusterId } from '../topology/cluster-id.ts'
-import { isInLevel } from '../topology/feature-levels/features.ts'
+import { isInLevel, levelOfSetting } from '../topology/feature-levels/features.ts'
 import { firstPartitions, firstRing } from '../topology/placement/placement.ts'
-import { isEarlyPolicy } from '../topology/region-settings.ts'
+import { DEFAULT_SETTINGS, REGION_SETTINGS, withSettings } from '../topology/region-settings.ts'
 import { NO_SITES } from '../topology/sites.ts'
 import type {
   GroupRecord,
@@ -180,17 +180,15 @@ export class Bootstrap {
   }
 }
 
+/** A setting that not all founders know gets its default. */
 function firstRegion(given: BootstrapRegion, regionId: RegionId, level: number): RegionRecord {
-  const { coherent, write, maxPendingBytes = 0, maxEntryBytes, sites, group = 'default', ...region } = given
-  const hasAdmission = isInLevel(level, 'admission')
+  const { name, group = 'default', sites, write } = given
+  const known = REGION_SETTINGS.filter((setting) => levelOfSetting(given, setting) <= level)
   return {
-    ...region,
-    policy: hasAdmission || isEarlyPolicy(region.policy) ? region.policy : 'lru',
-    ...(maxEntryBytes !== undefined && hasAdmission && { maxEntryBytes }),
-    ...(write !== undefined && isInLevel(level, 'stores') && { write, maxPendingBytes }),
     regionId,
+    name,
     group,
-    ...(coherent === true && isInLevel(level, 'coherentRegions') && { coherent }),
+    ...withSettings(DEFAULT_SETTINGS, Object.fromEntries(known.map((setting) => [setting, given[setting]]))),
     ...(sites !== undefined &&
       write === undefined &&
       isInLevel(level, 'sites') && { sites: { ...NO_SITES, ...sites } }),

@@ -5,7 +5,7 @@
 import { FAILURE_TIMES, type FailureTimes, type NetworkKind } from '../kernel/failure-times.ts'
 import type { MembershipOptions } from '../membership/options.ts'
 import type { JobDefinition } from '../topology/jobs.ts'
-import type { RegionSettings } from '../topology/region-settings.ts'
+import { DEFAULT_SETTINGS, type RegionSettings } from '../topology/region-settings.ts'
 import type { AccessRule } from '../topology/security-record.ts'
 import type { SiteSettings } from '../topology/sites.ts'
 import type { NewGroup } from '../topology/topology.ts'
@@ -101,16 +101,7 @@ export interface NodeOptions {
 
 const MIB = 1024 * 1024
 
-export const DEFAULT_REGION: Omit<BootstrapRegion, 'sites'> = {
-  name: 'default',
-  sizeBytes: 0,
-  maxEntries: 0,
-  ttlMs: 0,
-  policy: 'lru',
-  durability: 'quorum',
-  read: 'primary',
-  minInSync: 1,
-}
+export const DEFAULT_REGION: Omit<BootstrapRegion, 'sites'> = { name: 'default', ...DEFAULT_SETTINGS }
 
 /** The options of a node that is a cluster of its own. Embedded mode starts from them. */
 export const SINGLE_NODE: NodeOptions = {

@@ -32,3 +32,12 @@ export function compareVersions(a: Version, b: Version): number {
 
 /** Most nodes in cluster.yaml, and in a test cluster. */
 export const NODES_MAX = 100
+
+/** What `isName` accepts. */
+export const NAME_ALLOWED =
+  '1 to 64 letters, digits, dots, hyphens and underscores, starting with a letter or digit'
+
+/** Whether it can name a node, a group or a region. */
+export function isName(text: string): boolean {
+  return /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(text)
+}

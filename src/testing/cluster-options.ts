@@ -2,6 +2,7 @@
 
 import type { BootstrapRegion, NodeOptions } from '../control/node-options.ts'
 import { warnOfUnknown } from '../kernel/option-checks.ts'
+import { REGION_SETTINGS } from '../topology/region-settings.ts'
 
 // biome-ignore format: lists of names
 export const NAMES = {
@@ -10,10 +11,6 @@ export const NAMES = {
     'brokenRules', 'openStore', 'access',
   ],
   network: ['latencyMinMs', 'latencyMaxMs', 'slowShare', 'bufferBytes', 'receiveBytes'],
-  region: [
-    'name', 'group', 'sites', 'sizeBytes', 'maxEntries', 'ttlMs', 'policy', 'maxEntryBytes', 'durability', 'read',
-    'minInSync', 'coherent', 'write', 'maxPendingBytes',
-  ],
   node: [
     'access', 'clusterName', 'nodeId', 'address', 'zone', 'nodes', 'join', 'onMajorityLoss', 'membership',
     'rebalance', 'regions', 'partitionCount', 'replicationFactor', 'groups', 'memoryLimitBytes', 'memoryHighShare',
@@ -52,7 +49,7 @@ export function checkNodeOptions(node: Partial<NodeOptions> | undefined): void {
 
 export function checkRegions(regions: readonly Partial<BootstrapRegion>[] | undefined): void {
   for (const region of regions ?? []) {
-    warnOfUnknown(region, NAMES.region, 'a region of a test cluster')
+    warnOfUnknown(region, ['name', 'group', 'sites', ...REGION_SETTINGS], 'a region of a test cluster')
     warnOfUnknown(region.sites, ['mode', 'source', 'onGap'], 'sites')
   }
 }

@@ -8,6 +8,7 @@ import { type ChangeOutcome, refuse } from './outcome.ts'
 import { withFailover } from './placement/failovers.ts'
 import { isSameRing, nextPlacement } from './placement/placement.ts'
 import { isWeight, REGION_ID_END, REGIONS_MAX, VOTERS_MAX } from './record-codec.ts'
+import { FIXED_SETTINGS, settingOf, withSettings } from './region-settings.ts'
 import type { Failover, RegionRecord, RingNode, Topology, VoterRecord } from './topology.ts'
 
 export type ClusterChange = Extract<
@@ -76,15 +77,13 @@ export function applyToCluster(topology: Topology, transform: ClusterChange): Ch
   }
 }
 
-/** Whether a region is coherent and how it writes never change: clients rely on both. Sites have their own change. */
+/** Fixed settings never change: clients rely on them. Sites have their own change. */
 function altered(given: Omit<RegionRecord, 'sites'>, known: RegionRecord): RegionRecord {
-  const { coherent: _, write: __, maxPendingBytes = known.maxPendingBytes ?? 0, ...region } = given
-  return {
-    ...region,
-    ...(known.coherent === true ? { coherent: true } : {}),
-    ...(known.write === undefined ? {} : { write: known.write, maxPendingBytes }),
-    ...(known.sites === undefined ? {} : { sites: known.sites }),
-  }
+  const { regionId, name, group, sites } = known
+  const fixed = Object.fromEntries(FIXED_SETTINGS.map((setting) => [setting, settingOf(known, setting)]))
+  const maxPendingBytes = known.write === undefined ? 0 : (given.maxPendingBytes ?? known.maxPendingBytes)
+  const settings = withSettings(given, { ...fixed, maxPendingBytes })
+  return { regionId, name, group, ...settings, ...(sites && { sites }) }
 }
 
 function addVoter(topology: Topology, voter: VoterRecord): ChangeOutcome {

@@ -27,6 +27,7 @@ import { JOB_CHANGES } from './jobs-codec.ts'
 import {
   check,
   GROUP_NODES,
+  hasLaterSettings,
   LATER_SETTINGS,
   type LaterSettings,
   NODE_FIELDS,
@@ -160,10 +161,6 @@ function stored(change: TopologyChange): StoredChange {
     return { ...change, kind: 'RegionAltered+settings' }
   const isCoherent = change.kind === 'RegionCreated' && change.region.coherent === true
   return isCoherent ? { ...change, kind: 'RegionCreated+coherent' } : change
-}
-
-function hasLaterSettings({ write, maxEntryBytes }: LaterSettings): boolean {
-  return write !== undefined || maxEntryBytes !== undefined
 }
 
 function withLaterSettings<T extends LaterSettings>(region: Layout<T>): Layout<T> {

@@ -28,6 +28,7 @@ import { JOBS } from './jobs-codec.ts'
 import {
   check,
   FAILOVERS,
+  forClients,
   GROUP_NODES,
   GROUPS_MAX,
   LATER_SETTINGS,
@@ -219,7 +220,7 @@ export function writeTail(w: ByteWriter, topology: Topology): void {
 
 /** Writes the later settings of all regions, if one has a write mode or sites. Clients of earlier releases ignore them. */
 export function writeClientTail(w: ByteWriter, { regions }: Topology): void {
-  if (regions.some(needsClientTail)) for (const region of regions) LATER_SETTINGS.write(w, region)
+  if (regions.some(needsClientTail)) for (const region of regions) LATER_SETTINGS.write(w, forClients(region))
 }
 
 function needsClientTail({ write, sites }: RegionRecord): boolean {

@@ -123,6 +123,22 @@ export const LATER_SETTINGS: Layout<LaterSettings> = {
   },
 }
 
+/** Whether a change of the region needs LATER_SETTINGS. `coherent` alone has a kind of change of its own. */
+export function hasLaterSettings({ write, maxEntryBytes }: LaterSettings): boolean {
+  return write !== undefined || maxEntryBytes !== undefined
+}
+
+/** Clients of earlier releases refuse a flag that they do not know, so this list must not grow. */
+export function forClients({
+  coherent,
+  write,
+  maxPendingBytes,
+  maxEntryBytes,
+  sites,
+}: LaterSettings): LaterSettings {
+  return { coherent, write, maxPendingBytes, maxEntryBytes, sites } as LaterSettings
+}
+
 /** A region without its number and its later settings. */
 export const REGION_FIELDS: Fields<Omit<RegionRecord, 'regionId' | keyof LaterSettings>> = {
   name: text(256),

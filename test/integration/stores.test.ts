@@ -172,7 +172,7 @@ describe('on a cluster', () => {
     ['region create other --write later', 'through'],
     ['region create other --write through --ttl 0', 'must expire'],
     ['region alter default --max-pending-bytes 1mb', 'needs a region with `write`'],
-    ['region alter carts --max-pending-bytes 0', 'would refuse every write'],
+    ['region alter carts --max-pending-bytes 0', 'use 64kb to'],
   ])('%s is refused with a reason', async (words, reason) => {
     expect(await ringcache(words)).toMatchObject(refusal(reason))
   })

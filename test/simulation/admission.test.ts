@@ -177,9 +177,7 @@ describe('an entry above maxEntryBytes', () => {
     await cluster.run(regions.alter('default', { maxEntryBytes: '8kb' }))
     await cluster.run(regions.alter('default', { ttl: '1h' }))
     expect([await stays(5000), await stays(9000)]).toEqual([true, false])
-    await expect(cluster.run(regions.alter('default', { maxEntryBytes: 100 }))).rejects.toThrow(
-      '4096 or more',
-    )
+    await expect(cluster.run(regions.alter('default', { maxEntryBytes: 100 }))).rejects.toThrow('use 4kb to')
     await cluster.run(regions.alter('default', { maxEntryBytes: 0 }))
     expect(await stays(9000)).toBe(true)
   })

@@ -4,7 +4,7 @@
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
-import { settingsIn } from '../../topology/region-settings.ts'
+import { REGION_SETTINGS, SETTINGS, settingsIn } from '../../topology/region-settings.ts'
 import { inSite, type SiteRegion } from './site.ts'
 
 /** Whether the region has this number or can get it. Numbers are never reused. */
@@ -40,7 +40,8 @@ export async function planCreation(
   if (name === 'default' && !keepsNumber)
     throw invalidArgument('the default regions of the sites have different numbers: link another region')
   const given = await settingsAt(model)
-  const { sizeBytes = 0, ttlMs = 0, minInSync = 1, ...settings } = settingsIn(given ?? {})
+  const settings = settingsIn(given ?? {})
+  const options = Object.fromEntries(REGION_SETTINGS.map((one) => [SETTINGS[one].option, settings[one]]))
   const steps: (() => Promise<unknown>)[] = []
   for (const { site, found } of regions) {
     if (found?.partitions === partitions) continue
@@ -61,7 +62,7 @@ export async function planCreation(
         `the region ${name} has ${partitions} partitions in ${model.site.name}, but ${problem}. Changes travel from partition to partition, so the counts must match. ${remedy}`,
       )
     }
-    const copy = { ...settings, size: sizeBytes, ttl: ttlMs, minInSync: Math.min(minInSync, group.factor) }
+    const copy = { ...options, minInSync: Math.min(settings.minInSync ?? 1, group.factor) }
     steps.push(() => inSite(site, () => site.admin.regions.create(name, { ...copy, group: group.name })))
   }
   return async () => {

@@ -1,9 +1,20 @@
 /** `ringcache region`: lists, creates, alters, clears and drops regions of a running cluster. */
 
-import { InvalidArgumentError } from 'commander'
-import type { NewRegion, RegionUsage } from '../../admin/regions.ts'
+import { InvalidArgumentError, Option } from 'commander'
+import type { RegionUsage } from '../../admin/regions.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import { roundedSize, typedDuration, typedSize } from '../../kernel/unit-text.ts'
+import { roundedSize } from '../../kernel/unit-text.ts'
+import {
+  CHANGEABLE_SETTINGS,
+  DEFAULT_SETTINGS,
+  type GivenSettings,
+  type NewRegion,
+  REGION_SETTINGS,
+  SETTINGS,
+  type SettingName,
+  settingOf,
+  typedValue,
+} from '../../topology/region-settings.ts'
 import type { RegionMessage } from '../../wire/admin.ts'
 import { RECORD_STATES } from '../../wire/pending.ts'
 import { size, timeToLive } from '../arguments/quantities.ts'
@@ -19,26 +30,24 @@ import { adviseCommand } from './region-advise.ts'
 const CLEAR_MS = 30_000
 
 /** The nodes check the values. */
-interface SettingOptions extends SharedOptions, Omit<NewRegion, 'maxEntries'> {
-  readonly entries?: number
-}
+type SettingOptions = SharedOptions & Readonly<Record<string, unknown>>
 
 interface ClearOptions extends SharedOptions {
   readonly dryRun?: boolean
   readonly yes?: boolean
 }
 
-const COUNT_COLUMNS: readonly string[] = ['ENTRIES', 'LIMIT', 'SIZE', 'LIMIT']
-const SETTING_COLUMNS: readonly (string | Column)[] = [
-  'TTL',
-  { title: 'POLICY', usual: 'lru' },
-  { title: 'LARGEST ENTRY', usual: 'none' },
-  { title: 'DURABILITY', usual: 'quorum' },
-  { title: 'READ', usual: 'primary' },
-  { title: 'MIN IN SYNC', usual: 1 },
-  { title: 'COHERENT', usual: 'no' },
-  { title: 'WRITE', usual: 'none' },
-  { title: 'PENDING LIMIT', usual: 'none' },
+const AMOUNTS = {
+  size: { argument: '<bytes>', example: ', such as 64mb', parse: size },
+  duration: { argument: '<duration>', example: ', such as 30m', parse: timeToLive },
+  count: { argument: '<count>', example: '', parse: integer },
+}
+
+/** Tables always begin with these. */
+const LIMITS: readonly SettingName[] = ['maxEntries', 'sizeBytes', 'ttlMs']
+const OTHERS = REGION_SETTINGS.filter((name) => !LIMITS.includes(name))
+const OTHER_COLUMNS: readonly Column[] = [
+  ...OTHERS.map((name) => ({ title: SETTINGS[name].column, usual: cellOf(DEFAULT_SETTINGS, name) })),
   { title: 'GROUP', usual: 'default' },
   { title: 'ID', usual: undefined },
 ]
@@ -65,21 +74,22 @@ function listCommand(): Command {
 }
 
 function createCommand(): Command {
-  return settingsCommand('create')
+  return settingsCommand('create', REGION_SETTINGS)
     .description('Create a region.')
     .example('sessions --size 64mb --ttl 30m')
     .argument('<name>', 'name of the region')
     .option('--group <name>', 'placement group of the region', 'default')
-    .option('--coherent', 'keep near caches coherent: writes wait until cached copies are invalidated')
-    .option('--write <mode>', 'write to the database behind the region: through or behind')
     .clientAction(async (admin, options: SettingOptions, name: string) => {
-      const region = await admin.regions.create(name, settingsOf(options))
+      const region = await admin.regions.create(name, {
+        ...settingsOf(options),
+        group: String(options['group']),
+      })
       print(options, region, () => regionTable(region))
     })
 }
 
 function alterCommand(): Command {
-  return settingsCommand('alter')
+  return settingsCommand('alter', CHANGEABLE_SETTINGS)
     .description('Change the settings of a region. Settings that you omit keep their values.')
     .example('sessions --size 128mb')
     .argument('<name>', 'name of the region')
@@ -144,21 +154,24 @@ function requireFlushed(options: SharedOptions, name: string): Promise<void> {
   })
 }
 
-function settingsCommand(name: string): ClusterCommand {
-  return new ClusterCommand(name)
-    .option('--size <bytes>', 'cluster-wide size limit, such as 2gb, or 0 for no limit', size)
-    .option('--entries <count>', 'cluster-wide limit on entries, or 0 for no limit', integer)
-    .option('--ttl <duration>', 'default time to live, such as 30m, or 0 for none', timeToLive)
-    .option('--policy <name>', 'eviction policy: lru, fifo, s3-fifo or w-tinylfu')
-    .option('--max-entry-bytes <bytes>', 'largest entry that is kept, such as 100kb, or 0 for no limit', size)
-    .option('--durability <level>', 'replicas that must apply a write: one, quorum or all')
-    .option('--read <kind>', 'read mode: primary, replica, nearest, majority or linearizable')
-    .option('--min-in-sync <count>', 'minimum number of in-sync replicas for quorum writes', integer)
-    .option('--max-pending-bytes <bytes>', 'limit on writes that the database does not have yet', size)
+function settingsCommand(name: string, settings: readonly SettingName[]): ClusterCommand {
+  return settings.reduce((command, one) => command.addOption(optionOf(one)), new ClusterCommand(name))
 }
 
-function settingsOf({ address, config, output, timeout, entries, ...settings }: SettingOptions): NewRegion {
-  return entries === undefined ? settings : { ...settings, maxEntries: entries }
+function optionOf(name: SettingName): Option {
+  const { flag, summary, values } = SETTINGS[name]
+  if (values.kind === 'flag') return new Option(flag, summary)
+  if (values.kind === 'choice')
+    return new Option(`${flag} <name>`, `${summary}: ${values.choices.join(', ')}`)
+  const { argument, example, parse } = AMOUNTS[values.kind]
+  const help = `${summary}${example}${values.isLimit ? ', or 0 for no limit' : ''}`
+  return new Option(`${flag} ${argument}`, help).argParser(parse)
+}
+
+function settingsOf(options: SettingOptions): NewRegion {
+  return Object.fromEntries(
+    REGION_SETTINGS.map((name) => [SETTINGS[name].option, options[optionOf(name).attributeName()]]),
+  )
 }
 
 function integer(text: string): number {
@@ -168,49 +181,34 @@ function integer(text: string): number {
 
 function listTable(regions: readonly RegionUsage[]): string {
   return table(
-    ['REGION', ...COUNT_COLUMNS, ...SETTING_COLUMNS],
+    ['REGION', 'ENTRIES', 'LIMIT', 'SIZE', 'LIMIT', 'TTL', ...OTHER_COLUMNS],
     regions.map((region) => [
       region.name,
       region.entries ?? '?',
-      limitText(region.maxEntries, String),
+      cellOf(region, 'maxEntries'),
       region.bytes === null ? '?' : roundedSize(region.bytes),
-      limitText(region.sizeBytes, typedSize),
-      ...settingCells(region),
+      cellOf(region, 'sizeBytes'),
+      cellOf(region, 'ttlMs'),
+      ...otherCells(region),
     ]),
   )
 }
 
 function regionTable(region: RegionMessage): string {
   return table(
-    ['REGION', 'MOST ENTRIES', 'MOST BYTES', ...SETTING_COLUMNS],
-    [
-      [
-        region.name,
-        limitText(region.maxEntries, String),
-        limitText(region.sizeBytes, typedSize),
-        ...settingCells(region),
-      ],
-    ],
+    ['REGION', ...LIMITS.map((name) => SETTINGS[name].column), ...OTHER_COLUMNS],
+    [[region.name, ...LIMITS.map((name) => cellOf(region, name)), ...otherCells(region)]],
   )
 }
 
-function settingCells(region: RegionMessage): (string | number)[] {
-  const { ttlMs, policy, durability, read, minInSync, coherent, group, regionId } = region
-  return [
-    limitText(ttlMs, typedDuration),
-    policy,
-    limitText(region.maxEntryBytes ?? 0, typedSize),
-    durability,
-    read,
-    minInSync,
-    coherent === true ? 'yes' : 'no',
-    region.write ?? 'none',
-    limitText(region.maxPendingBytes ?? 0, typedSize),
-    group,
-    regionId,
-  ]
+function otherCells(region: RegionMessage): (string | number)[] {
+  return [...OTHERS.map((name) => cellOf(region, name)), region.group, region.regionId]
 }
 
-function limitText(limit: number, text: (limit: number) => string): string {
-  return limit === 0 ? 'none' : text(limit)
+function cellOf(region: GivenSettings, name: SettingName): string | number {
+  const { values } = SETTINGS[name]
+  const value = settingOf(region, name)
+  if (values.kind === 'flag') return value ? 'yes' : 'no'
+  if (values.kind === 'count' && !values.isLimit) return Number(value)
+  return value ? typedValue(name, value) : 'none'
 }

@@ -2,32 +2,32 @@
 
 import { parseAddress } from '../../kernel/address.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
+import { isName, NAME_ALLOWED } from '../../kernel/ids.ts'
 import { refuseUnknown } from '../../kernel/option-checks.ts'
-import { type Bytes, type Duration, parseBytes } from '../../kernel/units.ts'
+import { type Bytes, parseBytes } from '../../kernel/units.ts'
 import {
-  MAX_ENTRY_BYTES_MIN,
-  POLICIES,
-  storeDefaults,
-  WRITE_MODES,
-  type WriteMode,
+  isOddLimit,
+  type Mistake,
+  mistakesIn,
+  mistakeText,
+  settingsFrom,
+  warnOfMistake,
+} from '../../topology/region-checks.ts'
+import {
+  type NewRegion,
+  newSettings,
+  REGION_SETTINGS,
+  type RegionSettings,
+  SETTINGS,
 } from '../../topology/region-settings.ts'
-import type { EvictionPolicyName } from '../../topology/topology.ts'
-import { parseTtlMs } from './client-options.ts'
 import type { TlsSources } from './tls-options.ts'
 
-/** A region of an embedded node. Sizes and times are written as in cluster.yaml. */
-export interface EmbeddedRegion {
+/**
+ * A region of an embedded node, with the settings of `NewRegion` in `ringcache/admin`. They mean the same as in
+ * cluster.yaml. With `write`, the cache has no other copy of writes that are not flushed yet.
+ */
+export interface EmbeddedRegion extends Omit<NewRegion, 'group'> {
   readonly name: string
-  readonly size?: Bytes
-  readonly maxEntries?: number
-  readonly ttl?: Duration
-  readonly policy?: EvictionPolicyName
-  /** An entry with more bytes of key and stored value is evicted as soon as it is written. At least `'4kb'`. */
-  readonly maxEntryBytes?: Bytes
-  /** How writes reach the `store` of the region. The cache has no other copy of writes that are not flushed yet. */
-  readonly write?: WriteMode
-  /** With `write`: the limit on writes that the store does not have yet. Default 64 MiB. */
-  readonly maxPendingBytes?: Bytes
 }
 
 export interface EmbeddedOptions {
@@ -84,16 +84,8 @@ export interface MemberSettings {
 }
 
 /** A validated EmbeddedRegion with all defaults. */
-export interface EmbeddedRegionSettings {
+export interface EmbeddedRegionSettings extends RegionSettings {
   readonly name: string
-  /** 0: no limit of its own; the same for `maxEntries`. `ttlMs` 0: no expiry. */
-  readonly sizeBytes: number
-  readonly maxEntries: number
-  readonly ttlMs: number
-  readonly policy: EvictionPolicyName
-  readonly maxEntryBytes?: number
-  readonly write?: WriteMode
-  readonly maxPendingBytes?: number
 }
 
 const MEMBER_OPTIONS = [
@@ -108,6 +100,7 @@ const MEMBER_OPTIONS = [
   'insecure',
 ] as const
 const EMBEDDED_OPTIONS = ['regions', 'memory', 'join', ...MEMBER_OPTIONS]
+const REGION_OPTIONS = ['name', ...REGION_SETTINGS.map((name) => SETTINGS[name].option)]
 const MEMORY_BYTES_MIN = 16 * 1024 * 1024
 
 /** Returns all regions, including `default`. @throws CacheError INVALID_ARGUMENT naming the wrong option. */
@@ -185,41 +178,20 @@ export function resolveMemoryBytes(embedded: EmbeddedOptions): number | undefine
 }
 
 function resolveRegion(region: EmbeddedRegion): EmbeddedRegionSettings {
-  const { name, size, maxEntries = 0, ttl, policy = 'lru', write, maxPendingBytes } = region
-  if (typeof name !== 'string' || name === '' || name.length > 64)
-    throw invalidArgument(
-      `an embedded region needs a name of 1 to 64 characters, not ${JSON.stringify(name)}`,
-    )
-  const what = `region ${name}`
-  refuseUnknown(
-    region,
-    ['name', 'size', 'maxEntries', 'ttl', 'policy', 'maxEntryBytes', 'write', 'maxPendingBytes'],
-    what,
-  )
-  if (!Number.isSafeInteger(maxEntries) || maxEntries < 0)
-    throw invalidArgument(`maxEntries of ${what} is ${maxEntries}; give a count, or 0 for no limit`)
-  if (!POLICIES.includes(policy))
-    throw invalidArgument(
-      `policy of ${what} is ${JSON.stringify(policy)}; give one of ${POLICIES.join(', ')}`,
-    )
-  const maxEntryBytes = parseBytes(region.maxEntryBytes ?? 0, `maxEntryBytes of ${what}`)
-  if (maxEntryBytes > 0 && maxEntryBytes < MAX_ENTRY_BYTES_MIN)
-    throw invalidArgument(
-      `maxEntryBytes of ${what} is ${maxEntryBytes}; give ${MAX_ENTRY_BYTES_MIN} or more, or 0 for no limit`,
-    )
-  if (write === undefined ? maxPendingBytes !== undefined : !WRITE_MODES.includes(write))
-    throw invalidArgument(`write of ${what} is ${JSON.stringify(write)}; give 'through' or 'behind'`)
-  const store = write === undefined ? undefined : storeDefaults(write, 1)
-  return {
-    ...store,
-    ...(maxPendingBytes === undefined
-      ? {}
-      : { maxPendingBytes: parseBytes(maxPendingBytes, `maxPendingBytes of ${what}`) }),
-    name,
-    sizeBytes: size === undefined ? 0 : parseBytes(size, `size of ${what}`),
-    maxEntries,
-    ttlMs: (ttl === undefined ? 0 : parseTtlMs(ttl)) || (store?.ttlMs ?? 0),
-    policy,
-    ...(maxEntryBytes > 0 && { maxEntryBytes }),
+  const { name } = region
+  const nameText = `an embedded region needs a name of ${NAME_ALLOWED}, not ${JSON.stringify(name)}`
+  if (typeof name !== 'string' || name === '' || name.length > 64) throw invalidArgument(nameText)
+  if (!isName(name)) warnOfMistake(nameText)
+  refuseUnknown(region, REGION_OPTIONS, `region ${name}`)
+  const given = settingsFrom(region, name)
+  for (const mistake of mistakesIn(given, given.write, 1)) {
+    if (!wasAccepted(mistake, given.write !== undefined)) throw invalidArgument(mistakeText(mistake, name))
+    warnOfMistake(mistakeText(mistake, name))
   }
+  return { name, ...newSettings(given, 1) }
+}
+
+/** Programs of earlier releases may have these. */
+function wasAccepted(mistake: Mistake, hasStore: boolean): boolean {
+  return isOddLimit(mistake) || (hasStore && ['ttlMs', 'maxPendingBytes'].includes(mistake.setting))
 }

@@ -1,7 +1,6 @@
 /** Serves the admin calls for the cluster, its nodes and its regions, from the newest topology that this node knows. */
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
-import { DEFAULT_REGION } from '../../control/node-options.ts'
 import { bySeverity, type Finding } from '../../control/rebalance/cluster-check.ts'
 import { checkGroups } from '../../control/rebalance/group-check.ts'
 import { EtaEstimator, progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
@@ -10,9 +9,7 @@ import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { everyAligned, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
-import { levelOf, levelOfChange } from '../../topology/feature-levels/features.ts'
 import { ownTakersOf, starvedGroup } from '../../topology/placement/groups.ts'
-import { storeDefaults } from '../../topology/region-settings.ts'
 import { isLinked } from '../../topology/sites.ts'
 import type { NodeIndex, NodeRecord, RingNode, Topology } from '../../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
@@ -21,7 +18,7 @@ import { Availability } from './availability.ts'
 import { findGroup } from './groups-admin.ts'
 import { checkMemory } from './memory-check.ts'
 import type { MemoryReport } from './memory-reports.ts'
-import { findRegion, requireAdmission, withSettings, writeModeOf } from './region-settings.ts'
+import { alteredRegion, createdRegion, findRegion } from './region-settings.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 import {
   copiesToBuild,
@@ -243,19 +240,8 @@ export class AdminService implements Partial<api.AdminApi> {
   async createRegion({ name, group, settings }: api.CreateRegionRequest): Promise<api.RegionReply> {
     if (this.#topology().regions.some((region) => region.name === name))
       throw invalidArgument(`the region ${name} exists already; \`region alter\` changes it`)
-    const write = writeModeOf(settings)
-    const place = { name, group: group || 'default' }
-    const factor = findGroup(this.#topology(), place.group).replicationFactor
-    const region = withSettings(
-      { ...DEFAULT_REGION, ...(write && storeDefaults(write, factor)), ...place },
-      settings,
-    )
-    requireAdmission(this.#topology(), region)
-    if (levelOfChange({ kind: 'RegionCreated', region }) > levelOf(this.#topology()))
-      throw new CacheError(
-        'UNSUPPORTED',
-        `a ${write === undefined ? 'coherent' : `write-${write}`} region can be created once every node runs a release that supports it: finish the upgrade`,
-      )
+    const place = findGroup(this.#topology(), group || 'default')
+    const region = createdRegion(this.#topology(), name, place, settings ?? {})
     await this.#change((topology) =>
       topology.regions.some((one) => one.name === name) ? [] : [{ kind: 'RegionCreated', region }],
     )
@@ -264,19 +250,8 @@ export class AdminService implements Partial<api.AdminApi> {
 
   async alterRegion({ name, settings }: api.AlterRegionRequest): Promise<api.RegionReply> {
     await this.#change((topology) => {
-      const known = findRegion(topology, name)
-      if (settings?.coherent !== undefined && settings.coherent !== (known.coherent === true))
-        throw invalidArgument(
-          `whether a region is coherent is fixed when it is created: create another region, and drop ${name}`,
-        )
-      if (settings?.write !== undefined && writeModeOf(settings) !== known.write)
-        throw invalidArgument(
-          `how a region writes is fixed when it is created: create another region, and drop ${name}`,
-        )
-      const altered = withSettings(known, settings)
-      requireAdmission(topology, altered)
-      if (JSON.stringify(altered) === JSON.stringify(withSettings(known, null))) return []
-      return [{ kind: 'RegionAltered', region: { regionId: known.regionId, ...altered } }]
+      const region = alteredRegion(topology, name, settings ?? {})
+      return region === undefined ? [] : [{ kind: 'RegionAltered', region }]
     })
     return { region: regionView(findRegion(this.#topology(), name)) }
   }

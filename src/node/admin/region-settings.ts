@@ -1,51 +1,51 @@
 /** Applies an operator's settings to a region. Omitted settings keep their value. */
 
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import { isSupported, needsAdmission } from '../../topology/feature-levels/features.ts'
+import { isName, NAME_ALLOWED } from '../../kernel/ids.ts'
+import { levelOf, levelOfSetting } from '../../topology/feature-levels/features.ts'
+import { isOddLimit, type Mistake, mistakesIn, mistakeText } from '../../topology/region-checks.ts'
 import {
-  DURABILITIES,
-  MAX_ENTRY_BYTES_MIN,
-  POLICIES,
-  READ_KINDS,
-  WRITE_MODES,
-  type WriteMode,
+  FIXED_SETTINGS,
+  type GivenSettings,
+  newSettings,
+  REGION_SETTINGS,
+  type RegionSettings,
+  SETTINGS,
+  settingOf,
+  withSettings,
 } from '../../topology/region-settings.ts'
-import type { RegionRecord, Topology } from '../../topology/topology.ts'
-import type { RegionSettingsMessage } from '../../wire/admin.ts'
-import { TTL_MS_MAX } from '../../wire/operations.ts'
+import type { GroupRecord, RegionRecord, Topology } from '../../topology/topology.ts'
+import { groupOf } from '../../topology/topology.ts'
 
-type Settings = Omit<RegionRecord, 'regionId'>
-
-/** @throws CacheError INVALID_ARGUMENT when a setting or the name is out of range */
-export function withSettings(region: Settings, given: RegionSettingsMessage | null): Settings {
-  const { name, group } = region
+/** @throws CacheError INVALID_ARGUMENT for a wrong name or setting, UNSUPPORTED for one that some node does not know */
+export function createdRegion(
+  topology: Topology,
+  name: string,
+  { name: group, replicationFactor }: GroupRecord,
+  given: GivenSettings,
+): Omit<RegionRecord, 'regionId'> {
   checkName('region', name)
-  const settings = given ?? {}
-  const { coherent = region.coherent === true } = settings
-  return {
-    ...(coherent ? { coherent } : {}),
-    ...storeSettings(region, settings),
-    ...largestEntry(region, settings),
-    name,
-    group,
-    sizeBytes: count('sizeBytes', settings.sizeBytes, region.sizeBytes, Number.MAX_SAFE_INTEGER),
-    maxEntries: count('maxEntries', settings.maxEntries, region.maxEntries, Number.MAX_SAFE_INTEGER),
-    ttlMs: count('ttlMs', settings.ttlMs, region.ttlMs, TTL_MS_MAX),
-    policy: choice('policy', settings.policy, region.policy, POLICIES),
-    durability: choice('durability', settings.durability, region.durability, DURABILITIES),
-    read: choice('read', settings.read, region.read, READ_KINDS),
-    minInSync: count('minInSync', settings.minInSync, region.minInSync, 7),
-  }
+  refuseMistakes(name, given, given.write, replicationFactor)
+  return { name, group, ...supported(topology, newSettings(given, replicationFactor)) }
 }
 
-/** @throws CacheError UNSUPPORTED if some node could not read the region's policy or its largest entry */
-export function requireAdmission(topology: Topology, region: Settings): void {
-  if (!needsAdmission(region) || isSupported(topology, 'admission')) return
-  const what = region.maxEntryBytes === undefined ? `the policy ${region.policy}` : 'maxEntryBytes'
-  throw new CacheError(
-    'UNSUPPORTED',
-    `${what} can be used once every node runs a release that supports it: finish the upgrade`,
-  )
+/** Returns undefined if nothing changes. @throws CacheError as `createdRegion`, and UNKNOWN_REGION */
+export function alteredRegion(
+  topology: Topology,
+  name: string,
+  given: GivenSettings,
+): RegionRecord | undefined {
+  const known = findRegion(topology, name)
+  const settings = withSettings(known, given)
+  const changed = REGION_SETTINGS.filter((one) => settingOf(settings, one) !== settingOf(known, one))
+  const fixed = changed.find((one) => FIXED_SETTINGS.includes(one))
+  if (fixed !== undefined)
+    throw invalidArgument(
+      `\`${SETTINGS[fixed].option}\` is fixed when a region is created: create another region, and drop ${name}`,
+    )
+  refuseMistakes(name, given, known.write, groupOf(topology, known).replicationFactor)
+  if (changed.length === 0) return undefined
+  return { regionId: known.regionId, name, group: known.group, ...supported(topology, settings) }
 }
 
 /** @throws CacheError UNKNOWN_REGION that names the regions */
@@ -58,48 +58,7 @@ export function findRegion(topology: Topology, name: string): RegionRecord {
 
 /** @throws CacheError INVALID_ARGUMENT */
 export function checkName(kind: 'region' | 'group', name: string): void {
-  if (!/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name))
-    throw invalidArgument(`invalid ${kind} name "${name}": use 1 to 64 letters, digits, ., _ or -`)
-}
-
-/** @throws CacheError INVALID_ARGUMENT when it is no write mode */
-export function writeModeOf(settings: RegionSettingsMessage | null): WriteMode | undefined {
-  return settings?.write ? choice('write', settings.write, 'through', WRITE_MODES) : undefined
-}
-
-function storeSettings(
-  { name, write, maxPendingBytes: known = 0 }: Settings,
-  { maxPendingBytes, ttlMs }: RegionSettingsMessage,
-): Partial<Settings> {
-  if (write === undefined) {
-    if (maxPendingBytes)
-      throw invalidArgument(`maxPendingBytes needs a region with \`write\`, and ${name} has none`)
-    return {}
-  }
-  if (ttlMs === 0)
-    throw invalidArgument('the entries of a region with `write` must expire: give a time to live')
-  if (maxPendingBytes === 0) throw invalidArgument('maxPendingBytes is 0, which would refuse every write')
-  return { write, maxPendingBytes: count('maxPendingBytes', maxPendingBytes, known, Number.MAX_SAFE_INTEGER) }
-}
-
-function largestEntry(
-  { maxEntryBytes: known = 0 }: Settings,
-  given: RegionSettingsMessage,
-): Partial<Settings> {
-  const maxEntryBytes = count('maxEntryBytes', given.maxEntryBytes, known, Number.MAX_SAFE_INTEGER)
-  if (maxEntryBytes === 0) return {}
-  if (maxEntryBytes < MAX_ENTRY_BYTES_MIN)
-    throw invalidArgument(
-      `maxEntryBytes is ${maxEntryBytes}; use ${MAX_ENTRY_BYTES_MIN} or more, or 0 for no limit`,
-    )
-  return { maxEntryBytes }
-}
-
-function count(name: string, given: number | undefined, known: number, max: number): number {
-  if (given === undefined) return known
-  if (!Number.isSafeInteger(given) || given < 0 || given > max)
-    throw invalidArgument(`${name} is ${given}; use an integer from 0 to ${max}`)
-  return given
+  if (!isName(name)) throw invalidArgument(`invalid ${kind} name "${name}": use ${NAME_ALLOWED}`)
 }
 
 /** @throws CacheError INVALID_ARGUMENT */
@@ -113,4 +72,27 @@ export function choice<T extends string>(
   const chosen = choices.find((one) => one === given)
   if (chosen === undefined) throw invalidArgument(`${name} is "${given}"; use ${choices.join(', ')}`)
   return chosen
+}
+
+function refuseMistakes(name: string, given: GivenSettings, write: unknown, factor: number): void {
+  const mistake = mistakesIn(given, write, factor).find((one) => !wasAccepted(one, Boolean(write)))
+  if (mistake !== undefined) throw invalidArgument(mistakeText(mistake, name))
+}
+
+/** Scripts, backups and exports of earlier releases may have these. `ringcache/admin` warns of them. */
+function wasAccepted(mistake: Mistake, hasStore: boolean): boolean {
+  const { setting, found } = mistake
+  const isCount = Number.isSafeInteger(found) && Number(found) >= 0
+  if (setting === 'minInSync') return isCount && Number(found) <= 7
+  if (setting === 'maxPendingBytes') return hasStore ? isCount && found !== 0 : found === 0
+  return setting === 'write' ? found === '' : isOddLimit(mistake)
+}
+
+function supported(topology: Topology, settings: RegionSettings): RegionSettings {
+  const early = REGION_SETTINGS.find((name) => levelOfSetting(settings, name) > levelOf(topology))
+  if (early === undefined) return settings
+  throw new CacheError(
+    'UNSUPPORTED',
+    `\`${SETTINGS[early].option}: ${settings[early]}\` can be used once every node runs a release that supports it: finish the upgrade`,
+  )
 }

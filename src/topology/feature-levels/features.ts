@@ -13,6 +13,7 @@
  * - *a kind of change*: append it to `KINDS` in change-codec.ts, and name its feature in `FEATURE_OF_CHANGE` here. The
  *   record refuses it before its level; propose it once `isSupported` is true.
  * - *a field of the record*: write and read it at the end of the tail in codec.ts, from its level on.
+ * - *a setting of a region*: add it to `LATER_SETTINGS` in record-codec.ts, and to `FEATURE_OF_SETTING` here.
  * - *a kind of effect*: add it to `EffectKind`, and have the primary log it only if `isSupported` is true for its
  *   topology.
  * - *a type of frame between nodes*, or a field of one: add it to `FrameType`; send it only if `isSupported` is true.
@@ -21,7 +22,7 @@
  */
 
 import type { TopologyChange } from '../changes.ts'
-import { isEarlyPolicy, type RegionSettings } from '../region-settings.ts'
+import { isEarlyPolicy, REGION_SETTINGS, type RegionSettings, type SettingName } from '../region-settings.ts'
 import type { Topology } from '../topology.ts'
 
 /** The level from which a feature may be used. */
@@ -94,6 +95,14 @@ const FEATURE_OF_CHANGE: Partial<Record<TopologyChange['kind'], Feature>> = {
   RegionRenumbered: 'sites',
 }
 
+/** Settings of a region that some releases do not know. */
+const FEATURE_OF_SETTING: Partial<Record<SettingName, Feature>> = {
+  coherent: 'coherentRegions',
+  write: 'stores',
+  maxPendingBytes: 'stores',
+  maxEntryBytes: 'admission',
+}
+
 export function levelOf(topology: Topology): number {
   return topology.featureLevel ?? 1
 }
@@ -111,17 +120,18 @@ export function isInLevel(level: number, feature: Feature): boolean {
   return level >= LEVEL_OF[feature]
 }
 
-/** Whether the settings need the feature `admission`. */
-export function needsAdmission({ policy, maxEntryBytes }: RegionSettings): boolean {
-  return !isEarlyPolicy(policy) || maxEntryBytes !== undefined
+/** The lowest level whose nodes can read this setting of the region. */
+export function levelOfSetting(region: RegionSettings, name: SettingName): number {
+  if (name === 'policy') return isEarlyPolicy(region.policy) ? 1 : LEVEL_OF.admission
+  const feature = FEATURE_OF_SETTING[name]
+  return feature !== undefined && region[name] ? LEVEL_OF[feature] : 1
 }
 
 /** The lowest level whose nodes can read the change. */
 export function levelOfChange(change: TopologyChange): number {
   if (change.kind === 'LevelRaised') return change.to
-  if ('region' in change && change.region.write !== undefined) return LEVEL_OF.stores
-  if ('region' in change && needsAdmission(change.region)) return LEVEL_OF.admission
-  if (change.kind === 'RegionCreated' && change.region.coherent === true) return LEVEL_OF.coherentRegions
+  if ('region' in change)
+    return Math.max(...REGION_SETTINGS.map((name) => levelOfSetting(change.region, name)))
   if (change.kind === 'GroupCreated' && change.group.nodes !== undefined) return LEVEL_OF.groupPlacing
   const feature = FEATURE_OF_CHANGE[change.kind]
   if (feature !== undefined) return LEVEL_OF[feature]

@@ -4,6 +4,7 @@ import { createServer, type Server } from 'node:net'
 import { afterEach, beforeAll, describe, expect, it } from 'vitest'
 import { connect } from '../../../src/client/connect.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
+import { PATIENT } from '../../support/patience.ts'
 
 // The first embedded node loads the whole engine, which a test must not have to wait for.
 beforeAll(async () => {
@@ -130,6 +131,20 @@ describe('an embedded node', () => {
     expect(await few.ttl('k999')).toBeGreaterThan(3_500_000)
     await cache[Symbol.asyncDispose]()
     expect(await failure(few.get('k999'))).toMatchObject({ code: 'CLOSED' })
+  })
+
+  it('keeps a near cache of a coherent region up to date', async () => {
+    const regions = [{ name: 'prices', coherent: true }]
+    await using cache = await connect({
+      ...PATIENT,
+      embedded: { regions },
+      region: 'prices',
+      nearCache: true,
+    })
+    await cache.set('tea', 1)
+    await expect.poll(() => cache.get('tea').then(() => cache.peek('tea'))).toBe(1)
+    await cache.set('tea', 2)
+    expect(await cache.get('tea')).toBe(2)
   })
 
   it('is another for each connect, and closes at the end of its block', async () => {

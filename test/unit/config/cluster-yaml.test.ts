@@ -364,7 +364,7 @@ describe('a mistake', () => {
       'minInSync of a region',
       'regions: { r: { minInSync: 4 } }',
       '5:28',
-      'regions.r.minInSync is 4, but replication.factor is 3',
+      'regions.r.minInSync is 4, but the replication factor is 3',
     ],
     ['a backlog below a value', 'replication: { backlog: 8mb }', '5:25', 'limits.value'],
     [

@@ -225,7 +225,11 @@ describe('a region', () => {
     ['a name', (s) => s.createRegion({ name: 'a b', group: '', settings: null }), '1 to 64 letters'],
     ['a group', (s) => s.createRegion({ name: 'a', group: 'x', settings: null }), 'no group x'],
     ['a setting', (s) => s.createRegion({ name: 'a', group: '', settings: { read: 'x' } }), 'use primary'],
-    ['a figure', (s) => s.createRegion({ name: 'a', group: '', settings: { ttlMs: -1 } }), 'ttlMs is -1'],
+    [
+      'a figure',
+      (s) => s.createRegion({ name: 'a', group: '', settings: { ttlMs: -1 } }),
+      'ttl of region a is -1',
+    ],
     ['an unknown one', (s) => s.alterRegion({ name: 'a', settings: null }), 'no region a'],
     ['default', (s) => s.dropRegion({ name: 'default' }), 'cannot be dropped'],
   ])('is refused for %s that is wrong', async (_, call, said) => {
