@@ -68,7 +68,7 @@ const SAFE_POLL_MS = 500
 const RECOVERY_TIMEOUT_MS = 15_000
 
 /**
- * Calls reject with a CacheError. Those that ask every node name the silent ones in `missing`, and fail only if none
+ * Calls reject with a CacheError. Those that ask every node name the unresponsive ones in `missing`, and fail only if none
  * answers. The others go to any node that answers. Reading needs the permission `monitor`; changes and backups need `admin`.
  */
 export class Admin {

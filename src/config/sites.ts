@@ -13,7 +13,7 @@ export interface SitesSection {
 export const sitesSchema: Schema<SitesSection> = section({
   mode: option(choice(...SITE_MODES), {
     description:
-      'What travels to the other sites once `ringcache site add` has linked them. `copy` sends values, and `invalidate` sends sets as deletes.',
+      'What is replicated to the other sites once `ringcache site add` has linked them. `copy` sends values, and `invalidate` sends sets as deletes.',
     default: 'copy',
   }),
   source: inherited(name, {

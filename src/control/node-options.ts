@@ -79,7 +79,7 @@ export interface NodeOptions {
   readonly clearedPerTurn?: number | undefined
   /** Largest value that shares the streams of small operations. Simulations lower it. */
   readonly mediumBytesMax?: number | undefined
-  /** How far apart the nodes are, which sets when a silent one is replaced. Default `lan`. */
+  /** How far apart the nodes are, which sets when an unresponsive one is replaced. Default `lan`. */
   readonly network?: NetworkKind
   readonly replicaTimeoutMs: number
   readonly keyBytesMax: number

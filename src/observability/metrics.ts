@@ -82,7 +82,7 @@ const catalogue = {
   ringcache_takeovers_total: {
     type: 'counter',
     unit: 'partitions',
-    help: 'Partitions that this node took over from a primary that failed or was silent.',
+    help: 'Partitions that this node took over from a primary that failed or did not respond.',
     labels: {},
   },
   ringcache_moves_total: {

@@ -85,7 +85,7 @@ export class Warmer<V = unknown> implements AsyncDisposable {
 
   /**
    * Stores the rows of a source, or loads its keys, and never replaces a newer write. Rejects with the error of the source or
-   * loader, with ABORTED, or with the cache's error if it refuses the entries or stays away.
+   * loader, with ABORTED, or with the cache's error if it refuses the entries or stays unavailable.
    */
   async warm<T>(source: WarmSource<T>, options: WarmOptions<T, V> = {}): Promise<WarmProgress> {
     const plan = planOf(options, 'warm')
