@@ -1,5 +1,5 @@
 /**
- * The tags of entries: reads them from their records, finds entries by tag, and hides those of invalidated tags.
+ * The tags of entries: reads them from their records, and keeps the filter and the index of each partition.
  *
  * In a record, each tag is its length as a varint and its bytes.
  */
@@ -7,25 +7,24 @@
 import { type HashKey, halfSipHash } from '../kernel/hash.ts'
 import type { MemoryAccount } from '../kernel/memory-account.ts'
 import { ROLE_TAG } from '../kernel/role-tags.ts'
+import type { Catalog } from './catalog.ts'
 import { type EntryIndex, type EntryTable, NO_LOCATION } from './entry-table.ts'
 import type { MemoryLog } from './memory-log.ts'
 import type { Partition } from './partition.ts'
 import {
-  graceOf,
-  KEY_MASK,
-  KEY_SHIFT,
-  keyStart,
-  RECORD_CODEC,
   RECORD_HIGHS,
-  RECORD_LENGTHS,
   RECORD_SEQUENCE,
   RECORD_SLOTS,
   sameBytes,
   TWO_32,
+  tagCountOf,
+  tagsStart,
+  valueStart,
 } from './record.ts'
+import type { Region } from './region.ts'
 import { TagFilter, TagFilters } from './tag-filter.ts'
 import { hashBits, MergeSpace, TAGGED_END, TagIndex } from './tag-index.ts'
-import { type PendingInvalidation, TagInvalidations } from './tag-invalidations.ts'
+import type { PendingInvalidation } from './tag-invalidations.ts'
 
 /** Separates the hashes of tags from those of keys. */
 const TAG_SPACE = 0x8000_0000
@@ -40,25 +39,21 @@ export interface TaggedPage {
 
 export class EntryTags {
   readonly filters: TagFilters = new TagFilters()
+  /** Whether any entry was ever reserved for some roles. */
+  hasReserved = false
   readonly #table: EntryTable
   readonly #log: MemoryLog
   readonly #memory: MemoryAccount
   readonly #hashKey: HashKey
-  readonly #regionIdOf: (slot: number) => number
+  readonly #catalog: Catalog
   readonly #mergeSpace = new MergeSpace()
 
-  constructor(
-    table: EntryTable,
-    log: MemoryLog,
-    memory: MemoryAccount,
-    hashKey: HashKey,
-    regionIdOf: (slot: number) => number,
-  ) {
+  constructor(table: EntryTable, log: MemoryLog, memory: MemoryAccount, hashKey: HashKey, catalog: Catalog) {
     this.#table = table
     this.#log = log
     this.#memory = memory
     this.#hashKey = hashKey
-    this.#regionIdOf = regionIdOf
+    this.#catalog = catalog
   }
 
   /** Never 0. */
@@ -98,8 +93,8 @@ export class EntryTags {
     const at = this.#log.wordOf(location)
     if (tagCountOf(words, at) === 0) return
     const bytes = this.#log.bytesAt(location)
-    const regionId = this.#regionIdOf((words[at + RECORD_SLOTS] as number) & 0xffff)
-    forEachTag(bytes, tagsStart(words, at), tagsEnd(words, at), (start, end) => {
+    const regionId = this.#regionId(words, at)
+    forEachTag(bytes, tagsStart(words, at), valueStart(words, at), (start, end) => {
       visit(this.hash(regionId, bytes, start, end))
       return false
     })
@@ -111,7 +106,7 @@ export class EntryTags {
     let work = 1
     const next = p.tags?.some(this.hash(regionId, tag, 0, tag.length), from, (e) => {
       work++
-      if (this.#holds(p, e) && this.carries(e, regionId, tag)) found.add(e)
+      if (this.holds(p, e) && this.carries(e, regionId, tag)) found.add(e)
       return found.size >= limit
     })
     return { entries: [...found], next: next === TAGGED_END ? undefined : next, work }
@@ -121,9 +116,17 @@ export class EntryTags {
     const location = this.#table.location(e)
     const words = this.#log.wordsAt(location)
     const at = this.#log.wordOf(location)
-    if (this.#regionIdOf((words[at + RECORD_SLOTS] as number) & 0xffff) !== regionId) return false
+    if (this.#regionId(words, at) !== regionId) return false
     const bytes = this.#log.bytesAt(location)
-    return carriesTag(bytes, tagsStart(words, at), tagsEnd(words, at), tag)
+    return carriesTag(bytes, tagsStart(words, at), valueStart(words, at), tag)
+  }
+
+  /** Whether the entry still exists, in this partition. */
+  holds(p: Partition, e: EntryIndex): boolean {
+    const location = this.#table.location(e)
+    if (location === NO_LOCATION) return false
+    const words = this.#log.wordsAt(location)
+    return (words[this.#log.wordOf(location) + RECORD_SLOTS] as number) >>> 16 === p.slot
   }
 
   /** How many tags are roles, and where the others are. */
@@ -132,7 +135,7 @@ export class EntryTags {
     at: number,
     bytes: Uint8Array,
   ): { readonly count: number; readonly start: number; readonly end: number } {
-    const end = tagsEnd(words, at)
+    const end = valueStart(words, at)
     let count = 0
     let start = tagsStart(words, at)
     forEachTag(bytes, start, end, (tagStart, tagEnd) => {
@@ -146,36 +149,7 @@ export class EntryTags {
 
   /** Whether callers with these roles may use the entry. */
   admits(words: Uint32Array, at: number, bytes: Uint8Array, roles: readonly Uint8Array[]): boolean {
-    return admits(bytes, tagsStart(words, at), tagsEnd(words, at), roles)
-  }
-
-  /**
-   * Hides entries that carry the tag and are older than the invalidation.
-   * @param settled entries of invalidations up to this sequence are removed
-   */
-  invalidate(p: Partition, invalidation: PendingInvalidation, settled: number, isMarked: boolean): void {
-    const { regionId, tag } = invalidation
-    p.invalidations ??= new TagInvalidations()
-    const before = p.invalidations.bytes
-    p.invalidations.add(invalidation, isMarked ? undefined : this.hash(regionId, tag, 0, tag.length), settled)
-    this.#memory.add('engine', p.invalidations.bytes - before)
-  }
-
-  /** Replaces the invalidations of a partition, whose data was copied from elsewhere. */
-  restore(p: Partition, invalidations: TagInvalidations | undefined): void {
-    this.#memory.add('engine', (invalidations?.bytes ?? 0) - (p.invalidations?.bytes ?? 0))
-    p.invalidations = invalidations
-  }
-
-  /** As `endMs`, for an entry that may have been removed or replaced since it was found. */
-  endIfHidden(p: Partition, e: EntryIndex): number | undefined {
-    if (!this.#holds(p, e) || p.invalidations === undefined) return undefined
-    const location = this.#table.location(e)
-    return this.endMs(
-      e,
-      p.invalidations.pending,
-      graceOf(this.#log.wordsAt(location), this.#log.wordOf(location)),
-    )
+    return admits(bytes, tagsStart(words, at), valueStart(words, at), roles)
   }
 
   /** When the entry ends because a tag that it carries was invalidated, and 0 if at once; undefined if none was. */
@@ -195,29 +169,26 @@ export class EntryTags {
     return endMs
   }
 
+  #regionId(words: Uint32Array, at: number): number {
+    return (this.#catalog.regions[(words[at + RECORD_SLOTS] as number) & 0xffff] as Region).id
+  }
+
   #indexOf(p: Partition): TagIndex {
     p.tags ??= new TagIndex(this.#memory, this.#mergeSpace, (e, bits) => this.#carriesHash(p, e, bits))
     return p.tags
   }
 
-  #holds(p: Partition, e: EntryIndex): boolean {
-    const location = this.#table.location(e)
-    if (location === NO_LOCATION) return false
-    const words = this.#log.wordsAt(location)
-    return (words[this.#log.wordOf(location) + RECORD_SLOTS] as number) >>> 16 === p.slot
-  }
-
   #carriesHash(p: Partition, e: EntryIndex, bits: number): boolean {
-    if (!this.#holds(p, e)) return false
+    if (!this.holds(p, e)) return false
     const location = this.#table.location(e)
     const words = this.#log.wordsAt(location)
     const at = this.#log.wordOf(location)
     const bytes = this.#log.bytesAt(location)
-    const regionId = this.#regionIdOf((words[at + RECORD_SLOTS] as number) & 0xffff)
+    const regionId = this.#regionId(words, at)
     return forEachTag(
       bytes,
       tagsStart(words, at),
-      tagsEnd(words, at),
+      valueStart(words, at),
       (start, end) => hashBits(this.hash(regionId, bytes, start, end)) === bits,
     )
   }
@@ -228,19 +199,6 @@ export function beginsWithRole(tags: Uint8Array, from: number): boolean {
   let at = from
   while ((tags[at] as number) >= 0x80) at++
   return tags[at + 1] === ROLE_TAG
-}
-
-export function tagCountOf(words: Uint32Array, at: number): number {
-  return ((words[at + RECORD_CODEC] as number) >>> 8) & 0xff
-}
-
-function tagsStart(words: Uint32Array, at: number): number {
-  const lengths = words[at + RECORD_LENGTHS] as number
-  return keyStart(at, lengths) + ((lengths >>> KEY_SHIFT) & KEY_MASK)
-}
-
-function tagsEnd(words: Uint32Array, at: number): number {
-  return tagsStart(words, at) + ((words[at + RECORD_CODEC] as number) >>> 16)
 }
 
 /** Whether the tag is among those in `bytes[from..to)`. */

@@ -33,6 +33,9 @@ export class LargeValues {
   readonly #pool: SegmentPool
   readonly #full: BlockPool<Segment>
   readonly #tails: BlockPool<FullBlock>
+  /** The values of entries. A record holds the position of its value. */
+  readonly #stored: (LargeValue | undefined)[] = []
+  readonly #freePositions: number[] = []
   #heldBytes = 0
   #segments = 0
   /** The next value that compaction visits; 0: it is not under way. */
@@ -65,12 +68,29 @@ export class LargeValues {
     return this.#segments * this.#pool.segmentBytes - this.#heldBytes
   }
 
+  /** Takes over a reference for an entry. @returns the position of the value */
+  store(value: LargeValue): number {
+    const position = this.#freePositions.pop() ?? this.#stored.length
+    this.#stored[position] = value
+    return position
+  }
+
+  at(position: number): LargeValue {
+    return this.#stored[position] as LargeValue
+  }
+
+  release(position: number): void {
+    this.at(position).release()
+    this.#stored[position] = undefined
+    this.#freePositions.push(position)
+  }
+
   /**
    * Does one slice of compaction, so that segments return to the pool. A pass copies about as many bytes as are free.
-   * @param stored the values of all entries
    * @returns whether there is more to do
    */
-  compact(stored: readonly (LargeValue | undefined)[], bytesMax: number): boolean {
+  compact(bytesMax: number): boolean {
+    const stored = this.#stored
     const { segmentBytes, memory } = this.#pool
     const freeBytesMax = Math.max(2 * segmentBytes, memory.limitBytes * FREE_SHARE_MAX)
     if (this.#cursor === 0 && this.reusableBytes <= freeBytesMax) return false
@@ -175,11 +195,6 @@ export class LargeValue {
   release(): void {
     invariant(this.#references > 0, 'a large value released too often')
     if (--this.#references === 0) this.#free()
-  }
-
-  /** Releases the creator's reference to a value that will not be stored. */
-  discard(): void {
-    this.release()
   }
 
   /** Number of contiguous bytes from `offset` on; 0 at the end. */

@@ -11,8 +11,11 @@
  * A role that changes again starts the walk again. An entry shows whether it is linked, so none is linked twice.
  */
 
+import type { Catalog } from './catalog.ts'
+import type { EntryReader } from './entry-reader.ts'
 import { type EntryIndex, type EntryTable, NIL, UNLINKED } from './entry-table.ts'
 import type { EntryTags } from './entry-tags.ts'
+import type { Helps } from './eviction/policy.ts'
 import { HASH_END, type KeyIndex } from './key-index.ts'
 import type { Partition } from './partition.ts'
 import type { Region } from './region.ts'
@@ -23,13 +26,14 @@ export interface LinkerParts {
   readonly index: KeyIndex
   readonly wheel: TimingWheel
   readonly tags: EntryTags
-  regionOf(e: EntryIndex): Region
-  versionEpoch(e: EntryIndex): number
-  versionSequence(e: EntryIndex): number
+  readonly catalog: Catalog
+  readonly reader: EntryReader
 }
 
 /** Entries that one slice visits, and those of one more page of the index. */
 export const LINKED_PER_SLICE: number = 2048
+/** Entries of partitions that this node no longer leads, which one search for a victim passes. */
+const PASSED_PER_VICTIM = 256
 
 export class Linker {
   readonly #parts: LinkerParts
@@ -37,6 +41,8 @@ export class Linker {
   readonly #walks = new Map<Partition, number>()
   /** Those that somebody waits for. */
   readonly #urgent = new Set<Partition>()
+  /** Whether a search for a victim has done a slice since the last call of `proceed`. */
+  #hasVictimLinked = false
 
   constructor(parts: LinkerParts) {
     this.#parts = parts
@@ -66,6 +72,13 @@ export class Linker {
     if (this.#walks.has(p)) this.#urgent.add(p)
   }
 
+  /** Does the slice of one turn. @returns whether there is more to do */
+  proceed(): boolean {
+    this.#hasVictimLinked = false
+    this.slice()
+    return !this.isIdle
+  }
+
   /** Does one slice. @param isWanted default: all partitions are */
   slice(isWanted?: (p: Partition) => boolean): void {
     let left = LINKED_PER_SLICE
@@ -75,6 +88,22 @@ export class Linker {
         if (left <= 0) return
       }
     }
+  }
+
+  /** The entry that the region's policy evicts now, of a partition of which this node is primary; or NIL. */
+  victim(region: Region, helps: Helps | undefined): EntryIndex {
+    if (!this.isIdle && !region.hasInherited && !this.#hasVictimLinked) {
+      // Otherwise the newest entries might be the only ones to choose from.
+      this.#hasVictimLinked = true
+      this.slice((p) => p.primary && region.storedEntries(p.slot) > 0)
+    }
+    for (let passed = 0; passed < PASSED_PER_VICTIM; passed++) {
+      const e = region.victim(helps)
+      if (e === NIL) break
+      if (this.isIdle || this.#parts.catalog.partitionOf(e).primary) return e
+      this.unlink(region, e)
+    }
+    return NIL
   }
 
   /** Takes the entry out of the eviction order and the wheel, as far as it is there. */
@@ -103,7 +132,7 @@ export class Linker {
   }
 
   #forget(e: EntryIndex): void {
-    const region = this.#parts.regionOf(e)
+    const region = this.#parts.catalog.regionOf(e)
     this.unlink(region, e)
     // Its queue says nothing at a later primary.
     if (!region.isPinned) this.#parts.table.setPrevious(e, NIL)
@@ -111,14 +140,14 @@ export class Linker {
 
   /** In the order of their versions, since recency is not replicated (eviction/inherited-entries.ts). */
   #link(p: Partition, entries: readonly EntryIndex[]): void {
-    const { table, wheel, tags, regionOf } = this.#parts
+    const { table, wheel, tags, catalog } = this.#parts
     const byRegion = new Map<Region, EntryIndex[]>()
     for (const e of this.#inWriteOrder(entries)) {
       // It may be scheduled by the partition's clock of an earlier term.
       wheel.cancel(e)
       if (table.expiresAtMs(e) !== 0) wheel.schedule(e)
       tags.index(p, e)
-      const region = regionOf(e)
+      const region = catalog.regionOf(e)
       if (region.isPinned || table.next(e) !== UNLINKED) continue
       if (byRegion.get(region)?.push(e) === undefined) byRegion.set(region, [e])
     }
@@ -126,13 +155,13 @@ export class Linker {
   }
 
   #inWriteOrder(entries: readonly EntryIndex[]): Uint32Array {
-    const { table, versionEpoch, versionSequence } = this.#parts
+    const { table, reader } = this.#parts
     const epochs = new Float64Array(entries.length)
     const sequences = new Float64Array(entries.length)
     const order = new Uint32Array(entries.length)
     for (let i = 0; i < entries.length; i++) {
-      epochs[i] = versionEpoch(entries[i] as number)
-      sequences[i] = versionSequence(entries[i] as number)
+      epochs[i] = reader.versionEpoch(entries[i] as number)
+      sequences[i] = reader.versionSequence(entries[i] as number)
       order[i] = i
     }
     // The entries of a batch share a version. The hash gives them the same order on each node.

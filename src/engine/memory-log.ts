@@ -15,7 +15,7 @@
  */
 
 import { CacheError } from '../kernel/errors.ts'
-import type { EntryTable } from './entry-table.ts'
+import type { EntryIndex, EntryTable } from './entry-table.ts'
 import { invariant } from './invariant.ts'
 import { RECORD_ENTRY, recordWords } from './record.ts'
 import { memoryFull, type Segment, type SegmentPool } from './segment-pool.ts'
@@ -93,6 +93,11 @@ export class MemoryLog {
   }
   wordOf(location: number): number {
     return location & this.#mask
+  }
+  /** One word of the header of the entry's record. */
+  field(e: EntryIndex, word: number): number {
+    const location = this.#table.location(e)
+    return this.wordsAt(location)[this.wordOf(location) + word] as number
   }
 
   /** Ensures that the next append of `count` words succeeds. @throws CacheError OVERLOADED */

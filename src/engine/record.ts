@@ -16,6 +16,8 @@
  * The value of a large entry is its position in the table of large values, in 4 bytes.
  */
 
+import type { EntryDraft } from './entry-draft.ts'
+
 export const RECORD_ENTRY = 0
 export const RECORD_LENGTHS = 1
 export const RECORD_EPOCH = 2
@@ -24,13 +26,13 @@ export const RECORD_HIGHS = 4
 export const RECORD_CREATED = 5
 export const RECORD_SLOTS = 6
 export const RECORD_CODEC = 7
-export const RECORD_GRACE = 8
+const RECORD_GRACE = 8
 const HEADER_WORDS = 8
 
 export const VALUE_MASK = 0x1_ffff
 export const KEY_SHIFT = 17
 export const KEY_MASK = 0x7ff
-export const FLAG_GRACE: number = 1 << 28
+const FLAG_GRACE: number = 1 << 28
 export const FLAG_LARGE: number = 1 << 29
 
 export const TWO_32 = 0x1_0000_0000
@@ -57,10 +59,74 @@ export function keyStart(at: number, lengths: number): number {
   return (at + HEADER_WORDS + (lengths & FLAG_GRACE ? 2 : 0)) << 2
 }
 
+/** Byte offset of the tags of the record at word `at`, where its key ends. */
+export function tagsStart(words: Uint32Array, at: number): number {
+  const lengths = words[at + RECORD_LENGTHS] as number
+  return keyStart(at, lengths) + ((lengths >>> KEY_SHIFT) & KEY_MASK)
+}
+
+/** Byte offset of the value of the record at word `at`, where its tags end. */
+export function valueStart(words: Uint32Array, at: number): number {
+  return tagsStart(words, at) + ((words[at + RECORD_CODEC] as number) >>> 16)
+}
+
+export function tagCountOf(words: Uint32Array, at: number): number {
+  return ((words[at + RECORD_CODEC] as number) >>> 8) & 0xff
+}
+
+/** Position of the record's large value among the stored ones. */
+export function largeIndexOf(words: Uint32Array, at: number): number {
+  const start = valueStart(words, at)
+  let index = 0
+  for (let i = 3; i >= 0; i--)
+    index = (index << 8) | (((words[(start + i) >>> 2] as number) >>> (((start + i) & 3) * 8)) & 0xff)
+  return index
+}
+
 /** The grace of the record at `at`, in milliseconds; 0: none. */
 export function graceOf(words: Uint32Array, at: number): number {
   if (!((words[at + RECORD_LENGTHS] as number) & FLAG_GRACE)) return 0
   return (words[at + RECORD_GRACE] as number) + (words[at + RECORD_GRACE + 1] as number) * TWO_32
+}
+
+/** Writes the draft's record at word `at`. @param largeIndex the position of its large value, if it has one */
+export function writeRecord(
+  draft: EntryDraft,
+  words: Uint32Array,
+  bytes: Uint8Array,
+  at: number,
+  e: number,
+  slots: number,
+  largeIndex: number,
+): void {
+  const { large } = draft
+  const keyBytes = draft.keyEnd - draft.keyStart
+  const valueBytes = large === undefined ? draft.valueEnd - draft.valueStart : 4
+  let lengths = (keyBytes << KEY_SHIFT) | valueBytes
+  if (large !== undefined) lengths |= FLAG_LARGE
+  if (draft.graceMs !== 0) {
+    lengths |= FLAG_GRACE
+    words[at + RECORD_GRACE] = draft.graceMs
+    words[at + RECORD_GRACE + 1] = Math.floor(draft.graceMs / TWO_32)
+  }
+  words[at + RECORD_ENTRY] = e
+  words[at + RECORD_LENGTHS] = lengths
+  words[at + RECORD_EPOCH] = draft.versionEpoch
+  words[at + RECORD_SEQUENCE] = draft.versionSequence
+  words[at + RECORD_HIGHS] =
+    Math.floor(draft.versionSequence / TWO_32) | (Math.floor(draft.createdAtMs / TWO_32) << 16)
+  words[at + RECORD_CREATED] = draft.createdAtMs
+  words[at + RECORD_SLOTS] = slots
+  words[at + RECORD_CODEC] = draft.codec | (draft.tagCount << 8) | ((draft.tagsEnd - draft.tagsStart) << 16)
+  let to = keyStart(at, lengths)
+  copyBytes(draft.key, draft.keyStart, draft.keyEnd, bytes, to)
+  to += keyBytes
+  if (draft.tagsEnd > draft.tagsStart) {
+    copyBytes(draft.tags, draft.tagsStart, draft.tagsEnd, bytes, to)
+    to += draft.tagsEnd - draft.tagsStart
+  }
+  if (large === undefined) copyBytes(draft.value, draft.valueStart, draft.valueEnd, bytes, to)
+  else for (let i = 0; i < 4; i++) bytes[to + i] = largeIndex >>> (8 * i)
 }
 
 /** Copies `source[start..end)` to `target[at..)`. */

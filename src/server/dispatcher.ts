@@ -401,9 +401,9 @@ export class Dispatcher {
     for (const { start, end } of tagRanges(op, body)) {
       const marked = this.#marked(entry, op, body, start, end)
       if (marked !== Freshness.fresh) op.isMarked = true
-      else if (!engine.isInvalidated(entry, false, body, start, end, nowMs)) continue
+      else if (!engine.tags.isInvalidated(entry, false, body, start, end, nowMs)) continue
       if (!isStaleAccepted || marked === Freshness.gone) return NO_ENTRY
-      if (engine.isInvalidated(entry, true, body, start, end, nowMs)) return NO_ENTRY
+      if (engine.tags.isInvalidated(entry, true, body, start, end, nowMs)) return NO_ENTRY
       op.isStaleByTag = true
     }
     return entry

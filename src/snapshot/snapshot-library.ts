@@ -242,7 +242,7 @@ export class SnapshotLibrary {
   ): Promise<LoadedPartition | undefined> {
     const loader = new EngineLoader(engine, partition, options.signal)
     const read = await this.read(id, partition, loader, { ...options, keepsTimes: true })
-    if (read !== undefined) engine.setInvalidations(partition, invalidationsOf(read.summary))
+    if (read !== undefined) engine.tags.setInvalidations(partition, invalidationsOf(read.summary))
     const { loaded, ofUnknownRegions } = loader
     return read && { ...read, loaded, ofUnknownRegions }
   }

@@ -267,7 +267,7 @@ export class SnapshotWriter {
   }
 
   #invalidations(partition: number): string | undefined {
-    const invalidations = this.#options.source.engine.invalidations(partition)
+    const invalidations = this.#options.source.engine.tags.invalidations(partition)
     if (invalidations === undefined) return undefined
     if (invalidations.pending.length > 0) this.#hidesEntries = true
     if (invalidations.clears.length > 0) this.#hasClears = true

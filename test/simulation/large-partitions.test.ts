@@ -23,7 +23,7 @@ const leader = (): TestNode => running().find((node) => engineOf(node).regionSta
 const isClearing = (node: TestNode): boolean =>
   engineOf(node)
     .partitions()
-    .some((partition) => engineOf(node).clears(partition).length > 0)
+    .some((partition) => engineOf(node).clears.pending(partition).length > 0)
 
 async function start(options: TestClusterOptions = {}): Promise<Cache> {
   const node = { partitionCount: 2, clearedPerTurn: 256, ...options.node }

@@ -63,15 +63,15 @@ describe('a partition that is not linked yet', () => {
     await cluster.run(cache.invalidateTags(['all', 'one', 'absent']))
     await cluster.fill(['later'], 'new', { tags: ['all'] })
     await cluster.time.advance(6000)
-    expect(primary().awaitIndex(0)).toBe(false)
+    expect(primary().tags.awaitIndex(0)).toBe(false)
     expect(
       primary()
-        .invalidations(0)
+        .tags.invalidations(0)
         ?.pending.map(({ tag }) => `${Buffer.from(tag)}`),
     ).toEqual(['all', 'one'])
     expect(await present([...KEYS, 'one', 'later'])).toBe(1)
     await link()
-    expect([primary().regionEntries(0, 0), primary().invalidations(0)?.pending]).toEqual([1, []])
+    expect([primary().regionEntries(0, 0), primary().tags.invalidations(0)?.pending]).toEqual([1, []])
     expect(await cluster.read(['later'])).toEqual(['new'])
   })
 
@@ -113,7 +113,7 @@ describe('a partition that is not linked yet', () => {
     const other = await cluster.connect({ timeout: '30s' }, 'other')
     expect(await cluster.run(other.tryLock('lock'))).toBeUndefined()
     await cluster.run(rows.flush())
-    expect([store.rows.get('row'), primary().awaitIndex(0)]).toEqual([1, false])
+    expect([store.rows.get('row'), primary().tags.awaitIndex(0)]).toEqual([1, false])
   })
 
   it('survives a second failover, and a handover there and back', async () => {

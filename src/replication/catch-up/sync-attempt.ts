@@ -104,7 +104,7 @@ export class SyncAttempt {
       digests: engine.digest(partition),
     }
     const invalidations = keeps(brokenRules, 'copy-has-invalidations')
-      ? engine.invalidations(partition)
+      ? engine.tags.invalidations(partition)
       : undefined
     peer.send(encodeSyncBegin(name, begin, invalidations && ((w) => invalidations.write(w))))
   }

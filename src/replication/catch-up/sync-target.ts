@@ -106,7 +106,7 @@ export class SyncTarget {
       learner.hasEarlierIds = true
     }
     const invalidations = r.remaining > 0 ? TagInvalidations.read(r) : undefined
-    this.#parts.engine.setInvalidations(replica.partition, invalidations)
+    this.#parts.engine.tags.setInvalidations(replica.partition, invalidations)
     replica.clock.follow(begin.clockMs, this.#parts.clock.monotonicMs())
     this.#parts.replicas.lateClocks.add(replica)
     const { low, high } = learner.distrustsDigests

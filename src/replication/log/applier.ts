@@ -204,7 +204,7 @@ export class Applier {
     const curves = replica.role === 'primary' ? this.#curves : undefined
     if (effect.kind === EffectKind.clearStep) {
       const clear = { regionId, prefix: bytes.subarray(keyStart, keyEnd), sequence: effect.clearSequence }
-      this.removed = engine.removeCleared(partition, clear, effect.fromHash, effect.nextHash)
+      this.removed = engine.clears.remove(partition, clear, effect.fromHash, effect.nextHash)
       return
     }
     if (effect.kind === EffectKind.clear || effect.kind === EffectKind.clearBegun) {
@@ -212,8 +212,8 @@ export class Applier {
       const prefix = new Uint8Array(bytes.subarray(keyStart, keyEnd))
       this.removed =
         effect.kind === EffectKind.clear
-          ? engine.clearRegion(partition, regionId, prefix)
-          : engine.beginClear(partition, { regionId, prefix, sequence })
+          ? engine.clears.atOnce(partition, regionId, prefix)
+          : engine.clears.begin(partition, { regionId, prefix, sequence })
       this.#fillLeases?.cleared(partition, regionId)
       this.#kept?.cleared(partition, regionId)
       return
@@ -225,7 +225,7 @@ export class Applier {
       this.latestMs = timeMs
       const settled = this.#hidesUntilRemoved ? effect.settled : sequence - 1
       const isMarked = effect.kind === EffectKind.tagMatched && this.#sparesHistory
-      engine.invalidate(partition, { regionId, tag, sequence, timeMs, graceMaxMs }, settled, isMarked)
+      engine.tags.invalidate(partition, { regionId, tag, sequence, timeMs, graceMaxMs }, settled, isMarked)
       if (!isMarked) this.#fillLeases?.invalidated(partition, regionId, tag)
       if (effect.kind === EffectKind.tagInvalidated)
         curves?.invalidated(regionId, engine.hashTag(regionId, tag, 0, tag.length))

@@ -76,7 +76,7 @@ export class ReplicationLog {
   /** The effect for a clear that is logged now: it removes its entries at once if this turn has room for that. */
   clearKind(partition: number, regionId: number): number {
     const { engine, topology, scheduler } = this.#parts
-    const pending = engine.clears(partition).length
+    const pending = engine.clears.pending(partition).length
     const work = engine.regionEntries(partition, regionId) === 0 ? 0 : engine.entries(partition)
     const mayHide = topology.current !== undefined && isSupported(topology.current, 'clearSteps')
     if (work === 0 || !mayHide || pending >= CLEARS_MAX) return EffectKind.clear

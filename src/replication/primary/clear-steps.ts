@@ -73,7 +73,7 @@ export class ClearSteps {
 
   /** @throws CacheError OVERLOADED while too many clears of the partition are pending */
   admit(replica: Replica): void {
-    if (this.#parts.engine.clears(replica.partition).length < CLEARS_MAX) return
+    if (this.#parts.engine.clears.pending(replica.partition).length < CLEARS_MAX) return
     throw new CacheError(
       'OVERLOADED',
       `the entries of ${CLEARS_MAX} clears are still being removed: try again`,
@@ -82,7 +82,7 @@ export class ClearSteps {
 
   /** Goes on with the pending clears of the partition, if it has any. */
   add(replica: Replica): void {
-    if (this.#due.has(replica) || this.#parts.engine.clears(replica.partition).length === 0) return
+    if (this.#due.has(replica) || this.#parts.engine.clears.pending(replica.partition).length === 0) return
     this.#due.set(replica, undefined)
     this.#runSoon()
   }
@@ -92,7 +92,7 @@ export class ClearSteps {
     for (const replica of this.#due.keys())
       if (
         this.#leads(replica) &&
-        this.#parts.engine.clears(replica.partition).some((clear) => clear.regionId === regionId)
+        this.#parts.engine.clears.pending(replica.partition).some((clear) => clear.regionId === regionId)
       )
         return true
     return false
@@ -150,7 +150,7 @@ export class ClearSteps {
     const entriesMax = Math.ceil(log.clearedPerTurn / STEPS_AHEAD)
     let left = entriesMax
     for (const [replica, begun] of this.#due) {
-      const clear = this.#leads(replica) ? engine.clears(replica.partition)[0] : undefined
+      const clear = this.#leads(replica) ? engine.clears.pending(replica.partition)[0] : undefined
       const isFull = [...replica.members, ...replica.learners].some(({ node }) => full.has(node))
       if (clear !== undefined && (replica.frozen || isFull)) continue
       this.#due.delete(replica)
@@ -167,7 +167,7 @@ export class ClearSteps {
   #step(replica: Replica, walk: Walk, entriesMax: number): number {
     const { engine, applier, log, shipping } = this.#parts
     const { clear } = walk
-    const { fromHash, nextHash, work } = engine.findCleared(
+    const { fromHash, nextHash, work } = engine.clears.find(
       replica.partition,
       clear,
       walk.nextHash,
@@ -209,7 +209,7 @@ export class ClearSteps {
   #isAwaited({ replica, outcome, dueMs }: Answer): boolean {
     const { engine, clock } = this.#parts
     if (!this.#due.has(replica) || !this.#leads(replica) || clock.monotonicMs() >= dueMs) return false
-    return engine.clears(replica.partition).some(({ sequence }) => sequence === outcome.sequence)
+    return engine.clears.pending(replica.partition).some(({ sequence }) => sequence === outcome.sequence)
   }
 
   #answer(answer: Answer): void {

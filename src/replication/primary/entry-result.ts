@@ -42,7 +42,7 @@ export function writeEntryHead(
 function staleAtMs(engine: Engine, entry: EntryIndex): number {
   const graceMs = engine.graceMs(entry)
   if (graceMs === 0) return 0
-  const endMs = engine.invalidatedEndMs(engine.partition(entry), entry) ?? engine.expiresAtMs(entry)
+  const endMs = engine.tags.invalidatedEndMs(engine.partition(entry), entry) ?? engine.expiresAtMs(entry)
   return endMs > 0 ? Math.max(1, endMs - graceMs) : 0
 }
 

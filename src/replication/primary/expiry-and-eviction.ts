@@ -146,7 +146,7 @@ export class ExpiryAndEviction {
     const { engine, log } = this.#parts
     const { partition } = replica
     if (replica.role !== 'primary' || engine.regionEntries(partition, regionId) === 0) return false
-    if (engine.clears(partition).length > 0) return false
+    if (engine.clears.pending(partition).length > 0) return false
     const w = log.effect
     w.clear()
     writeEffectStart(w, log.clearKind(partition, regionId), undefined, NO_NUMBER)

@@ -517,7 +517,7 @@ export class Primary {
       return
     }
     clearSteps.admit(replica)
-    if (!engine.admitsAll(replica.partition, op.regionId, body, op.patternStart, op.patternEnd, op.roles))
+    if (!engine.clears.admits(replica.partition, op.regionId, body, op.patternStart, op.patternEnd, op.roles))
       throw reservedForOthers('some of these entries are')
     const w = this.#begin(write, 'clear')
     const kind = isElsewhere ? EffectKind.unchanged : this.#log.clearKind(replica.partition, op.regionId)
@@ -533,7 +533,7 @@ export class Primary {
     const { engine, tagSweeps } = this.#parts
     if (op.tagCount === 0) throw invalidArgument('no tag to invalidate')
     for (const { start, end } of tagRanges(op, body)) {
-      if (!engine.admitsTagged(replica.partition, op.regionId, body.subarray(start, end), op.roles))
+      if (!engine.tags.admits(replica.partition, op.regionId, body.subarray(start, end), op.roles))
         throw reservedForOthers('some of the entries with these tags are')
     }
     tagSweeps.admit(replica, op.tagCount)

@@ -13,7 +13,7 @@ export function rewrittenFields(engine: Engine, entry: EntryIndex, codec: number
   engine.copyTags(entry, tags)
   const expiresAtMs = engine.expiresAtMs(entry)
   // An invalidation hides older versions only. The new one has to be stale by its expiry (R52).
-  const endMs = engine.invalidatedEndMs(engine.partition(entry), entry) ?? expiresAtMs
+  const endMs = engine.tags.invalidatedEndMs(engine.partition(entry), entry) ?? expiresAtMs
   return {
     codec,
     createdAtMs: engine.createdAtMs(entry),

@@ -78,7 +78,7 @@ export class TagInvalidator {
     const visits: ServedPartition[] = []
     for (const served of partitions) {
       let at = 0
-      while (at < hashes.length && !engine.mayBeTagged(served.partition, hashes[at] as number)) at++
+      while (at < hashes.length && !engine.tags.mayHave(served.partition, hashes[at] as number)) at++
       if (at < hashes.length) visits.push(served)
     }
     return visits
@@ -97,8 +97,8 @@ export class TagInvalidator {
       const travels = this.#isOvertaken(replica, request)
       for (let matches = 0; next < tags.length; next++) {
         const tag = tags[next] as Uint8Array
-        const mayMatch = engine.mayBeTagged(visited, hashes[next] as number)
-        const isUnknown = mayMatch && !engine.awaitIndex(visited)
+        const mayMatch = engine.tags.mayHave(visited, hashes[next] as number)
+        const isUnknown = mayMatch && !engine.tags.awaitIndex(visited)
         // A new primary logs the invalidation in any case, unless each entry has to be checked first.
         if (isUnknown && request.require !== undefined) return 'again'
         const isMatch = isUnknown || (mayMatch && this.#matches(replica, request, tag))
@@ -123,8 +123,8 @@ export class TagInvalidator {
     const { engine, log } = this.#parts
     const { entries, next } =
       require === undefined
-        ? engine.taggedPage(replica.partition, region.regionId, tag, 0, 1)
-        : { entries: engine.tagged(replica.partition, region.regionId, tag), next: undefined }
+        ? engine.tags.page(replica.partition, region.regionId, tag, 0, 1)
+        : { entries: engine.tags.find(replica.partition, region.regionId, tag), next: undefined }
     // A record that hides nothing costs less than a search through many removed entries.
     if (entries.length === 0) return next !== undefined
     const nowMs = log.timeMs(replica)

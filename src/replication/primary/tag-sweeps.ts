@@ -71,7 +71,7 @@ export class TagSweeps {
 
   /** @throws CacheError OVERLOADED while too many invalidated entries wait for their removal */
   admit(replica: Replica, tags: number): void {
-    const pending = this.#parts.engine.invalidations(replica.partition)?.pending.length ?? 0
+    const pending = this.#parts.engine.tags.invalidations(replica.partition)?.pending.length ?? 0
     if (pending > PENDING_HIGH) this.#isHurried = true
     if (pending === 0 || pending + tags <= PENDING_MAX) return
     this.#add(replica)
@@ -83,7 +83,7 @@ export class TagSweeps {
 
   /** Whether another invalidation may be logged. If not, it removes some entries of earlier ones. */
   makeRoom(replica: Replica): boolean {
-    const pending = this.#parts.engine.invalidations(replica.partition)?.pending.length ?? 0
+    const pending = this.#parts.engine.tags.invalidations(replica.partition)?.pending.length ?? 0
     if (pending > PENDING_HIGH) this.#isHurried = true
     if (pending < PENDING_MAX) return true
     if (this.#sweep?.replica !== replica) this.#sweep = this.#oldest(replica)
@@ -93,7 +93,7 @@ export class TagSweeps {
 
   /** The sequence up to which the entries of all invalidations are removed. */
   settled(replica: Replica): number {
-    const oldest = this.#parts.engine.invalidations(replica.partition)?.pending[0]
+    const oldest = this.#parts.engine.tags.invalidations(replica.partition)?.pending[0]
     return oldest === undefined ? replica.lastSequence : oldest.sequence - 1
   }
 
@@ -104,7 +104,7 @@ export class TagSweeps {
       if (sweep.entries.length <= AT_ONCE) this.#list(sweep, AT_ONCE + 1)
     if (sweep?.tags.length === 0 && sweep.entries.length <= AT_ONCE) {
       for (const entry of sweep.entries) this.#settle(replica, entry)
-      this.#parts.engine.invalidations(replica.partition)?.settle(sweep.sequence)
+      this.#parts.engine.tags.invalidations(replica.partition)?.settle(sweep.sequence)
       if (this.settled(replica) === replica.lastSequence) return
     }
     this.#add(replica)
@@ -115,7 +115,7 @@ export class TagSweeps {
   tick(): void {
     const { engine, replicas } = this.#parts
     for (const replica of replicas.primaries)
-      if ((engine.invalidations(replica.partition)?.pending.length ?? 0) > 0) this.#add(replica)
+      if ((engine.tags.invalidations(replica.partition)?.pending.length ?? 0) > 0) this.#add(replica)
     if (this.#due.size > 0) this.#steps.wake()
   }
 
@@ -157,7 +157,7 @@ export class TagSweeps {
         else if (this.#settle(sweep.replica, entry)) left--
       }
       if (sweep.entries.length + sweep.tags.length > 0) break
-      this.#parts.engine.invalidations(sweep.replica.partition)?.settle(sweep.sequence)
+      this.#parts.engine.tags.invalidations(sweep.replica.partition)?.settle(sweep.sequence)
       this.#sweep = undefined
     }
   }
@@ -174,7 +174,7 @@ export class TagSweeps {
 
   /** The sweep for the oldest pending invalidations. */
   #oldest(replica: Replica): Sweep | undefined {
-    const pending = this.#parts.engine.invalidations(replica.partition)?.pending ?? []
+    const pending = this.#parts.engine.tags.invalidations(replica.partition)?.pending ?? []
     const sequence = pending[0]?.sequence
     if (sequence === undefined || !this.#leads(replica)) return undefined
     return {
@@ -189,7 +189,7 @@ export class TagSweeps {
   /** Lists one page of entries. @returns how many entries it has looked at */
   #list(sweep: Sweep, limit?: number): number {
     const { regionId, tag } = sweep.tags[0] as PendingInvalidation
-    const { entries, next, work } = this.#parts.engine.taggedPage(
+    const { entries, next, work } = this.#parts.engine.tags.page(
       sweep.replica.partition,
       regionId,
       tag,
@@ -209,14 +209,14 @@ export class TagSweeps {
       !replica.frozen &&
       this.#parts.replicas.get(replica.partition) === replica &&
       this.#parts.engine.isPrimary(replica.partition) &&
-      this.#parts.engine.awaitIndex(replica.partition)
+      this.#parts.engine.tags.awaitIndex(replica.partition)
     )
   }
 
   /** Removes the entry, or lets it expire at the end of its grace. @returns whether it was hidden */
   #settle(replica: Replica, entry: EntryIndex): boolean {
     const { engine, log, shipping } = this.#parts
-    const endMs = engine.invalidatedEndMs(replica.partition, entry)
+    const endMs = engine.tags.invalidatedEndMs(replica.partition, entry)
     if (endMs === undefined) return false
     const nowMs = log.timeMs(replica)
     const w = log.effect

@@ -9,14 +9,14 @@ import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 const HASHES = 2 ** 32
 
 export function hiddenIn(engine: Engine, partition: number): string {
-  const invalidations = engine.invalidations(partition)
+  const invalidations = engine.tags.invalidations(partition)
   if (invalidations === undefined) return ''
   const w = new ByteWriter(256)
   const entries: EntryIndex[] = []
   for (let hash = invalidations.pending.length > 0 ? 0 : HASHES; hash < HASHES; )
     hash = engine.collectFrom(partition, hash, entries)
   const hidden = entries.flatMap((e) => {
-    const endMs = engine.invalidatedEndMs(partition, e)
+    const endMs = engine.tags.invalidatedEndMs(partition, e)
     if (endMs === undefined) return []
     w.clear()
     engine.copyKey(e, w)

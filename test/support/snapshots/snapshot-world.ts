@@ -201,7 +201,7 @@ export class SnapshotWorld {
   /** Hides the entries of region 1 that carry the tag. */
   invalidate(partition: number, tag: string): void {
     const timeMs = this.time.wallMs()
-    this.engine.invalidate(
+    this.engine.tags.invalidate(
       partition,
       { regionId: 1, tag: Buffer.from(tag), sequence: this.next(partition), timeMs, graceMaxMs: 0 },
       0,

@@ -145,7 +145,7 @@ describe('a restore', () => {
     expect(graceful.map(({ entry }) => [keyOf(entry), entry.expiresAtMs, entry.graceMs])).toEqual([
       ['key-2', endMs, 60_000],
     ])
-    const hidden = [...snapshots.engine.tagged(0, 1, Buffer.from('one'))]
+    const hidden = [...snapshots.engine.tags.find(0, 1, Buffer.from('one'))]
     const restored = new Set(target.written.map(({ entry }) => keyOf(entry)))
     expect(hidden.length).toBeGreaterThan(3)
     expect(restored.size).toBeGreaterThan(30)

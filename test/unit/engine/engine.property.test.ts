@@ -209,7 +209,7 @@ class Run {
       entry.number = this.engine.put(draft)
     } catch (error) {
       if (!(error instanceof CacheError && error.code === 'OVERLOADED')) throw error
-      draft.large?.discard()
+      draft.large?.release()
       this.refused++
       if (this.refused % 500 === 1) auditEngine(this.engine, this.model)
       return
@@ -356,7 +356,7 @@ class Run {
     const gone = this.model
       .ofPartition(partition)
       .filter((entry) => entry.regionId === regionId && entry.key.toString('latin1').startsWith(prefix))
-    assert.equal(this.engine.clearRegion(partition, regionId, bytes, 1, bytes.length - 1), gone.length)
+    assert.equal(this.engine.clears.atOnce(partition, regionId, bytes, 1, bytes.length - 1), gone.length)
     for (const entry of gone) this.model.remove(entry)
   }
 

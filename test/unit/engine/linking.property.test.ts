@@ -63,8 +63,9 @@ class World {
       )
       .map(([e]) => e)
     const hash = engine.hashTag(regionId, tagOf(tag), 0, tagOf(tag).length)
-    if (expected.length > 0) assert.ok(engine.mayBeTagged(partition, hash), 'the filter has the tag')
-    if (isListed) assert.deepEqual(new Set(engine.tagged(partition, regionId, tagOf(tag))), new Set(expected))
+    if (expected.length > 0) assert.ok(engine.tags.mayHave(partition, hash), 'the filter has the tag')
+    if (isListed)
+      assert.deepEqual(new Set(engine.tags.find(partition, regionId, tagOf(tag))), new Set(expected))
   }
 }
 
@@ -99,7 +100,7 @@ describe.each(EVICTION_POLICIES)('with %s, while roles change', (policy) => {
             partition,
             REGION,
             someTag(),
-            engine.isPrimary(partition) && engine.awaitIndex(partition),
+            engine.isPrimary(partition) && engine.tags.awaitIndex(partition),
           )
         else if (draw < 150) {
           world.nowMs += below(10)
@@ -169,7 +170,7 @@ describe('a large partition', () => {
     const before = memory.held('engine')
     while (engine.maintain(1000));
     const passed = Array.from({ length: 10_000 }, (_, i) => tagOf(-1 - i)).filter((tag) =>
-      engine.mayBeTagged(0, engine.hashTag(REGION, tag, 0, tag.length)),
+      engine.tags.mayHave(0, engine.hashTag(REGION, tag, 0, tag.length)),
     )
     expect(passed.length).toBeLessThan(300)
     expect((memory.held('engine') - before) / KEYS).toBeLessThan(2.6)
@@ -184,7 +185,7 @@ describe('a large partition', () => {
     world.put(3, -1, 0)
     while (engine.maintain(1000));
     const tag = tagOf(-1)
-    expect(engine.mayBeTagged(0, engine.hashTag(REGION, tag, 0, tag.length))).toBe(true)
+    expect(engine.tags.mayHave(0, engine.hashTag(REGION, tag, 0, tag.length))).toBe(true)
   })
 
   it('is discarded in slices, while its number is in use again', () => {

@@ -128,7 +128,7 @@ class Run {
 
   invalidate(): void {
     const partition = this.pick(PARTITIONS)
-    const pending = this.engine.invalidations(partition)?.pending.length ?? 0
+    const pending = this.engine.tags.invalidations(partition)?.pending.length ?? 0
     if (pending > 20) return
     const one = {
       regionId: this.pick(REGIONS),
@@ -137,7 +137,7 @@ class Run {
       graceMaxMs: this.below(2) * this.below(400),
     }
     const tag = this.below(3) === 0 ? `rare${this.below(RARE_TAGS)}` : `t${this.below(TAGS)}`
-    this.engine.invalidate(partition, { ...one, tag: bytesOf(tag) }, this.settledUpTo(partition))
+    this.engine.tags.invalidate(partition, { ...one, tag: bytesOf(tag) }, this.settledUpTo(partition))
     this.invalidations.push({ ...one, partition, tag })
     this.invalidated++
     const id = `${partition}/${one.regionId}/${tag}`
@@ -152,10 +152,10 @@ class Run {
   /** Removes what the oldest invalidation hides, as the primary does. */
   settle(): void {
     const partition = this.pick(PARTITIONS)
-    const oldest = this.engine.invalidations(partition)?.pending[0]
+    const oldest = this.engine.tags.invalidations(partition)?.pending[0]
     if (oldest === undefined || !this.engine.isPrimary(partition)) return
-    for (const e of this.engine.tagged(partition, oldest.regionId, oldest.tag)) {
-      const endMs = this.engine.invalidatedEndMs(partition, e)
+    for (const e of this.engine.tags.find(partition, oldest.regionId, oldest.tag)) {
+      const endMs = this.engine.tags.invalidatedEndMs(partition, e)
       const [id, entry] = [...this.entries].find(([, { number }]) => number === e) ?? []
       assert.ok(id !== undefined && entry !== undefined, 'an entry of the model')
       assert.equal(endMs, this.hiddenEndMs(entry), 'the end of a hidden entry')
@@ -173,18 +173,18 @@ class Run {
     this.invalidations = this.invalidations.filter(
       (one) => one.partition !== partition || one.sequence > oldest.sequence,
     )
-    this.engine.invalidations(partition)?.settle(oldest.sequence)
+    this.engine.tags.invalidations(partition)?.settle(oldest.sequence)
   }
 
   /** The invalidations travel to another node with the data. */
   copy(): void {
     const partition = this.pick(PARTITIONS)
     const w = new ByteWriter(64)
-    const invalidations = this.engine.invalidations(partition)
+    const invalidations = this.engine.tags.invalidations(partition)
     if (invalidations === undefined) return
     invalidations.write(w)
     const r = new ByteReader(w.toBytes())
-    this.engine.setInvalidations(partition, TagInvalidations.read(r))
+    this.engine.tags.setInvalidations(partition, TagInvalidations.read(r))
     assert.equal(r.remaining, 0)
   }
 
@@ -227,7 +227,7 @@ class Run {
         const bytes = bytesOf(tag)
         if (isInvalidated)
           assert.ok(
-            this.engine.isInvalidated(number, isStaleAccepted, bytes, 0, bytes.length, this.nowMs),
+            this.engine.tags.isInvalidated(number, isStaleAccepted, bytes, 0, bytes.length, this.nowMs),
             'a further tag',
           )
       }
@@ -239,7 +239,7 @@ class Run {
         const expected = [...this.entries.values()]
           .filter((one) => one.partition === partition && one.regionId === regionId && one.tags.includes(tag))
           .map(({ number }) => number)
-        const found = this.engine.tagged(partition, regionId, bytesOf(tag))
+        const found = this.engine.tags.find(partition, regionId, bytesOf(tag))
         assert.deepEqual(found.toSorted(), expected.toSorted(), `entries of ${tag}`)
       }
     }
@@ -272,14 +272,14 @@ describe('tags', () => {
       const tag = i === 0 ? old : bytesOf(`rare${i}`)
       const { partition, regionId } = entry
       const sequence = ++run.sequence
-      run.engine.invalidate(
+      run.engine.tags.invalidate(
         partition,
         { regionId, tag, sequence, timeMs: run.nowMs, graceMaxMs: 0 },
         sequence - 1,
       )
     }
-    assert.ok(run.engine.isInvalidated(entry.number, false, old, 0, old.length, run.nowMs))
-    assert.ok((run.engine.invalidations(entry.partition)?.bytes ?? 0) <= 2 * 1024 * 4 * 8)
+    assert.ok(run.engine.tags.isInvalidated(entry.number, false, old, 0, old.length, run.nowMs))
+    assert.ok((run.engine.tags.invalidations(entry.partition)?.bytes ?? 0) <= 2 * 1024 * 4 * 8)
   })
 
   it('cost nothing where none are used', () => {
@@ -289,7 +289,7 @@ describe('tags', () => {
     Object.assign(draft, { partition: 0, regionId: 1, key, keyEnd: 1, versionEpoch: 1, versionSequence: 1 })
     draft.hash = run.engine.hashKey(1, key, 0, 1)
     assert.notEqual(run.engine.put(draft), NO_ENTRY)
-    assert.equal(run.engine.invalidations(0), undefined)
-    assert.deepEqual(run.engine.tagged(0, 1, bytesOf('t')), [])
+    assert.equal(run.engine.tags.invalidations(0), undefined)
+    assert.deepEqual(run.engine.tags.find(0, 1, bytesOf('t')), [])
   })
 })

@@ -140,9 +140,9 @@ function filledEngine(format: 1 | 2 | 5 | 6 = 1): Engine {
     }
     put('graceful', { codec: 3, versionSequence: 299, ...graceful }, Buffer.from('stale later'))
     const tag = Buffer.from('news')
-    engine.invalidate(3, { regionId: 1, tag, sequence: 300, timeMs: AT_MS, graceMaxMs: 1000 }, 0)
+    engine.tags.invalidate(3, { regionId: 1, tag, sequence: 300, timeMs: AT_MS, graceMaxMs: 1000 }, 0)
   }
-  if (format === 6) engine.beginClear(3, { regionId: 1, prefix: Buffer.from('pl'), sequence: 302 })
+  if (format === 6) engine.clears.begin(3, { regionId: 1, prefix: Buffer.from('pl'), sequence: 302 })
   put('large', { codec: 0, versionSequence: 302 }, new Uint8Array(LARGE_BYTES).fill(7))
   return engine
 }
@@ -209,10 +209,10 @@ export async function readSnapshot(
   const engine = filledEngine(format)
   if (format === 2) {
     // A hidden entry ends with what is left of its grace period.
-    const [hidden = 0] = engine.tagged(3, 1, Buffer.from('news')).filter((e) => engine.graceMs(e) > 0)
+    const [hidden = 0] = engine.tags.find(3, 1, Buffer.from('news')).filter((e) => engine.graceMs(e) > 0)
     engine.setExpiry(hidden, AT_MS + 1000, 2, 299)
   }
-  for (const clear of [...engine.clears(3)]) engine.removeCleared(3, clear, 0, HASH_END)
+  for (const clear of [...engine.clears.pending(3)]) engine.clears.remove(3, clear, 0, HASH_END)
   return { found: await bench.read(store, listed?.id ?? ''), written: contentOf(engine, 3) }
 }
 

@@ -26,7 +26,7 @@ it('has room for all terms, and takes a new turn when its time is over, before i
 it('leaves out the entries that a clear hides', async () => {
   const { world, library } = await newWorld()
   const clear = { regionId: 1, prefix: new Uint8Array(0), sequence: world.next(0) }
-  const hidden = world.engine.beginClear(0, clear)
+  const hidden = world.engine.clears.begin(0, clear)
   const { id } = await world.create(library)
   const { read } = await world.read(library, id, 0, { nowMs: 2 })
   expect(hidden).toBeGreaterThan(0)

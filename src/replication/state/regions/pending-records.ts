@@ -36,5 +36,5 @@ export function recordsOf(
   state: RecordState,
   limit?: number,
 ): EntryIndex[] {
-  return engine.tagged(partition, pendingRegionOf(regionId), STATE_TAGS[state], limit)
+  return engine.tags.find(partition, pendingRegionOf(regionId), STATE_TAGS[state], limit)
 }

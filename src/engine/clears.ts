@@ -1,0 +1,124 @@
+/**
+ * Removes the entries of a region whose keys have a prefix, in one partition. A small clear is done at once. A large one
+ * hides its entries when it begins, and the primary then finds and removes them range by range.
+ */
+
+import type { RoleTags } from '../kernel/role-tags.ts'
+import type { Catalog } from './catalog.ts'
+import type { EntryReader } from './entry-reader.ts'
+import type { EntryIndex } from './entry-table.ts'
+import type { EntryWriter } from './entry-writer.ts'
+import { HASH_END, type KeyIndex } from './key-index.ts'
+import { type PendingClear, TagInvalidations } from './tag-invalidations.ts'
+
+const NOTHING = new Uint8Array(0)
+const NO_CLEARS: readonly PendingClear[] = []
+
+export class Clears {
+  readonly #entries: EntryReader
+  readonly #writer: EntryWriter
+  readonly #catalog: Catalog
+  readonly #index: KeyIndex
+
+  constructor(entries: EntryReader, writer: EntryWriter, catalog: Catalog, index: KeyIndex) {
+    this.#entries = entries
+    this.#writer = writer
+    this.#catalog = catalog
+    this.#index = index
+  }
+
+  /** Whether a caller with these roles may remove every entry whose key has the prefix. */
+  admits(
+    partition: number,
+    regionId: number,
+    prefix: Uint8Array,
+    start: number,
+    end: number,
+    roles: RoleTags,
+  ): boolean {
+    const entries = this.#entries
+    if (roles === undefined || !entries.hasReserved) return true
+    return this.#matching(partition, regionId, prefix, start, end).every(
+      (e) => entries.admits(e, roles) || entries.isCleared(e),
+    )
+  }
+
+  /** Removes all entries whose keys have the prefix. @returns how many */
+  atOnce(partition: number, regionId: number, prefix: Uint8Array = NOTHING): number {
+    const matching = this.#matching(partition, regionId, prefix, 0, prefix.length)
+    for (const e of matching) this.#writer.remove(e)
+    return matching.length
+  }
+
+  /**
+   * Hides the entries of the clear until `remove` has removed them.
+   * @returns how many; 0 if only a search can tell
+   */
+  begin(partition: number, clear: PendingClear): number {
+    const p = this.#catalog.partition(partition)
+    this.#catalog.mayBeStale = true
+    p.invalidations ??= new TagInvalidations()
+    const { clears } = p.invalidations
+    const isAll = clear.prefix.length === 0 && clears.every(({ regionId }) => regionId !== clear.regionId)
+    clears.push(clear)
+    return isAll ? this.#catalog.region(clear.regionId).storedEntries(p.slot) : 0
+  }
+  /** The clears whose entries are not all removed, oldest first. */
+  pending(partition: number): readonly PendingClear[] {
+    return this.#catalog.partition(partition).invalidations?.clears ?? NO_CLEARS
+  }
+
+  /**
+   * Looks at about `entriesMax` entries, from `hash` on.
+   * @returns the range of hashes that has those of the clear among them; it is empty if there are none
+   */
+  find(
+    partition: number,
+    clear: PendingClear,
+    hash: number,
+    entriesMax: number,
+  ): { readonly fromHash: number; readonly nextHash: number; readonly work: number } {
+    const p = this.#catalog.partition(partition)
+    if (!this.#catalog.findRegion(clear.regionId)?.storedEntries(p.slot))
+      return { fromHash: HASH_END, nextHash: HASH_END, work: 1 }
+    const entries: EntryIndex[] = []
+    const { nextHash, work } = this.#index.collectSlice(p.directory, hash, entriesMax, entries)
+    return {
+      fromHash: entries.some((e) => this.#entries.isClearedBy(e, clear)) ? hash : nextHash,
+      nextHash,
+      work,
+    }
+  }
+
+  /**
+   * Removes the entries of the clear from `fromHash` to below `nextHash`. With HASH_END the oldest clear is over.
+   * @returns how many
+   */
+  remove(partition: number, clear: PendingClear, fromHash: number, nextHash: number): number {
+    const p = this.#catalog.partition(partition)
+    const entries: EntryIndex[] = []
+    for (let hash = fromHash; hash < nextHash; ) hash = this.#index.collectFrom(p.directory, hash, entries)
+    const cleared = entries.filter(
+      (e) => this.#entries.hash(e) >>> 0 < nextHash && this.#entries.isClearedBy(e, clear),
+    )
+    for (const e of cleared) this.#writer.remove(e)
+    if (nextHash === HASH_END) p.invalidations?.clears.shift()
+    return cleared.length
+  }
+
+  #matching(
+    partition: number,
+    regionId: number,
+    prefix: Uint8Array,
+    start: number,
+    end: number,
+  ): EntryIndex[] {
+    const region = this.#catalog.region(regionId)
+    const p = this.#catalog.partition(partition)
+    const entries: EntryIndex[] = region.isPinned ? [...region.pinned(p.slot)] : []
+    if (!region.isPinned && region.storedEntries(p.slot) > 0) this.#index.collect(p.directory, entries)
+    return entries.filter(
+      (e) => this.#catalog.regionOf(e) === region && this.#entries.hasPrefix(e, prefix, start, end),
+    )
+  }
+}

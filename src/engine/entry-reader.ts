@@ -1,0 +1,317 @@
+/**
+ * What can be read of an entry, given its number: the fields of its record and its columns, and whether it is visible.
+ * Nothing here changes an entry. `Engine` extends it, so that a read is one call on one object.
+ */
+
+import type { ByteWriter } from '../kernel/bytes.ts'
+import type { RoleTags } from '../kernel/role-tags.ts'
+import type { Catalog } from './catalog.ts'
+import type { EntryIndex, EntryTable } from './entry-table.ts'
+import type { EntryTags } from './entry-tags.ts'
+import { Freshness } from './freshness.ts'
+import type { LargeValue, LargeValues } from './large-value.ts'
+import type { MemoryLog } from './memory-log.ts'
+import type { Partition } from './partition.ts'
+import {
+  FLAG_LARGE,
+  graceOf,
+  KEY_MASK,
+  KEY_SHIFT,
+  keyStart,
+  largeIndexOf,
+  RECORD_CODEC,
+  RECORD_CREATED,
+  RECORD_EPOCH,
+  RECORD_HIGHS,
+  RECORD_LENGTHS,
+  RECORD_SEQUENCE,
+  RECORD_SLOTS,
+  recordWords,
+  sameBytes,
+  TWO_32,
+  tagCountOf,
+  tagsStart,
+  VALUE_MASK,
+  valueStart,
+} from './record.ts'
+import { isClearedBy, type PendingClear } from './tag-invalidations.ts'
+
+/** Memory of an entry besides its record: its row and its share of the index. Counts towards budgets. */
+const ENTRY_OVERHEAD_BYTES = 24
+/** Shown times are shifted by multiples of this. Otherwise those of an entry would differ from one read to the next. */
+const SHOWN_STEP_MS = 100
+
+/** Where entries are stored. */
+export interface EntryStorage {
+  readonly table: EntryTable
+  readonly log: MemoryLog
+  readonly catalog: Catalog
+  readonly largeValues: LargeValues
+  readonly entryTags: EntryTags
+}
+
+export class EntryReader {
+  readonly table: EntryTable
+  readonly log: MemoryLog
+  protected readonly catalog: Catalog
+  protected readonly largeValues: LargeValues
+  protected readonly entryTags: EntryTags
+  /** Wall-clock time minus monotonic time. NaN: not known yet. */
+  #wallOffsetMs: number = Number.NaN
+
+  constructor(storage: EntryStorage) {
+    this.table = storage.table
+    this.log = storage.log
+    this.catalog = storage.catalog
+    this.largeValues = storage.largeValues
+    this.entryTags = storage.entryTags
+  }
+
+  /** Sets the wall clock for `shownMs`. To be called regularly, since the wall clock may jump. */
+  setWallClock(wallMs: number, monotonicMs: number): void {
+    this.#wallOffsetMs = wallMs - monotonicMs
+  }
+
+  /** Converts a time of the entry to the wall clock of this node, accurate to 50 ms. 0 stays 0. */
+  shownMs(e: EntryIndex, timeMs: number): number {
+    if (timeMs === 0 || Number.isNaN(this.#wallOffsetMs)) return timeMs
+    const { clock } = this.catalog.partitionOf(e)
+    const steps = Math.round((this.#wallOffsetMs - clock.offsetMs) / SHOWN_STEP_MS)
+    return Math.max(1, timeMs + steps * SHOWN_STEP_MS)
+  }
+
+  /** What time, clears and invalidated tags have made of the entry. */
+  freshness(e: EntryIndex, nowMs: number): Freshness {
+    const expiresAtMs = this.table.expiresAtMs(e)
+    if (expiresAtMs !== 0 && expiresAtMs <= nowMs) return Freshness.gone
+    if (!this.catalog.mayBeStale) return Freshness.fresh
+    const location = this.table.location(e)
+    const words = this.log.wordsAt(location)
+    const at = this.log.wordOf(location)
+    const graceMs = graceOf(words, at)
+    const { invalidations } = this.catalog.partitions[
+      (words[at + RECORD_SLOTS] as number) >>> 16
+    ] as Partition
+    if (invalidations !== undefined) {
+      for (const clear of invalidations.clears) if (this.isClearedBy(e, clear)) return Freshness.gone
+      if (invalidations.pending.length > 0 && tagCountOf(words, at) > 0) {
+        const endMs = this.entryTags.endMs(e, invalidations.pending, graceMs)
+        if (endMs !== undefined) return endMs <= nowMs ? Freshness.gone : Freshness.stale
+      }
+    }
+    return graceMs > 0 && expiresAtMs !== 0 && expiresAtMs - graceMs <= nowMs
+      ? Freshness.stale
+      : Freshness.fresh
+  }
+
+  isFresh(e: EntryIndex, nowMs: number): boolean {
+    return this.freshness(e, nowMs) === Freshness.fresh
+  }
+
+  /** Whether a pending clear hides the entry. */
+  isCleared(e: EntryIndex): boolean {
+    return (
+      this.catalog.partitionOf(e).invalidations?.clears.some((clear) => this.isClearedBy(e, clear)) === true
+    )
+  }
+
+  /** Whether any entry was ever reserved for some roles. */
+  get hasReserved(): boolean {
+    return this.entryTags.hasReserved
+  }
+
+  /** Whether a caller with these roles may see and change the entry. */
+  admits(e: EntryIndex, roles: RoleTags): boolean {
+    if (roles === undefined || !this.entryTags.hasReserved) return true
+    const location = this.table.location(e)
+    const words = this.log.wordsAt(location)
+    const at = this.log.wordOf(location)
+    return tagCountOf(words, at) === 0 || this.entryTags.admits(words, at, this.log.bytesAt(location), roles)
+  }
+
+  codec(e: EntryIndex): number {
+    return this.log.field(e, RECORD_CODEC) & 0xff
+  }
+
+  valueBytes(e: EntryIndex): number {
+    const lengths = this.log.field(e, RECORD_LENGTHS)
+    return lengths & FLAG_LARGE ? this.#largeOf(e).totalBytes : lengths & VALUE_MASK
+  }
+
+  /** The value, if it is a large one. Retain it to continue reading after the entry changes. */
+  largeValue(e: EntryIndex): LargeValue | undefined {
+    return this.log.field(e, RECORD_LENGTHS) & FLAG_LARGE ? this.#largeOf(e) : undefined
+  }
+
+  /** Appends the value, large or not. */
+  copyValue(e: EntryIndex, writer: ByteWriter): void {
+    const location = this.table.location(e)
+    const words = this.log.wordsAt(location)
+    const at = this.log.wordOf(location)
+    const lengths = words[at + RECORD_LENGTHS] as number
+    if (lengths & FLAG_LARGE) {
+      this.#largeOf(e).copy(writer)
+      return
+    }
+    const start = valueStart(words, at)
+    writer.raw(this.log.bytesAt(location), start, start + (lengths & VALUE_MASK))
+  }
+
+  compareValue(e: EntryIndex, bytes: Uint8Array, start: number, end: number): boolean {
+    const location = this.table.location(e)
+    const words = this.log.wordsAt(location)
+    const at = this.log.wordOf(location)
+    const lengths = words[at + RECORD_LENGTHS] as number
+    if (lengths & FLAG_LARGE) return this.#largeOf(e).equals(bytes, start, end)
+    if ((lengths & VALUE_MASK) !== end - start) return false
+    return sameBytes(this.log.bytesAt(location), valueStart(words, at), bytes, start, end - start)
+  }
+
+  versionEpoch(e: EntryIndex): number {
+    return this.log.field(e, RECORD_EPOCH)
+  }
+
+  versionSequence(e: EntryIndex): number {
+    return this.log.field(e, RECORD_SEQUENCE) + (this.log.field(e, RECORD_HIGHS) & 0xffff) * TWO_32
+  }
+
+  /** Epoch of the version that the entry had when its value was written. */
+  valueEpoch(e: EntryIndex): number {
+    return this.table.valueEpoch(e) || this.versionEpoch(e)
+  }
+
+  valueSequence(e: EntryIndex): number {
+    return this.table.valueEpoch(e) === 0 ? this.versionSequence(e) : this.table.valueSequence(e)
+  }
+
+  /** Whether the expiry changed since the value was written. */
+  hasOlderValue(e: EntryIndex): boolean {
+    return this.table.valueEpoch(e) !== 0
+  }
+
+  createdAtMs(e: EntryIndex): number {
+    return this.log.field(e, RECORD_CREATED) + (this.log.field(e, RECORD_HIGHS) >>> 16) * TWO_32
+  }
+
+  /** The highest mark that its primary knew when the value was written (tag-marks.ts). */
+  stamp(e: EntryIndex): number {
+    return this.table.stamp(e)
+  }
+
+  /** 0: never. */
+  expiresAtMs(e: EntryIndex): number {
+    return this.table.expiresAtMs(e)
+  }
+
+  /** The last part of the entry's life, in which it is stale. 0: none. */
+  graceMs(e: EntryIndex): number {
+    const location = this.table.location(e)
+    return graceOf(this.log.wordsAt(location), this.log.wordOf(location))
+  }
+
+  regionId(e: EntryIndex): number {
+    return this.catalog.regionOf(e).id
+  }
+
+  /** The cluster-wide number. */
+  partition(e: EntryIndex): number {
+    return this.catalog.partitionOf(e).number
+  }
+
+  hash(e: EntryIndex): number {
+    return this.table.hash(e)
+  }
+
+  keyBytes(e: EntryIndex): number {
+    return (this.log.field(e, RECORD_LENGTHS) >>> KEY_SHIFT) & KEY_MASK
+  }
+
+  copyKey(e: EntryIndex, writer: ByteWriter): void {
+    const location = this.table.location(e)
+    const at = this.log.wordOf(location)
+    const lengths = this.log.wordsAt(location)[at + RECORD_LENGTHS] as number
+    const start = keyStart(at, lengths)
+    writer.raw(this.log.bytesAt(location), start, start + ((lengths >>> KEY_SHIFT) & KEY_MASK))
+  }
+
+  tagCount(e: EntryIndex): number {
+    return (this.log.field(e, RECORD_CODEC) >>> 8) & 0xff
+  }
+
+  tagsBytes(e: EntryIndex): number {
+    return this.log.field(e, RECORD_CODEC) >>> 16
+  }
+
+  /** How many of the tags are roles that the entry is reserved for. They come first. */
+  roleCount(e: EntryIndex): number {
+    if (!this.entryTags.hasReserved) return 0
+    const location = this.table.location(e)
+    return this.entryTags.roles(
+      this.log.wordsAt(location),
+      this.log.wordOf(location),
+      this.log.bytesAt(location),
+    ).count
+  }
+
+  /** Appends the tags as they were given, without the roles. */
+  copyShownTags(e: EntryIndex, writer: ByteWriter): void {
+    if (!this.entryTags.hasReserved) {
+      this.copyTags(e, writer)
+      return
+    }
+    const location = this.table.location(e)
+    const bytes = this.log.bytesAt(location)
+    const { start, end } = this.entryTags.roles(this.log.wordsAt(location), this.log.wordOf(location), bytes)
+    writer.raw(bytes, start, end)
+  }
+
+  /** Appends the tags as they were given. */
+  copyTags(e: EntryIndex, writer: ByteWriter): void {
+    const location = this.table.location(e)
+    const words = this.log.wordsAt(location)
+    const at = this.log.wordOf(location)
+    writer.raw(this.log.bytesAt(location), tagsStart(words, at), valueStart(words, at))
+  }
+
+  carries(e: EntryIndex, tag: Uint8Array): boolean {
+    return this.entryTags.carries(e, this.regionId(e), tag)
+  }
+
+  /** What the entry counts towards budgets: record, columns and blocks. */
+  entryBytes(e: EntryIndex): number {
+    const location = this.table.location(e)
+    const words = this.log.wordsAt(location)
+    const at = this.log.wordOf(location)
+    return recordCost(this.largeValues, words, at)
+  }
+
+  /** Whether this clear hides the entry. */
+  isClearedBy(e: EntryIndex, clear: PendingClear): boolean {
+    const location = this.table.location(e)
+    const at = this.log.wordOf(location)
+    const lengths = this.log.wordsAt(location)[at + RECORD_LENGTHS] as number
+    const start = keyStart(at, lengths)
+    const end = start + ((lengths >>> KEY_SHIFT) & KEY_MASK)
+    return isClearedBy(clear, this.regionId(e), this.valueSequence(e), this.log.bytesAt(location), start, end)
+  }
+
+  hasPrefix(e: EntryIndex, prefix: Uint8Array, start: number, end: number): boolean {
+    const location = this.table.location(e)
+    const at = this.log.wordOf(location)
+    const lengths = this.log.wordsAt(location)[at + RECORD_LENGTHS] as number
+    if (((lengths >>> KEY_SHIFT) & KEY_MASK) < end - start) return false
+    return sameBytes(this.log.bytesAt(location), keyStart(at, lengths), prefix, start, end - start)
+  }
+
+  #largeOf(e: EntryIndex): LargeValue {
+    const location = this.table.location(e)
+    return this.largeValues.at(largeIndexOf(this.log.wordsAt(location), this.log.wordOf(location)))
+  }
+}
+
+/** What the record at `at` counts towards budgets. */
+export function recordCost(largeValues: LargeValues, words: Uint32Array, at: number): number {
+  const cost = recordWords(words, at) * 4 + ENTRY_OVERHEAD_BYTES
+  if (!((words[at + RECORD_LENGTHS] as number) & FLAG_LARGE)) return cost
+  return cost + largeValues.at(largeIndexOf(words, at)).heldBytes
+}

@@ -1,0 +1,258 @@
+/**
+ * Stores, changes and removes entries, and keeps in step all that depends on them: the index, the digest, the sizes of
+ * partitions and regions, the eviction order, the timing wheel and the tags.
+ *
+ * Memory is reserved before anything changes, so a call that throws has changed nothing.
+ */
+
+import type { Catalog } from './catalog.ts'
+import { toggleDigest } from './digest.ts'
+import type { EntryDraft } from './entry-draft.ts'
+import { type EntryReader, type EntryStorage, recordCost } from './entry-reader.ts'
+import { type EntryIndex, type EntryTable, NIL } from './entry-table.ts'
+import { beginsWithRole, type EntryTags } from './entry-tags.ts'
+import { invariant } from './invariant.ts'
+import type { KeyIndex } from './key-index.ts'
+import { INLINE_VALUE_BYTES_MAX, type LargeValues } from './large-value.ts'
+import type { Linker } from './linker.ts'
+import type { MemoryLog } from './memory-log.ts'
+import type { Partition } from './partition.ts'
+import type { PartitionTags } from './partition-tags.ts'
+import {
+  FLAG_LARGE,
+  KEY_MASK,
+  largeIndexOf,
+  RECORD_ENTRY,
+  RECORD_EPOCH,
+  RECORD_HIGHS,
+  RECORD_LENGTHS,
+  RECORD_SEQUENCE,
+  RECORD_SLOTS,
+  recordWords,
+  TWO_32,
+  tagCountOf,
+  wordsFor,
+  writeRecord,
+} from './record.ts'
+import type { Region } from './region.ts'
+import type { TagMarks } from './tag-marks.ts'
+import { EXPIRY_MS_MAX, type TimingWheel } from './timing-wheel.ts'
+
+const KEY_BYTES_MAX = KEY_MASK
+
+/** Why an entry is removed. Only used for statistics. */
+export const RemovalReason = { deleted: 0, evicted: 1, expired: 2 } as const
+export type RemovalReason = (typeof RemovalReason)[keyof typeof RemovalReason]
+
+export interface EntryWriterParts extends EntryStorage {
+  readonly reader: EntryReader
+  readonly index: KeyIndex
+  readonly wheel: TimingWheel
+  readonly linker: Linker
+  readonly marks: TagMarks
+  readonly tags: PartitionTags
+}
+
+export class EntryWriter {
+  /** The bytes of all entries, counted as for budgets. */
+  entriesBytes = 0
+  readonly #table: EntryTable
+  readonly #log: MemoryLog
+  readonly #catalog: Catalog
+  readonly #largeValues: LargeValues
+  readonly #entryTags: EntryTags
+  readonly #reader: EntryReader
+  readonly #index: KeyIndex
+  readonly #wheel: TimingWheel
+  readonly #linker: Linker
+  readonly #marks: TagMarks
+  readonly #tags: PartitionTags
+
+  constructor(parts: EntryWriterParts) {
+    this.#table = parts.table
+    this.#log = parts.log
+    this.#catalog = parts.catalog
+    this.#largeValues = parts.largeValues
+    this.#entryTags = parts.entryTags
+    this.#reader = parts.reader
+    this.#index = parts.index
+    this.#wheel = parts.wheel
+    this.#linker = parts.linker
+    this.#marks = parts.marks
+    this.#tags = parts.tags
+  }
+
+  put(draft: EntryDraft): EntryIndex {
+    const region = this.#catalog.region(draft.regionId)
+    const p = this.#catalog.partition(draft.partition)
+    const { hash, large } = draft
+    const keyBytes = draft.keyEnd - draft.keyStart
+    const tagsBytes = draft.tagsEnd - draft.tagsStart
+    const valueBytes = large === undefined ? draft.valueEnd - draft.valueStart : 4
+    invariant(keyBytes > 0 && keyBytes <= KEY_BYTES_MAX, 'a key of this length can not be stored')
+    invariant(
+      valueBytes >= 0 && valueBytes <= INLINE_VALUE_BYTES_MAX,
+      'a large value was given as a small one',
+    )
+    invariant(large === undefined || large.complete, 'an incomplete large value')
+    invariant(tagsBytes >= 0 && tagsBytes <= 0xffff && draft.tagCount <= 0xff, 'too many tags')
+    invariant(draft.expiresAtMs >= 0 && draft.expiresAtMs <= EXPIRY_MS_MAX, 'an expiry out of range')
+    if (draft.graceMs !== 0) this.#catalog.mayBeStale = true
+    if (draft.tagCount > 0 && !this.#entryTags.hasReserved)
+      this.#entryTags.hasReserved = beginsWithRole(draft.tags, draft.tagsStart)
+    const words = wordsFor(draft.graceMs !== 0, keyBytes, tagsBytes, valueBytes)
+
+    let e = this.#index.find(p.directory, hash, region.slot, draft.key, draft.keyStart, draft.keyEnd)
+    this.#log.prepare(words)
+    if (e === NIL) {
+      this.#table.reserve()
+      this.#index.reserve(p.directory, hash)
+      if (draft.expiresAtMs !== 0) this.#table.reserveExpiry(this.#table.nextEntry)
+      if (draft.valueEpoch !== 0) this.#table.reserveValueVersion(this.#table.nextEntry)
+      if (draft.stamp !== 0) this.#table.reserveStamp(this.#table.nextEntry)
+      large?.retain()
+      e = this.#table.add(hash, this.#log.append(words))
+      this.#index.add(p.directory, hash, e)
+      p.entries++
+      if (region.isPinned) region.pinned(p.slot).append(e)
+    } else {
+      if (draft.expiresAtMs !== 0) this.#table.reserveExpiry(e)
+      if (draft.valueEpoch !== 0) this.#table.reserveValueVersion(e)
+      if (draft.stamp !== 0) this.#table.reserveStamp(e)
+      // Before the old value is released, since it may be the same.
+      large?.retain()
+      this.#replace(p, region, e, words)
+    }
+    const location = this.#table.location(e)
+    const record = this.#log.wordsAt(location)
+    const at = this.#log.wordOf(location)
+    const largeIndex = large === undefined ? 0 : this.#largeValues.store(large)
+    writeRecord(draft, record, this.#log.bytesAt(location), at, e, region.slot | (p.slot << 16), largeIndex)
+    const cost = recordCost(this.#largeValues, record, at)
+    toggle(p, hash, record, at)
+    this.#count(p, region, cost)
+    this.#table.setExpiresAtMs(e, draft.expiresAtMs)
+    this.#table.setValueVersion(e, draft.valueEpoch, draft.valueSequence)
+    this.#table.setStamp(e, draft.stamp)
+    this.#marks.stamped(draft.stamp)
+    if (p.primary) {
+      this.#link(region, e, cost)
+      if (region.entryBytesMax > 0 && keyBytes + (large?.totalBytes ?? valueBytes) > region.entryBytesMax)
+        region.refuse(e)
+    }
+    if (draft.tagCount > 0 && this.#entryTags.add(p, e).isFull) this.#tags.renewSoon(p)
+    this.#log.pay(words)
+    return e
+  }
+
+  setExpiry(
+    e: EntryIndex,
+    expiresAtMs: number,
+    versionEpoch: number,
+    versionSequence: number,
+    keepsValueVersion: boolean,
+  ): void {
+    invariant(expiresAtMs >= 0 && expiresAtMs <= EXPIRY_MS_MAX, 'an expiry out of range')
+    if (expiresAtMs !== 0) this.#table.reserveExpiry(e)
+    if (keepsValueVersion && this.#table.valueEpoch(e) === 0) {
+      this.#table.reserveValueVersion(e)
+      this.#table.setValueVersion(e, this.#reader.versionEpoch(e), this.#reader.versionSequence(e))
+    }
+    const location = this.#table.location(e)
+    const words = this.#log.wordsAt(location)
+    const at = this.#log.wordOf(location)
+    const p = this.#catalog.partitions[(words[at + RECORD_SLOTS] as number) >>> 16] as Partition
+    const hash = this.#table.hash(e)
+    toggle(p, hash, words, at)
+    words[at + RECORD_EPOCH] = versionEpoch
+    words[at + RECORD_SEQUENCE] = versionSequence
+    words[at + RECORD_HIGHS] =
+      ((words[at + RECORD_HIGHS] as number) & 0xffff_0000) | Math.floor(versionSequence / TWO_32)
+    toggle(p, hash, words, at)
+    this.#wheel.cancel(e)
+    this.#table.setExpiresAtMs(e, expiresAtMs)
+    if (p.primary && expiresAtMs !== 0) this.#wheel.schedule(e)
+  }
+
+  remove(e: EntryIndex, reason: RemovalReason = RemovalReason.deleted): void {
+    const location = this.#table.location(e)
+    const words = this.#log.wordsAt(location)
+    const at = this.#log.wordOf(location)
+    invariant(
+      words !== undefined && words[at + RECORD_ENTRY] === e,
+      'removal of an entry that does not exist',
+    )
+    const slots = words[at + RECORD_SLOTS] as number
+    const p = this.#catalog.partitions[slots >>> 16] as Partition
+    const region = this.#catalog.regions[slots & 0xffff] as Region
+    const hash = this.#table.hash(e)
+    this.#forget(p, region, e, hash, words, at)
+    this.#index.remove(p.directory, hash, e)
+    p.entries--
+    if (region.isPinned) region.pinned(p.slot).remove(e)
+    const count = recordWords(words, at)
+    this.#releaseLarge(words, at)
+    this.#table.remove(e)
+    this.#log.release(location, count)
+    if (reason === RemovalReason.evicted) region.evicted++
+    else if (reason === RemovalReason.expired) region.expired++
+  }
+
+  #releaseLarge(words: Uint32Array, at: number): void {
+    if ((words[at + RECORD_LENGTHS] as number) & FLAG_LARGE)
+      this.#largeValues.release(largeIndexOf(words, at))
+  }
+
+  /** Removes the old value of `e` from all statistics and gives `e` a record of `count` words. */
+  #replace(p: Partition, region: Region, e: EntryIndex, count: number): void {
+    const location = this.#table.location(e)
+    const words = this.#log.wordsAt(location)
+    const at = this.#log.wordOf(location)
+    this.#forget(p, region, e, this.#table.hash(e), words, at)
+    this.#releaseLarge(words, at)
+    // A record of the same size is overwritten in place, which leaves no garbage.
+    const old = recordWords(words, at)
+    if (old === count) return
+    this.#table.setLocation(e, this.#log.append(count))
+    this.#log.release(location, old)
+  }
+
+  #count(p: Partition, region: Region, bytes: number): void {
+    this.entriesBytes += bytes
+    p.bytes += bytes
+    if (region.isBudgeted) p.budgetedBytes += bytes
+    region.stored(p.slot, bytes)
+  }
+
+  /** Removes an entry from its partition's statistics and unlinks it. Its record, at `at`, stays. */
+  #forget(p: Partition, region: Region, e: EntryIndex, hash: number, words: Uint32Array, at: number): void {
+    const cost = recordCost(this.#largeValues, words, at)
+    toggle(p, hash, words, at)
+    this.#count(p, region, -cost)
+    if (p.tagFilter !== undefined) this.#entryTags.removed(p, tagCountOf(words, at))
+    if (p.primary) region.count(-1, -cost)
+    if (p.primary || !this.#linker.isIdle) this.#linker.unlink(region, e)
+  }
+
+  #link(region: Region, e: EntryIndex, cost: number): void {
+    if (!region.isPinned) {
+      this.#table.setNext(e, NIL)
+      region.policy.inserted(e)
+    }
+    region.count(1, cost)
+    if (this.#table.expiresAtMs(e) !== 0) this.#wheel.schedule(e)
+  }
+}
+
+/** Adds the record at `at` to its partition's digest, or removes it. */
+function toggle(p: Partition, hash: number, words: Uint32Array, at: number): void {
+  toggleDigest(
+    p.digest,
+    hash,
+    words[at + RECORD_EPOCH] as number,
+    words[at + RECORD_SEQUENCE] as number,
+    (words[at + RECORD_HIGHS] as number) & 0xffff,
+  )
+  // Every change to a partition changes its digest, so watchers miss none.
+  if (p.watchers !== undefined) for (const watcher of p.watchers) watcher.changed(hash)
+}
