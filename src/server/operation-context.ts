@@ -36,7 +36,7 @@ export interface OperationContext {
   /** Identifies the client's stream. Fill leases and places in the queue of a lock end with it. */
   readonly stream: object
   /** How operators know the client. */
-  client: ClientName
+  readonly client: ClientName
   readonly access: CallerAccess
   readonly outbox: MessageOutbox
 }

@@ -23,7 +23,7 @@ export interface CallTimerPorts {
   readonly monitor: CallMonitor
   readonly address: string
   /** The client's name, or else its host. */
-  name(): string
+  readonly name: string
   dataPlane(): DataPlane | undefined
 }
 
@@ -186,7 +186,7 @@ export class CallTimer {
     const isRepeated = kind === 'read' && this.#largeBytes > 0
     if (kind === 'other' || !hasKey(op.opcode) || isRepeated || plane === undefined) return
     const requests = kind === 'read' ? 'reads' : 'writes'
-    this.#monitor.requested(plane.engine, op, body, requests, weight, this.#ports.name())
+    this.#monitor.requested(plane.engine, op, body, requests, weight, this.#ports.name)
   }
 
   #fill(call: Call, op: Operation, body: Uint8Array): void {
@@ -267,7 +267,7 @@ export class CallTimer {
       regionId: specOf(opcode).subject === 'nothing' ? undefined : regionId,
       key: keyOf(call),
       bytes: call.bytes || (error === undefined ? this.#bytesRead(call) : 0),
-      client: this.#ports.name(),
+      client: this.#ports.name,
       address: this.#ports.address,
       durationMs,
       cause,

@@ -1,0 +1,437 @@
+/**
+ * Runs the requests of one client's stream, from the handshake on.
+ *
+ * The operations of a request frame run in the order in which they were written. Immediate results are sent in one
+ * RESPONSE to the frame, the others by session-results.ts.
+ *
+ * Bounds: the stream is not read while more than `operationsMax` operations or `creditBytes` of responses are
+ * outstanding, so that flow control slows the client. A frame runs in slices, so that no client blocks the event loop.
+ */
+
+import type { NodeOptions } from '../control/node-options.ts'
+import { ByteReader, type ByteWriter } from '../kernel/bytes.ts'
+import type { Clock } from '../kernel/clock.ts'
+import { CacheError, type ErrorCode, toCacheError } from '../kernel/errors.ts'
+import type { Log } from '../kernel/log.ts'
+import type { Scheduler } from '../kernel/scheduler.ts'
+import type { Turns } from '../kernel/turns.ts'
+import { FrameType } from '../wire/frames.ts'
+import type { Hello } from '../wire/handshake.ts'
+import { specOf } from '../wire/operation-specs.ts'
+import type { Operation } from '../wire/operations.ts'
+import { writeErrorResult } from '../wire/results.ts'
+import type { FrameStream } from '../wire/transport.ts'
+import type { CallerAccess } from './caller-access.ts'
+import type { DataPlane } from './data-plane.ts'
+import type { CallMonitor } from './inspection/call-monitor.ts'
+import { CallTimer } from './inspection/call-timer.ts'
+import { TracedCalls } from './inspection/traced-calls.ts'
+import { MessageOutbox } from './messages/message-outbox.ts'
+import type { OperationContext } from './operation-context.ts'
+import { RequestQueue } from './request-queue.ts'
+import { ResponseWriter } from './response-writer.ts'
+import { route, type SessionParts } from './route.ts'
+import { SessionNear } from './session-near.ts'
+import { SessionResults } from './session-results.ts'
+import { SessionWrites } from './session-writes.ts'
+import { type Sends, TimeSlice } from './time-slice.ts'
+import { UploadedWrites } from './uploaded-writes.ts'
+
+export interface RunnerPorts {
+  readonly clock: Clock
+  readonly scheduler: Scheduler
+  readonly log: Log
+  readonly options: NodeOptions
+  /** Shared by all sessions. */
+  readonly turns: Turns
+  readonly sends: Sends
+  readonly calls: CallMonitor
+  /** Undefined until a topology is committed. */
+  dataPlane(): DataPlane | undefined
+  /** Whether the node accepts no more operations because another one is about to take over. */
+  isStopping(): boolean
+}
+
+/** A stream whose handshake is over. */
+export interface GreetedStream {
+  readonly stream: FrameStream
+  readonly hello: Hello
+  readonly version: number
+  /** Largest value that the client takes and sends on this stream of operations; undefined if it knows no medium values. */
+  readonly mediumBytesMax: number | undefined
+  readonly address: string
+  readonly host: string
+  readonly access: CallerAccess
+  /** Ends the stream because of a malformed frame. */
+  refuse(error: CacheError): void
+}
+
+const NO_BODY = new Uint8Array(0)
+
+export class RequestRunner {
+  readonly calls: CallTimer
+  readonly near: SessionNear
+  readonly #ports: RunnerPorts
+  readonly #greeted: GreetedStream
+  readonly #stream: FrameStream
+  readonly #isBulk: boolean
+  readonly #defaultTimeoutMs: number
+  /** The client's name, or else its host. */
+  readonly #name: string
+  readonly #access: CallerAccess
+  readonly #requests: RequestQueue
+  readonly #responses: ResponseWriter
+  /** The open frame of `#responses`, where results are written. */
+  readonly #out: ByteWriter
+  readonly #slice: TimeSlice
+  readonly #traced: TracedCalls
+  readonly #results: SessionResults
+  readonly #writes: SessionWrites
+  readonly #uploaded: UploadedWrites
+  /** Messages of the channels that the client has subscribed to. */
+  readonly #messages: MessageOutbox
+  readonly #context: OperationContext
+  readonly #parts: SessionParts = {
+    nearFeed: (plane) =>
+      this.#isBulk ? undefined : this.near.feedFor(this.#context.op, this.#context.body, plane),
+    write: ({ dispatcher }) => {
+      const { op, body, requestId, timeoutMs } = this.#context
+      this.#writes.write(dispatcher, op, body, requestId, timeoutMs, undefined)
+    },
+    widen: () => this.#stream.widen?.('far'),
+    uploadedWrite: (plane) => {
+      const { op, body, requestId } = this.#context
+      this.#uploaded.set(plane, op, body, requestId)
+    },
+  }
+  #sliceDue = false
+  /** Whether operations are running. A completion in the meantime must not start the next ones. */
+  #isBusy = false
+  #paused = false
+  #isClosed = false
+
+  constructor(greeted: GreetedStream, ports: RunnerPorts) {
+    const { stream, hello, address, host, access } = greeted
+    const { clock, scheduler, options, sends } = ports
+    this.#ports = ports
+    this.#greeted = greeted
+    this.#stream = stream
+    this.#isBulk = hello.lane === 'bulk'
+    this.#defaultTimeoutMs = hello.timeoutMs
+    this.#name = hello.clientName || host
+    this.#access = access
+    this.#slice = new TimeSlice(clock)
+    this.calls = new CallTimer({
+      monitor: ports.calls,
+      address,
+      name: this.#name,
+      dataPlane: () => ports.dataPlane(),
+    })
+    this.#requests = new RequestQueue(options.operationsMax)
+    this.#requests.op.clientVersion = greeted.version
+    this.#responses = new ResponseWriter(stream, sends)
+    this.#out = this.#responses.results
+    this.#traced = new TracedCalls(clock, this.#out)
+    this.#results = new SessionResults({
+      stream,
+      responses: this.#responses,
+      calls: this.calls,
+      traced: this.#traced,
+      isBulk: this.#isBulk,
+      mediumBytesMax: greeted.mediumBytesMax ?? 0,
+      runner: this,
+    })
+    this.#writes = new SessionWrites(clock, this.#results, host, hello.session)
+    this.near = new SessionNear(ports, access, this.#responses)
+    this.#messages = new MessageOutbox(stream, sends, host)
+    this.#context = {
+      op: this.#requests.op,
+      body: NO_BODY,
+      requestId: 0,
+      timeoutMs: 0,
+      canWait: false,
+      large: this.#results,
+      results: this.#out,
+      sink: this.#results.reads,
+      stream: this,
+      client: { name: hello.clientName, address },
+      access,
+      outbox: this.#messages,
+    }
+    this.#uploaded = new UploadedWrites({
+      clock,
+      scheduler,
+      valueBytesMax: options.valueBytesMax,
+      timeoutMs: (op) => this.#timeoutMs(op),
+      write: (dispatcher, op, body, requestId, staged) => {
+        // The rules may have changed while the value was copied.
+        access.check(op, body)
+        this.#writes.write(dispatcher, op, body, requestId, this.#timeoutMs(op), staged)
+      },
+      refused: (requestId, error) => this.#results.refused(requestId, error),
+      took: (requestId, bytes, sinceMs) => this.calls.moves(requestId, bytes, sinceMs),
+      rested: () => this.#throttle(),
+    })
+  }
+
+  /**
+   * Whether every operation has its outcome. Downloads do not count: their values are already read, so sending them
+   * cannot conflict with the next primary.
+   */
+  get isSettled(): boolean {
+    return this.#results.waiting === 0 && this.#uploaded.waiting === 0
+  }
+
+  /** Whether a large value is still to be sent. */
+  get isSending(): boolean {
+    return this.#results.downloads.count > 0
+  }
+
+  /** @throws CacheError PROTOCOL_ERROR */
+  receive(body: Uint8Array): void {
+    switch (body[0]) {
+      // Uploads are queued with the requests, because a set follows the chunks it refers to.
+      case FrameType.upload:
+        if (this.#isFree()) {
+          this.#upload(this.#requests.reader.reset(body, 1))
+          return
+        }
+        this.#requests.push(body.slice())
+        this.proceed()
+        return
+      case FrameType.request: {
+        const nowMs = this.#ports.clock.monotonicMs()
+        if (!this.#isBulk) this.#ports.dataPlane()?.replicator.pace.sawSmall(nowMs)
+        this.#requests.push(body, this.#ports.calls.stalls.arrival(nowMs))
+        this.proceed()
+        return
+      }
+      case FrameType.uploadDrop:
+        this.#requests.push(body)
+        this.proceed()
+        return
+      case FrameType.cancel:
+        this.#cancel(new ByteReader(body, 1))
+        return
+      case FrameType.used: {
+        const plane = this.#ports.dataPlane()
+        if (plane !== undefined) this.near.used(plane, new ByteReader(body, 1), this.#name)
+        return
+      }
+      case FrameType.told:
+        this.near.feed?.acknowledged(new ByteReader(body, 1).varint())
+        return
+      default:
+        throw new CacheError('PROTOCOL_ERROR', `unexpected frame type 0x${(body[0] ?? 0).toString(16)}`)
+    }
+  }
+
+  drained(): void {
+    this.#results.downloads.drained()
+    this.#messages.drained()
+    this.proceed()
+  }
+
+  /** Runs the queue until it is empty or blocked, or the slice is used up. */
+  proceed(): void {
+    if (this.#isClosed || this.#sliceDue || this.#isBusy) return
+    this.calls.begin(this.#slice.begin())
+    this.#isBusy = true
+    try {
+      while (!this.#isBlocked()) {
+        if (this.#requests.body === undefined && !this.#nextRequest()) break
+        this.#carryOut()
+        if (this.#slice.isOver) {
+          this.#sliceDue = true
+          this.#ports.dataPlane()?.replicator.pace.sawWait()
+          this.#ports.turns.await(() => {
+            this.#sliceDue = false
+            this.proceed()
+          })
+          break
+        }
+      }
+    } catch (error) {
+      this.#greeted.refuse(toCacheError(error))
+      return
+    } finally {
+      this.#isBusy = false
+    }
+    this.#results.downloads.pump()
+    this.#throttle()
+  }
+
+  /** Goes on if the stream was paused. */
+  resume(): void {
+    if (this.#paused) this.proceed()
+  }
+
+  /** Sends the results that are ready. */
+  flush(): void {
+    this.#responses.flush(0)
+  }
+
+  /** Drops uploads that have stalled. */
+  sweep(): void {
+    const { clock, options } = this.#ports
+    const nowMs = clock.monotonicMs()
+    this.#uploaded.sweep(nowMs - options.timeoutMaxMs)
+    this.calls.sweep(nowMs)
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#results.close()
+    this.#requests.clear()
+    this.#uploaded.close()
+    this.#messages.close()
+    this.#ports.dataPlane()?.messages.gone(this.#messages)
+    this.near.feed?.close()
+    this.#ports.dataPlane()?.replicator.fillLeases.gone(this)
+    this.#ports.dataPlane()?.replicator.locks.gone(this)
+  }
+
+  /** Whether a frame that arrives now can run at once. */
+  #isFree(): boolean {
+    return this.#requests.isEmpty && !this.#sliceDue && !this.#isBusy && !this.#isBlocked()
+  }
+
+  #isBlocked(): boolean {
+    const { options } = this.#ports
+    return (
+      this.#results.waiting + this.#uploaded.waiting >= options.operationsMax ||
+      this.#results.heldBytes + this.#stream.queuedBytes > options.creditBytes
+    )
+  }
+
+  #throttle(): void {
+    const paused = this.#uploaded.isResting || !this.#requests.isEmpty
+    if (paused === this.#paused) return
+    this.#paused = paused
+    if (paused) this.#stream.pause()
+    else this.#stream.resume()
+  }
+
+  /** Moves to the next request and handles the frames before it. @returns whether there is one */
+  #nextRequest(): boolean {
+    const requests = this.#requests
+    for (;;) {
+      switch (requests.take()) {
+        case undefined:
+          return false
+        case FrameType.request: {
+          const plane = this.#ports.dataPlane()
+          if (plane !== undefined && requests.firstIncomplete > 0)
+            this.#writes.advanceWatermark(plane, requests.firstIncomplete)
+          this.calls.arrivedMs = requests.arrivedMs
+          return true
+        }
+        case FrameType.upload:
+          this.#upload(requests.reader)
+          break
+        default:
+          while (requests.hasNext) this.#uploaded.drop(requests.reader.uint32())
+      }
+    }
+  }
+
+  /** Runs operations of the present request until the slice is over. */
+  #carryOut(): void {
+    const requests = this.#requests
+    const { op, body } = requests
+    if (body === undefined) return
+    this.#ports.dataPlane()?.replicator.quarantine.look()
+    while (requests.hasNext && !this.#slice.isOver) {
+      const isOperation = requests.next()
+      this.#slice.counts()
+      if (!isOperation) continue
+      const { requestId } = requests
+      if (requests.takeCancellation()) {
+        if (specOf(op.opcode).kind === 'uploaded-write') this.#uploaded.drop(op.uploadId)
+        writeErrorResult(this.#out, requestId, 'ABORTED', 'cancelled before it was carried out')
+        continue
+      }
+      this.near.feed?.hold()
+      this.#execute(op, body, requestId)
+      this.near.feed?.release()
+      this.#slice.carriedOut(op.opcode)
+      if (this.#responses.isFull && requests.hasNext) {
+        this.#responses.flush(0)
+        if (this.#isBlocked()) break
+      }
+    }
+    if (!requests.hasNext) {
+      requests.finish()
+      // An idle session must not keep its last frame in memory.
+      this.#context.body = NO_BODY
+      // The response says that the client was told of every change.
+      if (this.near.feed !== undefined) {
+        this.#ports.dataPlane()?.replicator.keptWatch.look()
+        this.near.feed.promised()
+      }
+      this.#responses.flush(requests.frameNumber)
+    }
+  }
+
+  #execute(op: Operation, body: Uint8Array, requestId: number): void {
+    const before = this.#out.length
+    const waiting = this.#results.waiting
+    const downloads = this.#results.downloads.count
+    const { isTimed, arrivedMs } = this.#requests
+    if (isTimed) this.#traced.begin(requestId, arrivedMs)
+    let refusal: ErrorCode | undefined
+    try {
+      const plane = this.#ports.dataPlane()
+      if (plane === undefined) {
+        throw new CacheError('NOT_READY', 'the cluster is still starting: no topology is committed yet')
+      }
+      if (this.#ports.isStopping())
+        throw new CacheError('NOT_READY', 'this node is stopping: another one takes over in a moment')
+      this.#access.check(op, body)
+      const context = this.#context
+      context.body = body
+      context.requestId = requestId
+      context.timeoutMs = this.#timeoutMs(op)
+      context.canWait = this.#results.waiting < this.#ports.options.operationsMax / 2
+      route(plane, context, this.#parts)
+    } catch (error) {
+      // Removes a partly written result before the error.
+      this.#out.length = before
+      const cacheError = toCacheError(error)
+      if (cacheError.code === 'INTERNAL') {
+        this.#ports.log.error('an operation failed unexpectedly', { error: cacheError })
+      }
+      writeErrorResult(this.#out, requestId, cacheError.code, cacheError.message)
+      refusal = cacheError.code
+    }
+    // A write that waits may have added notices for the client's near cache.
+    const isOpen = this.#results.waiting > waiting || this.#out.length === before
+    if (isTimed && !isOpen) this.#traced.answered(requestId)
+    const waits = isOpen || this.#results.downloads.count > downloads
+    this.calls.ran(op, body, requestId, refusal, waits, !this.#requests.hasNext)
+  }
+
+  #timeoutMs(op: Operation): number {
+    const asked = op.timeoutMs > 0 ? op.timeoutMs : this.#defaultTimeoutMs
+    const { timeoutMaxMs } = this.#ports.options
+    return asked > 0 ? Math.min(asked, timeoutMaxMs) : timeoutMaxMs
+  }
+
+  #upload(r: ByteReader): void {
+    const plane = this.#ports.dataPlane()
+    if (plane === undefined) return
+    this.#uploaded.chunk(plane, r, this.#isBulk)
+    if (this.#uploaded.isResting) this.#throttle()
+  }
+
+  #cancel(r: ByteReader): void {
+    const isParked = !this.#requests.isEmpty
+    while (r.remaining > 0) {
+      const requestId = r.uint32()
+      this.#uploaded.cancel(requestId)
+      this.#results.downloads.cancel(requestId)
+      this.calls.forget(requestId)
+      if (isParked) this.#requests.cancel(requestId)
+    }
+  }
+}

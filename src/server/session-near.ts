@@ -1,0 +1,72 @@
+/** The near cache at the other end of one client's stream: which answers it gets to keep, and the hits that it reports. */
+
+import type { NodeOptions } from '../control/node-options.ts'
+import type { ByteReader } from '../kernel/bytes.ts'
+import type { Clock } from '../kernel/clock.ts'
+import type { Scheduler } from '../kernel/scheduler.ts'
+import { May } from '../security/access.ts'
+import { readNearHits } from '../wire/near-hits.ts'
+import { Flag, type Operation } from '../wire/operations.ts'
+import type { CallerAccess } from './caller-access.ts'
+import type { DataPlane } from './data-plane.ts'
+import type { CallMonitor } from './inspection/call-monitor.ts'
+import { NearFeed } from './near-feed.ts'
+import type { ResponseWriter } from './response-writer.ts'
+
+export interface SessionNearPorts {
+  readonly clock: Clock
+  readonly scheduler: Scheduler
+  readonly options: NodeOptions
+  readonly calls: CallMonitor
+}
+
+/** More near hits of one key than a client can make between two reports. */
+const HITS_MAX = 2 ** 26
+
+export class SessionNear {
+  /** Set once the client keeps answers. */
+  feed: NearFeed | undefined
+  readonly #ports: SessionNearPorts
+  readonly #access: CallerAccess
+  readonly #responses: ResponseWriter
+
+  constructor(ports: SessionNearPorts, access: CallerAccess, responses: ResponseWriter) {
+    this.#ports = ports
+    this.#access = access
+    this.#responses = responses
+  }
+
+  /** @returns undefined unless the client is to keep the answer */
+  feedFor(op: Operation, body: Uint8Array, { engine, replicator }: DataPlane): NearFeed | undefined {
+    if (!(op.flags & (Flag.track | Flag.trackIfHot))) return undefined
+    const isTracked = (op.flags & Flag.track) !== 0
+    if (!isTracked && !this.#isHot(op, body, engine)) return undefined
+    if (this.feed === undefined || this.feed.isOver) {
+      const flushSoon = (): void => this.#responses.flushSoon()
+      const { clock, scheduler } = this.#ports
+      const { kept, unacknowledged, curves } = replicator
+      const [access, results] = [this.#access, this.#responses.results]
+      const ports = { clock, scheduler, engine, kept, curves, unacknowledged, access, results, flushSoon }
+      this.feed = new NearFeed(ports, this.feed)
+      this.feed.hold()
+    }
+    if (isTracked && op.flags & Flag.update) this.feed.takesValues = true
+    return this.feed
+  }
+
+  /** Hits in the near cache count as requests, so that a key stays hot while clients keep it. */
+  used(plane: DataPlane, r: ByteReader, clientName: string): void {
+    if (this.feed?.used(r) !== true) return
+    for (const { regionId, key, hits } of readNearHits(r)) {
+      const isKey = key.length <= this.#ports.options.keyBytesMax && plane.replicator.region(regionId)
+      if (!isKey || this.#access.keys(regionId)?.allow(May.read, key, 0, key.length) === false) continue
+      const place = { regionId, keyStart: 0, keyEnd: key.length }
+      this.#ports.calls.requested(plane.engine, place, key, 'nearHits', Math.min(hits, HITS_MAX), clientName)
+    }
+  }
+
+  #isHot({ regionId, keyStart, keyEnd }: Operation, body: Uint8Array, engine: DataPlane['engine']): boolean {
+    const { hotKeys } = this.#ports.calls
+    return hotKeys.hasHot && hotKeys.isHot(engine.hashKey(regionId, body, keyStart, keyEnd))
+  }
+}

@@ -1,0 +1,142 @@
+/**
+ * The results of one client's stream that are not ready at once: those that wait for replicas or for other clients, and
+ * large values. They are sent in the event-loop turn after they are ready.
+ */
+
+import type { LargeValue } from '../engine/engine.ts'
+import type { ByteWriter } from '../kernel/bytes.ts'
+import { type CacheError, toCacheError } from '../kernel/errors.ts'
+import type { Outcome, OutcomeSink } from '../replication/state/clients/outcome.ts'
+import { MEDIUM_UNDER_WAY_BYTES_MAX } from '../wire/frames.ts'
+import { Status, writeErrorResult } from '../wire/results.ts'
+import type { FrameStream } from '../wire/transport.ts'
+import { Downloads } from './downloads.ts'
+import type { CallTimer } from './inspection/call-timer.ts'
+import type { TracedCalls } from './inspection/traced-calls.ts'
+import type { LargeResults } from './operation-context.ts'
+import type { ResponseWriter } from './response-writer.ts'
+
+export interface SessionResultsParts {
+  readonly stream: FrameStream
+  readonly responses: ResponseWriter
+  readonly calls: CallTimer
+  readonly traced: TracedCalls
+  readonly isBulk: boolean
+  /** Largest value that goes into a result without being copied. */
+  readonly mediumBytesMax: number
+  /** Told of each result, which may let the next operations run. */
+  readonly runner: { resume(): void }
+}
+
+export class SessionResults implements OutcomeSink, LargeResults {
+  /** Operations without an outcome yet. A write is counted before it runs, a read once it waits. */
+  waiting = 0
+  /** Bytes held by results that wait. */
+  heldBytes = 0
+  readonly downloads: Downloads
+  /** Receives the results of reads that had to wait. */
+  readonly reads: OutcomeSink = {
+    waits: (outcome) => {
+      this.waiting++
+      this.waits(outcome)
+    },
+    completed: (outcome) => {
+      if (!outcome.waits) this.waiting++
+      this.completed(outcome)
+    },
+    failed: (outcome, error) => {
+      if (!outcome.waits) this.waiting++
+      this.failed(outcome, error)
+    },
+  }
+  readonly #parts: SessionResultsParts
+  readonly #responses: ResponseWriter
+  readonly #out: ByteWriter
+  readonly #calls: CallTimer
+  #isClosed = false
+
+  constructor(parts: SessionResultsParts) {
+    this.#parts = parts
+    this.#responses = parts.responses
+    this.#out = parts.responses.results
+    this.#calls = parts.calls
+    this.downloads = new Downloads(parts.stream, (requestId) => parts.calls.answered(requestId))
+  }
+
+  completed(outcome: Outcome): void {
+    this.waiting--
+    if (this.#isClosed) return
+    this.heldBytes -= outcome.heldBytes
+    // A FETCH that says so has waited for another client's load.
+    if (outcome.status === Status.again) this.#calls.forget(outcome.requestId)
+    else if (outcome.status !== Status.chunked) this.#calls.answered(outcome.requestId)
+    this.#writeOutcome(outcome)
+    this.#parts.traced.answered(outcome.requestId)
+    this.#written()
+    if (outcome.status !== Status.chunked) return
+    // The result must precede the chunks.
+    this.#responses.flush(0)
+    this.downloads.pump()
+  }
+
+  failed(outcome: Outcome, error: CacheError): void {
+    this.waiting--
+    this.heldBytes -= outcome.heldBytes
+    this.refused(outcome.requestId, error)
+  }
+
+  waits(outcome: Outcome): void {
+    this.heldBytes += outcome.heldBytes
+  }
+
+  refused(requestId: number, error: CacheError): void {
+    if (this.#isClosed) return
+    writeErrorResult(this.#out, requestId, error.code, error.message)
+    this.#parts.traced.answered(requestId)
+    this.#calls.answered(requestId, error.code)
+    this.#written()
+  }
+
+  statusFor(bytes: number): number {
+    const { stream, isBulk, mediumBytesMax } = this.#parts
+    if (isBulk) return Status.chunked
+    const underWay = stream.queuedBytes + this.#responses.bytes + this.heldBytes + bytes
+    return bytes <= mediumBytesMax && underWay <= MEDIUM_UNDER_WAY_BYTES_MAX ? Status.ok : Status.large
+  }
+
+  send(requestId: number, value: LargeValue): void {
+    if (this.#parts.isBulk) {
+      this.downloads.start(requestId, value)
+      this.#calls.moves(requestId, value.totalBytes)
+    } else this.#responses.attach(value)
+  }
+
+  /** Later outcomes are counted, but not written. */
+  close(): void {
+    this.#isClosed = true
+    this.#responses.close()
+    this.downloads.close()
+  }
+
+  #writeOutcome(outcome: Outcome): void {
+    const { large, status } = outcome
+    if (large !== undefined && status === Status.chunked) {
+      try {
+        this.send(outcome.requestId, large)
+      } catch (error) {
+        const { code, message } = toCacheError(error)
+        writeErrorResult(this.#out, outcome.requestId, code, message)
+        this.#calls.answered(outcome.requestId, code)
+        return
+      }
+    }
+    this.#responses.outcome(outcome)
+    if (large !== undefined && status !== Status.chunked) this.#responses.attach(large)
+  }
+
+  #written(): void {
+    if (this.#responses.isFull) this.#responses.flush(0)
+    else this.#responses.flushSoon()
+    this.#parts.runner.resume()
+  }
+}
