@@ -3,7 +3,7 @@
  * is not measured, because it would include the socket.
  */
 
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { createConnection, type Socket } from 'node:net'
@@ -12,6 +12,7 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { JobResult } from './jobs.ts'
 import { keyText, noise } from './subjects.ts'
+import { Launched } from '../../scripts/harness/processes.ts'
 
 const BATCH = 1000
 const OK = '+OK\r\n'
@@ -32,7 +33,7 @@ export async function measureRedis(
 ): Promise<JobResult> {
   const folder = mkdtempSync(join(tmpdir(), 'bench-redis-'))
   const path = join(folder, 'redis.sock')
-  const server = spawn(
+  const server = new Launched(
     'redis-server',
     ['--port', '0', '--unixsocket', path, '--save', '', '--appendonly', 'no', '--dir', folder],
     { stdio: 'ignore' },
@@ -57,9 +58,7 @@ export async function measureRedis(
     socket.destroy()
     return { freshBytes, overwrittenBytes }
   } finally {
-    const gone = once(server, 'exit')
-    server.kill()
-    await gone
+    await server.end('SIGTERM')
     rmSync(folder, { recursive: true, force: true })
   }
 }
@@ -100,7 +99,7 @@ function setCommand(i: number, valueBytes: number): Buffer[] {
 
 const CRLF = Buffer.from('\r\n')
 
-function rssOf(server: ChildProcess): number {
-  const status = readFileSync(`/proc/${server.pid}/status`, 'utf8')
+function rssOf(server: Launched): number {
+  const status = readFileSync(`/proc/${server.child.pid}/status`, 'utf8')
   return Number(/VmRSS:\s+(\d+) kB/.exec(status)?.[1]) * 1024
 }

@@ -1,7 +1,6 @@
 /** A Redis Cluster of three masters with one replica each, without persistence, run as child processes. */
 
-import { type ChildProcess, execFile, spawn } from 'node:child_process'
-import { once } from 'node:events'
+import { execFile } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -9,16 +8,12 @@ import { nowMs } from '../../scripts/harness/monotonic.ts'
 import type { End, Network } from '../../scripts/harness/network/network.ts'
 import { loadLibrary } from '../peers/library.ts'
 import { CLIENT, type FailoverTarget } from './target.ts'
+import { Launched } from '../../scripts/harness/processes.ts'
 
 const MASTERS = 3
 const SLOTS = 16_384
 const BUS_STEP = 50
 const FORM_TIMEOUT_MS = 30_000
-
-const running = new Set<ChildProcess>()
-process.on('exit', () => {
-  for (const child of running) child.kill('SIGKILL')
-})
 
 /** One line of CLUSTER NODES. */
 interface NodeLine {
@@ -35,7 +30,7 @@ export class RedisTarget implements FailoverTarget {
   readonly ends: readonly End[] = Array.from({ length: 2 * MASTERS }, (_, at) => `redis${at + 1}`)
   readonly #folder: string
   readonly #nodeTimeoutMs: number
-  readonly #processes = new Map<End, ChildProcess>()
+  readonly #processes = new Map<End, Launched>()
 
   private constructor(network: Network, folder: string, nodeTimeoutMs: number) {
     this.network = network
@@ -84,10 +79,7 @@ export class RedisTarget implements FailoverTarget {
   }
 
   async kill(node: End, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
-    const child = this.#process(node)
-    const gone = once(child, 'exit')
-    child.kill(signal)
-    await gone
+    await this.#process(node).end(signal)
   }
 
   stop(node: End): Promise<void> {
@@ -99,24 +91,15 @@ export class RedisTarget implements FailoverTarget {
   }
 
   pause(node: End): void {
-    this.#process(node).kill('SIGSTOP')
+    this.#process(node).child.kill('SIGSTOP')
   }
 
   resume(node: End): void {
-    this.#process(node).kill('SIGCONT')
+    this.#process(node).child.kill('SIGCONT')
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const alive = [...this.#processes.values()].filter(
-      (child) => child.exitCode === null && child.signalCode === null,
-    )
-    await Promise.all(
-      alive.map((child) => {
-        const gone = once(child, 'exit')
-        child.kill('SIGKILL')
-        return gone
-      }),
-    )
+    await Promise.all([...this.#processes.keys()].map((end) => this.kill(end)))
   }
 
   #start(end: End): void {
@@ -130,10 +113,7 @@ export class RedisTarget implements FailoverTarget {
       ...['--cluster-enabled', 'yes', '--cluster-port', String(port + BUS_STEP)],
       ...['--cluster-node-timeout', String(this.#nodeTimeoutMs)],
     ])
-    const child = spawn(command, args, { env: { ...process.env, ...env }, stdio: 'ignore' })
-    running.add(child)
-    child.once('exit', () => running.delete(child))
-    this.#processes.set(end, child)
+    this.#processes.set(end, new Launched(command, args, { env, stdio: 'ignore' }))
   }
 
   async #form(): Promise<void> {
@@ -200,7 +180,7 @@ export class RedisTarget implements FailoverTarget {
     })
   }
 
-  #process(end: End): ChildProcess {
+  #process(end: End): Launched {
     const child = this.#processes.get(end)
     if (child === undefined) throw new Error(`there is no node ${end}`)
     return child

@@ -3,7 +3,7 @@
  * disk or clock, use `ProcessCluster`.
  */
 
-import type { ChildProcess } from 'node:child_process'
+import type { ChildProcess, StdioOptions } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -23,17 +23,62 @@ export interface NodeProcess {
   readonly child: ChildProcess
 }
 
-export interface NodeProcesses extends AsyncDisposable {
+export class NodeProcesses implements AsyncDisposable {
   readonly nodes: readonly NodeProcess[]
   readonly addresses: readonly string[]
   /** Has cluster.yaml and the data directories. */
-  readonly folder: string
+  readonly folder: string = mkdtempSync(join(tmpdir(), 'ringcache-nodes-'))
+  protected readonly configFile: string = join(this.folder, 'cluster.yaml')
+  protected readonly stdio: StdioOptions = ['ignore', 'ignore', 'inherit']
+  readonly #launched = new Map<string, Launched>()
+
+  /** Starts no node yet. @param more options of cluster.yaml besides name and nodes */
+  constructor(firstPort: number, count: number, more: object) {
+    this.addresses = Array.from({ length: count }, (_, i) => `127.0.0.1:${firstPort + i}`)
+    const childOf = (id: string): ChildProcess => this.#process(id).child
+    this.nodes = this.addresses.map((address, i) => ({
+      id: `node${i + 1}`,
+      address,
+      get child() {
+        return childOf(`node${i + 1}`)
+      },
+    }))
+    this.configure(more)
+  }
+
+  /** For processes that start from now on, and for commands. */
+  configure(more: object): void {
+    const nodes = this.nodes.map(({ id, address }) => ({ id, address }))
+    writeFileSync(this.configFile, stringify({ name: 'test', nodes, log: { level: 'warn' }, ...more }))
+  }
+
+  /** Starts a node, on the data directory it had. @param build the folder of a built checkout */
+  start(id: string, build: string = THIS_BUILD): ChildProcess {
+    const node = launchNode(this.configFile, id, { main: mainOf(build), stdio: this.stdio })
+    this.#launched.set(id, node)
+    return node.child
+  }
+
   /** SIGKILL; resolves once the process is gone. */
-  kill(id: string): Promise<void>
+  async kill(id: string): Promise<void> {
+    await this.#process(id).end('SIGKILL')
+  }
+
   /** SIGTERM; resolves with the exit code once the process is gone. */
-  stop(id: string): Promise<number | null>
-  /** Starts a node anew, on the data directory it had. */
-  start(id: string): void
+  async stop(id: string): Promise<number | null> {
+    return (await this.#process(id).end('SIGTERM')).code
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await Promise.all([...this.#launched.keys()].map((id) => this.kill(id)))
+    rmSync(this.folder, { recursive: true, force: true, maxRetries: 3 })
+  }
+
+  #process(id: string): Launched {
+    const found = this.#launched.get(id)
+    if (found === undefined) throw new Error(`there is no ${id}`)
+    return found
+  }
 }
 
 /**
@@ -46,46 +91,15 @@ export async function startNodeProcesses(
   more: object = {},
   { client = {}, build = THIS_BUILD }: { client?: ConnectOptions; build?: string } = {},
 ): Promise<NodeProcesses> {
-  const folder = mkdtempSync(join(tmpdir(), 'ringcache-nodes-'))
-  const config = join(folder, 'cluster.yaml')
-  const list = Array.from({ length: count }, (_, i) => ({
-    id: `node${i + 1}`,
-    address: `127.0.0.1:${firstPort + i}`,
-  }))
-  writeFileSync(config, stringify({ name: 'test', nodes: list, log: { level: 'warn' }, ...more }))
-  const launched = new Map<string, Launched>()
-  const start = (id: string): void => {
-    launched.set(id, launchNode(config, id, { main: mainOf(build), stdio: ['ignore', 'ignore', 'inherit'] }))
-  }
-  const processOf = (id: string): Launched => {
-    const found = launched.get(id)
-    if (found === undefined) throw new Error(`there is no ${id}`)
-    return found
-  }
-  const kill = async (id: string): Promise<void> => void (await processOf(id).end('SIGKILL'))
-  const stop = async (id: string): Promise<number | null> => (await processOf(id).end('SIGTERM')).code
-  const nodes = list.map(({ id, address }): NodeProcess => {
-    start(id)
-    return {
-      id,
-      address,
-      get child() {
-        return processOf(id).child
-      },
-    }
-  })
-  const dispose = async (): Promise<void> => {
-    await Promise.all(nodes.map((node) => kill(node.id)))
-    rmSync(folder, { recursive: true, force: true })
-  }
-  const addresses = list.map((node) => node.address)
+  const processes = new NodeProcesses(firstPort, count, more)
+  for (const { id } of processes.nodes) processes.start(id, build)
   try {
-    await serving(addresses, client)
+    await serving(processes.addresses, client)
   } catch (error) {
-    await dispose()
+    await processes[Symbol.asyncDispose]()
     throw error
   }
-  return { nodes, addresses, folder, kill, stop, start, [Symbol.asyncDispose]: dispose }
+  return processes
 }
 
 /** Waits until a write that every replica has to acknowledge goes through on each node's partitions. */

@@ -1,8 +1,7 @@
 /** Calls methods in a child process at one end of the network. The parent uses `RemoteProcess`, the child `serveMethods`. */
 
-import { type ChildProcess, spawn } from 'node:child_process'
-import { fileURLToPath } from 'node:url'
 import type { End, Network } from './network/network.ts'
+import { Launched, THIS_BUILD } from './processes.ts'
 
 interface Request {
   readonly id: number
@@ -21,59 +20,47 @@ interface Waiting {
   readonly reject: (error: Error) => void
 }
 
-const ROOT = fileURLToPath(new URL('../..', import.meta.url))
-
-/** They end with this process, however it ends. */
-const running = new Set<ChildProcess>()
-process.on('exit', () => {
-  for (const child of running) child.kill('SIGKILL')
-})
-
 /** @typeParam M method → parameters and result */
 export class RemoteProcess<M extends { [Name in keyof M]: { params: unknown; result: unknown } }>
   implements AsyncDisposable
 {
   readonly end: End
-  readonly #child: ChildProcess
+  readonly #process: Launched
   readonly #waiting = new Map<number, Waiting>()
   #requests = 0
 
   /** @param module the TypeScript file that serves the methods. */
   constructor(network: Pick<Network, 'launch'>, end: End, module: string) {
     this.end = end
-    const { command, args, env } = network.launch(end, process.execPath, ['--import', 'tsx', module])
-    this.#child = spawn(command, args, {
-      env: { ...process.env, ...env },
+    this.#process = new Launched(process.execPath, ['--import', 'tsx', module], {
+      through: (command, args) => network.launch(end, command, args),
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
       serialization: 'advanced',
-      cwd: ROOT,
+      cwd: THIS_BUILD,
     })
-    running.add(this.#child)
-    this.#child.on('message', (message) => this.#replied(message as Reply))
-    this.#child.once('exit', (code, signal) => {
-      running.delete(this.#child)
-      this.#failAll(new Error(`${end} ended: ${signal ?? `exit code ${code}`}`))
-    })
-    this.#child.on('error', (error) => this.#failAll(error))
+    const { child } = this.#process
+    child.on('message', (message) => this.#replied(message as Reply))
+    child.once('exit', (code, signal) =>
+      this.#failAll(new Error(`${end} ended: ${signal ?? `exit code ${code}`}`)),
+    )
+    child.on('error', (error) => this.#failAll(error))
   }
 
   call<N extends keyof M & string>(method: N, params: M[N]['params']): Promise<M[N]['result']> {
     const request: Request = { id: ++this.#requests, method, params }
     return new Promise((resolve, reject) => {
       this.#waiting.set(request.id, { resolve: resolve as Waiting['resolve'], reject })
-      this.#child.send(request, (error) => {
+      this.#process.child.send(request, (error) => {
         if (error !== null && this.#waiting.delete(request.id)) reject(error)
       })
     })
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    if (this.#child.exitCode !== null || this.#child.signalCode !== null) return
-    const gone = new Promise((resolve) => this.#child.once('exit', resolve))
+    if (!this.#process.isRunning) return
     // Left to the end of the process, a channel with advanced serialization is polled for ever (Node.js 20).
-    this.#child.disconnect()
-    this.#child.kill('SIGKILL')
-    await gone
+    this.#process.child.disconnect()
+    await this.#process.end('SIGKILL')
   }
 
   #replied({ id, result, error }: Reply): void {

@@ -1,9 +1,7 @@
 /** The examples, run as they are written. */
 
-import { spawn } from 'node:child_process'
 import type { Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { Catalogue } from '../../examples/catalogue/catalogue.ts'
 import { ProductSource } from '../../examples/catalogue/product-source.ts'
@@ -12,10 +10,12 @@ import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT } from '../support/patience.ts'
+import { launchScript } from '../../scripts/harness/processes.ts'
 
-const ROOT = path.resolve(import.meta.dirname, '../..')
 const FIRST_PORT = 7620
 const REGIONS = ['products', 'views', 'limits']
+
+const run = (...args: string[]) => launchScript(args).finished
 
 describe.each(['in this process', 'on three nodes'])('the catalogue, its cache %s', (where) => {
   let cluster: NodeCluster | undefined
@@ -119,16 +119,3 @@ describe('unary-call.mjs', () => {
     expect((await run('examples/unary-call.mjs', b, 'Nope')).code).toBe(1)
   })
 })
-
-function run(script: string, ...args: string[]): Promise<{ code: number | null; output: string }> {
-  return new Promise((resolve) => {
-    const child = spawn(process.execPath, [script, ...args], { cwd: ROOT, stdio: ['ignore', 'pipe', 'pipe'] })
-    let output = ''
-    const collect = (text: Buffer): void => {
-      output += text
-    }
-    child.stdout.on('data', collect)
-    child.stderr.on('data', collect)
-    child.once('close', (code) => resolve({ code, output }))
-  })
-}

@@ -1,21 +1,17 @@
 /** The launcher and `npm start`, as a user meets them: real processes, their output and exit codes. */
 
-import { type ChildProcess, spawn } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { PATIENT_COMMAND } from '../support/patience.ts'
+import { launchScript } from '../../scripts/harness/processes.ts'
 
-const ROOT = path.resolve(import.meta.dirname, '../..')
 const FIRST_PORT = 7600
 const HTTP_PORT = 22_440
 
-interface Run {
-  readonly code: number | null
-  readonly output: string
-}
+const run = (...args: string[]) => launchScript(args).finished
 
 describe('launcher', () => {
   let folder: string
@@ -35,7 +31,7 @@ describe('launcher', () => {
     rmSync(folder, { recursive: true, force: true })
   })
 
-  const cluster = (...args: string[]): Promise<Run> => run('scripts/cluster.mjs', '--config', config, ...args)
+  const cluster = (...args: string[]) => run('scripts/cluster.mjs', '--config', config, ...args)
   const pidOf = (node: string): number =>
     Number(readFileSync(path.join(folder, '.ringcache', `${node}.pid`), 'utf8'))
 
@@ -73,12 +69,13 @@ describe('launcher', () => {
   it('runs a cluster with TLS after one more command, also with another number of nodes', async () => {
     const cert = await run('dist/cli/main.js', 'cert', 'init', '-c', config)
     expect(cert).toMatchObject({ code: 0, output: expect.stringContaining('Added a `tls` section') })
-    const start = new Start(config)
-    await start.until(/^ready {2}3 nodes of test serve/m)
+    const start = launchScript(['scripts/start.mjs', '--config', config])
+    await start.printed(/^ready {2}3 nodes of test serve/m)
     expect(start.output).toContain("certs/ca.crt', cert: '")
     const status = await run('dist/cli/main.js', 'status', '-c', config, ...PATIENT_COMMAND)
     expect(status).toMatchObject({ code: 0, output: expect.stringContaining('3 of 3 up') })
-    expect(await start.signal('SIGINT')).toBe(0)
+    start.child.kill('SIGINT')
+    expect((await start.finished).code).toBe(0)
     const fewer = await cluster('up', '--nodes', '2')
     expect(fewer).toMatchObject({ code: 0, output: expect.stringMatching(/node2 .* serving/) })
     await cluster('down', '--nodes', '2')
@@ -127,8 +124,8 @@ describe('launcher', () => {
   })
 
   it('npm start prints a ready line, survives a killed node and stops all on Ctrl-C', async () => {
-    const start = new Start(config)
-    await start.until(/^ready {2}3 nodes of test serve/m)
+    const start = launchScript(['scripts/start.mjs', '--config', config])
+    await start.printed(/^ready {2}3 nodes of test serve/m)
     expect(start.output).toContain("connect({ nodes: ['127.0.0.1:7601'] })")
     expect(start.output).toContain(`Dashboard: http://127.0.0.1:${HTTP_PORT + 1}/`)
     const pids = ['node1', 'node2', 'node3'].map(pidOf)
@@ -138,62 +135,21 @@ describe('launcher', () => {
     })
     expect(start.output).toContain(`kill a node: node scripts/cluster.mjs --config ${config} kill node3`)
     await cluster('kill', 'node3')
-    await start.until(/node3 is stopped/)
-    expect(await start.signal('SIGINT')).toBe(0)
+    await start.printed(/node3 is stopped/)
+    start.child.kill('SIGINT')
+    expect((await start.finished).code).toBe(0)
     expect(start.output).toMatch(/stopping …\nstopped\n$/)
     await ended(pids)
   })
 
   it('npm start takes its nodes along when it is killed', async () => {
-    const start = new Start(config)
-    await start.until(/^ready/m)
+    const start = launchScript(['scripts/start.mjs', '--config', config])
+    await start.printed(/^ready/m)
     const pids = ['node1', 'node2', 'node3'].map(pidOf)
-    await start.signal('SIGKILL')
+    await start.end('SIGKILL')
     await ended(pids)
   })
 })
-
-/** `npm start` under way. */
-class Start {
-  output = ''
-  readonly #child: ChildProcess
-  readonly #exit: Promise<number | null>
-
-  constructor(config: string) {
-    this.#child = spawn(process.execPath, ['scripts/start.mjs', '--config', config], {
-      cwd: ROOT,
-      stdio: 'pipe',
-    })
-    for (const stream of [this.#child.stdout, this.#child.stderr]) {
-      stream?.on('data', (text) => {
-        this.output += text
-      })
-    }
-    this.#exit = new Promise((resolve) => this.#child.once('close', resolve))
-  }
-
-  async until(pattern: RegExp): Promise<void> {
-    await expect.poll(() => this.output).toMatch(pattern)
-  }
-
-  signal(name: NodeJS.Signals): Promise<number | null> {
-    this.#child.kill(name)
-    return this.#exit
-  }
-}
-
-function run(script: string, ...args: string[]): Promise<Run> {
-  return new Promise((resolve) => {
-    const child = spawn(process.execPath, [script, ...args], { cwd: ROOT, stdio: ['ignore', 'pipe', 'pipe'] })
-    let output = ''
-    const collect = (text: Buffer): void => {
-      output += text
-    }
-    child.stdout.on('data', collect)
-    child.stderr.on('data', collect)
-    child.once('close', (code) => resolve({ code, output }))
-  })
-}
 
 function clusterIdOf(folder: string): string | undefined {
   const log = readFileSync(path.join(folder, '.ringcache', 'node1.log'), 'utf8')

@@ -1,10 +1,9 @@
 /** Node processes whose log cannot be written: they go on, and say how much is missing. */
 
-import { type StdioOptions, spawn } from 'node:child_process'
 import { closeSync, openSync, readFileSync, truncateSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterEach, expect, it } from 'vitest'
-import { Launched, launch, MAIN } from '../../scripts/harness/launch.ts'
+import { expect, it, onTestFinished } from 'vitest'
+import { Launched, MAIN } from '../../scripts/harness/launch.ts'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
 import { connect } from '../../src/client/connect.ts'
 import { frame } from '../contract/transport.contract.ts'
@@ -12,23 +11,10 @@ import { ask } from '../support/commands.ts'
 import { configure } from '../support/configured-nodes.ts'
 import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT } from '../support/patience.ts'
+import { launchForTest } from '../support/launch-for-test.ts'
 
 const PORT = 9210
 const DROPPED = 'ringcache_log_lines_dropped_total'
-
-const launched: Launched[] = []
-afterEach(async () => {
-  for (const { child, ended } of launched.splice(0)) {
-    child.kill('SIGKILL')
-    await ended
-  }
-})
-
-function run(words: readonly string[], stdio: StdioOptions, wrapper: readonly string[] = []): Launched {
-  const process = launch(words, { stdio, wrapper })
-  launched.push(process)
-  return process
-}
 
 /** Makes the node log as many lines: of streams that do not begin as they should. */
 async function provoke(address: string, lines: number): Promise<void> {
@@ -49,7 +35,7 @@ async function provoke(address: string, lines: number): Promise<void> {
 it('nodes on a full disk outlive one that dies', async () => {
   using cluster = configure(PORT, 3)
   const full = openSync('/dev/full', 'w')
-  const nodes = [1, 2, 3].map((node) => run(cluster.start(node), ['ignore', full, full]))
+  const nodes = [1, 2, 3].map((node) => launchForTest(cluster.start(node), ['ignore', full, full]))
   closeSync(full)
   await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
   await cache.set('before', 1, { durability: 'all' })
@@ -66,7 +52,7 @@ it('nodes on a full disk outlive one that dies', async () => {
 
 it('a node whose output nobody reads any more goes on, and stops in order', async () => {
   using cluster = configure(PORT + 3, 1)
-  const node = run(cluster.start(1), ['ignore', 'pipe', 'pipe'])
+  const node = launchForTest(cluster.start(1), ['ignore', 'pipe', 'pipe'])
   node.child.stdout?.destroy()
   node.child.stderr?.destroy()
   const [address = ''] = cluster.addresses
@@ -81,7 +67,7 @@ it('a node whose output nobody reads any more goes on, and stops in order', asyn
 
 it('a node whose output is full, for its reader hangs, goes on, and stops in order', async () => {
   using cluster = configure(PORT + 4, 1)
-  const node = run(cluster.start(1), ['ignore', 'pipe', 'ignore'])
+  const node = launchForTest(cluster.start(1), ['ignore', 'pipe', 'ignore'])
   node.child.stdout?.pause()
   const [address = ''] = cluster.addresses
   await using cache = await connect({ ...PATIENT, nodes: [address] })
@@ -98,7 +84,7 @@ it('a log that has room again says how many lines are missing, and has the last 
   const fd = openSync(file, 'a')
   // The largest size of a file, in units of 512 or 1024 bytes.
   const limit = ['sh', '-c', 'ulimit -f 2 && exec "$@"', 'sh']
-  const node = run(cluster.start(1), ['ignore', fd, 'inherit'], limit)
+  const node = launchForTest(cluster.start(1), ['ignore', fd, 'inherit'], limit)
   closeSync(fd)
   const [address = ''] = cluster.addresses
   await (await connect({ ...PATIENT, nodes: [address] })).close()
@@ -129,11 +115,10 @@ it('a process ends though its log hangs on a disk', async () => {
     for (let i = 0; i < 100; i++) log.info('x'.repeat(2000))
     await log.flushed(1500)
     process.exit(0)`
-  const child = spawn(process.execPath, ['--input-type=module', '--eval', program], {
+  const hanging = new Launched(process.execPath, ['--input-type=module', '--eval', program], {
     cwd: place.folder,
     stdio: 'inherit',
   })
-  const hanging = new Launched(child)
-  launched.push(hanging)
+  onTestFinished(async () => void (await hanging.end('SIGKILL')))
   expect(await hanging.ended).toEqual({ code: null, signal: 'SIGKILL' })
 })

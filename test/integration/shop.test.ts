@@ -1,33 +1,28 @@
 /** examples/shop, started as its command starts it. */
 
-import { type ChildProcess, execFile, spawn } from 'node:child_process'
-import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
-import { promisify } from 'node:util'
+import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { productPage } from '../../examples/shop/pages.ts'
 import { DESCRIPTIONS, description, STOCK } from '../../examples/shop/sample-data.ts'
+import type { Recorded } from '../../scripts/harness/processes.ts'
+import { launchShop, urlOfShop } from '../../scripts/harness/shop-process.ts'
 
-const MAIN = ['--import', 'tsx', 'examples/shop/main.ts']
 const folder = mkdtempSync(join(tmpdir(), 'ringcache-shop-test-'))
-const cwd = resolve(import.meta.dirname, '../..')
-const env = { ...process.env, PORT: '0', SHOP_DATABASE: join(folder, 'shop.db') }
-let shop: ChildProcess
+const database = join(folder, 'shop.db')
+let shop: Recorded
 let url: URL
 
 async function startShop(): Promise<void> {
-  const child = spawn(process.execPath, MAIN, { cwd, env, stdio: ['ignore', 'pipe', 'inherit'] })
-  shop = child
-  const [line] = await once(child.stdout, 'data')
-  url = new URL(/http:\S+/.exec(String(line))?.[0] ?? '')
+  shop = launchShop(database)
+  url = new URL(await urlOfShop(shop))
 }
 
 beforeAll(startShop)
 
-afterAll(() => {
-  shop.kill('SIGKILL')
+afterAll(async () => {
+  await shop.end('SIGKILL')
   rmSync(folder, { recursive: true })
 })
 
@@ -94,13 +89,12 @@ it('pages have 2 to 60 kB, and texts in them stay text', () => {
 })
 
 it('a second shop on the same port says what to do', async () => {
-  const second = promisify(execFile)(process.execPath, MAIN, { cwd, env: { ...env, PORT: url.port } })
-  await expect(second).rejects.toMatchObject({ code: 1, stderr: expect.stringContaining('Set PORT') })
+  const second = launchShop(database, [], { env: { PORT: url.port }, stdio: ['ignore', 'ignore', 'pipe'] })
+  expect(await second.finished).toEqual({ code: 1, output: expect.stringContaining('Set PORT') })
 })
 
 it('the shop ends on SIGTERM, and sells again when it is started with a new cache', async () => {
-  shop.kill('SIGTERM')
-  expect(await once(shop, 'exit')).toEqual([0, null])
+  expect(await shop.end('SIGTERM')).toEqual({ code: 0, signal: null })
   await startShop()
   const visit = browser('10.0.0.5')
   await visit('/cart', 'product=5')

@@ -1,19 +1,20 @@
 /** Signals at every moment of a command's life, also where it is the first process of its container. */
 
-import { type ChildProcess, execFileSync, type StdioOptions } from 'node:child_process'
+import { type ChildProcess, execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Readable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { afterEach, describe, expect, it } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
-import { type Launched, launch } from '../../scripts/harness/launch.ts'
+import type { Launched } from '../../scripts/harness/launch.ts'
 import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { connect } from '../../src/client/connect.ts'
 import { configure } from '../support/configured-nodes.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
+import { launchForTest } from '../support/launch-for-test.ts'
 
 const PORT = 9220
 /** Makes a command the first process of a PID namespace, as that of a container is. */
@@ -22,19 +23,6 @@ const CONTAINER = ['unshare', '--pid', '--fork', '--kill-child', '--mount-proc']
 const MOMENTS_MS = [0, 10, 100, 400, 1500].map((most) => Math.round(most * Math.random()))
 
 const SIGNALS: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGINT']
-const launched: Launched[] = []
-afterEach(async () => {
-  for (const { child, ended } of launched.splice(0)) {
-    child.kill('SIGKILL')
-    await ended
-  }
-})
-
-function run(words: readonly string[], stdio: StdioOptions, wrapper: readonly string[] = []): Launched {
-  const process = launch(words, { stdio, wrapper })
-  launched.push(process)
-  return process
-}
 
 /** Why there can be no container here; undefined when there can. */
 function containerProblem(): string | undefined {
@@ -70,7 +58,7 @@ function said(stream: Readable | null, text: string): Promise<string> {
 describe('a node', () => {
   it.each(MOMENTS_MS)('is ended by SIGTERM %i ms after it was launched', async (delayMs) => {
     using cluster = configure(PORT, 1)
-    const node = run(cluster.start(1), 'ignore')
+    const node = launchForTest(cluster.start(1), 'ignore')
     await sleep(delayMs)
     node.child.kill('SIGTERM')
     // Before Node.js itself has started, the system ends the process.
@@ -94,7 +82,7 @@ describe('a node', () => {
           if (name === 'SIGTERM') require('node:fs').writeSync(1, 'modules: ' + Object.keys(require.cache).length + ';')
         })`,
       )
-      const node = run(
+      const node = launchForTest(
         cluster.start(1),
         ['ignore', 'pipe', 'inherit'],
         ['env', `NODE_OPTIONS=--require=${witness}`, ...CONTAINER],
@@ -109,7 +97,7 @@ describe('a node', () => {
 
   it.each(SIGNALS)('that waits for its peers is ended by %s', async (signal) => {
     using cluster = configure(PORT + 2, 3)
-    const node = run(cluster.start(1), ['ignore', 'pipe', 'inherit'])
+    const node = launchForTest(cluster.start(1), ['ignore', 'pipe', 'inherit'])
     await said(node.child.stdout, 'listening')
     node.child.kill(signal)
     await said(node.child.stdout, 'stopped')
@@ -152,7 +140,11 @@ describe('a node behind an init process, as compose.yaml starts it', () => {
     const problem = containerProblem()
     if (problem !== undefined) skip(problem)
     using cluster = configure(PORT + 6, 1)
-    const node = run(cluster.start(1), ['ignore', 'pipe', 'inherit'], [...CONTAINER, 'sh', '-c', init, 'sh'])
+    const node = launchForTest(
+      cluster.start(1),
+      ['ignore', 'pipe', 'inherit'],
+      [...CONTAINER, 'sh', '-c', init, 'sh'],
+    )
     await said(node.child.stdout, 'up')
     node.child.stdout?.resume()
     await sleep(delayMs)
@@ -166,12 +158,12 @@ describe('a command that follows', () => {
 
   it.each(SIGNALS)('ends at once by %s, also when nobody reads it', async (signal) => {
     await using _node = await startNodeCluster(PORT + 5, 1)
-    const read = run(follow, ['ignore', 'pipe', 'inherit'])
+    const read = launchForTest(follow, ['ignore', 'pipe', 'inherit'])
     await said(read.child.stdout, 'node.started')
     read.child.kill(signal)
     expect(await read.ended).toEqual({ code: null, signal })
 
-    const unread = run(follow, ['ignore', 'pipe', 'inherit'])
+    const unread = launchForTest(follow, ['ignore', 'pipe', 'inherit'])
     await said(unread.child.stdout, 'node.started')
     unread.child.stdout?.destroy()
     unread.child.kill(signal)
@@ -186,7 +178,7 @@ describe('a command that follows', () => {
       ['SIGTERM', 143],
       ['SIGINT', 130],
     ] as const) {
-      const command = run(follow, ['ignore', 'pipe', 'inherit'], CONTAINER)
+      const command = launchForTest(follow, ['ignore', 'pipe', 'inherit'], CONTAINER)
       await said(command.child.stdout, 'node.started')
       signalInside(command, signal)
       expect(await command.ended).toEqual({ code, signal: null })

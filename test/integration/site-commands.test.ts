@@ -1,7 +1,5 @@
 /** `ringcache site` as processes, with two sites that have their own tokens. The steps are the drills of the guide. */
 
-import { spawn } from 'node:child_process'
-import { once } from 'node:events'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { CertificateFolder, TestAuthority } from '../../scripts/harness/certificates.ts'
@@ -17,6 +15,7 @@ import { runCommand } from '../support/commands.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
 import { type Example, examples, run } from '../unit/house/guide-examples.ts'
+import { launchScript } from '../../scripts/harness/processes.ts'
 
 const PORTS = { eu: 23_100, us: 23_110 }
 const TOKENS = { eu: newToken(systemRandom), us: newToken(systemRandom) }
@@ -47,17 +46,14 @@ const variablesIn = (name: Name) => ({
 const site = (name: Name, line: string) =>
   runCommand([...argsIn(name, line), ...PATIENT_COMMAND], variablesIn(name))
 
-function launch(args: readonly string[], variables: object) {
-  const child = spawn(process.execPath, args, { env: { ...process.env, ...variables } })
-  const ended = once(child, 'close')
-  let output = ''
-  for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => (output += text))
-  const stop = async (): Promise<number> => {
-    child.kill('SIGTERM')
-    return (await ended)[0]
+function launch(args: readonly string[], env: NodeJS.ProcessEnv) {
+  const script = launchScript(args, { env })
+  const stop = async (): Promise<number | null> => {
+    await script.end('SIGTERM')
+    return (await script.finished).code
   }
   onTestFinished(async () => void (await stop()))
-  return { output: () => output, stop }
+  return { output: () => script.output, stop }
 }
 
 const startSync = (name: Name) =>

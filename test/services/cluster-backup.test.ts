@@ -18,7 +18,8 @@ import {
   S3_KEY,
   S3_SECRET,
   type S3Fault,
-  S3Server,
+  type S3Server,
+  startS3Server,
   s3ServerInstalled,
 } from '../support/s3-server.ts'
 
@@ -36,7 +37,7 @@ function storage(endpoint: string, prefix: string): object {
 describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
   let server: S3Server
   beforeAll(async () => {
-    server = await S3Server.start()
+    server = await startS3Server()
   })
   // Nodes inherit the environment.
   beforeEach(() => {

@@ -1,11 +1,9 @@
 /** A Python client that grpcio-tools generates, with TLS and a token: it runs docs/guide/other-languages.md beside the shop. */
 
-import { type ChildProcess, execFile, spawn } from 'node:child_process'
-import { once } from 'node:events'
+import { execFile } from 'node:child_process'
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { createInterface } from 'node:readline'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
@@ -17,6 +15,8 @@ import { hashOfToken, newToken } from '../../src/security/tokens.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT } from '../support/patience.ts'
 import { examples } from '../unit/house/guide-examples.ts'
+import type { Recorded } from '../../scripts/harness/processes.ts'
+import { launchShop, urlOfShop } from '../../scripts/harness/shop-process.ts'
 
 const FIRST_PORT = 25_410
 const ROOT = resolve(import.meta.dirname, '../..')
@@ -34,7 +34,7 @@ describe.skipIf(!existsSync(join(VENV, 'requirements.txt')))('a Python client', 
   let folder: string
   let cluster: NodeCluster
   let cache: Cache
-  let shop: ChildProcess
+  let shop: Recorded
   let shopUrl: string
 
   async function run(command: string, code: string, token = tokens.pricing): Promise<string> {
@@ -84,25 +84,16 @@ describe.skipIf(!existsSync(join(VENV, 'requirements.txt')))('a Python client', 
       auth: { token: tokens.admin },
     })
 
-    const env = {
-      ...process.env,
-      PORT: '0',
-      SHOP_DATABASE: join(folder, 'data/shop.db'),
-      RINGCACHE_CA: ca,
-      RINGCACHE_TOKEN: tokens.admin,
-    }
-    const args = ['--import', 'tsx', 'examples/shop/main.ts', ...cluster.addresses]
-    const child = spawn(process.execPath, args, { cwd: ROOT, env, stdio: ['ignore', 'pipe', 'inherit'] })
-    shop = child
-    const [line] = await once(createInterface(child.stdout), 'line')
-    shopUrl = /http:\S+/.exec(line)?.[0] ?? ''
+    const env = { RINGCACHE_CA: ca, RINGCACHE_TOKEN: tokens.admin }
+    shop = launchShop(join(folder, 'data/shop.db'), cluster.addresses, { env })
+    shopUrl = await urlOfShop(shop)
 
     mkdirSync(join(folder, 'node_modules'))
     symlinkSync(ROOT, join(folder, 'node_modules/ringcache'))
     await run('sh', chapter('sh')[0]?.replace(/^pip .*/, '') ?? '')
   })
   afterAll(async () => {
-    shop?.kill('SIGKILL')
+    await shop?.end('SIGKILL')
     await cache?.close()
     await cluster?.close()
     certificates.remove()

@@ -10,7 +10,8 @@ import {
   S3_KEY,
   S3_SECRET,
   type S3Fault,
-  S3Server,
+  type S3Server,
+  startS3Server,
   s3ServerInstalled,
 } from '../support/s3-server.ts'
 
@@ -53,7 +54,7 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
   }
 
   beforeAll(async () => {
-    server = await S3Server.start()
+    server = await startS3Server()
   })
   beforeEach(() => credentials(S3_KEY, S3_SECRET))
   afterEach(async () => {
@@ -137,7 +138,7 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
   })
 
   it('gives up on a server that is not there', async () => {
-    const gone = await S3Server.start()
+    const gone = await startS3Server()
     await gone.stop()
     await expect(open({ endpoint: gone.endpoint, attempts: 2 })).rejects.toMatchObject({
       code: 'UNAVAILABLE',

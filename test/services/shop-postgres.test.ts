@@ -1,8 +1,5 @@
 /** examples/shop on PostgreSQL, started as its command starts it. */
 
-import { type ChildProcess, spawn } from 'node:child_process'
-import { once } from 'node:events'
-import { resolve } from 'node:path'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { STOCK } from '../../examples/shop/sample-data.ts'
@@ -12,27 +9,19 @@ import {
   postgresUrl,
   startPostgres,
 } from '../../scripts/harness/databases/postgres-server.ts'
-import { until } from '../support/patience.ts'
+import type { Recorded } from '../../scripts/harness/processes.ts'
+import { launchShop } from '../../scripts/harness/shop-process.ts'
 
 const PORT = 21485
 
 describe.skipIf(!postgresInstalled)('the shop on PostgreSQL', () => {
   const pool = new pg.Pool({ connectionString: postgresUrl(PORT) })
   let server: PostgresServer
-  let shop: ChildProcess
-  let output = ''
+  let shop: Recorded
 
   async function startShop(): Promise<void> {
-    output = ''
-    shop = spawn(process.execPath, ['--import', 'tsx', 'examples/shop/main.ts'], {
-      cwd: resolve(import.meta.dirname, '../..'),
-      env: { ...process.env, PORT: String(PORT + 1), SHOP_DATABASE: server.url },
-      stdio: ['ignore', 'pipe', 'inherit'],
-    })
-    shop.stdout?.on('data', (text) => {
-      output += text
-    })
-    await until(() => output.includes('Recent carts'), 20)
+    shop = launchShop(server.url, [], { env: { PORT: String(PORT + 1) } })
+    await shop.printed(/Recent carts.*\n/)
   }
 
   /** A customer with a cookie. A form makes the request a POST. */
@@ -56,7 +45,7 @@ describe.skipIf(!postgresInstalled)('the shop on PostgreSQL', () => {
     await startShop()
   })
   afterAll(async () => {
-    shop?.kill('SIGKILL')
+    await shop?.end('SIGKILL')
     await pool.end()
     await server?.stop()
   })
@@ -85,15 +74,13 @@ describe.skipIf(!postgresInstalled)('the shop on PostgreSQL', () => {
     const visit = browser()
     await visit('/cart', 'product=7')
     await expect.poll(carts).toEqual([{ products: [7] }])
-    shop.kill('SIGKILL')
-    await once(shop, 'exit')
+    await shop.end('SIGKILL')
     await startShop()
-    expect(output).toContain('in the cache: 1\n')
+    expect(shop.output).toContain('in the cache: 1\n')
     expect(await visit('/cart')).toContain('no. 7')
 
     await visit('/cart', 'product=8')
-    shop.kill('SIGTERM')
-    expect(await once(shop, 'exit')).toEqual([0, null])
+    expect(await shop.end('SIGTERM')).toEqual({ code: 0, signal: null })
     expect(await carts()).toEqual([{ products: [7, 8] }])
   })
 })

@@ -3,8 +3,7 @@
  * the guide, run as they are written. The shop is started once.
  */
 
-import { type ChildProcess, execFile, spawn } from 'node:child_process'
-import { once } from 'node:events'
+import { execFile } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, join, resolve } from 'node:path'
@@ -13,6 +12,8 @@ import { MAIN, mainOf, type Printed } from '../../scripts/harness/launch.ts'
 import { examples } from '../unit/house/guide-examples.ts'
 import { Customers } from './customers.ts'
 import { PATIENT_COMMAND, until, WAIT_MS_MAX } from './patience.ts'
+import { Recorded } from '../../scripts/harness/processes.ts'
+import { launchShop, urlOfShop } from '../../scripts/harness/shop-process.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
 
@@ -30,9 +31,8 @@ export class Drill implements AsyncDisposable {
   readonly folder: string = mkdtempSync(join(tmpdir(), 'ringcache-drill-'))
   readonly customers: Customers = new Customers()
   readonly #firstPort: number
-  readonly #nodes = new Map<string, ChildProcess>()
-  readonly #logs = new Map<string, string>()
-  #shop: ChildProcess | undefined
+  /** By the id of the node, or `shop`: all its processes, the present one last. */
+  readonly #processes = new Map<string, readonly Recorded[]>()
 
   private constructor(firstPort: number) {
     this.#firstPort = firstPort
@@ -118,16 +118,14 @@ export class Drill implements AsyncDisposable {
   }
 
   startNode(nodeId: string, line: string = `ringcache start --node ${nodeId}`): void {
-    if (isRunning(this.#nodes.get(nodeId))) throw new Error(`${nodeId} is running`)
-    const child = spawn('sh', ['-c', `exec ${line}`], { ...this.#shell(), stdio: ['ignore', 'pipe', 'pipe'] })
-    this.#nodes.set(nodeId, child)
-    for (const output of [child.stdout, child.stderr])
-      output.on('data', (text) => this.#logs.set(nodeId, this.log(nodeId) + text))
+    const earlier = this.#processes.get(nodeId) ?? []
+    if (earlier.at(-1)?.isRunning) throw new Error(`${nodeId} is running`)
+    this.#processes.set(nodeId, [...earlier, new Recorded('sh', ['-c', `exec ${line}`], this.#shell())])
   }
 
   /** Ends the process of a node, and resolves with its exit code. */
-  kill(nodeId: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<number | null> {
-    return end(this.#nodes.get(nodeId), signal)
+  async kill(nodeId: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<number | null> {
+    return (await this.#processes.get(nodeId)?.at(-1)?.end(signal))?.code ?? null
   }
 
   /** Kills a node and deletes its data directory. */
@@ -138,12 +136,12 @@ export class Drill implements AsyncDisposable {
 
   /** What all processes of this node have printed. */
   log(nodeId: string): string {
-    return this.#logs.get(nodeId) ?? ''
+    return (this.#processes.get(nodeId) ?? []).map(({ output }) => output).join('')
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     const stopped = this.customers.stop()
-    await Promise.all([this.#shop, ...this.#nodes.values()].map((child) => end(child, 'SIGKILL')))
+    await Promise.all([...this.#processes.keys()].map((id) => this.kill(id)))
     await stopped
     rmSync(this.folder, { recursive: true, force: true })
   }
@@ -157,36 +155,15 @@ export class Drill implements AsyncDisposable {
   async #whenServing(): Promise<void> {
     await until(async () => {
       const { code } = await this.run('ringcache health --member')
-      for (const [nodeId, child] of this.#nodes)
-        if (!isRunning(child)) throw new Error(`${nodeId} has ended:\n${this.log(nodeId)}`)
+      for (const [nodeId, [node]] of this.#processes)
+        if (!node?.isRunning) throw new Error(`${nodeId} has ended:\n${this.log(nodeId)}`)
       return code === 0
     }, 100)
   }
 
   async #openShop(addresses: readonly string[]): Promise<void> {
-    const shop = spawn(process.execPath, ['--import', 'tsx', 'examples/shop/main.ts', ...addresses], {
-      cwd: ROOT,
-      env: { ...process.env, PORT: '0', SHOP_DATABASE: join(this.folder, 'shop.db') },
-      stdio: ['ignore', 'pipe', 'pipe'],
-    })
-    this.#shop = shop
-    for (const output of [shop.stdout, shop.stderr])
-      output.on('data', (text) => this.#logs.set('shop', this.log('shop') + text))
-    const url = (): string | undefined => /The shop is at (\S+) /.exec(this.log('shop'))?.[1]
-    await until(() => url() !== undefined || !isRunning(shop), 20)
-    if (!isRunning(shop))
-      throw new Error(`the shop has ended with ${shop.signalCode ?? shop.exitCode}:\n${this.log('shop')}`)
-    this.customers.start(url() ?? '')
+    const shop = launchShop(join(this.folder, 'shop.db'), addresses, { stdio: ['ignore', 'pipe', 'pipe'] })
+    this.#processes.set('shop', [shop])
+    this.customers.start(await urlOfShop(shop))
   }
-}
-
-function isRunning(child: ChildProcess | undefined): boolean {
-  return child !== undefined && child.exitCode === null && child.signalCode === null
-}
-
-async function end(child: ChildProcess | undefined, signal: NodeJS.Signals): Promise<number | null> {
-  if (child === undefined || !isRunning(child)) return child?.exitCode ?? null
-  const gone = once(child, 'exit')
-  child.kill(signal)
-  return (await gone)[0]
 }

@@ -3,8 +3,7 @@
  * signatures and keeps objects in a folder; and a proxy of ours before it that fails on demand.
  */
 
-import { type ChildProcess, spawn } from 'node:child_process'
-import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync } from 'node:fs'
 import {
   createServer as createHttpServer,
   type IncomingMessage,
@@ -14,6 +13,7 @@ import {
 import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { ServerProcess } from '../../scripts/harness/databases/server-process.ts'
 
 const PROGRAM = resolve(import.meta.dirname, '../../.ringcache/services/bin/versitygw')
 
@@ -21,66 +21,26 @@ export const s3ServerInstalled: boolean = existsSync(PROGRAM)
 export const S3_KEY = 'ringcache'
 export const S3_SECRET = 'only-for-tests'
 export const BUCKET = 'backups'
-const START_MS_MAX = 15_000
 
-export class S3Server {
-  readonly endpoint: string
-  readonly #process: ChildProcess
-  readonly #folder: string
+export type S3Server = ServerProcess & { readonly endpoint: string }
 
-  private constructor(endpoint: string, process: ChildProcess, folder: string) {
-    this.endpoint = endpoint
-    this.#process = process
-    this.#folder = folder
-  }
-
-  static async start(): Promise<S3Server> {
-    const port = await freePort()
-    const folder = mkdtempSync(join(tmpdir(), 'ringcache-s3-'))
-    // A folder in its own is a bucket.
-    mkdirSync(join(folder, 'data', BUCKET), { recursive: true })
-    mkdirSync(join(folder, 'about'))
-    const child = spawn(
-      PROGRAM,
-      [
-        '--port',
-        `127.0.0.1:${port}`,
-        '--quiet',
-        'posix',
-        '--sidecar',
-        join(folder, 'about'),
-        join(folder, 'data'),
-      ],
-      {
-        stdio: 'ignore',
-        cwd: folder,
-        env: { ...process.env, ROOT_ACCESS_KEY_ID: S3_KEY, ROOT_SECRET_ACCESS_KEY: S3_SECRET },
-      },
-    )
-    const server = new S3Server(`http://127.0.0.1:${port}`, child, folder)
-    await server.#answers()
-    return server
-  }
-
-  async stop(): Promise<void> {
-    const ended = new Promise((settle) => this.#process.once('exit', settle))
-    this.#process.kill('SIGKILL')
-    await ended
-    rmSync(this.#folder, { recursive: true, force: true })
-  }
-
-  async #answers(): Promise<void> {
-    const untilMs = Date.now() + START_MS_MAX
-    for (;;) {
-      try {
-        await fetch(this.endpoint)
-        return
-      } catch (error) {
-        if (Date.now() > untilMs) throw error
-        await new Promise((settle) => setTimeout(settle, 50))
-      }
-    }
-  }
+export async function startS3Server(): Promise<S3Server> {
+  const address = `127.0.0.1:${await freePort()}`
+  const endpoint = `http://${address}`
+  const folder = mkdtempSync(join(tmpdir(), 'ringcache-s3-'))
+  // A folder in its own is a bucket.
+  mkdirSync(join(folder, 'data', BUCKET), { recursive: true })
+  mkdirSync(join(folder, 'about'))
+  const server = new ServerProcess({
+    program: PROGRAM,
+    args: ['--port', address, '--quiet', 'posix', '--sidecar', join(folder, 'about'), join(folder, 'data')],
+    folder,
+    env: { ROOT_ACCESS_KEY_ID: S3_KEY, ROOT_SECRET_ACCESS_KEY: S3_SECRET },
+    killSignal: 'SIGKILL',
+    probe: async () => void (await fetch(endpoint)),
+  })
+  await server.start()
+  return Object.assign(server, { endpoint })
 }
 
 async function freePort(): Promise<number> {

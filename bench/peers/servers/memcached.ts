@@ -2,7 +2,8 @@
 
 import { execFileSync } from 'node:child_process'
 import type { Servers } from '../peer.ts'
-import { accepts, requireFreePorts, ServerProcess } from './process.ts'
+import { requireFreePorts, ServerProcess } from './process.ts'
+import { accepts } from '../../../scripts/harness/processes.ts'
 
 const MEMORY_MIB = 1_024
 

@@ -3,25 +3,25 @@
  * If the benchmark ends early, they are killed.
  */
 
-import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
-import { createConnection, createServer } from 'node:net'
+import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { Launched } from '../../../scripts/harness/processes.ts'
 
 const START_TIMEOUT_MS = 15_000
 const STOP_TIMEOUT_MS = 5_000
 
-const running = new Set<ServerProcess>()
+const folders = new Set<string>()
 process.on('exit', () => {
-  for (const server of running) server.kill()
+  for (const folder of folders) remove(folder)
 })
 
 export class ServerProcess {
   readonly pid: number
   readonly folder: string
-  readonly #child: ChildProcess
+  readonly #process: Launched
   readonly #command: string
 
   /** @param args receives the folder that the process may write to, which is also its working directory. */
@@ -29,19 +29,15 @@ export class ServerProcess {
     this.folder = mkdtempSync(join(tmpdir(), 'ringcache-bench-'))
     this.#command = command
     const log = openSync(join(this.folder, 'output.log'), 'w')
-    this.#child = spawn(command, args(this.folder), {
+    this.#process = new Launched(command, args(this.folder), {
       cwd: this.folder,
-      env: { ...process.env, ...env },
+      env,
       stdio: ['ignore', log, log],
     })
     closeSync(log)
-    this.#child.on('error', () => {}) // waitFor reports the error
-    this.pid = this.#child.pid ?? 0
-    running.add(this)
-  }
-
-  get ended(): boolean {
-    return this.#child.pid === undefined || this.#child.exitCode !== null || this.#child.signalCode !== null
+    this.#process.child.on('error', () => {}) // waitFor reports the error
+    this.pid = this.#process.child.pid ?? 0
+    folders.add(this.folder)
   }
 
   /** The output of the process so far. */
@@ -56,8 +52,8 @@ export class ServerProcess {
   async waitFor(what: string, isTrue: () => Promise<boolean> | boolean, starting = 1): Promise<void> {
     const deadline = performance.now() + START_TIMEOUT_MS * Math.ceil(starting / 3)
     while (!(await isTrue())) {
-      if (this.ended || performance.now() > deadline) {
-        const state = this.ended ? 'ended' : 'is still not there'
+      if (!this.#process.isRunning || performance.now() > deadline) {
+        const state = this.#process.isRunning ? 'is still not there' : 'ended'
         throw new Error(`${this.#command}: ${what}: ${state}. Its last words: ${this.output.slice(-400)}`)
       }
       await sleep(50)
@@ -65,32 +61,14 @@ export class ServerProcess {
   }
 
   async stop(): Promise<void> {
-    if (!this.ended) {
-      const exited = new Promise((resolve) => this.#child.once('exit', resolve))
-      this.#child.kill('SIGTERM')
-      const killer = setTimeout(() => this.#child.kill('SIGKILL'), STOP_TIMEOUT_MS)
-      await exited
-      clearTimeout(killer)
-    }
-    this.kill()
-  }
-
-  /** Kills the process without waiting for its end. */
-  kill(): void {
-    if (!this.ended) this.#child.kill('SIGKILL')
-    running.delete(this)
-    rmSync(this.folder, { recursive: true, force: true, maxRetries: 3 })
+    await this.#process.stop(STOP_TIMEOUT_MS)
+    remove(this.folder)
   }
 }
 
-export function accepts(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = createConnection({ host: '127.0.0.1', port }, () => {
-      socket.destroy()
-      resolve(true)
-    })
-    socket.on('error', () => resolve(false))
-  })
+function remove(folder: string): void {
+  folders.delete(folder)
+  rmSync(folder, { recursive: true, force: true, maxRetries: 3 })
 }
 
 /** @throws when a port is in use, so that no other server is measured by mistake. */

@@ -3,7 +3,8 @@
 import { Redis } from 'ioredis'
 import type { ProxyNetwork } from '../../../scripts/harness/network/proxy-network.ts'
 import type { Servers } from '../peer.ts'
-import { accepts, requireFreePorts, ServerProcess } from './process.ts'
+import { requireFreePorts, ServerProcess } from './process.ts'
+import { accepts } from '../../../scripts/harness/processes.ts'
 
 export interface RedisSettings {
   /** Default 3. */

@@ -1,13 +1,13 @@
 /** One node of a `ProcessCluster`: a process of `dist/cli/main.js start` that can be killed, stopped, paused and wiped. */
 
 import { appendFileSync, closeSync, mkdirSync, openSync, readdirSync, rmSync } from 'node:fs'
-import { createConnection } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Launched, launchNode } from '../launch.ts'
 import { nowMs } from '../monotonic.ts'
 import type { Network } from '../network/network.ts'
 import type { FalseClock } from './false-clock.ts'
+import { accepts } from '../processes.ts'
 
 const UP_TIMEOUT_MS = 15_000
 const STOP_TIMEOUT_MS = 15_000
@@ -30,7 +30,6 @@ export class ClusterNode {
   readonly clock: FalseClock | undefined
   readonly #options: ClusterNodeOptions
   #process: Launched | undefined
-  #paused = false
   /** Ends that nobody asked for, in words. */
   readonly surprises: string[] = []
   #endExpected = false
@@ -44,10 +43,6 @@ export class ClusterNode {
 
   get isRunning(): boolean {
     return this.#process?.isRunning ?? false
-  }
-
-  get isPaused(): boolean {
-    return this.#paused
   }
 
   get pid(): number {
@@ -83,28 +78,21 @@ export class ClusterNode {
     if (!this.isRunning) return
     this.#endExpected = true
     await this.#process?.end('SIGKILL')
-    this.#paused = false
   }
 
   /** SIGTERM: the process ends in order. */
   async stop(): Promise<void> {
     if (!this.isRunning) return
     this.#endExpected = true
-    const late = setTimeout(() => {
+    if ((await this.#process?.stop(STOP_TIMEOUT_MS))?.signal === 'SIGKILL')
       this.surprises.push(`${this.id} did not end within ${STOP_TIMEOUT_MS} ms after SIGTERM`)
-      this.#process?.child.kill('SIGKILL')
-    }, STOP_TIMEOUT_MS)
-    await this.#process?.end('SIGTERM')
-    clearTimeout(late)
   }
 
   pause(): void {
-    this.#paused = true
     this.#process?.child.kill('SIGSTOP')
   }
 
   resume(): void {
-    this.#paused = false
     this.#process?.child.kill('SIGCONT')
   }
 
@@ -121,20 +109,10 @@ export class ClusterNode {
     if (network.kind === 'namespaces') return
     const [host, port] = network.addressOf(id).split(':') as [string, string]
     const giveUpAt = nowMs() + UP_TIMEOUT_MS
-    while (!(await accepts(host, Number(port)))) {
+    while (!(await accepts(Number(port), host))) {
       if (!this.isRunning) throw new Error(`${id} ended while it started; see ${this.#options.logFile}`)
       if (nowMs() > giveUpAt) throw new Error(`${id} does not listen after ${UP_TIMEOUT_MS} ms`)
       await sleep(POLL_MS)
     }
   }
-}
-
-function accepts(host: string, port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = createConnection({ host, port }, () => {
-      socket.destroy()
-      resolve(true)
-    })
-    socket.on('error', () => resolve(false))
-  })
 }

@@ -1,17 +1,15 @@
 /** The example shop on three node processes with HTTP ports, and customers who keep it busy. */
 
-import { spawn } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { request } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import { parse } from 'yaml'
 import { type NodeProcesses, startNodeProcesses } from '../node-processes.ts'
+import { THIS_BUILD } from '../processes.ts'
+import { launchShop, urlOfShop } from '../shop-process.ts'
 
-const ROOT = fileURLToPath(new URL('../../..', import.meta.url))
 const CUSTOMERS = 8
 const PAUSE_MS = 80
 
@@ -29,7 +27,7 @@ export async function startBusyShop(
   more: (folder: string) => object = () => ({}),
 ): Promise<BusyShop> {
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-shop-'))
-  const { name, regions } = parse(readFileSync(join(ROOT, 'examples/shop/cluster.yaml'), 'utf8'))
+  const { name, regions } = parse(readFileSync(join(THIS_BUILD, 'examples/shop/cluster.yaml'), 'utf8'))
   const nodes = ['a', 'b', 'c'].map((zone, i) => ({
     id: `node${i + 1}`,
     address: `127.0.0.1:${firstPort + i}`,
@@ -43,26 +41,20 @@ export async function startBusyShop(
     log: { level: 'error' },
     ...more(folder),
   })
-  const shop = spawn(process.execPath, ['--import', 'tsx', 'examples/shop/main.ts', ...cluster.addresses], {
-    cwd: ROOT,
-    env: { ...process.env, PORT: '0', SHOP_DATABASE: join(folder, 'shop.db') },
-    // The shop prints each request that a staged failure breaks.
-    stdio: ['ignore', 'pipe', 'ignore'],
-  })
+  // The shop prints each request that a staged failure breaks.
+  const shop = launchShop(join(folder, 'shop.db'), cluster.addresses, { stdio: ['ignore', 'pipe', 'ignore'] })
   let rushed: number | undefined
   let isOpen = true
   const close = async (): Promise<void> => {
     isOpen = false
-    shop.kill('SIGKILL')
+    await shop.end('SIGKILL')
     await cluster[Symbol.asyncDispose]()
     rmSync(folder, { recursive: true, force: true })
   }
-  const { value: line } = await createInterface(shop.stdout)[Symbol.asyncIterator]().next()
-  const [url] = /http:\S+/.exec(line ?? '') ?? []
-  if (url === undefined) {
+  const url = await urlOfShop(shop).catch(async (cause: unknown) => {
     await close()
-    throw new Error('the shop did not start: `npm run shop` shows why')
-  }
+    throw new Error('the shop did not start: `npm run shop` shows why', { cause })
+  })
   const customer = async (): Promise<void> => {
     while (isOpen) {
       const product = rushed ?? Math.ceil(2000 ** Math.random())

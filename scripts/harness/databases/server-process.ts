@@ -1,16 +1,18 @@
 /** A server of another make, as a process with a temporary folder that outlasts its restarts. */
 
-import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process'
+import type { SpawnOptions } from 'node:child_process'
 import { once } from 'node:events'
 import { closeSync, existsSync, openSync, readFileSync, rmSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { Launched } from '../processes.ts'
 
 export interface ServerOptions {
   readonly program: string
   readonly args: readonly string[]
   /** The working folder, which `stop` deletes. */
   readonly folder: string
+  readonly env?: NodeJS.ProcessEnv
   readonly user?: Pick<SpawnOptions, 'uid' | 'gid'>
   /** Ends the server at once, as a crash does. */
   readonly killSignal: NodeJS.Signals
@@ -23,8 +25,7 @@ const START_MS_MAX = 400_000
 
 export class ServerProcess {
   readonly #options: ServerOptions
-  #child: ChildProcess | undefined
-  readonly #signal = (): void => void this.#child?.kill(this.#options.killSignal)
+  #process: Launched | undefined
 
   constructor(options: ServerOptions) {
     this.#options = options
@@ -32,19 +33,25 @@ export class ServerProcess {
 
   /** Starts the server, or starts it again with its data after `kill`. Resolves when it answers. */
   async start(): Promise<void> {
-    if (this.#isRunning()) return
-    const { program, args, folder, user, probe } = this.#options
+    if (this.#process?.isRunning) return
+    const { program, args, folder, env, user, killSignal, probe } = this.#options
     const log = join(folder, 'server.log')
     const output = openSync(log, 'a')
-    this.#child = spawn(program, args, { cwd: folder, stdio: ['ignore', output, output], ...user })
+    const server = new Launched(program, args, {
+      cwd: folder,
+      env,
+      stdio: ['ignore', output, output],
+      killSignal,
+      ...user,
+    })
+    this.#process = server
     closeSync(output)
-    await once(this.#child, 'spawn')
-    process.once('exit', this.#signal)
+    await once(server.child, 'spawn')
     for (const deadlineMs = performance.now() + START_MS_MAX; ; await sleep(100)) {
       try {
         return await probe()
       } catch (cause) {
-        if (this.#isRunning() && performance.now() < deadlineMs) continue
+        if (server.isRunning && performance.now() < deadlineMs) continue
         const end = readFileSync(log, 'utf8').slice(-2_000)
         await this.stop()
         throw new Error(`${program} did not start:\n${end}`, { cause })
@@ -54,21 +61,13 @@ export class ServerProcess {
 
   /** Ends the server as a crash does, and keeps its data. */
   async kill(): Promise<void> {
-    process.off('exit', this.#signal)
-    if (this.#child === undefined || !this.#isRunning()) return
-    const ended = once(this.#child, 'exit')
-    this.#signal()
-    await ended
+    await this.#process?.end(this.#options.killSignal)
   }
 
   /** Ends the server and deletes its data. */
   async stop(): Promise<void> {
     await this.kill()
     rmSync(this.#options.folder, { recursive: true, force: true })
-  }
-
-  #isRunning(): boolean {
-    return this.#child?.exitCode === null && this.#child.signalCode === null
   }
 }
 

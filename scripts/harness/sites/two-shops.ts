@@ -1,13 +1,12 @@
 /** examples/shop in each of two sites, started as its command starts it. They share one database. */
 
-import { type ChildProcess, spawn } from 'node:child_process'
-import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { parse } from 'yaml'
 import { SITE_NAMES, type SiteName, TwoSites, type TwoSitesOptions } from './two-sites.ts'
+import { type Launched, THIS_BUILD } from '../processes.ts'
+import { launchShop, urlOfShop } from '../shop-process.ts'
 
 export interface TwoShops extends AsyncDisposable {
   readonly sites: TwoSites
@@ -17,45 +16,28 @@ export interface TwoShops extends AsyncDisposable {
   price(site: SiteName, product: number): Promise<number>
 }
 
-const ROOT = fileURLToPath(new URL('../../..', import.meta.url))
-
 export async function startTwoShops(
   options: Pick<TwoSitesOptions, 'firstPort' | 'nodes' | 'delayMs'>,
 ): Promise<TwoShops> {
-  const { regions } = parse(readFileSync(join(ROOT, 'examples/shop/cluster.yaml'), 'utf8'))
+  const { regions } = parse(readFileSync(join(THIS_BUILD, 'examples/shop/cluster.yaml'), 'utf8'))
   const setup = () => ({ config: { regions } })
   const sites = await TwoSites.start({ ...options, region: 'pages', mode: 'invalidate', setup })
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-shops-'))
-  const children: ChildProcess[] = []
-  const kill = (): void => {
-    for (const child of children) child.kill('SIGKILL')
-  }
-  process.once('exit', kill)
+  const launched: Launched[] = []
   const dispose = async (): Promise<void> => {
-    process.off('exit', kill)
-    kill()
+    await Promise.all(launched.map((shop) => shop.end('SIGKILL')))
     await sites[Symbol.asyncDispose]()
     rmSync(folder, { recursive: true, force: true })
   }
 
   const shops = { eu: { url: '', cookie: '' }, us: { url: '', cookie: '' } }
   const start = async (site: SiteName): Promise<void> => {
-    const main = ['--import', 'tsx', 'examples/shop/main.ts', ...sites[site].addresses]
-    const { command, args, env } = sites.launch(site, process.execPath, main)
-    const settings = {
-      SHOP_SITE: site,
-      SHOP_LOCKS: sites.eu.addresses.join(),
-      SHOP_DATABASE: join(folder, 'shop.db'),
-    }
-    const child = spawn(command, args, {
-      cwd: ROOT,
-      env: { ...process.env, ...env, ...settings, PORT: '0' },
-      stdio: ['ignore', 'pipe', 'inherit'],
+    const shop = launchShop(join(folder, 'shop.db'), sites[site].addresses, {
+      env: { SHOP_SITE: site, SHOP_LOCKS: sites.eu.addresses.join() },
+      through: (command, args) => sites.launch(site, command, args),
     })
-    children.push(child)
-    const [said] = await Promise.race([once(child.stdout, 'data'), once(child, 'exit')])
-    shops[site].url = /http:\S+/.exec(String(said))?.[0] ?? ''
-    if (shops[site].url === '') throw new Error(`the shop in ${site} did not start`)
+    launched.push(shop)
+    shops[site].url = await urlOfShop(shop)
   }
   try {
     await Promise.all(SITE_NAMES.map(start))
