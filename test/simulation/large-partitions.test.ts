@@ -142,7 +142,7 @@ describe('a clear', () => {
     await fill(cache, 600)
     const [node] = cluster.nodes as [TestNode]
     // No step is taken in this process.
-    engineOf(node).clears = () => []
+    engineOf(node).clears.pending = () => []
     await run(cache.clear({ timeout: 100 }))
     await run(cache.set('{a}2', 'new'))
     await cluster.time.advance(3000)
@@ -223,9 +223,9 @@ it.runIf(isFull)('a page of pending records looks at a few thousand, and a flush
   const rows = cache.region('rows', { store, flushInterval: '1h' })
   await fill(rows, 5000)
   const engine = engineOf(cluster.nodes[0] as TestNode)
-  const tagged = engine.tagged.bind(engine)
+  const tagged = engine.tags.find.bind(engine.tags)
   let listed = 0
-  engine.tagged = (...search) => {
+  engine.tags.find = (...search) => {
     const entries = tagged(...search)
     listed = Math.max(listed, entries.length)
     return entries

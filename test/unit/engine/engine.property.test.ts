@@ -352,11 +352,10 @@ class Run {
     const partition = this.pick(PARTITIONS)
     const regionId = this.pick(REGIONS)
     const prefix = this.pick(['', 'a:', 'k1', 'none'])
-    const bytes = Buffer.from(`x${prefix}y`)
     const gone = this.model
       .ofPartition(partition)
       .filter((entry) => entry.regionId === regionId && entry.key.toString('latin1').startsWith(prefix))
-    assert.equal(this.engine.clears.atOnce(partition, regionId, bytes, 1, bytes.length - 1), gone.length)
+    assert.equal(this.engine.clears.atOnce(partition, regionId, Buffer.from(prefix)), gone.length)
     for (const entry of gone) this.model.remove(entry)
   }
 

@@ -21,6 +21,7 @@ it('compaction changes no value and no view, and leaves few free blocks', () => 
     fc.property(fc.array(step, { minLength: 50, maxLength: 200 }), (steps) => {
       const values = new LargeValues(new SegmentPool(new MemoryAccount(LIMIT_BYTES), SEGMENT_BYTES))
       const stored: (LargeValue | undefined)[] = []
+      const positions: number[] = []
       const contents = new Map<LargeValue, Buffer>()
       const readers: { value: LargeValue; views: Uint8Array[] }[] = []
       const store = (slot: number, bytes: number): void => {
@@ -29,25 +30,26 @@ it('compaction changes no value and no view, and leaves few free blocks', () => 
         value.append(content)
         contents.set(value, content)
         stored[slot] = value
+        positions[slot] = values.store(value)
+      }
+      const remove = (slot: number): void => {
+        if (stored[slot] !== undefined) values.release(positions[slot] as number)
+        stored[slot] = undefined
       }
       for (let slot = 0; slot < SLOTS; slot++) store(slot, 100_000)
       for (const { kind, slot, bytes } of steps) {
         const value = stored[slot]
-        if (kind === 'compact') values.compact(stored, bytes)
+        if (kind === 'compact') values.compact(bytes)
         else if (kind !== 'read') {
-          value?.release()
-          stored[slot] = undefined
+          remove(slot)
           if (kind === 'store') store(slot, bytes)
         } else if (value !== undefined && readers.length < 5)
           readers.push({ value: value.retain(), views: value.views(0, value.length) })
       }
       const compactAll = (): void => {
-        for (let pass = 0; pass < 3; pass++) while (values.compact(stored, 64 * 1024));
+        for (let pass = 0; pass < 3; pass++) while (values.compact(64 * 1024));
       }
-      for (let slot = 0; slot < SLOTS; slot += 2) {
-        stored[slot]?.release()
-        stored[slot] = undefined
-      }
+      for (let slot = 0; slot < SLOTS; slot += 2) remove(slot)
       compactAll()
       for (const { value, views } of readers) {
         expect(Buffer.concat(views).equals(contents.get(value) as Buffer)).toBe(true)
