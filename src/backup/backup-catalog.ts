@@ -21,6 +21,7 @@ import type { BackupListing, BackupRetention } from './cluster-backups.ts'
 const BACKUPS_MAX = 1000
 /** Manifests that are read in parallel. */
 const READS = 8
+/** Incomplete backups of this cluster are removed once nothing was added for this long. */
 const INCOMPLETE_FOR_MS = 24 * 3_600_000
 
 interface Found {
@@ -97,9 +98,8 @@ export async function pruneBackups(
     .filter(({ state }) => state === 'complete')
     .toReversed()
     .map(({ name, finishedMs }) => ({ id: name, base: null, finishedMs }))
-  const { incompleteForMs = INCOMPLETE_FOR_MS } = retention
   const abandoned = own.filter(
-    ({ state, finishedMs }) => state === 'incomplete' && nowMs - finishedMs > incompleteForMs,
+    ({ state, finishedMs }) => state === 'incomplete' && nowMs - finishedMs > INCOMPLETE_FOR_MS,
   )
   const names = [...expendable(complete, retention, nowMs), ...abandoned.map(({ name }) => name)]
   for (const name of names) await deleteBackup(store, name, signal)

@@ -58,8 +58,6 @@ export interface BackupListing {
 export interface BackupRetention extends Retention {
   /** Only backups whose names begin with it are considered. Default: all. */
   readonly prefix?: string
-  /** Incomplete backups of this cluster are removed once nothing was added for this long. Default: one day. */
-  readonly incompleteForMs?: number
 }
 
 export interface ClusterBackups {

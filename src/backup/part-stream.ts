@@ -114,10 +114,6 @@ export class PartStream implements SnapshotStore {
     throw writeOnly()
   }
 
-  sizeBytes(): Promise<number> {
-    return Promise.reject(writeOnly())
-  }
-
   #frame(changes: readonly DurableChange[]): Uint8Array {
     let bytes = 0
     for (const { key, value } of changes) bytes += FRAME_HEAD_BYTES + key.length + (value?.length ?? 0)

@@ -164,10 +164,6 @@ export class PartView implements SnapshotStore {
 
   async compact(): Promise<void> {}
 
-  sizeBytes(): Promise<number> {
-    return Promise.resolve(this.#record.bytes)
-  }
-
   async close(): Promise<void> {}
 }
 

@@ -9,7 +9,6 @@
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
-import type { BrokenRules } from '../kernel/rule-switch.ts'
 import { applyAll, applyChange, isRefused } from '../topology/apply-change.ts'
 import { CHANGES, encodeChanges, TRANSFORMS_MAX } from '../topology/change-codec.ts'
 import type { TopologyChange } from '../topology/changes.ts'
@@ -38,16 +37,15 @@ const FORMAT = 1
 export function draftValue(
   topology: Topology,
   changes: readonly TopologyChange[],
-  broken?: BrokenRules,
   hash: (record: Topology) => string = (record) => new RecordHasher().hash(record),
 ): Draft {
   const list = changes.slice(0, TRANSFORMS_MAX)
-  const applied = applyAll(topology, list, broken)
+  const applied = applyAll(topology, list)
   const good: TopologyChange[] = []
   const refused: TopologyChange[] = []
   list.forEach((change, i) => {
     if (applied.refused[i] === undefined) good.push(change)
-    else if (isRefusedAlone(topology, change, broken)) refused.push(change)
+    else if (isRefusedAlone(topology, change)) refused.push(change)
   })
   if (good.length === 0) return { value: undefined, refused: list }
   const w = new ByteWriter(1024)
@@ -64,9 +62,8 @@ export function draftValue(
 function isRefusedAlone(
   topology: Topology,
   change: TopologyChange,
-  broken: BrokenRules | undefined,
 ): boolean {
-  return isRefused(applyChange(topology, change, broken))
+  return isRefused(applyChange(topology, change))
 }
 
 /** @throws CacheError PROTOCOL_ERROR if it is malformed. */
@@ -80,8 +77,8 @@ export function decodeValue(bytes: Uint8Array): DecidedValue {
   return { hash, changes }
 }
 
-export function applyValue(topology: Topology, value: DecidedValue, broken?: BrokenRules): Topology {
-  return applyAll(topology, value.changes, broken).topology
+export function applyValue(topology: Topology, value: DecidedValue): Topology {
+  return applyAll(topology, value.changes).topology
 }
 
 /** Equal for equal changes. */
@@ -93,8 +90,7 @@ export function changeKey(change: TopologyChange): string {
 export function refusal(
   topology: Topology,
   change: TopologyChange,
-  broken?: BrokenRules,
 ): string | undefined {
-  const outcome = applyChange(topology, change, broken)
+  const outcome = applyChange(topology, change)
   return isRefused(outcome) ? outcome.refused : undefined
 }

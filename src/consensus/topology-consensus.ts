@@ -236,7 +236,7 @@ export class TopologyConsensus {
     const { topologyLog: chain } = this.#ports
     const { topology } = chain
     if (topology === undefined || this.#agenda.size === 0) return undefined
-    const draft = draftValue(topology, [...this.#agenda.values()], undefined, (next) => chain.hashOf(next))
+    const draft = draftValue(topology, [...this.#agenda.values()], (next) => chain.hashOf(next))
     for (const change of draft.refused) this.#agenda.delete(changeKey(change))
     return draft.value
   }

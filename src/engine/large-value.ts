@@ -234,16 +234,12 @@ export class LargeValue {
     return views
   }
 
-  /** Appends the bytes [offset, offset + count) to `writer`. */
-  copy(writer: ByteWriter, offset = 0, count: number = this.#length - offset): void {
-    invariant(
-      offset >= 0 && count >= 0 && offset + count <= this.#length,
-      'copy beyond the end of a large value',
-    )
-    writer.reserve(count)
-    for (let done = 0; done < count; ) {
-      const piece = Math.min(count - done, this.contiguousBytes(offset + done))
-      writer.raw(this.#place(offset + done, piece))
+  /** Appends its bytes to `writer`. */
+  copy(writer: ByteWriter): void {
+    writer.reserve(this.#length)
+    for (let done = 0; done < this.#length; ) {
+      const piece = Math.min(this.#length - done, this.contiguousBytes(done))
+      writer.raw(this.#place(done, piece))
       done += piece
     }
   }

@@ -267,7 +267,7 @@ export class SnapshotLibrary {
    */
   async verify(
     id: string,
-    options: TimeSlicerOptions & { onPartition?(partition: number): void } = {},
+    options: TimeSlicerOptions = {},
   ): Promise<Verification> {
     const pace = this.#pace(options)
     const problems: { partition: number; error: CacheError }[] = []
@@ -285,7 +285,6 @@ export class SnapshotLibrary {
           if (code !== 'DATA_LOSS') throw error
           problems.push({ partition, error: toCacheError(error) })
         }
-        options.onPartition?.(partition)
       }
       if (problems.length > 0) return
       await this.#checkManifest(chain.newest)
@@ -331,12 +330,6 @@ export class SnapshotLibrary {
       await this.#remove(free)
       return free
     })
-  }
-
-  /** Approximate size of a snapshot on disk. */
-  sizeBytes(id: string): Promise<number> {
-    const { from, to } = snapshotRange(id)
-    return this.#ports.store.sizeBytes(from, to)
   }
 
   close(): Promise<void> {

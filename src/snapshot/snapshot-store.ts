@@ -32,7 +32,5 @@ export interface SnapshotStore {
   clear(from: string, to: string): Promise<void>
   /** Returns the space of removed keys in a range to the disk. May take long. */
   compact(from: string, to: string): Promise<void>
-  /** Approximate size of a range on disk. */
-  sizeBytes(from: string, to: string): Promise<number>
   close(): Promise<void>
 }

@@ -43,11 +43,6 @@ export function simulatedSnapshotStore(disk: SimulatedDisk): SnapshotStore {
         await write(cleared.slice(at, at + CLEARED_PER_BATCH), { sync: false })
     },
     compact: async () => {},
-    sizeBytes: async (from, to) => {
-      let bytes = 0
-      for (const key of keys(from, to)) bytes += key.length + ((await get(key))?.length ?? 0)
-      return bytes
-    },
     close: () => database.close(),
   }
 }

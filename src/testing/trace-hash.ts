@@ -5,12 +5,9 @@
 export class TraceHash {
   #low = 0x811c9dc5 | 0
   #high = 0x2b7e1516
-  /** Number of hashed events. */
-  events = 0
 
   /** Adds a delivered frame. Only the first 64 and the last 16 bytes of its body are hashed. */
   add(atMs: number, from: string, to: string, body: Uint8Array): void {
-    this.events++
     this.number(Math.round(atMs * 1e6))
     this.text(from)
     this.text(to)

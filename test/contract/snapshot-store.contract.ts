@@ -74,8 +74,6 @@ export function snapshotStoreContract(name: string, open: () => Promise<StoreBen
         await until(store.clear('b/', 'b0'))
         await until(store.compact('b/', 'b0'))
         expect((await until(all(store))).map(([key]) => key)).toEqual(['a/1', 'c/1'])
-        expect(await until(store.sizeBytes('x', 'y'))).toBe(0)
-        expect(await until(store.sizeBytes('a', '~'))).toBeGreaterThanOrEqual(0)
       }))
 
     it('can be read while it is written to, and reading can end early', () =>

@@ -14,7 +14,6 @@ export class DirectStream implements FrameStream {
   handler: FrameHandler | undefined
   /** Frames' bodies that were sent and not looked at, the newest last. */
   sent: Uint8Array[] = []
-  sentBytes = 0
   /** Keep only what matters to a fuzzer: ERROR frames. */
   readonly #onlyErrors: boolean
   /** While set, nothing drains: the other side does not read. */
@@ -35,7 +34,6 @@ export class DirectStream implements FrameStream {
   send(message: Uint8Array): boolean {
     if (this.closed) return true
     const body = openFrame(message)
-    this.sentBytes += body.length
     if (body[0] === FrameType.error) this.error = decodeError(new ByteReader(body, 1))
     if (!this.#onlyErrors) this.sent.push(body)
     if (!this.stuck) return true

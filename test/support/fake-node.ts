@@ -31,7 +31,6 @@ export interface FakeClusterOptions {
   readonly nodes?: number
   readonly partitions?: number
   readonly creditBytes?: number
-  readonly wallMs?: () => number
 }
 
 interface Stored {
@@ -68,7 +67,6 @@ export class FakeCluster {
       nodes: 3,
       partitions: 16,
       creditBytes: 16 * 1024 * 1024,
-      wallMs: () => 0,
       ...options,
     }
     this.topology = makeTopology(this.options)

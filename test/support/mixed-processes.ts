@@ -1,8 +1,6 @@
 /** Node processes of several releases in one cluster, on loopback and with data directories. */
 
 import type { ChildProcess, StdioOptions } from 'node:child_process'
-import { rmSync } from 'node:fs'
-import { join } from 'node:path'
 import { vi } from 'vitest'
 import { launchCommand, mainOf, THIS_BUILD } from '../../scripts/harness/launch.ts'
 import { outputOf } from '../../scripts/harness/run-command.ts'
@@ -24,11 +22,6 @@ export class MixedProcesses extends NodeProcesses {
     for (const stream of [child.stdout, child.stderr])
       stream?.on('data', (text: Buffer) => this.complaints.push(...String(text).split('\n').filter(Boolean)))
     return child
-  }
-
-  /** Removes what the node keeps on disk. */
-  wipe(id: string): void {
-    rmSync(join(this.folder, 'data', id), { recursive: true, force: true })
   }
 
   /** Runs `ringcache` of that release and returns what it prints as JSON. @throws Error when it fails */

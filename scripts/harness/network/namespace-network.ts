@@ -67,11 +67,6 @@ export class NamespaceNetwork implements Network {
     return `${this.#host(node).address}:${NODE_PORT}`
   }
 
-  /** Without a port. */
-  hostOf(end: End): string {
-    return this.#host(end).address
-  }
-
   launch(end: End, command: string, args: readonly string[]): Launch {
     return { command: 'ip', args: ['netns', 'exec', this.#host(end).namespace, command, ...args], env: {} }
   }

@@ -182,10 +182,6 @@ export class LevelSnapshotStore implements SnapshotStore {
     return this.#database.read('compacting', (db) => db.compactRange(from, to), UNHURRIED_MS)
   }
 
-  sizeBytes(from: string, to: string): Promise<number> {
-    return this.#database.read('reading', (db) => db.approximateSize(from, to))
-  }
-
   close(): Promise<void> {
     return this.#database.close()
   }

@@ -92,19 +92,13 @@ export class ConnectionStatus {
   /** By name of the region. */
   readonly #mismatches = new Map<string, number>()
   readonly #scheduler: Scheduler
-  readonly #warn: (message: string, type: string) => void
   #warned = false
   /** Events whose first failure became a warning. */
   readonly #warnedOf = new Set<string>()
   #state: ConnectionState = 'connecting'
 
-  /** @param warn reports a probable mistake of the application */
-  constructor(
-    scheduler: Scheduler,
-    warn = (message: string, type: string): void => process.emitWarning(message, type),
-  ) {
+  constructor(scheduler: Scheduler) {
     this.#scheduler = scheduler
-    this.#warn = warn
   }
 
   get state(): ConnectionState {
@@ -123,7 +117,7 @@ export class ConnectionStatus {
     listeners.add(registration)
     if (listeners.size > LISTENERS_EXPECTED && !this.#warned) {
       this.#warned = true
-      this.#warn(
+      process.emitWarning(
         `${listeners.size} listeners wait for '${event}' of one ringcache client, probably a leak: call the function that cache.on returns when you no longer need a listener`,
         'MaxListenersExceededWarning',
       )
@@ -209,7 +203,7 @@ export class ConnectionStatus {
     else if (!this.#warnedOf.has(event)) {
       this.#warnedOf.add(event)
       const reason = error instanceof Error ? error.message : String(error)
-      this.#warn(`${what(reason)}: listen to cache.on('${event}') to learn of such failures`, 'CacheWarning')
+      process.emitWarning(`${what(reason)}: listen to cache.on('${event}') to learn of such failures`, 'CacheWarning')
     }
   }
 

@@ -200,14 +200,6 @@ export class Connection {
     return true
   }
 
-  /** Pauses or resumes the delivery of frames. */
-  setPaused(paused: boolean): void {
-    const state = this.#state
-    if (state.kind !== 'ready') return
-    if (paused) state.stream.pause()
-    else state.stream.resume()
-  }
-
   /** Fails all operations, sent or not, and opens a new stream. */
   giveUp(why: string): void {
     const error = new CacheError('UNAVAILABLE', why, { node: this.#link.name })

@@ -58,7 +58,6 @@ const BEAT_MAX_MS = 1_000
 const LEASE_BEAT_MS = 200
 
 export class NearCaches {
-  readonly settings: NearSettings
   readonly #ports: NearCachesPorts
   /** By name of the region. */
   readonly #caches = new Map<string, NearCache>()
@@ -87,7 +86,6 @@ export class NearCaches {
     this.#trustsFromSend = keeps(ports.brokenRules, 'near-from-send')
     this.#ports = ports
     this.#sampler = new Sampler(ports.clock.monotonicMs() * 1000)
-    this.settings = ports.settings
     this.#beatMs = Math.min(BEAT_MAX_MS, ports.settings.stalenessMs / 4)
     this.#beat = onDemand(ports.scheduler, this.#beatMs, () => this.#beatOnce(this.#beatMs))
     this.#leaseBeat = onDemand(ports.scheduler, LEASE_BEAT_MS, () => this.#beatOnce(LEASE_BEAT_MS))

@@ -54,9 +54,6 @@ export class Flusher {
     this.#wait(parts.link.settings.flushIntervalMs, 'waiting')
   }
 
-  get isClosed(): boolean {
-    return this.#state === 'closed'
-  }
 
   /** A write-behind is under way or acknowledged. */
   readonly written = (isUrgent: boolean): void => {

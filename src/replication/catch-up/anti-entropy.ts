@@ -48,8 +48,6 @@ export class AntiEntropy {
   readonly #parts: AntiEntropyParts
   readonly #rounds = new WeakMap<Replica, Round>()
   #next = 0
-  /** Comparisons that were answered. */
-  compared = 0
 
   constructor(parts: AntiEntropyParts) {
     this.#parts = parts
@@ -142,7 +140,6 @@ export class AntiEntropy {
     const round = replica && this.#rounds.get(replica)
     round?.awaited.delete(node)
     if (compared.status === CompareStatus.elsewhere) return
-    this.compared++
     if (replica?.partitionEpoch !== partitionEpoch || replica.member(node) === undefined) return
     if (compared.status === CompareStatus.differs) replica.isDisputed = true
     if (round?.partitionEpoch !== partitionEpoch || round.lastSequence !== lastSequence) return

@@ -52,8 +52,6 @@ export class LogReceiver {
   #hasFrame = false
   #rejected: Map<number, RejectedPartition> = new Map()
   #closed = false
-  /** Records applied since the stream began. */
-  applied = 0
   /** Changes of this node's marks that were sent back on this stream. */
   marksSent = 0
 
@@ -194,7 +192,6 @@ export class LogReceiver {
       follower.apply(replica, this.node, body, start, end, versionEpoch, sequence, senderWallMs, whole)
     ) {
       case 'applied':
-        this.applied++
         this.#reportIfWhole(replica)
         return
       case 'repeated':

@@ -116,11 +116,6 @@ export class GossipCluster {
     this.network.cut(b.host.name, a.host.name)
   }
 
-  healBoth(a: GossipNode, b: GossipNode): void {
-    this.network.heal(a.host.name, b.host.name)
-    this.network.heal(b.host.name, a.host.name)
-  }
-
   /** How `node` sees that process of `other`; its present one by default. */
   view(node: GossipNode, other: GossipNode, incarnation: string = other.incarnation): MemberView | undefined {
     return node.gossip

@@ -148,8 +148,6 @@ export interface RunOptions {
   readonly trustsDisks?: boolean
   /** Called with a line for each thing that happens. */
   readonly trace?: (line: string) => void
-  /** Whether every frame is a thing that happens. */
-  readonly traceFrames?: boolean
 }
 
 export function regionsOf({

@@ -39,7 +39,6 @@ export class WorkloadClient {
   #value = 0
   operations = 0
   answered = 0
-  lastOkMs = 0
 
   constructor(
     cluster: ReplicaCluster,
@@ -181,7 +180,6 @@ export class WorkloadClient {
 
   #ok(): void {
     this.answered++
-    this.lastOkMs = this.#host.monotonicMs()
   }
 
   /** A stream to a node that is, was, or may be primary. */

@@ -78,10 +78,6 @@ class OrderedStore implements SnapshotStore {
 
   async compact(): Promise<void> {}
 
-  async sizeBytes(): Promise<number> {
-    return 0
-  }
-
   async close(): Promise<void> {}
 
   #keys(from: string, to: string): string[] {

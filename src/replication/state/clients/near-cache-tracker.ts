@@ -87,6 +87,7 @@ export class NearCacheTracker {
   readonly #retired: number[] = []
   /** By partition: rises when all its records end. */
   readonly #terms: number[] = []
+  /** Whether any client wants new values. */
   #takesValues = false
   readonly #notesReaders: boolean
   /** Test switch: changes are told between the results. Otherwise they are not told. */
@@ -112,11 +113,6 @@ export class NearCacheTracker {
   /** Records, including those that ended with their partition. */
   get size(): number {
     return this.#count
-  }
-
-  /** Whether any client wants new values. */
-  get takesValues(): boolean {
-    return this.#takesValues && this.#count > 0
   }
 
   /** Whether clients keep answers of coherent regions. */
