@@ -1,6 +1,8 @@
 /** The common part of the benchmark commands: usage errors, `--help` and signals. */
 
 /** Invalid arguments. The message names them and what is allowed. */
+import { type ParseArgsConfig, parseArgs } from 'node:util'
+
 export class UsageError extends Error {}
 
 export interface BenchCommand<Options> {
@@ -51,4 +53,16 @@ export function wholeNumberOf(text: string, option: string, min: number, max: nu
   const value = numberOf(text, option, min, max)
   if (!Number.isInteger(value)) throw new UsageError(`${option} ${text}: give a whole number`)
   return value
+}
+
+/** The values of the options on a command line. @throws UsageError */
+export function givenOptions<const Options extends NonNullable<ParseArgsConfig['options']>>(
+  args: readonly string[],
+  options: Options,
+): ReturnType<typeof parseArgs<{ options: Options }>>['values'] {
+  try {
+    return parseArgs({ args: [...args], options }).values
+  } catch (error) {
+    throw new UsageError((error as Error).message)
+  }
 }

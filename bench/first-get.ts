@@ -8,10 +8,10 @@ import { deepStrictEqual } from 'node:assert'
 import { execFile } from 'node:child_process'
 import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { parseArgs, promisify } from 'node:util'
+import { promisify } from 'node:util'
 import { Redis } from 'ioredis'
 import { median } from '../scripts/harness/statistics.ts'
-import { runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { givenOptions, runCommand, wholeNumberOf } from './command.ts'
 import { connectRingcache } from './peers/clients/ringcache.ts'
 import type { Servers } from './peers/peer.ts'
 import { startRedis } from './peers/servers/redis.ts'
@@ -53,11 +53,7 @@ function parse(args: readonly string[]) {
 function valuesOf(args: readonly string[]) {
   const text = { type: 'string' } as const
   const options = { rounds: text, build: text, 'port-base': text, help: { type: 'boolean' } } as const
-  try {
-    return parseArgs({ args: [...args], options }).values
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error))
-  }
+  return givenOptions(args, options)
 }
 
 async function measure(options: Options): Promise<number> {

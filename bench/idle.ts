@@ -6,9 +6,8 @@
 import { writeFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { parseArgs } from 'node:util'
 import { NODES_MAX } from '../src/kernel/ids.ts'
-import { runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { givenOptions, runCommand, UsageError, wholeNumberOf } from './command.ts'
 import { THIS_BUILD } from './peers/build.ts'
 import { connectRingcache } from './peers/clients/ringcache.ts'
 import type { Servers } from './peers/peer.ts'
@@ -57,11 +56,7 @@ function valuesOf(args: readonly string[]) {
   const text = { type: 'string' } as const
   const figures = { nodes: text, seconds: text, settle: text, clients: text, 'port-base': text }
   const options = { ...figures, build: text, profile: text, json: text, help: { type: 'boolean' } } as const
-  try {
-    return parseArgs({ args: [...args], options }).values
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error))
-  }
+  return givenOptions(args, options)
 }
 
 async function measure(options: Options): Promise<number> {

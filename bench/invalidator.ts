@@ -6,7 +6,6 @@
  * includes the commit. For the cost, the same statements run in turn on a table with the trigger and on one without.
  */
 
-import { parseArgs } from 'node:util'
 import pg from 'pg'
 import { startPostgres } from '../scripts/harness/databases/postgres-server.ts'
 import { startNodeProcesses } from '../scripts/harness/node-processes.ts'
@@ -15,7 +14,7 @@ import { median, quantile } from '../scripts/harness/statistics.ts'
 import type { Cache } from '../src/client/cache.ts'
 import { connect } from '../src/client/connect.ts'
 import { invalidatorSql, postgresInvalidator } from '../src/integrations/postgres.ts'
-import { runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { givenOptions, runCommand, wholeNumberOf } from './command.ts'
 
 const PORT = 8790
 const ROWS = 100_000
@@ -133,10 +132,6 @@ async function printCost(
 
 function optionsOf(args: readonly string[]): { seconds: number } | 'help' {
   const options = { seconds: { type: 'string', default: '20' }, help: { type: 'boolean' } } as const
-  try {
-    const { values } = parseArgs({ args: [...args], options })
-    return values.help === true ? 'help' : { seconds: wholeNumberOf(values.seconds, '--seconds', 1, 150) }
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error))
-  }
+  const values = givenOptions(args, options)
+  return values.help === true ? 'help' : { seconds: wholeNumberOf(values.seconds, '--seconds', 1, 150) }
 }

@@ -5,12 +5,11 @@
  * All subjects hold the same records. Each is read in turn, several times, and the median counts.
  */
 
-import { parseArgs } from 'node:util'
 import { fromDist } from '../scripts/harness/dist.ts'
 import { median, quantile } from '../scripts/harness/statistics.ts'
 import type { Cache } from '../src/client/cache.ts'
 import type { ConnectOptions } from '../src/client/options/client-options.ts'
-import { runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { givenOptions, runCommand, UsageError, wholeNumberOf } from './command.ts'
 import { type Reader, SUBJECTS } from './near-cache/subjects.ts'
 import { THIS_BUILD } from './peers/build.ts'
 import { installLibraries, libraryVersion } from './peers/library.ts'
@@ -51,15 +50,13 @@ export function run(args: readonly string[]): Promise<number> {
 }
 
 function parse(args: readonly string[]): Options | 'help' {
-  let values: Readonly<Record<string, string | boolean | undefined>>
-  try {
-    const texts = Object.fromEntries(
-      ['subject', ...Object.keys(NUMBERS)].map((name) => [name, { type: 'string' } as const]),
-    )
-    values = parseArgs({ args: [...args], options: { ...texts, help: { type: 'boolean' } } }).values
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error))
-  }
+  const texts = Object.fromEntries(
+    ['subject', ...Object.keys(NUMBERS)].map((name) => [name, { type: 'string' } as const]),
+  )
+  const values: Readonly<Record<string, string | boolean | undefined>> = givenOptions(args, {
+    ...texts,
+    help: { type: 'boolean' },
+  })
   if (values['help'] === true) return 'help'
   const subjects = String(values['subject'] ?? Object.keys(SUBJECTS).join()).split(',')
   const unknown = subjects.find((name) => SUBJECTS[name] === undefined)

@@ -7,9 +7,8 @@
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { resolve } from 'node:path'
-import { parseArgs } from 'node:util'
 import { mean, median } from '../scripts/harness/statistics.ts'
-import { runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { givenOptions, runCommand, UsageError, wholeNumberOf } from './command.ts'
 import type { Ask, Turn } from './overhead/client-process.ts'
 import { THIS_BUILD } from './peers/build.ts'
 import { cpuUsOf } from './peers/process-usage.ts'
@@ -143,12 +142,7 @@ function optionsOf(args: readonly string[]): Options | 'help' {
     'port-base': text,
     help: { type: 'boolean' },
   } as const
-  let values: ReturnType<typeof parseArgs<{ options: typeof options }>>['values']
-  try {
-    values = parseArgs({ args: [...args], options }).values
-  } catch (error) {
-    throw new UsageError((error as Error).message)
-  }
+  const values = givenOptions(args, options)
   if (values.help === true) return 'help'
   if (values.build === undefined) throw new UsageError('--build is required')
   return {

@@ -7,11 +7,10 @@
 import { writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { parseArgs } from 'node:util'
 import { DirectNetwork } from '../scripts/harness/network/direct-network.ts'
 import { RemoteProcess } from '../scripts/harness/remote-process.ts'
 import { table } from '../scripts/harness/table.ts'
-import { numberOf, runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { givenOptions, numberOf, runCommand, UsageError, wholeNumberOf } from './command.ts'
 import type { Call, Methods } from './pages/client-process.ts'
 import { VALUES, type ValueName } from './pages/values.ts'
 import { THIS_BUILD } from './peers/build.ts'
@@ -179,12 +178,7 @@ function optionsOf(args: readonly string[]): Options | 'help' {
     'port-base': text,
     help: flag,
   } as const
-  let given: ReturnType<typeof parseArgs<{ options: typeof options }>>['values']
-  try {
-    given = parseArgs({ args: [...args], options }).values
-  } catch (error) {
-    throw new UsageError((error as Error).message)
-  }
+  const given = givenOptions(args, options)
   if (given.help === true) return 'help'
   const unknown = given.value?.find((name) => !Object.hasOwn(VALUES, name))
   if (unknown !== undefined) throw new UsageError(`--value ${unknown}: choose of ${NAMES.join(', ')}`)

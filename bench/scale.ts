@@ -4,10 +4,9 @@
  */
 
 import { writeFileSync } from 'node:fs'
-import { parseArgs } from 'node:util'
 import { measureTraffic, type Occasion, type Traffic } from '../scripts/harness/cluster-traffic.ts'
 import { NODES_MAX } from '../src/kernel/ids.ts'
-import { runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { givenOptions, runCommand, wholeNumberOf } from './command.ts'
 
 const usage = `npm run bench -- scale [options]
 
@@ -41,19 +40,15 @@ export function run(args: readonly string[]): Promise<number> {
 function parse(args: readonly string[]): Options | 'help' {
   const [text, flag] = [{ type: 'string' }, { type: 'boolean' }] as const
   const options = { nodes: text, seed: text, json: text, frames: flag, help: flag }
-  try {
-    const { values } = parseArgs({ args: [...args], options })
-    if (values.help === true) return 'help'
-    return {
-      sizes: (values.nodes ?? '3,10,30,100')
-        .split(',')
-        .map((size) => wholeNumberOf(size, '--nodes', 3, NODES_MAX)),
-      seed: wholeNumberOf(values.seed ?? '1', '--seed', 0, 2 ** 32 - 1),
-      showsFrames: values.frames === true,
-      json: values.json,
-    }
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error))
+  const values = givenOptions(args, options)
+  if (values.help === true) return 'help'
+  return {
+    sizes: (values.nodes ?? '3,10,30,100')
+      .split(',')
+      .map((size) => wholeNumberOf(size, '--nodes', 3, NODES_MAX)),
+    seed: wholeNumberOf(values.seed ?? '1', '--seed', 0, 2 ** 32 - 1),
+    showsFrames: values.frames === true,
+    json: values.json,
   }
 }
 

@@ -3,8 +3,7 @@
  * exceeded.
  */
 
-import { parseArgs } from 'node:util'
-import { runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { givenOptions, runCommand, UsageError, wholeNumberOf } from './command.ts'
 import { missingRingcache } from './peers/servers/ringcache.ts'
 import type { Load } from './security/clusters.ts'
 import { measureRules } from './security/rules.ts'
@@ -79,12 +78,7 @@ function optionsOf(args: readonly string[]): Options | 'help' {
     'port-base': text,
     help: { type: 'boolean' },
   } as const
-  let values: ReturnType<typeof parseArgs<{ options: typeof options }>>['values']
-  try {
-    values = parseArgs({ args: [...args], options }).values
-  } catch (error) {
-    throw new UsageError((error as Error).message)
-  }
+  const values = givenOptions(args, options)
   if (values.help === true) return 'help'
   const only = values.only?.split(',') ?? Object.keys(MEASURES)
   const unknown = only.find((name) => !Object.hasOwn(MEASURES, name))

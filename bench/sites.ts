@@ -2,8 +2,7 @@
 
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { parseArgs } from 'node:util'
-import { numberOf, runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { givenOptions, numberOf, runCommand, UsageError, wholeNumberOf } from './command.ts'
 import { directFaults, kafkaFaults } from './sites/faults.ts'
 import { lag } from './sites/lag.ts'
 import { localWrites } from './sites/local-writes.ts'
@@ -80,9 +79,5 @@ function valuesOf(args: readonly string[]) {
     build: text,
     'port-base': text,
   }
-  try {
-    return parseArgs({ args: [...args], options: { ...options, help: { type: 'boolean' } } }).values
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error))
-  }
+  return givenOptions(args, { ...options, help: { type: 'boolean' } })
 }

@@ -1,8 +1,7 @@
 /** The options that `bench network` and `bench fleet` share. */
 
 import { resolve } from 'node:path'
-import { parseArgs } from 'node:util'
-import { numberOf, UsageError, wholeNumberOf } from '../command.ts'
+import { givenOptions, numberOf, UsageError, wholeNumberOf } from '../command.ts'
 import type { Row } from './workload.ts'
 
 export interface SharedOptions {
@@ -56,12 +55,7 @@ export function parseShared(
     'port-base': text,
     help: { type: 'boolean' },
   } as const
-  let given: ReturnType<typeof parseArgs<{ options: typeof options }>>['values']
-  try {
-    given = parseArgs({ args: [...args], options: { ...options, [ownOption]: text } }).values
-  } catch (error) {
-    throw new UsageError((error as Error).message)
-  }
+  const given = givenOptions(args, { ...options, [ownOption]: text })
   if (given.help === true) return 'help'
   const names = given.row?.flatMap((list) => list.split(','))
   const unknown = names?.find((name) => !Object.hasOwn(rows, name))

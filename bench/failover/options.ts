@@ -1,8 +1,7 @@
 /** The command line of `npm run bench -- failover`. */
 
 import { resolve } from 'node:path'
-import { parseArgs } from 'node:util'
-import { UsageError, wholeNumberOf } from '../command.ts'
+import { givenOptions, UsageError, wholeNumberOf } from '../command.ts'
 
 export type TargetName = 'ringcache' | 'redis' | 'redis-2s'
 export type FaultKind = 'kill' | 'stop' | 'cut' | 'restart'
@@ -49,30 +48,22 @@ export const USAGE: string = `npm run bench -- failover [options]
 export function parseOptions(args: readonly string[]): FailoverOptions | 'help' {
   const text = { type: 'string' } as const
   const list = { type: 'string', multiple: true } as const
-  let values: { [name: string]: string | string[] | boolean | undefined }
-  try {
-    values = parseArgs({
-      args: [...args],
-      options: {
-        target: list,
-        fault: list,
-        entries: text,
-        count: text,
-        rate: text,
-        timeout: text,
-        stall: text,
-        hold: text,
-        down: text,
-        'port-base': text,
-        build: text,
-        json: text,
-        logs: text,
-        help: { type: 'boolean' },
-      },
-    }).values
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error))
-  }
+  const values: { [name: string]: string | string[] | boolean | undefined } = givenOptions(args, {
+    target: list,
+    fault: list,
+    entries: text,
+    count: text,
+    rate: text,
+    timeout: text,
+    stall: text,
+    hold: text,
+    down: text,
+    'port-base': text,
+    build: text,
+    json: text,
+    logs: text,
+    help: { type: 'boolean' },
+  })
   if (values['help'] === true) return 'help'
   const given = (name: string): string | undefined => {
     const value = values[name]

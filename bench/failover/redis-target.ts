@@ -6,9 +6,9 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { nowMs } from '../../scripts/harness/monotonic.ts'
 import type { End, Network } from '../../scripts/harness/network/network.ts'
+import { Launched } from '../../scripts/harness/processes.ts'
 import { loadLibrary } from '../peers/library.ts'
 import { CLIENT, type FailoverTarget } from './target.ts'
-import { Launched } from '../../scripts/harness/processes.ts'
 
 const MASTERS = 3
 const SLOTS = 16_384

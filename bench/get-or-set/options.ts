@@ -1,7 +1,6 @@
 /** The command line of `npm run bench -- get-or-set`. */
 
-import { parseArgs } from 'node:util'
-import { numberOf, UsageError, wholeNumberOf } from '../command.ts'
+import { givenOptions, numberOf, UsageError, wholeNumberOf } from '../command.ts'
 import { SUBJECT_NAMES, type SubjectName } from './messages.ts'
 
 export interface GetOrSetBenchOptions {
@@ -49,14 +48,12 @@ const TEXT_OPTIONS = [
 
 /** @throws UsageError */
 export function parseOptions(args: readonly string[]): GetOrSetBenchOptions | 'help' {
-  let values: Readonly<Record<string, string | boolean | undefined>>
-  try {
-    const texts = Object.fromEntries(TEXT_OPTIONS.map((name) => [name, { type: 'string' } as const]))
-    const flags = { quick: { type: 'boolean' }, help: { type: 'boolean' } } as const
-    values = parseArgs({ args: [...args], options: { ...texts, ...flags } }).values
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error))
-  }
+  const texts = Object.fromEntries(TEXT_OPTIONS.map((name) => [name, { type: 'string' } as const]))
+  const flags = { quick: { type: 'boolean' }, help: { type: 'boolean' } } as const
+  const values: Readonly<Record<string, string | boolean | undefined>> = givenOptions(args, {
+    ...texts,
+    ...flags,
+  })
   if (values['help'] === true) return 'help'
   const given = (name: string): string | undefined => {
     const value = values[name]

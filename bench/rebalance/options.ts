@@ -1,8 +1,7 @@
 /** The command line of `npm run bench -- rebalance`. */
 
 import { resolve } from 'node:path'
-import { parseArgs } from 'node:util'
-import { numberOf, UsageError, wholeNumberOf } from '../command.ts'
+import { givenOptions, numberOf, UsageError, wholeNumberOf } from '../command.ts'
 
 /** cycle: 3 nodes → 5 → 3. join, bulk: a fourth node starts, without and with load. */
 export type RebalanceCase = 'cycle' | 'join' | 'bulk'
@@ -63,13 +62,11 @@ const TEXT_OPTIONS = [
 
 /** @throws UsageError */
 export function parseOptions(args: readonly string[]): RebalanceBenchOptions | 'help' {
-  let values: Readonly<Record<string, string | boolean | undefined>>
-  try {
-    const texts = Object.fromEntries(TEXT_OPTIONS.map((name) => [name, { type: 'string' } as const]))
-    values = parseArgs({ args: [...args], options: { ...texts, help: { type: 'boolean' } } }).values
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error))
-  }
+  const texts = Object.fromEntries(TEXT_OPTIONS.map((name) => [name, { type: 'string' } as const]))
+  const values: Readonly<Record<string, string | boolean | undefined>> = givenOptions(args, {
+    ...texts,
+    help: { type: 'boolean' },
+  })
   if (values['help'] === true) return 'help'
   const given = (name: string): string | undefined => {
     const value = values[name]

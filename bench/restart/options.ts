@@ -1,8 +1,7 @@
 /** The command line of `npm run bench -- restart`. */
 
 import { resolve } from 'node:path'
-import { parseArgs } from 'node:util'
-import { numberOf, UsageError, wholeNumberOf } from '../command.ts'
+import { givenOptions, numberOf, UsageError, wholeNumberOf } from '../command.ts'
 
 export interface RestartBenchOptions {
   /** Only measures starts. */
@@ -76,16 +75,12 @@ const TEXT_OPTIONS = [
 
 /** @throws UsageError */
 export function parseOptions(args: readonly string[]): RestartBenchOptions | 'help' {
-  let values: Readonly<Record<string, string | boolean | undefined>>
-  try {
-    const texts = Object.fromEntries(TEXT_OPTIONS.map((name) => [name, { type: 'string' } as const]))
-    values = parseArgs({
-      args: [...args],
-      options: { ...texts, help: { type: 'boolean' }, quick: { type: 'boolean' } },
-    }).values
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error))
-  }
+  const texts = Object.fromEntries(TEXT_OPTIONS.map((name) => [name, { type: 'string' } as const]))
+  const values: Readonly<Record<string, string | boolean | undefined>> = givenOptions(args, {
+    ...texts,
+    help: { type: 'boolean' },
+    quick: { type: 'boolean' },
+  })
   if (values['help'] === true) return 'help'
   const given = (name: string): string | undefined => {
     const value = values[name]

@@ -2,8 +2,7 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { parseArgs } from 'node:util'
-import { numberOf, UsageError, wholeNumberOf } from '../command.ts'
+import { givenOptions, numberOf, UsageError, wholeNumberOf } from '../command.ts'
 
 const PEER_COPIES = [1, 3] as const
 export type PeerCopies = (typeof PEER_COPIES)[number]
@@ -49,12 +48,7 @@ const OPTIONS = {
 
 /** @throws UsageError */
 export function parseOptions(args: readonly string[]): ShopBenchOptions | 'help' {
-  let values: ReturnType<typeof parseArgs<{ options: typeof OPTIONS }>>['values']
-  try {
-    values = parseArgs({ args: [...args], options: OPTIONS }).values
-  } catch (error) {
-    throw new UsageError((error as Error).message)
-  }
+  const values = givenOptions(args, OPTIONS)
   if (values.help === true) return 'help'
   const traceFile = values.traces === undefined ? undefined : join(values.traces, TRACE)
   if (traceFile !== undefined && !existsSync(traceFile))

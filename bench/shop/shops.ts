@@ -4,8 +4,8 @@ import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { SqliteDatabase } from '../../examples/shop/sqlite-database.ts'
-import { ServerProcess } from '../peers/servers/process.ts'
 import { accepts } from '../../scripts/harness/processes.ts'
+import { ServerProcess } from '../peers/servers/process.ts'
 
 export type Subject = 'ringcache' | 'bentocache' | 'bentocache-replicated'
 

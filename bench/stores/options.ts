@@ -1,7 +1,6 @@
 /** The command line of `npm run bench -- stores`. */
 
-import { parseArgs } from 'node:util'
-import { UsageError, wholeNumberOf } from '../command.ts'
+import { givenOptions, UsageError, wholeNumberOf } from '../command.ts'
 
 const PARTS = ['rates', 'misses', 'through', 'behind', 'cassandra'] as const
 export type Part = (typeof PARTS)[number]
@@ -58,11 +57,7 @@ function parse(args: readonly string[]) {
     quick: flag,
     help: flag,
   }
-  try {
-    return parseArgs({ args: [...args], options }).values
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error))
-  }
+  return givenOptions(args, options)
 }
 
 function partOf(name: string): Part {

@@ -1,7 +1,6 @@
 /** The command line of `npm run bench -- tags`. */
 
-import { parseArgs } from 'node:util'
-import { UsageError, wholeNumberOf } from '../command.ts'
+import { givenOptions, wholeNumberOf } from '../command.ts'
 
 export interface TagsBenchOptions {
   /** Entries under the tag. */
@@ -41,13 +40,11 @@ const TEXT_OPTIONS = [
 
 /** @throws UsageError */
 export function parseOptions(args: readonly string[]): TagsBenchOptions | 'help' {
-  let values: Readonly<Record<string, string | boolean | undefined>>
-  try {
-    const texts = Object.fromEntries(TEXT_OPTIONS.map((name) => [name, { type: 'string' } as const]))
-    values = parseArgs({ args: [...args], options: { ...texts, help: { type: 'boolean' } } }).values
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error))
-  }
+  const texts = Object.fromEntries(TEXT_OPTIONS.map((name) => [name, { type: 'string' } as const]))
+  const values: Readonly<Record<string, string | boolean | undefined>> = givenOptions(args, {
+    ...texts,
+    help: { type: 'boolean' },
+  })
   if (values['help'] === true) return 'help'
   const whole = (name: string, otherwise: number, min: number, max: number): number => {
     const value = values[name]

@@ -1,9 +1,9 @@
 /** One memcached process. */
 
 import { execFileSync } from 'node:child_process'
+import { accepts } from '../../../scripts/harness/processes.ts'
 import type { Servers } from '../peer.ts'
 import { requireFreePorts, ServerProcess } from './process.ts'
-import { accepts } from '../../../scripts/harness/processes.ts'
 
 const MEMORY_MIB = 1_024
 

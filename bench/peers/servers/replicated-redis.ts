@@ -2,9 +2,9 @@
 
 import { Redis } from 'ioredis'
 import type { ProxyNetwork } from '../../../scripts/harness/network/proxy-network.ts'
+import { accepts } from '../../../scripts/harness/processes.ts'
 import type { Servers } from '../peer.ts'
 import { requireFreePorts, ServerProcess } from './process.ts'
-import { accepts } from '../../../scripts/harness/processes.ts'
 
 export interface RedisSettings {
   /** Default 3. */
