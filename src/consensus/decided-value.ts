@@ -59,10 +59,7 @@ export function draftValue(
  * Whether the change is refused even without the others. If only another change of the same commit prevents it, it is
  * tried again after that commit.
  */
-function isRefusedAlone(
-  topology: Topology,
-  change: TopologyChange,
-): boolean {
+function isRefusedAlone(topology: Topology, change: TopologyChange): boolean {
   return isRefused(applyChange(topology, change))
 }
 
@@ -87,10 +84,7 @@ export function changeKey(change: TopologyChange): string {
 }
 
 /** Why the change would have no effect now. Undefined if it would have one. */
-export function refusal(
-  topology: Topology,
-  change: TopologyChange,
-): string | undefined {
+export function refusal(topology: Topology, change: TopologyChange): string | undefined {
   const outcome = applyChange(topology, change)
   return isRefused(outcome) ? outcome.refused : undefined
 }

@@ -265,10 +265,7 @@ export class SnapshotLibrary {
   /**
    * Reads all data of a snapshot and of those on which it builds. @throws CacheError as `show`, ABORTED, STORAGE_FAILED
    */
-  async verify(
-    id: string,
-    options: TimeSlicerOptions = {},
-  ): Promise<Verification> {
+  async verify(id: string, options: TimeSlicerOptions = {}): Promise<Verification> {
     const pace = this.#pace(options)
     const problems: { partition: number; error: CacheError }[] = []
     let entries = 0

@@ -6,11 +6,11 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { Catalogue } from '../../examples/catalogue/catalogue.ts'
 import { ProductSource } from '../../examples/catalogue/product-source.ts'
 import { createApi } from '../../examples/catalogue/server.ts'
+import { launchScript } from '../../scripts/harness/processes.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT } from '../support/patience.ts'
-import { launchScript } from '../../scripts/harness/processes.ts'
 
 const FIRST_PORT = 7620
 const REGIONS = ['products', 'views', 'limits']

@@ -5,8 +5,8 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { PATIENT_COMMAND } from '../support/patience.ts'
 import { launchScript } from '../../scripts/harness/processes.ts'
+import { PATIENT_COMMAND } from '../support/patience.ts'
 
 const FIRST_PORT = 7600
 const HTTP_PORT = 22_440

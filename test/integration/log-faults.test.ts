@@ -9,9 +9,9 @@ import { connect } from '../../src/client/connect.ts'
 import { frame } from '../contract/transport.contract.ts'
 import { ask } from '../support/commands.ts'
 import { configure } from '../support/configured-nodes.ts'
+import { launchForTest } from '../support/launch-for-test.ts'
 import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT } from '../support/patience.ts'
-import { launchForTest } from '../support/launch-for-test.ts'
 
 const PORT = 9210
 const DROPPED = 'ringcache_log_lines_dropped_total'

@@ -12,9 +12,9 @@ import type { Launched } from '../../scripts/harness/launch.ts'
 import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { connect } from '../../src/client/connect.ts'
 import { configure } from '../support/configured-nodes.ts'
+import { launchForTest } from '../support/launch-for-test.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
-import { launchForTest } from '../support/launch-for-test.ts'
 
 const PORT = 9220
 /** Makes a command the first process of a PID namespace, as that of a container is. */

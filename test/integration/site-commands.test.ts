@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { CertificateFolder, TestAuthority } from '../../scripts/harness/certificates.ts'
 import { MAIN } from '../../scripts/harness/launch.ts'
+import { launchScript } from '../../scripts/harness/processes.ts'
 import { systemRandom } from '../../src/adapters/system/random.ts'
 import { connectAdmin } from '../../src/admin/connect.ts'
 import { addSite } from '../../src/admin/sites/add-site.ts'
@@ -15,7 +16,6 @@ import { runCommand } from '../support/commands.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
 import { type Example, examples, run } from '../unit/house/guide-examples.ts'
-import { launchScript } from '../../scripts/harness/processes.ts'
 
 const PORTS = { eu: 23_100, us: 23_110 }
 const TOKENS = { eu: newToken(systemRandom), us: newToken(systemRandom) }

@@ -8,6 +8,8 @@ import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
 import { CertificateFolder, TestAuthority } from '../../scripts/harness/certificates.ts'
+import type { Recorded } from '../../scripts/harness/processes.ts'
+import { launchShop, urlOfShop } from '../../scripts/harness/shop-process.ts'
 import { systemRandom } from '../../src/adapters/system/random.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
@@ -15,8 +17,6 @@ import { hashOfToken, newToken } from '../../src/security/tokens.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT } from '../support/patience.ts'
 import { examples } from '../unit/house/guide-examples.ts'
-import type { Recorded } from '../../scripts/harness/processes.ts'
-import { launchShop, urlOfShop } from '../../scripts/harness/shop-process.ts'
 
 const FIRST_PORT = 25_410
 const ROOT = resolve(import.meta.dirname, '../..')

@@ -11,8 +11,8 @@ import {
   S3_SECRET,
   type S3Fault,
   type S3Server,
-  startS3Server,
   s3ServerInstalled,
+  startS3Server,
 } from '../support/s3-server.ts'
 
 const MIB = 1024 * 1024

@@ -9,11 +9,11 @@ import { tmpdir } from 'node:os'
 import { delimiter, join, resolve } from 'node:path'
 import { parse, stringify } from 'yaml'
 import { MAIN, mainOf, type Printed } from '../../scripts/harness/launch.ts'
+import { Recorded } from '../../scripts/harness/processes.ts'
+import { launchShop, urlOfShop } from '../../scripts/harness/shop-process.ts'
 import { examples } from '../unit/house/guide-examples.ts'
 import { Customers } from './customers.ts'
 import { PATIENT_COMMAND, until, WAIT_MS_MAX } from './patience.ts'
-import { Recorded } from '../../scripts/harness/processes.ts'
-import { launchShop, urlOfShop } from '../../scripts/harness/shop-process.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
 

@@ -3,9 +3,9 @@
 import type { ChildProcess, StdioOptions } from 'node:child_process'
 import { vi } from 'vitest'
 import { launchCommand, mainOf, THIS_BUILD } from '../../scripts/harness/launch.ts'
+import { NodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { outputOf } from '../../scripts/harness/run-command.ts'
 import { PATIENT_COMMAND, WAIT_MS_MAX } from './patience.ts'
-import { NodeProcesses } from '../../scripts/harness/node-processes.ts'
 
 interface Finding {
   readonly code: string

@@ -6,8 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { type Launched, launchNode } from '../launch.ts'
 import { nowMs } from '../monotonic.ts'
 import type { Network } from '../network/network.ts'
-import type { FalseClock } from './false-clock.ts'
 import { accepts } from '../processes.ts'
+import type { FalseClock } from './false-clock.ts'
 
 const UP_TIMEOUT_MS = 15_000
 const STOP_TIMEOUT_MS = 15_000

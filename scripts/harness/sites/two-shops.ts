@@ -4,9 +4,9 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parse } from 'yaml'
-import { SITE_NAMES, type SiteName, TwoSites, type TwoSitesOptions } from './two-sites.ts'
 import { type Launched, THIS_BUILD } from '../processes.ts'
 import { launchShop, urlOfShop } from '../shop-process.ts'
+import { SITE_NAMES, type SiteName, TwoSites, type TwoSitesOptions } from './two-sites.ts'
 
 export interface TwoShops extends AsyncDisposable {
   readonly sites: TwoSites

@@ -203,7 +203,10 @@ export class ConnectionStatus {
     else if (!this.#warnedOf.has(event)) {
       this.#warnedOf.add(event)
       const reason = error instanceof Error ? error.message : String(error)
-      process.emitWarning(`${what(reason)}: listen to cache.on('${event}') to learn of such failures`, 'CacheWarning')
+      process.emitWarning(
+        `${what(reason)}: listen to cache.on('${event}') to learn of such failures`,
+        'CacheWarning',
+      )
     }
   }
 

@@ -54,7 +54,6 @@ export class Flusher {
     this.#wait(parts.link.settings.flushIntervalMs, 'waiting')
   }
 
-
   /** A write-behind is under way or acknowledged. */
   readonly written = (isUrgent: boolean): void => {
     if (this.#written++ === this.#flushed) this.#parts.calls.core.ports.processHold?.hold()
