@@ -32,7 +32,7 @@ export async function openBench(
 export function makeBench(options: FakeClusterOptions = {}): Omit<Bench, 'cache'> {
   const time = new VirtualTime()
   const network = new LoopbackNetwork(time)
-  const cluster = new FakeCluster(network, { wallMs: () => time.wallMs(), ...options })
+  const cluster = new FakeCluster(network, options)
   let clients = 0
   const connect = (connectOptions: ConnectOptions = {}): Promise<CacheClient> => {
     const ports = {

@@ -19,6 +19,7 @@ import type { SnapshotOptions } from '../../control/node-options.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
+import type { Random } from '../../kernel/random.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { within } from '../../kernel/sleep.ts'
@@ -50,6 +51,7 @@ export interface SnapshotKeeperPorts {
   readonly nodeId: string
   readonly clock: Clock
   readonly scheduler: Scheduler
+  readonly random: Random
   readonly log: Log
   readonly observer: Observer
   readonly calls: Pick<NodeCalls, 'call' | 'serve'>
