@@ -242,7 +242,7 @@ export class SnapshotLibrary {
   ): Promise<LoadedPartition | undefined> {
     const loader = new EngineLoader(engine, partition, options.signal)
     const read = await this.read(id, partition, loader, { ...options, keepsTimes: true })
-    if (read !== undefined) engine.setInvalidations(partition, invalidationsOf(read.summary))
+    if (read !== undefined) engine.tags.setInvalidations(partition, invalidationsOf(read.summary))
     const { loaded, ofUnknownRegions } = loader
     return read && { ...read, loaded, ofUnknownRegions }
   }
@@ -265,10 +265,7 @@ export class SnapshotLibrary {
   /**
    * Reads all data of a snapshot and of those on which it builds. @throws CacheError as `show`, ABORTED, STORAGE_FAILED
    */
-  async verify(
-    id: string,
-    options: TimeSlicerOptions & { onPartition?(partition: number): void } = {},
-  ): Promise<Verification> {
+  async verify(id: string, options: TimeSlicerOptions = {}): Promise<Verification> {
     const pace = this.#pace(options)
     const problems: { partition: number; error: CacheError }[] = []
     let entries = 0
@@ -285,7 +282,6 @@ export class SnapshotLibrary {
           if (code !== 'DATA_LOSS') throw error
           problems.push({ partition, error: toCacheError(error) })
         }
-        options.onPartition?.(partition)
       }
       if (problems.length > 0) return
       await this.#checkManifest(chain.newest)
@@ -331,12 +327,6 @@ export class SnapshotLibrary {
       await this.#remove(free)
       return free
     })
-  }
-
-  /** Approximate size of a snapshot on disk. */
-  sizeBytes(id: string): Promise<number> {
-    const { from, to } = snapshotRange(id)
-    return this.#ports.store.sizeBytes(from, to)
   }
 
   close(): Promise<void> {

@@ -1,11 +1,10 @@
 /** `ringcache site` as processes, with two sites that have their own tokens. The steps are those of the manual. */
 
-import { spawn } from 'node:child_process'
-import { once } from 'node:events'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { CertificateFolder, TestAuthority } from '../../scripts/harness/certificates.ts'
 import { MAIN } from '../../scripts/harness/launch.ts'
+import { launchScript } from '../../scripts/harness/processes.ts'
 import { systemRandom } from '../../src/adapters/system/random.ts'
 import { connectAdmin } from '../../src/admin/connect.ts'
 import { addSite } from '../../src/admin/sites/add-site.ts'
@@ -47,17 +46,14 @@ const variablesIn = (name: Name) => ({
 const site = (name: Name, line: string) =>
   runCommand([...argsIn(name, line), ...PATIENT_COMMAND], variablesIn(name))
 
-function launch(args: readonly string[], variables: object) {
-  const child = spawn(process.execPath, args, { env: { ...process.env, ...variables } })
-  const ended = once(child, 'close')
-  let output = ''
-  for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => (output += text))
-  const stop = async (): Promise<number> => {
-    child.kill('SIGTERM')
-    return (await ended)[0]
+function launch(args: readonly string[], env: NodeJS.ProcessEnv) {
+  const script = launchScript(args, { env })
+  const stop = async (): Promise<number | null> => {
+    await script.end('SIGTERM')
+    return (await script.finished).code
   }
   onTestFinished(async () => void (await stop()))
-  return { output: () => output, stop }
+  return { output: () => script.output, stop }
 }
 
 const startSync = (name: Name) =>

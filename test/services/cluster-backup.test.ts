@@ -18,8 +18,9 @@ import {
   S3_KEY,
   S3_SECRET,
   type S3Fault,
-  S3Server,
+  type S3Server,
   s3ServerInstalled,
+  startS3Server,
 } from '../support/s3-server.ts'
 
 const PORT = 9480
@@ -36,7 +37,7 @@ function storage(endpoint: string, prefix: string): object {
 describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
   let server: S3Server
   beforeAll(async () => {
-    server = await S3Server.start()
+    server = await startS3Server()
   })
   // Nodes inherit the environment.
   beforeEach(() => {

@@ -2,8 +2,9 @@
 
 import { Redis } from 'ioredis'
 import type { ProxyNetwork } from '../../../scripts/harness/network/proxy-network.ts'
+import { accepts } from '../../../scripts/harness/processes.ts'
 import type { Servers } from '../peer.ts'
-import { accepts, requireFreePorts, ServerProcess } from './process.ts'
+import { requireFreePorts, ServerProcess } from './process.ts'
 
 export interface RedisSettings {
   /** Default 3. */
