@@ -7,12 +7,12 @@ import type {
   ClusterCheckReply,
   ClusterSafeReply,
   FailoverReply,
+  ForceRecoveryReply,
   NodeViewMessage,
   RebalanceReply,
   RecoverReply,
   StatusReply,
 } from '../wire/admin.ts'
-import type { ForceRecoveryReply } from '../wire/admin-recovery.ts'
 import { AdminAlerts } from './alerts.ts'
 import {
   type Distribution,

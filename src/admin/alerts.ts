@@ -3,7 +3,7 @@
 import { invalidArgument } from '../kernel/errors.ts'
 import { refuseUnknown } from '../kernel/option-checks.ts'
 import { type Duration, parseDurationMs } from '../kernel/units.ts'
-import type { AlertMessage } from '../wire/admin-alerts.ts'
+import type { AlertMessage } from '../wire/admin.ts'
 import type { AdminLink } from './link.ts'
 
 export interface AlertChanges {

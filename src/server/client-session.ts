@@ -10,7 +10,7 @@ import { callerOf } from '../kernel/shares.ts'
 import type { Audit } from '../security/audit.ts'
 import type { Callers } from '../security/callers.ts'
 import type { Identity } from '../security/identity.ts'
-import type { ClientMessage } from '../wire/admin-inspection.ts'
+import type { ClientMessage } from '../wire/admin.ts'
 import {
   beginFrame,
   FrameType,

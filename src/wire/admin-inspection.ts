@@ -2,8 +2,6 @@
 
 import type { SlowCallMessage } from './admin.ts'
 
-export type { BigKeyMessage, ClientMessage, HotKeyMessage } from './admin.ts'
-
 /** What hot keys, big keys and slow calls say about their key. */
 export type KeyMessage = Pick<SlowCallMessage, 'region' | 'key' | 'hidden'>
 export type SlowCause = SlowCallMessage['cause']

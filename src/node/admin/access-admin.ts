@@ -8,7 +8,7 @@ import { ADMIN_ROLE } from '../../security/identity.ts'
 import { isSameRules } from '../../topology/apply-security.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { type AccessRule, NO_SECURITY, type Permission } from '../../topology/security-record.ts'
-import type * as api from '../../wire/admin-access.ts'
+import type * as api from '../../wire/admin.ts'
 import { commitChanges } from './topology-changes.ts'
 
 export interface AccessAdminPorts {
@@ -19,7 +19,7 @@ export interface AccessAdminPorts {
   areCallersProven(): boolean
 }
 
-export class AccessAdmin implements api.AccessApi {
+export class AccessAdmin implements Partial<api.AdminApi> {
   readonly #ports: AccessAdminPorts
 
   constructor(ports: AccessAdminPorts) {

@@ -12,7 +12,7 @@ import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import { ALERT_METRICS, type AlertRule, alertProblem, alertsOf } from '../../topology/alerts.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { isUp, type Topology } from '../../topology/topology.ts'
-import type * as api from '../../wire/admin-alerts.ts'
+import type * as api from '../../wire/admin.ts'
 import { commitChanges, requireTopology } from '../admin/topology-changes.ts'
 import { report } from '../events/report.ts'
 import { linksOf, SiteWatch } from '../events/site-watch.ts'
@@ -31,7 +31,7 @@ interface State {
   readonly firing: readonly Firing[]
 }
 
-export class ClusterAlerts implements api.AlertsApi {
+export class ClusterAlerts implements Partial<api.AdminApi> {
   readonly #node: NodeContext
   readonly #vitals: VitalSigns
   readonly #configured: readonly AlertRule[]

@@ -6,8 +6,8 @@
 import { bySeverity, type Finding, messageOf, startCommand } from '../../control/rebalance/findings.ts'
 import { countText, durationText, percentText, sizeText } from '../../kernel/figures.ts'
 import { onOneLine, shellWord, shortened } from '../../kernel/one-line.ts'
-import type { AlertMessage } from '../../wire/admin-alerts.ts'
-import type { BigKeyMessage, HotKeyMessage, KeyMessage } from '../../wire/admin-inspection.ts'
+import type { AlertMessage, BigKeyMessage, HotKeyMessage } from '../../wire/admin.ts'
+import type { KeyMessage } from '../../wire/admin-inspection.ts'
 import type { NodeRow, OnNode, Problem, RegionLoad } from '../../wire/dashboard.ts'
 
 export interface Symptoms {
