@@ -98,7 +98,7 @@ export const NO_RING: RingRecord = {
   paused: false,
 }
 
-export type { Durability, EvictionPolicyName, ReadKind } from './region-settings.ts'
+export type { Durability, ReadKind } from './region-settings.ts'
 
 export interface RegionRecord extends RegionSettings {
   readonly regionId: RegionId
