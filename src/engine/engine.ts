@@ -42,7 +42,7 @@ import { EXPIRY_MS_MAX, TimingWheel } from './timing-wheel.ts'
 
 export { EntryDraft } from './entry-draft.ts'
 export type { EntryIndex } from './entry-table.ts'
-export { carriesTag, type TaggedPage } from './entry-tags.ts'
+export { carriesTag } from './entry-tags.ts'
 export { RemovalReason } from './entry-writer.ts'
 export type { EvictionPolicyName } from './eviction/policy.ts'
 export { Freshness } from './freshness.ts'
