@@ -8,6 +8,7 @@
 import type { IncrementalEntry, IncrementalValue } from './entries.ts'
 import { digest, pathOf } from './names.ts'
 import type { FileSystem, HandlerContext } from './ports.ts'
+import { RecentBytes } from './recent.ts'
 
 export interface BuiltPage extends IncrementalEntry {
   readonly path: string
@@ -39,29 +40,20 @@ export class BuildFiles {
   readonly #fs: FileSystem
   readonly #folder: string
   readonly #mayWrite: boolean
-  readonly #bytesMax: number
-  readonly #pages = new Map<string, BuiltPage>()
-  #bytes = 0
+  readonly #pages = new RecentBytes<BuiltPage>()
   #manifest: Promise<Manifest> | undefined
 
   constructor(fs: FileSystem, { serverDistDir, flushToDisk, maxMemoryCacheSize }: HandlerContext) {
     this.#fs = fs
     this.#folder = serverDistDir ?? ''
     this.#mayWrite = flushToDisk === true
-    this.#bytesMax = maxMemoryCacheSize ?? 0
+    this.#pages.bytesMax = maxMemoryCacheSize ?? 0
   }
 
   /** Undefined if the build has not made it. */
   async page(key: string, kind: string): Promise<BuiltPage | undefined> {
     const page = this.#pages.get(key) ?? (await this.#read(key, kind).catch(() => undefined))
-    if (page === undefined || this.#pages.has(key)) return page
-    this.#pages.set(key, page)
-    this.#bytes += page.bytes
-    for (const [oldest, { bytes }] of this.#pages) {
-      if (this.#bytes <= this.#bytesMax) break
-      this.#pages.delete(oldest)
-      this.#bytes -= bytes
-    }
+    if (page !== undefined && !this.#pages.has(key)) this.#pages.set(key, page)
     return page
   }
 
@@ -77,8 +69,12 @@ export class BuildFiles {
 
   async #read(key: string, kind: string): Promise<BuiltPage | undefined> {
     const path = pathOf(key)
-    if (path.split(/[/\\]/).includes('..')) return undefined
-    const file = `${this.#folder}/${kind === 'PAGES' ? 'pages' : 'app'}${path}`
+    if (key.split(/[/\\]/).includes('..')) return undefined
+    // A build with `adapterPath` names its files by their keys.
+    const file = await this.#fs.stat(`${this.#folder}${key}.meta`).then(
+      () => this.#folder + key,
+      () => `${this.#folder}/${kind === 'PAGES' ? 'pages' : 'app'}${path}`,
+    )
     const { notFoundRoutes, dynamicRoutes } = await this.#readManifest()
     const isNotFound = kind === 'PAGES' && notFoundRoutes.includes(path)
     const meta: Meta = isNotFound ? {} : JSON.parse(await this.#fs.readFile(`${file}.meta`, 'utf8'))

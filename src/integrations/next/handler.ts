@@ -14,7 +14,7 @@ export interface NextCacheHandler extends UseCacheHandler {
 
 export function handlerOver(ports: NextPorts): NextCacheHandler {
   const results = new Results(ports)
-  const readsOfRequests = new WeakMap<object, Reads>()
+  const requests = new WeakMap<object, { reads: Reads; beganMs: number }>()
   const pageReads = new PageReads()
   const buildPages = ports.servesBuild ? new BuildPages(results, ports) : undefined
   let knownBuild: string | undefined
@@ -39,18 +39,23 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
 
   class Handler extends IncrementalCache {
     constructor(context: HandlerContext) {
-      const reads: Reads = readsOfRequests.get(context._requestHeaders) ?? new Map()
-      readsOfRequests.set(context._requestHeaders, reads)
+      const request = requests.get(context._requestHeaders) ?? {
+        reads: new Map(),
+        beganMs: ports.clock.monotonicMs(),
+      }
+      requests.set(context._requestHeaders, request)
       super({
         results,
         ports,
-        reads,
+        ...request,
         pageReads,
         buildPages,
         isOnDemand: () => isOnDemand(context),
         mayRunAction: mayRunAction(context._requestHeaders),
         build: () => buildOf(context),
       })
+      if (ports.servesBuild && context.maxMemoryCacheSize !== undefined)
+        results.copies.allow(context.maxMemoryCacheSize)
       // An instance that serves no page has to follow the build, too: it may invalidate one.
       if (knownBuild === undefined && context.fs !== undefined && context.dev !== true) void buildOf(context)
     }

@@ -46,7 +46,7 @@ interface Kept {
 /** After a failed render Next.js stores this value again. */
 interface FoundPage {
   readonly value: IncrementalValue
-  /** Undefined for a page of the build, which stays where it is. */
+  /** Undefined for a page of the build or a copy, which stay where they are. */
   readonly start: Start | undefined
 }
 
@@ -54,6 +54,8 @@ export interface IncrementalCacheParts {
   readonly results: Results
   readonly ports: NextPorts
   readonly reads: Reads
+  /** The monotonic time at which the request began. */
+  readonly beganMs: number
   readonly pageReads: PageReads
   readonly buildPages: BuildPages | undefined
   readonly mayRunAction: boolean
@@ -96,6 +98,7 @@ export class IncrementalCache implements IncrementalCacheHandler {
       cacheControl: context.cacheControl,
     }
     if (isOfPage(kind)) return this.#writePage(nextKey, key, { kind, isFallback: context.isFallback }, entry)
+    results.copies.keep(key, { value: entry, tags: context.tags ?? [] }, this.#parts.beganMs)
     const read = this.#parts.reads.get(key)
     if (read?.kept !== undefined) read.kept.data = { value: entry, isStale: false }
     const start = kind === 'IMAGE' ? await results.begin() : read?.start
@@ -144,6 +147,7 @@ export class IncrementalCache implements IncrementalCacheHandler {
       if (read.page.start !== undefined) await this.#write(key, read.page.start, entry, tags)
       return
     }
+    results.copies.keep(key, { value: entry, tags }, this.#parts.beganMs)
     const pageTag = pageTagOf(pathOf(nextKey))
     const isOnDemand = await this.#parts.isOnDemand()
     let start =

@@ -1,4 +1,4 @@
-/** A map that forgets what was set longest ago. */
+/** Maps that forget what was set longest ago. */
 
 export const RECENT_MAX = 10_000
 
@@ -7,5 +7,23 @@ export class Recent<V> extends Map<string, V> {
     this.delete(key)
     if (this.size >= RECENT_MAX) this.delete(this.keys().next().value ?? key)
     return super.set(key, value)
+  }
+}
+
+export class RecentBytes<V extends { readonly bytes: number }> extends Map<string, V> {
+  bytesMax = 0
+  #bytes = 0
+
+  override set(key: string, value: V): this {
+    this.delete(key)
+    if (value.bytes > this.bytesMax) return this
+    this.#bytes += value.bytes
+    while (this.#bytes > this.bytesMax && this.size > 0) this.delete(this.keys().next().value ?? key)
+    return super.set(key, value)
+  }
+
+  override delete(key: string): boolean {
+    this.#bytes -= this.get(key)?.bytes ?? 0
+    return super.delete(key)
   }
 }

@@ -19,6 +19,7 @@ import { inSharedContext } from '../../adapters/system/async-context.ts'
 import type { Cache } from '../../client/cache.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
+import { Copies } from './copies.ts'
 import { type Durations, EVERY_RESULT, type Freshness, Invalidations } from './invalidations.ts'
 import { spellingsOf } from './names.ts'
 import type { NextPorts } from './ports.ts'
@@ -38,7 +39,8 @@ export interface Result<T> {
 }
 
 export interface Hit<T> extends Result<T> {
-  readonly start: Start
+  /** Undefined for a copy of this process, which is always stale. */
+  readonly start: Start | undefined
   readonly isStale: boolean
 }
 
@@ -61,6 +63,7 @@ const PAUSE_MS = 1000
 const WARNING_PAUSE_MS = 10_000
 
 export class Results {
+  readonly copies: Copies
   readonly #ports: NextPorts
   readonly #invalidations: Invalidations
   /**
@@ -74,20 +77,30 @@ export class Results {
   #quietUntilMs = Number.NEGATIVE_INFINITY
 
   constructor(ports: NextPorts) {
+    this.copies = new Copies(ports.clock)
     this.#ports = ports
     this.#invalidations = new Invalidations(ports)
   }
 
   /** @param furtherTags are checked besides the tags of the result */
-  read<T>(key: string, furtherTags: readonly string[]): Promise<Hit<T> | undefined> {
-    return this.attempt(async (cache) => {
+  async read<T>(key: string, furtherTags: readonly string[]): Promise<Hit<T> | undefined> {
+    const hit = await this.attempt(async (cache) => {
+      const askedMs = this.#ports.clock.monotonicMs()
       const stored = await cache.get<Stored<T>>(key)
-      if (stored === undefined) return undefined
+      if (stored === undefined) return 'gone'
       const freshness = await this.freshness(cache, stored.start, [...stored.tags, ...furtherTags])
-      if (freshness === 'gone') return undefined
+      if (freshness === 'gone') return 'gone'
+      this.copies.keep(key, stored, askedMs)
       const start = { key: stored.start, knownMs: this.#ports.clock.monotonicMs() }
       return { ...stored, start, isStale: freshness === 'stale' }
     })
+    if (hit === 'gone') return void this.copies.drop(key)
+    if (hit !== undefined) return hit
+    const copy = this.copies.find<T>(key, furtherTags)
+    if (copy === undefined) return undefined
+    // Another process may have invalidated it, and the cluster may be back when a render that has used it ends.
+    this.#mark(0, [EVERY_RESULT])
+    return { ...copy, start: undefined, isStale: true }
   }
 
   /** Writes a start record. The render has to wait for it. */
@@ -176,6 +189,7 @@ export class Results {
   }
 
   invalidate(tags: readonly string[], durations: Durations | undefined): Promise<void> {
+    this.copies.note(tags, durations)
     return inSharedContext((names) => this.#invalidations.add(names, durations), tags.flatMap(spellingsOf))
   }
 

@@ -59,7 +59,7 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
 
   async function prepareRender(key: string, hit: Hit<Value> | undefined, softTags: string[]): Promise<void> {
     const { start, isUnused = false } = prepared.get(key) ?? {}
-    if (hit?.isStale === false && hit.start.key !== start?.key) {
+    if (hit?.isStale === false && hit.start?.key !== start?.key) {
       // Next.js may still find the entry too old.
       remember(key, { start: hit.start, isUnused: false, softTags })
       return
@@ -73,6 +73,7 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
     const rendered = await read(pendingEntry)
     if (rendered === undefined) return
     const beganMs = rendered.value.timestamp - timeOriginMs
+    results.copies.keep(key, rendered, beganMs)
     const known = prepared.get(key)
     if (known === undefined) {
       // Others may have joined a render whose read was forgotten.

@@ -38,6 +38,7 @@ const RENDERED = [
   '/dynamic?name=late',
   '/wrapped?name=late',
 ]
+const TAGGED_LATE = RENDERED.filter((path) => path !== '/article/late')
 
 async function answer(instance, path) {
   const response = await fetch(instance.url + path)
@@ -66,9 +67,10 @@ async function startAll(release) {
   return { address, origin, node, without, editor, visited }
 }
 
-test('an edge route behind middleware caches and invalidates its data', async (t) => {
+test('a build with an adapter keeps its pages, and an edge route behind middleware caches its data', async (t) => {
   t.after(killAll)
   const { origin, without, editor, visited } = await startAll('edge')
+  for (const instance of [without, visited]) assert.equal(await answer(instance, '/about'), '200 built')
   for (const [writer, reader] of [
     [without, without],
     [editor, visited],
@@ -188,9 +190,8 @@ for (const release of ['one', 'two']) {
       }))
 
     test('after revalidateTag that expires at once', async () => {
-      const paths = RENDERED.filter((path) => path !== '/article/late')
       const invalidate = (instance) => revalidate(instance, { tags: ['late'], profile: { expire: 0 } })
-      await compareSoon(await change(['late'], paths, invalidate))
+      await compareSoon(await change(['late'], TAGGED_LATE, invalidate))
     })
 
     test('after revalidatePath', async () => {
@@ -231,11 +232,22 @@ for (const release of ['one', 'two']) {
 
     test('with the cluster and the data source down, also on a new instance', async () => {
       await withSourceDown(async () => {
-        await compare(UNTOUCHED)
+        for (let i = 0; i < 2; i++) await compare(present)
         const late = await startInstance(release, origin)
         await compare(UNTOUCHED, late)
         await kill(late)
       })
+    })
+
+    test('after updateTag, with the cluster down', async () => {
+      origin.values.set('late', 3)
+      for (const instance of [without, visited]) await updateTag(instance, 'late')
+      Object.assign(present, all(TAGGED_LATE, '200 3'))
+      await compare(all(TAGGED_LATE, '200 3'))
+      // An empty cluster makes all pages render again, also the one without tags.
+      await renew(without, '/article/late')
+      await renew(visited, '/article/late')
+      present['/article/late'] = '200 3'
     })
 
     test('after the cluster has come back empty', async () => {

@@ -1,3 +1,4 @@
+import path from 'node:path'
 // The test copies this file and cache-handler.mjs from the guide.
 import documented from './documented.config.mjs'
 
@@ -7,7 +8,7 @@ const { RELEASE } = process.env
 const { experimental, ...ofRelease } = {
   one: { pageExtensions: ['js'], cacheComponents: true, partialPrefetching: true },
   two: { pageExtensions: ['js'], output: 'standalone', experimental: { useCache: true } },
-  edge: { pageExtensions: ['jsx'], output: 'standalone' },
+  edge: { pageExtensions: ['jsx'], output: 'standalone', adapterPath: path.resolve('adapter.mjs') },
 }[RELEASE]
 
 export default {

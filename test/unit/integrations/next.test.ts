@@ -40,7 +40,7 @@ function streamOf(text: string): ReadableStream<Uint8Array> {
 }
 
 /** A process of the application. */
-async function instance(name: string) {
+async function instance(name: string, maxMemoryCacheSize = 0) {
   const cache = await cluster.connect({ timeout: '1s' }, name)
   const host = cluster.clientHost(name)
   const warnings: string[] = []
@@ -51,10 +51,10 @@ async function instance(name: string) {
     random: new SeededRandom(cluster.random.uint32()),
     timeOriginMs: 0,
     warn: (code) => warnings.push(code),
-    servesBuild: false,
+    servesBuild: maxMemoryCacheSize > 0,
     buildOf: async () => 'build',
   })
-  const request = () => new Handler({ _requestHeaders: {} })
+  const request = () => new Handler({ _requestHeaders: {}, maxMemoryCacheSize })
   const get = (key: string) => run(request().get(key, PAGE))
   /** Begins a render, and returns what ends it. */
   const begin = async (key: string) => {
@@ -100,6 +100,90 @@ describe('on a cluster', () => {
       await run(writer.set(key, page('upgraded', ['product']), LIFE))
       expect((await b.get(key)) === null).toBe(isInvalidated)
     }
+  })
+
+  describe('the copies of an instance', () => {
+    const DATA = { kind: 'FETCH', tags: ['product'], softTags: ['_N_T_/list'] }
+    const stale = (html: string) => ({ value: { html }, cacheControl: { revalidate: 1 } })
+    let c: typeof a
+
+    function stopCluster(): void {
+      for (const node of cluster.nodes) cluster.killNode(node, { what: 'power' })
+    }
+
+    async function fetchData(): Promise<void> {
+      const handler = c.request()
+      await run(handler.get('data', DATA))
+      await run(handler.set('data', { kind: 'FETCH', revalidate: 60 }, { fetchCache: true, tags: DATA.tags }))
+    }
+
+    beforeEach(async () => {
+      c = await instance('c', 100_000)
+    })
+
+    it('are stale results while the cluster is away, until a render has replaced them', async () => {
+      await a.render('/', page('one', []))
+      await c.get('/')
+      await (await c.beginCall('call'))('one', [])
+      stopCluster()
+      expect([await c.get('/'), await a.get('/')]).toMatchObject([stale('one'), null])
+      expect(await run(c.Handler.get('call', []))).toMatchObject({ revalidate: 1 })
+      await c.render('/', page('two', []))
+      await (await c.beginCall('call'))('two', [])
+      expect([await c.get('/'), await c.textOf('call')]).toMatchObject([stale('two'), 'two'])
+    })
+
+    it('end with a miss in the cluster', async () => {
+      await c.render('/', page('one', ['product']))
+      await run(a.request().revalidateTag('product'))
+      await c.get('/')
+      stopCluster()
+      expect(await c.get('/')).toBeNull()
+    })
+
+    it.each([
+      { tags: ['other'], isKept: true },
+      { tags: ['product'], isKept: false },
+      { tags: ['_N_T_/list'], isKept: false },
+      { tags: Array.from({ length: RECENT_MAX }, (_, i) => `other${i}`), isKept: false },
+    ])('end with its own invalidations: $tags.0', async ({ tags, isKept }) => {
+      await fetchData()
+      stopCluster()
+      await run(c.request().revalidateTag(tags))
+      expect((await run(c.request().get('data', DATA))) !== null).toBe(isKept)
+      await fetchData()
+      expect(await run(c.request().get('data', DATA))).not.toBeNull()
+    })
+
+    it('end with an invalidation during their render, and with the time of a profile', async () => {
+      c.request()
+      stopCluster()
+      await c.render('/profile', page('one', ['list']))
+      const end = await c.begin('/')
+      await run(c.request().revalidateTag('product'))
+      await run(c.request().revalidateTag(['product', 'list'], { expire: 60 }))
+      await end(page('one', ['product']))
+      expect([await c.get('/'), await c.get('/profile')]).toMatchObject([null, stale('one')])
+      await cluster.time.advance(60_000)
+      expect(await c.get('/profile')).toBeNull()
+    })
+
+    it('never reach the cluster, not even as a part of a page', async () => {
+      await fetchData()
+      await run(a.request().revalidateTag('product'))
+      const end = await c.begin('/')
+      vi.spyOn(c.cache, 'get').mockRejectedValueOnce(new Error('no answer'))
+      expect(await run(c.request().get('data', DATA))).not.toBeNull()
+      await end(page('made of the copy', ['product']))
+      expect(await a.get('/')).toBeNull()
+    })
+
+    it('stay within the memory that Next.js allows', async () => {
+      for (const key of ['/1', '/2', '/3']) await c.render(key, page(key.repeat(10_000), []))
+      stopCluster()
+      const found = [await c.get('/1'), await c.get('/2'), await c.get('/3')]
+      expect(found.map((entry) => entry !== null)).toEqual([false, true, true])
+    })
   })
 
   it('a tag that Next.js has encoded is invalidated by either spelling', async () => {
