@@ -47,7 +47,7 @@ export class BuildPages {
     return this.#files?.secret()
   }
 
-  /** This process invalidates the tags. */
+  /** An instance invalidates the tags. */
   note(tags: readonly string[], durations: Durations | undefined): void {
     this.#record.note(tags, durations)
   }

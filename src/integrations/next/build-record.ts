@@ -2,7 +2,7 @@
  * Whether a page of the build has been invalidated (decision 0036).
  *
  * The build cannot write a start record, so its instances agree on one. Each writes one when it starts, and that of the first
- * to get a request wins. Each process also remembers what it has invalidated itself, and which pages it has found outdated.
+ * to get a request wins. Each process also remembers the invalidations that it has made or heard of, and which pages it has found outdated.
  *
  * Invariants:
  * - What a process knows to be outdated stays so, whatever the cluster says.
@@ -44,7 +44,7 @@ export class BuildRecord {
   #settled: Promise<void> = Promise.resolve()
   /** WITH_DATA, EVERY_RESULT, and at most one tag for each page of the build. */
   readonly #outdated = new Set<string>()
-  /** For each tag that this process has invalidated, the monotonic time from which pages are no longer stale but gone. */
+  /** For each tag that is known to be invalidated, the monotonic time from which pages are no longer stale but gone. */
   readonly #pathsGoneMs = new Recent<number>()
   readonly #dataGoneMs = new Recent<number>()
 
@@ -64,7 +64,7 @@ export class BuildRecord {
     void inSharedContext(() => this.#poll(), undefined)
   }
 
-  /** This process invalidates the tags. */
+  /** An instance invalidates the tags. */
   note(tags: readonly string[], durations: Durations | undefined): void {
     const goneMs = inSharedContext((clock) => clock.monotonicMs(), this.#ports.clock) + staleMsOf(durations)
     for (const tag of tags) {

@@ -4,7 +4,8 @@
  *
  * Invariants:
  * - A copy is used only after a read of the cluster has failed, and only as a stale result. So Next.js renders it again at once.
- * - It is not used after the cluster has answered with a miss, nor after this process has invalidated one of its tags.
+ * - It is not used after the cluster has answered with a miss, nor after this process has made or heard of an invalidation
+ *   of one of its tags.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -49,7 +50,6 @@ export class Copies {
     this.#copies.delete(key)
   }
 
-  /** This process invalidates the tags. */
   note(tags: readonly string[], durations: Durations | undefined): void {
     const atMs = this.#clock.monotonicMs()
     const goneMs = atMs + staleMsOf(durations)

@@ -2,6 +2,7 @@
 
 import { BuildPages } from './build-pages.ts'
 import { IncrementalCache, type IncrementalCacheHandler, type Reads } from './incremental-cache.ts'
+import { Notices } from './notices.ts'
 import { PageReads } from './page-reads.ts'
 import type { HandlerContext, NextPorts } from './ports.ts'
 import { Results } from './results.ts'
@@ -17,6 +18,12 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
   const requests = new WeakMap<object, { reads: Reads; beganMs: number }>()
   const pageReads = new PageReads()
   const buildPages = ports.servesBuild ? new BuildPages(results, ports) : undefined
+  const notices =
+    buildPages &&
+    new Notices(ports, ({ tags, durations }) => {
+      buildPages.note(tags, durations)
+      results.copies.note(tags, durations)
+    })
   let knownBuild: string | undefined
 
   async function buildOf(context: HandlerContext): Promise<string | undefined> {
@@ -50,10 +57,12 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
         ...request,
         pageReads,
         buildPages,
+        notices,
         isOnDemand: () => isOnDemand(context),
         mayRunAction: mayRunAction(context._requestHeaders),
         build: () => buildOf(context),
       })
+      notices?.follow()
       if (ports.servesBuild && context.maxMemoryCacheSize !== undefined)
         results.copies.allow(context.maxMemoryCacheSize)
       // An instance that serves no page has to follow the build, too: it may invalidate one.

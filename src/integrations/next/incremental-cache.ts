@@ -13,6 +13,7 @@ import { type BuildPages, type BuiltHit, isEmptyShell } from './build-pages.ts'
 import type { GetContext, IncrementalEntry, IncrementalValue, SetContext } from './entries.ts'
 import { type Durations, EVERY_RESULT } from './invalidations.ts'
 import { fitted, pageTagOf, pathOf, tagsOf } from './names.ts'
+import type { Notices } from './notices.ts'
 import type { PageReads } from './page-reads.ts'
 import type { NextPorts } from './ports.ts'
 import type { Results, Start } from './results.ts'
@@ -58,6 +59,7 @@ export interface IncrementalCacheParts {
   readonly beganMs: number
   readonly pageReads: PageReads
   readonly buildPages: BuildPages | undefined
+  readonly notices: Notices | undefined
   readonly mayRunAction: boolean
   /** Whether the request comes from `res.revalidate`. */
   isOnDemand(): Promise<boolean>
@@ -111,9 +113,10 @@ export class IncrementalCache implements IncrementalCacheHandler {
     if (!isReplaced && (await this.#parts.isOnDemand())) await results.invalidate([key], undefined)
   }
 
-  revalidateTag(tags: string | string[], durations?: Durations): Promise<void> {
-    this.#parts.buildPages?.note([tags].flat(), durations)
-    return this.#parts.results.invalidate([tags].flat(), durations)
+  async revalidateTag(tag: string | string[], durations?: Durations): Promise<void> {
+    const { notices, results } = this.#parts
+    const tags = [tag].flat()
+    await Promise.all([notices?.send({ tags, durations }), results.invalidate(tags, durations)])
   }
 
   resetRequestCache(): void {}

@@ -223,7 +223,10 @@ for (const release of ['one', 'two']) {
       await compare(present)
     })
 
-    test('with the cluster down', async () => {
+    test('with the cluster down, just after an invalidation', async () => {
+      origin.values.set('updated', 3)
+      for (const instance of [editor, without]) await updateTag(instance, 'updated')
+      Object.assign(present, all(ofData('updated'), '200 3'))
       await kill(node)
       await compare(present)
       assert.match(visited.output, /RINGCACHE_NEXT_UNCACHED/)

@@ -257,7 +257,7 @@ test('pages render while the cluster is away, and an invalidation arrives when i
   const pages = await outdatedPages()
   for (const node of nodes) node.kill('SIGSTOP')
   for (const { name, path } of pages) {
-    assert.equal(await shown(b, path), 2, path)
+    await shows(b, path, 2)
     await updateTag(a, name)
   }
   assert.match(a.output, /RINGCACHE_NEXT_INVALIDATION_DELAYED/)

@@ -155,10 +155,11 @@ it('nor after a restart on the same disk while the cluster is away', async () =>
   expect(await restarted.built()).toBe('/terms,/shop')
 })
 
-it('while the cluster is away, an instance serves all but what it has invalidated or seen replaced', async () => {
+it('while the cluster is away, an instance serves all but what an instance has invalidated or it has seen replaced', async () => {
   await render(b.request(), '/about')
   expect(await a.get('/about')).toMatchObject({ value: { html: 'new' } })
-  await run(a.request().revalidateTag('products'))
+  await run(b.request().revalidateTag('products'))
+  await cluster.time.advance(100)
   stopCluster()
   expect(await a.built()).toBe('/terms')
 })

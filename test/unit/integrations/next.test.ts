@@ -135,10 +135,19 @@ describe('on a cluster', () => {
 
     it('end with a miss in the cluster', async () => {
       await c.render('/', page('one', ['product']))
-      await run(a.request().revalidateTag('product'))
+      await run(a.cache.invalidateTags('product'))
       await c.get('/')
       stopCluster()
       expect(await c.get('/')).toBeNull()
+    })
+
+    it('end with an invalidation that another instance has made before the outage', async () => {
+      await c.render('/', page('one', ['product']))
+      await c.render('/other', page('one', ['other']))
+      await run((await instance('d', 1)).request().revalidateTag('product'))
+      await cluster.time.advance(100)
+      stopCluster()
+      expect([await c.get('/'), await c.get('/other')]).toMatchObject([null, stale('one')])
     })
 
     it.each([
@@ -170,7 +179,7 @@ describe('on a cluster', () => {
 
     it('never reach the cluster, not even as a part of a page', async () => {
       await fetchData()
-      await run(a.request().revalidateTag('product'))
+      await run(a.cache.invalidateTags('product'))
       const end = await c.begin('/')
       vi.spyOn(c.cache, 'get').mockRejectedValueOnce(new Error('no answer'))
       expect(await run(c.request().get('data', DATA))).not.toBeNull()
