@@ -100,11 +100,10 @@ const CALLS: { readonly [Method in keyof AdminApi]: (request: AdminRequest<Metho
   // Even a look needs `admin`, because whoever names the place of a backup makes nodes open it.
   startBackupRun: ({ action, name, place, regions, prefix, mode, dryRun }) => {
     if (action === 'SHOW') return ADMIN_QUESTION
-    if (dryRun) return ADMIN_LOOK
     if (action === 'CREATE') return change('backup.created', { backup: name, place })
     if (action === 'DELETE') return change('backup.deleted', { backup: name, place })
-    if (action === 'RESTORE') return change('backup.restored', { backup: name, place, regions, prefix, mode })
-    return ADMIN_LOOK
+    if (action !== 'RESTORE' || dryRun) return ADMIN_LOOK
+    return change('backup.restored', { backup: name, place, regions, prefix, mode })
   },
   getBackupRun: ({ runId, cancel }) => (cancel ? change('backup.cancelled', { runId }) : LOOK),
   // Part of a backup that is recorded already.

@@ -80,6 +80,13 @@ describe('the record of administrative calls', () => {
     expect(entries).toEqual([])
   })
 
+  it('records the creation and the deletion of a backup also with dryRun, which only a restore heeds', async () => {
+    const { admin, entries } = audited()
+    await admin.startBackupRun({ ...backup, action: 'CREATE', dryRun: true }, caller)
+    await admin.startBackupRun({ ...backup, action: 'DELETE', dryRun: true }, caller)
+    expect(entries.map(({ action }) => action)).toEqual(['backup.created', 'backup.deleted'])
+  })
+
   it('tells what kind of action on backups and rebalances it was', async () => {
     const { admin, entries } = audited()
     await admin.startBackupRun(backup, caller)
