@@ -19,6 +19,7 @@
 
 import { crc32 } from 'node:zlib'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
+import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
 import type { SealedWith } from '../security/sealer.ts'
 import { type BackupCallOptions, type BackupStore, readWhole } from '../snapshot/backup-store.ts'
 import { isCount, isListOf, isNumber, isRecordOf, isText, parseDescription } from '../snapshot/described.ts'
@@ -107,13 +108,12 @@ export interface PartPartition {
 
 export const MANIFEST = 'manifest.json'
 const BEGINNING = 'begun.json'
-const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 
 /** @throws CacheError INVALID_ARGUMENT */
 export function checkBackupName(name: string): void {
-  if (NAME.test(name)) return
+  if (isName(name)) return
   throw invalidArgument(
-    `${JSON.stringify(name.slice(0, 80))} is not a valid backup name: use 1 to 64 letters, digits, dots, hyphens and underscores, starting with a letter or digit`,
+    `${JSON.stringify(name.slice(0, 80))} is not a valid backup name: use ${NAME_ALLOWED}`,
   )
 }
 

@@ -37,7 +37,7 @@ export const NODES_MAX = 100
 export const NAME_ALLOWED =
   '1 to 64 letters, digits, dots, hyphens and underscores, starting with a letter or digit'
 
-/** Whether it can name a node, a group or a region. */
+/** Whether it can name a node, a group, a region, a site, a job, an alert or a backup. */
 export function isName(text: string): boolean {
   return /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(text)
 }

@@ -1,5 +1,6 @@
 /** Alert rules. The topology record holds those that were set at run time; they replace configured ones of the same name. */
 
+import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
 import { checked, choice, flag, float64, type Layout, list, struct, text, varint } from '../wire/layouts.ts'
 
 /** Their positions are numbers in the record. */
@@ -34,7 +35,6 @@ export type AlertChange =
 
 export const ALERTS_MAX = 100
 const FOR_MS_MAX = 86_400_000
-const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 
 export const ALERT_RULE: Layout<AlertRule> = checked(
   struct<AlertRule>({
@@ -52,7 +52,7 @@ export const ALERT_RULES: Layout<readonly AlertRule[]> = list(ALERT_RULE, 'alert
 
 /** Why the rule is invalid, if it is. */
 export function alertProblem({ name, metric, threshold, forMs, region }: AlertRule): string | undefined {
-  if (!NAME.test(name)) return 'its name must have 1 to 64 letters, digits, dots, hyphens or underscores'
+  if (!isName(name)) return `its name must have ${NAME_ALLOWED}`
   if (!(Number.isFinite(threshold) && threshold >= 0)) return 'its threshold must be a number from 0 on'
   if (threshold > 1 && (metric === 'memory' || metric === 'hitRatio'))
     return `the threshold of ${metric} is a fraction: write 0.9 for 90 %`

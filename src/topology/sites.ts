@@ -3,6 +3,7 @@
  * in its own topology, so no site needs another one to decide anything. `ringcache/admin` keeps the copies alike.
  */
 
+import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
 import type { SitesMessage } from '../wire/admin.ts'
 import { checked, choice, type Layout, list, struct, text, varint } from '../wire/layouts.ts'
 
@@ -67,15 +68,11 @@ export function isJoining({ members, version }: SitesMessage): boolean {
   return members.some(({ id }) => id === version)
 }
 
-function isSiteName(name: string): boolean {
-  return /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(name)
-}
-
 /** Why the record cannot hold these sites, or undefined. */
 export function problemOfSites({ site, source, members, version }: SitesMessage): string | undefined {
   const names = members.map(({ name }) => name)
-  const invalid = [...names, ...(source === '' ? [] : [source])].find((name) => !isSiteName(name))
-  if (invalid !== undefined) return `invalid site name "${invalid}": use 1 to 64 letters, digits, ., _ or -`
+  const invalid = [...names, ...(source === '' ? [] : [source])].find((name) => !isName(name))
+  if (invalid !== undefined) return `invalid site name "${invalid}": use ${NAME_ALLOWED}`
   if (members.length > SITES_MAX) return `a region has at most ${SITES_MAX} sites`
   for (const field of ['name', 'clusterId', 'id'] as const)
     if (new Set(members.map((member) => member[field])).size < members.length)

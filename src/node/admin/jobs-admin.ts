@@ -3,11 +3,11 @@
 import { parseSchedule } from '../../jobs/schedule.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
+import { isName, NAME_ALLOWED } from '../../kernel/ids.ts'
 import type { EndedRun, JobRecord, OpenRun } from '../../topology/jobs.ts'
 import type * as api from '../../wire/admin.ts'
 import type { NodeJobs } from '../jobs/node-jobs.ts'
 
-const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 const TIME_LIMIT_MAX_MS = 7 * 86_400_000
 
 export class JobsAdmin implements Partial<api.AdminApi> {
@@ -44,10 +44,8 @@ export class JobsAdmin implements Partial<api.AdminApi> {
   }
 
   async setJob({ definition }: api.SetJobRequest): Promise<api.Nothing> {
-    if (definition === null || !NAME.test(definition.name))
-      throw invalidArgument(
-        'a job name must have 1 to 64 letters, digits, dots, hyphens or underscores, and begin with a letter or digit',
-      )
+    if (definition === null || !isName(definition.name))
+      throw invalidArgument(`a job name must have ${NAME_ALLOWED}`)
     const { name, kind, schedule, timeZone, timeLimitMs, startWithinMs, spec } = definition
     if (schedule !== '') parseSchedule(schedule, timeZone)
     if (!(timeLimitMs >= 1000 && timeLimitMs <= TIME_LIMIT_MAX_MS))
