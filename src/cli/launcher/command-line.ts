@@ -6,7 +6,7 @@ import { shellWord } from '../../kernel/one-line.ts'
 export const DEFAULT_CONFIG = 'cluster.yaml'
 
 /** Adds `--config`, unless the file is the default one. */
-export function withConfig(command: string, file: string, defaultFile: string = DEFAULT_CONFIG): string {
-  if (resolve(file) === resolve(defaultFile)) return command
+export function withConfig(command: string, file: string): string {
+  if (resolve(file) === resolve(DEFAULT_CONFIG)) return command
   return `${command} --config ${shellWord(file)}`
 }
