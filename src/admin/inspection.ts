@@ -1,9 +1,10 @@
 /** Hot keys, big keys, slow calls and clients of the whole cluster. */
 
 import { invalidArgument } from '../kernel/errors.ts'
-import { integerIn, refuseUnknown } from '../kernel/option-checks.ts'
+import { durationIn, integerIn, refuseUnknown } from '../kernel/option-checks.ts'
 import { sleep } from '../kernel/sleep.ts'
-import { type Bytes, type Duration, parseBytes, parseDurationMs } from '../kernel/units.ts'
+import { typedDuration } from '../kernel/unit-text.ts'
+import { type Bytes, type Duration, parseBytes } from '../kernel/units.ts'
 import * as merged from '../observability/cluster/merged-inspection.ts'
 import type * as api from '../wire/admin.ts'
 import { HOT_WINDOW_MS_MAX } from '../wire/admin-inspection.ts'
@@ -48,9 +49,7 @@ export async function hotKeys({ nodes }: AdminLink, options: HotKeyOptions): Pro
   const { threshold = 0, timeWindow = '1m' } = options
   if (typeof threshold !== 'number' || !(threshold >= 0))
     throw invalidArgument(`threshold is ${String(threshold)}; give requests per minute as a number`)
-  const windowMs = Math.round(parseDurationMs(timeWindow, 'timeWindow'))
-  if (windowMs < 1000 || windowMs > HOT_WINDOW_MS_MAX)
-    throw invalidArgument(`timeWindow is ${JSON.stringify(timeWindow)}; give '1s' to '1h'`)
+  const windowMs = Math.round(durationIn(timeWindow, 'timeWindow', '1s', typedDuration(HOT_WINDOW_MS_MAX)))
   // A key that several nodes serve may be among the hottest of none.
   const { answers, missing } = await nodes.askAll('listHotKeys', { region, limit: LIMIT_MAX, windowMs })
   const keys = merged.mergedHotKeys(answers).filter(({ perMinute }) => perMinute >= threshold)

@@ -7,7 +7,7 @@
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
-import { refuseUnknown } from '../../kernel/option-checks.ts'
+import { oneOf, refuseUnknown } from '../../kernel/option-checks.ts'
 import {
   GAP_POLICIES,
   type GapPolicy,
@@ -57,8 +57,8 @@ export async function addSite(
   options: AddSiteOptions = {},
 ): Promise<SiteOutcome> {
   refuseUnknown(options, [...SITE_OPTIONS, 'mode', 'source', 'onGap', 'keep'], 'addSite')
-  checkChoice('mode', options.mode, SITE_MODES)
-  checkChoice('onGap', options.onGap, GAP_POLICIES)
+  if (options.mode !== undefined) oneOf(options.mode, 'mode', SITE_MODES)
+  if (options.onGap !== undefined) oneOf(options.onGap, 'onGap', GAP_POLICIES)
   if (!Array.isArray(others) || others.length === 0) throw invalidArgument('give at least one other site')
   const sites = await survey([...others, newcomer])
   const names = regionsOf(sites.slice(0, -1), options.regions)
@@ -213,9 +213,4 @@ function wantedList(
   const problem = problemOfSites(wanted)
   if (problem !== undefined) throw invalidArgument(problem)
   return wanted
-}
-
-function checkChoice(name: string, given: string | undefined, choices: readonly string[]): void {
-  if (given !== undefined && !choices.includes(given))
-    throw invalidArgument(`${name} is "${given}"; use ${choices.join(' or ')}`)
 }

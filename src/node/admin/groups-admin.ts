@@ -4,6 +4,7 @@ import type { ClusterControl } from '../../control/cluster-control.ts'
 import { fullRing, ringChange } from '../../control/rebalance/ring-change.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { NodeId } from '../../kernel/ids.ts'
+import { integerIn } from '../../kernel/option-checks.ts'
 import type { TopologyChange } from '../../topology/changes.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { FACTOR_MAX, GROUP_PARTITIONS, isSamePlacing, placingOf } from '../../topology/placement/groups.ts'
@@ -27,7 +28,7 @@ export function groupsAdmin(control: ClusterControl): Partial<AdminApi> {
 
     async createGroup({ name, factor, partitions, nodes }) {
       checkName('group', name)
-      const partitionCount = checkRange('partitions', partitions || GROUP_PARTITIONS, PARTITIONS_MAX)
+      const partitionCount = integerIn(partitions || GROUP_PARTITIONS, 'partitions', 1, PARTITIONS_MAX)
       const start = requireTopology(control)
       const exists = invalidArgument(`the group ${name} exists already; \`ringcache group alter\` changes it`)
       if (start.groups.some((group) => group.name === name)) throw exists
@@ -97,7 +98,7 @@ function checkPlacing(topology: Topology, name: string, placing: GroupPlacing): 
       'UNSUPPORTED',
       'groups can be created and changed once every node runs a release that supports it: finish the upgrade',
     )
-  const factor = checkRange('factor', placing.replicationFactor, FACTOR_MAX)
+  const factor = integerIn(placing.replicationFactor, 'factor', 1, FACTOR_MAX)
   const able = ableNodes(topology, placing.nodes).map(({ nodeId }) => nodeId)
   if (able.length < factor)
     throw invalidArgument(
@@ -118,11 +119,6 @@ function ableNodes({ nodes, ring }: Topology, named: readonly NodeId[]): NodeRec
       (named.length === 0 || named.includes(nodeId)) &&
       !ring.nodes.some((one) => one.nodeId === nodeId && one.weight === 0),
   )
-}
-
-function checkRange(what: string, value: number, max: number): number {
-  if (Number.isSafeInteger(value) && value >= 1 && value <= max) return value
-  throw invalidArgument(`${what} is ${value}; use an integer from 1 to ${max}`)
 }
 
 function groupView(topology: Topology, group: GroupRecord): GroupMessage {

@@ -61,19 +61,6 @@ export function checkName(kind: 'region' | 'group', name: string): void {
   if (!isName(name)) throw invalidArgument(`invalid ${kind} name "${name}": use ${NAME_ALLOWED}`)
 }
 
-/** @throws CacheError INVALID_ARGUMENT */
-export function choice<T extends string>(
-  name: string,
-  given: string | undefined,
-  known: T,
-  choices: readonly T[],
-): T {
-  if (given === undefined) return known
-  const chosen = choices.find((one) => one === given)
-  if (chosen === undefined) throw invalidArgument(`${name} is "${given}"; use ${choices.join(', ')}`)
-  return chosen
-}
-
 function refuseMistakes(name: string, given: GivenSettings, write: unknown, factor: number): void {
   const mistake = mistakesIn(given, write, factor).find((one) => !wasAccepted(one, Boolean(write)))
   if (mistake !== undefined) throw invalidArgument(mistakeText(mistake, name))

@@ -2,11 +2,12 @@
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { oneOf } from '../../kernel/option-checks.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { GAP_POLICIES, type RegionSites, SITE_MODES } from '../../topology/sites.ts'
 import { groupOf, type RegionRecord, type Topology } from '../../topology/topology.ts'
 import type { AdminApi, SiteRegionMessage, SitesMessage } from '../../wire/admin.ts'
-import { choice, findRegion } from './region-settings.ts'
+import { findRegion } from './region-settings.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 
 export function sitesAdmin(
@@ -62,9 +63,9 @@ function view(topology: Topology, region: RegionRecord): SiteRegionMessage {
 function sitesOf(given: SitesMessage | null): RegionSites {
   if (given === null) throw invalidArgument('the sites are missing')
   return {
-    mode: choice('mode', given.mode, 'copy', SITE_MODES),
+    mode: oneOf(given.mode, 'mode', SITE_MODES),
     source: given.source,
-    onGap: choice('onGap', given.onGap, 'clear', GAP_POLICIES),
+    onGap: oneOf(given.onGap, 'onGap', GAP_POLICIES),
     site: given.site,
     members: given.members.map(({ name, clusterId, id, address }) => ({ name, clusterId, id, address })),
     version: given.version,

@@ -8,6 +8,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { oneOf } from '../../kernel/option-checks.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import { ALERT_METRICS, type AlertRule, alertProblem, alertsOf } from '../../topology/alerts.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
@@ -106,9 +107,7 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
     forMs,
     region,
   }: api.AlertRuleMessage): Promise<api.AlertsReply> {
-    const metric = ALERT_METRICS.find((one) => one === given)
-    if (metric === undefined)
-      throw invalidArgument(`the metric of an alert is one of ${ALERT_METRICS.join(', ')}`)
+    const metric = oneOf(given, 'the metric of the alert', ALERT_METRICS)
     const rule = { name, metric, threshold, forMs, region, isEnabled: true }
     const problem = alertProblem(rule)
     if (problem !== undefined) throw invalidArgument(`the alert is invalid: ${problem}`)
