@@ -63,6 +63,7 @@ export class Clears {
     clears.push(clear)
     return isAll ? this.#catalog.region(clear.regionId).storedEntries(p.slot) : 0
   }
+
   /** The clears whose entries are not all removed, oldest first. */
   pending(partition: number): readonly PendingClear[] {
     return this.#catalog.partition(partition).invalidations?.clears ?? NO_CLEARS

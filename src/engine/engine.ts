@@ -134,15 +134,7 @@ export class Engine extends EntryReader {
     this.wheel = wheel
     this.marks = new TagMarks(hashKey, memory, options.brokenRules)
     this.tags = new PartitionTags({ entries: this, catalog, entryTags, index, linker, memory })
-    this.#writer = new EntryWriter({
-      ...storage,
-      reader: this,
-      index,
-      wheel,
-      linker,
-      marks: this.marks,
-      tags: this.tags,
-    })
+    this.#writer = new EntryWriter({ ...storage, index, wheel, linker, marks: this.marks, tags: this.tags })
     this.clears = new Clears(this, this.#writer, catalog, index)
     this.#hashKey = hashKey
     this.#pool = pool
@@ -288,15 +280,8 @@ export class Engine extends EntryReader {
     start: number,
     end: number,
   ): EntryIndex {
-    const region = this.catalog.region(regionId)
-    const e = this.index.find(
-      this.catalog.partition(partition).directory,
-      hash,
-      region.slot,
-      bytes,
-      start,
-      end,
-    )
+    const { slot } = this.catalog.region(regionId)
+    const e = this.index.find(this.catalog.partition(partition).directory, hash, slot, bytes, start, end)
     return e === NIL ? NO_ENTRY : e
   }
 

@@ -7,7 +7,7 @@ import type { ByteWriter } from '../kernel/bytes.ts'
 import type { RoleTags } from '../kernel/role-tags.ts'
 import type { Catalog } from './catalog.ts'
 import type { EntryIndex, EntryTable } from './entry-table.ts'
-import type { EntryTags } from './entry-tags.ts'
+import { admits, type EntryTags } from './entry-tags.ts'
 import { Freshness } from './freshness.ts'
 import type { LargeValue, LargeValues } from './large-value.ts'
 import type { MemoryLog } from './memory-log.ts'
@@ -24,10 +24,10 @@ import {
   RECORD_EPOCH,
   RECORD_HIGHS,
   RECORD_LENGTHS,
-  RECORD_SEQUENCE,
   RECORD_SLOTS,
   recordWords,
   sameBytes,
+  sequenceOf,
   TWO_32,
   tagCountOf,
   tagsStart,
@@ -126,7 +126,8 @@ export class EntryReader {
     const location = this.table.location(e)
     const words = this.log.wordsAt(location)
     const at = this.log.wordOf(location)
-    return tagCountOf(words, at) === 0 || this.entryTags.admits(words, at, this.log.bytesAt(location), roles)
+    if (tagCountOf(words, at) === 0) return true
+    return admits(this.log.bytesAt(location), tagsStart(words, at), valueStart(words, at), roles)
   }
 
   codec(e: EntryIndex): number {
@@ -172,7 +173,8 @@ export class EntryReader {
   }
 
   versionSequence(e: EntryIndex): number {
-    return this.log.field(e, RECORD_SEQUENCE) + (this.log.field(e, RECORD_HIGHS) & 0xffff) * TWO_32
+    const location = this.table.location(e)
+    return sequenceOf(this.log.wordsAt(location), this.log.wordOf(location))
   }
 
   /** Epoch of the version that the entry had when its value was written. */
@@ -244,13 +246,7 @@ export class EntryReader {
 
   /** How many of the tags are roles that the entry is reserved for. They come first. */
   roleCount(e: EntryIndex): number {
-    if (!this.entryTags.hasReserved) return 0
-    const location = this.table.location(e)
-    return this.entryTags.roles(
-      this.log.wordsAt(location),
-      this.log.wordOf(location),
-      this.log.bytesAt(location),
-    ).count
+    return this.entryTags.hasReserved ? this.entryTags.roles(e).count : 0
   }
 
   /** Appends the tags as they were given, without the roles. */
@@ -259,10 +255,8 @@ export class EntryReader {
       this.copyTags(e, writer)
       return
     }
-    const location = this.table.location(e)
-    const bytes = this.log.bytesAt(location)
-    const { start, end } = this.entryTags.roles(this.log.wordsAt(location), this.log.wordOf(location), bytes)
-    writer.raw(bytes, start, end)
+    const { start, end } = this.entryTags.roles(e)
+    writer.raw(this.log.bytesAt(this.table.location(e)), start, end)
   }
 
   /** Appends the tags as they were given. */

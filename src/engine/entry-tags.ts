@@ -11,16 +11,7 @@ import type { Catalog } from './catalog.ts'
 import { type EntryIndex, type EntryTable, NO_LOCATION } from './entry-table.ts'
 import type { MemoryLog } from './memory-log.ts'
 import type { Partition } from './partition.ts'
-import {
-  RECORD_HIGHS,
-  RECORD_SEQUENCE,
-  RECORD_SLOTS,
-  sameBytes,
-  TWO_32,
-  tagCountOf,
-  tagsStart,
-  valueStart,
-} from './record.ts'
+import { RECORD_SLOTS, sameBytes, sequenceOf, tagCountOf, tagsStart, valueStart } from './record.ts'
 import type { Region } from './region.ts'
 import { TagFilter, TagFilters } from './tag-filter.ts'
 import { hashBits, MergeSpace, TAGGED_END, TagIndex } from './tag-index.ts'
@@ -130,11 +121,11 @@ export class EntryTags {
   }
 
   /** How many tags are roles, and where the others are. */
-  roles(
-    words: Uint32Array,
-    at: number,
-    bytes: Uint8Array,
-  ): { readonly count: number; readonly start: number; readonly end: number } {
+  roles(e: EntryIndex): { readonly count: number; readonly start: number; readonly end: number } {
+    const location = this.#table.location(e)
+    const words = this.#log.wordsAt(location)
+    const at = this.#log.wordOf(location)
+    const bytes = this.#log.bytesAt(location)
     const end = valueStart(words, at)
     let count = 0
     let start = tagsStart(words, at)
@@ -147,18 +138,10 @@ export class EntryTags {
     return { count, start, end }
   }
 
-  /** Whether callers with these roles may use the entry. */
-  admits(words: Uint32Array, at: number, bytes: Uint8Array, roles: readonly Uint8Array[]): boolean {
-    return admits(bytes, tagsStart(words, at), valueStart(words, at), roles)
-  }
-
   /** When the entry ends because a tag that it carries was invalidated, and 0 if at once; undefined if none was. */
   endMs(e: EntryIndex, pending: readonly PendingInvalidation[], graceMs: number): number | undefined {
     const location = this.#table.location(e)
-    const words = this.#log.wordsAt(location)
-    const at = this.#log.wordOf(location)
-    const sequence =
-      (words[at + RECORD_SEQUENCE] as number) + ((words[at + RECORD_HIGHS] as number) & 0xffff) * TWO_32
+    const sequence = sequenceOf(this.#log.wordsAt(location), this.#log.wordOf(location))
     let endMs: number | undefined
     for (const one of pending) {
       if (one.sequence <= sequence || !this.carries(e, one.regionId, one.tag)) continue

@@ -8,7 +8,7 @@
 import type { Catalog } from './catalog.ts'
 import { toggleDigest } from './digest.ts'
 import type { EntryDraft } from './entry-draft.ts'
-import { type EntryReader, type EntryStorage, recordCost } from './entry-reader.ts'
+import { type EntryStorage, recordCost } from './entry-reader.ts'
 import { type EntryIndex, type EntryTable, NIL } from './entry-table.ts'
 import { beginsWithRole, type EntryTags } from './entry-tags.ts'
 import { invariant } from './invariant.ts'
@@ -29,6 +29,7 @@ import {
   RECORD_SEQUENCE,
   RECORD_SLOTS,
   recordWords,
+  sequenceOf,
   TWO_32,
   tagCountOf,
   wordsFor,
@@ -45,7 +46,6 @@ export const RemovalReason = { deleted: 0, evicted: 1, expired: 2 } as const
 export type RemovalReason = (typeof RemovalReason)[keyof typeof RemovalReason]
 
 export interface EntryWriterParts extends EntryStorage {
-  readonly reader: EntryReader
   readonly index: KeyIndex
   readonly wheel: TimingWheel
   readonly linker: Linker
@@ -61,7 +61,6 @@ export class EntryWriter {
   readonly #catalog: Catalog
   readonly #largeValues: LargeValues
   readonly #entryTags: EntryTags
-  readonly #reader: EntryReader
   readonly #index: KeyIndex
   readonly #wheel: TimingWheel
   readonly #linker: Linker
@@ -74,7 +73,6 @@ export class EntryWriter {
     this.#catalog = parts.catalog
     this.#largeValues = parts.largeValues
     this.#entryTags = parts.entryTags
-    this.#reader = parts.reader
     this.#index = parts.index
     this.#wheel = parts.wheel
     this.#linker = parts.linker
@@ -107,22 +105,19 @@ export class EntryWriter {
     if (e === NIL) {
       this.#table.reserve()
       this.#index.reserve(p.directory, hash)
-      if (draft.expiresAtMs !== 0) this.#table.reserveExpiry(this.#table.nextEntry)
-      if (draft.valueEpoch !== 0) this.#table.reserveValueVersion(this.#table.nextEntry)
-      if (draft.stamp !== 0) this.#table.reserveStamp(this.#table.nextEntry)
-      large?.retain()
+    }
+    const row = e === NIL ? this.#table.nextEntry : e
+    if (draft.expiresAtMs !== 0) this.#table.reserveExpiry(row)
+    if (draft.valueEpoch !== 0) this.#table.reserveValueVersion(row)
+    if (draft.stamp !== 0) this.#table.reserveStamp(row)
+    // Before the old value is released, since it may be the same.
+    large?.retain()
+    if (e === NIL) {
       e = this.#table.add(hash, this.#log.append(words))
       this.#index.add(p.directory, hash, e)
       p.entries++
       if (region.isPinned) region.pinned(p.slot).append(e)
-    } else {
-      if (draft.expiresAtMs !== 0) this.#table.reserveExpiry(e)
-      if (draft.valueEpoch !== 0) this.#table.reserveValueVersion(e)
-      if (draft.stamp !== 0) this.#table.reserveStamp(e)
-      // Before the old value is released, since it may be the same.
-      large?.retain()
-      this.#replace(p, region, e, words)
-    }
+    } else this.#replace(p, region, e, words)
     const location = this.#table.location(e)
     const record = this.#log.wordsAt(location)
     const at = this.#log.wordOf(location)
@@ -153,14 +148,14 @@ export class EntryWriter {
     keepsValueVersion: boolean,
   ): void {
     invariant(expiresAtMs >= 0 && expiresAtMs <= EXPIRY_MS_MAX, 'an expiry out of range')
-    if (expiresAtMs !== 0) this.#table.reserveExpiry(e)
-    if (keepsValueVersion && this.#table.valueEpoch(e) === 0) {
-      this.#table.reserveValueVersion(e)
-      this.#table.setValueVersion(e, this.#reader.versionEpoch(e), this.#reader.versionSequence(e))
-    }
     const location = this.#table.location(e)
     const words = this.#log.wordsAt(location)
     const at = this.#log.wordOf(location)
+    if (expiresAtMs !== 0) this.#table.reserveExpiry(e)
+    if (keepsValueVersion && this.#table.valueEpoch(e) === 0) {
+      this.#table.reserveValueVersion(e)
+      this.#table.setValueVersion(e, words[at + RECORD_EPOCH] as number, sequenceOf(words, at))
+    }
     const p = this.#catalog.partitions[(words[at + RECORD_SLOTS] as number) >>> 16] as Partition
     const hash = this.#table.hash(e)
     toggle(p, hash, words, at)

@@ -94,6 +94,7 @@ export class MemoryLog {
   wordOf(location: number): number {
     return location & this.#mask
   }
+
   /** One word of the header of the entry's record. */
   field(e: EntryIndex, word: number): number {
     const location = this.#table.location(e)

@@ -70,6 +70,11 @@ export function valueStart(words: Uint32Array, at: number): number {
   return tagsStart(words, at) + ((words[at + RECORD_CODEC] as number) >>> 16)
 }
 
+/** The sequence of the record's version. */
+export function sequenceOf(words: Uint32Array, at: number): number {
+  return (words[at + RECORD_SEQUENCE] as number) + ((words[at + RECORD_HIGHS] as number) & 0xffff) * TWO_32
+}
+
 export function tagCountOf(words: Uint32Array, at: number): number {
   return ((words[at + RECORD_CODEC] as number) >>> 8) & 0xff
 }
