@@ -1,12 +1,12 @@
 /** A process of `TwoSites` that runs one synchronizer of the built package. */
 
-import { fileURLToPath } from 'node:url'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import type * as Client from '../../../src/index.ts'
 import type * as Kafka from '../../../src/integrations/kafka.ts'
 import type * as Sites from '../../../src/sites/index.ts'
 import { fromDist } from '../dist.ts'
+import { THIS_BUILD } from '../processes.ts'
 import { serveMethods } from '../remote-process.ts'
 
 export interface SynchronizerMethods {
@@ -27,7 +27,6 @@ export interface SynchronizerMethods {
   memory: { params: undefined; result: { readonly residentBytes: number; readonly keptBytes: number } }
 }
 
-const BUILD = fileURLToPath(new URL('../../..', import.meta.url))
 setFlagsFromString('--expose-gc')
 const collectGarbage: () => void = runInNewContext('gc')
 let running: Sites.Synchronizer | undefined
@@ -40,9 +39,9 @@ function started(): Sites.Synchronizer {
 
 serveMethods<SynchronizerMethods>({
   async start({ home, bus, queueBytes }) {
-    const { connect } = await fromDist<typeof Client>(BUILD, 'lib/index.js')
-    const { direct, synchronizer } = await fromDist<typeof Sites>(BUILD, 'lib/sites.js')
-    const { kafka } = await fromDist<typeof Kafka>(BUILD, 'lib/kafka.js')
+    const { connect } = await fromDist<typeof Client>(THIS_BUILD, 'lib/index.js')
+    const { direct, synchronizer } = await fromDist<typeof Sites>(THIS_BUILD, 'lib/sites.js')
+    const { kafka } = await fromDist<typeof Kafka>(THIS_BUILD, 'lib/kafka.js')
     running = await synchronizer(await connect(home), {
       bus: 'kafka' in bus ? kafka(bus.kafka) : direct(bus.direct),
       ...(queueBytes === undefined ? {} : { queueBytes }),
