@@ -8,22 +8,24 @@ import { randomFillSync } from 'node:crypto'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { parseArgs } from 'node:util'
+import type { CommandLine } from '../scripts/harness/command-line.ts'
 import { type NodeProcesses, startNodeProcesses } from '../scripts/harness/node-processes.ts'
 import { resultOf } from '../scripts/harness/run-command.ts'
 import type { BackupManifest } from '../src/backup/backup-manifest.ts'
 import type { RestoreReport } from '../src/backup/restore-run.ts'
 import type { Verification } from '../src/backup/verify-run.ts'
 import { connect } from '../src/client/connect.ts'
-import { runCommand, wholeNumberOf } from './command.ts'
+import { runCommand } from './command.ts'
 
-const USAGE = `npm run bench -- backup [--entries N] [--bytes N] [--nodes N] [--into N] [--partitions N] [--first-port N] [--json FILE]
+const USAGE = `npm run bench -- backup [options]
   --entries N     1,000,000
   --bytes N       of a value (1000), random
   --nodes N       of the cluster that is backed up (3); copies as many, 3 at most
   --into N        of the cluster that it is brought back into (3)
   --partitions N  of the first (1024); the second has three quarters of them
-  --to PLACE      default a folder for temporary files`
+  --to PLACE      default a folder for temporary files
+  --first-port N  first of the loopback ports used (9500)
+  --json FILE     also write the figures to a file`
 
 const BATCH = 2000
 const MEGABYTE = 1_000_000
@@ -52,31 +54,16 @@ export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: parseOptions, run: measure })
 }
 
-function parseOptions(args: readonly string[]): Options | 'help' {
-  const { values } = parseArgs({
-    args: [...args],
-    options: {
-      entries: { type: 'string', default: '1000000' },
-      bytes: { type: 'string', default: '1000' },
-      nodes: { type: 'string', default: '3' },
-      into: { type: 'string', default: '3' },
-      partitions: { type: 'string', default: '1024' },
-      'first-port': { type: 'string', default: '9500' },
-      to: { type: 'string' },
-      json: { type: 'string' },
-      help: { type: 'boolean' },
-    },
-  })
-  if (values.help) return 'help'
+function parseOptions(given: CommandLine): Options {
   return {
-    entries: wholeNumberOf(values.entries, '--entries', 1, 100_000_000),
-    bytes: wholeNumberOf(values.bytes, '--bytes', 1, 16_000_000),
-    nodes: wholeNumberOf(values.nodes, '--nodes', 1, 10),
-    into: wholeNumberOf(values.into, '--into', 1, 10),
-    partitions: wholeNumberOf(values.partitions, '--partitions', 2, 16_384),
-    firstPort: wholeNumberOf(values['first-port'], '--first-port', 1024, 65_000),
-    to: values.to,
-    json: values.json,
+    entries: given.whole('entries', 1_000_000, 1, 100_000_000),
+    bytes: given.whole('bytes', 1000, 1, 16_000_000),
+    nodes: given.whole('nodes', 3, 1, 10),
+    into: given.whole('into', 3, 1, 10),
+    partitions: given.whole('partitions', 1024, 2, 16_384),
+    firstPort: given.whole('first-port', 9500, 1024, 65_000),
+    to: given.text('to'),
+    json: given.text('json'),
   }
 }
 

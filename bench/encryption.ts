@@ -8,6 +8,7 @@
 
 import { createCipheriv, createDecipheriv, createSecretKey, randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
+import type { CommandLine } from '../scripts/harness/command-line.ts'
 import { nowMs } from '../scripts/harness/monotonic.ts'
 import { median } from '../scripts/harness/statistics.ts'
 import { table } from '../scripts/harness/table.ts'
@@ -18,7 +19,7 @@ import { RegionHandle } from '../src/client/calls/target.ts'
 import { EncryptingCodec } from '../src/client/codecs/encrypting-codec.ts'
 import { ValueCodec } from '../src/client/codecs/value-codec.ts'
 import { KeyRing } from '../src/security/key-ring.ts'
-import { runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { runCommand } from './command.ts'
 
 const USAGE = `npm run bench -- encryption [--seconds N] [--bytes N] [--json FILE]
   --seconds N  how long to measure (default 10)
@@ -63,17 +64,12 @@ export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse, run: report })
 }
 
-function parse(args: readonly string[]): Options | 'help' {
-  const options = { seconds: 10, bytes: 200, json: undefined as string | undefined }
-  for (let i = 0; i < args.length; i += 2) {
-    const [name, value = ''] = args.slice(i)
-    if (name === '--help') return 'help'
-    if (name === '--seconds') options.seconds = wholeNumberOf(value, name, 1, 3600)
-    else if (name === '--bytes') options.bytes = wholeNumberOf(value, name, 1, 1024 * 1024)
-    else if (name === '--json') options.json = value
-    else throw new UsageError(`there is no option ${name}`)
+function parse(given: CommandLine): Options {
+  return {
+    seconds: given.whole('seconds', 10, 1, 3600),
+    bytes: given.whole('bytes', 200, 1, 1024 * 1024),
+    json: given.text('json'),
   }
-  return options
 }
 
 async function report({ seconds, bytes, json }: Options): Promise<number> {

@@ -10,8 +10,9 @@ import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
 import { Redis } from 'ioredis'
+import type { CommandLine } from '../scripts/harness/command-line.ts'
 import { median } from '../scripts/harness/statistics.ts'
-import { givenOptions, runCommand, wholeNumberOf } from './command.ts'
+import { runCommand } from './command.ts'
 import { connectRingcache } from './peers/clients/ringcache.ts'
 import type { Servers } from './peers/peer.ts'
 import { startRedis } from './peers/servers/redis.ts'
@@ -28,7 +29,7 @@ const PROGRAM = join(import.meta.dirname, 'first-get', 'program.mjs')
 const KEY = 'user:1'
 const VALUE = { id: 1, name: 'Ada', roles: ['admin'] }
 
-type Options = Exclude<ReturnType<typeof parse>, 'help'>
+type Options = ReturnType<typeof parse>
 
 interface Times {
   readonly clientUs: number
@@ -40,20 +41,12 @@ export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage, parse, run: measure })
 }
 
-function parse(args: readonly string[]) {
-  const values = valuesOf(args)
-  if (values.help === true) return 'help'
+function parse(given: CommandLine) {
   return {
-    rounds: wholeNumberOf(values.rounds ?? '30', '--rounds', 1, 10_000),
-    build: values.build,
-    firstPort: wholeNumberOf(values['port-base'] ?? '8300', '--port-base', 1, 65_532),
+    rounds: given.whole('rounds', 30, 1, 10_000),
+    build: given.text('build'),
+    firstPort: given.whole('port-base', 8300, 1, 65_532),
   }
-}
-
-function valuesOf(args: readonly string[]) {
-  const text = { type: 'string' } as const
-  const options = { rounds: text, build: text, 'port-base': text, help: { type: 'boolean' } } as const
-  return givenOptions(args, options)
 }
 
 async function measure(options: Options): Promise<number> {

@@ -9,8 +9,9 @@
  */
 
 import { writeFileSync } from 'node:fs'
-import { runCommand, wholeNumberOf } from './command.ts'
-import { type CommandLine, parseShared, type SharedOptions, sharedUsage } from './deployment/options.ts'
+import type { CommandLine } from '../scripts/harness/command-line.ts'
+import { runCommand } from './command.ts'
+import { type OwnSettings, parseShared, type SharedOptions, sharedUsage } from './deployment/options.ts'
 import { Subjects, type Tally } from './deployment/subjects.ts'
 import type { Row } from './deployment/workload.ts'
 
@@ -37,11 +38,11 @@ const ROWS = {
   invalidate: rowOf('invalidateTags', 'invalidateTag', 0),
 }
 
-const COMMAND_LINE: CommandLine = { rows: ROWS, ownOption: 'clients', seconds: 5, portBase: 8760 }
+const OWN: OwnSettings = { rows: ROWS, seconds: 5, portBase: 8760 }
 const USAGE = `npm run bench -- fleet [options]
 
   --clients N      each with one call under way (100)
-${sharedUsage(COMMAND_LINE)}`
+${sharedUsage(OWN)}`
 
 /** @returns the exit code */
 export function run(args: readonly string[]): Promise<number> {
@@ -102,9 +103,6 @@ function rowOf(title: string, call: Row['call'], valueBytes: number): Row {
   return { title, call, valueBytes, keys: 1000, pace: { kind: 'closed', calls: 1 } }
 }
 
-function optionsOf(args: readonly string[]): Options | 'help' {
-  const parsed = parseShared(args, COMMAND_LINE)
-  if (parsed === 'help') return parsed
-  const [shared, clients = '100'] = parsed
-  return { ...shared, clients: wholeNumberOf(clients, '--clients', 1, 1000) }
+function optionsOf(given: CommandLine): Options {
+  return { ...parseShared(given, OWN), clients: given.whole('clients', 100, 1, 1000) }
 }

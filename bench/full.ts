@@ -4,9 +4,9 @@
  * anything. With `--pages` it reads pages through the cache, and compares the hit ratio with that of one ideal LRU.
  */
 
-import { parseArgs } from 'node:util'
+import { type CommandLine, UsageError } from '../scripts/harness/command-line.ts'
 import { parseBytes } from '../src/kernel/units.ts'
-import { runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { runCommand } from './command.ts'
 import { type FullOptions, measure } from './full/measure.ts'
 import { missingRingcache } from './peers/servers/ringcache.ts'
 
@@ -25,36 +25,24 @@ export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse, run: measure })
 }
 
-function parse(args: readonly string[]): FullOptions | 'help' {
-  const text = { type: 'string' } as const
-  const flag = { type: 'boolean' } as const
-  const options = { nodes: text, limit: text, 'value-bytes': text, fills: text, 'port-base': text }
-  const { values } = usable(() =>
-    parseArgs({ args: [...args], options: { ...options, pages: flag, help: flag } }),
-  )
-  if (values.help === true) return 'help'
+function parse(given: CommandLine): FullOptions {
   const problem = missingRingcache()
   if (problem !== undefined) throw new UsageError(problem)
-  const nodes = wholeNumberOf(values.nodes ?? '3', '--nodes', 3, 9)
-  const limits = (values.limit ?? '1gb')
-    .split(',')
-    .map((size) => usable(() => parseBytes(size as '1gb', '--limit')))
+  const nodes = given.whole('nodes', 3, 3, 9)
+  const limits = (given.list('limit') ?? ['1gb']).map(limitBytesOf)
   if (limits.length !== 1 && limits.length !== nodes)
     throw new UsageError(`--limit: give one size, or ${nodes}`)
   return {
     limitsBytes: Array.from({ length: nodes }, (_, at) => limits[at % limits.length] as number),
-    valueBytes:
-      values.pages === true
-        ? 'pages'
-        : wholeNumberOf(values['value-bytes'] ?? '16000', '--value-bytes', 1, 2 ** 23),
-    fills: wholeNumberOf(values.fills ?? '2', '--fills', 1, 1000),
-    firstPort: wholeNumberOf(values['port-base'] ?? '8500', '--port-base', 1024, 65_000),
+    valueBytes: given.has('pages') ? 'pages' : given.whole('value-bytes', 16_000, 1, 2 ** 23),
+    fills: given.whole('fills', 2, 1, 1000),
+    firstPort: given.whole('port-base', 8500, 1024, 65_000),
   }
 }
 
-function usable<T>(parsed: () => T): T {
+function limitBytesOf(size: string): number {
   try {
-    return parsed()
+    return parseBytes(size as '1gb', '--limit')
   } catch (error) {
     throw new UsageError((error as Error).message)
   }

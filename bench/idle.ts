@@ -6,8 +6,9 @@
 import { writeFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { type CommandLine, UsageError } from '../scripts/harness/command-line.ts'
 import { NODES_MAX } from '../src/kernel/ids.ts'
-import { givenOptions, runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { runCommand } from './command.ts'
 import { THIS_BUILD } from './peers/build.ts'
 import { connectRingcache } from './peers/clients/ringcache.ts'
 import type { Servers } from './peers/peer.ts'
@@ -27,36 +28,28 @@ const usage = `npm run bench -- idle [options]
   --json FILE      also write the results there
 `
 
-type Options = Exclude<ReturnType<typeof parse>, 'help'>
+type Options = ReturnType<typeof parse>
 
 /** @returns the exit code: 0; 2 for invalid arguments or when there is nothing to measure. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage, parse, run: measure })
 }
 
-function parse(args: readonly string[]) {
-  const values = valuesOf(args)
-  if (values.help === true) return 'help'
-  const builds = values.build === undefined ? [THIS_BUILD] : [THIS_BUILD, resolve(values.build)]
+function parse(given: CommandLine) {
+  const other = given.path('build')
+  const builds = other === undefined ? [THIS_BUILD] : [THIS_BUILD, other]
   const problem = builds.map((build) => missingRingcache(build)).find(Boolean)
   if (problem !== undefined) throw new UsageError(problem)
   return {
     builds,
-    nodes: wholeNumberOf(values.nodes ?? '3', '--nodes', 1, NODES_MAX),
-    seconds: wholeNumberOf(values.seconds ?? '60', '--seconds', 1, 86_400),
-    settle: wholeNumberOf(values.settle ?? '60', '--settle', 0, 86_400),
-    clients: wholeNumberOf(values.clients ?? '0', '--clients', 0, 1000),
-    firstPort: wholeNumberOf(values['port-base'] ?? '8300', '--port-base', 1, 65_535 - 2 * NODES_MAX),
-    profile: values.profile,
-    json: values.json,
+    nodes: given.whole('nodes', 3, 1, NODES_MAX),
+    seconds: given.whole('seconds', 60, 1, 86_400),
+    settle: given.whole('settle', 60, 0, 86_400),
+    clients: given.whole('clients', 0, 0, 1000),
+    firstPort: given.whole('port-base', 8300, 1, 65_535 - 2 * NODES_MAX),
+    profile: given.text('profile'),
+    json: given.text('json'),
   }
-}
-
-function valuesOf(args: readonly string[]) {
-  const text = { type: 'string' } as const
-  const figures = { nodes: text, seconds: text, settle: text, clients: text, 'port-base': text }
-  const options = { ...figures, build: text, profile: text, json: text, help: { type: 'boolean' } } as const
-  return givenOptions(args, options)
 }
 
 async function measure(options: Options): Promise<number> {

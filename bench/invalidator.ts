@@ -7,6 +7,7 @@
  */
 
 import pg from 'pg'
+import type { CommandLine } from '../scripts/harness/command-line.ts'
 import { startPostgres } from '../scripts/harness/databases/postgres-server.ts'
 import { startNodeProcesses } from '../scripts/harness/node-processes.ts'
 import { OpenLoop } from '../scripts/harness/open-loop.ts'
@@ -14,7 +15,7 @@ import { median, quantile } from '../scripts/harness/statistics.ts'
 import type { Cache } from '../src/client/cache.ts'
 import { connect } from '../src/client/connect.ts'
 import { invalidatorSql, postgresInvalidator } from '../src/integrations/postgres.ts'
-import { givenOptions, runCommand, wholeNumberOf } from './command.ts'
+import { runCommand } from './command.ts'
 
 const PORT = 8790
 const ROWS = 100_000
@@ -130,8 +131,6 @@ async function printCost(
   )
 }
 
-function optionsOf(args: readonly string[]): { seconds: number } | 'help' {
-  const options = { seconds: { type: 'string', default: '20' }, help: { type: 'boolean' } } as const
-  const values = givenOptions(args, options)
-  return values.help === true ? 'help' : { seconds: wholeNumberOf(values.seconds, '--seconds', 1, 150) }
+function optionsOf(given: CommandLine): { seconds: number } {
+  return { seconds: given.whole('seconds', 20, 1, 150) }
 }

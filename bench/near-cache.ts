@@ -5,11 +5,12 @@
  * All subjects hold the same records. Each is read in turn, several times, and the median counts.
  */
 
+import type { CommandLine } from '../scripts/harness/command-line.ts'
 import { fromDist } from '../scripts/harness/dist.ts'
 import { median, quantile } from '../scripts/harness/statistics.ts'
 import type { Cache } from '../src/client/cache.ts'
 import type { ConnectOptions } from '../src/client/options/client-options.ts'
-import { givenOptions, runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { runCommand } from './command.ts'
 import { type Reader, SUBJECTS } from './near-cache/subjects.ts'
 import { THIS_BUILD } from './peers/build.ts'
 import { installLibraries, libraryVersion } from './peers/library.ts'
@@ -35,7 +36,6 @@ const USAGE = `npm run bench -- near-cache [options]
   --writes N         whose way into another process is timed (500)
   --port-base N      first of the loopback ports used (7500)
 `
-const NUMBERS = { keys: 1000, seconds: 2, rounds: 5, writes: 500, 'port-base': 7500 } as const
 /** Reads between two looks at the clock. */
 const BURST = 2000
 
@@ -49,28 +49,14 @@ export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse, run: measure })
 }
 
-function parse(args: readonly string[]): Options | 'help' {
-  const texts = Object.fromEntries(
-    ['subject', ...Object.keys(NUMBERS)].map((name) => [name, { type: 'string' } as const]),
-  )
-  const values: Readonly<Record<string, string | boolean | undefined>> = givenOptions(args, {
-    ...texts,
-    help: { type: 'boolean' },
-  })
-  if (values['help'] === true) return 'help'
-  const subjects = String(values['subject'] ?? Object.keys(SUBJECTS).join()).split(',')
-  const unknown = subjects.find((name) => SUBJECTS[name] === undefined)
-  if (unknown !== undefined)
-    throw new UsageError(`--subject ${unknown}: give some of ${Object.keys(SUBJECTS).join(', ')}`)
-  const whole = (name: keyof typeof NUMBERS, max: number): number =>
-    wholeNumberOf(String(values[name] ?? NUMBERS[name]), `--${name}`, 1, max)
+function parse(given: CommandLine): Options {
   return {
-    subjects,
-    keys: whole('keys', 1_000_000),
-    seconds: whole('seconds', 600),
-    rounds: whole('rounds', 100),
-    writes: whole('writes', 100_000),
-    firstPort: whole('port-base', 65_000),
+    subjects: given.someOf('subject', Object.keys(SUBJECTS)) ?? Object.keys(SUBJECTS),
+    keys: given.whole('keys', 1000, 1, 1_000_000),
+    seconds: given.whole('seconds', 2, 1, 600),
+    rounds: given.whole('rounds', 5, 1, 100),
+    writes: given.whole('writes', 500, 1, 100_000),
+    firstPort: given.whole('port-base', 7500, 1, 65_000),
   }
 }
 

@@ -13,11 +13,12 @@
  */
 
 import { writeFileSync } from 'node:fs'
+import type { CommandLine } from '../scripts/harness/command-line.ts'
 import { FineTimer } from '../scripts/harness/network/delay-timer.ts'
 import { ProxyNetwork } from '../scripts/harness/network/proxy-network.ts'
 import { mean, median } from '../scripts/harness/statistics.ts'
-import { numberOf, runCommand } from './command.ts'
-import { type CommandLine, parseShared, type SharedOptions, sharedUsage } from './deployment/options.ts'
+import { runCommand } from './command.ts'
+import { type OwnSettings, parseShared, type SharedOptions, sharedUsage } from './deployment/options.ts'
 import { Subjects } from './deployment/subjects.ts'
 import type { Pace, Row } from './deployment/workload.ts'
 
@@ -69,11 +70,11 @@ const WARMUP_ROWS = [rowOf('warm-up', 'set', 1, MANY), rowOf('warm-up', 'get', 1
 /** A PING that is later than this has waited for a core, which says nothing about the proxy. */
 const FORWARDING_MS_MAX = 0.35
 
-const COMMAND_LINE: CommandLine = { rows: ROWS, ownOption: 'round-trip', seconds: 1.5, portBase: 8700 }
+const OWN: OwnSettings = { rows: ROWS, seconds: 1.5, portBase: 8700 }
 const USAGE = `npm run bench -- network [options]
 
   --round-trip MS  between any two processes (2)
-${sharedUsage(COMMAND_LINE)}`
+${sharedUsage(OWN)}`
 
 /** @returns the exit code */
 export function run(args: readonly string[]): Promise<number> {
@@ -158,9 +159,6 @@ function rowOf(title: string, call: Row['call'], kilobytes: number, pace: Pace):
   return { title, call, valueBytes: 1000 * kilobytes, keys: kilobytes < 100 ? 100 : 12, pace }
 }
 
-function optionsOf(args: readonly string[]): Options | 'help' {
-  const parsed = parseShared(args, COMMAND_LINE)
-  if (parsed === 'help') return parsed
-  const [shared, roundTrip = '2'] = parsed
-  return { ...shared, roundTripMs: numberOf(roundTrip, '--round-trip', 0.4, 50) }
+function optionsOf(given: CommandLine): Options {
+  return { ...parseShared(given, OWN), roundTripMs: given.number('round-trip', 2, 0.4, 50) }
 }

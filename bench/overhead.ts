@@ -6,9 +6,9 @@
 
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
-import { resolve } from 'node:path'
+import { type CommandLine, UsageError } from '../scripts/harness/command-line.ts'
 import { mean, median } from '../scripts/harness/statistics.ts'
-import { givenOptions, runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { runCommand } from './command.ts'
 import type { Ask, Turn } from './overhead/client-process.ts'
 import { THIS_BUILD } from './peers/build.ts'
 import { cpuUsOf } from './peers/process-usage.ts'
@@ -133,22 +133,13 @@ function shown({ rate, clientUs, nodesUs }: Figures): string {
   return `${Math.round(rate).toLocaleString('en-US')} op/s, client ${clientUs.toFixed(2)} µs, nodes ${nodesUs.toFixed(2)} µs`
 }
 
-function optionsOf(args: readonly string[]): Options | 'help' {
-  const text = { type: 'string' } as const
-  const options = {
-    build: text,
-    passes: text,
-    seconds: text,
-    'port-base': text,
-    help: { type: 'boolean' },
-  } as const
-  const values = givenOptions(args, options)
-  if (values.help === true) return 'help'
-  if (values.build === undefined) throw new UsageError('--build is required')
+function optionsOf(given: CommandLine): Options {
+  const build = given.path('build')
+  if (build === undefined) throw new UsageError('--build is required')
   return {
-    build: resolve(values.build),
-    passes: wholeNumberOf(values.passes ?? '6', '--passes', 1, 100),
-    seconds: wholeNumberOf(values.seconds ?? '6', '--seconds', 1, 600),
-    portBase: wholeNumberOf(values['port-base'] ?? '8560', '--port-base', 1024, 65_000),
+    build,
+    passes: given.whole('passes', 6, 1, 100),
+    seconds: given.whole('seconds', 6, 1, 600),
+    portBase: given.whole('port-base', 8560, 1024, 65_000),
   }
 }

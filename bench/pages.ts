@@ -5,12 +5,13 @@
  */
 
 import { writeFileSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import type { CommandLine } from '../scripts/harness/command-line.ts'
 import { DirectNetwork } from '../scripts/harness/network/direct-network.ts'
 import { RemoteProcess } from '../scripts/harness/remote-process.ts'
 import { table } from '../scripts/harness/table.ts'
-import { givenOptions, numberOf, runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { runCommand } from './command.ts'
 import type { Call, Methods } from './pages/client-process.ts'
 import { VALUES, type ValueName } from './pages/values.ts'
 import { THIS_BUILD } from './peers/build.ts'
@@ -165,30 +166,15 @@ function rowOf({ call, subject, callsPerSecond, ratio, clientUs, serversUs }: Ce
   return [call, subject, rate, ratio.toFixed(2), clientUs.toFixed(1), serversUs.toFixed(1)]
 }
 
-function optionsOf(args: readonly string[]): Options | 'help' {
-  const [text, flag] = [{ type: 'string' }, { type: 'boolean' }] as const
-  const options = {
-    value: { type: 'string', multiple: true },
-    build: text,
-    seconds: text,
-    warmup: text,
-    quick: flag,
-    profile: text,
-    json: text,
-    'port-base': text,
-    help: flag,
-  } as const
-  const given = givenOptions(args, options)
-  if (given.help === true) return 'help'
-  const unknown = given.value?.find((name) => !Object.hasOwn(VALUES, name))
-  if (unknown !== undefined) throw new UsageError(`--value ${unknown}: choose of ${NAMES.join(', ')}`)
+function optionsOf(given: CommandLine): Options {
+  const chosen = given.someOf('value', NAMES) ?? NAMES
   return {
-    values: NAMES.filter((name) => given.value?.includes(name) ?? true),
-    build: given.build === undefined ? undefined : resolve(given.build),
-    seconds: numberOf(given.seconds ?? (given.quick ? '0.5' : '3'), '--seconds', 0.01, 600),
-    warmupSeconds: numberOf(given.warmup ?? (given.quick ? '1' : '10'), '--warmup', 0, 600),
-    portBase: wholeNumberOf(given['port-base'] ?? '8660', '--port-base', 1024, 65_000),
-    profile: given.profile === undefined ? undefined : resolve(given.profile),
-    json: given.json,
+    values: NAMES.filter((name) => chosen.includes(name)),
+    build: given.path('build'),
+    seconds: given.number('seconds', given.has('quick') ? 0.5 : 3, 0.01, 600),
+    warmupSeconds: given.number('warmup', given.has('quick') ? 1 : 10, 0, 600),
+    portBase: given.whole('port-base', 8660, 1024, 65_000),
+    profile: given.path('profile'),
+    json: given.text('json'),
   }
 }

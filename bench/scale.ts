@@ -5,8 +5,9 @@
 
 import { writeFileSync } from 'node:fs'
 import { measureTraffic, type Occasion, type Traffic } from '../scripts/harness/cluster-traffic.ts'
+import { type CommandLine, wholeNumberOf } from '../scripts/harness/command-line.ts'
 import { NODES_MAX } from '../src/kernel/ids.ts'
-import { givenOptions, runCommand, wholeNumberOf } from './command.ts'
+import { runCommand } from './command.ts'
 
 const usage = `npm run bench -- scale [options]
 
@@ -37,18 +38,14 @@ export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage, parse, run: measure })
 }
 
-function parse(args: readonly string[]): Options | 'help' {
-  const [text, flag] = [{ type: 'string' }, { type: 'boolean' }] as const
-  const options = { nodes: text, seed: text, json: text, frames: flag, help: flag }
-  const values = givenOptions(args, options)
-  if (values.help === true) return 'help'
+function parse(given: CommandLine): Options {
   return {
-    sizes: (values.nodes ?? '3,10,30,100')
-      .split(',')
-      .map((size) => wholeNumberOf(size, '--nodes', 3, NODES_MAX)),
-    seed: wholeNumberOf(values.seed ?? '1', '--seed', 0, 2 ** 32 - 1),
-    showsFrames: values.frames === true,
-    json: values.json,
+    sizes: (given.list('nodes') ?? ['3', '10', '30', '100']).map((size) =>
+      wholeNumberOf(size, 'nodes', 3, NODES_MAX),
+    ),
+    seed: given.whole('seed', 1, 0, 2 ** 32 - 1),
+    showsFrames: given.has('frames'),
+    json: given.text('json'),
   }
 }
 

@@ -3,7 +3,8 @@
  * exceeded.
  */
 
-import { givenOptions, runCommand, UsageError, wholeNumberOf } from './command.ts'
+import type { CommandLine } from '../scripts/harness/command-line.ts'
+import { runCommand } from './command.ts'
 import { missingRingcache } from './peers/servers/ringcache.ts'
 import type { Load } from './security/clusters.ts'
 import { measureRules } from './security/rules.ts'
@@ -68,27 +69,12 @@ export function run(args: readonly string[]): Promise<number> {
   })
 }
 
-function optionsOf(args: readonly string[]): Options | 'help' {
-  const text = { type: 'string' } as const
-  const options = {
-    only: text,
-    passes: text,
-    seconds: text,
-    keys: text,
-    'port-base': text,
-    help: { type: 'boolean' },
-  } as const
-  const values = givenOptions(args, options)
-  if (values.help === true) return 'help'
-  const only = values.only?.split(',') ?? Object.keys(MEASURES)
-  const unknown = only.find((name) => !Object.hasOwn(MEASURES, name))
-  if (unknown !== undefined)
-    throw new UsageError(`--only ${unknown}: there are ${Object.keys(MEASURES).join(', ')}`)
+function optionsOf(given: CommandLine): Options {
   return {
-    only,
-    passes: wholeNumberOf(values.passes ?? '5', '--passes', 1, 100),
-    seconds: wholeNumberOf(values.seconds ?? '8', '--seconds', 1, 600),
-    keys: wholeNumberOf(values.keys ?? '20000', '--keys', 100, 10_000_000),
-    portBase: wholeNumberOf(values['port-base'] ?? '8500', '--port-base', 1024, 65_000),
+    only: given.someOf('only', Object.keys(MEASURES)) ?? Object.keys(MEASURES),
+    passes: given.whole('passes', 5, 1, 100),
+    seconds: given.whole('seconds', 8, 1, 600),
+    keys: given.whole('keys', 20_000, 100, 10_000_000),
+    portBase: given.whole('port-base', 8500, 1024, 65_000),
   }
 }

@@ -1,8 +1,9 @@
 /** `npm run bench -- sites`: two clusters that follow each other over a slow link. bench/README.md has the method. */
 
 import { existsSync } from 'node:fs'
-import { join, resolve } from 'node:path'
-import { givenOptions, numberOf, runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { join } from 'node:path'
+import { type CommandLine, UsageError } from '../scripts/harness/command-line.ts'
+import { runCommand } from './command.ts'
 import { directFaults, kafkaFaults } from './sites/faults.ts'
 import { lag } from './sites/lag.ts'
 import { localWrites } from './sites/local-writes.ts'
@@ -46,38 +47,18 @@ async function runParts(options: SitesOptions): Promise<number> {
   return run.misses === 0 ? 0 : 1
 }
 
-function parse(args: readonly string[]): SitesOptions | 'help' {
-  const values = valuesOf(args)
-  if (values.help === true) return 'help'
-  const parts = values.part?.split(',') ?? Object.keys(PARTS)
-  const unknown = parts.find((name) => !Object.hasOwn(PARTS, name))
-  if (unknown !== undefined) throw new UsageError(`--part ${unknown}: there is no such part`)
-  const build = values.build && resolve(values.build)
+function parse(given: CommandLine): SitesOptions {
+  const build = given.path('build')
   if (build && !existsSync(join(build, 'dist/cli/main.js')))
     throw new UsageError(`--build ${build}: run \`npm run build\` there first`)
   return {
-    parts,
+    parts: given.someOf('part', Object.keys(PARTS)) ?? Object.keys(PARTS),
     build,
-    nodes: wholeNumberOf(values.nodes ?? '3', '--nodes', 1, 4),
-    delayMs: numberOf(values.delay ?? '100', '--delay', 10, 500),
-    loadSeconds: numberOf(values.seconds ?? '15', '--seconds', 1, 30),
-    rate: values.rate === undefined ? undefined : wholeNumberOf(values.rate, '--rate', 100, 200_000),
-    cutSeconds: numberOf(values.cut ?? '60', '--cut', 1, 600),
-    firstPort: wholeNumberOf(values['port-base'] ?? '23400', '--port-base', 1024, 65_000),
+    nodes: given.whole('nodes', 3, 1, 4),
+    delayMs: given.number('delay', 100, 10, 500),
+    loadSeconds: given.number('seconds', 15, 1, 30),
+    rate: given.has('rate') ? given.whole('rate', 0, 100, 200_000) : undefined,
+    cutSeconds: given.number('cut', 60, 1, 600),
+    firstPort: given.whole('port-base', 23_400, 1024, 65_000),
   }
-}
-
-function valuesOf(args: readonly string[]) {
-  const text = { type: 'string' } as const
-  const options = {
-    part: text,
-    nodes: text,
-    delay: text,
-    seconds: text,
-    rate: text,
-    cut: text,
-    build: text,
-    'port-base': text,
-  }
-  return givenOptions(args, { ...options, help: { type: 'boolean' } })
 }

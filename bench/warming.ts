@@ -1,7 +1,8 @@
 /** `npm run bench -- warming`: how fast a large set is warmed, and what predictive warming gains. */
 
+import type { CommandLine } from '../scripts/harness/command-line.ts'
 import { table } from '../scripts/harness/table.ts'
-import { runCommand, UsageError, wholeNumberOf } from './command.ts'
+import { runCommand } from './command.ts'
 import { measureBulk } from './warming/bulk.ts'
 import { measurePrediction } from './warming/prediction.ts'
 
@@ -21,18 +22,12 @@ export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse, run: report })
 }
 
-function parse(args: readonly string[]): Options | 'help' {
-  const options: Options = { only: undefined, keys: 1_000_000, rounds: 3 }
-  for (let i = 0; i < args.length; i += 2) {
-    const [name, value = ''] = args.slice(i)
-    if (name === '--help') return 'help'
-    if (name === '--keys') options.keys = wholeNumberOf(value, name, 1000, 2_000_000)
-    else if (name === '--rounds') options.rounds = wholeNumberOf(value, name, 1, 100)
-    else if (name !== '--only') throw new UsageError(`there is no option ${name}`)
-    else if (value === 'bulk' || value === 'prediction') options.only = value
-    else throw new UsageError(`--only ${value}: give bulk or prediction`)
+function parse(given: CommandLine): Options {
+  return {
+    only: given.oneOf('only', ['bulk', 'prediction']),
+    keys: given.whole('keys', 1_000_000, 1000, 2_000_000),
+    rounds: given.whole('rounds', 3, 1, 100),
   }
-  return options
 }
 
 async function report({ only, keys, rounds }: Options): Promise<number> {

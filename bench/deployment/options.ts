@@ -1,7 +1,6 @@
 /** The options that `bench network` and `bench fleet` share. */
 
-import { resolve } from 'node:path'
-import { givenOptions, numberOf, UsageError, wholeNumberOf } from '../command.ts'
+import type { CommandLine } from '../../scripts/harness/command-line.ts'
 import type { Row } from './workload.ts'
 
 export interface SharedOptions {
@@ -14,10 +13,8 @@ export interface SharedOptions {
 }
 
 /** What differs between the commands. */
-export interface CommandLine {
+export interface OwnSettings {
   readonly rows: Readonly<Record<string, Row>>
-  /** The name of the one option that only this command has. */
-  readonly ownOption: string
   readonly seconds: number
   readonly portBase: number
 }
@@ -26,7 +23,7 @@ export interface CommandLine {
 export const PORTS_PER_SUBJECT = 20
 const WARMUP_SECONDS = 12
 
-export function sharedUsage({ rows, seconds, portBase }: CommandLine): string {
+export function sharedUsage({ rows, seconds, portBase }: OwnSettings): string {
   return `  --row LIST       names of rows, with commas between them; may be repeated (all)
   --build DIR      also measure another checkout, built
   --seconds N      of each row and subject, after a third of that as a warm-up (${seconds})
@@ -40,34 +37,15 @@ ${Object.entries(rows)
   .join('')}`
 }
 
-/** @returns the shared options, and the text given for the command's own. @throws UsageError */
-export function parseShared(
-  args: readonly string[],
-  { rows, ownOption, seconds, portBase }: CommandLine,
-): [shared: SharedOptions, own: string | undefined] | 'help' {
-  const text = { type: 'string' } as const
-  const options = {
-    row: { type: 'string', multiple: true },
-    build: text,
-    seconds: text,
-    warmup: text,
-    json: text,
-    'port-base': text,
-    help: { type: 'boolean' },
-  } as const
-  const given = givenOptions(args, { ...options, [ownOption]: text })
-  if (given.help === true) return 'help'
-  const names = given.row?.flatMap((list) => list.split(','))
-  const unknown = names?.find((name) => !Object.hasOwn(rows, name))
-  if (unknown !== undefined)
-    throw new UsageError(`--row ${unknown}: choose of ${Object.keys(rows).join(', ')}`)
-  const shared = {
+/** @throws UsageError */
+export function parseShared(given: CommandLine, { rows, seconds, portBase }: OwnSettings): SharedOptions {
+  const names = given.someOf('row', Object.keys(rows))
+  return {
     rows: Object.entries(rows).filter(([name]) => names?.includes(name) ?? true),
-    build: given.build === undefined ? undefined : resolve(given.build),
-    seconds: numberOf(given.seconds ?? `${seconds}`, '--seconds', 0.01, 60),
-    warmupSeconds: numberOf(given.warmup ?? `${WARMUP_SECONDS}`, '--warmup', 0, 600),
-    portBase: wholeNumberOf(given['port-base'] ?? `${portBase}`, '--port-base', 1024, 65_000),
-    json: given.json,
+    build: given.path('build'),
+    seconds: given.number('seconds', seconds, 0.01, 60),
+    warmupSeconds: given.number('warmup', WARMUP_SECONDS, 0, 600),
+    portBase: given.whole('port-base', portBase, 1024, 65_000),
+    json: given.text('json'),
   }
-  return [shared, (given as Record<string, string | undefined>)[ownOption]]
 }

@@ -1,8 +1,6 @@
 /** The command line of `npm run bench -- embedded`. */
 
-import { resolve } from 'node:path'
-import { parseArgs } from 'node:util'
-import { numberOf, UsageError, wholeNumberOf } from '../command.ts'
+import type { CommandLine } from '../../scripts/harness/command-line.ts'
 
 export interface EmbeddedBenchOptions {
   /** Per value and subject. */
@@ -23,20 +21,11 @@ export const USAGE: string = `npm run bench -- embedded [options]
 `
 
 /** @throws UsageError */
-export function parseOptions(args: readonly string[]): EmbeddedBenchOptions | 'help' {
-  const text = { type: 'string' } as const
-  const options = { seconds: text, keys: text, build: text, json: text, help: { type: 'boolean' } } as const
-  try {
-    const { values } = parseArgs({ args: [...args], options })
-    if (values.help === true) return 'help'
-    return {
-      seconds: numberOf(values.seconds ?? '2', '--seconds', 0.25, 60),
-      keys: wholeNumberOf(values.keys ?? '1000', '--keys', 1, 1_000_000),
-      build: values.build === undefined ? undefined : resolve(values.build),
-      json: values.json,
-    }
-  } catch (error) {
-    if (error instanceof UsageError) throw error
-    throw new UsageError(error instanceof Error ? error.message : String(error))
+export function parseOptions(given: CommandLine): EmbeddedBenchOptions {
+  return {
+    seconds: given.number('seconds', 2, 0.25, 60),
+    keys: given.whole('keys', 1000, 1, 1_000_000),
+    build: given.path('build'),
+    json: given.text('json'),
   }
 }

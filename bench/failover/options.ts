@@ -1,7 +1,7 @@
 /** The command line of `npm run bench -- failover`. */
 
 import { resolve } from 'node:path'
-import { givenOptions, UsageError, wholeNumberOf } from '../command.ts'
+import type { CommandLine } from '../../scripts/harness/command-line.ts'
 
 export type TargetName = 'ringcache' | 'redis' | 'redis-2s'
 export type FaultKind = 'kill' | 'stop' | 'cut' | 'restart'
@@ -45,62 +45,20 @@ export const USAGE: string = `npm run bench -- failover [options]
   --json FILE      also write the results there
 `
 
-export function parseOptions(args: readonly string[]): FailoverOptions | 'help' {
-  const text = { type: 'string' } as const
-  const list = { type: 'string', multiple: true } as const
-  const values: { [name: string]: string | string[] | boolean | undefined } = givenOptions(args, {
-    target: list,
-    fault: list,
-    entries: text,
-    count: text,
-    rate: text,
-    timeout: text,
-    stall: text,
-    hold: text,
-    down: text,
-    'port-base': text,
-    build: text,
-    json: text,
-    logs: text,
-    help: { type: 'boolean' },
-  })
-  if (values['help'] === true) return 'help'
-  const given = (name: string): string | undefined => {
-    const value = values[name]
-    return typeof value === 'string' ? value : undefined
-  }
-  const number = (name: string, otherwise: number, min: number, max: number): number => {
-    const text = given(name)
-    return text === undefined ? otherwise : wholeNumberOf(text, `--${name}`, min, max)
-  }
-  const chosen = <T extends string>(
-    name: string,
-    allowed: readonly T[],
-    otherwise: readonly T[],
-  ): readonly T[] => {
-    const given = values[name]
-    if (!Array.isArray(given)) return otherwise
-    return given
-      .flatMap((part) => part.split(','))
-      .map((word) => {
-        const found = allowed.find((each) => each === word)
-        if (found === undefined) throw new UsageError(`--${name} ${word}: choose of ${allowed.join(', ')}`)
-        return found
-      })
-  }
+export function parseOptions(given: CommandLine): FailoverOptions {
   return {
-    targets: chosen('target', TARGETS, ['ringcache']),
-    faults: chosen('fault', KINDS, ['kill']),
-    entries: number('entries', 1_000_000, 0, 100_000_000),
-    count: number('count', 10, 1, 1000),
-    perSecond: number('rate', 500, 1, 20_000),
-    timeoutMs: number('timeout', 2_000, 100, 30_000),
-    stallMs: number('stall', 100, 10, 10_000),
-    holdMs: number('hold', 8_000, 100, 120_000),
-    downMs: number('down', 2_000, 100, 120_000),
-    firstPort: number('port-base', 8_200, 1_024, 65_000),
-    build: resolve(given('build') ?? root),
-    json: given('json'),
-    logFolder: given('logs'),
+    targets: given.someOf('target', TARGETS) ?? ['ringcache'],
+    faults: given.someOf('fault', KINDS) ?? ['kill'],
+    entries: given.whole('entries', 1_000_000, 0, 100_000_000),
+    count: given.whole('count', 10, 1, 1000),
+    perSecond: given.whole('rate', 500, 1, 20_000),
+    timeoutMs: given.whole('timeout', 2_000, 100, 30_000),
+    stallMs: given.whole('stall', 100, 10, 10_000),
+    holdMs: given.whole('hold', 8_000, 100, 120_000),
+    downMs: given.whole('down', 2_000, 100, 120_000),
+    firstPort: given.whole('port-base', 8_200, 1_024, 65_000),
+    build: given.path('build') ?? root,
+    json: given.text('json'),
+    logFolder: given.text('logs'),
   }
 }

@@ -1,6 +1,6 @@
 /** The command line of `npm run bench -- get-or-set`. */
 
-import { givenOptions, numberOf, UsageError, wholeNumberOf } from '../command.ts'
+import type { CommandLine } from '../../scripts/harness/command-line.ts'
 import { SUBJECT_NAMES, type SubjectName } from './messages.ts'
 
 export interface GetOrSetBenchOptions {
@@ -41,50 +41,22 @@ export const USAGE: string = `npm run bench -- get-or-set [options]
   --json FILE        also write the results there
 `
 
-const TEXT_OPTIONS = [
-  ...['subject', 'processes', 'keys', 'load-ms', 'misses', 'callers', 'concurrency', 'seconds'],
-  ...['rate', 'new-share', 'hang', 'port-base', 'json'],
-] as const
-
 /** @throws UsageError */
-export function parseOptions(args: readonly string[]): GetOrSetBenchOptions | 'help' {
-  const texts = Object.fromEntries(TEXT_OPTIONS.map((name) => [name, { type: 'string' } as const]))
-  const flags = { quick: { type: 'boolean' }, help: { type: 'boolean' } } as const
-  const values: Readonly<Record<string, string | boolean | undefined>> = givenOptions(args, {
-    ...texts,
-    ...flags,
-  })
-  if (values['help'] === true) return 'help'
-  const given = (name: string): string | undefined => {
-    const value = values[name]
-    return typeof value === 'string' ? value : undefined
-  }
-  const isQuick = values['quick'] === true
-  const whole = (name: string, otherwise: number, min: number, max: number): number =>
-    wholeNumberOf(given(name) ?? String(otherwise), `--${name}`, min, max)
+export function parseOptions(given: CommandLine): GetOrSetBenchOptions {
+  const isQuick = given.has('quick')
   return {
-    subjects: subjectsOf(given('subject')),
-    processes: whole('processes', 4, 1, 64),
-    keys: whole('keys', isQuick ? 1000 : 10_000, 1, 1_000_000),
-    loadMs: whole('load-ms', 100, 0, 60_000),
-    misses: whole('misses', isQuick ? 20 : 200, 1, 10_000),
-    callers: whole('callers', 25, 1, 10_000),
-    concurrency: whole('concurrency', 64, 1, 10_000),
-    seconds: whole('seconds', isQuick ? 1 : 5, 1, 600),
-    perSecond: whole('rate', 1000, 1, 1_000_000),
-    newShare: numberOf(given('new-share') ?? '0.1', '--new-share', 0.001, 1),
-    hangSeconds: whole('hang', isQuick ? 2 : 5, 1, 600),
-    firstPort: whole('port-base', 7500, 1024, 65_000),
-    json: given('json'),
+    subjects: given.someOf('subject', SUBJECT_NAMES) ?? SUBJECT_NAMES,
+    processes: given.whole('processes', 4, 1, 64),
+    keys: given.whole('keys', isQuick ? 1000 : 10_000, 1, 1_000_000),
+    loadMs: given.whole('load-ms', 100, 0, 60_000),
+    misses: given.whole('misses', isQuick ? 20 : 200, 1, 10_000),
+    callers: given.whole('callers', 25, 1, 10_000),
+    concurrency: given.whole('concurrency', 64, 1, 10_000),
+    seconds: given.whole('seconds', isQuick ? 1 : 5, 1, 600),
+    perSecond: given.whole('rate', 1000, 1, 1_000_000),
+    newShare: given.number('new-share', 0.1, 0.001, 1),
+    hangSeconds: given.whole('hang', isQuick ? 2 : 5, 1, 600),
+    firstPort: given.whole('port-base', 7500, 1024, 65_000),
+    json: given.text('json'),
   }
-}
-
-function subjectsOf(list: string | undefined): readonly SubjectName[] {
-  if (list === undefined) return SUBJECT_NAMES
-  return list.split(',').map((name) => {
-    const subject = SUBJECT_NAMES.find((one) => one === name)
-    if (subject === undefined)
-      throw new UsageError(`--subject ${name}: give some of ${SUBJECT_NAMES.join(', ')}`)
-    return subject
-  })
 }

@@ -1,8 +1,6 @@
 /** The command line of `npm run bench -- peers`. Lists are given as `--x a,b` or as `--x a --x b`. */
 
-import { resolve } from 'node:path'
-import { parseArgs } from 'node:util'
-import { numberOf, UsageError, wholeNumberOf } from '../command.ts'
+import { type CommandLine, UsageError, wholeNumberOf } from '../../scripts/harness/command-line.ts'
 import {
   DURABILITIES,
   type Durability,
@@ -74,29 +72,25 @@ export const USAGE: string = `npm run bench -- peers [options]
   --quick              a short look: workload B, mget100, concurrency 32 and 1, half a second, one pass
 `
 
-export function parseOptions(args: readonly string[]): PeersOptions | 'help' {
-  const { values } = parse(args)
-  if (values.help) return 'help'
-  const quick = values.quick === true
-  const isYcsb = values.ycsb === true
-  if (isYcsb && (values.workload ?? values.against) !== undefined)
+export function parseOptions(given: CommandLine): PeersOptions {
+  const quick = given.has('quick')
+  const isYcsb = given.has('ycsb')
+  if (isYcsb && (given.has('workload') || given.has('against')))
     throw new UsageError('--ycsb chooses workloads and peers itself: leave out --workload and --against')
   const chosen = isYcsb
     ? YCSB_ROWS.map(({ workload }) => workload)
-    : list(values.workload, [...WORKLOAD_NAMES, ...SPECIAL_WORKLOADS], '--workload')
+    : given.someOf('workload', [...WORKLOAD_NAMES, ...SPECIAL_WORKLOADS])
   const workloads =
     chosen ?? (quick ? (['B', 'mget100'] as const) : [...WORKLOAD_NAMES, ...SPECIAL_WORKLOADS])
   const against = isYcsb
     ? [...new Set(YCSB_ROWS.map(({ peer }) => peer))]
-    : (list(values.against, OTHERS, '--against') ?? (values.build === undefined ? FOREIGN : []))
-  const build = values.build === undefined ? undefined : resolve(values.build)
-  const concurrency = values.concurrency
-    ?.flatMap(split)
-    .map((text) => wholeNumberOf(text, '--concurrency', 1, 65_536))
-  const seconds = numberOf(values.seconds ?? (quick ? '0.5' : '3'), '--seconds', 0.05, 3_600)
+    : (given.someOf('against', OTHERS) ?? (given.has('build') ? [] : FOREIGN))
+  const build = given.path('build')
+  const concurrency = given.list('concurrency')?.map((text) => wholeNumberOf(text, 'concurrency', 1, 65_536))
+  const seconds = given.number('seconds', quick ? 0.5 : 3, 0.05, 3_600)
   return {
     peers: [
-      ...(values['without-ringcache'] ? [] : (['ringcache'] as const)),
+      ...(given.has('without-ringcache') ? [] : (['ringcache'] as const)),
       ...(build === undefined ? [] : (['ringcache-build'] as const)),
       ...against,
     ],
@@ -113,67 +107,15 @@ export function parseOptions(args: readonly string[]): PeersOptions | 'help' {
     isYcsb,
     seconds,
     warmupSeconds: Math.min(1.5, seconds),
-    serverWarmupSeconds: numberOf(
-      values['server-warmup'] ?? (quick ? '1' : isYcsb ? '8' : '10'),
-      '--server-warmup',
-      0,
-      3_600,
-    ),
-    soakSeconds: wholeNumberOf(values['soak-seconds'] ?? '60', '--soak-seconds', 4, 86_400),
-    passes: wholeNumberOf(values.passes ?? (quick || isYcsb ? '1' : '2'), '--passes', 1, 100),
-    keys: wholeNumberOf(values.keys ?? (quick ? '10000' : '100000'), '--keys', 1_000, 10_000_000),
-    portBase: wholeNumberOf(values['port-base'] ?? '7700', '--port-base', 1_024, 65_535 - PORTS_USED),
-    json: values.json,
-    profileFolder: values.profile === undefined ? undefined : resolve(values.profile),
-    copies: wholeNumberOf(values.copies ?? '3', '--copies', 1, 3),
-    durability: list([values.durability ?? 'quorum'], DURABILITIES, '--durability')?.[0] ?? 'quorum',
-    install: !values['no-install'],
+    serverWarmupSeconds: given.number('server-warmup', quick ? 1 : isYcsb ? 8 : 10, 0, 3_600),
+    soakSeconds: given.whole('soak-seconds', 60, 4, 86_400),
+    passes: given.whole('passes', quick || isYcsb ? 1 : 2, 1, 100),
+    keys: given.whole('keys', quick ? 10_000 : 100_000, 1_000, 10_000_000),
+    portBase: given.whole('port-base', 7700, 1_024, 65_535 - PORTS_USED),
+    json: given.text('json'),
+    profileFolder: given.path('profile'),
+    copies: given.whole('copies', 3, 1, 3),
+    durability: given.oneOf('durability', DURABILITIES) ?? 'quorum',
+    install: !given.has('no-install'),
   }
-}
-
-function parse(args: readonly string[]) {
-  try {
-    return parseArgs({
-      args: [...args],
-      options: {
-        workload: { type: 'string', multiple: true },
-        concurrency: { type: 'string', multiple: true },
-        against: { type: 'string', multiple: true },
-        build: { type: 'string' },
-        'without-ringcache': { type: 'boolean' },
-        seconds: { type: 'string' },
-        'server-warmup': { type: 'string' },
-        'soak-seconds': { type: 'string' },
-        passes: { type: 'string' },
-        keys: { type: 'string' },
-        json: { type: 'string' },
-        profile: { type: 'string' },
-        copies: { type: 'string' },
-        durability: { type: 'string' },
-        'port-base': { type: 'string' },
-        'no-install': { type: 'boolean' },
-        ycsb: { type: 'boolean' },
-        quick: { type: 'boolean' },
-        help: { type: 'boolean', short: 'h' },
-      },
-    })
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error))
-  }
-}
-
-function split(text: string): string[] {
-  return text.split(',').filter((part) => part !== '')
-}
-
-function list<T extends string>(
-  given: readonly string[] | undefined,
-  allowed: readonly T[],
-  option: string,
-): readonly T[] | undefined {
-  return given?.flatMap(split).map((name) => {
-    const found = allowed.find((each) => each === name)
-    if (found === undefined) throw new UsageError(`${option} ${name}: choose of ${allowed.join(', ')}`)
-    return found
-  })
 }

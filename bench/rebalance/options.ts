@@ -1,7 +1,7 @@
 /** The command line of `npm run bench -- rebalance`. */
 
 import { resolve } from 'node:path'
-import { givenOptions, numberOf, UsageError, wholeNumberOf } from '../command.ts'
+import type { CommandLine } from '../../scripts/harness/command-line.ts'
 
 /** cycle: 3 nodes → 5 → 3. join, bulk: a fourth node starts, without and with load. */
 export type RebalanceCase = 'cycle' | 'join' | 'bulk'
@@ -54,46 +54,23 @@ const SIZES: Readonly<Record<RebalanceCase, { readonly entries: number; readonly
   bulk: { entries: 330_000, valueBytes: 4096 },
 }
 
-const TEXT_OPTIONS = [
-  'case',
-  ...['entries', 'value-bytes', 'load', 'rate', 'seconds', 'concurrency', 'partitions'],
-  ...['timeout', 'move-timeout', 'port-base', 'build', 'logs', 'json'],
-] as const
-
 /** @throws UsageError */
-export function parseOptions(args: readonly string[]): RebalanceBenchOptions | 'help' {
-  const texts = Object.fromEntries(TEXT_OPTIONS.map((name) => [name, { type: 'string' } as const]))
-  const values: Readonly<Record<string, string | boolean | undefined>> = givenOptions(args, {
-    ...texts,
-    help: { type: 'boolean' },
-  })
-  if (values['help'] === true) return 'help'
-  const given = (name: string): string | undefined => {
-    const value = values[name]
-    return typeof value === 'string' ? value : undefined
-  }
-  const whole = (name: string, otherwise: number, min: number, max: number): number =>
-    wholeNumberOf(given(name) ?? String(otherwise), `--${name}`, min, max)
-  const name = given('case') ?? 'cycle'
-  if (!isCase(name)) throw new UsageError(`--case ${name}: give ${Object.keys(SIZES).join(', ')}`)
+export function parseOptions(given: CommandLine): RebalanceBenchOptions {
+  const name = given.oneOf('case', Object.keys(SIZES) as RebalanceCase[]) ?? 'cycle'
   return {
     case: name,
-    entries: whole('entries', SIZES[name].entries, 1_000, 20_000_000),
-    valueBytes: whole('value-bytes', SIZES[name].valueBytes, 1, 60_000),
-    load: numberOf(given('load') ?? '0.2', '--load', 0.01, 1),
-    perSecond: given('rate') === undefined ? undefined : whole('rate', 0, 1, 1_000_000),
-    seconds: numberOf(given('seconds') ?? '10', '--seconds', 0.2, 3_600),
-    concurrency: whole('concurrency', 256, 1, 65_536),
-    partitions: whole('partitions', 1_024, 8, 16_384),
-    timeoutSeconds: whole('timeout', 2, 1, 30),
-    moveTimeoutSeconds: whole('move-timeout', 600, 5, 36_000),
-    firstPort: whole('port-base', 7_950, 1_024, 65_000),
-    build: resolve(given('build') ?? root),
-    json: given('json'),
-    logFolder: given('logs'),
+    entries: given.whole('entries', SIZES[name].entries, 1_000, 20_000_000),
+    valueBytes: given.whole('value-bytes', SIZES[name].valueBytes, 1, 60_000),
+    load: given.number('load', 0.2, 0.01, 1),
+    perSecond: given.has('rate') ? given.whole('rate', 0, 1, 1_000_000) : undefined,
+    seconds: given.number('seconds', 10, 0.2, 3_600),
+    concurrency: given.whole('concurrency', 256, 1, 65_536),
+    partitions: given.whole('partitions', 1_024, 8, 16_384),
+    timeoutSeconds: given.whole('timeout', 2, 1, 30),
+    moveTimeoutSeconds: given.whole('move-timeout', 600, 5, 36_000),
+    firstPort: given.whole('port-base', 7_950, 1_024, 65_000),
+    build: given.path('build') ?? root,
+    json: given.text('json'),
+    logFolder: given.text('logs'),
   }
-}
-
-function isCase(name: string): name is RebalanceCase {
-  return Object.hasOwn(SIZES, name)
 }

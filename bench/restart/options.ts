@@ -1,7 +1,7 @@
 /** The command line of `npm run bench -- restart`. */
 
 import { resolve } from 'node:path'
-import { givenOptions, numberOf, UsageError, wholeNumberOf } from '../command.ts'
+import type { CommandLine } from '../../scripts/harness/command-line.ts'
 
 export interface RestartBenchOptions {
   /** Only measures starts. */
@@ -55,58 +55,25 @@ and for the comparison of a restart with its snapshots and one with a full copy:
   --json FILE        also write the results there
 `
 
-const TEXT_OPTIONS = [
-  ...[
-    'rounds',
-    'start-entries',
-    'entries',
-    'value-bytes',
-    'changed-every',
-    'link-mb',
-    'reads',
-    'partitions',
-    'end',
-    'rest',
-    'interval',
-    'timeout',
-  ],
-  ...['port-base', 'build', 'logs', 'json'],
-] as const
-
 /** @throws UsageError */
-export function parseOptions(args: readonly string[]): RestartBenchOptions | 'help' {
-  const texts = Object.fromEntries(TEXT_OPTIONS.map((name) => [name, { type: 'string' } as const]))
-  const values: Readonly<Record<string, string | boolean | undefined>> = givenOptions(args, {
-    ...texts,
-    help: { type: 'boolean' },
-    quick: { type: 'boolean' },
-  })
-  if (values['help'] === true) return 'help'
-  const given = (name: string): string | undefined => {
-    const value = values[name]
-    return typeof value === 'string' ? value : undefined
-  }
-  const whole = (name: string, otherwise: number, min: number, max: number): number =>
-    wholeNumberOf(given(name) ?? String(otherwise), `--${name}`, min, max)
-  const end = given('end') ?? 'kill'
-  if (end !== 'kill' && end !== 'stop') throw new UsageError(`--end ${end}: give kill or stop`)
+export function parseOptions(given: CommandLine): RestartBenchOptions {
   return {
-    quick: values['quick'] === true,
-    rounds: whole('rounds', 3, 0, 100),
-    startEntries: whole('start-entries', 100_000, 1000, 10_000_000),
-    entries: whole('entries', 1_000_000, 100, 20_000_000),
-    valueBytes: whole('value-bytes', 1000, 1, 60_000),
-    changedEvery: whole('changed-every', 100, 1, 1_000_000),
-    linkBytesPerSecond: 1e6 * numberOf(given('link-mb') ?? '25', '--link-mb', 0.1, 10_000),
-    readsPerSecond: whole('reads', 1000, 1, 1_000_000),
-    partitions: whole('partitions', 1024, 8, 16_384),
-    end,
-    restSeconds: numberOf(given('rest') ?? '2', '--rest', 0.1, 600),
-    snapshotSeconds: whole('interval', 30, 1, 3_600),
-    timeoutSeconds: whole('timeout', 300, 5, 36_000),
-    firstPort: whole('port-base', 9800, 1024, 65_000),
-    build: resolve(given('build') ?? root),
-    json: given('json'),
-    logFolder: given('logs'),
+    quick: given.has('quick'),
+    rounds: given.whole('rounds', 3, 0, 100),
+    startEntries: given.whole('start-entries', 100_000, 1000, 10_000_000),
+    entries: given.whole('entries', 1_000_000, 100, 20_000_000),
+    valueBytes: given.whole('value-bytes', 1000, 1, 60_000),
+    changedEvery: given.whole('changed-every', 100, 1, 1_000_000),
+    linkBytesPerSecond: 1e6 * given.number('link-mb', 25, 0.1, 10_000),
+    readsPerSecond: given.whole('reads', 1000, 1, 1_000_000),
+    partitions: given.whole('partitions', 1024, 8, 16_384),
+    end: given.oneOf('end', ['kill', 'stop']) ?? 'kill',
+    restSeconds: given.number('rest', 2, 0.1, 600),
+    snapshotSeconds: given.whole('interval', 30, 1, 3_600),
+    timeoutSeconds: given.whole('timeout', 300, 5, 36_000),
+    firstPort: given.whole('port-base', 9800, 1024, 65_000),
+    build: given.path('build') ?? root,
+    json: given.text('json'),
+    logFolder: given.text('logs'),
   }
 }

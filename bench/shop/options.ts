@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { givenOptions, numberOf, UsageError, wholeNumberOf } from '../command.ts'
+import { type CommandLine, UsageError } from '../../scripts/harness/command-line.ts'
 
 const PEER_COPIES = [1, 3] as const
 export type PeerCopies = (typeof PEER_COPIES)[number]
@@ -35,33 +35,21 @@ export const USAGE: string = `npm run bench -- shop [options]
 Exits with 1 when a customer of the shop on ringcache would have noticed a fault.
 `
 
-const OPTIONS = {
-  minutes: { type: 'string', default: '20' },
-  memory: { type: 'string', default: '1024' },
-  traces: { type: 'string' },
-  'peer-copies': { type: 'string' },
-  'no-peer': { type: 'boolean' },
-  'port-base': { type: 'string', default: '7500' },
-  json: { type: 'string' },
-  help: { type: 'boolean' },
-} as const
-
 /** @throws UsageError */
-export function parseOptions(args: readonly string[]): ShopBenchOptions | 'help' {
-  const values = givenOptions(args, OPTIONS)
-  if (values.help === true) return 'help'
-  const traceFile = values.traces === undefined ? undefined : join(values.traces, TRACE)
+export function parseOptions(given: CommandLine): ShopBenchOptions {
+  const traces = given.text('traces')
+  const traceFile = traces === undefined ? undefined : join(traces, TRACE)
   if (traceFile !== undefined && !existsSync(traceFile))
-    throw new UsageError(`--traces ${values.traces}: give a folder that has ${TRACE}`)
-  const chosen = values['peer-copies']
+    throw new UsageError(`--traces ${traces}: give a folder that has ${TRACE}`)
+  const chosen = given.text('peer-copies')
   const peerCopies = PEER_COPIES.filter((copies) => chosen === undefined || chosen === `${copies}`)
   if (peerCopies.length === 0) throw new UsageError(`--peer-copies ${chosen}: give 1 or 3`)
   return {
-    durationMs: 60_000 * numberOf(values.minutes, '--minutes', 0.5, 240),
-    memoryBytes: 2 ** 20 * wholeNumberOf(values.memory, '--memory', 256, 16_384),
+    durationMs: 60_000 * given.number('minutes', 20, 0.5, 240),
+    memoryBytes: 2 ** 20 * given.whole('memory', 1024, 256, 16_384),
     traceFile,
-    peerCopies: values['no-peer'] === true ? [] : peerCopies,
-    firstPort: wholeNumberOf(values['port-base'], '--port-base', 1024, 65_000),
-    json: values.json,
+    peerCopies: given.has('no-peer') ? [] : peerCopies,
+    firstPort: given.whole('port-base', 7500, 1024, 65_000),
+    json: given.text('json'),
   }
 }

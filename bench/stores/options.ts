@@ -1,6 +1,6 @@
 /** The command line of `npm run bench -- stores`. */
 
-import { givenOptions, UsageError, wholeNumberOf } from '../command.ts'
+import type { CommandLine } from '../../scripts/harness/command-line.ts'
 
 const PARTS = ['rates', 'misses', 'through', 'behind', 'cassandra'] as const
 export type Part = (typeof PARTS)[number]
@@ -25,43 +25,14 @@ export const USAGE: string = `npm run bench -- stores [options]
 `
 
 /** @throws UsageError */
-export function parseOptions(args: readonly string[]): StoresBenchOptions | 'help' {
-  const values = parse(args)
-  if (values.help === true) return 'help'
-  const isQuick = values.quick === true
-  const whole = (
-    name: Exclude<keyof typeof values, 'help' | 'quick'>,
-    usual: number,
-    min: number,
-    max: number,
-  ): number => wholeNumberOf(values[name] ?? String(usual), `--${name}`, min, max)
+export function parseOptions(given: CommandLine): StoresBenchOptions {
+  const isQuick = given.has('quick')
   return {
-    parts: values.part?.split(',').map(partOf) ?? PARTS,
-    writes: whole('writes', isQuick ? 20_000 : 500_000, 10_000, 5_000_000),
-    keys: whole('keys', isQuick ? 4000 : 100_000, 100, 1_000_000),
-    concurrency: whole('concurrency', 256, 1, 10_000),
+    parts: given.someOf('part', PARTS) ?? PARTS,
+    writes: given.whole('writes', isQuick ? 20_000 : 500_000, 10_000, 5_000_000),
+    keys: given.whole('keys', isQuick ? 4000 : 100_000, 100, 1_000_000),
+    concurrency: given.whole('concurrency', 256, 1, 10_000),
     isQuick,
-    firstPort: whole('port-base', 7540, 1024, 65_000),
+    firstPort: given.whole('port-base', 7540, 1024, 65_000),
   }
-}
-
-function parse(args: readonly string[]) {
-  const text = { type: 'string' } as const
-  const flag = { type: 'boolean' } as const
-  const options = {
-    part: text,
-    writes: text,
-    keys: text,
-    concurrency: text,
-    'port-base': text,
-    quick: flag,
-    help: flag,
-  }
-  return givenOptions(args, options)
-}
-
-function partOf(name: string): Part {
-  const part = PARTS.find((one) => one === name)
-  if (part === undefined) throw new UsageError(`--part ${name}: give some of ${PARTS.join(', ')}`)
-  return part
 }

@@ -1,6 +1,6 @@
 /** The command line of `npm run bench -- tags`. */
 
-import { givenOptions, wholeNumberOf } from '../command.ts'
+import type { CommandLine } from '../../scripts/harness/command-line.ts'
 
 export interface TagsBenchOptions {
   /** Entries under the tag. */
@@ -27,38 +27,16 @@ export const USAGE: string = `npm run bench -- tags [options]
   --json FILE      also write the results there
 `
 
-const TEXT_OPTIONS = [
-  'entries',
-  'value-bytes',
-  'others',
-  'reads',
-  'rest',
-  'rounds',
-  'port-base',
-  'json',
-] as const
-
 /** @throws UsageError */
-export function parseOptions(args: readonly string[]): TagsBenchOptions | 'help' {
-  const texts = Object.fromEntries(TEXT_OPTIONS.map((name) => [name, { type: 'string' } as const]))
-  const values: Readonly<Record<string, string | boolean | undefined>> = givenOptions(args, {
-    ...texts,
-    help: { type: 'boolean' },
-  })
-  if (values['help'] === true) return 'help'
-  const whole = (name: string, otherwise: number, min: number, max: number): number => {
-    const value = values[name]
-    return wholeNumberOf(typeof value === 'string' ? value : String(otherwise), `--${name}`, min, max)
-  }
-  const json = values['json']
+export function parseOptions(given: CommandLine): TagsBenchOptions {
   return {
-    entries: whole('entries', 1_000_000, 1000, 10_000_000),
-    valueBytes: whole('value-bytes', 100, 1, 60_000),
-    others: whole('others', 100_000, 100, 10_000_000),
-    readsPerSecond: whole('reads', 2000, 1, 1_000_000),
-    restSeconds: whole('rest', 10, 1, 600),
-    rounds: whole('rounds', 5, 1, 100),
-    firstPort: whole('port-base', 7540, 1024, 65_000),
-    json: typeof json === 'string' ? json : undefined,
+    entries: given.whole('entries', 1_000_000, 1000, 10_000_000),
+    valueBytes: given.whole('value-bytes', 100, 1, 60_000),
+    others: given.whole('others', 100_000, 100, 10_000_000),
+    readsPerSecond: given.whole('reads', 2000, 1, 1_000_000),
+    restSeconds: given.whole('rest', 10, 1, 600),
+    rounds: given.whole('rounds', 5, 1, 100),
+    firstPort: given.whole('port-base', 7540, 1024, 65_000),
+    json: given.text('json'),
   }
 }

@@ -1,43 +1,42 @@
 /** `npm run chaos`: real nodes and clients under faults; see docs/internals/chaos.md. */
 
 import { join, resolve } from 'node:path'
+import { CommandLine, UsageError } from '../../scripts/harness/command-line.ts'
 import { KILLS_USAGE, parseKillOptions } from './kills/kill-options.ts'
 import { runKills } from './kills/kill-run.ts'
-import { parseOptions, USAGE, UsageError } from './options.ts'
+import { parseOptions, USAGE } from './options.ts'
 import { renderReport } from './report/report.ts'
 import { runChaos } from './runner.ts'
 import { say } from './say.ts'
 
 async function main(args: readonly string[]): Promise<number> {
   const isKills = args.some((arg) => arg === '--kills' || arg.startsWith('--kills='))
+  const usage = isKills ? KILLS_USAGE : USAGE
   try {
-    const passed = isKills ? await kills(args) : await chaos(args)
+    const given = new CommandLine(args, usage)
+    if (given.has('help')) {
+      say(usage)
+      return 0
+    }
+    const passed = isKills ? await kills(given) : await chaos(given)
     if (!passed) say(`again: npm run chaos -- ${args.join(' ')}`)
     return passed ? 0 : 1
   } catch (error) {
     if (!(error instanceof UsageError)) throw error
-    say(`${error.message}\n\n${isKills ? KILLS_USAGE : USAGE}`)
+    say(`${error.message}\n\n${usage}`)
     return 2
   }
 }
 
-async function chaos(args: readonly string[]): Promise<boolean> {
-  const options = parseOptions(args)
-  if (options === 'help') {
-    say(USAGE)
-    return true
-  }
+async function chaos(given: CommandLine): Promise<boolean> {
+  const options = parseOptions(given)
   const report = await runChaos(options, options.outFolder ?? defaultFolder())
   say(renderReport(report))
   return report.passed
 }
 
-async function kills(args: readonly string[]): Promise<boolean> {
-  const options = parseKillOptions(args, defaultFolder())
-  if (options === 'help') {
-    say(KILLS_USAGE)
-    return true
-  }
+async function kills(given: CommandLine): Promise<boolean> {
+  const options = parseKillOptions(given, defaultFolder())
   const report = await runKills(options)
   say(JSON.stringify(report, undefined, 2))
   return report.passed

@@ -1,7 +1,7 @@
 /** The command line of `npm run chaos`. */
 
 import { resolve } from 'node:path'
-import { parseArgs } from 'node:util'
+import type { CommandLine } from '../../scripts/harness/command-line.ts'
 import type { NetworkKind } from '../../scripts/harness/network/network.ts'
 import { FAULT_NAMES, FAULTS, type FaultName } from './faults/catalogue.ts'
 
@@ -32,8 +32,6 @@ export interface ChaosOptions {
   /** Quiet time between two faults. */
   readonly quietMs: number
 }
-
-export class UsageError extends Error {}
 
 const HOT_KEYS_MAX = 20
 const root = resolve(import.meta.dirname, '../..')
@@ -68,83 +66,26 @@ ${Object.entries(FAULTS)
 Exit code: 0 all held, 1 something did not, 2 wrong usage.
 `
 
-export function parseOptions(args: readonly string[]): ChaosOptions | 'help' {
-  const { values } = parse(args)
-  if (values.help === true) return 'help'
-  const faults = values.faults?.flatMap((text) => text.split(',')).filter((name) => name !== '')
+export function parseOptions(given: CommandLine): ChaosOptions {
   return {
-    durationMs: number(values.minutes ?? '5', '--minutes', 0.05, 24 * 60) * 60_000,
-    seed: whole(values.seed ?? '1', '--seed', 0, 2 ** 32 - 1),
-    nodes: whole(values.nodes ?? '3', '--nodes', 3, 7),
-    clients: whole(values.clients ?? '2', '--clients', 1, 8),
-    workers: whole(values.workers ?? '4', '--workers', 1, 64),
+    durationMs: given.number('minutes', 5, 0.05, 24 * 60) * 60_000,
+    seed: given.whole('seed', 1, 0, 2 ** 32 - 1),
+    nodes: given.whole('nodes', 3, 3, 7),
+    clients: given.whole('clients', 2, 1, 8),
+    workers: given.whole('workers', 4, 1, 64),
     thinkMs: 20,
-    hotKeys: whole(values['hot-keys'] ?? '20', '--hot-keys', 1, HOT_KEYS_MAX),
-    ledgerRate: whole(values['ledger-rate'] ?? '50', '--ledger-rate', 1, 10_000),
-    partitions: whole(values.partitions ?? '64', '--partitions', 1, 4096),
-    faults: (faults ?? FAULT_NAMES).map((name) => {
-      const found = FAULT_NAMES.find((each) => each === name)
-      if (found === undefined) throw new UsageError(`--faults ${name}: choose of ${FAULT_NAMES.join(', ')}`)
-      return found
-    }),
-    network: networkKind(values.network ?? 'proxy'),
-    firstPort: whole(values['port-base'] ?? '8100', '--port-base', 1_024, 65_000),
-    build: resolve(values.build ?? root),
-    outFolder: values.out === undefined ? undefined : resolve(values.out),
-    timeoutMs: whole(values.timeout ?? '6000', '--timeout', 100, 30_000),
-    stallMs: whole(values.stall ?? '250', '--stall', 10, 10_000),
-    strict: values.strict === true,
-    healMs: number(values.heal ?? '60', '--heal', 1, 600) * 1000,
-    quietMs: number(values.quiet ?? '3', '--quiet', 0, 600) * 1000,
+    hotKeys: given.whole('hot-keys', 20, 1, HOT_KEYS_MAX),
+    ledgerRate: given.whole('ledger-rate', 50, 1, 10_000),
+    partitions: given.whole('partitions', 64, 1, 4096),
+    faults: given.someOf('faults', FAULT_NAMES) ?? FAULT_NAMES,
+    network: given.oneOf('network', ['proxy', 'namespaces', 'direct']) ?? 'proxy',
+    firstPort: given.whole('port-base', 8100, 1_024, 65_000),
+    build: given.path('build') ?? root,
+    outFolder: given.path('out'),
+    timeoutMs: given.whole('timeout', 6000, 100, 30_000),
+    stallMs: given.whole('stall', 250, 10, 10_000),
+    strict: given.has('strict'),
+    healMs: given.number('heal', 60, 1, 600) * 1000,
+    quietMs: given.number('quiet', 3, 0, 600) * 1000,
   }
-}
-
-function parse(args: readonly string[]) {
-  const text = { type: 'string' } as const
-  try {
-    return parseArgs({
-      args: [...args],
-      options: {
-        minutes: text,
-        seed: text,
-        nodes: text,
-        faults: { type: 'string', multiple: true },
-        network: text,
-        clients: text,
-        workers: text,
-        'hot-keys': text,
-        'ledger-rate': text,
-        partitions: text,
-        timeout: text,
-        stall: text,
-        heal: text,
-        quiet: text,
-        build: text,
-        out: text,
-        'port-base': text,
-        strict: { type: 'boolean' },
-        help: { type: 'boolean' },
-      },
-    })
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error))
-  }
-}
-
-function networkKind(name: string): NetworkKind {
-  if (name === 'proxy' || name === 'namespaces' || name === 'direct') return name
-  throw new UsageError(`--network ${name}: choose of proxy, namespaces, direct`)
-}
-
-function number(text: string, option: string, min: number, max: number): number {
-  const value = Number(text)
-  if (text.trim() === '' || !(value >= min && value <= max))
-    throw new UsageError(`${option} ${text}: give a number from ${min} to ${max}`)
-  return value
-}
-
-export function whole(text: string, option: string, min: number, max: number): number {
-  const value = number(text, option, min, max)
-  if (!Number.isInteger(value)) throw new UsageError(`${option} ${text}: give a whole number`)
-  return value
 }

@@ -6,9 +6,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, describe, expect, it } from 'vitest'
+import { CommandLine } from '../../scripts/harness/command-line.ts'
 import { PairProxy } from '../../scripts/harness/network/pair-proxy.ts'
 import { parseHistory } from '../../src/testing/history.ts'
-import { parseOptions } from '../chaos/options.ts'
+import { parseOptions, USAGE } from '../chaos/options.ts'
 import { runChaos } from '../chaos/runner.ts'
 import { until } from '../support/patience.ts'
 
@@ -21,8 +22,7 @@ describe('a chaos run of a few seconds', () => {
     try {
       const words =
         '--minutes 0.1 --faults stall,client-cut,kill --quiet 1 --clients 1 --seed 5 --port-base 8300'
-      const options = parseOptions(words.split(' '))
-      if (options === 'help') throw new Error('no help was asked for')
+      const options = parseOptions(new CommandLine(words.split(' '), USAGE))
       const report = await runChaos(options, folder)
       expect(report.failures).toEqual([])
       expect(report.faults.length).toBeGreaterThan(0)

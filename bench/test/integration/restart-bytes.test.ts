@@ -4,7 +4,8 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
-import { parseOptions } from '../../restart/options.ts'
+import { CommandLine } from '../../../scripts/harness/command-line.ts'
+import { parseOptions, USAGE } from '../../restart/options.ts'
 import { measureRestarts } from '../../restart.ts'
 
 it('a node that restarts with its snapshots takes a twentieth of a full copy when 1 % changed, and no read finds nothing', async () => {
@@ -12,8 +13,7 @@ it('a node that restarts with its snapshots takes a twentieth of a full copy whe
   try {
     const words =
       '--entries 20000 --value-bytes 1000 --partitions 64 --rest 0.2 --reads 300 --interval 3 --port-base 8400'
-    const options = parseOptions(words.split(' '))
-    if (options === 'help') throw new Error('no help was asked for')
+    const options = parseOptions(new CommandLine(words.split(' '), USAGE))
     const { warm, cold, bytesShare, phases } = await measureRestarts(folder, options)
     expect(warm.toBytes).toBeGreaterThan((20_000 / 100) * 1000)
     expect(cold.toBytes).toBeGreaterThan(20_000 * 1000)
