@@ -1,9 +1,8 @@
 /** The process that does the file work of a backup folder: what becomes of it, and of those who need it. */
 
+import { folderForTest } from '../support/temporary-folder.ts'
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { readdirSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
@@ -20,12 +19,11 @@ const MIB = 1024 * 1024
 let folder: string
 const stores: DirectoryStore[] = []
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache-backup-'))
+  folder = folderForTest()
 })
 afterEach(async () => {
   vi.unstubAllEnvs()
   for (const store of stores.splice(0)) await store.close()
-  rmSync(folder, { recursive: true, force: true })
 })
 
 async function open(options: Partial<DirectoryStoreOptions> = {}): Promise<DirectoryStore> {

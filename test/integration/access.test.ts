@@ -1,7 +1,6 @@
 /** Rules of access on real sockets: for streams, unary calls and administration, and their change through the admin API. */
 
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForSuite } from '../support/temporary-folder.ts'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { AdminChannel } from '../../src/adapters/grpc/admin-channel.ts'
@@ -20,7 +19,7 @@ const ROLES = ['web', 'support', 'admin']
 const TOKENS = new Map(ROLES.map((role, i) => [role, newToken(new SeededRandom(i + 1))]))
 const tokenOf = (role: string): string => TOKENS.get(role) as string
 
-const folder = mkdtempSync(join(tmpdir(), 'ringcache-access-'))
+const folder = folderForSuite()
 let cluster: NodeCluster
 const channels: AdminChannel[] = []
 
@@ -37,7 +36,6 @@ beforeAll(async () => {
 afterAll(async () => {
   for (const channel of channels) channel.close()
   await cluster?.close()
-  rmSync(folder, { recursive: true, force: true })
 })
 
 function adminAs(role: string): AdminApi {

@@ -1,7 +1,7 @@
 /** `ringcache/admin` on four node processes. Each partition has three copies, so every node lacks some. */
 
-import { appendFileSync, mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForSuite } from '../support/temporary-folder.ts'
+import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type NodeProcesses, startNodeProcesses } from '../../scripts/harness/node-processes.ts'
@@ -23,10 +23,9 @@ const INVALID = { code: 'INVALID_ARGUMENT' }
 let processes: NodeProcesses
 let admin: Admin
 let cache: Cache
-let folder: string
+const folder = folderForSuite()
 
 beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache-admin-'))
   processes = await startNodeProcesses(PORT, 4, {
     replication: { partitions: 32 },
     maintenance: { schedule: '0 3 * * *', tasks: [{ type: 'cleanup', olderThan: '1h' }] },
@@ -40,7 +39,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await Promise.all([admin?.close(), cache?.close()])
   await processes?.[Symbol.asyncDispose]()
-  rmSync(folder, { recursive: true, force: true })
 })
 
 async function command(...words: string[]): Promise<string> {

@@ -3,10 +3,9 @@
  * it.
  */
 
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForTest } from '../support/temporary-folder.ts'
 import { join } from 'node:path'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { beforeEach, describe, expect, it } from 'vitest'
 import { LOCAL_HOSTS } from '../../scripts/harness/certificates.ts'
 import { THIS_BUILD } from '../../scripts/harness/launch.ts'
 import { CertificateStore } from '../../src/cli/commands/cert/certificate-store.ts'
@@ -25,9 +24,8 @@ describe('an open cluster', () => {
   let folder: string
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'ringcache-change-'))
+    folder = folderForTest()
   })
-  afterEach(() => rmSync(folder, { recursive: true, force: true }))
 
   it.runIf(hasCommit(EARLIER))(
     'becomes a secure one node by node, without a failed call or a lost write',

@@ -1,8 +1,8 @@
 /** The chaos runner itself: short, on faults that any cluster survives. Long runs are `npm run chaos`. */
 
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { folderForTest } from '../support/temporary-folder.ts'
+import { readFileSync } from 'node:fs'
 import { createConnection, createServer, type Server, type Socket } from 'node:net'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, describe, expect, it } from 'vitest'
@@ -18,21 +18,17 @@ const PROXY_PORT = 7891
 
 describe('a chaos run of a few seconds', () => {
   it('injects faults, checks what clients were told, and passes', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'ringcache-chaos-'))
-    try {
-      const words =
-        '--minutes 0.1 --faults stall,client-cut,kill --quiet 1 --clients 1 --seed 5 --port-base 8300'
-      const options = parseOptions(new CommandLine(words.split(' '), USAGE))
-      const report = await runChaos(options, folder)
-      expect(report.failures).toEqual([])
-      expect(report.faults.length).toBeGreaterThan(0)
-      expect(report.ledger.acknowledged).toBeGreaterThan(100)
-      const history = parseHistory(readFileSync(join(folder, 'history.jsonl'), 'utf8'))
-      expect(history.length).toBe(report.history.operations)
-      expect(history.length).toBeGreaterThan(100)
-    } finally {
-      rmSync(folder, { recursive: true, force: true })
-    }
+    const folder = folderForTest()
+    const words =
+      '--minutes 0.1 --faults stall,client-cut,kill --quiet 1 --clients 1 --seed 5 --port-base 8300'
+    const options = parseOptions(new CommandLine(words.split(' '), USAGE))
+    const report = await runChaos(options, folder)
+    expect(report.failures).toEqual([])
+    expect(report.faults.length).toBeGreaterThan(0)
+    expect(report.ledger.acknowledged).toBeGreaterThan(100)
+    const history = parseHistory(readFileSync(join(folder, 'history.jsonl'), 'utf8'))
+    expect(history.length).toBe(report.history.operations)
+    expect(history.length).toBeGreaterThan(100)
   })
 })
 

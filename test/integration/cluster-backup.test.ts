@@ -1,10 +1,10 @@
 /** Backups of a cluster of real processes, by the commands of operators, brought back into another cluster. */
 
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForSuite } from '../support/temporary-folder.ts'
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { afterAll, beforeAll, expect, it } from 'vitest'
+import { expect, it } from 'vitest'
 import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { startCommand } from '../../scripts/harness/run-command.ts'
 import type { BackupManifest } from '../../src/backup/backup-manifest.ts'
@@ -21,11 +21,7 @@ import { isFull, sized } from '../support/test-size.ts'
 const PORT = 9400
 const FAST = { memory: { limit: '256mb' }, replication: { partitions: 24, backlog: '32mb' } }
 
-let folder = ''
-beforeAll(() => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache-backups-'))
-})
-afterAll(() => rmSync(folder, { recursive: true, force: true }))
+const folder = folderForSuite()
 
 it('a backup of three nodes comes back into another number of nodes and partitions', async () => {
   const to = ['--to', join(folder, 'first')]

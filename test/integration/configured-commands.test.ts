@@ -1,7 +1,7 @@
 /** Commands that take their cluster from a configuration: they check its name, and `cluster apply` makes it follow the file. */
 
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForSuite } from '../support/temporary-folder.ts'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { stringify } from 'yaml'
@@ -28,7 +28,7 @@ const SHOP = {
   access: [{ pattern: '*', permissions: ['read', 'write'], roles: ['web'] }],
 }
 
-const folder = mkdtempSync(join(tmpdir(), 'ringcache-configured-'))
+const folder = folderForSuite()
 let cluster: NodeCluster
 let web: Cache
 
@@ -40,7 +40,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await web?.close()
   await cluster?.close()
-  rmSync(folder, { recursive: true, force: true })
 })
 
 function fileWith(name: string, config: object): string {

@@ -1,7 +1,7 @@
 /** A cluster that wants credentials, on real sockets: tokens that change under load, expire or are revoked. */
 
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForTest } from '../support/temporary-folder.ts'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { SignJWT } from 'jose'
@@ -152,7 +152,7 @@ it('a member in the process of an application needs no token, and asks other cli
 })
 
 it('a token in a file is read again when it changes', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'token-'))
+  const folder = folderForTest()
   const path = join(folder, 'token')
   try {
     const first = await signed(5)
@@ -170,6 +170,5 @@ it('a token in a file is read again when it changes', async () => {
     expect(await client.has('file')).toBe(true)
   } finally {
     delete process.env['RINGCACHE_TOKEN_FILE']
-    rmSync(folder, { recursive: true })
   }
 })

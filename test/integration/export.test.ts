@@ -1,9 +1,9 @@
 /** `ringcache snapshot export` and `import` against real nodes. */
 
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForSuite } from '../support/temporary-folder.ts'
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, expect, it } from 'vitest'
+import { expect, it } from 'vitest'
 import { startCommand } from '../../scripts/harness/run-command.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
@@ -14,8 +14,7 @@ import { PATIENT } from '../support/patience.ts'
 const PORT = 8160
 const LARGE_BYTES = 16_000_000
 const WORDS = 1_000_000
-const folder: string = mkdtempSync(join(tmpdir(), 'ringcache-export-'))
-afterAll(() => rmSync(folder, { recursive: true, force: true }))
+const folder = folderForSuite()
 
 const settings = {
   regions: { default: {}, sessions: { ttl: '30m', size: '64mb' } },

@@ -1,9 +1,8 @@
 /** Real disks that are full for a while, below a voter that is killed later: it must know every round that it said it had written. */
 
+import { folderForTest } from '../support/temporary-folder.ts'
 import { type ChildProcess, execFileSync, fork } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { Level } from 'level'
@@ -24,11 +23,10 @@ let folder: string
 let voter: ChildProcess
 
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache-voter-'))
+  folder = folderForTest()
 })
 afterEach(() => {
   voter.kill('SIGKILL')
-  rmSync(folder, { recursive: true, force: true })
 })
 
 async function start(dataDir: string): Promise<void> {

@@ -1,7 +1,7 @@
 /** Invalidation, atomic groups, rate limits, locks and streams through proto/cache.proto. unary.test.ts has the basic calls. */
 
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForSuite } from '../support/temporary-folder.ts'
+import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { SignJWT } from 'jose'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
@@ -17,7 +17,7 @@ import { PATIENT, until } from '../support/patience.ts'
 
 const FIRST_PORT = 25_400
 const SECRET = 'a secret of at least thirty-two bytes'
-const folder = mkdtempSync(join(tmpdir(), 'ringcache-gateway-'))
+const folder = folderForSuite()
 
 let cluster: NodeCluster
 let cache: Cache
@@ -73,7 +73,6 @@ afterAll(async () => {
   for (const stub of [a, b, c]) stub?.close()
   await cache?.close()
   await cluster?.close()
-  rmSync(folder, { recursive: true, force: true })
 })
 
 describe('entries', () => {

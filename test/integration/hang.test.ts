@@ -1,7 +1,7 @@
 /** Real processes that are stopped (SIGSTOP) until the others hold them dead, and go on: each fails once and returns once. */
 
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForSuite } from '../support/temporary-folder.ts'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import type { Readable } from 'node:stream'
@@ -17,14 +17,13 @@ const CALM_MS = 2_500
 
 /** By epoch, what was committed about nodes, as any process logged it. */
 const changes = new Map<number, readonly string[]>()
-let folder: string
+const folder = folderForSuite()
 let nodes: readonly Launched[]
 
 const committed = (kind: string): number =>
   [...changes.values()].flat().filter((change) => change === kind).length
 
 beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache-hang-'))
   const config = join(folder, 'cluster.yaml')
   const list = [0, 1, 2].map((i) => ({ id: `node${i + 1}`, address: `127.0.0.1:${FIRST_PORT + i}` }))
   writeFileSync(config, stringify({ name: 'hang', nodes: list, log: { level: 'debug' } }))
@@ -45,7 +44,6 @@ beforeAll(async () => {
 
 afterAll(async () => {
   for (const node of nodes) await node.end('SIGKILL')
-  rmSync(folder, { recursive: true, force: true })
 })
 
 it.each([0, 1, 2])('process %i fails once and returns once', async (at) => {

@@ -1,11 +1,11 @@
 /** The HTTP port of a real node. */
 
+import { folderForTest } from '../support/temporary-folder.ts'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { get as getPlain, type IncomingMessage } from 'node:http'
 import { get, type RequestOptions } from 'node:https'
 import { connect } from 'node:net'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { CertificateFolder, TestAuthority } from '../../scripts/harness/certificates.ts'
@@ -53,8 +53,7 @@ it('serves metrics and probes, to its own names only', async () => {
 })
 
 it('shows on the dashboard what `cluster check` finds, also about cluster.yaml', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'ringcache-http-'))
-  onTestFinished(() => rmSync(folder, { recursive: true }))
+  const folder = folderForTest()
   const config = join(folder, 'cluster.yaml')
   const file = { nodes: [node], memory: { limit: '1gb' }, replication: { partitions: 8 } }
   writeFileSync(config, JSON.stringify(file))

@@ -1,6 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { folderForTest } from '../support/temporary-folder.ts'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
 import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
@@ -90,47 +88,43 @@ describe('a job of every second', () => {
 
 describe('a backup on a schedule', () => {
   it('keeps the newest, and goes on elsewhere when its node is killed', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'ringcache-backups-'))
-    try {
-      await using processes = await startNodeProcesses(9610, 3, {
-        replication: { partitions: 64 },
-        backup: {
-          schedule: '*/3 * * * * *',
-          keep: 2,
-          storage: { type: 'directory', path: folder },
-        },
-      })
-      const { addresses, nodes } = processes
-      await using cache = await connect({ ...PATIENT, nodes: addresses })
-      await cache.mset(Array.from({ length: 2000 }, (_, i) => [`k${i}`, 'v'.repeat(500)] as const))
-      const rateless = (await resultOf<ListJobsReply>(addresses, 'jobs', 'list')).jobs[0]
-      expect(rateless?.definition).toMatchObject({ name: 'backup', kind: 'backup', spec: '{"keep":2}' })
-      for (const victim of nodes) {
-        // The node is up, and then down, for about one period of the schedule.
-        await sleep(2900)
-        await processes.kill(victim.id)
-        await sleep(3000)
-        processes.start(victim.id)
-        await untilSafe(addresses, victim.address)
-      }
-      using observed = new ObservedNode(addresses[0] as string)
-      const done = async (): Promise<number> =>
-        (await observed.admin.jobHistory({ name: 'backup' })).runs.filter(({ outcome }) => outcome === 'done')
-          .length
-      await expect.poll(done, { interval: 200 }).toBeGreaterThan(3)
-      await resultOf(addresses, 'snapshot', 'schedule', '--never')
-      const underWay = async (): Promise<number> => (await observed.admin.listJobs({})).runs.length
-      await expect.poll(underWay, { interval: 200 }).toBe(0)
-      const runs = await resultOf<EndedRunMessage[]>(addresses, 'jobs', 'history', 'backup')
-      expect(runs.filter(({ outcome }) => outcome === 'failed')).toEqual([])
-      const backups = await resultOf<{ name: string; state: string }[]>(addresses, 'snapshot', 'list')
-      const complete = backups.filter(({ state }) => state === 'complete')
-      // The newest two; one more where the last owner died before it removed any.
-      expect(complete.length).toBeGreaterThanOrEqual(2)
-      expect(complete.length).toBeLessThanOrEqual(3)
-      for (const { name } of complete) await resultOf(addresses, 'snapshot', 'verify', name)
-    } finally {
-      rmSync(folder, { recursive: true, force: true })
+    const folder = folderForTest()
+    await using processes = await startNodeProcesses(9610, 3, {
+      replication: { partitions: 64 },
+      backup: {
+        schedule: '*/3 * * * * *',
+        keep: 2,
+        storage: { type: 'directory', path: folder },
+      },
+    })
+    const { addresses, nodes } = processes
+    await using cache = await connect({ ...PATIENT, nodes: addresses })
+    await cache.mset(Array.from({ length: 2000 }, (_, i) => [`k${i}`, 'v'.repeat(500)] as const))
+    const rateless = (await resultOf<ListJobsReply>(addresses, 'jobs', 'list')).jobs[0]
+    expect(rateless?.definition).toMatchObject({ name: 'backup', kind: 'backup', spec: '{"keep":2}' })
+    for (const victim of nodes) {
+      // The node is up, and then down, for about one period of the schedule.
+      await sleep(2900)
+      await processes.kill(victim.id)
+      await sleep(3000)
+      processes.start(victim.id)
+      await untilSafe(addresses, victim.address)
     }
+    using observed = new ObservedNode(addresses[0] as string)
+    const done = async (): Promise<number> =>
+      (await observed.admin.jobHistory({ name: 'backup' })).runs.filter(({ outcome }) => outcome === 'done')
+        .length
+    await expect.poll(done, { interval: 200 }).toBeGreaterThan(3)
+    await resultOf(addresses, 'snapshot', 'schedule', '--never')
+    const underWay = async (): Promise<number> => (await observed.admin.listJobs({})).runs.length
+    await expect.poll(underWay, { interval: 200 }).toBe(0)
+    const runs = await resultOf<EndedRunMessage[]>(addresses, 'jobs', 'history', 'backup')
+    expect(runs.filter(({ outcome }) => outcome === 'failed')).toEqual([])
+    const backups = await resultOf<{ name: string; state: string }[]>(addresses, 'snapshot', 'list')
+    const complete = backups.filter(({ state }) => state === 'complete')
+    // The newest two; one more where the last owner died before it removed any.
+    expect(complete.length).toBeGreaterThanOrEqual(2)
+    expect(complete.length).toBeLessThanOrEqual(3)
+    for (const { name } of complete) await resultOf(addresses, 'snapshot', 'verify', name)
   })
 })

@@ -1,10 +1,10 @@
 /** The rotation of docs/reference/security.md, with a file of keys and the command, while two clients read and write. */
 
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForTest } from '../support/temporary-folder.ts'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { expect, it, onTestFinished } from 'vitest'
+import { expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/index.ts'
 import { runCommand } from '../support/commands.ts'
@@ -17,8 +17,7 @@ const ENTRIES = 5000
 const ROTATIONS = 2
 
 it('keys are replaced under load without a failed call', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'ringcache-keys-'))
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
+  const folder = folderForTest()
   const file = join(folder, 'keys.txt')
   writeFileSync(file, keysText('k0'))
   await using cluster = await startNodeCluster(PORT, 3)

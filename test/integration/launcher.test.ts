@@ -1,8 +1,8 @@
 /** The launcher and `npm start`, as a user meets them: real processes, their output and exit codes. */
 
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { folderForTest } from '../support/temporary-folder.ts'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
-import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { launchScript } from '../../scripts/harness/processes.ts'
@@ -18,7 +18,7 @@ describe('launcher', () => {
   let config: string
 
   beforeEach(() => {
-    folder = mkdtempSync(path.join(tmpdir(), 'ringcache-launcher-'))
+    folder = folderForTest()
     config = path.join(folder, 'cluster.yaml')
     const nodes = [1, 2, 3].map(
       (n) =>
@@ -26,10 +26,7 @@ describe('launcher', () => {
     )
     writeFileSync(config, `name: test\nnodes:\n${nodes.join('\n')}\nreplication: { partitions: 64 }\n`)
   })
-  afterEach(async () => {
-    await cluster('down')
-    rmSync(folder, { recursive: true, force: true })
-  })
+  afterEach(() => cluster('down'))
 
   const cluster = (...args: string[]) => run('scripts/cluster.mjs', '--config', config, ...args)
   const pidOf = (node: string): number =>

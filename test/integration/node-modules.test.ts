@@ -1,10 +1,8 @@
+import { folderForTest } from '../support/temporary-folder.ts'
 import type { ChildProcess } from 'node:child_process'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync } from 'node:fs'
 import { createServer } from 'node:net'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { toCacheError } from '../../src/kernel/errors.ts'
 import { silentLog } from '../../src/kernel/log.ts'
@@ -17,8 +15,7 @@ const PORT = 7897
 const ADDRESS = `127.0.0.1:${PORT}`
 
 function startNode(): Promise<CacheNode> {
-  const folder = mkdtempSync(join(tmpdir(), 'ringcache-modules-'))
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
+  const folder = folderForTest()
   const config = {
     name: 'modules',
     nodes: [{ id: 'node1', address: ADDRESS, dataDir: 'none' }],

@@ -1,8 +1,8 @@
 /** Packing on a thread of its own, by the program that is shipped. */
 
+import { folderForTest } from '../support/temporary-folder.ts'
 import { execFileSync } from 'node:child_process'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { afterAll, expect, it } from 'vitest'
@@ -49,7 +49,7 @@ it('tells those who wait when it ends, and takes nothing more', async () => {
 })
 
 it('is started again after it ended, but not at once', async () => {
-  const folder = mkdtempSync(path.join(tmpdir(), 'ringcache-pack-'))
+  const folder = folderForTest()
   const program = path.join(folder, 'worker.mjs')
   let nowMs = 0
   const packing = new ThreadedCompression(pathToFileURL(program), () => nowMs)
@@ -70,7 +70,6 @@ it('is started again after it ended, but not at once', async () => {
   nowMs = 10_000
   expect(await isShared()).toBe(true)
   await packing.end()
-  rmSync(folder, { recursive: true })
 })
 
 it('starts in a program that came as a string', () => {

@@ -1,11 +1,11 @@
 /** What a process manager learns of a node: from its probes, and from the end of its stop. */
 
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForTest } from '../support/temporary-folder.ts'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Client, credentials } from '@grpc/grpc-js'
 import { service } from 'grpc-health-check'
-import { expect, it, onTestFinished } from 'vitest'
+import { expect, it } from 'vitest'
 import { silentLog } from '../../src/kernel/log.ts'
 import { CacheNode } from '../../src/node/cache-node.ts'
 import { until } from '../support/patience.ts'
@@ -48,8 +48,7 @@ it('two nodes are warned, and the one that is left is alive but not ready', asyn
 })
 
 it('a stop whose snapshot cannot be written ends with an error', async () => {
-  const dataDir = mkdtempSync(join(tmpdir(), 'ringcache-stop-'))
-  onTestFinished(() => rmSync(dataDir, { recursive: true, force: true }))
+  const dataDir = folderForTest()
   writeFileSync(join(dataDir, 'snapshots'), 'not a folder')
   const config = { nodes: [{ id: 'a', address: '127.0.0.1:22013', dataDir }], snapshots: {} }
   const node = await CacheNode.start({ config, nodeId: 'a', log: silentLog })

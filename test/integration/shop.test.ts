@@ -1,7 +1,6 @@
 /** examples/shop, started as its command starts it. */
 
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForSuite } from '../support/temporary-folder.ts'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { productPage } from '../../examples/shop/pages.ts'
@@ -9,7 +8,7 @@ import { DESCRIPTIONS, description, STOCK } from '../../examples/shop/sample-dat
 import type { Recorded } from '../../scripts/harness/processes.ts'
 import { launchShop, urlOfShop } from '../../scripts/harness/shop-process.ts'
 
-const folder = mkdtempSync(join(tmpdir(), 'ringcache-shop-test-'))
+const folder = folderForSuite()
 const database = join(folder, 'shop.db')
 let shop: Recorded
 let url: URL
@@ -21,10 +20,7 @@ async function startShop(): Promise<void> {
 
 beforeAll(startShop)
 
-afterAll(async () => {
-  await shop.end('SIGKILL')
-  rmSync(folder, { recursive: true })
-})
+afterAll(() => shop.end('SIGKILL'))
 
 /** A customer with an address and a cookie. A form makes the request a POST. */
 function browser(

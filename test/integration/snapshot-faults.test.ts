@@ -3,13 +3,13 @@
  * makes snapshots again once the reason is gone. A full disk is in snapshot-full-disk.test.ts.
  */
 
+import { folderForTest } from '../support/temporary-folder.ts'
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import {
   chmodSync,
   closeSync,
   mkdirSync,
-  mkdtempSync,
   openSync,
   readdirSync,
   rmSync,
@@ -17,9 +17,8 @@ import {
   writeFileSync,
   writeSync,
 } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { beforeEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import { silentLog } from '../../src/kernel/log.ts'
@@ -35,10 +34,9 @@ const LOCKER = `const { Level } = require('level'); new Level(process.argv[1]).o
 let folder = ''
 let snapshots = ''
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache-faults-'))
+  folder = folderForTest()
   snapshots = join(folder, 'snapshots')
 })
-afterEach(() => rmSync(folder, { recursive: true, force: true }))
 
 function startNode(): Promise<CacheNode> {
   const config = {

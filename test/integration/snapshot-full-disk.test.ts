@@ -1,6 +1,6 @@
+import { folderForTest } from '../support/temporary-folder.ts'
 import { randomBytes } from 'node:crypto'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
 import { SmallDisk } from '../../scripts/harness/cluster/small-disk.ts'
@@ -22,7 +22,7 @@ it('a disk too small for its snapshots costs those, and neither data nor changes
 }) => {
   const problem = SmallDisk.problem()
   if (problem !== undefined) skip(problem)
-  const folder = mkdtempSync(join(tmpdir(), 'ringcache-full-'))
+  const folder = folderForTest()
   const disk = await SmallDisk.mount(join(folder, 'disk'), 96)
   const warnings: { readonly message: string; readonly reason?: string }[] = []
   const config = {
@@ -76,6 +76,5 @@ it('a disk too small for its snapshots costs those, and neither data nor changes
     expect(warnings.filter(({ message }) => !message.startsWith('no snapshot can be made'))).toEqual([])
   } finally {
     await disk[Symbol.asyncDispose]()
-    rmSync(folder, { recursive: true, force: true })
   }
 })

@@ -1,9 +1,9 @@
 /** No key, value or tag of users stands in clear on the disks of nodes with encryption keys. */
 
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForSuite } from '../support/temporary-folder.ts'
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, it } from 'vitest'
+import { expect, it } from 'vitest'
 import { connect } from '../../src/client/connect.ts'
 import { silentLog } from '../../src/kernel/log.ts'
 import { CacheNode } from '../../src/node/cache-node.ts'
@@ -15,11 +15,7 @@ const PORT = 9470
 /** Without a common beginning, which compression would take out. */
 const KNOWN = ['quokka:17', 'Marmalade', 'zeppelins', 'BUTTERFLY', 'hexagonal']
 
-let folder = ''
-beforeAll(() => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache-encryption-'))
-})
-afterAll(() => rmSync(folder, { recursive: true, force: true }))
+const folder = folderForSuite()
 
 /** The known texts that are in any file below a folder. */
 function found(place: string): string[] {

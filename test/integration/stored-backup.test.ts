@@ -1,9 +1,9 @@
 /** A backup of the newest format, as a node wrote it. Every later release has to restore it whole. */
 
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForTest } from '../support/temporary-folder.ts'
+import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { expect, it, onTestFinished } from 'vitest'
+import { expect, it } from 'vitest'
 import { connect } from '../../src/client/connect.ts'
 import { resultOf } from '../support/commands.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
@@ -11,8 +11,7 @@ import { PATIENT } from '../support/patience.ts'
 import { readGolden } from '../unit/golden/golden-file.ts'
 
 it('a backup of format 5 has its regions, entries and tags, and no entry whose tag was invalidated', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'ringcache-stored-'))
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
+  const folder = folderForTest()
   for (const [name, hex] of readGolden('backup-5.txt')) {
     mkdirSync(dirname(join(folder, name)), { recursive: true })
     writeFileSync(join(folder, name), hex, 'hex')

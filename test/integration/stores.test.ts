@@ -1,8 +1,7 @@
 /** Regions with a store as operators and applications meet them: the commands as processes, real nodes, an embedded cache. */
 
+import { folderForSuite } from '../support/temporary-folder.ts'
 import { execFile } from 'node:child_process'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -45,7 +44,7 @@ function rowsOf(store: Database): Record<string, number> {
 }
 
 describe('on a cluster', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'ringcache-stores-'))
+  const folder = folderForSuite()
   let cluster: NodeCluster
 
   beforeAll(async () => {
@@ -68,10 +67,7 @@ describe('on a cluster', () => {
       backup: { storage: { type: 'directory', path: join(folder, 'backups') } },
     })
   })
-  afterAll(async () => {
-    await cluster?.close()
-    rmSync(folder, { recursive: true, force: true })
-  })
+  afterAll(() => cluster?.close())
 
   const clientOf = (role: Role): Promise<Cache> =>
     connect({ ...PATIENT, nodes: cluster.addresses, auth: { token: TOKENS[role] } })

@@ -1,12 +1,11 @@
 /** A cluster with TLS: what others see on the wire, and certificates that are replaced while it serves. */
 
-import { mkdtempSync, rmSync } from 'node:fs'
+import { folderForTest } from '../support/temporary-folder.ts'
 import { readFile, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect as connectTls } from 'node:tls'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { beforeEach, describe, expect, it } from 'vitest'
 import { LOCAL_HOSTS, TestAuthority } from '../../scripts/harness/certificates.ts'
 import { CertificateStore } from '../../src/cli/commands/cert/certificate-store.ts'
 import type { Cache } from '../../src/client/cache.ts'
@@ -32,7 +31,7 @@ describe('a cluster with TLS', () => {
   let store: CertificateStore
 
   beforeEach(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'ringcache-tls-'))
+    folder = folderForTest()
     tls = {
       mode: 'required',
       clients: 'required',
@@ -44,7 +43,6 @@ describe('a cluster with TLS', () => {
     await store.createAuthority('test')
     await issueAll()
   })
-  afterEach(() => rmSync(folder, { recursive: true, force: true }))
 
   async function issueAll(): Promise<void> {
     for (const name of NODES) await store.issue({ name, hosts: LOCAL_HOSTS }, 30)

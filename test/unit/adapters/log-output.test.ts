@@ -1,8 +1,8 @@
 /** Files that are full or hang, as lines of a log meet them. */
 
+import { folderForTest } from '../../support/temporary-folder.ts'
 import { execFileSync } from 'node:child_process'
-import { closeSync, mkdtempSync, openSync, read, rmSync, type write } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { closeSync, openSync, read, type write } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
@@ -122,9 +122,8 @@ describe('a log on a file', () => {
 describe('a log whose writes really block', () => {
   let folder: string
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'ringcache-log-'))
+    folder = folderForTest()
   })
-  afterEach(() => rmSync(folder, { recursive: true, force: true }))
 
   it('does not block the process', async () => {
     const path = join(folder, 'pipe')

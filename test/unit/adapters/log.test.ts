@@ -1,7 +1,7 @@
 /** What a node's log makes of texts that users and strangers choose. */
 
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForTest } from '../../support/temporary-folder.ts'
+import { closeSync, openSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { createSystemLog, type SystemLog } from '../../../src/adapters/system/log.ts'
@@ -16,13 +16,12 @@ describe('a log', () => {
   let log: SystemLog
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'log-'))
+    folder = folderForTest()
     fd = openSync(join(folder, 'log'), 'w')
     log = createSystemLog({ target: fd, fields: { node: 'node1' } })
   })
   afterEach(() => {
     closeSync(fd)
-    rmSync(folder, { recursive: true })
   })
   const written = async (): Promise<string[]> => {
     await log.flushed(5000)

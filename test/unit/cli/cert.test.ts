@@ -1,6 +1,7 @@
+import { folderForTest } from '../../support/temporary-folder.ts'
 import { X509Certificate } from 'node:crypto'
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
-import { hostname, tmpdir } from 'node:os'
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { certCommand } from '../../../src/cli/commands/cert/cert.ts'
@@ -20,7 +21,7 @@ describe('ringcache cert', () => {
   let output: string
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'ringcache-cert-'))
+    folder = folderForTest()
     config = join(folder, 'cluster.yaml')
     writeFileSync(config, CONFIG)
     vi.spyOn(console, 'log').mockImplementation((text: string) => {
@@ -29,7 +30,6 @@ describe('ringcache cert', () => {
   })
   afterEach(() => {
     vi.restoreAllMocks()
-    rmSync(folder, { recursive: true, force: true })
   })
 
   async function run(...args: readonly string[]): Promise<string> {

@@ -1,9 +1,9 @@
 /** cluster.yaml as editors save it and people write it: the same result, or a message that names the cause. */
 
-import { mkdtemp, rm, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { folderForTest } from '../../support/temporary-folder.ts'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { beforeEach, describe, expect, it } from 'vitest'
 import type { ClusterConfig } from '../../../src/config/cluster-config.ts'
 import { loadClusterConfig, parseClusterConfig } from '../../../src/config/load.ts'
 
@@ -31,10 +31,9 @@ const path = (written: string): string => {
 describe('a file of an editor', () => {
   const text = `${NODES}# Größe €\nregions: { sessions: { ttl: 5m } }\n`
   let folder = ''
-  beforeEach(async () => {
-    folder = await mkdtemp(join(tmpdir(), 'ringcache-encoding-'))
+  beforeEach(() => {
+    folder = folderForTest()
   })
-  afterEach(() => rm(folder, { recursive: true }))
 
   async function load(bytes: Uint8Array): Promise<ClusterConfig> {
     await writeFile(join(folder, 'c.yaml'), bytes)

@@ -1,8 +1,8 @@
 /** What cluster.yaml may hold, and what is said about each kind of mistake. */
 
+import { folderForTest } from '../../support/temporary-folder.ts'
 import { readFileSync } from 'node:fs'
-import { mkdtemp, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import type { ClusterConfig } from '../../../src/config/cluster-config.ts'
@@ -503,7 +503,7 @@ describe('a mistake', () => {
 
 describe('a file on disk', () => {
   it('starts relative data folders at its own folder', async () => {
-    const folder = await mkdtemp(join(tmpdir(), 'ringcache-config-'))
+    const folder = folderForTest()
     const file = join(folder, 'my.yaml')
     await writeFile(
       file,

@@ -1,9 +1,9 @@
 /** The check of the documents finds what it is there to find. */
 
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForSuite } from '../../support/temporary-folder.ts'
+import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, it } from 'vitest'
+import { beforeAll, expect, it } from 'vitest'
 import {
   brokenLinks,
   contentsProblems,
@@ -11,12 +11,10 @@ import {
   machinePaths,
 } from '../../../scripts/check/docs.ts'
 
-let folder: string
+const folder = folderForSuite()
 beforeAll(() => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache-docs-'))
   for (const part of ['guide', 'reference']) mkdirSync(join(folder, 'docs', part), { recursive: true })
 })
-afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
 function write(name: string, text: string): string {
   writeFileSync(join(folder, name), text)

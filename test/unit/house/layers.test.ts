@@ -1,9 +1,9 @@
 /** The layer check finds wrong imports, in a small tree under the rules of this one. `npm run check` looks at the real one. */
 
-import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForSuite } from '../../support/temporary-folder.ts'
+import { cpSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { beforeAll, describe, expect, it } from 'vitest'
 import { checkLayers, type LayerReport, layerProblems } from '../../../scripts/check/layers.ts'
 
 const root = resolve(import.meta.dirname, '../../..')
@@ -88,11 +88,10 @@ const RIGHT: readonly (readonly [file: string, text: string])[] = [
 ]
 
 describe('the layer check', () => {
-  let copy: string
+  const copy = folderForSuite()
   let report: LayerReport
 
   beforeAll(() => {
-    copy = mkdtempSync(join(tmpdir(), 'ringcache-layers-'))
     for (const name of RULES) cpSync(join(root, name), join(copy, name))
     symlinkSync(join(root, 'node_modules'), join(copy, 'node_modules'))
     for (const [file, text] of [...WRONG, ...RIGHT]) {
@@ -101,8 +100,6 @@ describe('the layer check', () => {
     }
     report = checkLayers(copy)
   })
-
-  afterAll(() => rmSync(copy, { recursive: true, force: true }))
 
   it.each(WRONG)('finds what is wrong in %s', (_, __, violation) => {
     expect(report.violations).toContainEqual(expect.stringMatching(violation))

@@ -1,10 +1,10 @@
 /** The lint rules that keep ambient time and randomness out are in force where they should be, and only there. */
 
+import { folderForSuite } from '../../support/temporary-folder.ts'
 import { spawnSync } from 'node:child_process'
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { beforeAll, describe, expect, it } from 'vitest'
 
 const root = resolve(import.meta.dirname, '../../..')
 
@@ -34,11 +34,10 @@ const OTHERS: readonly (readonly [rule: string, text: string])[] = [
 ]
 
 describe('lint', () => {
-  let copy: string
+  const copy = folderForSuite()
   let found: Map<string, string[]>
 
   beforeAll(() => {
-    copy = mkdtempSync(join(tmpdir(), 'ringcache-lint-'))
     const files = new Map<string, string>()
     for (const [index, use] of AMBIENT.entries()) {
       const text = `export function f(task: () => void): unknown {\n  return [task, ${use}]\n}\n`
@@ -70,8 +69,6 @@ describe('lint', () => {
       found.set(path, [...(found.get(path) ?? []), category])
     }
   })
-
-  afterAll(() => rmSync(copy, { recursive: true, force: true }))
 
   it.each([...AMBIENT.entries()])(
     '%d: forbids %s in the layers and allows it in adapters and tests',

@@ -1,17 +1,16 @@
 /** The checks of packages find what they are there to find. */
 
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForTest } from '../../support/temporary-folder.ts'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, it } from 'vitest'
+import { beforeEach, expect, it } from 'vitest'
 import { licenceProblems } from '../../../scripts/check/licences.ts'
 import { readAnswer } from '../../../scripts/check/vulnerabilities.ts'
 
 let folder: string
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache-packages-'))
+  folder = folderForTest()
 })
-afterEach(() => rmSync(folder, { recursive: true }))
 
 /** The packages with a problem. */
 function refused(packages: Readonly<Record<string, object>>): string[] {

@@ -3,11 +3,12 @@
  * stand-ins for npm and the compilers that note each call.
  */
 
+import { folderForTest } from '../../support/temporary-folder.ts'
 import { spawn, spawnSync } from 'node:child_process'
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { beforeEach, describe, expect, it } from 'vitest'
 
 const root = resolve(import.meta.dirname, '../../..')
 const LOCK = {
@@ -39,7 +40,7 @@ const stepNamed = (name: string): string => `
 let folder: string
 
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache-prepare-'))
+  folder = folderForTest()
   for (const name of ['scripts/prepare.mjs', 'scripts/node-version.cjs'])
     cpSync(join(root, name), join(folder, name))
   for (const name of ['chunks', 'lib', 'commonjs']) write(`scripts/build-${name}.mjs`, stepNamed(name))
@@ -53,7 +54,6 @@ beforeEach(() => {
   write('npm/npm-cli.js', NPM)
   write('node_modules/typescript/bin/tsc', TSC)
 })
-afterEach(() => rmSync(folder, { recursive: true, force: true }))
 
 function write(name: string, text: string): void {
   writeFileSync(join(folder, name), text)

@@ -3,9 +3,9 @@
  * systems that keep more hide what is missing, so this is a model of one that does not.
  */
 
-import { fstatSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs'
+import { folderForTest } from '../../../support/temporary-folder.ts'
+import { fstatSync, mkdirSync, readdirSync, statSync } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import { FolderFiles } from '../../../../src/adapters/backup/folder-files.ts'
@@ -20,7 +20,7 @@ function folders(): string[] {
 }
 
 beforeEach(async () => {
-  top = mkdtempSync(join(tmpdir(), 'ringcache-crash-'))
+  top = folderForTest()
   const handle = await open(top)
   const handles = Object.getPrototypeOf(handle) as FileHandle
   await handle.close()
@@ -34,7 +34,6 @@ beforeEach(async () => {
 afterEach(() => {
   vi.restoreAllMocks()
   synced.clear()
-  rmSync(top, { recursive: true })
 })
 
 function outlivesCrash(path: string): boolean {

@@ -1,14 +1,14 @@
 /** Which signed tokens a node accepts, and where it gets the keys from. */
 
+import { folderForSuite } from '../../../support/temporary-folder.ts'
 import { createHmac, generateKeyPairSync, type KeyObject } from 'node:crypto'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { createServer, type RequestListener, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { type JWTPayload, SignJWT } from 'jose'
-import { afterAll, afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { JwtVerifier } from '../../../../src/adapters/jwt/jwt-verifier.ts'
 import { CacheError } from '../../../../src/kernel/errors.ts'
 import { silentLog } from '../../../../src/kernel/log.ts'
@@ -23,8 +23,7 @@ const otherRsa = generateKeyPairSync('rsa', { modulusLength: 2048 })
 const ed25519 = generateKeyPairSync('ed25519')
 const p256 = generateKeyPairSync('ec', { namedCurve: 'prime256v1' })
 
-const folder = mkdtempSync(join(tmpdir(), 'jwt-'))
-afterAll(() => rmSync(folder, { recursive: true }))
+const folder = folderForSuite()
 
 /** The clock of the node. */
 const clock = { ms: 0, monotonicMs: () => clock.ms, wallMs: () => NOW_MS + clock.ms }

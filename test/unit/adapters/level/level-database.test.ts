@@ -1,11 +1,10 @@
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { folderForTest } from '../../../support/temporary-folder.ts'
+import { readdirSync } from 'node:fs'
 import { expect, it } from 'vitest'
 import { LevelStore } from '../../../../src/adapters/level/level-store.ts'
 
 it('a new log of the register is begun only when all that is in the one before is in tables', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'ringcache-logs-'))
+  const folder = folderForTest()
   const logs = new Set<string>()
   const store = await LevelStore.open(folder)
   for (let i = 0; i < 120; i++) {
@@ -16,5 +15,4 @@ it('a new log of the register is begun only when all that is in the one before i
   }
   expect(logs.size).toBeGreaterThan(3)
   await store.close()
-  rmSync(folder, { recursive: true, force: true })
 })

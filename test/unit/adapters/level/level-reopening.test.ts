@@ -1,10 +1,10 @@
 /** Snapshots on a file system that is full for a while: what was reported as written is there for the next process. */
 
-import { cpSync, mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForTest } from '../../../support/temporary-folder.ts'
+import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { Level } from 'level'
-import { afterEach, beforeEach, describe, expect, it, type TestContext } from 'vitest'
+import { beforeEach, describe, expect, it, type TestContext } from 'vitest'
 import { SmallDisk } from '../../../../scripts/harness/cluster/small-disk.ts'
 import { LevelSnapshotStore } from '../../../../src/adapters/level/level-snapshot-store.ts'
 
@@ -15,9 +15,8 @@ const keyOf = (i: number): string => `k${String(i).padStart(5, '0')}`
 describe('on a disk that was full', () => {
   let folder: string
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'ringcache-reopening-'))
+    folder = folderForTest()
   })
-  afterEach(() => rmSync(folder, { recursive: true, force: true }))
 
   async function withDisk({ skip }: TestContext, work: (disk: SmallDisk) => Promise<void>): Promise<void> {
     const problem = SmallDisk.problem()

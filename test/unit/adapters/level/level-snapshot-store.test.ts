@@ -1,11 +1,11 @@
 /** What a snapshot store in a folder says when the folder, or the disk below it, is not as it should be. */
 
+import { folderForTest } from '../../../support/temporary-folder.ts'
 import { spawnSync } from 'node:child_process'
-import { chmodSync, mkdtempSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { chmodSync, readdirSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Level } from 'level'
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { beforeEach, describe, expect, it, vi } from 'vitest'
 import { LevelSnapshotStore } from '../../../../src/adapters/level/level-snapshot-store.ts'
 import { isFull } from '../../../support/test-size.ts'
 
@@ -14,10 +14,7 @@ const value = new Uint8Array(1000).fill(7)
 describe('LevelSnapshotStore', () => {
   let folder: string
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'ringcache-snapshots-'))
-  })
-  afterEach(() => {
-    rmSync(folder, { recursive: true, force: true })
+    folder = folderForTest()
   })
 
   it('says so when another store has the folder open', async () => {

@@ -1,7 +1,7 @@
-import { chmodSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForTest } from '../../../support/temporary-folder.ts'
+import { chmodSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { beforeEach, describe, expect, it } from 'vitest'
 import { LevelStore } from '../../../../src/adapters/level/level-store.ts'
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text)
@@ -9,10 +9,7 @@ const bytes = (text: string): Uint8Array => new TextEncoder().encode(text)
 describe('LevelStore', () => {
   let folder: string
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'ringcache-level-'))
-  })
-  afterEach(() => {
-    rmSync(folder, { recursive: true, force: true })
+    folder = folderForTest()
   })
 
   it('keeps what was written, in the order of the keys, and forgets what was removed', async () => {

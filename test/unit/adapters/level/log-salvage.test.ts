@@ -1,8 +1,8 @@
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { folderForSuite } from '../../../support/temporary-folder.ts'
+import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Level } from 'level'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { beforeAll, describe, expect, it } from 'vitest'
 import { LevelStore } from '../../../../src/adapters/level/level-store.ts'
 import { changesBehindHole } from '../../../../src/adapters/level/log-salvage.ts'
 
@@ -15,12 +15,11 @@ function textOf(i: number): string {
 }
 
 describe('a log with a hole', () => {
-  let folder: string
+  const folder = folderForSuite()
   let logName: string
   let log: Buffer
 
   beforeAll(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'ringcache-holes-'))
     const db = new Level(join(folder, 'live'))
     for (let i = 1; i <= BATCHES; i++)
       await db.batch([
@@ -33,7 +32,6 @@ describe('a log with a hole', () => {
     logName = readdirSync(join(folder, 'killed')).find((name) => name.endsWith('.log')) as string
     log = readFileSync(join(folder, 'killed', logName))
   })
-  afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
   /** The database as it is when a write put only a part of its bytes into the log. */
   function withHole(name: string, at: number, bytes: number): string {

@@ -1,8 +1,8 @@
 /** Packing where there is no thread for it. */
 
+import { folderForTest } from '../../../support/temporary-folder.ts'
 import { randomBytes } from 'node:crypto'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { expect, it } from 'vitest'
@@ -28,17 +28,13 @@ it('leaves what would not shrink', async () => {
 })
 
 it('packs all the same when its thread fails', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'ringcache-pack-'))
-  try {
-    const program = join(folder, 'program.mjs')
-    writeFileSync(program, 'throw new Error("not here")')
-    const failing = new ThreadedCompression(pathToFileURL(program))
-    for (let i = 0; i < 2; i++) {
-      const raw = text(5000, 3 + i)
-      const packed = await failing.pack(raw)
-      expect(Buffer.compare(await failing.unpack(packed?.bytes as Uint8Array), raw)).toBe(0)
-    }
-  } finally {
-    rmSync(folder, { recursive: true })
+  const folder = folderForTest()
+  const program = join(folder, 'program.mjs')
+  writeFileSync(program, 'throw new Error("not here")')
+  const failing = new ThreadedCompression(pathToFileURL(program))
+  for (let i = 0; i < 2; i++) {
+    const raw = text(5000, 3 + i)
+    const packed = await failing.pack(raw)
+    expect(Buffer.compare(await failing.unpack(packed?.bytes as Uint8Array), raw)).toBe(0)
   }
 })
