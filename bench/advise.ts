@@ -1,7 +1,7 @@
 /** Compares the curves of `region advise` with replays at each size, and measures what sampling costs. */
 
 import { join } from 'node:path'
-import { parseArgs } from 'node:util'
+import { CommandLine } from '../scripts/harness/command-line.ts'
 import { table } from '../scripts/harness/table.ts'
 import { roundedSize } from '../src/kernel/unit-text.ts'
 import { SIZE_FACTORS } from '../src/wire/admin-curves.ts'
@@ -24,15 +24,12 @@ type Size = { readonly sizeBytes: number; readonly maxEntries: number }
 const entries = (maxEntries: number): Size => ({ sizeBytes: 0, maxEntries })
 
 export async function run(args: readonly string[]): Promise<number> {
-  const { values } = parseArgs({
-    args: [...args],
-    options: { traces: { type: 'string' }, seeds: { type: 'string' }, help: { type: 'boolean' } },
-  })
-  const { traces: folder, help } = values
-  const seeds = Number(values.seeds ?? 2)
-  if (help || folder === undefined || !(seeds >= 1)) {
+  const given = new CommandLine(args, HELP)
+  const folder = given.text('traces')
+  const seeds = Number(given.text('seeds') ?? 2)
+  if (given.has('help') || folder === undefined || !(seeds >= 1)) {
     console.log(HELP)
-    return help ? 0 : 2
+    return given.has('help') ? 0 : 2
   }
   const trace = (name: string): Trace => ({ name, keys: readTrace(join(folder, `${name}.keys.gz`)) })
   const oltp = trace('OLTP')

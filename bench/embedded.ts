@@ -9,12 +9,10 @@
 import { writeFileSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
-import { fromDist } from '../scripts/harness/dist.ts'
+import { connectOf } from '../scripts/harness/dist.ts'
 import { nowMs } from '../scripts/harness/monotonic.ts'
 import { median } from '../scripts/harness/statistics.ts'
 import { table } from '../scripts/harness/table.ts'
-import type { Cache } from '../src/client/cache.ts'
-import type { PlaceOptions } from '../src/client/connect.ts'
 import { runCommand } from './command.ts'
 import { type EmbeddedBenchOptions, parseOptions, USAGE } from './embedded/options.ts'
 import { THIS_BUILD } from './peers/build.ts'
@@ -120,7 +118,7 @@ function lruCacheOf(keys: number): Subject {
 }
 
 async function embeddedOf(name: string, build: string, keys: number): Promise<Subject> {
-  const { connect } = await fromDist<{ connect: (given: PlaceOptions) => Promise<Cache> }>(build, 'index.js')
+  const connect = await connectOf(build)
   const cache = await connect({ embedded: true })
   await cache.mset(entriesOf(keys))
   return { name, get: (key) => cache.get(key), close: () => cache.close() }

@@ -7,7 +7,8 @@ import { execFile } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { cpus } from 'node:os'
 import { fileURLToPath } from 'node:url'
-import { parseArgs, promisify } from 'node:util'
+import { promisify } from 'node:util'
+import { CommandLine } from '../scripts/harness/command-line.ts'
 import type { Job, JobResult } from './engine/jobs.ts'
 import { measureRedis, redisVersion } from './engine/redis.ts'
 import { SUBJECT_NAMES } from './engine/subjects.ts'
@@ -32,24 +33,18 @@ const execute = promisify(execFile)
 const child = fileURLToPath(new URL('engine/child.ts', import.meta.url))
 
 export async function run(args: readonly string[]): Promise<number> {
-  const { values } = parseArgs({
-    args: [...args],
-    options: {
-      json: { type: 'string' },
-      quick: { type: 'boolean', default: false },
-      only: { type: 'string' },
-      subject: { type: 'string' },
-      help: { type: 'boolean' },
-    },
-  })
-  if (values.help) {
+  const given = new CommandLine(args, HELP)
+  if (given.has('help')) {
     console.log(HELP)
     return 0
   }
-  const { only, subject: wanted } = values
+  const only = given.text('only')
+  const wanted = given.text('subject')
+  const json = given.text('json')
   const subjects = SUBJECT_NAMES.filter((name) => wanted === undefined || wanted === name)
-  const overwrites = (values.quick ? 1 : 10) * MILLION
-  const redis = values.quick || (wanted !== undefined && wanted !== 'redis') ? undefined : redisVersion()
+  const overwrites = (given.has('quick') ? 1 : 10) * MILLION
+  const redis =
+    given.has('quick') || (wanted !== undefined && wanted !== 'redis') ? undefined : redisVersion()
   const speed: Row[] = []
   const memory: Row[] = []
   const pauses: Row[] = []
@@ -87,9 +82,9 @@ export async function run(args: readonly string[]): Promise<number> {
       pauses,
     )
   }
-  if (values.json !== undefined) {
+  if (json !== undefined) {
     const report = { speed, memory, pauses, versions: versionsOf(redis) }
-    writeFileSync(values.json, `${JSON.stringify(report, undefined, 2)}\n`)
+    writeFileSync(json, `${JSON.stringify(report, undefined, 2)}\n`)
   }
   return 0
 }

@@ -8,7 +8,6 @@
  */
 
 import { readFileSync, writeFileSync } from 'node:fs'
-import { cpus } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { nowMs } from '../scripts/harness/monotonic.ts'
@@ -21,7 +20,7 @@ import { type GetOrSetBenchOptions, parseOptions, USAGE } from './get-or-set/opt
 import { type HangWindow, hangOf, hitsOf, render, type SubjectFigures } from './get-or-set/report.ts'
 import { SUBJECTS } from './get-or-set/subjects.ts'
 import type { Servers } from './peers/peer.ts'
-import { busyCores } from './peers/process-usage.ts'
+import { warnIfBusy } from './peers/process-usage.ts'
 import { SERVER_PROGRAM, startServers } from './peers/registry.ts'
 import { missingRingcache } from './peers/servers/ringcache.ts'
 
@@ -29,7 +28,6 @@ const APPLICATION_PROCESS = fileURLToPath(new URL('./get-or-set/application-proc
 /** Two keys are asked for with this interval. */
 const MISS_EVERY_MS = 50
 const START_MS = 500
-const BUSY_CORES_MAX = 0.25
 
 type Application = RemoteProcess<ApplicationMethods>
 
@@ -39,11 +37,7 @@ export function run(args: readonly string[]): Promise<number> {
 }
 
 async function measure(options: GetOrSetBenchOptions): Promise<number> {
-  const busy = await busyCores(1000)
-  if (busy > BUSY_CORES_MAX)
-    console.log(
-      `other processes keep ${busy.toFixed(1)} of ${cpus().length} cores busy: figures will be lower`,
-    )
+  await warnIfBusy()
   const figures: SubjectFigures[] = []
   const failures: string[] = []
   for (const name of options.subjects) {

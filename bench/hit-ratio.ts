@@ -8,7 +8,7 @@
 
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { parseArgs } from 'node:util'
+import { CommandLine } from '../scripts/harness/command-line.ts'
 import { isEarlyPolicy, POLICIES } from '../src/topology/region-settings.ts'
 import { lastQuarterStart, type Replay, replayOnCluster, replayOnEngine } from './hit-ratio/replays.ts'
 import { readTrace } from './trace.ts'
@@ -43,40 +43,32 @@ const ONE_NODE_POINTS_MAX = 0.5
 const CLUSTER_POINTS_MAX = 1.5
 
 export async function run(args: readonly string[]): Promise<number> {
-  const { values } = parseArgs({
-    args: [...args],
-    options: {
-      traces: { type: 'string' },
-      trace: { type: 'string', multiple: true },
-      capacity: { type: 'string', multiple: true },
-      policy: { type: 'string', multiple: true },
-      clusters: { type: 'string', default: 'some' },
-      json: { type: 'string' },
-      help: { type: 'boolean' },
-    },
-  })
-  if (values.help) {
+  const given = new CommandLine(args, HELP)
+  if (given.has('help')) {
     console.log(HELP)
     return 0
   }
-  if (values.traces === undefined || !['none', 'some', 'all'].includes(values.clusters)) {
+  const traces = given.text('traces')
+  const clusters = given.text('clusters') ?? 'some'
+  const json = given.text('json')
+  if (traces === undefined || !['none', 'some', 'all'].includes(clusters)) {
     console.error(HELP)
     return 2
   }
-  const known = JSON.parse(readFileSync(join(values.traces, 'hit-counts.json'), 'utf8')) as KnownHits
+  const known = JSON.parse(readFileSync(join(traces, 'hit-counts.json'), 'utf8')) as KnownHits
   const cells: Cell[] = []
   console.log(line('trace', ['capacity', 'policy', 'known', 'one node', '3 nodes', 'takeover']))
   for (const [trace, { hits: byCapacity }] of Object.entries(known)) {
-    if (values.trace?.includes(trace) === false) continue
-    const keys = readTrace(join(values.traces, `${trace}.keys.gz`))
+    if (given.list('trace')?.includes(trace) === false) continue
+    const keys = readTrace(join(traces, `${trace}.keys.gz`))
     const capacities = Object.keys(byCapacity)
     for (const [capacity, byPolicy] of Object.entries(byCapacity)) {
       for (const [name, knownHits] of Object.entries(byPolicy)) {
         const policy = POLICIES.find((one) => one === name.toLowerCase())
-        if (policy === undefined || values.policy?.includes(policy) === false) continue
-        if (values.capacity?.includes(capacity) === false) continue
+        if (policy === undefined || given.list('policy')?.includes(policy) === false) continue
+        if (given.list('capacity')?.includes(capacity) === false) continue
         const isSome = !isEarlyPolicy(policy) && capacity === capacities[capacities.length >>> 1]
-        const hasClusters = values.clusters === 'all' || (values.clusters === 'some' && isSome)
+        const hasClusters = clusters === 'all' || (clusters === 'some' && isSome)
         const cell = await measure(
           trace,
           { keys, capacity: Number(capacity), policy },
@@ -90,7 +82,7 @@ export async function run(args: readonly string[]): Promise<number> {
   }
   const close = cells.filter((cell) => cell.isClose).length
   console.log(`${close} of ${cells.length} are close`)
-  if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify({ cells }, undefined, 2)}\n`)
+  if (json !== undefined) writeFileSync(json, `${JSON.stringify({ cells }, undefined, 2)}\n`)
   return close === cells.length && close > 0 ? 0 : 1
 }
 

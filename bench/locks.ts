@@ -4,10 +4,8 @@
  */
 
 import { parseArgs } from 'node:util'
-import { fromDist } from '../scripts/harness/dist.ts'
+import { connectOf } from '../scripts/harness/dist.ts'
 import { median } from '../scripts/harness/statistics.ts'
-import type { Cache } from '../src/client/cache.ts'
-import type { ConnectOptions } from '../src/client/options/client-options.ts'
 import { THIS_BUILD } from './peers/build.ts'
 import { missingRingcache, startRingcache } from './peers/servers/ringcache.ts'
 
@@ -33,10 +31,7 @@ export async function run(args: readonly string[]): Promise<number> {
     console.error(problem ?? HELP)
     return values.help === true ? 0 : 2
   }
-  const { connect } = await fromDist<{ connect: (given: ConnectOptions) => Promise<Cache> }>(
-    THIS_BUILD,
-    'index.js',
-  )
+  const connect = await connectOf(THIS_BUILD)
   const servers = await startRingcache(firstPort, {})
   const cache = await connect({ nodes: servers.addresses, timeout: '10s' })
   const ratios: number[] = []

@@ -10,11 +10,10 @@ import { writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { Redis } from 'ioredis'
-import { fromDist } from '../scripts/harness/dist.ts'
+import { connectOf } from '../scripts/harness/dist.ts'
 import { median } from '../scripts/harness/statistics.ts'
 import { table } from '../scripts/harness/table.ts'
 import type { Cache } from '../src/client/cache.ts'
-import type { ConnectOptions } from '../src/client/options/client-options.ts'
 import { THIS_BUILD } from './peers/build.ts'
 import { cpuUsOf } from './peers/process-usage.ts'
 import { startRedis } from './peers/servers/redis.ts'
@@ -123,10 +122,7 @@ async function measure(
 }
 
 async function openRingcache(firstPort: number, subscribers: number): Promise<System> {
-  const { connect } = await fromDist<{ connect: (given: ConnectOptions) => Promise<Cache> }>(
-    THIS_BUILD,
-    'index.js',
-  )
+  const connect = await connectOf(THIS_BUILD)
   const servers = await startRingcache(firstPort, {})
   const open = (): Promise<Cache> => connect({ nodes: servers.addresses, timeout: '10s' })
   const publisher = await open()

@@ -6,10 +6,8 @@
  */
 
 import type { CommandLine } from '../scripts/harness/command-line.ts'
-import { fromDist } from '../scripts/harness/dist.ts'
+import { connectOf } from '../scripts/harness/dist.ts'
 import { median, quantile } from '../scripts/harness/statistics.ts'
-import type { Cache } from '../src/client/cache.ts'
-import type { ConnectOptions } from '../src/client/options/client-options.ts'
 import { runCommand } from './command.ts'
 import { type Reader, SUBJECTS } from './near-cache/subjects.ts'
 import { THIS_BUILD } from './peers/build.ts'
@@ -153,10 +151,7 @@ async function getFor(
 
 /** From the start of a write until it is out of the near cache of another client. */
 async function timeWrites(addresses: readonly string[], writes: number): Promise<void> {
-  const { connect } = await fromDist<{ connect: (options: ConnectOptions) => Promise<Cache> }>(
-    THIS_BUILD,
-    'index.js',
-  )
+  const connect = await connectOf(THIS_BUILD)
   const [near, other] = await Promise.all([
     connect({ nodes: addresses, nearCache: true }),
     connect({ nodes: addresses }),

@@ -18,7 +18,7 @@ import { libraryVersion } from './peers/library.ts'
 import type { Measurement } from './peers/measure.ts'
 import { type PeersOptions, parseOptions, USAGE } from './peers/options.ts'
 import type { PeerName, ServerKind, Servers, WorkloadName } from './peers/peer.ts'
-import { busyCores } from './peers/process-usage.ts'
+import { warnIfBusy } from './peers/process-usage.ts'
 import { topFunctions } from './peers/profile.ts'
 import { PEERS, startServers } from './peers/registry.ts'
 import { type Cell, joinPasses, type Report, ratiosOf, soakTable, tableOf } from './peers/report.ts'
@@ -67,12 +67,7 @@ class PeersBench {
     if (build !== undefined) process.env[BUILD_VARIABLE] = build
     const { available, skipped } = await findAvailable(peers, install)
     for (const [peer, reason] of Object.entries(skipped)) console.log(`skipped: ${peer}: ${reason}`)
-    const busy = await busyCores(BUSY_LOOK_MS)
-    if (busy > BUSY_CORES_MAX) {
-      console.log(
-        `other processes keep ${busy.toFixed(1)} of ${cpus().length} cores busy: figures will be lower`,
-      )
-    }
+    await warnIfBusy(BUSY_LOOK_MS, BUSY_CORES_MAX)
     const cells = await this.#measureAll(available)
     let soaked: SoakResult | undefined
     if (available.includes('ringcache')) {

@@ -18,7 +18,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import type { ClusterNode } from '../scripts/harness/cluster/cluster-node.ts'
 import { ProcessCluster } from '../scripts/harness/cluster/process-cluster.ts'
-import { nowMs } from '../scripts/harness/monotonic.ts'
+import { nowMs, pollUntil } from '../scripts/harness/monotonic.ts'
 import { DirectNetwork } from '../scripts/harness/network/direct-network.ts'
 import { ProxyNetwork } from '../scripts/harness/network/proxy-network.ts'
 import { RemoteProcess } from '../scripts/harness/remote-process.ts'
@@ -171,14 +171,16 @@ class Restarts {
     const { entries } = this.#options
     const isSnapshot = (line: string): boolean =>
       line.includes('"snapshot"') && line.includes(`"entries":${entries},`)
-    await this.#until('a snapshot has all entries', SNAPSHOT_TIMEOUT_MS, () => this.#lines.some(isSnapshot))
+    await pollUntil('a snapshot has all entries', SNAPSHOT_TIMEOUT_MS, POLL_MS, () =>
+      this.#lines.some(isSnapshot),
+    )
     say(this.#lines.findLast(isSnapshot) ?? '')
   }
 
   async end(): Promise<void> {
     if (this.#options.end === 'kill') await this.#node.kill()
     else await this.#node.stop()
-    await this.#until('the others go on without it', SNAPSHOT_TIMEOUT_MS, () =>
+    await pollUntil('the others go on without it', SNAPSHOT_TIMEOUT_MS, POLL_MS, () =>
       this.#watch.topology.partitions.every(({ inSync }) => inSync.length === NODES - 1),
     )
   }
@@ -195,7 +197,7 @@ class Restarts {
     const startMs = nowMs()
     let loadedMs = startMs
     await this.#node.start()
-    await this.#until('it is in sync in every partition', timeoutSeconds * 1000, () => {
+    await pollUntil('it is in sync in every partition', timeoutSeconds * 1000, POLL_MS, () => {
       const { nodes, partitions } = this.#watch.topology
       const at = nodes.findIndex(({ nodeId, state }) => nodeId === this.#node.id && state === 'active')
       if (at < 0) loadedMs = nowMs()
@@ -215,14 +217,6 @@ class Restarts {
 
   get #lines(): string[] {
     return readFileSync(join(this.#folder, `${this.#node.id}.log`), 'utf8').split('\n')
-  }
-
-  async #until(what: string, timeoutMs: number, isTrue: () => boolean): Promise<void> {
-    const giveUpAt = nowMs() + timeoutMs
-    while (!isTrue()) {
-      if (nowMs() > giveUpAt) throw new Error(`${what}: not after ${timeoutMs} ms`)
-      await sleep(POLL_MS)
-    }
   }
 }
 

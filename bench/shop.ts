@@ -6,10 +6,10 @@
 
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { cpus, tmpdir } from 'node:os'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { runCommand } from './command.ts'
-import { busyCores } from './peers/process-usage.ts'
+import { warnIfBusy } from './peers/process-usage.ts'
 import { requireFreePorts } from './peers/servers/process.ts'
 import { clockOf } from './shop/meter.ts'
 import { parseOptions, type ShopBenchOptions, USAGE } from './shop/options.ts'
@@ -17,8 +17,6 @@ import { type PeerResult, runPeer } from './shop/peer-run.ts'
 import { planOf } from './shop/plan.ts'
 import { goalsOf, render } from './shop/report.ts'
 import { runRingcache } from './shop/ringcache-run.ts'
-
-const BUSY_CORES_MAX = 0.25
 
 /** @returns the exit code: 0; 1 after a fault of the shop on ringcache, or if the run failed; 2 for invalid arguments. */
 export function run(args: readonly string[]): Promise<number> {
@@ -30,11 +28,7 @@ async function measure(options: ShopBenchOptions): Promise<number> {
     console.error('redis-server is missing: run sudo scripts/install-services.sh, or give --no-peer')
     return 1
   }
-  const busy = await busyCores(1000)
-  if (busy > BUSY_CORES_MAX)
-    console.log(
-      `other processes keep ${busy.toFixed(1)} of ${cpus().length} cores busy: figures will be lower`,
-    )
+  await warnIfBusy()
 
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-shop-'))
   const removeFolder = (): void => rmSync(folder, { recursive: true, force: true, maxRetries: 3 })

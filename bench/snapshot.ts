@@ -11,8 +11,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { parseArgs } from 'node:util'
 import { Level } from 'level'
+import { CommandLine } from '../scripts/harness/command-line.ts'
 import { LevelSnapshotStore } from '../src/adapters/level/level-snapshot-store.ts'
 import type { threadedCompression } from '../src/adapters/lz4/lz4-compression.ts'
 import { systemClock } from '../src/adapters/system/clock.ts'
@@ -35,6 +35,7 @@ const HELP = `npm run bench -- snapshot [--entries N] [--bytes N] [--partitions 
   --json FILE     also write the results there
 
 npm run bench -- snapshot --served [--entries N] [--bytes N] [--partitions N] [--load SHARE] [--interval N] [--rate SIZE] [--build DIR] [--json FILE]
+  --served        measure the reads that three nodes serve while they write snapshots
   --load SHARE    of the measured maximum, asked for all the while (0.2)
   --interval N    seconds from one snapshot of a node to its next; the nodes take turns (120)
   --rate SIZE     bytes of entries that a node writes in a second (50mb)
@@ -62,54 +63,36 @@ interface Row {
 }
 
 export async function run(args: readonly string[]): Promise<number> {
-  const { values } = parseArgs({
-    args: [...args],
-    options: {
-      entries: { type: 'string', default: '1000000' },
-      bytes: { type: 'string', default: '1000' },
-      partitions: { type: 'string', default: '1024' },
-      packable: { type: 'boolean', default: false },
-      folder: { type: 'string' },
-      json: { type: 'string' },
-      served: { type: 'boolean', default: false },
-      load: { type: 'string', default: '0.2' },
-      interval: { type: 'string', default: '120' },
-      rate: { type: 'string', default: '50mb' },
-      'port-base': { type: 'string', default: '9840' },
-      build: { type: 'string', default: resolve(import.meta.dirname, '..') },
-      help: { type: 'boolean' },
-    },
-  })
-  if (values.help) {
+  const given = new CommandLine(args, HELP)
+  if (given.has('help')) {
     console.log(HELP)
     return 0
   }
-  if (values.served) {
+  const entries = Number(given.text('entries') ?? 1_000_000)
+  const valueBytes = Number(given.text('bytes') ?? 1000)
+  const partitions = Number(given.text('partitions') ?? 1024)
+  const json = given.text('json')
+  if (given.has('served')) {
     const figures = await measureServed({
-      entries: Number(values.entries),
-      valueBytes: Number(values.bytes),
-      partitions: Number(values.partitions),
-      load: Number(values.load),
-      intervalSeconds: Number(values.interval),
-      bytesPerSecond: values.rate,
-      firstPort: Number(values['port-base']),
-      build: resolve(values.build),
+      entries,
+      valueBytes,
+      partitions,
+      load: Number(given.text('load') ?? 0.2),
+      intervalSeconds: Number(given.text('interval') ?? 120),
+      bytesPerSecond: given.text('rate') ?? '50mb',
+      firstPort: Number(given.text('port-base') ?? 9840),
+      build: given.path('build') ?? resolve(import.meta.dirname, '..'),
     })
     console.log(`${figures.perSecond} calls a second; snapshots took ${figures.snapshotMs.join(', ')} ms`)
     console.table({ before: figures.before, writing: figures.writing })
     console.log(figures.holds ? 'the limit holds' : 'p99 of reads is more than twice as long, and over 5 ms')
-    if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify(figures, undefined, 2)}\n`)
+    if (json !== undefined) writeFileSync(json, `${JSON.stringify(figures, undefined, 2)}\n`)
     return figures.holds ? 0 : 1
   }
-  const data = new Data(
-    Number(values.entries),
-    Number(values.bytes),
-    Number(values.partitions),
-    values.packable,
-  )
+  const data = new Data(entries, valueBytes, partitions, given.has('packable'))
   const engine = data.newEngine()
   for (let i = 0; i < data.entries; i++) data.put(engine, i)
-  const folder = mkdtempSync(join(values.folder ?? tmpdir(), 'ringcache-bench-'))
+  const folder = mkdtempSync(join(given.text('folder') ?? tmpdir(), 'ringcache-bench-'))
   const control = fork(CONTROL_PROCESS, { execArgv: ['--import', 'tsx'] })
   try {
     await controlPauses(control)
@@ -127,8 +110,7 @@ export async function run(args: readonly string[]): Promise<number> {
       `a full snapshot at ${(ratios.ofPlainLevelDb * 100).toFixed(0)} % of plain LevelDB batches; ` +
         `1 % changed: ${(ratios.incrementalShare * 100).toFixed(2)} % of its bytes`,
     )
-    if (values.json !== undefined)
-      writeFileSync(values.json, `${JSON.stringify({ rows, ratios }, undefined, 2)}\n`)
+    if (json !== undefined) writeFileSync(json, `${JSON.stringify({ rows, ratios }, undefined, 2)}\n`)
   } finally {
     control.kill()
     rmSync(folder, { recursive: true, force: true })

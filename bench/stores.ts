@@ -3,14 +3,13 @@
  * of concurrent misses, and checks the table after faults. bench/README.md describes the method.
  */
 
-import { cpus } from 'node:os'
 import { startCassandra } from '../scripts/harness/databases/cassandra-server.ts'
 import { type PostgresServer, startPostgres } from '../scripts/harness/databases/postgres-server.ts'
 import { type NodeProcesses, startNodeProcesses } from '../scripts/harness/node-processes.ts'
 import { runBehind, runThrough } from '../scripts/harness/stores/fault-runs.ts'
 import { SeededRandom } from '../src/kernel/random.ts'
 import { runCommand } from './command.ts'
-import { busyCores } from './peers/process-usage.ts'
+import { warnIfBusy } from './peers/process-usage.ts'
 import { requireFreePorts } from './peers/servers/process.ts'
 import { zipf } from './peers/workload.ts'
 import { countQueries } from './stores/misses.ts'
@@ -24,7 +23,6 @@ interface Setup {
   readonly postgres: PostgresServer
 }
 
-const BUSY_CORES_MAX = 0.25
 /** Three nodes, PostgreSQL, and two for Cassandra. */
 const PORTS = 6
 const REGIONS = {
@@ -52,11 +50,7 @@ export function run(args: readonly string[]): Promise<number> {
 }
 
 async function measure(options: StoresBenchOptions): Promise<number> {
-  const busy = await busyCores(1000)
-  if (busy > BUSY_CORES_MAX)
-    console.log(
-      `other processes keep ${busy.toFixed(1)} of ${cpus().length} cores busy: figures will be lower`,
-    )
+  await warnIfBusy()
   const { firstPort } = options
   let postgres: PostgresServer | undefined
   try {

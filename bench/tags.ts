@@ -10,13 +10,12 @@
 import { writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { fromDist } from '../scripts/harness/dist.ts'
+import { connectOf } from '../scripts/harness/dist.ts'
 import { nowMs } from '../scripts/harness/monotonic.ts'
 import { DirectNetwork } from '../scripts/harness/network/direct-network.ts'
 import { RemoteProcess } from '../scripts/harness/remote-process.ts'
 import { table } from '../scripts/harness/table.ts'
 import type { Cache } from '../src/client/cache.ts'
-import type { ConnectOptions } from '../src/client/options/client-options.ts'
 import { runCommand } from './command.ts'
 import { THIS_BUILD } from './peers/build.ts'
 import { LatencyHistogram } from './peers/latency-histogram.ts'
@@ -105,10 +104,7 @@ async function measureSmall({ firstPort }: TagsBenchOptions): Promise<Cost[]> {
 }
 
 async function connectTo(nodes: readonly string[]): Promise<Cache> {
-  const { connect } = await fromDist<{ connect: (given: ConnectOptions) => Promise<Cache> }>(
-    THIS_BUILD,
-    'index.js',
-  )
+  const connect = await connectOf(THIS_BUILD)
   return connect({ nodes, timeout: '30s' })
 }
 

@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { codeOf, fromDist } from '../../scripts/harness/dist.ts'
+import { codeOf, connectOf } from '../../scripts/harness/dist.ts'
 import {
   type CallOutcome,
   OpenLoop,
@@ -13,7 +13,7 @@ import {
 } from '../../scripts/harness/open-loop.ts'
 import { serveMethods } from '../../scripts/harness/remote-process.ts'
 import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
-import type { ConnectOptions, SetOptions } from '../../src/client/options/client-options.ts'
+import type { SetOptions } from '../../src/client/options/client-options.ts'
 import { type IoredisConnection, type IoredisLibrary, ready, splitAddress } from '../peers/clients/ioredis.ts'
 import { loadLibrary } from '../peers/library.ts'
 import type { DriverMethods, DriverSettings, TopologyView } from './messages.ts'
@@ -41,10 +41,7 @@ class Driver {
   async connect(settings: DriverSettings): Promise<null> {
     this.#settings = settings
     if (settings.kind === 'ringcache') {
-      const { connect } = await fromDist<{ connect: (options: ConnectOptions) => Promise<Client> }>(
-        settings.build,
-        'index.js',
-      )
+      const connect = await connectOf(settings.build)
       this.#client = await connect({
         nodes: settings.addresses,
         timeout: settings.timeoutMs,

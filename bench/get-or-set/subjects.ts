@@ -9,9 +9,7 @@ import { memoryDriver } from 'bentocache/drivers/memory'
 import { redisBusDriver, redisDriver } from 'bentocache/drivers/redis'
 import { Cacheable } from 'cacheable'
 import { Redis } from 'ioredis'
-import { fromDist } from '../../scripts/harness/dist.ts'
-import type { Cache } from '../../src/client/cache.ts'
-import type { ConnectOptions } from '../../src/client/options/client-options.ts'
+import { connectOf } from '../../scripts/harness/dist.ts'
 import { THIS_BUILD } from '../peers/build.ts'
 import type { ServerKind } from '../peers/peer.ts'
 import type { UserRecord } from '../peers/records.ts'
@@ -41,10 +39,7 @@ export const SUBJECTS: Readonly<Record<SubjectName, Subject>> = {
     servers: 'ringcache',
     packages: [],
     async connect(addresses) {
-      const { connect } = await fromDist<{ connect: (options: ConnectOptions) => Promise<Cache> }>(
-        THIS_BUILD,
-        'index.js',
-      )
+      const connect = await connectOf(THIS_BUILD)
       const cache = await connect({ nodes: addresses, connectTimeout: 20_000 })
       return (key, load) => cache.getOrSet(key, load, { ttl: TTL, grace: GRACE })
     },

@@ -4,9 +4,7 @@ import { BentoCache, bentostore } from 'bentocache'
 import { memoryDriver } from 'bentocache/drivers/memory'
 import { Cacheable } from 'cacheable'
 import { LRUCache } from 'lru-cache'
-import { fromDist } from '../../scripts/harness/dist.ts'
-import type { Cache } from '../../src/client/cache.ts'
-import type { ConnectOptions } from '../../src/client/options/client-options.ts'
+import { connectOf } from '../../scripts/harness/dist.ts'
 import { THIS_BUILD } from '../peers/build.ts'
 import { loadLibrary } from '../peers/library.ts'
 import type { ServerKind } from '../peers/peer.ts'
@@ -42,10 +40,8 @@ const near = (values: 'copy' | 'frozen' | 'shared', region?: string): Subject =>
   about: `ringcache, near cache with values: '${values}'`,
   servers: 'ringcache',
   async connect(addresses, { keys, records }) {
-    const { connect } = await fromDist<{
-      connect: (options: ConnectOptions) => Promise<Cache<UserRecord>>
-    }>(THIS_BUILD, 'index.js')
-    const cache = await connect({
+    const connect = await connectOf(THIS_BUILD)
+    const cache = await connect<UserRecord>({
       nodes: addresses,
       connectTimeout: 20_000,
       nearCache: { values, maxEntries: keys.length },

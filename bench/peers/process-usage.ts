@@ -43,6 +43,15 @@ export async function busyCores(ms: number): Promise<number> {
   return total === 0 ? 0 : (cpus().length * (total - (after.idle - before.idle))) / total
 }
 
+/** Says so if other processes keep more than `coresMax` busy during `ms`. */
+export async function warnIfBusy(ms = 1000, coresMax = 0.25): Promise<void> {
+  const busy = await busyCores(ms)
+  if (busy > coresMax)
+    console.log(
+      `other processes keep ${busy.toFixed(1)} of ${cpus().length} cores busy: figures will be lower`,
+    )
+}
+
 function cpuMs(): { total: number; idle: number } {
   let total = 0
   let idle = 0

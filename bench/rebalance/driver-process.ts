@@ -5,11 +5,10 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { codeOf, fromDist } from '../../scripts/harness/dist.ts'
+import { codeOf, connectOf } from '../../scripts/harness/dist.ts'
 import { nowMs } from '../../scripts/harness/monotonic.ts'
 import { serveMethods } from '../../scripts/harness/remote-process.ts'
 import type { Cache } from '../../src/client/cache.ts'
-import type { ConnectOptions } from '../../src/client/options/client-options.ts'
 import { SeededRandom, uniform } from '../../src/kernel/random.ts'
 import { zipf } from '../peers/workload.ts'
 import { type DriverMethods, type DriverSettings, keyOf, type LoadSamples, NOT_FOUND } from './messages.ts'
@@ -47,10 +46,7 @@ class Driver {
   }
 
   static async open(settings: DriverSettings): Promise<Driver> {
-    const { connect } = await fromDist<{ connect: (options: ConnectOptions) => Promise<Cache> }>(
-      settings.build,
-      'index.js',
-    )
+    const connect = await connectOf(settings.build)
     return new Driver(
       await connect({
         nodes: settings.addresses,

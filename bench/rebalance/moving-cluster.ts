@@ -2,11 +2,10 @@
 
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { ClusterNode } from '../../scripts/harness/cluster/cluster-node.ts'
 import { CommandLine } from '../../scripts/harness/cluster/command-line.ts'
 import type { ProcessCluster } from '../../scripts/harness/cluster/process-cluster.ts'
-import { nowMs } from '../../scripts/harness/monotonic.ts'
+import { nowMs, pollUntil } from '../../scripts/harness/monotonic.ts'
 import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
 import { AdminChannel } from '../../src/adapters/grpc/admin-channel.ts'
 import { adminServiceOf, loadProtos } from '../../src/adapters/grpc/proto.ts'
@@ -74,7 +73,7 @@ export class MovingCluster implements AsyncDisposable {
   async join(nodes: readonly ClusterNode[]): Promise<void> {
     this.#begin()
     await Promise.all(nodes.map((node) => node.start()))
-    await this.#until('the new nodes are members', START_TIMEOUT_MS, async () => {
+    await pollUntil('the new nodes are members', START_TIMEOUT_MS, ASK_MS, async () => {
       const { topology } = this.#watch
       return nodes.every(({ id }) =>
         topology.nodes.some(({ nodeId, state }) => nodeId === id && state === 'active'),
@@ -116,7 +115,7 @@ export class MovingCluster implements AsyncDisposable {
     over?: () => Promise<void>,
   ): Promise<MoveFigures> {
     let copyingSinceMs = Number.POSITIVE_INFINITY
-    await this.#until('nothing is left to move', this.#options.moveTimeoutSeconds * 1000, async () => {
+    await pollUntil('nothing is left to move', this.#options.moveTimeoutSeconds * 1000, ASK_MS, async () => {
       const { progress, loads } = await this.#admin.rebalance({ action: 'SHOW', includeDrained: false })
       if (progress.copiesRunning > 0) copyingSinceMs = Math.min(copyingSinceMs, nowMs())
       if (progress.state !== 'idle') return false
@@ -129,7 +128,7 @@ export class MovingCluster implements AsyncDisposable {
     const seconds = (nowMs() - this.#startedMs) / 1000
     await over?.()
     let check = { code: 1, output: '' }
-    await this.#until('all is well', REST_TIMEOUT_MS, async () => {
+    await pollUntil('all is well', REST_TIMEOUT_MS, ASK_MS, async () => {
       const { findings } = await this.#admin.clusterCheck({})
       return findings.every(({ severity }) => severity === 'info')
     }).catch((error: unknown) => console.error(String(error)))
@@ -175,13 +174,5 @@ export class MovingCluster implements AsyncDisposable {
       const file = join(this.#folder, `${id}.log`)
       return sum + (existsSync(file) ? readFileSync(file, 'utf8').split(BEGUN_ANEW).length - 1 : 0)
     }, 0)
-  }
-
-  async #until(what: string, timeoutMs: number, isTrue: () => Promise<boolean>): Promise<void> {
-    const giveUpAt = nowMs() + timeoutMs
-    while (!(await isTrue())) {
-      if (nowMs() > giveUpAt) throw new Error(`${what}: not after ${timeoutMs} ms`)
-      await sleep(ASK_MS)
-    }
   }
 }

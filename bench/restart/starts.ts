@@ -15,7 +15,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { ClusterNode } from '../../scripts/harness/cluster/cluster-node.ts'
 import { ProcessCluster } from '../../scripts/harness/cluster/process-cluster.ts'
 import { fromDist } from '../../scripts/harness/dist.ts'
-import { nowMs } from '../../scripts/harness/monotonic.ts'
+import { nowMs, pollUntil } from '../../scripts/harness/monotonic.ts'
 import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
 import { median } from '../../scripts/harness/statistics.ts'
 import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
@@ -143,7 +143,7 @@ class Starts {
         for (const result of stored.values()) if (result instanceof Error) throw result
       })
     })
-    await until('the snapshots have all entries', SNAPSHOT_TIMEOUT_MS, () =>
+    await pollUntil('the snapshots have all entries', SNAPSHOT_TIMEOUT_MS, POLL_MS, () =>
       this.#nodes.every(({ id }) => this.#snapshotEntries(id) >= this.#keys.length),
     )
   }
@@ -179,14 +179,14 @@ class Starts {
         return watch.topology.partitions.filter(({ primary }) => primary === at).length
       }
       const share = this.#options.partitions / NODES
-      await until('every copy is in sync', LEADS_TIMEOUT_MS, () => watch.problem() === undefined)
+      await pollUntil('every copy is in sync', LEADS_TIMEOUT_MS, POLL_MS, () => watch.problem() === undefined)
       await node.kill()
-      await until('the others go on without it', LEADS_TIMEOUT_MS, () =>
+      await pollUntil('the others go on without it', LEADS_TIMEOUT_MS, POLL_MS, () =>
         watch.topology.partitions.every(({ inSync }) => inSync.length === NODES - 1),
       )
       const beganMs = nowMs()
       await node.start()
-      await until('it is in sync', LEADS_TIMEOUT_MS, isInSync)
+      await pollUntil('it is in sync', LEADS_TIMEOUT_MS, POLL_MS, isInSync)
       const inSync = secondsSince(beganMs)
       while (led() < share * LEADS_SHARE && nowMs() - beganMs < LEADS_TIMEOUT_MS) await sleep(POLL_MS)
       return { inSync, leads: secondsSince(beganMs) }
@@ -229,12 +229,4 @@ class Starts {
 
 function secondsSince(beganMs: number): number {
   return (nowMs() - beganMs) / 1000
-}
-
-async function until(what: string, timeoutMs: number, isTrue: () => boolean): Promise<void> {
-  const giveUpAt = nowMs() + timeoutMs
-  while (!isTrue()) {
-    if (nowMs() > giveUpAt) throw new Error(`${what}: not after ${timeoutMs} ms`)
-    await sleep(POLL_MS)
-  }
 }

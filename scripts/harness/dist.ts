@@ -1,11 +1,17 @@
 /** Code from the `dist` folder of a checkout: the build that is measured or tested, which may be of another release. */
 
 import { pathToFileURL } from 'node:url'
+import type { connect } from '../../src/client/connect.ts'
 import type { CacheError } from '../../src/kernel/errors.ts'
 
 /** `dist` does not exist when types are checked, so the caller names the exports that it uses. */
 export async function fromDist<T>(build: string, module: string): Promise<T> {
   return (await import(pathToFileURL(`${build}/dist/${module}`).href)) as T
+}
+
+/** The `connect` of a build. */
+export async function connectOf(build: string): Promise<typeof connect> {
+  return (await fromDist<{ connect: typeof connect }>(build, 'index.js')).connect
 }
 
 /** The code of an error. `instanceof` would fail, because `dist` has a CacheError class of its own. */

@@ -1,6 +1,5 @@
 /** The process that does the file work of a backup folder: what becomes of it, and of those who need it. */
 
-import { folderForTest } from '../support/temporary-folder.ts'
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
@@ -11,6 +10,7 @@ import { FolderWorker } from '../../src/adapters/backup/folder-worker.ts'
 import type { HungFolderReport } from '../support/backup/hung-folder.ts'
 import { hangFolder } from '../support/backup/hung-mount.ts'
 import { WAIT_MS_MAX } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 import { pieces, whole } from './backup-store.contract.ts'
 
 const HUNG_FOLDER = fileURLToPath(new URL('../support/backup/hung-folder.ts', import.meta.url))

@@ -1,6 +1,5 @@
 /** Rules of access on real sockets: for streams, unary calls and administration, and their change through the admin API. */
 
-import { folderForSuite } from '../support/temporary-folder.ts'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { AdminChannel } from '../../src/adapters/grpc/admin-channel.ts'
@@ -13,6 +12,7 @@ import type { AdminApi } from '../../src/wire/admin.ts'
 import { runCommand } from '../support/commands.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
+import { folderForSuite } from '../support/temporary-folder.ts'
 
 const FIRST_PORT = 17_690
 const ROLES = ['web', 'support', 'admin']

@@ -1,6 +1,5 @@
 /** `ringcache/admin` on four node processes. Each partition has three copies, so every node lacks some. */
 
-import { folderForSuite } from '../support/temporary-folder.ts'
 import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -15,6 +14,7 @@ import { untilBalanced } from '../support/balance.ts'
 import { ask, runCommand } from '../support/commands.ts'
 import { configure } from '../support/configured-nodes.ts'
 import { PATIENT, until } from '../support/patience.ts'
+import { folderForSuite } from '../support/temporary-folder.ts'
 
 const PORT = 9870
 const FIRST = `127.0.0.1:${PORT}`

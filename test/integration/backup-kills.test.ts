@@ -3,7 +3,6 @@
  * acknowledged write is in it, and a restore that was cut off comes to its end. `RINGCACHE_KILLS=100` for more of them.
  */
 
-import { folderForTest } from '../support/temporary-folder.ts'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, it } from 'vitest'
 import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
@@ -15,6 +14,7 @@ import { integerBetween, SeededRandom } from '../../src/kernel/random.ts'
 import { expectVaried, writeVaried } from '../support/backup/varied-data.ts'
 import { resultOf } from '../support/commands.ts'
 import { PATIENT } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const PORT = 9440
 const KILLS = Number(process.env['RINGCACHE_KILLS'] ?? 2)

@@ -3,7 +3,6 @@
  * it.
  */
 
-import { folderForTest } from '../support/temporary-folder.ts'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { LOCAL_HOSTS } from '../../scripts/harness/certificates.ts'
@@ -14,6 +13,7 @@ import { certificatesOf, type TlsConfig } from '../../src/config/tls.ts'
 import { buildRelease, hasCommit } from '../support/earlier-release.ts'
 import { MixedProcesses } from '../support/mixed-processes.ts'
 import { PATIENT } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 import { WriteLoad } from '../support/write-load.ts'
 
 /** The last state without TLS. */

@@ -1,6 +1,5 @@
 /** The chaos runner itself: short, on faults that any cluster survives. Long runs are `npm run chaos`. */
 
-import { folderForTest } from '../support/temporary-folder.ts'
 import { readFileSync } from 'node:fs'
 import { createConnection, createServer, type Server, type Socket } from 'node:net'
 import { join } from 'node:path'
@@ -12,6 +11,7 @@ import { parseHistory } from '../../src/testing/history.ts'
 import { parseOptions, USAGE } from '../chaos/options.ts'
 import { runChaos } from '../chaos/runner.ts'
 import { until } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const NODE_PORT = 7890
 const PROXY_PORT = 7891

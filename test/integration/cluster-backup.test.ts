@@ -1,6 +1,5 @@
 /** Backups of a cluster of real processes, by the commands of operators, brought back into another cluster. */
 
-import { folderForSuite } from '../support/temporary-folder.ts'
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -16,6 +15,7 @@ import { expectVaried, REGIONS, writeVaried } from '../support/backup/varied-dat
 import { untilBalanced } from '../support/balance.ts'
 import { ask, resultOf } from '../support/commands.ts'
 import { PATIENT, until } from '../support/patience.ts'
+import { folderForSuite } from '../support/temporary-folder.ts'
 import { isFull, sized } from '../support/test-size.ts'
 
 const PORT = 9400

@@ -1,6 +1,5 @@
 /** Commands that take their cluster from a configuration: they check its name, and `cluster apply` makes it follow the file. */
 
-import { folderForSuite } from '../support/temporary-folder.ts'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -12,6 +11,7 @@ import { hashOfToken, newToken } from '../../src/security/tokens.ts'
 import { runCommand } from '../support/commands.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
+import { folderForSuite } from '../support/temporary-folder.ts'
 
 const PORT = 24_710
 const ADDRESS = `127.0.0.1:${PORT}`

@@ -1,6 +1,5 @@
 /** A cluster that wants credentials, on real sockets: tokens that change under load, expire or are revoked. */
 
-import { folderForTest } from '../support/temporary-folder.ts'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -13,6 +12,7 @@ import { connect } from '../../src/client/connect.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, until } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const FIRST_PORT = 17_660
 const TOKEN = newToken(systemRandom)

@@ -1,6 +1,5 @@
 /** `ringcache snapshot export` and `import` against real nodes. */
 
-import { folderForSuite } from '../support/temporary-folder.ts'
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
@@ -10,6 +9,7 @@ import { connect } from '../../src/client/connect.ts'
 import { ask } from '../support/commands.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT } from '../support/patience.ts'
+import { folderForSuite } from '../support/temporary-folder.ts'
 
 const PORT = 8160
 const LARGE_BYTES = 16_000_000

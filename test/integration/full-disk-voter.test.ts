@@ -1,6 +1,5 @@
 /** Real disks that are full for a while, below a voter that is killed later: it must know every round that it said it had written. */
 
-import { folderForTest } from '../support/temporary-folder.ts'
 import { type ChildProcess, execFileSync, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
@@ -11,6 +10,7 @@ import { SmallDisk } from '../../scripts/harness/cluster/small-disk.ts'
 import { LevelStore } from '../../src/adapters/level/level-store.ts'
 import { systemRandom } from '../../src/adapters/system/random.ts'
 import { ConsensusStore } from '../../src/consensus/consensus-store.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const PROGRAM = fileURLToPath(new URL('../support/voter-process.ts', import.meta.url))
 /** Of util-linux. */

@@ -1,6 +1,5 @@
 /** Invalidation, atomic groups, rate limits, locks and streams through proto/cache.proto. unary.test.ts has the basic calls. */
 
-import { folderForSuite } from '../support/temporary-folder.ts'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { SignJWT } from 'jose'
@@ -14,6 +13,7 @@ import { codeOf, type OpenStream, type Reply, Stub, text } from '../support/grpc
 import { MixedProcesses } from '../support/mixed-processes.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, until } from '../support/patience.ts'
+import { folderForSuite } from '../support/temporary-folder.ts'
 
 const FIRST_PORT = 25_400
 const SECRET = 'a secret of at least thirty-two bytes'

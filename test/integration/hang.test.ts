@@ -1,6 +1,5 @@
 /** Real processes that are stopped (SIGSTOP) until the others hold them dead, and go on: each fails once and returns once. */
 
-import { folderForSuite } from '../support/temporary-folder.ts'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -10,6 +9,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest'
 import { stringify } from 'yaml'
 import { type Launched, launchNode } from '../../scripts/harness/launch.ts'
 import { until } from '../support/patience.ts'
+import { folderForSuite } from '../support/temporary-folder.ts'
 
 const FIRST_PORT = 7_960
 /** A verdict that does not wait for a new silence comes within this time. */

@@ -1,6 +1,5 @@
 /** The HTTP port of a real node. */
 
-import { folderForTest } from '../support/temporary-folder.ts'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { get as getPlain, type IncomingMessage } from 'node:http'
@@ -17,6 +16,7 @@ import { CacheNode } from '../../src/node/cache-node.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { WAIT_MS_MAX } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const PORT = 21_330
 const HTTP = { host: '127.0.0.1', port: PORT + 1, text: `127.0.0.1:${PORT + 1}` }

@@ -1,4 +1,3 @@
-import { folderForTest } from '../support/temporary-folder.ts'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
 import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
@@ -7,6 +6,7 @@ import type { EndedRunMessage, ListJobsReply } from '../../src/wire/admin.ts'
 import { resultOf } from '../support/commands.ts'
 import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT, until } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 /** Each node once; `RINGCACHE_KILLS=30` for more. The simulation of jobs has every moment of a death. */
 const KILLS = Number(process.env['RINGCACHE_KILLS'] ?? 3)

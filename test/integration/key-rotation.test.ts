@@ -1,6 +1,5 @@
 /** The rotation of docs/reference/security.md, with a file of keys and the command, while two clients read and write. */
 
-import { folderForTest } from '../support/temporary-folder.ts'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -11,6 +10,7 @@ import { runCommand } from '../support/commands.ts'
 import { keysText } from '../support/encryption-keys.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, PATIENT_COMMAND, until } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const PORT = 18_520
 const ENTRIES = 5000

@@ -1,12 +1,12 @@
 /** The launcher and `npm start`, as a user meets them: real processes, their output and exit codes. */
 
-import { folderForTest } from '../support/temporary-folder.ts'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { launchScript } from '../../scripts/harness/processes.ts'
 import { PATIENT_COMMAND } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const FIRST_PORT = 7600
 const HTTP_PORT = 22_440

@@ -1,4 +1,3 @@
-import { folderForTest } from '../support/temporary-folder.ts'
 import type { ChildProcess } from 'node:child_process'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { once } from 'node:events'
@@ -10,6 +9,7 @@ import { CacheNode } from '../../src/node/cache-node.ts'
 import { ADMIN_METHODS } from '../../src/security/admin-calls.ts'
 import { ObservedNode } from '../support/observed-node.ts'
 import { WAIT_MS_MAX } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const PORT = 7897
 const ADDRESS = `127.0.0.1:${PORT}`

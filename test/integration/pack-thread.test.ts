@@ -1,6 +1,5 @@
 /** Packing on a thread of its own, by the program that is shipped. */
 
-import { folderForTest } from '../support/temporary-folder.ts'
 import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -9,6 +8,7 @@ import { afterAll, expect, it } from 'vitest'
 import { ThreadedCompression } from '../../src/adapters/lz4/lz4-compression.ts'
 import { PackThread } from '../../src/adapters/lz4/pack-thread.ts'
 import { immediateCompression } from '../../src/snapshot/compression.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const PROGRAM = new URL('../../dist/adapters/lz4/pack-worker.js', import.meta.url)
 const thread = new PackThread(PROGRAM)

@@ -1,6 +1,5 @@
 /** What a process manager learns of a node: from its probes, and from the end of its stop. */
 
-import { folderForTest } from '../support/temporary-folder.ts'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Client, credentials } from '@grpc/grpc-js'
@@ -9,6 +8,7 @@ import { expect, it } from 'vitest'
 import { silentLog } from '../../src/kernel/log.ts'
 import { CacheNode } from '../../src/node/cache-node.ts'
 import { until } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const ADDRESS = '127.0.0.1:22010'
 const HTTP = '127.0.0.1:22011'

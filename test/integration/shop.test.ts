@@ -1,12 +1,12 @@
 /** examples/shop, started as its command starts it. */
 
-import { folderForSuite } from '../support/temporary-folder.ts'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { productPage } from '../../examples/shop/pages.ts'
 import { DESCRIPTIONS, description, STOCK } from '../../examples/shop/sample-data.ts'
 import type { Recorded } from '../../scripts/harness/processes.ts'
 import { launchShop, urlOfShop } from '../../scripts/harness/shop-process.ts'
+import { folderForSuite } from '../support/temporary-folder.ts'
 
 const folder = folderForSuite()
 const database = join(folder, 'shop.db')

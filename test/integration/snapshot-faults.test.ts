@@ -3,7 +3,6 @@
  * makes snapshots again once the reason is gone. A full disk is in snapshot-full-disk.test.ts.
  */
 
-import { folderForTest } from '../support/temporary-folder.ts'
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import {
@@ -25,6 +24,7 @@ import { silentLog } from '../../src/kernel/log.ts'
 import { CacheNode } from '../../src/node/cache-node.ts'
 import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT, WAIT_MS_MAX } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const ADDRESS = '127.0.0.1:9110'
 const KEYS = 300

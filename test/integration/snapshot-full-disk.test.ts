@@ -1,4 +1,3 @@
-import { folderForTest } from '../support/temporary-folder.ts'
 import { randomBytes } from 'node:crypto'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -11,6 +10,7 @@ import { CacheNode } from '../../src/node/cache-node.ts'
 import { ask } from '../support/commands.ts'
 import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT, WAIT_MS_MAX } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const ADDRESS = '127.0.0.1:7895'
 const KEYS = 640

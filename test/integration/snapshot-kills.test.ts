@@ -1,7 +1,7 @@
-import { folderForTest } from '../support/temporary-folder.ts'
 import { resolve } from 'node:path'
 import { expect, it } from 'vitest'
 import { runKills } from '../chaos/kills/kill-run.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 it('nodes killed at random moments of their snapshots list no damaged one, and lose no more than stated', async () => {
   const folder = folderForTest()

@@ -1,6 +1,5 @@
 /** No key, value or tag of users stands in clear on the disks of nodes with encryption keys. */
 
-import { folderForSuite } from '../support/temporary-folder.ts'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
@@ -10,6 +9,7 @@ import { CacheNode } from '../../src/node/cache-node.ts'
 import { resultOf } from '../support/commands.ts'
 import { keysText } from '../support/encryption-keys.ts'
 import { PATIENT, WAIT_MS_MAX } from '../support/patience.ts'
+import { folderForSuite } from '../support/temporary-folder.ts'
 
 const PORT = 9470
 /** Without a common beginning, which compression would take out. */

@@ -1,6 +1,5 @@
 /** A backup of the newest format, as a node wrote it. Every later release has to restore it whole. */
 
-import { folderForTest } from '../support/temporary-folder.ts'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { expect, it } from 'vitest'
@@ -8,6 +7,7 @@ import { connect } from '../../src/client/connect.ts'
 import { resultOf } from '../support/commands.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 import { readGolden } from '../unit/golden/golden-file.ts'
 
 it('a backup of format 5 has its regions, entries and tags, and no entry whose tag was invalidated', async () => {

@@ -1,6 +1,5 @@
 /** Regions with a store as operators and applications meet them: the commands as processes, real nodes, an embedded cache. */
 
-import { folderForSuite } from '../support/temporary-folder.ts'
 import { execFile } from 'node:child_process'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
@@ -14,6 +13,7 @@ import { runCommand } from '../support/commands.ts'
 import { configure } from '../support/configured-nodes.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
+import { folderForSuite } from '../support/temporary-folder.ts'
 
 const PORT = 21_490
 const TOKENS = { admin: newToken(new SeededRandom(1)), web: newToken(new SeededRandom(2)) }

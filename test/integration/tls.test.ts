@@ -1,6 +1,5 @@
 /** A cluster with TLS: what others see on the wire, and certificates that are replaced while it serves. */
 
-import { folderForTest } from '../support/temporary-folder.ts'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -16,6 +15,7 @@ import { SeededRandom } from '../../src/kernel/random.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, until } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 import { isFull } from '../support/test-size.ts'
 import { WireTap } from '../support/tls/wire-tap.ts'
 

@@ -14,6 +14,7 @@ import {
 import { loadSync } from '@grpc/proto-loader'
 import { protoPath as healthProto } from 'grpc-health-check'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { rejectionOf } from '../support/failures.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT } from '../support/patience.ts'
 
@@ -289,13 +290,8 @@ function call(
   })
 }
 
-async function failureOf(promise: Promise<unknown>): Promise<ServiceError> {
-  try {
-    await promise
-  } catch (error) {
-    return error as ServiceError
-  }
-  throw new Error('the call did not fail')
+function failureOf(promise: Promise<unknown>): Promise<ServiceError> {
+  return rejectionOf(promise) as Promise<ServiceError>
 }
 
 function trailer(error: { readonly metadata: Metadata }): unknown {

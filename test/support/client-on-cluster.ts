@@ -6,6 +6,7 @@ import type { ConnectOptions } from '../../src/client/options/client-options.ts'
 import { createTestCluster, type TestCluster, type TestClusterOptions } from '../../src/testing/index.ts'
 import type { VirtualTime } from '../../src/testing/virtual-time.ts'
 import { FrameType } from '../../src/wire/frames.ts'
+import { rejectionOf } from './failures.ts'
 
 const DEFAULTS: TestClusterOptions = {
   regions: [{}, { name: 'sessions' }],
@@ -80,13 +81,7 @@ async function openClient(cluster: TestCluster, options: ConnectOptions): Promis
     cache,
     requests,
     run: (promise) => cluster.run(promise),
-    failure: (promise) =>
-      cluster.run(
-        promise.then(
-          (value) => Promise.reject(new Error(`expected a failure, not ${String(value)}`)),
-          (error: unknown) => error,
-        ),
-      ),
+    failure: (promise) => cluster.run(rejectionOf(promise)),
     connect: (given) => connectFrom('other', given),
   }
 }

@@ -5,6 +5,7 @@ import { type ConnectOptions, resolveSettings } from '../../src/client/options/c
 import { SeededRandom } from '../../src/kernel/random.ts'
 import { VirtualTime } from '../../src/testing/virtual-time.ts'
 import { LoopbackNetwork } from '../../src/wire/loopback.ts'
+import { rejectionOf } from './failures.ts'
 import { FakeCluster, type FakeClusterOptions } from './fake-node.ts'
 
 export interface Bench {
@@ -50,14 +51,6 @@ export function makeBench(options: FakeClusterOptions = {}): Omit<Bench, 'cache'
     cluster,
     connect,
     run: (promise) => time.until(promise),
-    failure: (promise) =>
-      time.until(
-        promise.then(
-          (value) => {
-            throw new Error(`expected a failure, not ${String(value)}`)
-          },
-          (error: unknown) => error,
-        ),
-      ),
+    failure: (promise) => time.until(rejectionOf(promise)),
   }
 }

@@ -82,6 +82,12 @@ export class FakeCluster {
     return this.topology.nodes.map((node) => node.address)
   }
 
+  node(index: number): FakeNode {
+    const node = this.nodes[index]
+    if (node === undefined) throw new Error(`there is no node ${index}`)
+    return node
+  }
+
   store(partition: number): Map<string, Stored> {
     return this.#stores[partition] as Map<string, Stored>
   }
@@ -93,7 +99,7 @@ export class FakeCluster {
 
   /** It listens again, at the same address. */
   revive(index: number): void {
-    const node = this.nodes[index] as FakeNode
+    const node = this.node(index)
     this.#network.listen(this.addresses[index] as string, (service, stream) => node.accept(service, stream))
   }
 

@@ -13,7 +13,7 @@ export class TopologyCache {
 
   /** @throws CacheError PROTOCOL_ERROR when the bytes are not a consistent topology in a known format. */
   decode(bytes: Uint8Array): Topology {
-    if (this.#topology !== undefined && this.#bytes !== undefined && isEqual(this.#bytes, bytes))
+    if (this.#topology !== undefined && this.#bytes !== undefined && Buffer.compare(this.#bytes, bytes) === 0)
       return this.#topology
     const topology = decodeTopology(bytes, this.#topology)
     this.#topology = topology
@@ -21,8 +21,4 @@ export class TopologyCache {
     this.#bytes = bytes.slice()
     return topology
   }
-}
-
-function isEqual(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && Buffer.compare(a, b) === 0
 }

@@ -6,21 +6,18 @@
 import { createWriteStream, type WriteStream } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { COHERENT_REGION, hasCoherent } from '../../../scripts/harness/cluster/coherent-region.ts'
-import { codeOf, fromDist } from '../../../scripts/harness/dist.ts'
+import { codeOf, connectOf } from '../../../scripts/harness/dist.ts'
 import { nowNs } from '../../../scripts/harness/monotonic.ts'
 import { OpenLoop } from '../../../scripts/harness/open-loop.ts'
 import { serveMethods } from '../../../scripts/harness/remote-process.ts'
 import { TopologyWatch } from '../../../scripts/harness/topology-watch.ts'
 import type { Cache } from '../../../src/client/cache.ts'
-import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
 import { HistoryRecorder, historyLine } from '../../../src/testing/history.ts'
 import { ColdEntries } from '../../support/cold-entries.ts'
 import { CheckedWorkload } from './checked-workload.ts'
 import { Ledger } from './ledger.ts'
 import { LockWorkload } from './lock-workload.ts'
 import type { ClientMethods, ClientSettings, ReadMode, WorkloadResult, WorkloadSettings } from './messages.ts'
-
-type Connect = (options: ConnectOptions) => Promise<Cache>
 
 /** Keys of a probe: enough to meet every primary. */
 const PROBES = 128
@@ -49,7 +46,7 @@ class ChaosClient {
 
   async connect(settings: ClientSettings): Promise<{ read: ReadMode }> {
     this.#settings = settings
-    const { connect } = await fromDist<{ connect: Connect }>(settings.build, 'index.js')
+    const connect = await connectOf(settings.build)
     this.#watch = await TopologyWatch.open(settings.addresses)
     this.#cache = await connect({
       nodes: settings.addresses,
@@ -102,7 +99,7 @@ class ChaosClient {
 
   async writeCold(): Promise<null> {
     const { build, addresses } = this.#require(this.#settings)
-    const { connect } = await fromDist<{ connect: Connect }>(build, 'index.js')
+    const connect = await connectOf(build)
     this.#coldClient = await connect({ nodes: addresses, timeout: '20s', compression: false })
     await this.#cold.write(this.#coldClient)
     return null

@@ -7,6 +7,7 @@ import type { Cache } from '../../../src/client/cache.ts'
 import type { GetOrSetOptions, Loader } from '../../../src/client/loading/load-options.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { EXPECTED } from './application.ts'
 import type { ChangeWitness } from './change-witness.ts'
@@ -50,7 +51,6 @@ export class LoadingApplication {
   readonly #ports: LoadingPorts
   /** When each own load has ended, by its value. */
   readonly #loadEnds = new Map<unknown, number>()
-  calls = 0
   loads = 0
   changes = 0
 
@@ -63,7 +63,7 @@ export class LoadingApplication {
     const { random, thinkMaxMs } = this.#ports
     const lane = async (): Promise<void> => {
       while (!enough()) {
-        await this.#pause((uniform(random) * thinkMaxMs) / 2)
+        await sleep(this.#ports.host, (uniform(random) * thinkMaxMs) / 2)
         await this.#one()
       }
     }
@@ -78,7 +78,7 @@ export class LoadingApplication {
         () => false,
       )
       if (isAnswered) return
-      await this.#pause(250)
+      await sleep(this.#ports.host, 250)
     }
   }
 
@@ -87,7 +87,7 @@ export class LoadingApplication {
     const { cache } = this.#ports
     const load = async (): Promise<unknown> => {
       const value = read()
-      await this.#pause(200)
+      await sleep(this.#ports.host, 200)
       return value
     }
     // A client that gets no answer in time loads without the cluster, and some messages are slow.
@@ -209,9 +209,9 @@ export class LoadingApplication {
       // Which tags an entry has is often known only once it is loaded.
       context.set({ tags: TAGS.get(key) ?? [] })
       const [before, after, luck] = [uniform(random) ** 2, uniform(random) ** 2, uniform(random)]
-      await this.#pause((before * LOAD_MAX_MS) / 2)
+      await sleep(this.#ports.host, (before * LOAD_MAX_MS) / 2)
       const value = witness.loaded(key)
-      await this.#pause((after * LOAD_MAX_MS) / 2)
+      await sleep(this.#ports.host, (after * LOAD_MAX_MS) / 2)
       this.#loadEnds.set(value, host.monotonicMs())
       if (luck < 0.06) throw new DatabaseError('the database is down')
       return value
@@ -240,7 +240,6 @@ export class LoadingApplication {
     limitMs: number,
   ): Promise<void> {
     const { name, witness, host, isLost, areLeasesDoubtful, violation } = this.#ports
-    this.calls++
     const key = names[0] as string
     const oldestMs = Math.max(...names.map((name) => witness.oldestMs(name, acceptsStale)))
     const startedMs = host.monotonicMs()
@@ -283,7 +282,6 @@ export class LoadingApplication {
     leavesStale = false,
   ): Promise<boolean> {
     const { witness, host } = this.#ports
-    this.calls++
     const startedMs = host.monotonicMs()
     const beganMs = witness.nowMs
     try {
@@ -325,9 +323,5 @@ export class LoadingApplication {
   #trace(what: string, startedMs: number): void {
     const { name, host, say } = this.#ports
     say?.(`${name} ${what} (${(host.monotonicMs() - startedMs).toFixed(1)} ms)`)
-  }
-
-  #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => this.#ports.host.after(ms, resolve))
   }
 }

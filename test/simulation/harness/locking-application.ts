@@ -7,6 +7,7 @@ import type { Cache } from '../../../src/client/cache.ts'
 import type { Lock } from '../../../src/client/locks/lock.ts'
 import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import type { LockState } from './lock-state.ts'
 
@@ -84,7 +85,6 @@ export interface LockingPorts {
   readonly host: SimulatedHost
   readonly random: SeededRandom
   readonly witness: LockWitness
-  readonly timeoutMs: number
   readonly thinkMaxMs: number
   stateOf(key: string): LockState
   violation(what: string): void
@@ -106,7 +106,7 @@ export class LockingApplication {
     const { random, thinkMaxMs } = this.#ports
     const lane = async (): Promise<void> => {
       while (!enough()) {
-        await this.#pause(uniform(random) * thinkMaxMs)
+        await sleep(this.#ports.host, uniform(random) * thinkMaxMs)
         await this.#one()
       }
     }
@@ -143,7 +143,7 @@ export class LockingApplication {
       waiting.push(one.#queue(key, () => order.push(i)))
       // The order is that in which requests reach the primary. A slow one would be overtaken by the next.
       for (let leftMs = ARRIVAL_MS_MAX; leftMs > 0; leftMs -= APART_MS) {
-        await this.#pause(APART_MS)
+        await sleep(this.#ports.host, APART_MS)
         const { primary, waiting: arrived } = stateOf(key)
         primaries.add(primary)
         if (arrived + order.length > i) break
@@ -195,7 +195,7 @@ export class LockingApplication {
     const isForgotten = uniform(random) < 0.15
     const holder = this.#took(lock)
     for (let left = workMs; left > 0 && !lock.signal.aborted; left -= 300) {
-      await this.#pause(Math.min(300, left))
+      await sleep(this.#ports.host, Math.min(300, left))
       if (uniform(random) < 0.5 && !lock.signal.aborted) await lock.extend().catch(() => {})
     }
     if (isForgotten) return
@@ -205,7 +205,7 @@ export class LockingApplication {
 
   async #hold(lock: Lock, workMs: number): Promise<void> {
     const holder = this.#took(lock)
-    await this.#pause(workMs)
+    await sleep(this.#ports.host, workMs)
     this.#ended(holder)
   }
 
@@ -233,9 +233,5 @@ export class LockingApplication {
       if (error instanceof CacheError && EXPECTED.has(error.code)) return
       violation(`${name} ${key} ended ${error instanceof Error ? error.stack : String(error)}`)
     }
-  }
-
-  #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => this.#ports.host.after(ms, resolve))
   }
 }

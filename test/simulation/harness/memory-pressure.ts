@@ -10,6 +10,7 @@
 import type { Cache } from '../../../src/client/cache.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
 import type { DataPlane } from '../../../src/server/data-plane.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
@@ -68,7 +69,7 @@ export class MemoryPressure {
 
   async run(enough: () => boolean): Promise<void> {
     while (!enough()) {
-      await this.#pause(uniform(this.#ports.random) * PAUSE_MS_MAX)
+      await sleep(this.#ports.host, uniform(this.#ports.random) * PAUSE_MS_MAX)
       await this.#write()
     }
   }
@@ -104,7 +105,7 @@ export class MemoryPressure {
     const before = new Map(this.#evictions)
     const keys: string[] = []
     while (keys.length < NEWEST) if ((await this.#write()) === undefined) keys.push(`page-${this.#written}`)
-    await this.#pause(SETTLE_MS)
+    await sleep(this.#ports.host, SETTLE_MS)
     // The other policies keep few entries that nobody has read, but always the newest one.
     const isLru = this.#planes()[0]?.topology.regions.find(({ name }) => name === PAGES)?.policy === 'lru'
     for (const key of isLru ? keys : keys.slice(-1))
@@ -132,10 +133,6 @@ export class MemoryPressure {
 
   #planes(): DataPlane[] {
     return this.#ports.cluster.nodes.flatMap(({ core }) => core?.dataPlane ?? [])
-  }
-
-  #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => this.#ports.host.after(ms, resolve))
   }
 
   #violation(what: string): void {

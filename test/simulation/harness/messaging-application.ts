@@ -8,6 +8,7 @@ import type { Cache } from '../../../src/client/cache.ts'
 import type { Subscription } from '../../../src/client/messages/subscription.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 
 const CHANNELS = ['news-0', 'news-1', 'news-2', 'talk']
@@ -83,7 +84,6 @@ export class MessagingApplication {
   #next = 0
   /** Acknowledged messages. */
   messages = 0
-  received = 0
   gaps = 0
 
   constructor(ports: MessagingPorts) {
@@ -93,7 +93,7 @@ export class MessagingApplication {
   async run(enough: () => boolean): Promise<void> {
     const { random, thinkMaxMs } = this.#ports
     while (!enough()) {
-      await this.#pause(uniform(random) * thinkMaxMs)
+      await sleep(this.#ports.host, uniform(random) * thinkMaxMs)
       const dice = uniform(random)
       if (dice < 0.08) await this.#subscribe()
       else if (dice < 0.1) await this.#close()
@@ -122,7 +122,7 @@ export class MessagingApplication {
     try {
       const count = await this.#ports.cache.publish(channel, this.#body(one), { timeout: 10_000 })
       one.outcome = 'done'
-      await this.#pause(500)
+      await sleep(this.#ports.host, 500)
       const reached = live.filter((seen) => seen.messages.has(one)).length
       if (count >= live.length && reached === live.length) return undefined
       return `a message was sent to ${count} and reached ${reached} of ${live.length} subscriptions`
@@ -202,7 +202,6 @@ export class MessagingApplication {
   #receive(seen: Seen, channel: string, [publisher, to, n]: [string, string, number]): void {
     const { name, witness, violation } = this.#ports
     const one = witness.find(publisher, to, n)
-    this.received++
     if (one === undefined || to !== channel || !takes(seen, channel)) {
       violation(`${name} got a message of ${to} from ${channel}`)
       return
@@ -282,10 +281,6 @@ export class MessagingApplication {
     const tookMs = host.monotonicMs() - beganMs
     if (tookMs > timeoutMs + LATE_MS && !host.lostTimeWithin(tookMs))
       violation(`${what} took ${tookMs.toFixed()} ms, with a timeout of ${timeoutMs}`)
-  }
-
-  #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => this.#ports.host.after(ms, resolve))
   }
 }
 

@@ -4,25 +4,10 @@
  * refuses an atomic group counts that once, and nothing else of the group happens.
  */
 
-import type { Cache } from '../../../src/client/cache.ts'
 import type { RateLimitResult } from '../../../src/client/operations/rate-limit.ts'
-import { CacheError } from '../../../src/kernel/errors.ts'
-import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import type { HistoryInput, HistoryOp, HistoryOutput, HistoryRecorder } from '../../../src/testing/history.ts'
-import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
-import { EXPECTED } from './application.ts'
-
-export interface PrimitivesPorts {
-  readonly process: number
-  readonly cache: Cache
-  readonly host: SimulatedHost
-  readonly random: SeededRandom
-  readonly recorder: HistoryRecorder
-  /** A value that nobody has written before. */
-  fresh(): number
-  readonly thinkMaxMs: number
-  violation(what: string): void
-}
+import { integerBetween, uniform } from '../../../src/kernel/random.ts'
+import type { HistoryInput, HistoryOp, HistoryOutput } from '../../../src/testing/history.ts'
+import { type RecordingPorts, recordCall } from './recorded-call.ts'
 
 const REGISTERS: readonly string[] = ['taken-0', 'taken-1']
 const COUNTER = 'counted'
@@ -35,11 +20,11 @@ const WINDOW = '1h'
 const ALGORITHM = 'fixed'
 
 export class PrimitivesApplication {
-  readonly #ports: PrimitivesPorts
+  readonly #ports: RecordingPorts
   /** Calls that were answered. */
   answers = 0
 
-  constructor(ports: PrimitivesPorts) {
+  constructor(ports: RecordingPorts) {
     this.#ports = ports
   }
 
@@ -109,21 +94,12 @@ export class PrimitivesApplication {
     else both.ok({ value: passed })
   }
 
-  async #call(
+  #call(
     key: string,
     op: HistoryOp,
     input: HistoryInput,
     perform: () => Promise<HistoryOutput>,
   ): Promise<void> {
-    const open = this.#ports.recorder.begin(this.#ports.process, key, op, input)
-    try {
-      open.ok(await perform())
-      this.answers++
-    } catch (error) {
-      if (!(error instanceof CacheError && EXPECTED.has(error.code)))
-        this.#ports.violation(`${op} ${key} ended ${String(error)}`)
-      if (op === 'get' || (error as CacheError).outcome === 'none') open.fail()
-      else open.unknown()
-    }
+    return recordCall(this.#ports, key, op, input, perform, () => this.answers++)
   }
 }

@@ -461,7 +461,6 @@ class Run {
       host,
       random,
       witness: this.#locks,
-      timeoutMs,
       thinkMaxMs,
       stateOf: (key) => lockState(this.#cluster, key),
       violation: (what) => this.#log.violation(what),

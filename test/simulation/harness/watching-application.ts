@@ -8,6 +8,7 @@ import type { Cache } from '../../../src/client/cache.ts'
 import type { Change, Watch } from '../../../src/client/watching/watch.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { EXPECTED } from './application.ts'
 
@@ -85,7 +86,7 @@ export class WatchingApplication {
   async run(enough: () => boolean): Promise<void> {
     const { random, thinkMaxMs } = this.#ports
     while (!enough()) {
-      await this.#pause(uniform(random) * thinkMaxMs)
+      await sleep(this.#ports.host, uniform(random) * thinkMaxMs)
       const dice = uniform(random)
       if (dice < 0.1) await this.#begin()
       else if (dice < 0.2) await this.#goOn()
@@ -112,7 +113,8 @@ export class WatchingApplication {
             trail.told.some((one) => one.key === key && one.n === last.n)
           )
         })
-      for (let leftMs = TOLD_MS_MAX; !isThere() && leftMs > 0; leftMs -= 100) await this.#pause(100)
+      for (let leftMs = TOLD_MS_MAX; !isThere() && leftMs > 0; leftMs -= 100)
+        await sleep(this.#ports.host, 100)
       if (!isThere()) violation(`${name} is not told of the last change of ${trail.key ?? PATTERN}`)
       await trail.watch?.close()
       for (const [key, all] of witness.written) if (concerns(trail, key)) this.#check(trail, key, all)
@@ -210,7 +212,7 @@ export class WatchingApplication {
     trail.watch = undefined
     await watch.close()
     // What was read is noted by now.
-    await this.#pause(0)
+    await sleep(this.#ports.host, 0)
     trail.cursor = watch.cursor
   }
 
@@ -250,10 +252,6 @@ export class WatchingApplication {
       else failed?.(error)
       return false
     }
-  }
-
-  #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => this.#ports.host.after(ms, resolve))
   }
 }
 

@@ -1,6 +1,7 @@
 /** Clients that read and write a few keys, one operation at a time, and note what they were told. */
 
 import { integerBetween, randomHex, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
 import type { HistoryRecorder, HistoryValue, OpenOperation } from '../../../src/testing/history.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { Codec, ReadCode } from '../../../src/wire/operations.ts'
@@ -61,7 +62,10 @@ export class WorkloadClient {
 
   async run(untilMs: number): Promise<void> {
     while (this.#host.monotonicMs() < untilMs) {
-      await this.#pause(uniform(this.#random) < 0.2 ? 30 * uniform(this.#random) : 6 * uniform(this.#random))
+      await sleep(
+        this.#host,
+        uniform(this.#random) < 0.2 ? 30 * uniform(this.#random) : 6 * uniform(this.#random),
+      )
       await this.#one()
       this.operations++
     }
@@ -96,7 +100,7 @@ export class WorkloadClient {
         this.#ok()
         return
       }
-      await this.#pause(5 + 30 * uniform(this.#random))
+      await sleep(this.#host, 5 + 30 * uniform(this.#random))
     }
     open.fail()
   }
@@ -164,7 +168,7 @@ export class WorkloadClient {
         if (result?.error === undefined || result.status < 0 || result.error.outcome === 'unknown')
           maybe = true
       }
-      await this.#pause(5 + 40 * uniform(this.#random))
+      await sleep(this.#host, 5 + 40 * uniform(this.#random))
     }
     if (maybe) open.unknown()
     else open.fail()
@@ -197,16 +201,12 @@ export class WorkloadClient {
       this.#clients.set(name, client)
     }
     const opened = client
-    const ok = await Promise.race([opened.opened(), this.#pause(200).then(() => false)])
+    const ok = await Promise.race([opened.opened(), sleep(this.#host, 200).then(() => false)])
     return ok && !opened.ended ? opened : undefined
   }
 
   async #within(call: Promise<RawResult>): Promise<RawResult | undefined> {
-    return Promise.race([call, this.#pause(ATTEMPT_MS + 200).then(() => undefined)])
-  }
-
-  #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => this.#host.after(ms, resolve))
+    return Promise.race([call, sleep(this.#host, ATTEMPT_MS + 200).then(() => undefined)])
   }
 }
 

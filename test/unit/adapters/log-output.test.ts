@@ -1,12 +1,12 @@
 /** Files that are full or hang, as lines of a log meet them. */
 
-import { folderForTest } from '../../support/temporary-folder.ts'
 import { execFileSync } from 'node:child_process'
 import { closeSync, openSync, read, type write } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { FileOutput, WAITING_BYTES_MAX } from '../../../src/adapters/system/log-output.ts'
+import { folderForTest } from '../../support/temporary-folder.ts'
 
 type Written = (error: NodeJS.ErrnoException | null, bytes: number) => void
 

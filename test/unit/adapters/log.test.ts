@@ -1,11 +1,11 @@
 /** What a node's log makes of texts that users and strangers choose. */
 
-import { folderForTest } from '../../support/temporary-folder.ts'
 import { closeSync, openSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { createSystemLog, type SystemLog } from '../../../src/adapters/system/log.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
+import { folderForTest } from '../../support/temporary-folder.ts'
 
 /** Clears a terminal, reverses the text, and begins what looks like another line. */
 const HOSTILE = 'x\u001b[2J\u009b2J\u202e\u2028\u0085\r\n{"level":"error","msg":"%s forged %d"}'

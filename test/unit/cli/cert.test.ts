@@ -1,4 +1,3 @@
-import { folderForTest } from '../../support/temporary-folder.ts'
 import { X509Certificate } from 'node:crypto'
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { hostname } from 'node:os'
@@ -7,6 +6,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { certCommand } from '../../../src/cli/commands/cert/cert.ts'
 import { loadClusterConfig } from '../../../src/config/load.ts'
 import { withTlsSection } from '../../../src/config/tls-section.ts'
+import { folderForTest } from '../../support/temporary-folder.ts'
 
 const CONFIG = `# Our cluster.
 nodes: # three machines

@@ -5,8 +5,7 @@ import { openBench } from '../../support/client-on-loopback.ts'
 describe('batching', () => {
   it('gathers what is issued while the answer of a node is overdue', async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     let release: (() => void) | undefined
     node.tamper = (message) => {
       node.tamper = undefined
@@ -31,8 +30,7 @@ describe('batching', () => {
 
   it('is not held up by a write that waits for its quorum', async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     node.behave = (op) => (op.opcode === Opcode.set ? 'hold' : undefined)
     let written = false
     void cache.set('w', 1).then(
@@ -59,8 +57,7 @@ describe('batching', () => {
 
   it('refuses with OVERLOADED beyond maxPending and recovers', async () => {
     const { cache, run, failure, cluster, time } = await openBench({ maxPending: 10 }, { nodes: 1 })
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     node.behave = () => 'hold'
     const held = Array.from({ length: 10 }, (_, i) => cache.get(`k${i}`).catch((error: unknown) => error))
     const refused = await failure(cache.get('one-more'))
@@ -80,8 +77,7 @@ describe('batching', () => {
       { compression: false },
       { nodes: 1, creditBytes: 100_000 },
     )
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     node.behave = (op) => (op.key.startsWith('held') ? 'hold' : undefined)
     const held = [0, 1, 2, 3].map((i) => cache.set(`held${i}`, Buffer.alloc(30_000)).catch(() => 'failed'))
     await time.advance(10)

@@ -4,21 +4,13 @@ import { createServer, type Server } from 'node:net'
 import { afterEach, beforeAll, describe, expect, it } from 'vitest'
 import { connect } from '../../../src/client/connect.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
+import { cacheErrorOf } from '../../support/failures.ts'
 import { PATIENT } from '../../support/patience.ts'
 
 // The first embedded node loads the whole engine, which a test must not have to wait for.
 beforeAll(async () => {
   await import('../../../src/node/node-core.ts')
 })
-
-async function failure(promise: Promise<unknown>): Promise<CacheError> {
-  const error = await promise.then(
-    () => undefined,
-    (reason: unknown) => reason,
-  )
-  if (error instanceof CacheError) return error
-  throw new Error(`expected a CacheError, not ${String(error)}`)
-}
 
 describe('connect refuses', () => {
   const nodes = ['127.0.0.1:7549']
@@ -67,7 +59,7 @@ describe('connect refuses', () => {
     ['too little memory', { embedded: { memory: '1kb' } }, 'memory'],
   ]
   it.each(wrong)('%s', async (_what, options, named) => {
-    const error = await failure(connect(options as Parameters<typeof connect>[0]))
+    const error = await cacheErrorOf(connect(options as Parameters<typeof connect>[0]))
     expect(error.code).toBe('INVALID_ARGUMENT')
     expect(error.message).toContain(named)
   })
@@ -78,7 +70,9 @@ describe('connect cannot reach', () => {
   afterEach(() => server?.close())
 
   it('a port where nothing listens: UNAVAILABLE, naming each address', async () => {
-    const error = await failure(connect({ nodes: ['127.0.0.1:7549', '127.0.0.1:7548'], connectTimeout: 300 }))
+    const error = await cacheErrorOf(
+      connect({ nodes: ['127.0.0.1:7549', '127.0.0.1:7548'], connectTimeout: 300 }),
+    )
     expect(error).toMatchObject({ code: 'UNAVAILABLE', retryable: true })
     expect(error.message).toContain('127.0.0.1:7549')
     expect(error.message).toContain('127.0.0.1:7548')
@@ -87,7 +81,7 @@ describe('connect cannot reach', () => {
   it('something that accepts and says nothing', async () => {
     server = createServer()
     await new Promise<void>((resolve) => server?.listen(7547, '127.0.0.1', resolve))
-    const error = await failure(connect({ nodes: ['127.0.0.1:7547'], connectTimeout: 300 }))
+    const error = await cacheErrorOf(connect({ nodes: ['127.0.0.1:7547'], connectTimeout: 300 }))
     expect(error.code).toBe('UNAVAILABLE')
     expect(error.message).toContain('127.0.0.1:7547')
   })
@@ -98,7 +92,7 @@ describe('connect cannot reach', () => {
       socket.end('HTTP/1.1 400 Bad Request\r\n\r\n')
     })
     await new Promise<void>((resolve) => server?.listen(7546, '127.0.0.1', resolve))
-    const error = await failure(connect({ nodes: ['127.0.0.1:7546'], connectTimeout: 300 }))
+    const error = await cacheErrorOf(connect({ nodes: ['127.0.0.1:7546'], connectTimeout: 300 }))
     expect(error).toBeInstanceOf(CacheError)
     expect(error.message).toContain('127.0.0.1:7546')
   })
@@ -130,7 +124,7 @@ describe('an embedded node', () => {
     expect((await few.keys()).length).toBeLessThanOrEqual(200)
     expect(await few.ttl('k999')).toBeGreaterThan(3_500_000)
     await cache[Symbol.asyncDispose]()
-    expect(await failure(few.get('k999'))).toMatchObject({ code: 'CLOSED' })
+    expect(await cacheErrorOf(few.get('k999'))).toMatchObject({ code: 'CLOSED' })
   })
 
   it('keeps a near cache of a coherent region up to date', async () => {
@@ -156,6 +150,6 @@ describe('an embedded node', () => {
       expect(await two.has('k')).toBe(false)
       kept = one
     }
-    expect(await failure(kept.get('k'))).toMatchObject({ code: 'CLOSED' })
+    expect(await cacheErrorOf(kept.get('k'))).toMatchObject({ code: 'CLOSED' })
   })
 })

@@ -1,6 +1,6 @@
 /** count and rateLimit against a cluster on virtual time. */
 
-import { afterEach, describe, expect, expectTypeOf, it } from 'vitest'
+import { describe, expect, expectTypeOf, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { openLazyClient } from '../../../src/client/cache-client.ts'
 import type { Count } from '../../../src/client/operations/counters.ts'
@@ -13,16 +13,11 @@ import { FrameType, openFrame } from '../../../src/wire/frames.ts'
 import { decodeHello, encodeHello } from '../../../src/wire/handshake.ts'
 import { sized } from '../../support/test-size.ts'
 
-const running: TestCluster[] = []
-afterEach(() => {
-  for (const cluster of running.splice(0)) cluster.close()
-})
-
 async function open(
   nodes = 1,
 ): Promise<{ cluster: TestCluster; cache: Cache; run: <T>(promise: Promise<T>) => Promise<T> }> {
   const cluster = await createTestCluster({ nodes })
-  running.push(cluster)
+  onTestFinished(() => cluster.close())
   return { cluster, cache: await cluster.connect(), run: (promise) => cluster.run(promise) }
 }
 

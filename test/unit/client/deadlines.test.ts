@@ -7,8 +7,7 @@ import type { FakeNode } from '../../support/fake-node.ts'
 
 async function oneNode(): Promise<Bench & { node: FakeNode }> {
   const bench = await openBench({}, { nodes: 1 })
-  const [node] = bench.cluster.nodes
-  if (node === undefined) throw new Error('no node')
+  const node = bench.cluster.node(0)
   return { ...bench, node }
 }
 

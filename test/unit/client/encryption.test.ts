@@ -8,6 +8,7 @@ import type { CacheError } from '../../../src/kernel/errors.ts'
 import { randomHex, SeededRandom } from '../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { keyNamed } from '../../support/encryption-keys.ts'
+import { cacheErrorOf } from '../../support/failures.ts'
 import { sized } from '../../support/test-size.ts'
 
 let cluster: TestCluster
@@ -42,14 +43,7 @@ function run<T>(promise: Promise<T>): Promise<T> {
 }
 
 function failure(promise: Promise<unknown>): Promise<CacheError> {
-  return run(
-    promise.then(
-      (value) => {
-        throw new Error(`expected a failure, not ${String(value)}`)
-      },
-      (error: CacheError) => error,
-    ),
-  )
+  return run(cacheErrorOf(promise))
 }
 
 const VALUES: Readonly<Record<string, unknown>> = {

@@ -1,6 +1,6 @@
 /** `getOrSet` on virtual time: how often loaders run, and what callers get. */
 
-import { afterEach, describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { GetOrSetOptions, LoaderContext } from '../../../src/client/loading/load-options.ts'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
@@ -16,14 +16,9 @@ interface Bench {
   setReachable(isReachable: boolean): void
 }
 
-const running: TestCluster[] = []
-afterEach(() => {
-  for (const cluster of running.splice(0)) cluster.close()
-})
-
 async function openBench(options: ConnectOptions = {}, nodes = 1): Promise<Bench> {
   const cluster = await createTestCluster({ nodes })
-  running.push(cluster)
+  onTestFinished(() => cluster.close())
   const cache = await cluster.connect(options)
   return {
     cluster,

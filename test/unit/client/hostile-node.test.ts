@@ -11,8 +11,7 @@ const CODES =
 describe('a node that answers nonsense', () => {
   it('loses the connection; what was pending ends, and the next call works', async () => {
     const { cache, run, failure, cluster, time } = await openBench({}, { nodes: 1 })
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     await run(cache.set('k', 1))
     const spoil = (change: (body: Uint8Array) => void): void => {
       node.tamper = (message) => {
@@ -66,8 +65,7 @@ describe('a node that answers nonsense', () => {
     await fc.assert(
       fc.asyncProperty(fc.array(tampering, { minLength: 1, maxLength: 4 }), async (plan) => {
         const { cache, cluster, time } = await openBench({ compression: false }, { nodes: 1, partitions: 4 })
-        const [node] = cluster.nodes
-        if (node === undefined) throw new Error('no node')
+        const node = cluster.node(0)
         let step = 0
         node.tamper = (message) => {
           const how = plan[step++]

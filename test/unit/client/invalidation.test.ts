@@ -1,19 +1,14 @@
 /** Tags and invalidation, on virtual time. */
 
-import { afterEach, describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { SetOptions } from '../../../src/client/options/client-options.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { GuardedCluster } from '../../support/guarded-cluster.ts'
 
-const running: TestCluster[] = []
-afterEach(() => {
-  for (const cluster of running.splice(0)) cluster.close()
-})
-
 async function open(nodes = 1): Promise<{ cluster: TestCluster; cache: Cache }> {
   const cluster = await createTestCluster({ nodes, node: { partitionCount: 32 } })
-  running.push(cluster)
+  onTestFinished(() => cluster.close())
   return { cluster, cache: await cluster.connect() }
 }
 
@@ -239,7 +234,7 @@ describe('invalidate', () => {
 it('a role that may delete only product:* invalidates the tags of those entries, and of no others', async () => {
   const guarded = await GuardedCluster.open({ node: { partitionCount: 32 } })
   const { cluster } = guarded
-  running.push(cluster)
+  onTestFinished(() => cluster.close())
   await guarded.allow({ pattern: 'product:*', permissions: ['read', 'write', 'delete'], roles: ['shop'] })
   const [shop, admin] = [await guarded.connect('shop'), await guarded.connect('admin')]
   const keys = ['product:1', 'product:2', 'user:1']

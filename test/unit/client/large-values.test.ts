@@ -36,8 +36,7 @@ describe('large values', () => {
 describe('large values, when a node holds answers back or a stream breaks,', () => {
   it('are uploaded again after the connection was lost, under the same id', async () => {
     const { cache, run, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     node.behave = (op) => (op.opcode === Opcode.setUploaded ? 'hold' : undefined)
     const value = Buffer.alloc(500_000, 3)
     const write = cache.set('k', value)
@@ -53,8 +52,7 @@ describe('large values, when a node holds answers back or a stream breaks,', () 
 
   it('are dropped at the node when they are given up before their write is sent', async () => {
     const { cache, run, failure, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     await run(cache.set('open', Buffer.alloc(100_000)))
     // Partly sent: the stream takes a megabyte at a time.
     const controller = new AbortController()
@@ -77,8 +75,7 @@ describe('large values, when a node holds answers back or a stream breaks,', () 
 
   it('are asked for once on the stream that follows a lost one', async () => {
     const { cache, run, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     const value = Buffer.alloc(100_000, 9)
     await run(cache.mset({ a: value, b: value }))
     node.received.length = 0
@@ -98,8 +95,7 @@ describe('large values, when a node holds answers back or a stream breaks,', () 
 
   it('can be given up, in each phase', async () => {
     const { cache, run, failure, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     await run(cache.set('k', Buffer.alloc(2_000_000)))
     node.behave = () => 'hold'
     expect(await failure(cache.set('w', Buffer.alloc(2_000_000), { timeout: 50 }))).toMatchObject({

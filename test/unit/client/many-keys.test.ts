@@ -139,8 +139,7 @@ describe('a call that fails', () => {
 
   it('on one node fails as a whole if it reads, and for the keys of that node if it writes', async () => {
     const { cache, run, failure, cluster } = await openBench()
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     node.behave = () => 'VALUE_TOO_LARGE'
     const keys = Array.from({ length: 30 }, (_, i) => `k${i}`)
     const outcomes = await run(cache.mset(keys.map((key) => [key, 1] as const)))

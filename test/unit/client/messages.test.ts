@@ -9,6 +9,7 @@ import type { CacheError } from '../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { openBench } from '../../support/client-on-loopback.ts'
+import { cacheErrorOf } from '../../support/failures.ts'
 
 let cluster: TestCluster
 let cache: Cache
@@ -33,14 +34,7 @@ async function read<T>(messages: AsyncIterable<T>, count: number): Promise<T[]> 
 }
 
 function failure(promise: Promise<unknown>): Promise<CacheError> {
-  return cluster.run(
-    promise.then(
-      (value) => {
-        throw new Error(`expected a failure, not ${String(value)}`)
-      },
-      (error: CacheError) => error,
-    ),
-  )
+  return cluster.run(cacheErrorOf(promise))
 }
 
 describe('a subscription', () => {

@@ -175,8 +175,7 @@ describe('once no node has answered for a whole timeout', () => {
   it('a write that was sent before is reported as OUTCOME_UNKNOWN, one that was not is not', async () => {
     const bench = await openBench({}, { nodes: 1 })
     const { cache, cluster, time } = bench
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     node.silent = true
     const sent = bench.failure(cache.set('sent', 1))
     await time.advance(1)
@@ -253,8 +252,7 @@ describe('a cluster that answers', () => {
   it('fails calls at once to a node that has refused them for 10 s, because it lost its cluster', async () => {
     const bench = await openBench({}, { nodes: 2 })
     const { cache, cluster, time } = bench
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     const own = KEYS.find((key) => cluster.primaryOf(key) === node) as string
     node.behave = () => 'UNAVAILABLE'
     for (let round = 0; round < 4; round++) {

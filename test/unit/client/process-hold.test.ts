@@ -27,8 +27,7 @@ describe('a client without sockets holds the process', () => {
       openClient({ ...ports, processHold }, resolveSettings({ nodes: cluster.addresses })),
     )
     expect(processHold.held).toBe(0)
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
 
     node.behave = () => 'hold'
     const calls = [cache.get('a'), cache.set('b', 1), cache.mget(['a', 'b']), cache.get('large')]
@@ -47,8 +46,7 @@ describe('a client without sockets holds the process', () => {
     const cache = await run(
       openClient({ ...ports, processHold }, resolveSettings({ nodes: cluster.addresses })),
     )
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     // Every partition answers the second time only, so that each step takes time.
     let requests = 0
     node.behave = () => (requests++ % 32 < 16 ? 'NOT_READY' : undefined)
@@ -75,8 +73,7 @@ describe('a client without sockets holds the process', () => {
     const cache = await run(
       openClient({ ...ports, processHold }, resolveSettings({ nodes: cluster.addresses })),
     )
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     for (const call of [() => cache.get('k'), () => cache.set('large', Buffer.alloc(1_000_000))]) {
       node.behave = () => 'NOT_READY'
       const result = call()

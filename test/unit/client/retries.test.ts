@@ -12,6 +12,24 @@ function only(nodes: readonly FakeNode[]): FakeNode {
   return node
 }
 
+/** The next topology of two nodes and one partition: the second node leads it. */
+function withSecondPrimary(topology: Topology): Topology {
+  return {
+    ...topology,
+    epoch: 2 as Epoch,
+    partitions: [
+      {
+        partitionEpoch: 2 as PartitionEpoch,
+        primary: 1,
+        inSync: [1, 0],
+        learners: [],
+        unsettled: [],
+        recoveredAt: 0,
+      },
+    ],
+  }
+}
+
 describe('retries', () => {
   for (const code of [
     'NOT_PRIMARY',
@@ -145,20 +163,7 @@ describe('retries', () => {
     if (first === undefined || second === undefined) throw new Error('two nodes')
     await run(cache.set('k', 1))
     expect(first.received).toHaveLength(1)
-    cluster.topology = {
-      ...cluster.topology,
-      epoch: 2 as Epoch,
-      partitions: [
-        {
-          partitionEpoch: 2 as PartitionEpoch,
-          primary: 1,
-          inSync: [1, 0],
-          learners: [],
-          unsettled: [],
-          recoveredAt: 0,
-        },
-      ],
-    }
+    cluster.topology = withSecondPrimary(cluster.topology)
     first.push(cluster.topology)
     await time.advance(5)
     await run(cache.set('k', 2))
@@ -170,20 +175,7 @@ describe('retries', () => {
     const [first, second] = cluster.nodes
     if (first === undefined || second === undefined) throw new Error('two nodes')
     first.behave = () => {
-      cluster.topology = {
-        ...cluster.topology,
-        epoch: 2 as Epoch,
-        partitions: [
-          {
-            partitionEpoch: 2 as PartitionEpoch,
-            primary: 1,
-            inSync: [1, 0],
-            learners: [],
-            unsettled: [],
-            recoveredAt: 0,
-          },
-        ],
-      }
+      cluster.topology = withSecondPrimary(cluster.topology)
       first.push(cluster.topology)
       return 'NOT_PRIMARY'
     }
@@ -245,8 +237,7 @@ describe('a node that was started again', () => {
     const bench = await openBench()
     const { cache, cluster, run, time } = bench
     await run(cache.mset(keys.map((key) => [key, key] as const)))
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     cluster.kill(0)
     node.incarnation = 'feedfeedfeedfeed'
     cluster.revive(0)
@@ -298,8 +289,7 @@ describe('a node that was started again', () => {
 
   it('is dialed at once when a newer topology names its new process, however long it was away', async () => {
     const { cache, run, cluster, time } = await openBench()
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     const own = keys.find((key) => cluster.primaryOf(key) === node) as string
     cluster.kill(0)
     // By now attempts are a second or two apart.
@@ -324,8 +314,7 @@ describe('a node that was started again', () => {
   it('is not asked again by what it refused when the client did not know yet', async () => {
     const { cache, cluster, failure, run, time } = await openBench()
     await run(cache.mset(keys.map((key) => [key, key] as const)))
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     const own = keys.filter((key) => cluster.primaryOf(key) === node)
     // Queued behind a frame whose answer never comes, and sent to the new process.
     node.tamper = () => undefined

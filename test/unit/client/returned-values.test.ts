@@ -1,21 +1,16 @@
 /** getAndDelete and getAndTouch against a cluster on virtual time. */
 
-import { afterEach, describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
-
-const running: TestCluster[] = []
-afterEach(() => {
-  for (const cluster of running.splice(0)) cluster.close()
-})
 
 async function open(
   nodes = 1,
   options: ConnectOptions = {},
 ): Promise<{ cluster: TestCluster; cache: Cache; run: <T>(promise: Promise<T>) => Promise<T> }> {
   const cluster = await createTestCluster({ nodes })
-  running.push(cluster)
+  onTestFinished(() => cluster.close())
   return { cluster, cache: await cluster.connect(options), run: (promise) => cluster.run(promise) }
 }
 

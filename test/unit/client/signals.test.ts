@@ -27,8 +27,7 @@ describe('a signal that many calls share', () => {
 
   it('ends only calls of its own', async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     node.behave = (op) => (op.key === 'a' ? 'hold' : undefined)
     const [mine, other] = [new AbortController(), new AbortController()]
     const a = cache.get('a', { signal: mine.signal }).catch((error: unknown) => error)

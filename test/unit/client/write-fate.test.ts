@@ -16,8 +16,7 @@ it.each(REFUSALS)(
   'a write that was sent is OUTCOME_UNKNOWN, though the next stream to its node is refused with %s',
   async (code) => {
     const { cache, cluster, network, failure, time } = await openBench({}, { nodes: 1 })
-    const [node] = cluster.nodes
-    if (node === undefined) throw new Error('no node')
+    const node = cluster.node(0)
     node.behave = () => 'hold'
     const write = cache.set('k', 1).catch((error: unknown) => error)
     await time.advance(5)

@@ -1,11 +1,11 @@
 /** cluster.yaml as editors save it and people write it: the same result, or a message that names the cause. */
 
-import { folderForTest } from '../../support/temporary-folder.ts'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, it } from 'vitest'
 import type { ClusterConfig } from '../../../src/config/cluster-config.ts'
 import { loadClusterConfig, parseClusterConfig } from '../../../src/config/load.ts'
+import { folderForTest } from '../../support/temporary-folder.ts'
 
 const NODES = `nodes:
   - { id: a, address: '127.0.0.1:7401' }

@@ -1,14 +1,14 @@
 /** What cluster.yaml may hold, and what is said about each kind of mistake. */
 
-import { folderForTest } from '../../support/temporary-folder.ts'
 import { readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import type { ClusterConfig } from '../../../src/config/cluster-config.ts'
 import { loadClusterConfig, parseClusterConfig, resolveClusterConfig } from '../../../src/config/load.ts'
-import { CacheError } from '../../../src/kernel/errors.ts'
 import { TTL_MS_MAX } from '../../../src/wire/operations.ts'
+import { messageOf } from '../../support/failures.ts'
+import { folderForTest } from '../../support/temporary-folder.ts'
 
 const NODES = `nodes:
   - { id: a, address: '127.0.0.1:7401' }
@@ -18,14 +18,7 @@ const NODES = `nodes:
 
 /** The lines of the error that `text` is refused with. */
 function mistakes(text: string): string[] {
-  try {
-    parseClusterConfig(text, 'c.yaml')
-  } catch (error) {
-    expect(error).toBeInstanceOf(CacheError)
-    expect((error as CacheError).code).toBe('CONFIGURATION')
-    return (error as CacheError).message.split('\n')
-  }
-  throw new Error(`accepted: ${text}`)
+  return messageOf('CONFIGURATION', () => parseClusterConfig(text, 'c.yaml')).split('\n')
 }
 
 function accepted(text: string): ClusterConfig {

@@ -2,9 +2,9 @@ import { describe, expect, it } from 'vitest'
 import { Engine, EntryDraft, INLINE_VALUE_BYTES_MAX, NO_ENTRY } from '../../../src/engine/engine.ts'
 import type { EvictionPolicyName } from '../../../src/engine/eviction/policy.ts'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
-import { CacheError } from '../../../src/kernel/errors.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
+import { codeOf } from '../../support/failures.ts'
 import { sized } from '../../support/test-size.ts'
 
 const REGION = 4
@@ -76,15 +76,6 @@ function evictionOrder(engine: Engine, partitions?: ReadonlySet<number>): string
     engine.remove(e, 1)
   }
   return keys
-}
-
-function codeOf(action: () => unknown): string {
-  try {
-    action()
-  } catch (error) {
-    return error instanceof CacheError ? error.code : String(error)
-  }
-  return 'none'
 }
 
 describe('eviction order', () => {
@@ -174,7 +165,7 @@ describe('memory', () => {
   it('refuses what does not fit, and has changed nothing then', () => {
     const engine = engineWith({ memoryBytes: 3_000_000 })
     let stored = 0
-    while (codeOf(() => put(engine, `key${stored}`, 'v'.repeat(500))) === 'none') stored++
+    while (codeOf(() => put(engine, `key${stored}`, 'v'.repeat(500))) === 'ok') stored++
     expect(stored).toBeGreaterThan(1000)
     const digest = engine.digest(0).slice()
     const stats = engine.stats
@@ -323,7 +314,7 @@ describe('limits', () => {
     let stored = 0
     while (
       stored < 1000 &&
-      codeOf(() => put(engine, `k${stored}`, `${stored}`, { hash: 0xdead_beef })) === 'none'
+      codeOf(() => put(engine, `k${stored}`, `${stored}`, { hash: 0xdead_beef })) === 'ok'
     )
       stored++
     expect(stored).toBe(68)

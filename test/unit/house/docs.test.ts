@@ -1,6 +1,5 @@
 /** The check of the documents finds what it is there to find. */
 
-import { folderForSuite } from '../../support/temporary-folder.ts'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, it } from 'vitest'
@@ -10,6 +9,7 @@ import {
   errorCodeProblems,
   machinePaths,
 } from '../../../scripts/check/docs.ts'
+import { folderForSuite } from '../../support/temporary-folder.ts'
 
 const folder = folderForSuite()
 beforeAll(() => {

@@ -1,10 +1,10 @@
 /** The layer check finds wrong imports, in a small tree under the rules of this one. `npm run check` looks at the real one. */
 
-import { folderForSuite } from '../../support/temporary-folder.ts'
 import { cpSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { checkLayers, type LayerReport, layerProblems } from '../../../scripts/check/layers.ts'
+import { folderForSuite } from '../../support/temporary-folder.ts'
 
 const root = resolve(import.meta.dirname, '../../..')
 const RULES = ['package.json', 'tsconfig.json', '.dependency-cruiser.cjs']

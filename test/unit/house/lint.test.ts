@@ -1,10 +1,10 @@
 /** The lint rules that keep ambient time and randomness out are in force where they should be, and only there. */
 
-import { folderForSuite } from '../../support/temporary-folder.ts'
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { beforeAll, describe, expect, it } from 'vitest'
+import { folderForSuite } from '../../support/temporary-folder.ts'
 
 const root = resolve(import.meta.dirname, '../../..')
 

@@ -1,11 +1,11 @@
 /** The checks of packages find what they are there to find. */
 
-import { folderForTest } from '../../support/temporary-folder.ts'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, expect, it } from 'vitest'
 import { licenceProblems } from '../../../scripts/check/licences.ts'
 import { readAnswer } from '../../../scripts/check/vulnerabilities.ts'
+import { folderForTest } from '../../support/temporary-folder.ts'
 
 let folder: string
 beforeEach(() => {

@@ -3,12 +3,12 @@
  * stand-ins for npm and the compilers that note each call.
  */
 
-import { folderForTest } from '../../support/temporary-folder.ts'
 import { spawn, spawnSync } from 'node:child_process'
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { beforeEach, describe, expect, it } from 'vitest'
+import { folderForTest } from '../../support/temporary-folder.ts'
 
 const root = resolve(import.meta.dirname, '../../..')
 const LOCK = {

@@ -3,7 +3,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { ByteReader, ByteWriter, varintBytes } from '../../../src/kernel/bytes.ts'
-import { CacheError } from '../../../src/kernel/errors.ts'
+import { codeOf } from '../../support/failures.ts'
 
 type Field =
   | { readonly kind: 'uint8' | 'uint16' | 'uint32' | 'uint48' | 'varint' | 'float64'; readonly value: number }
@@ -41,15 +41,6 @@ function encode(fields: readonly Field[], capacityBytes = 1): Uint8Array {
   const w = new ByteWriter(capacityBytes)
   for (const field of fields) write(w, field)
   return w.toBytes()
-}
-
-function codeOf(run: () => unknown): string | undefined {
-  try {
-    run()
-    return undefined
-  } catch (error) {
-    return error instanceof CacheError ? error.code : String(error)
-  }
 }
 
 describe('bytes', () => {
@@ -114,7 +105,7 @@ describe('bytes', () => {
         const code = codeOf(() => {
           for (const field of fields) r[field.kind]()
         })
-        expect([undefined, 'PROTOCOL_ERROR']).toContain(code)
+        expect(['ok', 'PROTOCOL_ERROR']).toContain(code)
         expect(r.at).toBeLessThanOrEqual(bytes.length)
       }),
     )

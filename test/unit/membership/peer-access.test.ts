@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
-import type { CacheError } from '../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { type OpeningProof, PeerAccess } from '../../../src/membership/peer-access.ts'
 import { FRAME_HEADROOM } from '../../../src/wire/frames.ts'
@@ -10,6 +9,7 @@ import {
   encodePeerWelcome,
   type PeerHello,
 } from '../../../src/wire/peer-frames.ts'
+import { codeOf } from '../../support/failures.ts'
 
 const OLD = 'the secret that is on its way out'
 const NEW = 'the secret that takes its place now'
@@ -67,15 +67,6 @@ function meet(a: PeerAccess, b: PeerAccess): 'opening' | 'accepting' | undefined
   return undefined
 }
 
-function codeOf(call: () => void): string | undefined {
-  try {
-    call()
-    return undefined
-  } catch (error) {
-    return (error as CacheError).code
-  }
-}
-
 describe('two nodes that prove that they know the secret of the cluster', () => {
   it('agree if they share one, also while it is replaced', () => {
     const [before, during, after] = [[OLD], [NEW, OLD], [NEW]].map((secrets) => new PeerAccess({ secrets }))
@@ -108,13 +99,13 @@ describe('two nodes that prove that they know the secret of the cluster', () => 
       const accepting = access.accepting(sent, random)
       const answer = bare(proof.answer(bare(accepting.challenge)))
       const isSame = Object.keys(changed).length === 0
-      expect(codeOf(() => accepting.check(answer))).toBe(isSame ? undefined : 'UNAUTHENTICATED')
+      expect(codeOf(() => accepting.check(answer))).toBe(isSame ? 'ok' : 'UNAUTHENTICATED')
     }
     const { proof, hello } = greet(access)
     const accepting = access.accepting(hello, random)
     const prove = accepting.check(bare(proof.answer(bare(accepting.challenge))))
     const welcome = bare(encodePeerWelcome(WELCOME, prove))
-    expect(codeOf(() => checkWelcome(proof, welcome))).toBeUndefined()
+    expect(codeOf(() => checkWelcome(proof, welcome))).toBe('ok')
     // The node id in it is another one.
     const forged = welcome.map((byte) => (byte === 'b'.charCodeAt(0) ? byte + 1 : byte))
     expect(codeOf(() => checkWelcome(proof, forged))).toBe('UNAUTHENTICATED')
@@ -133,9 +124,9 @@ describe('two nodes that prove that they know the secret of the cluster', () => 
 
   it('do without while that is optional, and then only', () => {
     const welcome = bare(encodePeerWelcome(WELCOME))
-    const check = (isOptional: boolean): string | undefined =>
+    const check = (isOptional: boolean): string =>
       codeOf(() => checkWelcome(greet(new PeerAccess({ secrets: [OLD], isOptional })).proof, welcome))
-    expect([check(true), check(false)]).toEqual([undefined, 'UNAUTHENTICATED'])
+    expect([check(true), check(false)]).toEqual(['ok', 'UNAUTHENTICATED'])
     expect(new PeerAccess().opening(random)).toBeUndefined()
   })
 

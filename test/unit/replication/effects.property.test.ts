@@ -11,6 +11,7 @@ import {
   writeKey,
   writeSetStart,
 } from '../../../src/replication/log/effects.ts'
+import { codeOf } from '../../support/failures.ts'
 import { mutated } from '../../support/hostile-bytes.ts'
 import { sized } from '../../support/test-size.ts'
 
@@ -132,12 +133,7 @@ describe('an effect', () => {
     const read = (write: (w: ByteWriter) => void): string => {
       const w = new ByteWriter(16)
       write(w)
-      try {
-        readEffect(new ByteReader(w.bytes, 0, w.length), new Effect())
-        return 'ok'
-      } catch (error) {
-        return error instanceof CacheError ? error.code : String(error)
-      }
+      return codeOf(() => readEffect(new ByteReader(w.bytes, 0, w.length), new Effect()))
     }
     const bytes = new Uint8Array(70_000)
     const set = (w: ByteWriter, keyBytes: number, createdAtMs: number, valueBytes: number): void => {

@@ -1,22 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, expect, it } from 'vitest'
-import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import {
   OperationTable,
   type SessionOutcomes,
   SLOT_BYTES,
 } from '../../../src/replication/state/clients/operation-table.ts'
+import { codeOf } from '../../support/failures.ts'
 import { sized } from '../../support/test-size.ts'
-
-function codeOf(run: () => unknown): string {
-  try {
-    run()
-    return 'ok'
-  } catch (error) {
-    return error instanceof CacheError ? error.code : String(error)
-  }
-}
 
 describe("a session's outcomes", () => {
   it.each(sized([1], [1, 2, 3, 4, 5, 6]))('seed %i: are those of a map from the watermark up', (seed) => {

@@ -3,26 +3,17 @@
 import { describe, expect, it } from 'vitest'
 import { Engine } from '../../../src/engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
-import { CacheError } from '../../../src/kernel/errors.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 import { Downloads } from '../../../src/server/downloads.ts'
 import { UploadRoom, Uploads } from '../../../src/server/uploads.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
 import { DirectStream } from '../../support/direct-stream.ts'
+import { codeOf } from '../../support/failures.ts'
 
 const MIB = 1024 * 1024
 
 function newEngine(limitMib = 64): Engine {
   return new Engine({ hashKey: { low: 1, high: 2 }, memory: new MemoryAccount(limitMib * MIB) })
-}
-
-function codeOf(run: () => unknown): string {
-  try {
-    run()
-    return 'ok'
-  } catch (error) {
-    return error instanceof CacheError ? error.code : String(error)
-  }
 }
 
 function chunk(

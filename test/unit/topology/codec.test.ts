@@ -21,6 +21,7 @@ import {
   type Topology,
 } from '../../../src/topology/topology.ts'
 import { textOfBytes } from '../../support/arbitrary-text.ts'
+import { messageOf } from '../../support/failures.ts'
 import { mutated, noise } from '../../support/hostile-bytes.ts'
 import { sized } from '../../support/test-size.ts'
 
@@ -184,13 +185,7 @@ const SAMPLE: Topology = {
 }
 
 function refusal(topology: Topology): string {
-  try {
-    decodeTopology(encodeTopology(topology, 'node'))
-  } catch (error) {
-    expect((error as CacheError).code).toBe('PROTOCOL_ERROR')
-    return (error as CacheError).message
-  }
-  throw new Error('accepted')
+  return messageOf('PROTOCOL_ERROR', () => decodeTopology(encodeTopology(topology, 'node')))
 }
 
 /** The second for the record of a later feature level. */

@@ -4,9 +4,10 @@ import { resolve } from 'node:path'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
-import { CacheError } from '../../../src/kernel/errors.ts'
+import type { CacheError } from '../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { beginFrame, FRAME_BYTES_MAX, FrameType, finishFrame, openFrame } from '../../../src/wire/frames.ts'
+import { messageOf } from '../../support/failures.ts'
 import { mutated, noise } from '../../support/hostile-bytes.ts'
 import { sized } from '../../support/test-size.ts'
 
@@ -26,14 +27,7 @@ function shortForm(body: Uint8Array): Uint8Array {
 }
 
 function refusal(message: Uint8Array): string {
-  try {
-    openFrame(message)
-  } catch (error) {
-    expect(error).toBeInstanceOf(CacheError)
-    expect((error as CacheError).code).toBe('PROTOCOL_ERROR')
-    return (error as CacheError).message
-  }
-  throw new Error(`accepted: ${Buffer.from(message).toString('hex')}`)
+  return messageOf('PROTOCOL_ERROR', () => openFrame(message))
 }
 
 describe('a frame', () => {

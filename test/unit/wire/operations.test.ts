@@ -22,6 +22,7 @@ import {
   writeTarget,
 } from '../../../src/wire/operations.ts'
 import { readAsked, writeAsked } from '../../../src/wire/searches.ts'
+import { messageOf } from '../../support/failures.ts'
 import { mutated, noise } from '../../support/hostile-bytes.ts'
 import { sized } from '../../support/test-size.ts'
 
@@ -578,13 +579,7 @@ describe('a request that is none', () => {
   const refusal = (fill: (w: ByteWriter) => void): string => {
     const w = new ByteWriter(FRAME_HEADROOM)
     fill(w)
-    try {
-      readOperation(new ByteReader(w.toBytes()), new Operation())
-    } catch (error) {
-      expect((error as CacheError).code).toBe('PROTOCOL_ERROR')
-      return (error as CacheError).message
-    }
-    throw new Error('accepted')
+    return messageOf('PROTOCOL_ERROR', () => readOperation(new ByteReader(w.toBytes()), new Operation()))
   }
   const target = (w: ByteWriter, opcode: Opcode, flags = 0): void => {
     writeOperationStart(w, opcode, flags, 0)

@@ -3,12 +3,12 @@
  * systems that keep more hide what is missing, so this is a model of one that does not.
  */
 
-import { folderForTest } from '../../../support/temporary-folder.ts'
 import { fstatSync, mkdirSync, readdirSync, statSync } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import { FolderFiles } from '../../../../src/adapters/backup/folder-files.ts'
+import { folderForTest } from '../../../support/temporary-folder.ts'
 
 /** By folder: the entries that it had when it was last synced. */
 const synced = new Map<string, readonly string[]>()

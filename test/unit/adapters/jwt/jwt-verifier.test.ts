@@ -1,6 +1,5 @@
 /** Which signed tokens a node accepts, and where it gets the keys from. */
 
-import { folderForSuite } from '../../../support/temporary-folder.ts'
 import { createHmac, generateKeyPairSync, type KeyObject } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { createServer, type RequestListener, type Server } from 'node:http'
@@ -13,6 +12,7 @@ import { JwtVerifier } from '../../../../src/adapters/jwt/jwt-verifier.ts'
 import { CacheError } from '../../../../src/kernel/errors.ts'
 import { silentLog } from '../../../../src/kernel/log.ts'
 import type { SignedTokenOptions, TokenKeys } from '../../../../src/security/signed-tokens.ts'
+import { folderForSuite } from '../../../support/temporary-folder.ts'
 import { sized } from '../../../support/test-size.ts'
 
 const NOW_MS = 1_704_067_200_000

@@ -1,7 +1,7 @@
-import { folderForTest } from '../../../support/temporary-folder.ts'
 import { readdirSync } from 'node:fs'
 import { expect, it } from 'vitest'
 import { LevelStore } from '../../../../src/adapters/level/level-store.ts'
+import { folderForTest } from '../../../support/temporary-folder.ts'
 
 it('a new log of the register is begun only when all that is in the one before is in tables', async () => {
   const folder = folderForTest()

@@ -1,12 +1,12 @@
 /** What a snapshot store in a folder says when the folder, or the disk below it, is not as it should be. */
 
-import { folderForTest } from '../../../support/temporary-folder.ts'
 import { spawnSync } from 'node:child_process'
 import { chmodSync, readdirSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { beforeEach, describe, expect, it, vi } from 'vitest'
 import { LevelSnapshotStore } from '../../../../src/adapters/level/level-snapshot-store.ts'
+import { folderForTest } from '../../../support/temporary-folder.ts'
 import { isFull } from '../../../support/test-size.ts'
 
 const value = new Uint8Array(1000).fill(7)

@@ -1,6 +1,5 @@
 /** Packing where there is no thread for it. */
 
-import { folderForTest } from '../../../support/temporary-folder.ts'
 import { randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,6 +7,7 @@ import { pathToFileURL } from 'node:url'
 import { expect, it } from 'vitest'
 import { ThreadedCompression, threadedCompression } from '../../../../src/adapters/lz4/lz4-compression.ts'
 import { immediateCompression } from '../../../../src/snapshot/compression.ts'
+import { folderForTest } from '../../../support/temporary-folder.ts'
 
 const text = (bytes: number, seed: number): Uint8Array =>
   Uint8Array.from({ length: bytes }, (_, i) => 65 + (((i >> 5) * seed) % 26))

@@ -10,10 +10,11 @@ import { RegionHandle } from '../../../../src/client/calls/target.ts'
 import type { RawValue } from '../../../../src/client/codecs/raw-value.ts'
 import { resolveSettings } from '../../../../src/client/options/client-options.ts'
 import { RawClientCore } from '../../../../src/client/raw-client.ts'
-import { CacheError } from '../../../../src/kernel/errors.ts'
+import type { CacheError } from '../../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster } from '../../../../src/testing/test-cluster.ts'
 import type { RegionMessage } from '../../../../src/wire/admin.ts'
+import { cacheErrorOf } from '../../../support/failures.ts'
 
 let cluster: TestCluster
 afterEach(() => cluster.close())
@@ -81,15 +82,8 @@ async function imported(importer: Importer, ...texts: string[]): Promise<Importe
   return importer.counts
 }
 
-async function failure(promise: Promise<unknown>): Promise<CacheError> {
-  const error = await cluster.run(
-    promise.then(
-      () => undefined,
-      (reason: unknown) => reason,
-    ),
-  )
-  if (error instanceof CacheError) return error
-  throw new Error(`expected a CacheError, not ${String(error)}`)
+function failure(promise: Promise<unknown>): Promise<CacheError> {
+  return cluster.run(cacheErrorOf(promise))
 }
 
 describe('an export', () => {

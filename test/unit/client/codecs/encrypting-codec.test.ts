@@ -6,9 +6,9 @@ import { RegionHandle } from '../../../../src/client/calls/target.ts'
 import { keyIdOf } from '../../../../src/client/codecs/encrypted-value.ts'
 import { LateValue } from '../../../../src/client/codecs/late-value.ts'
 import { ValueCodec } from '../../../../src/client/codecs/value-codec.ts'
-import { CacheError } from '../../../../src/kernel/errors.ts'
 import { Codec } from '../../../../src/wire/operations.ts'
 import { codecWith, FORM, keyNamed, ringOf } from '../../../support/encryption-keys.ts'
+import { thrownBy } from '../../../support/failures.ts'
 import { sized } from '../../../support/test-size.ts'
 
 const REGION = new RegionHandle('default', 'app:')
@@ -30,16 +30,6 @@ function decrypt(codec: ValueCodec, { codec: kind, bytes }: Stored, key = 'a', r
   const value = codec.decode(kind, frame, 7, 7 + bytes.length, false, region, key)
   frame.fill(0x55)
   return value
-}
-
-function failure(run: () => unknown): CacheError {
-  try {
-    run()
-  } catch (error) {
-    if (error instanceof CacheError) return error
-    throw error
-  }
-  throw new Error('nothing was thrown')
 }
 
 /** Where a nonce is: the wrapped data key and the counter. */
@@ -114,10 +104,10 @@ describe('encrypted values', () => {
     for (let at = 0; at < bytes.length; at++) {
       const changed = Uint8Array.from(bytes)
       changed[at] = (changed[at] as number) ^ (1 << (at % 8))
-      expect(failure(() => decrypt(codec, { codec: kind, bytes: changed })).code).toBe('SERIALIZATION')
+      expect(thrownBy(() => decrypt(codec, { codec: kind, bytes: changed })).code).toBe('SERIALIZATION')
     }
     for (let end = 0; end < bytes.length; end++)
-      expect(failure(() => decrypt(codec, { codec: kind, bytes: bytes.slice(0, end) })).code).toBe(
+      expect(thrownBy(() => decrypt(codec, { codec: kind, bytes: bytes.slice(0, end) })).code).toBe(
         'SERIALIZATION',
       )
     expect(decrypt(codec, { codec: kind, bytes })).toEqual({ name: 'Ada' })
@@ -139,10 +129,10 @@ describe('encrypted values', () => {
 
   it('name their key to those who do not have it', async () => {
     const stored = encrypt(await codecWith(['k1']), 'secret')
-    const other = failure(() => decrypt(new ValueCodec(FORM), stored))
+    const other = thrownBy(() => decrypt(new ValueCodec(FORM), stored))
     expect(other.message).toMatch(/encrypted with the key k1: connect with `encryption`/)
     const without = await codecWith(['k2'])
-    expect(failure(() => decrypt(without, stored)).message).toMatch(
+    expect(thrownBy(() => decrypt(without, stored)).message).toMatch(
       /encrypted with the key k1, which this client does not have \(it has k2\)/,
     )
   })
@@ -151,7 +141,7 @@ describe('encrypted values', () => {
     const stored = encrypt(await codecWith(['k1']), 'secret')
     const keys = await ringOf(() => [{ id: 'k1', key: randomBytes(32) }])
     const impostor = await codecWith([], { keys })
-    expect(failure(() => decrypt(impostor, stored)).message).toMatch(/the encryption key k1 of this process/)
+    expect(thrownBy(() => decrypt(impostor, stored)).message).toMatch(/the encryption key k1 of this process/)
   })
 })
 
@@ -210,7 +200,7 @@ describe('a value whose key is not known yet', () => {
     const codec = await codecWith([], { keys: await ringOf(() => ids.map(keyNamed)) })
     const stored = encrypt(await codecWith(['k2']), { n: 2 })
     ids = ['k2', 'k1']
-    const late = failure(() => decrypt(codec, stored))
+    const late = thrownBy(() => decrypt(codec, stored))
     expect(late).toBeInstanceOf(LateValue)
     expect(await (late as LateValue).map((value) => [value]).later()).toEqual([{ n: 2 }])
     expect(decrypt(codec, stored)).toEqual({ n: 2 })
@@ -219,8 +209,8 @@ describe('a value whose key is not known yet', () => {
   it('is an error once the provider has said that it has none', async () => {
     const codec = await codecWith(['k1'])
     const stored = encrypt(await codecWith(['k2']), { n: 2 })
-    const late = failure(() => decrypt(codec, stored)) as LateValue
+    const late = thrownBy(() => decrypt(codec, stored)) as LateValue
     await expect(late.later()).rejects.toThrow(/with the key k2, which this client does not have/)
-    expect(failure(() => decrypt(codec, stored))).not.toBeInstanceOf(LateValue)
+    expect(thrownBy(() => decrypt(codec, stored))).not.toBeInstanceOf(LateValue)
   })
 })

@@ -6,6 +6,7 @@ import { ValueCodec } from '../../../../src/client/codecs/value-codec.ts'
 import { ByteWriter } from '../../../../src/kernel/bytes.ts'
 import { CacheError } from '../../../../src/kernel/errors.ts'
 import { Codec } from '../../../../src/wire/operations.ts'
+import { thrownBy } from '../../../support/failures.ts'
 import { sized } from '../../../support/test-size.ts'
 
 const RAW_BYTES_MAX = 16 * 1024 * 1024
@@ -24,16 +25,6 @@ function roundTrip(value: unknown, codec: ValueCodec = codecOf()): unknown {
   // What was decoded must not look into the frame, which others reuse.
   frame.fill(0x55)
   return decoded
-}
-
-function failure(run: () => unknown): CacheError {
-  try {
-    run()
-  } catch (error) {
-    if (error instanceof CacheError) return error
-    throw error
-  }
-  throw new Error('nothing was thrown')
 }
 
 const sparseArray: number[] = []
@@ -186,7 +177,7 @@ describe('the value codec', () => {
       [new Map([['k', new WeakMap()]]), 'the value.values()[0] is a WeakMap'],
     ]
     for (const [value, message] of cases) {
-      const error = failure(() => roundTrip(value))
+      const error = thrownBy(() => roundTrip(value))
       expect(error.code).toBe('SERIALIZATION')
       expect(error.message).toContain(message)
     }
@@ -194,7 +185,7 @@ describe('the value codec', () => {
 
   it('still encodes well after a value that it refused', () => {
     const codec = codecOf()
-    failure(() => codec.encode({ a: () => {} }))
+    thrownBy(() => codec.encode({ a: () => {} }))
     expect(roundTrip({ a: 1 }, codec)).toEqual({ a: 1 })
   })
 
@@ -277,12 +268,12 @@ describe('the value codec', () => {
     const w = new ByteWriter()
     w.varint(2 ** 40)
     w.raw(new Uint8Array(100))
-    const error = failure(() => codecOf().decode(Codec.bytes | Codec.lz4, w.bytes, 0, w.length))
+    const error = thrownBy(() => codecOf().decode(Codec.bytes | Codec.lz4, w.bytes, 0, w.length))
     expect(error.code).toBe('SERIALIZATION')
     const claim = new ByteWriter()
     claim.varint(RAW_BYTES_MAX)
     claim.raw(new Uint8Array(100))
-    expect(failure(() => codecOf().decode(Codec.lz4, claim.bytes, 0, claim.length)).code).toBe(
+    expect(thrownBy(() => codecOf().decode(Codec.lz4, claim.bytes, 0, claim.length)).code).toBe(
       'SERIALIZATION',
     )
   })
@@ -334,8 +325,8 @@ describe('the value codec', () => {
     const msgpack = codecOf()
     msgpack.encode({ a: new Date(5) })
     expect(json.decode(msgpack.codec, msgpack.bytes, msgpack.start, msgpack.end)).toEqual({ a: new Date(5) })
-    expect(failure(() => json.encode(undefined)).code).toBe('SERIALIZATION')
-    expect(failure(() => json.encode(1n)).code).toBe('SERIALIZATION')
+    expect(thrownBy(() => json.encode(undefined)).code).toBe('SERIALIZATION')
+    expect(thrownBy(() => json.encode(1n)).code).toBe('SERIALIZATION')
   })
 
   it('uses a serializer of the application', () => {
@@ -351,7 +342,7 @@ describe('the value codec', () => {
     custom.encode(12)
     expect(custom.codec).toBe(Codec.custom)
     const { bytes, start, end } = custom
-    expect(failure(() => codecOf().decode(Codec.custom, bytes, start, end)).message).toContain(
+    expect(thrownBy(() => codecOf().decode(Codec.custom, bytes, start, end)).message).toContain(
       'custom serializer',
     )
   })
