@@ -1,9 +1,7 @@
 /** The process that does the file work of a backup folder: what becomes of it, and of those who need it. */
 
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { readdirSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
@@ -12,6 +10,7 @@ import { FolderWorker } from '../../src/adapters/backup/folder-worker.ts'
 import type { HungFolderReport } from '../support/backup/hung-folder.ts'
 import { hangFolder } from '../support/backup/hung-mount.ts'
 import { WAIT_MS_MAX } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 import { pieces, whole } from './backup-store.contract.ts'
 
 const HUNG_FOLDER = fileURLToPath(new URL('../support/backup/hung-folder.ts', import.meta.url))
@@ -20,12 +19,11 @@ const MIB = 1024 * 1024
 let folder: string
 const stores: DirectoryStore[] = []
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache-backup-'))
+  folder = folderForTest()
 })
 afterEach(async () => {
   vi.unstubAllEnvs()
   for (const store of stores.splice(0)) await store.close()
-  rmSync(folder, { recursive: true, force: true })
 })
 
 async function open(options: Partial<DirectoryStoreOptions> = {}): Promise<DirectoryStore> {

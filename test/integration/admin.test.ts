@@ -1,7 +1,6 @@
 /** `ringcache/admin` on four node processes. Each partition has three copies, so every node lacks some. */
 
-import { appendFileSync, mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type NodeProcesses, startNodeProcesses } from '../../scripts/harness/node-processes.ts'
@@ -15,6 +14,7 @@ import { untilBalanced } from '../support/balance.ts'
 import { ask, runCommand } from '../support/commands.ts'
 import { configure } from '../support/configured-nodes.ts'
 import { PATIENT, until } from '../support/patience.ts'
+import { folderForSuite } from '../support/temporary-folder.ts'
 
 const PORT = 9870
 const FIRST = `127.0.0.1:${PORT}`
@@ -23,10 +23,9 @@ const INVALID = { code: 'INVALID_ARGUMENT' }
 let processes: NodeProcesses
 let admin: Admin
 let cache: Cache
-let folder: string
+const folder = folderForSuite()
 
 beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache-admin-'))
   processes = await startNodeProcesses(PORT, 4, {
     replication: { partitions: 32 },
     maintenance: { schedule: '0 3 * * *', tasks: [{ type: 'cleanup', olderThan: '1h' }] },
@@ -40,7 +39,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await Promise.all([admin?.close(), cache?.close()])
   await processes?.[Symbol.asyncDispose]()
-  rmSync(folder, { recursive: true, force: true })
 })
 
 async function command(...words: string[]): Promise<string> {

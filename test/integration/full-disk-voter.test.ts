@@ -2,8 +2,6 @@
 
 import { type ChildProcess, execFileSync, fork } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { Level } from 'level'
@@ -12,6 +10,7 @@ import { SmallDisk } from '../../scripts/harness/cluster/small-disk.ts'
 import { LevelStore } from '../../src/adapters/level/level-store.ts'
 import { systemRandom } from '../../src/adapters/system/random.ts'
 import { ConsensusStore } from '../../src/consensus/consensus-store.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const PROGRAM = fileURLToPath(new URL('../support/voter-process.ts', import.meta.url))
 /** Of util-linux. */
@@ -24,11 +23,10 @@ let folder: string
 let voter: ChildProcess
 
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache-voter-'))
+  folder = folderForTest()
 })
 afterEach(() => {
   voter.kill('SIGKILL')
-  rmSync(folder, { recursive: true, force: true })
 })
 
 async function start(dataDir: string): Promise<void> {

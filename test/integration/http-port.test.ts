@@ -1,11 +1,10 @@
 /** The HTTP port of a real node. */
 
 import { once } from 'node:events'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { get as getPlain, type IncomingMessage } from 'node:http'
 import { get, type RequestOptions } from 'node:https'
 import { connect } from 'node:net'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { CertificateFolder, TestAuthority } from '../../scripts/harness/certificates.ts'
@@ -17,6 +16,7 @@ import { CacheNode } from '../../src/node/cache-node.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { WAIT_MS_MAX } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const PORT = 21_330
 const HTTP = { host: '127.0.0.1', port: PORT + 1, text: `127.0.0.1:${PORT + 1}` }
@@ -53,8 +53,7 @@ it('serves metrics and probes, to its own names only', async () => {
 })
 
 it('shows on the dashboard what `cluster check` finds, also about cluster.yaml', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'ringcache-http-'))
-  onTestFinished(() => rmSync(folder, { recursive: true }))
+  const folder = folderForTest()
   const config = join(folder, 'cluster.yaml')
   const file = { nodes: [node], memory: { limit: '1gb' }, replication: { partitions: 8 } }
   writeFileSync(config, JSON.stringify(file))

@@ -9,7 +9,6 @@ import {
   chmodSync,
   closeSync,
   mkdirSync,
-  mkdtempSync,
   openSync,
   readdirSync,
   rmSync,
@@ -17,15 +16,15 @@ import {
   writeFileSync,
   writeSync,
 } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { beforeEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import { silentLog } from '../../src/kernel/log.ts'
 import { CacheNode } from '../../src/node/cache-node.ts'
 import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT, WAIT_MS_MAX } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const ADDRESS = '127.0.0.1:9110'
 const KEYS = 300
@@ -35,10 +34,9 @@ const LOCKER = `const { Level } = require('level'); new Level(process.argv[1]).o
 let folder = ''
 let snapshots = ''
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'ringcache-faults-'))
+  folder = folderForTest()
   snapshots = join(folder, 'snapshots')
 })
-afterEach(() => rmSync(folder, { recursive: true, force: true }))
 
 function startNode(): Promise<CacheNode> {
   const config = {

@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
 import { SmallDisk } from '../../scripts/harness/cluster/small-disk.ts'
@@ -11,6 +10,7 @@ import { CacheNode } from '../../src/node/cache-node.ts'
 import { ask } from '../support/commands.ts'
 import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT, WAIT_MS_MAX } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
 
 const ADDRESS = '127.0.0.1:7895'
 const KEYS = 640
@@ -22,7 +22,7 @@ it('a disk too small for its snapshots costs those, and neither data nor changes
 }) => {
   const problem = SmallDisk.problem()
   if (problem !== undefined) skip(problem)
-  const folder = mkdtempSync(join(tmpdir(), 'ringcache-full-'))
+  const folder = folderForTest()
   const disk = await SmallDisk.mount(join(folder, 'disk'), 96)
   const warnings: { readonly message: string; readonly reason?: string }[] = []
   const config = {
@@ -76,6 +76,5 @@ it('a disk too small for its snapshots costs those, and neither data nor changes
     expect(warnings.filter(({ message }) => !message.startsWith('no snapshot can be made'))).toEqual([])
   } finally {
     await disk[Symbol.asyncDispose]()
-    rmSync(folder, { recursive: true, force: true })
   }
 })

@@ -1,13 +1,13 @@
 /** Packing where there is no thread for it. */
 
 import { randomBytes } from 'node:crypto'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { expect, it } from 'vitest'
 import { ThreadedCompression, threadedCompression } from '../../../../src/adapters/lz4/lz4-compression.ts'
 import { immediateCompression } from '../../../../src/snapshot/compression.ts'
+import { folderForTest } from '../../../support/temporary-folder.ts'
 
 const text = (bytes: number, seed: number): Uint8Array =>
   Uint8Array.from({ length: bytes }, (_, i) => 65 + (((i >> 5) * seed) % 26))
@@ -28,17 +28,13 @@ it('leaves what would not shrink', async () => {
 })
 
 it('packs all the same when its thread fails', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'ringcache-pack-'))
-  try {
-    const program = join(folder, 'program.mjs')
-    writeFileSync(program, 'throw new Error("not here")')
-    const failing = new ThreadedCompression(pathToFileURL(program))
-    for (let i = 0; i < 2; i++) {
-      const raw = text(5000, 3 + i)
-      const packed = await failing.pack(raw)
-      expect(Buffer.compare(await failing.unpack(packed?.bytes as Uint8Array), raw)).toBe(0)
-    }
-  } finally {
-    rmSync(folder, { recursive: true })
+  const folder = folderForTest()
+  const program = join(folder, 'program.mjs')
+  writeFileSync(program, 'throw new Error("not here")')
+  const failing = new ThreadedCompression(pathToFileURL(program))
+  for (let i = 0; i < 2; i++) {
+    const raw = text(5000, 3 + i)
+    const packed = await failing.pack(raw)
+    expect(Buffer.compare(await failing.unpack(packed?.bytes as Uint8Array), raw)).toBe(0)
   }
 })
