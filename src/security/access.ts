@@ -113,7 +113,6 @@ export type NameKind = 'key' | 'channel'
 
 /** What callers with the same roles may do under one version of the rules. */
 export class Access {
-  readonly roles: readonly string[]
   /** Permissions that concern the cluster: `admin` and `monitor`. */
   readonly cluster: number
   readonly #rules: readonly AccessRule[]
@@ -122,7 +121,6 @@ export class Access {
   readonly #channels = new Map<number, Grants>()
 
   constructor(rules: readonly AccessRule[], regions: readonly RegionRecord[], roles: readonly string[]) {
-    this.roles = roles
     this.#rules = rules.filter((rule) => rule.roles.some((role) => roles.includes(role)))
     this.#regions = regions
     this.cluster = this.#rules.reduce((bits, rule) => bits | clusterBits(rule), 0)

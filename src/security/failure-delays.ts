@@ -29,10 +29,6 @@ export class FailureDelays {
     this.#clock = clock
   }
 
-  get size(): number {
-    return this.#failures.size
-  }
-
   /** @param address `host:port` @returns how long the refusal is to wait, in milliseconds. The first one does not */
   failed(address: string): number {
     const host = address.slice(0, Math.max(0, address.lastIndexOf(':')))

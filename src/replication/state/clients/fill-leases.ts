@@ -81,10 +81,6 @@ export class FillLeases {
     this.#stampsAtGrant = keeps(brokenRules, 'load-stamped-at-grant')
   }
 
-  get size(): number {
-    return this.#count
-  }
-
   /**
    * Grants the lease to load the entry.
    * @returns its token; undefined if another client has the lease

@@ -110,11 +110,6 @@ export class NearCacheTracker {
     this.#updatesLeased = !keeps(brokenRules, 'coherent-no-update')
   }
 
-  /** Records, including those that ended with their partition. */
-  get size(): number {
-    return this.#count
-  }
-
   /** Whether clients keep answers of coherent regions. */
   get hasLeases(): boolean {
     return this.#hasLeases
