@@ -26,6 +26,7 @@ interface Meta {
   readonly headers?: Readonly<Record<string, unknown>>
   readonly postponed?: string
   readonly segmentPaths?: readonly string[]
+  readonly routeCacheLastModified?: number
   readonly routeCache?: { readonly key: string; readonly isFallback: boolean }
 }
 
@@ -70,11 +71,8 @@ export class BuildFiles {
   async #read(key: string, kind: string): Promise<BuiltPage | undefined> {
     const path = pathOf(key)
     if (key.split(/[/\\]/).includes('..')) return undefined
-    // A build with `adapterPath` names its files by their keys.
-    const file = await this.#fs.stat(`${this.#folder}${key}.meta`).then(
-      () => this.#folder + key,
-      () => `${this.#folder}/${kind === 'PAGES' ? 'pages' : 'app'}${path}`,
-    )
+    const isByKey = await this.#isBuiltAt(key).catch(() => false)
+    const file = this.#folder + (isByKey ? key : `/${kind === 'PAGES' ? 'pages' : 'app'}${path}`)
     const { notFoundRoutes, dynamicRoutes } = await this.#readManifest()
     const isNotFound = kind === 'PAGES' && notFoundRoutes.includes(path)
     const meta: Meta = isNotFound ? {} : JSON.parse(await this.#fs.readFile(`${file}.meta`, 'utf8'))
@@ -96,6 +94,12 @@ export class BuildFiles {
     // Some images date all files at 0, which Next.js takes for the present.
     const lastModified = Math.max(1, mtimeMs)
     return { path, value, lastModified, isFallback, revalidate, wasOutdated: note !== undefined, bytes }
+  }
+
+  /** A build with `adapterPath` names its files by their keys. So does a server without ringcache, which adds a time. */
+  async #isBuiltAt(key: string): Promise<boolean> {
+    const meta: Meta = JSON.parse(await this.#fs.readFile(`${this.#folder}${key}.meta`, 'utf8'))
+    return meta.routeCacheLastModified === undefined
   }
 
   #readManifest(): Promise<Manifest> {

@@ -66,7 +66,8 @@ export class BuildPages {
       : await this.#record.check([pageTagOf(path), ...tagsOf(value)])
     if (freshness === 'gone') await this.retire(page)
     if (isEmptyShell(page)) return { value: this.#shell(page, freshness === 'fresh'), isStale: false, start }
-    if (freshness !== 'gone') return { value: { value, lastModified }, isStale: freshness === 'stale', start }
+    if (freshness === 'fresh' || freshness === 'stale')
+      return { value: { value, lastModified }, isStale: freshness === 'stale', start }
     if (value !== null) return undefined
     // After a miss Next.js would look up that the build has not found this page. With -1 it renders.
     return { value: { value, lastModified: -1 }, isStale: false, start: await this.#results.begin() }

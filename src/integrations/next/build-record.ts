@@ -20,7 +20,8 @@ import type { Cache } from '../../client/cache.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import { type Durations, EVERY_RESULT, type Freshness, staleMsOf } from './invalidations.ts'
-import { fitted, isOfPath } from './names.ts'
+import { buildTagOf, fitted, isOfPath } from './names.ts'
+import { isCacheClosed } from './notices.ts'
 import type { NextPorts } from './ports.ts'
 import { RECENT_MAX, Recent } from './recent.ts'
 import { LIFE_MS_MAX, type Results, type Start, writeRecord } from './results.ts'
@@ -81,8 +82,8 @@ export class BuildRecord {
     return true
   }
 
-  /** @returns no `start` unless the cluster has answered */
-  async check(tags: readonly string[]): Promise<{ freshness: Freshness; start?: Start }> {
+  /** @returns no `start` unless the cluster has answered, and `unknown` if this process may have forgotten an invalidation */
+  async check(tags: readonly string[]): Promise<{ freshness: Freshness | 'unknown'; start?: Start }> {
     const names = [EVERY_RESULT, ...tags, ...(tags.every(isOfPath) ? [] : [WITH_DATA])]
     if (this.#known(names) === 'gone') return { freshness: 'gone' }
     const found = await this.#results.attempt(async (cache) => {
@@ -98,8 +99,10 @@ export class BuildRecord {
       return { freshness: 'gone' as const }
     })
     const known = this.#known(names)
-    if (found === undefined)
-      return { freshness: this.#forgotten().some((tag) => names.includes(tag)) ? 'gone' : known }
+    if (found === undefined) {
+      const isKnown = known === 'gone' || !this.#forgotten().some((tag) => names.includes(tag))
+      return { freshness: isKnown ? known : 'unknown' }
+    }
     return found.freshness === 'gone' || known === 'fresh' ? found : { ...found, freshness: known }
   }
 
@@ -129,7 +132,7 @@ export class BuildRecord {
         const freshness = await this.#ask(cache, await this.#agree(cache), [EVERY_RESULT])
         if (freshness === 'gone') this.#outdated.add(EVERY_RESULT)
       } catch (error) {
-        if (toCacheError(error).code === 'CLOSED') return
+        if (isCacheClosed(toCacheError(error))) return
       }
     }
   }
@@ -193,7 +196,7 @@ export class BuildRecord {
   }
 
   #ofBuild(tags: readonly string[]): string[] {
-    return tags.map((tag) => `next:build:${this.#build}:${tag}`)
+    return tags.map((tag) => buildTagOf(this.#build ?? '', tag))
   }
 }
 

@@ -8,12 +8,20 @@
  *   of one of its tags.
  */
 
+import { type PackedValue, packed } from '../../adapters/system/packed-value.ts'
 import type { Clock } from '../../kernel/clock.ts'
+import type { Result } from './entries.ts'
 import { type Durations, EVERY_RESULT, staleMsOf } from './invalidations.ts'
+import { spellingsOf } from './names.ts'
 import { RECENT_MAX, Recent, RecentBytes } from './recent.ts'
-import type { Result } from './results.ts'
 
-interface Copy extends Result<unknown> {
+/** What a copy takes besides its key and its result. */
+const OVERHEAD_BYTES = 500
+
+interface Copy {
+  readonly result: PackedValue<Result<unknown>>
+  /** That of the stored result, if it was read from the cluster. */
+  readonly id: number | undefined
   /** The monotonic time before which the result has missed no invalidation. */
   readonly sinceMs: number
   readonly bytes: number
@@ -39,17 +47,22 @@ export class Copies {
   /** Nothing is kept before this call. */
   allow(bytes: number): void {
     this.#copies.bytesMax = bytes
+    if (bytes === 0) for (const key of this.#copies.keys()) this.drop(key)
   }
 
-  keep(key: string, { value, tags }: Result<unknown>, sinceMs: number): void {
-    if (this.#copies.bytesMax > 0)
-      this.#copies.set(key, { value, tags, sinceMs, bytes: bytesOf([key, value, tags], new Set()) })
+  keep(key: string, { value, tags }: Result<unknown>, sinceMs: number, id?: number): void {
+    if (this.#copies.bytesMax === 0) return
+    const known = this.#copies.get(key)
+    const result = id !== undefined && id === known?.id ? known.result : packed({ value, tags })
+    if (result === undefined) this.drop(key)
+    else this.#copies.set(key, { result, id, sinceMs, bytes: OVERHEAD_BYTES + key.length + result.bytes })
   }
 
   drop(key: string): void {
     this.#copies.delete(key)
   }
 
+  /** @param tags as `spellingsOf` returns them */
   note(tags: readonly string[], durations: Durations | undefined): void {
     const atMs = this.#clock.monotonicMs()
     const goneMs = atMs + staleMsOf(durations)
@@ -59,30 +72,17 @@ export class Copies {
   find<T>(key: string, furtherTags: readonly string[]): Result<T> | undefined {
     const copy = this.#copies.get(key)
     if (copy === undefined) return undefined
+    const result = copy.result.unpack() as Result<T>
     const nowMs = this.#clock.monotonicMs()
     for (const table of [this.#expired, this.#stale]) {
       const [oldest] = table.values()
       // A full table may have dropped one of the tags.
       if (table.size >= RECENT_MAX && oldest !== undefined && oldest.atMs >= copy.sinceMs) return undefined
-      for (const tag of [EVERY_RESULT, ...copy.tags, ...furtherTags]) {
+      for (const tag of [EVERY_RESULT, ...result.tags, ...furtherTags].flatMap(spellingsOf)) {
         const last = table.get(tag)
         if (last !== undefined && last.atMs >= copy.sinceMs && last.goneMs <= nowMs) return undefined
       }
     }
-    return { value: copy.value as T, tags: copy.tags }
+    return result
   }
-}
-
-/** An estimate. A view keeps its whole buffer alive. */
-function bytesOf(value: unknown, buffers: Set<ArrayBufferLike>): number {
-  if (typeof value === 'string') return 16 + value.length
-  if (typeof value !== 'object' || value === null) return 8
-  if (ArrayBuffer.isView(value)) {
-    const isCounted = buffers.has(value.buffer)
-    buffers.add(value.buffer)
-    return 100 + (isCounted ? 0 : value.buffer.byteLength)
-  }
-  let bytes = 48
-  for (const member of value instanceof Map ? value : Object.values(value)) bytes += bytesOf(member, buffers)
-  return bytes
 }

@@ -1,5 +1,11 @@
 /** What Next.js and its `cacheHandler` exchange. */
 
+/** What a render has made. */
+export interface Result<T> {
+  readonly value: T
+  readonly tags: readonly string[]
+}
+
 /** Seconds. */
 export interface CacheControl {
   readonly revalidate: number | false

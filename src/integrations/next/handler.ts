@@ -2,7 +2,6 @@
 
 import { BuildPages } from './build-pages.ts'
 import { IncrementalCache, type IncrementalCacheHandler, type Reads } from './incremental-cache.ts'
-import { Notices } from './notices.ts'
 import { PageReads } from './page-reads.ts'
 import type { HandlerContext, NextPorts } from './ports.ts'
 import { Results } from './results.ts'
@@ -18,12 +17,6 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
   const requests = new WeakMap<object, { reads: Reads; beganMs: number }>()
   const pageReads = new PageReads()
   const buildPages = ports.servesBuild ? new BuildPages(results, ports) : undefined
-  const notices =
-    buildPages &&
-    new Notices(ports, ({ tags, durations }) => {
-      buildPages.note(tags, durations)
-      results.copies.note(tags, durations)
-    })
   let knownBuild: string | undefined
 
   async function buildOf(context: HandlerContext): Promise<string | undefined> {
@@ -44,6 +37,15 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
     return given === ((await buildPages?.secret()) ?? given)
   }
 
+  function keepCopies({ maxMemoryCacheSize }: HandlerContext): void {
+    const { copies, notices } = results
+    notices.follow((tags, staleMs) => {
+      buildPages?.note(tags, { expire: staleMs / 1000 })
+      copies.note(tags, { expire: staleMs / 1000 })
+    })
+    if (maxMemoryCacheSize !== undefined) copies.allow(notices.isRefused ? 0 : maxMemoryCacheSize)
+  }
+
   class Handler extends IncrementalCache {
     constructor(context: HandlerContext) {
       const request = requests.get(context._requestHeaders) ?? {
@@ -57,14 +59,11 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
         ...request,
         pageReads,
         buildPages,
-        notices,
         isOnDemand: () => isOnDemand(context),
         mayRunAction: mayRunAction(context._requestHeaders),
         build: () => buildOf(context),
       })
-      notices?.follow()
-      if (ports.servesBuild && context.maxMemoryCacheSize !== undefined)
-        results.copies.allow(context.maxMemoryCacheSize)
+      if (ports.servesBuild) keepCopies(context)
       // An instance that serves no page has to follow the build, too: it may invalidate one.
       if (knownBuild === undefined && context.fs !== undefined && context.dev !== true) void buildOf(context)
     }

@@ -13,7 +13,6 @@ import { type BuildPages, type BuiltHit, isEmptyShell } from './build-pages.ts'
 import type { GetContext, IncrementalEntry, IncrementalValue, SetContext } from './entries.ts'
 import { type Durations, EVERY_RESULT } from './invalidations.ts'
 import { fitted, pageTagOf, pathOf, tagsOf } from './names.ts'
-import type { Notices } from './notices.ts'
 import type { PageReads } from './page-reads.ts'
 import type { NextPorts } from './ports.ts'
 import type { Results, Start } from './results.ts'
@@ -59,7 +58,6 @@ export interface IncrementalCacheParts {
   readonly beganMs: number
   readonly pageReads: PageReads
   readonly buildPages: BuildPages | undefined
-  readonly notices: Notices | undefined
   readonly mayRunAction: boolean
   /** Whether the request comes from `res.revalidate`. */
   isOnDemand(): Promise<boolean>
@@ -113,10 +111,9 @@ export class IncrementalCache implements IncrementalCacheHandler {
     if (!isReplaced && (await this.#parts.isOnDemand())) await results.invalidate([key], undefined)
   }
 
-  async revalidateTag(tag: string | string[], durations?: Durations): Promise<void> {
-    const { notices, results } = this.#parts
-    const tags = [tag].flat()
-    await Promise.all([notices?.send({ tags, durations }), results.invalidate(tags, durations)])
+  revalidateTag(tags: string | string[], durations?: Durations): Promise<void> {
+    this.#parts.buildPages?.note([tags].flat(), durations)
+    return this.#parts.results.invalidate([tags].flat(), durations)
   }
 
   resetRequestCache(): void {}
@@ -126,7 +123,7 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const built = await buildPages?.find(nextKey, context)
     if (built !== undefined && isEmptyShell(built)) return buildPages?.serve(built)
     const stored = await results.read<IncrementalEntry>(key, [pageTagOf(pathOf(nextKey))])
-    if (built !== undefined && stored !== undefined) await buildPages?.retire(built)
+    if (built !== undefined && stored?.start !== undefined) await buildPages?.retire(built)
     const hit = stored ?? (built && (await buildPages?.serve(built)))
     if (reads.has(key)) return hit
     const start = hit?.isStale === false ? hit.start : await results.begin()
@@ -142,7 +139,7 @@ export class IncrementalCache implements IncrementalCacheHandler {
     context: GetContext,
     entry: IncrementalEntry,
   ): Promise<void> {
-    const { results, reads, pageReads, buildPages } = this.#parts
+    const { results, ports, reads, beganMs, pageReads, buildPages } = this.#parts
     const read = reads.get(key)
     const tags = tagsOf(entry.value)
     if (entry.value !== null && read?.page?.value === entry.value) {
@@ -150,18 +147,20 @@ export class IncrementalCache implements IncrementalCacheHandler {
       if (read.page.start !== undefined) await this.#write(key, read.page.start, entry, tags)
       return
     }
-    results.copies.keep(key, { value: entry, tags }, this.#parts.beganMs)
     const pageTag = pageTagOf(pathOf(nextKey))
     const isOnDemand = await this.#parts.isOnDemand()
     let start =
       isOnDemand || read !== undefined ? read?.start : pageReads.firstStart(key, this.#firstPageRead)
     // `res.revalidate` only writes. The invalidation reaches other builds, and is repeated until it succeeds.
     if (isOnDemand) await this.revalidateTag(pageTag)
+    results.copies.keep(key, { value: entry, tags }, isOnDemand ? ports.clock.monotonicMs() : beganMs)
     if (start !== undefined && (isOnDemand || start.isShared === true))
       start = await results.renew(start, isOnDemand ? tags : [pageTag, ...tags])
     await (start === undefined ? results.remove(key) : this.#write(key, start, entry, tags))
     const built = await buildPages?.find(nextKey, context)
-    if (built !== undefined) await buildPages?.retire(built)
+    // A render during an outage does not prove that the page has ended.
+    if (built !== undefined && (isOnDemand || read?.start !== undefined || start !== undefined))
+      await buildPages?.retire(built)
   }
 
   #write(key: string, start: Start, value: IncrementalEntry, tags: readonly string[]): Promise<boolean> {

@@ -11,6 +11,8 @@ import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import { timeToLive } from '../time-to-live.ts'
+import { isOfBuild } from './names.ts'
+import type { Notices } from './notices.ts'
 import type { NextPorts } from './ports.ts'
 
 /** Of `revalidateTag`: for how many seconds old results may still be served. Without it, they may not. */
@@ -27,13 +29,15 @@ const WARNING_PAUSE_MS = 10_000
 
 export class Invalidations {
   readonly #ports: NextPorts
+  readonly #notices: Notices
   /** Each call makes a new object, so that the answer to an earlier request does not confirm it. */
   readonly #unconfirmed = new Map<string, { readonly staleMs: number }>()
   #isRetrying = false
   #quietUntilMs = Number.NEGATIVE_INFINITY
 
-  constructor(ports: NextPorts) {
+  constructor(ports: NextPorts, notices: Notices) {
     this.#ports = ports
+    this.#notices = notices
   }
 
   /** Resolves after the first attempt. Never rejects. */
@@ -79,6 +83,8 @@ export class Invalidations {
         await cache.invalidateTags(group, staleMs === 0 ? {} : { mode: 'stale', expireAfter })
         for (const tag of group)
           if (this.#unconfirmed.get(tag) === sent.get(tag)) this.#unconfirmed.delete(tag)
+        const news = group.filter((tag) => !isOfBuild(tag))
+        await this.#notices.send(news, staleMs)
       }
       return true
     } catch (error) {

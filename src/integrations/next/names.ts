@@ -5,6 +5,7 @@ import { createHash } from 'node:crypto'
 /** The limit of a tag. It also leaves a key room for its prefixes. */
 const NAME_BYTES_MAX = 256
 const PAGE_TAG = 'next:page:'
+const BUILD_TAG = 'next:build:'
 
 export function digest(text: string): string {
   // UTF-8 would make all lone surrogates alike.
@@ -37,6 +38,15 @@ export function pageTagOf(path: string): string {
 /** Whether the tag is one of `revalidatePath` or `res.revalidate`, and not one that the application gives to its data. */
 export function isOfPath(tag: string): boolean {
   return tag.startsWith('_N_T_') || tag.startsWith(PAGE_TAG)
+}
+
+/** The tag under which the instances of a build repeat what they know about this one. */
+export function buildTagOf(build: string, tag: string): string {
+  return `${BUILD_TAG}${build}:${tag}`
+}
+
+export function isOfBuild(tag: string): boolean {
+  return tag.startsWith(BUILD_TAG)
 }
 
 export function tagsOf(

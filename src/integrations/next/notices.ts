@@ -1,62 +1,81 @@
 /**
- * Tells the other instances of an invalidation, so that it also holds for what they serve during a later outage of the cluster.
- * While the cluster answers, nothing depends on these messages. So their failures are not reported.
+ * Tells the other instances of confirmed invalidations, so that these also hold for what they serve during a later outage of the
+ * cluster. A notice can be lost. That matters only in such an outage.
  */
 
 import { inSharedContext } from '../../adapters/system/async-context.ts'
-import type { Cache } from '../../client/cache.ts'
-import { toCacheError } from '../../kernel/errors.ts'
+import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import { sleep } from '../../kernel/sleep.ts'
-import type { Durations } from './invalidations.ts'
 import type { NextPorts } from './ports.ts'
 
 const CHANNEL = 'next:invalidated'
 const RETRY_MS = 1000
+const REFUSED_RETRY_MS = 60_000
 
-export interface Notice {
-  readonly tags: readonly string[]
-  readonly durations: Durations | undefined
-}
+type Listener = (tags: readonly string[], staleMs: number) => void
 
 export class Notices {
+  /** Access rules keep this process from hearing others. */
+  isRefused = false
   readonly #ports: NextPorts
-  readonly #onNotice: (notice: Notice) => void
-  #isFollowing = false
-  /** Access rules keep this process off the channel, or its cache is closed. */
-  #isRefused = false
+  /** Set by `follow`. A process ignores its own notices. */
+  #id: number | undefined
+  #hasWarned = false
 
-  constructor(ports: NextPorts, onNotice: (notice: Notice) => void) {
+  constructor(ports: NextPorts) {
     this.#ports = ports
-    this.#onNotice = onNotice
   }
 
-  /** Only the first call counts. */
-  follow(): void {
-    if (this.#isFollowing) return
-    this.#isFollowing = true
-    void inSharedContext(() => this.#subscribe(), undefined)
+  /** Nothing is sent before this call. Only the first one counts. */
+  follow(listener: Listener): void {
+    if (this.#id !== undefined) return
+    this.#id = this.#ports.random.uint32()
+    void inSharedContext(() => this.#subscribe(listener), undefined)
   }
 
-  /** This process hears it at once. Never rejects. */
-  async send(notice: Notice): Promise<void> {
-    this.#onNotice(notice)
-    if (!this.#isRefused)
-      await inSharedContext(() => this.#try((cache) => cache.publish(CHANNEL, notice)), undefined)
-  }
-
-  async #subscribe(): Promise<void> {
-    while (!this.#isRefused && !(await this.#try((cache) => cache.subscribe(CHANNEL, this.#onNotice))))
-      await sleep(this.#ports.scheduler, RETRY_MS)
-  }
-
-  async #try(call: (cache: Cache) => Promise<unknown>): Promise<boolean> {
+  /** Never rejects. */
+  async send(tags: readonly string[], staleMs: number): Promise<void> {
+    if (this.#id === undefined || this.isRefused || tags.length === 0) return
     try {
-      await call(await this.#ports.cache())
-      return true
+      // A serializer may not know Infinity.
+      const notice = { from: this.#id, tags, staleMs: Math.min(staleMs, Number.MAX_SAFE_INTEGER) }
+      await (await this.#ports.cache()).publish(CHANNEL, notice)
     } catch (error) {
-      const { code } = toCacheError(error)
-      this.#isRefused ||= code === 'PERMISSION_DENIED' || code === 'CLOSED'
-      return false
+      this.#warnIfRefused(toCacheError(error))
     }
   }
+
+  async #subscribe(listener: Listener): Promise<void> {
+    const onMessage = (message: unknown): void => {
+      const { from, tags, staleMs } = Object(message)
+      const isNotice = Array.isArray(tags) && tags.every((tag) => typeof tag === 'string') && staleMs >= 0
+      if (isNotice && from !== this.#id) listener(tags, Number(staleMs))
+    }
+    for (; ; await sleep(this.#ports.scheduler, this.isRefused ? REFUSED_RETRY_MS : RETRY_MS)) {
+      try {
+        await (await this.#ports.cache()).subscribe(CHANNEL, onMessage)
+        this.isRefused = false
+        return
+      } catch (cause) {
+        const error = toCacheError(cause)
+        if (isCacheClosed(error)) return
+        this.isRefused ||= error.code === 'PERMISSION_DENIED'
+        this.#warnIfRefused(error)
+      }
+    }
+  }
+
+  #warnIfRefused({ code }: CacheError): void {
+    if (code !== 'PERMISSION_DENIED' || this.#hasWarned) return
+    this.#hasWarned = true
+    this.#ports.warn(
+      'RINGCACHE_NEXT_UNCACHED',
+      `Next.js cannot rely on its own copies while the cluster is unavailable: allow its role to read and write the channel ${CHANNEL}`,
+    )
+  }
+}
+
+/** A node that stops answers with the same code. */
+export function isCacheClosed({ code, node }: CacheError): boolean {
+  return code === 'CLOSED' && node === undefined
 }

@@ -20,8 +20,10 @@ import type { Cache } from '../../client/cache.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import { Copies } from './copies.ts'
+import type { Result } from './entries.ts'
 import { type Durations, EVERY_RESULT, type Freshness, Invalidations } from './invalidations.ts'
 import { spellingsOf } from './names.ts'
+import { Notices } from './notices.ts'
 import type { NextPorts } from './ports.ts'
 import { Recent } from './recent.ts'
 
@@ -33,11 +35,6 @@ export interface Start {
   readonly isShared?: boolean
 }
 
-export interface Result<T> {
-  readonly value: T
-  readonly tags: readonly string[]
-}
-
 export interface Hit<T> extends Result<T> {
   /** Undefined for a copy of this process, which is always stale. */
   readonly start: Start | undefined
@@ -46,6 +43,8 @@ export interface Hit<T> extends Result<T> {
 
 interface Stored<T> extends Result<T> {
   readonly start: string
+  /** Random. It saves packing the same copy for each hit. */
+  readonly id?: number
 }
 
 /** The tag of a stale hit. Next.js passes it on to all that is made of the hit, which is then not stored. */
@@ -64,6 +63,7 @@ const WARNING_PAUSE_MS = 10_000
 
 export class Results {
   readonly copies: Copies
+  readonly notices: Notices
   readonly #ports: NextPorts
   readonly #invalidations: Invalidations
   /**
@@ -78,8 +78,9 @@ export class Results {
 
   constructor(ports: NextPorts) {
     this.copies = new Copies(ports.clock)
+    this.notices = new Notices(ports)
     this.#ports = ports
-    this.#invalidations = new Invalidations(ports)
+    this.#invalidations = new Invalidations(ports, this.notices)
   }
 
   /** @param furtherTags are checked besides the tags of the result */
@@ -90,7 +91,7 @@ export class Results {
       if (stored === undefined) return 'gone'
       const freshness = await this.freshness(cache, stored.start, [...stored.tags, ...furtherTags])
       if (freshness === 'gone') return 'gone'
-      this.copies.keep(key, stored, askedMs)
+      if (freshness === 'fresh') this.copies.keep(key, stored, askedMs, stored.id)
       const start = { key: stored.start, knownMs: this.#ports.clock.monotonicMs() }
       return { ...stored, start, isStale: freshness === 'stale' }
     })
@@ -140,7 +141,7 @@ export class Results {
         cache.get<Stored<T>>(key),
       ])
       if (record === undefined) return false
-      await cache.set(key, { ...result, start: start.key }, { ttl })
+      await cache.set(key, { ...result, start: start.key, id: this.#ports.random.uint32() }, { ttl })
       // Only now, or each request for a page that is too large would leave a record for as long as the page may live.
       await Promise.all([
         cache.expire(start.key, ttl + REPLACED_MS),
@@ -189,8 +190,9 @@ export class Results {
   }
 
   invalidate(tags: readonly string[], durations: Durations | undefined): Promise<void> {
-    this.copies.note(tags, durations)
-    return inSharedContext((names) => this.#invalidations.add(names, durations), tags.flatMap(spellingsOf))
+    const names = tags.flatMap(spellingsOf)
+    this.copies.note(names, durations)
+    return inSharedContext(() => this.#invalidations.add(names, durations), undefined)
   }
 
   /** Tells the operator that something is not cached, though not for each request. */

@@ -4,6 +4,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import { handlerOver } from '../../../src/integrations/next/handler.ts'
 import type { IncrementalCacheHandler } from '../../../src/integrations/next/incremental-cache.ts'
 import { RECENT_MAX } from '../../../src/integrations/next/recent.ts'
+import { CacheError } from '../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/index.ts'
 import { sized } from '../../support/test-size.ts'
@@ -52,7 +53,7 @@ function builtFiles(): Map<string, string> {
 }
 
 /** A process of the application. */
-async function instance({ files = builtFiles(), build = 'one' } = {}) {
+async function instance({ files = builtFiles(), build = 'one', memory = 100 } = {}) {
   const name = `instance${instances++}`
   const cache = await cluster.connect({ timeout: '1s' }, name)
   const host = cluster.clientHost(name)
@@ -74,7 +75,13 @@ async function instance({ files = builtFiles(), build = 'one' } = {}) {
     stat: (path: string) => read(path).then(() => ({ mtimeMs: 7 })),
   }
   const request = (_requestHeaders = {}) =>
-    new Handler({ fs, serverDistDir: 'server', flushToDisk: true, maxMemoryCacheSize: 100, _requestHeaders })
+    new Handler({
+      fs,
+      serverDistDir: 'server',
+      flushToDisk: true,
+      maxMemoryCacheSize: memory,
+      _requestHeaders,
+    })
   const get = (path: string, context = PAGE) => run(request().get(keyOf(path), context))
   /** The paths for which it serves the page of the build. */
   const built = async () => {
@@ -168,8 +175,36 @@ it('invalidations that an instance has forgotten count against its pages only wh
   await a.built()
   await run(a.request().revalidateTag(Array.from({ length: RECENT_MAX }, (_, i) => `other${i}`)))
   expect(await a.built()).toBe('/about,/terms,/shop')
-  stopCluster()
+  const away = vi.spyOn(a.cache, 'get').mockRejectedValue(new CacheError('TIMEOUT', 'no answer'))
   expect(await a.built()).toBe('/about,/terms')
+  await render(a.request(), '/shop')
+  away.mockRestore()
+  await cluster.time.advance(2000)
+  expect([await a.built(), await b.built()]).toEqual(['/about,/terms,/shop', '/about,/terms,/shop'])
+})
+
+it('files that are named by their key are pages of the build, unless a server has written them', async () => {
+  const files = builtFiles()
+  for (const [path, meta] of [
+    ['/adapter', {}],
+    ['/about', { routeCacheLastModified: 9 }],
+  ] as const) {
+    files.set(`server${keyOf(path)}.meta`, JSON.stringify(meta))
+    for (const ending of ['.html', '.rsc']) files.set(`server${keyOf(path)}${ending}`, 'by key')
+  }
+  const { get } = await instance({ files })
+  expect([(await get('/adapter'))?.value?.html, (await get('/about'))?.value?.html]).toEqual([
+    'by key',
+    'built',
+  ])
+})
+
+it('the copy of a page that res.revalidate has rendered is served while the cluster is away', async () => {
+  const c = await instance({ memory: 10_000 })
+  await render(c.request(ON_DEMAND), '/about')
+  await cluster.time.advance(100)
+  stopCluster()
+  expect(await c.get('/about')).toMatchObject({ value: { html: 'new' } })
 })
 
 it('no page is served from a region that keeps no record', async () => {

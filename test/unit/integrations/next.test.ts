@@ -12,6 +12,7 @@ import { RECENT_MAX } from '../../../src/integrations/next/recent.ts'
 import { NESTING_MAX, RENDER_MS_MAX } from '../../../src/integrations/next/results.ts'
 import type { UseCacheEntry } from '../../../src/integrations/next/use-cache.ts'
 import { createCacheHandler } from '../../../src/integrations/next.ts'
+import { CacheError } from '../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/index.ts'
@@ -175,6 +176,41 @@ describe('on a cluster', () => {
       expect([await c.get('/'), await c.get('/profile')]).toMatchObject([null, stale('one')])
       await cluster.time.advance(60_000)
       expect(await c.get('/profile')).toBeNull()
+    })
+
+    it('end with the time of a profile also after a stale hit, and ignore other messages', async () => {
+      await c.render('/', page('one', ['list']))
+      await run(c.request().revalidateTag('list', { expire: 60 }))
+      await c.get('/')
+      for (const message of [null, 'list', { tags: [1], staleMs: 0 }, { tags: ['list'] }])
+        await run(a.cache.publish('next:invalidated', message))
+      await cluster.time.advance(100)
+      stopCluster()
+      expect(await c.get('/')).toMatchObject(stale('one'))
+      await cluster.time.advance(60_000)
+      expect(await c.get('/')).toBeNull()
+    })
+
+    it('end with an invalidation that another instance has had to repeat', async () => {
+      const d = await instance('d', 1)
+      await c.render('/', page('one', ['product']))
+      vi.spyOn(d.cache, 'invalidateTags').mockRejectedValueOnce(new CacheError('TIMEOUT', 'no answer'))
+      await run(d.request().revalidateTag('product'))
+      await c.get('/')
+      await cluster.time.advance(2000)
+      stopCluster()
+      expect(await c.get('/')).toBeNull()
+    })
+
+    it('are not kept while access rules refuse the channel', async () => {
+      vi.spyOn(c.cache, 'subscribe').mockRejectedValueOnce(new CacheError('PERMISSION_DENIED', 'no rule'))
+      await c.render('/refused', page('one', []))
+      await c.get('/refused')
+      await cluster.time.advance(61_000)
+      await c.render('/allowed', page('one', []))
+      expect(c.warnings).toEqual(['RINGCACHE_NEXT_UNCACHED'])
+      stopCluster()
+      expect([await c.get('/refused'), await c.get('/allowed')]).toMatchObject([null, stale('one')])
     })
 
     it('never reach the cluster, not even as a part of a page', async () => {
