@@ -82,9 +82,9 @@ describe('once all nodes are away for a whole timeout, calls fail at once, and g
   const ways: readonly [string, (all: NodeProcesses) => Promise<unknown>, (all: NodeProcesses) => void][] = [
     [
       'after kill -9',
-      ({ nodes, kill }) => Promise.all(nodes.map(({ id }) => kill(id))),
-      ({ nodes, start }) => {
-        for (const { id } of nodes) start(id)
+      (all) => Promise.all(all.nodes.map(({ id }) => all.kill(id))),
+      (all) => {
+        for (const { id } of all.nodes) all.start(id)
       },
     ],
     [
