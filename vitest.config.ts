@@ -32,7 +32,7 @@ const kinds: readonly Kind[] = [
   { name: 'contract', groupOrder: 1, maxWorkers: cores + 1, isolate: true },
   { name: 'integration', groupOrder: 1, maxWorkers: cores + 1, isolate: true },
   { name: 'acceptance', groupOrder: 1, maxWorkers: cores + 1, isolate: false },
-  { name: 'services', groupOrder: 2, maxWorkers: 1, isolate: true },
+  { name: 'services', groupOrder: 2, maxWorkers: 2, isolate: true },
 ]
 
 /** Ends a test that hangs. It says nothing about speed: a slow and busy machine stays far below it. */
@@ -40,6 +40,8 @@ const TEST_MS_MAX = isFull ? 1_200_000 : 600_000
 
 /** Tests that only compute keep all cores busy. Fewer collections, without helper threads, save an eighth of their time. */
 const THRIFTY_GC = ['--single-threaded-gc', '--min-semi-space-size=32', '--max-semi-space-size=32']
+
+const SETUP = ['property-seed', 'byte-equality', 'event-loop-delay', 'coverage']
 
 function filesOf(kind: string): string[] {
   if (isFull || (kind !== 'contract' && kind !== 'integration'))
@@ -57,7 +59,7 @@ const config: ViteUserConfig = defineConfig({
         environment: 'node',
         // Also between tests, when a look-up of the AWS SDK may still be running.
         env: { AWS_EC2_METADATA_DISABLED: 'true' },
-        setupFiles: ['test/support/property-seed.ts', 'test/support/byte-equality.ts'],
+        setupFiles: SETUP.map((name) => `test/support/${name}.ts`),
         pool: 'forks',
         // Node.js loads the modules itself, which takes less time than Vite. `vi.mock` is not available.
         execArgv: [
@@ -72,7 +74,6 @@ const config: ViteUserConfig = defineConfig({
         sequence: { groupOrder },
         maxWorkers,
         isolate,
-        fileParallelism: maxWorkers > 1,
       },
     })),
   },

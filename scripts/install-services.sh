@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the servers that `npm run test:services` and the benchmarks run ringcache with or beside. ringcache itself needs none.
+# Installs the servers that the tests of the project `services` and the benchmarks run ringcache with or beside. ringcache itself needs none.
 #
 #   scripts/install-services.sh [NAME…]      without a name: all but collector
 #

@@ -10,7 +10,7 @@ import { prepare, root, runScript } from './prepare.mjs'
 const PROJECTS = ['unit', 'contract', 'simulation', 'integration', 'acceptance']
 
 /** Runs vitest once and returns its exit code. */
-export function runTests(projects, args) {
+function runTests(projects, args) {
   const vitest = path.join(root, 'node_modules', 'vitest', 'vitest.mjs')
   const selection = projects.flatMap((project) => ['--project', project])
   const result = spawnSync(process.execPath, [vitest, 'run', ...selection, ...args], {

@@ -5,6 +5,8 @@
 
 import { spawnSync } from 'node:child_process'
 import { join, resolve } from 'node:path'
+import { findTests, membershipProblems } from '../ci/membership.ts'
+import { CORE, SUITES } from '../ci/suites.ts'
 import { docProblems } from './docs.ts'
 import { checkLayers, layerProblems } from './layers.ts'
 import { licenceProblems } from './licences.ts'
@@ -61,6 +63,11 @@ const steps: readonly Step[] = [
     run: () => report(layerProblems(checkLayers(root))),
   },
   { name: 'dead', what: 'unused files, exports and packages (knip)', run: () => tool('knip/bin/knip.js') },
+  {
+    name: 'suites',
+    what: 'each test belongs to one suite of .ci/run',
+    run: () => report(membershipProblems(findTests(root), [CORE, ...SUITES])),
+  },
   {
     name: 'lockfile',
     what: 'package-lock.json names every package, those of other platforms too',

@@ -1,0 +1,70 @@
+/** Which suite runs which test. */
+
+import { readdirSync, readFileSync } from 'node:fs'
+import { join, sep } from 'node:path'
+import type { Suite } from './suites.ts'
+
+/** The folders of the projects of vitest.config.ts. A file elsewhere would never run. */
+const RUNNABLE = /^(bench\/)?test\/(unit|simulation|contract|integration|acceptance|services)\//
+const TABLE = 'scripts/ci/suites.ts'
+
+export interface Tests {
+  /** Paths relative to the root, with slashes. */
+  readonly files: readonly string[]
+  /** Cases of test/packages, as `CASE:SOURCE`. */
+  readonly packages: readonly string[]
+}
+
+export function findTests(root: string): Tests {
+  const paths = ['test', 'bench', 'scripts', 'src']
+    .flatMap((top) => readdirSync(join(root, top), { recursive: true }).map((name) => `${top}/${name}`))
+    .map((path) => path.replaceAll(sep, '/'))
+    .sort()
+  return {
+    files: paths.filter((path) => /\.test\.[cm]?[jt]sx?$/.test(path) && !path.startsWith('test/packages/')),
+    packages: paths.flatMap((path) => {
+      const name = /^test\/packages\/([^/]+)\/package\.json$/.exec(path)?.[1]
+      if (name === undefined) return []
+      const { sources = ['tarball'] } = JSON.parse(readFileSync(join(root, path), 'utf8'))
+      return (sources as string[]).map((source) => `${name}:${source}`)
+    }),
+  }
+}
+
+/** The suites that match the file best. A valid table has exactly one for each file. */
+export function suitesOf(file: string, suites: readonly Suite[]): Suite[] {
+  const lengths = suites.map(({ files = [] }) =>
+    Math.max(0, ...files.filter((start) => file.startsWith(start)).map((start) => start.length)),
+  )
+  const longest = Math.max(1, ...lengths)
+  return suites.filter((_, index) => lengths[index] === longest)
+}
+
+/** Returns what is wrong with the table, one line each. */
+export function membershipProblems(tests: Tests, suites: readonly Suite[]): string[] {
+  const isCase = (entry: string, test: string): boolean => test === entry || test.startsWith(`${entry}:`)
+  const problemsOf = (test: string, owners: readonly Suite[]): string[] => {
+    if (owners.length === 1) return []
+    if (owners.length === 0) return [`${test} belongs to no suite: add it to one in ${TABLE}`]
+    return [`${test} belongs to ${owners.map(({ name }) => name).join(' and ')}: keep it in one of them`]
+  }
+  return [
+    ...tests.files.flatMap((file) =>
+      RUNNABLE.test(file) && file.endsWith('.test.ts')
+        ? problemsOf(file, suitesOf(file, suites))
+        : [`${file} would never run: name it *.test.ts, in the folder of a project of vitest.config.ts`],
+    ),
+    ...tests.packages.flatMap((test) =>
+      problemsOf(
+        `the package case ${test}`,
+        suites.filter(({ packages = [] }) => packages.some((entry) => isCase(entry, test))),
+      ),
+    ),
+    ...suites.flatMap(({ name, files = [], packages = [] }) =>
+      [
+        ...files.filter((start) => !tests.files.some((file) => file.startsWith(start))),
+        ...packages.filter((entry) => !tests.packages.some((test) => isCase(entry, test))),
+      ].map((entry) => `the suite ${name} names ${entry}, which matches no test: remove it from ${TABLE}`),
+    ),
+  ]
+}

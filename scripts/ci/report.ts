@@ -1,0 +1,120 @@
+/** Counts the results of a run of `.ci/run`. Each test counts as one, and so does each step that runs no tests. */
+
+import { relative } from 'node:path'
+
+const SLOWEST_FILES = 12
+
+/** An entry of .ci/skips.json. */
+export interface AllowedSkip {
+  readonly file: string
+  /** A part of the name of the test. */
+  readonly test: string
+  readonly reason: string
+}
+
+/** What is used of the JSON report of vitest. */
+export interface TestReport {
+  readonly testResults: readonly {
+    readonly name: string
+    readonly message: string
+    readonly status: string
+    readonly startTime: number
+    readonly endTime: number
+    readonly assertionResults: readonly {
+      readonly status: string
+      readonly fullName: string
+      readonly failureMessages: readonly string[]
+    }[]
+  }[]
+}
+
+export class Report {
+  readonly #root: string
+  readonly #allowedSkips: readonly AllowedSkip[]
+  readonly #failures: string[] = []
+  readonly #skipReasons = new Set<string>()
+  readonly #fileTimes: { readonly file: string; readonly seconds: number }[] = []
+  #passedCount = 0
+
+  constructor(root: string, allowedSkips: readonly AllowedSkip[]) {
+    this.#root = root
+    this.#allowedSkips = allowedSkips
+  }
+
+  get hasFailures(): boolean {
+    return this.#failures.length > 0
+  }
+
+  addStep(name: string, isPassed: boolean): void {
+    if (isPassed) this.#passedCount++
+    else this.#failures.push(`${name}: the step failed; its output is above`)
+  }
+
+  /** In full size, a skipped test counts as failed unless its reason is listed: a missing server must not pass unnoticed. */
+  addTests(name: string, isPassed: boolean, report: TestReport | undefined, size: 'quick' | 'full'): void {
+    const failedBefore = this.#failures.length
+    for (const result of report?.testResults ?? []) {
+      const file = relative(this.#root, result.name)
+      this.#fileTimes.push({ file, seconds: (result.endTime - result.startTime) / 1000 })
+      // A file that could not be loaded, or whose hook failed, has no test that failed.
+      if (result.status === 'failed' && result.assertionResults.every(({ status }) => status !== 'failed'))
+        this.#failures.push(`${file}: ${shortened(result.message)}`)
+      for (const { status, fullName, failureMessages } of result.assertionResults) {
+        if (status === 'passed') this.#passedCount++
+        else if (status === 'failed')
+          this.#failures.push(`${file} > ${fullName}: ${failureMessages.map(shortened).join('\n')}`)
+        else if (size === 'full' && result.status !== 'failed') this.#addSkip(file, fullName)
+      }
+    }
+    if ((!isPassed || report === undefined) && this.#failures.length === failedBefore)
+      this.addStep(name, false)
+  }
+
+  /** Takes the output of `npm run test:packages`, which has a line for each case. */
+  addPackages(name: string, isPassed: boolean, output: string): void {
+    this.#passedCount += output.match(/^ok /gm)?.length ?? 0
+    const failed = output.match(/^FAILED .*(\n {2,}.*)*/gm) ?? []
+    for (const block of failed) {
+      const [title, ...lines] = block.split('\n')
+      const firstFailure = lines.findIndex((line) => line.includes('✖'))
+      this.#failures.push(
+        `${title}\n${shortened(lines.slice(firstFailure < 0 ? -6 : firstFailure).join('\n'))}`,
+      )
+    }
+    if (!isPassed && failed.length === 0) this.addStep(name, false)
+  }
+
+  /** The slowest files, the skips and the failures. Failures are named again because often only the end of a log is kept. */
+  details(): string[] {
+    const slowest = this.#fileTimes.toSorted((a, b) => b.seconds - a.seconds).slice(0, SLOWEST_FILES)
+    return [
+      '== slowest test files',
+      ...slowest.map(({ file, seconds }) => timeLine(seconds, file)),
+      ...this.#skipReasons,
+      ...this.#failures.map((failure) => `FAIL ${failure}`),
+    ]
+  }
+
+  summary(): string {
+    return `${this.#passedCount} passed, ${this.#failures.length} failed`
+  }
+
+  #addSkip(file: string, name: string): void {
+    const allowed = this.#allowedSkips.find((skip) => skip.file === file && name.includes(skip.test))
+    if (allowed !== undefined) this.#skipReasons.add(`skipped in ${file}: ${allowed.reason}`)
+    else this.#failures.push(`${file} > ${name}: skipped; make it run, or give the reason in .ci/skips.json`)
+  }
+}
+
+export function timeLine(seconds: number, what: string): string {
+  return `${String(Math.round(seconds)).padStart(6)} s  ${what}`
+}
+
+/** Cuts each line, so that a long counterexample leaves room for the cause that follows it. */
+function shortened(message: string): string {
+  const lines = message.split('\n').filter((line) => line.trim() !== '' && !/^\s+at /.test(line))
+  return lines
+    .slice(0, 6)
+    .map((line) => line.slice(0, 300))
+    .join('\n')
+}

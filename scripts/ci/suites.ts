@@ -1,0 +1,189 @@
+/**
+ * The suites of `.ci/run`. Each test file and each case of test/packages belongs to exactly one of them, which runs it in its
+ * full size. `npm run check -- suites` enforces that.
+ */
+
+export interface Suite {
+  readonly name: string
+  /** On two idle cores, with the installation of its servers. The end of each run prints the real time beside it. */
+  readonly minutes: number
+  /** The beginnings of the paths of its test files. If several suites match a file, the longest match wins. */
+  readonly files?: readonly string[]
+  /** Cases of test/packages, as `CASE` or `CASE:SOURCE`, the longest first. */
+  readonly packages?: readonly string[]
+  /** Names for scripts/install-services.sh. */
+  readonly servers?: readonly string[]
+  /** Whether its tests run earlier releases, which are built first. */
+  readonly needsReleases?: true
+  /** The beginnings of the paths of the code that it tests. A commit that changes those, or its tests, gives it priority. */
+  readonly covers?: readonly string[]
+  /** It needs unusual tools or large downloads, so it runs only when it is named. */
+  readonly byName?: true
+}
+
+/** The declared minutes of a run without names. The rest of half an hour is left for a slower machine. */
+export const RUN_MINUTES_MAX = 26
+
+const words = (text: string): string[] => text.trim().split(/\s+/)
+const below = (folder: string, names: string): string[] => words(names).map((name) => `${folder}/${name}`)
+const testsIn = (folder: string, names: string): string[] =>
+  below(folder, names).map((path) => `${path}.test.ts`)
+
+/** Runs on every commit, after `npm run check` and `npm test`, whose time its minutes include. */
+export const CORE: Suite = {
+  name: 'core',
+  minutes: 18,
+  files: [
+    ...below('test', 'contract/ acceptance/ unit/adapters/ unit/house/'),
+    ...testsIn('test/simulation', 'broken-rules random-runs'),
+    ...testsIn(
+      'test/integration',
+      `access addresses admin coherent-close credentials doors embedded-member gateway hostile http-port kill member-memory
+       node-modules outage pack-thread probes process-life readme rolling-restart start-modules stored-backup tls unary`,
+    ),
+  ],
+  packages: words('application:tarball import require types size'),
+}
+
+export const SUITES: readonly Suite[] = [
+  {
+    name: 'faults',
+    minutes: 5,
+    files: testsIn('test/integration', 'chaos flood get-or-set gossip hang jobs locks rate-limit'),
+    covers: [
+      ...below('src', 'adapters/grpc/ client/connection/ client/loading/ client/locks/ jobs/'),
+      ...below('src', 'consensus/ control/ membership/ replication/ server/'),
+      'test/chaos/',
+    ],
+  },
+  {
+    name: 'disks',
+    minutes: 4,
+    files: [
+      ...testsIn(
+        'test/integration',
+        `backup-kills cluster-backup export full-disk-voter key-rotation log-faults single-node-restart snapshot-faults
+         snapshot-full-disk snapshot-kills storage-encryption warm-restart`,
+      ),
+      'bench/test/integration/',
+    ],
+    covers: below('src', 'adapters/backup/ adapters/level/ backup/ snapshot/ node/backup/ node/snapshots/'),
+  },
+  {
+    name: 'commands',
+    minutes: 4,
+    files: testsIn(
+      'test/integration',
+      `alerts audit commands configured-commands events inspection-commands key-commands launcher local-cluster
+       lock-commands message-commands secure-setup signals site-commands stores`,
+    ),
+    covers: below('src', 'admin/ cli/ config/ node/admin/ node/alerts/ node/events/ node/process/'),
+  },
+  {
+    name: 'releases',
+    minutes: 5,
+    files: [
+      ...testsIn('test/integration', 'change-over drill-upgrade site-releases upgrade'),
+      ...testsIn('test/services', 'postgres-releases'),
+    ],
+    servers: ['postgres'],
+    needsReleases: true,
+    covers: ['proto/', ...below('src', 'adapters/grpc/ replication/log/ snapshot/ topology/ wire/')],
+  },
+  {
+    name: 'drills',
+    minutes: 4,
+    files: ['test/integration/drill-', ...testsIn('test/integration', 'examples shop sites-link')],
+    covers: ['docs/guide/', 'examples/', ...below('src', 'cli/launcher/ control/ sites/')],
+  },
+  {
+    name: 'databases',
+    minutes: 5,
+    files: [
+      'test/services/postgres-',
+      ...testsIn('test/services', 'cassandra-store shop-postgres write-postgres'),
+    ],
+    servers: ['postgres', 'cassandra'],
+    covers: [
+      ...below('src', 'adapters/postgres/ client/stores/ replication/primary/pending-'),
+      ...below('src/integrations', 'cassandra postgres stores/'),
+    ],
+  },
+  {
+    name: 'servers',
+    minutes: 5,
+    files: testsIn('test/services', 'cluster-backup kafka python s3-store'),
+    servers: ['kafka', 'python', 's3'],
+    covers: ['proto/', ...below('src', 'adapters/backup/ backup/ integrations/kafka node/gateway/ sites/')],
+  },
+  {
+    name: 'frameworks',
+    minutes: 5,
+    packages: words(
+      'next nitro nestjs keyv-suite keyv bentocache cache-manager cacheable express-rate-limit express-session',
+    ),
+    covers: below('src/integrations', 'bentocache express- keyv next session- unstorage'),
+  },
+  {
+    name: 'installs',
+    minutes: 5,
+    files: testsIn('test/integration', 'docker'),
+    packages: words(
+      'application:git application:folder application:readme empty-folder first-value jest vitest esbuild tsx ts-node',
+    ),
+    covers: words('Dockerfile package.json package-lock.json scripts/build- scripts/prepare.mjs'),
+  },
+  {
+    name: 'bench',
+    minutes: 4,
+    files: below('bench/test', 'services/ unit/'),
+    servers: ['redis', 'memcached'],
+    covers: ['bench/'],
+  },
+  {
+    name: 'soak-engine',
+    minutes: 5,
+    files: below('test/unit', 'backup/ engine/ fuzz/ golden/ kernel/ snapshot/ wire/'),
+    covers: [...below('src', 'backup/ engine/ kernel/ snapshot/ wire/'), 'test/fuzz/'],
+  },
+  {
+    name: 'soak-client',
+    minutes: 5,
+    files: below('test/unit', 'admin/ chaos/ cli/ client/ config/ harness/ integrations/ testing/ warming/'),
+    covers: below('src', 'admin/ client/ integrations/ testing/ warming/'),
+  },
+  {
+    name: 'soak-node',
+    minutes: 5,
+    files: below(
+      'test/unit',
+      'consensus/ control/ jobs/ membership/ node/ observability/ replication/ security/ server/ sites/ topology/',
+    ),
+    covers: below(
+      'src',
+      'consensus/ control/ jobs/ membership/ node/ replication/ security/ server/ topology/',
+    ),
+  },
+  {
+    name: 'soak-cluster',
+    minutes: 5,
+    files: ['test/simulation/'],
+    covers: below('src', 'client/connection/ consensus/ control/ membership/ replication/ sites/ topology/'),
+  },
+  {
+    name: 'monitoring',
+    minutes: 10,
+    files: testsIn('test/services', 'collector dashboard prometheus'),
+    servers: ['collector', 'dashboard', 'prometheus'],
+    byName: true,
+  },
+  {
+    name: 'kubernetes',
+    minutes: 5,
+    files: ['test/services/kubernetes'],
+    servers: ['kubernetes'],
+    byName: true,
+  },
+  { name: 'runtimes', minutes: 2, packages: ['runtimes'], byName: true },
+  { name: 'vendure', minutes: 5, packages: ['vendure'], servers: ['postgres'], byName: true },
+]

@@ -1,0 +1,24 @@
+/**
+ * `npm run coverage`: runs `npm test` with the same arguments, and writes which lines of src ran to coverage/index.html. It counts
+ * the code that runs in the processes of the tests, and not the built package, which has no source maps.
+ */
+
+import { spawnSync } from 'node:child_process'
+import path from 'node:path'
+import { prepare, root, runScript } from './prepare.mjs'
+
+/** It is fetched on first use, because nothing else needs it. */
+const C8 = 'c8@12.0.0'
+const OPTIONS = ['--include=src', '--merge-async', '--reporter=html', '--reporter=text-summary']
+
+runScript(() => {
+  prepare()
+  const tests = [process.execPath, path.join('scripts', 'test.mjs'), ...process.argv.slice(2)]
+  const { status } = spawnSync('npx', ['--yes', C8, ...OPTIONS, ...tests], {
+    cwd: root,
+    stdio: 'inherit',
+    shell: process.platform === 'win32',
+  })
+  console.log('The report is in coverage/index.html.')
+  process.exitCode = status ?? 1
+})
