@@ -1,9 +1,22 @@
 /** PostgreSQL and PgBouncer for tests and benchmarks. `scripts/install-services.sh postgres` installs them. */
 
-import { execFile, execFileSync } from 'node:child_process'
-import { chownSync, existsSync, mkdtempSync, readdirSync, realpathSync, writeFileSync } from 'node:fs'
+import { type ExecFileOptions, execFile, execFileSync } from 'node:child_process'
+import { createHash } from 'node:crypto'
+import {
+  chownSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import pg from 'pg'
 import { findProgram, type ServerOptions, ServerProcess } from './server-process.ts'
@@ -19,6 +32,11 @@ const INITDB = findProgram(
 const PGBOUNCER = findProgram('pgbouncer', ['/usr/sbin'])
 const USER = 'ringcache'
 const PASSWORD = 'only-for-tests'
+const INITDB_ARGS = [
+  ...['-D', 'data', '-U', USER, '-A', 'scram-sha-256', '--pwfile', 'password'],
+  ...['-E', 'UTF8', '--no-locale', '--no-sync'],
+]
+const TEMPLATES = fileURLToPath(new URL('../../../.ringcache/postgres', import.meta.url))
 
 export const postgresInstalled: boolean = INITDB !== undefined
 export const pgBouncerInstalled: boolean = PGBOUNCER !== undefined
@@ -31,13 +49,48 @@ export function postgresUrl(port: number): string {
 /** Starts an empty server with the default settings: commits wait for the disk. */
 export async function startPostgres(port: number): Promise<PostgresServer> {
   if (INITDB === undefined) throw new Error('PostgreSQL is missing: run scripts/install-services.sh postgres')
-  const { folder, user } = createFolder('postgres', { password: PASSWORD })
-  const settings = ['-A', 'scram-sha-256', '--pwfile', 'password', '-E', 'UTF8', '--no-locale', '--no-sync']
-  await promisify(execFile)(INITDB, ['-D', 'data', '-U', USER, ...settings], { cwd: folder, ...user })
+  const template = await templateOf(INITDB)
+  const { folder, user } = createFolder('postgres', {})
+  await run('cp', ['-R', join(template, 'data'), folder])
+  await run('chmod', ['700', join(folder, 'data')])
+  if (user.uid !== undefined) await run('chown', ['-R', `${user.uid}:${user.gid}`, folder])
   const program = join(dirname(realpathSync(INITDB)), 'postgres')
   const args = ['-D', 'data', '-h', '127.0.0.1', '-p', String(port), '-k', '']
   // SIGQUIT ends all its processes without a checkpoint. SIGKILL would leave the sessions running.
   return start(port, { program, args, folder, user, killSignal: 'SIGQUIT' })
+}
+
+/**
+ * Returns a folder with the `data` that `initdb` makes, which runs once for a checkout. Each server gets a copy, because tests
+ * kill their server, change its roles and settings, and count its sessions. Several processes may make the folder at a time:
+ * each has a draft of its own, and the first that is finished stays.
+ */
+async function templateOf(initdb: string): Promise<string> {
+  // `initdb` writes the time zone into the settings.
+  const inputs = [realpathSync(initdb), statSync(initdb).mtimeMs, INITDB_ARGS, PASSWORD, process.env['TZ']]
+  const template = join(
+    TEMPLATES,
+    createHash('sha256').update(JSON.stringify(inputs)).digest('hex').slice(0, 16),
+  )
+  if (existsSync(template)) return template
+  mkdirSync(TEMPLATES, { recursive: true })
+  const draft = mkdtempSync(`${template}.`)
+  // The user `nobody` may have no access to the checkout.
+  const { folder, user } = createFolder('initdb', { password: PASSWORD })
+  try {
+    await run(initdb, INITDB_ARGS, { cwd: folder, ...user })
+    await run('cp', ['-R', join(folder, 'data'), draft])
+    renameSync(draft, template)
+  } catch (error) {
+    if (!existsSync(template)) throw error
+  } finally {
+    for (const made of [folder, draft]) rmSync(made, { recursive: true, force: true })
+  }
+  return template
+}
+
+async function run(program: string, args: readonly string[], options: ExecFileOptions = {}): Promise<void> {
+  await promisify(execFile)(program, args, options)
 }
 
 /** Starts PgBouncer in transaction mode, with two connections to the server on `serverPort`. */
