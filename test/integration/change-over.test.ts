@@ -10,14 +10,12 @@ import { THIS_BUILD } from '../../scripts/harness/launch.ts'
 import { CertificateStore } from '../../src/cli/commands/cert/certificate-store.ts'
 import { connect } from '../../src/client/connect.ts'
 import { certificatesOf, type TlsConfig } from '../../src/config/tls.ts'
-import { buildRelease, hasCommit } from '../support/earlier-release.ts'
+import { buildRelease, hasCommit, RELEASES } from '../support/earlier-release.ts'
 import { MixedProcesses } from '../support/mixed-processes.ts'
 import { PATIENT } from '../support/patience.ts'
 import { folderForTest } from '../support/temporary-folder.ts'
 import { WriteLoad } from '../support/write-load.ts'
 
-/** The last state without TLS. */
-const EARLIER = 'f63f43c'
 const MORE = { replication: { partitions: 64 } }
 
 describe('an open cluster', () => {
@@ -27,10 +25,10 @@ describe('an open cluster', () => {
     folder = folderForTest()
   })
 
-  it.runIf(hasCommit(EARLIER))(
+  it.runIf(hasCommit(RELEASES.first))(
     'becomes a secure one node by node, without a failed call or a lost write',
     async () => {
-      const earlier = buildRelease(EARLIER)
+      const earlier = buildRelease(RELEASES.first)
       const files = {
         ca: join(folder, 'ca.crt'),
         cert: join(folder, '{node}.crt'),

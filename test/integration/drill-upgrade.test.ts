@@ -4,14 +4,13 @@ import { expect, it } from 'vitest'
 import { connect } from '../../src/client/connect.ts'
 import { COLD_CONFIG, ColdEntries } from '../support/cold-entries.ts'
 import { Drill } from '../support/drill.ts'
-import { buildRelease, hasCommit } from '../support/earlier-release.ts'
+import { buildRelease, hasCommit, RELEASES } from '../support/earlier-release.ts'
 import { PATIENT } from '../support/patience.ts'
 
-const LAST_RELEASE = '69b17bb'
 const PORT = 22_680
 const NODES = ['node1', 'node2', 'node3']
 
-it.runIf(hasCommit(LAST_RELEASE))(
+it.runIf(hasCommit(RELEASES.last))(
   'loses no cart and no cold entry, and leaves all replicas equal',
   async () => {
     const config = {
@@ -22,7 +21,7 @@ it.runIf(hasCommit(LAST_RELEASE))(
     await using drill = await Drill.start(
       PORT,
       { ...config, moreRegions: COLD_CONFIG },
-      buildRelease(LAST_RELEASE),
+      buildRelease(RELEASES.last),
     )
     const cache = await connect({ ...PATIENT, nodes: [`127.0.0.1:${PORT}`], compression: false })
     const cold = new ColdEntries()

@@ -6,11 +6,10 @@ import { expect, it, onTestFinished } from 'vitest'
 import { launchCommand, mainOf, THIS_BUILD } from '../../scripts/harness/launch.ts'
 import type { connect } from '../../src/client/connect.ts'
 import type { synchronizer } from '../../src/sites/index.ts'
-import { buildRelease, hasCommit } from '../support/earlier-release.ts'
+import { buildRelease, hasCommit, RELEASES } from '../support/earlier-release.ts'
 import { MixedProcesses } from '../support/mixed-processes.ts'
 import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
 
-const RELEASED = '69b17bb'
 const MORE = {
   replication: { partitions: 16 },
   snapshots: { interval: '10m' },
@@ -47,12 +46,12 @@ async function startSite(port: number, release: string) {
   }
 }
 
-it.runIf(hasCommit(RELEASED))(
+it.runIf(hasCommit(RELEASES.last))(
   'a site of this build and one of the last release exchange changes and copies, and say what a restart has emptied',
   async () => {
     const [eu, us] = await Promise.all([
       startSite(23_150, THIS_BUILD),
-      startSite(23_160, buildRelease(RELEASED)),
+      startSite(23_160, buildRelease(RELEASES.last)),
     ])
     await eu.cache.set('kept', 1)
     expect(await eu.site(`add us ${us.address} --as eu --yes`)).toMatchObject({ code: 0 })

@@ -12,23 +12,18 @@ import { THIS_BUILD } from '../../scripts/harness/launch.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import type { Version } from '../../src/kernel/ids.ts'
-import { buildRelease, hasCommit } from '../support/earlier-release.ts'
+import { buildRelease, hasCommit, RELEASES } from '../support/earlier-release.ts'
 import { MixedLoad } from '../support/mixed-load.ts'
 import { MixedProcesses } from '../support/mixed-processes.ts'
-import { until } from '../support/patience.ts'
+import { PATIENT, until } from '../support/patience.ts'
 import { WriteLoad } from '../support/write-load.ts'
 
-/** The last state without feature levels. */
-const EARLIER = 'a558e5e'
-/** The last state without marks of tags. */
-const WITHOUT_MARKS = '4118814'
 const MORE = {
   replication: { partitions: 64 },
   // So that all nodes can stop at one time.
   snapshots: { interval: '1m' },
 }
 
-const TIMEOUTS = { timeout: 20_000, connectTimeout: 60_000 }
 const PAUSE_MS = 20
 
 /** Reads and writes with pauses, so that nodes that start find time, too. */
@@ -51,27 +46,27 @@ async function exchange(processes: MixedProcesses, release: string): Promise<voi
 }
 
 async function serving(processes: MixedProcesses, client: typeof connect): Promise<void> {
-  await using cache = await client({ nodes: processes.addresses, connectTimeout: 30_000 })
-  await cache.set('probe', 1, { timeout: 20_000 })
+  await using cache = await client({ nodes: processes.addresses, ...PATIENT })
+  await cache.set('probe', 1)
   await processes.safe()
 }
 
 describe('a cluster of an earlier release', () => {
-  it.runIf(hasCommit(WITHOUT_MARKS))(
+  it.runIf(hasCommit(RELEASES.withoutMarks))(
     'fails no call of its clients during an upgrade, and invalidates tags for both releases at each step',
     async () => {
-      const earlier = buildRelease(WITHOUT_MARKS)
+      const earlier = buildRelease(RELEASES.withoutMarks)
       const before: { connect: typeof connect } = await import(
         pathToFileURL(join(earlier, 'dist/index.js')).href
       )
       await using processes = new MixedProcesses(8140, 3, MORE)
       for (const id of processes.ids) processes.start(id, earlier)
       await serving(processes, before.connect)
-      await using oldCache = await before.connect({ nodes: processes.addresses, ...TIMEOUTS })
-      await using newCache = await connect({ nodes: processes.addresses, ...TIMEOUTS })
+      await using oldCache = await before.connect({ nodes: processes.addresses, ...PATIENT })
+      await using newCache = await connect({ nodes: processes.addresses, ...PATIENT })
       await using oldNear = await before.connect({
         nodes: processes.addresses,
-        ...TIMEOUTS,
+        ...PATIENT,
         nearCache: true,
       })
       const load = new MixedLoad(oldCache, oldNear)
@@ -118,10 +113,10 @@ describe('a cluster of an earlier release', () => {
   )
 
   // A shallow clone or an archive of the files has no commit to build it from.
-  it.runIf(hasCommit(EARLIER))(
+  it.runIf(hasCommit(RELEASES.first))(
     'is upgraded, taken back and upgraded again without a failed call or a lost write',
     async () => {
-      const earlier = buildRelease(EARLIER)
+      const earlier = buildRelease(RELEASES.first)
       const before: { connect: typeof connect } = await import(
         pathToFileURL(join(earlier, 'dist/index.js')).href
       )
@@ -130,8 +125,8 @@ describe('a cluster of an earlier release', () => {
       await serving(processes, before.connect)
 
       const nodes = processes.addresses
-      await using oldCache = await before.connect({ nodes, ...TIMEOUTS, keyPrefix: 'old:' })
-      await using newCache = await connect({ nodes, ...TIMEOUTS, keyPrefix: 'new:' })
+      await using oldCache = await before.connect({ nodes, ...PATIENT, keyPrefix: 'old:' })
+      await using newCache = await connect({ nodes, ...PATIENT, keyPrefix: 'new:' })
       const loads = [new WriteLoad(paced(oldCache)), new WriteLoad(paced(newCache))] as const
 
       await processes.command(earlier, 'cluster', 'pause')

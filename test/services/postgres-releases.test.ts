@@ -7,25 +7,24 @@ import { postgresInstalled, postgresUrl } from '../../scripts/harness/databases/
 import { THIS_BUILD } from '../../scripts/harness/launch.ts'
 import { connect } from '../../src/index.ts'
 import { postgresStore } from '../../src/integrations/postgres.ts'
-import { buildRelease, hasCommit } from '../support/earlier-release.ts'
+import { buildRelease, hasCommit, RELEASES } from '../support/earlier-release.ts'
 import { MixedProcesses } from '../support/mixed-processes.ts'
 import { PATIENT } from '../support/patience.ts'
 import { type Row, sharePostgres } from '../support/shared-postgres.ts'
 
-const LAST_RELEASE = '69b17bb'
 const PORT = 21428
 const REGIONS = { through: { write: 'through' }, behind: { write: 'behind' }, pairs: { write: 'behind' } }
 const BORN = new Date(1990, 4, 11)
 
 const current = { connect, postgresStore }
 
-describe.skipIf(!postgresInstalled || !hasCommit(LAST_RELEASE))('with PostgreSQL', () => {
+describe.skipIf(!postgresInstalled || !hasCommit(RELEASES.last))('with PostgreSQL', () => {
   const { sql, column } = sharePostgres(PORT)
   let folder: string
   let released: typeof current
 
   beforeAll(async () => {
-    folder = buildRelease(LAST_RELEASE)
+    folder = buildRelease(RELEASES.last)
     const part = (name: string) => import(pathToFileURL(join(folder, 'dist', 'lib', name)).href)
     released = { ...(await part('index.js')), ...(await part('postgres.js')) }
   })

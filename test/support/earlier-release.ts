@@ -1,67 +1,95 @@
 /**
- * An earlier state of this repository, built: what runs in a cluster while that is upgraded. It is taken from git and built once, into a folder
- * that git ignores.
+ * Earlier releases of this repository, built: what runs in a cluster while that is upgraded. Each is taken from git and built
+ * once, into a folder that git ignores. scripts/build-releases.ts builds all of them, so that no build computes beside a test.
  */
 
 import { spawnSync } from 'node:child_process'
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
+/** The commits of the releases in docs/reference/compatibility.md. Each costs a build, and has something that no other has. */
+export const RELEASES = {
+  /** It has neither feature levels nor TLS. */
+  first: 'a558e5e',
+  /** It invalidates tags, but without marks. */
+  withoutMarks: '4118814',
+  /** Users upgrade from this one. Only it has sites and stores for existing tables. */
+  last: '69b17bb',
+} as const
+
+export type Release = (typeof RELEASES)[keyof typeof RELEASES]
+
+interface LockedPackage {
+  readonly version?: string
+  readonly dev?: boolean
+}
+
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const BUILDS = join(ROOT, '.ringcache', 'releases')
+const COMPILER = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc')
+/** The types of a release were checked when it was committed, and no test reads its declarations. */
+const ONLY_JAVASCRIPT = ['--noCheck', '--declaration', 'false', '--isolatedDeclarations', 'false']
+const ONLY_TO_RUN = ['--omit=dev', '--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund']
 
 /** Whether the history that is here holds the commit: a shallow clone or an archive of the files does not. */
-export function hasCommit(commit: string): boolean {
+export function hasCommit(commit: Release): boolean {
   return spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: ROOT }).status === 0
 }
 
-/** @returns the folder of the checkout, with its `dist`. */
-export function buildRelease(commit: string): string {
+export function isBuilt(commit: Release): boolean {
+  return existsSync(join(BUILDS, commit))
+}
+
+/**
+ * Builds the release unless it is built. Several processes may do so at a time: each has a draft of its own, and the first
+ * that is finished becomes the release.
+ * @returns the folder of the checkout, with its `dist`.
+ */
+export function buildRelease(commit: Release): string {
   const folder = join(BUILDS, commit)
-  if (existsSync(folder)) return folder
-  const draft = `${folder}.${process.pid}`
-  rmSync(draft, { recursive: true, force: true })
-  mkdirSync(draft, { recursive: true })
+  if (isBuilt(commit)) return folder
+  mkdirSync(BUILDS, { recursive: true })
+  const draft = mkdtempSync(`${folder}.`)
   try {
-    const archive = join(draft, 'files.tar')
-    run('git', ['archive', '--format=tar', '-o', archive, commit], ROOT)
-    run('tar', ['-xf', 'files.tar'], draft)
-    rmSync(archive)
-    if (hasPackagesOf(draft)) symlinkSync(join(ROOT, 'node_modules'), join(draft, 'node_modules'), 'junction')
-    // Its types were checked when it was committed.
-    const options = join(draft, 'tsconfig.build.json')
-    writeFileSync(
-      options,
-      readFileSync(options, 'utf8').replace('"compilerOptions": {', '$& "noCheck": true,'),
-    )
-    // Installs what is missing.
-    run(process.execPath, ['scripts/prepare.mjs'], draft)
-    // A dist that is newer than its stamp is not built again.
-    writeFileSync(join(draft, 'commit'), commit)
+    buildIn(draft, commit)
     renameSync(draft, folder)
+  } catch (error) {
+    if (!isBuilt(commit)) throw error
   } finally {
     rmSync(draft, { recursive: true, force: true })
   }
   return folder
 }
 
-/** Whether this checkout has each package of the release, in its version. */
+/** Makes only the ECMAScript modules. The development packages are those of this checkout, which lies above the folder. */
+function buildIn(folder: string, commit: Release): void {
+  const archive = join(folder, 'files.tar')
+  run('git', ['archive', '--format=tar', '-o', archive, commit], ROOT)
+  run('tar', ['-xf', 'files.tar'], folder)
+  rmSync(archive)
+  if (hasPackagesOf(folder)) symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'), 'junction')
+  else run('npm', ['ci', '--prefix', folder, ...ONLY_TO_RUN], folder)
+  run(process.execPath, [COMPILER, '-p', 'tsconfig.build.json', ...ONLY_JAVASCRIPT], folder)
+  const bundler = join(folder, 'scripts', 'build-lib.mjs')
+  if (existsSync(bundler)) run(process.execPath, [bundler], folder)
+}
+
+/** Whether this checkout has each package that the release needs to run, in its version. */
 function hasPackagesOf(release: string): boolean {
   const own = packagesOf(ROOT)
   return Object.entries(packagesOf(release)).every(
-    ([path, { version, integrity }]) =>
-      path === '' || (own[path]?.version === version && own[path]?.integrity === integrity),
+    ([path, { version, dev }]) => path === '' || dev === true || own[path]?.version === version,
   )
 }
 
-function packagesOf(
-  folder: string,
-): Record<string, { readonly version?: string; readonly integrity?: string }> {
+function packagesOf(folder: string): Record<string, LockedPackage> {
   return JSON.parse(readFileSync(join(folder, 'package-lock.json'), 'utf8')).packages
 }
 
 function run(command: string, args: readonly string[], cwd: string): void {
-  const { status, error, stderr } = spawnSync(command, args, { cwd, encoding: 'utf8' })
-  if (status !== 0) throw new Error(`${command} ${args.join(' ')} failed: ${error?.message ?? stderr}`)
+  const { status, error, stdout, stderr } = spawnSync(command, args, { cwd, encoding: 'utf8' })
+  // The compiler writes its errors to stdout.
+  if (status !== 0)
+    throw new Error(`${command} ${args.join(' ')} failed: ${error?.message ?? stdout + stderr}`)
 }
