@@ -11,7 +11,8 @@ RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY tsconfig.json tsconfig.build.json ./
 COPY src ./src
 COPY scripts/build-chunks.mjs scripts/build-lib.mjs scripts/image-packages.mjs ./scripts/
-RUN npx tsc -p tsconfig.build.json && node scripts/build-lib.mjs
+# `npm run check` checks the types.
+RUN npx tsc -p tsconfig.build.json --noCheck && node scripts/build-lib.mjs
 RUN node scripts/image-packages.mjs
 RUN npm prune --omit=dev --ignore-scripts --no-audit --no-fund
 
