@@ -4,15 +4,14 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, describe, expect, it, vi } from 'vitest'
-import { findAvailable } from '../../peers/availability.ts'
-import { PEER_NAMES } from '../../peers/peer.ts'
 import type { Report } from '../../peers/report.ts'
 import { run } from '../../peers.ts'
 import type { RebalanceReport } from '../../rebalance/report.ts'
 import { run as runRebalance } from '../../rebalance.ts'
+import { availablePeers } from './available-peers.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'ringcache-bench-test-'))
-const { available } = await findAvailable(PEER_NAMES, true)
+const available = await availablePeers()
 const others = (['ioredis-cluster', 'memjs'] as const).filter((name) => available.includes(name))
 vi.spyOn(console, 'log').mockReturnValue()
 const errors = vi.spyOn(console, 'error').mockReturnValue()
@@ -22,7 +21,7 @@ afterAll(() => rmSync(folder, { recursive: true }))
 describe('bench peers', () => {
   it.skipIf(others.length === 0)('writes cells, ratios and versions as documented', async () => {
     const file = join(folder, 'report.json')
-    const size = ['--seconds', '0.1', '--keys', '1000', '--concurrency', '4', '--port-base', '7700']
+    const size = ['--seconds', '0.1', '--keys', '1000', '--concurrency', '4', '--port-base', '24000']
     const code = await run([
       ...['--against', others.join(','), '--workload', 'B', '--workload', 'mget100'],
       ...[...size, '--json', file],
@@ -71,19 +70,17 @@ describe('bench peers', () => {
 })
 
 describe('bench rebalance', () => {
-  it('grows a cluster to five nodes and back, and names the limits that do not hold', {
-    timeout: 120_000,
-  }, async () => {
+  it('grows a cluster to five nodes and back, and names the limits that do not hold', async () => {
     const file = join(folder, 'rebalance.json')
     const size = ['--entries', '2000', '--partitions', '16', '--rate', '500', '--seconds', '0.5']
     const code = await runRebalance([
       ...size,
       '--port-base',
-      '7960',
+      '24100',
       '--timeout',
       '30',
       '--move-timeout',
-      '60',
+      '300',
       '--json',
       file,
     ])

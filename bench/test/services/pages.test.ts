@@ -14,7 +14,7 @@ const errors = vi.spyOn(console, 'error').mockReturnValue()
 afterAll(() => rmSync(folder, { recursive: true }))
 
 describe('bench pages', () => {
-  it.skipIf(!hasRedis)('measures both calls beside ioredis', { timeout: 120_000 }, async () => {
+  it.skipIf(!hasRedis)('measures both calls beside ioredis', async () => {
     const file = join(folder, 'pages.json')
     const size = ['--value', 'page', '--seconds', '0.05', '--warmup', '0']
     expect(await run([...size, '--json', file])).toBe(0)

@@ -4,7 +4,6 @@
  */
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { findAvailable } from '../../peers/availability.ts'
 import { measure } from '../../peers/measure.ts'
 import {
   type Entry,
@@ -17,11 +16,12 @@ import {
 import { makeDataSet, type UserRecord } from '../../peers/records.ts'
 import { PEERS, startServers } from '../../peers/registry.ts'
 import { BATCH_KEYS, makeOperations } from '../../peers/workload.ts'
+import { availablePeers } from './available-peers.ts'
 
 const PORT_BASE = 7_700
 const KEYS = 1_000
 const data = makeDataSet(KEYS)
-const { available } = await findAvailable(PEER_NAMES, true)
+const available = await availablePeers()
 
 function recordOf(key: string): UserRecord {
   return data.records[data.keys.indexOf(key)] as UserRecord

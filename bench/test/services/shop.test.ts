@@ -18,7 +18,7 @@ afterAll(() => rmSync(folder, { recursive: true }))
 
 it('customers of a full cluster notice no kill, restart or join', { timeout: TIMEOUT_MS }, async () => {
   const file = join(folder, 'results.json')
-  const size = ['--minutes', '1', '--memory', '256', '--port-base', '7740']
+  const size = ['--minutes', '1', '--memory', '256', '--port-base', '24120']
   expect(await run([...size, '--json', file, ...(hasRedis ? ['--peer-copies', '3'] : ['--no-peer'])])).toBe(0)
   const { ringcache, peers } = JSON.parse(readFileSync(file, 'utf8')) as {
     ringcache: RingcacheResult
