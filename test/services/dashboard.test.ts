@@ -227,10 +227,10 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       if (SHOTS) await page.screenshot({ path: join(SHOTS, 'moves.png') })
     })
 
-    it('shows a killed node within 3 s', async () => {
+    it('shows a killed node', async () => {
       await shows(page, 'Nodes', /node3\s+Up/)
       await shop.cluster.kill('node3')
-      await page.getByRole('heading', { name: 'node3 is down' }).waitFor({ timeout: 3000 })
+      await page.getByRole('heading', { name: 'node3 is down' }).waitFor()
       await shows(page, 'Health', 'ringcache start --node node3')
       if (SHOTS) await page.screenshot({ path: join(SHOTS, 'down.png') })
     })

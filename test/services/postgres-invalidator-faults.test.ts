@@ -27,7 +27,7 @@ const ROWS = 100_000
 /** The applications use these, so that each is often changed and read. */
 const BUSY = 200
 
-describe.skipIf(!postgresInstalled)('invalidators of several applications', { timeout: 400_000 }, () => {
+describe.skipIf(!postgresInstalled)('invalidators of several applications', () => {
   const url = postgresUrl(PORT)
   const pool = new pg.Pool({ connectionString: url }).on('error', () => {})
   const number = async (text: string): Promise<number> =>

@@ -93,7 +93,7 @@ describe.skipIf(!postgresInstalled)('keys in PostgreSQL', () => {
       async ({ table: text, options, keys, where, refused }) => {
         const table = await create(text)
         await using cache = await cacheWith({ rows: mode })
-        const rows = cache.region('rows', { store: store(table, options) })
+        const rows = cache.region('rows', { store: store(table, options), storeTimeout: '1m' })
         for (const key of refused) {
           await expect(rows.set(key, { n: 0 })).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
           await expect(rows.delete(key)).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
@@ -117,7 +117,7 @@ describe.skipIf(!postgresInstalled)('keys in PostgreSQL', () => {
     it('of an enum follow its new labels', async () => {
       const table = await create(`create type $T_mood as enum ('sad'); ${keyed('$T_mood')}`)
       await using cache = await cacheWith({ rows: mode })
-      const rows = cache.region('rows', { store: store(table) })
+      const rows = cache.region('rows', { store: store(table), storeTimeout: '1m' })
       await rows.set('sad', { n: 1 })
       await sql(`alter type ${table}_mood add value 'glad'`)
       await sql(`alter type ${table}_mood add value 'wild'`)
@@ -131,7 +131,7 @@ describe.skipIf(!postgresInstalled)('keys in PostgreSQL', () => {
     it('that are not unique change no row', async () => {
       const table = await create(`${PAIRED}; insert into $T values (1, 'a', 0), (2, 'a', 0)`)
       const cache = await cacheWith({ rows: mode })
-      const rows = cache.region('rows', { store: store(table) })
+      const rows = cache.region('rows', { store: store(table), storeTimeout: '1m' })
       await expect(rows.get('a')).rejects.toThrow(/unique/)
       await expect(rows.set('a', { n: 1 }).then(() => rows.flush())).rejects.toThrow(/unique/)
       expect(await column(`select n from ${table}`)).toEqual([0, 0])

@@ -8,16 +8,42 @@ import {
   postgresUrl,
   startPgBouncer,
 } from '../../scripts/harness/databases/postgres-server.ts'
+import { connect, type Duration, type StoredCache } from '../../src/index.ts'
+import type { PostgresStore } from '../../src/integrations/postgres.ts'
 import { never } from '../contract/data-store.contract.ts'
-import { until } from '../support/patience.ts'
-import { cacheWith, sharePostgres } from '../support/shared-postgres.ts'
+import { startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT, until } from '../support/patience.ts'
+import { cacheWith, type Row, sharePostgres } from '../support/shared-postgres.ts'
 
+const NODE_PORT = 21423
 const PORT = 21424
 const BOUNCER_PORT = 21425
 const ROW_COUNT = 60
-const TIMING = { flushInterval: 50, storeTimeout: 1000 }
+const UNHURRIED = { flushInterval: 50, storeTimeout: '1m' } as const
+/** For flushes that have to give up, which they do after a share of `storeTimeout`. */
+const HASTY = { flushInterval: '1h', storeTimeout: 1000 } as const
 const KEYS = Array.from({ length: ROW_COUNT }, (_, i) => String(i))
 const entries = (n: number) => KEYS.map((key) => [key, { n }] as const)
+
+interface Timing {
+  readonly flushInterval: Duration
+  readonly storeTimeout: Duration
+}
+
+/** Starts a node with a region of write-behind, for one test. A client has one `storeTimeout`, so each timing gets a client. */
+async function startBehind(
+  store: PostgresStore<Row>,
+): Promise<(timing: Timing) => Promise<StoredCache<Row>>> {
+  const more = { regions: { rows: { write: 'behind' } }, replication: { partitions: 4 } }
+  const cluster = await startNodeCluster(NODE_PORT, 1, more)
+  onTestFinished(() => cluster.close())
+  return async (timing) => {
+    const cache = await connect({ ...PATIENT, nodes: cluster.addresses })
+    onTestFinished(() => cache.close())
+    cache.on('storeError', () => {})
+    return cache.region('rows', { store, ...timing })
+  }
+}
 
 describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   const { sql, column, hold, store, appUrl } = sharePostgres(PORT)
@@ -41,25 +67,26 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       const [id, n] = isExisting ? ['id', 'n'] : ['key::int', `(value->>'n')::int`]
       const unlock = await hold(`select from ${table} where ${id} < ${lockedCount} for update`)
       const changed = async () => (await column(`select from ${table} where ${n} = 1`)).length
-      return { options: { store: opened, ...TIMING }, unlock, changed }
+      return { opened, unlock, changed }
     }
 
     it.each([1, 40])('stay pending while other write-behinds arrive (%i locked)', async (lockedCount) => {
-      const { options, unlock, changed } = await open(lockedCount)
-      await using cache = await cacheWith({ rows: 'behind' })
-      const rows = cache.region('rows', options)
+      const { opened, unlock, changed } = await open(lockedCount)
+      const client = await startBehind(opened)
+      const [rows, hasty] = [await client(UNHURRIED), await client(HASTY)]
       await rows.mset(entries(1))
       await expect.poll(changed).toBe(ROW_COUNT - lockedCount)
-      await expect.poll(() => rows.flush().catch(String)).toMatch(/row "\d+" was not stored.*locked/)
+      await expect.poll(() => hasty.flush().catch(String)).toMatch(/row "\d+" was not stored.*locked/)
       expect(await rows.get('0')).toEqual({ n: 1 })
       await unlock()
       await expect.poll(changed).toBe(ROW_COUNT)
     })
 
     it.each([1, 40])('fail only their own write-throughs, for certain (%i locked)', async (lockedCount) => {
-      const { options, unlock, changed } = await open(lockedCount)
+      const { opened, unlock, changed } = await open(lockedCount)
       await using cache = await cacheWith({ rows: 'through' })
-      const rows = cache.region('rows', { ...options, flushInterval: '1h', storeTimeout: '5s' })
+      // One call has the rows that must time out and those that must be stored.
+      const rows = cache.region('rows', { store: opened, flushInterval: '1h', storeTimeout: '10s' })
       const outcomes = await rows.mset(entries(1))
       const failed = KEYS.filter((key) => outcomes.get(key) instanceof Error)
       expect(failed).toEqual(KEYS.slice(0, lockedCount))
@@ -95,9 +122,11 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     const table = await create()
     await sql(`create function slow() returns trigger language plpgsql as $$ begin perform pg_sleep(600); return new; end $$;
       create trigger slow before update on ${table} for each row when (new.id = 7) execute function slow()`)
-    await using cache = await cacheWith({ rows: 'behind' })
-    const rows = cache.region('rows', { store: store(table), ...TIMING })
+    const client = await startBehind(store(table))
+    const rows = await client({ ...UNHURRIED, flushInterval: '1h' })
     await rows.mset(entries(1).slice(0, 8))
+    // Only the time limit of its statements finds the slow row.
+    await client({ ...HASTY, flushInterval: 50 })
     const unchanged = () => column(`select id from ${table} where n = 0 and id < 8`)
     await expect.poll(unchanged).toEqual([7])
     await sql(`drop trigger slow on ${table}`)
@@ -106,12 +135,12 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
 
   it('writes to a locked table arrive once it is free', async () => {
     const table = await create()
-    await using cache = await cacheWith({ rows: 'behind' })
-    const rows = cache.region('rows', { store: store(table), ...TIMING })
+    const client = await startBehind(store(table))
+    const [rows, hasty] = [await client(UNHURRIED), await client(HASTY)]
     await rows.get('0')
     const unlock = await hold(`alter table ${table} add age integer`)
     await rows.mset(entries(1))
-    await expect.poll(() => rows.flush().catch(String)).toMatch(/has locked the table/)
+    await expect.poll(() => hasty.flush().catch(String)).toMatch(/has locked the table/)
     await unlock()
     await expect.poll(() => column(`select distinct n from ${table}`)).toEqual([1])
   })

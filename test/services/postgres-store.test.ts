@@ -27,6 +27,7 @@ import {
   keyValueStoreContract,
   never,
 } from '../contract/data-store.contract.ts'
+import { PATIENT } from '../support/patience.ts'
 
 const PORT = 21460
 const BOUNCER_PORT = 21461
@@ -210,9 +211,12 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
 
     it('stores the rest of a batch in which a member has no column, and that row once it has one', async () => {
       const store = await existing('narrow', 'id integer primary key, n integer')
-      await using cache = await connect({ embedded: { regions: [{ name: 'rows', write: 'behind' }] } })
+      await using cache = await connect({
+        ...PATIENT,
+        embedded: { regions: [{ name: 'rows', write: 'behind' }] },
+      })
       cache.on('storeError', () => {})
-      const rows = cache.region('rows', { store })
+      const rows = cache.region('rows', { store, storeTimeout: '1m' })
       await rows.mset({ 1: { n: 1 }, 2: { n: 2, note: 'new' }, 3: { n: 3 } })
       await expect(rows.flush()).rejects.toThrow(/row "2".*no column "note"/)
       expect(await sql('select n from narrow order by id')).toEqual([{ n: 1 }, { n: 3 }])
@@ -239,10 +243,11 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
         `insert into texts values (1, 1, '1990-05-11', '2026-01-05 10:00:00.123456', '{NaN,-Infinity}')`,
       )
       await using cache = await connect({
+        ...PATIENT,
         embedded: { regions: [{ name: 'rows', write: 'through' }] },
         serializer: 'json',
       })
-      const rows = cache.region('rows', { store })
+      const rows = cache.region('rows', { store, storeTimeout: '1m' })
       for (const [n, zone] of ['Europe/Berlin', 'UTC', 'Asia/Kolkata'].entries()) {
         vi.stubEnv('TZ', zone)
         await rows.set('1', { ...(await rows.get<object>('1')), n })

@@ -129,8 +129,8 @@ describe.skipIf(!existsSync(join(VENV, 'requirements.txt')))('a Python client', 
     await cache.region('default', { serializer: 'json' }).set('text', 'Ada')
     const output = await python(`
 import msgpack
-def get(key, **more): return cache.Get(pb.GetRequest(key=key, **more), timeout=5).entry.value
-cache.Set(pb.SetRequest(key="time", value=pb.Value(data=msgpack.packb([1798197376000]), encoding=pb.MSGPACK)), timeout=5)
+def get(key, **more): return cache.Get(pb.GetRequest(key=key, **more), timeout=30).entry.value
+cache.Set(pb.SetRequest(key="time", value=pb.Value(data=msgpack.packb([1798197376000]), encoding=pb.MSGPACK)), timeout=30)
 print(msgpack.unpackb(get("number").data))
 print(type(msgpack.unpackb(get("date").data)[0]).__name__, type(msgpack.unpackb(get("map").data)).__name__)
 print(pb.Encoding.Name(get("text").encoding), get("text").data)

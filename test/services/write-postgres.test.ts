@@ -13,6 +13,8 @@ import type { Target } from '../../scripts/harness/stores/writers.ts'
 
 const PORT = 21480
 const WRITES = 6000
+/** The key of a killed writer is blocked for so long, so the test also waits for it. */
+const STORE_MS = 10_000
 
 describe.skipIf(!postgresInstalled)('with PostgreSQL behind a cluster', () => {
   let database: PostgresServer
@@ -32,7 +34,11 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL behind a cluster', () => {
   })
 
   it('cache and table agree at rest after write-through from four processes with kills', async () => {
-    const [result] = await runThrough(targetOf('through', { flushInterval: 200, storeTimeout: 1000 }), 1, 100)
+    const [result] = await runThrough(
+      targetOf('through', { flushInterval: 200, storeTimeout: STORE_MS }),
+      1,
+      100,
+    )
     expect(result).toMatchObject({ keys: 10, wrong: [], differing: [] })
     expect(result?.acknowledged).toBeGreaterThan(0)
     expect(result?.cached).toBeGreaterThan(0)
