@@ -1,7 +1,9 @@
 /**
  * `npm run test:packages`: tests the package as users install it. Packs it once; then copies each folder of
  * test/packages to a temporary folder outside the checkout, installs its dependencies and the tarball there, and runs its
- * `npm test`. `-- CASE…` runs only those cases. Ends with the line "N passed, N failed"; the exit code is 1 if any failed.
+ * `npm test`. `-- CASE…` runs only those cases, and starts them in that order. `CASE:SOURCE`, such as `application:tarball`,
+ * runs a case from one of its sources.
+ * Ends with the line "N passed, N failed"; the exit code is 1 if any failed.
  *
  * A case is a folder with its own package.json: exact versions of what it needs, without ringcache, and a `test` script.
  * `sources` in it lists from where ringcache is installed, once each: the packed `tarball` (default), the URL of a `git`
@@ -61,6 +63,12 @@ async function must(command, args, cwd) {
 
 /**
  * What is installed for each source. Each is made when a case first asks for it.
+ *
+ * The tarball has the build of this checkout. Each other source builds ringcache from a fresh clone, because that build is what
+ * it tests, and each reaches it in another way (`preparePackage` in prepare.mjs). Only the small case `application` uses them.
+ * - `git`: npm installs the development packages itself, and then runs `prepare`.
+ * - `folder`: npm installs nothing in the clone, so `prepare` has to notice the link and install them.
+ * - `readme`: `npm pack` runs `prepack`, which has to install them and build before the files are packed.
  * @param {string} work a temporary folder
  */
 function sourcesIn(work) {
@@ -126,21 +134,27 @@ async function runCase({ name, source }, folder, sources) {
 /** A case with `"byName": true` runs only when it is asked for. @returns {{ name: string, source: string }[]} */
 function chosenCases(asked) {
   const cases = fs.readdirSync(CASES).filter((name) => fs.existsSync(path.join(CASES, name, 'package.json')))
-  const unknown = asked.filter((name) => !cases.includes(name))
-  if (unknown.length > 0) {
-    throw new PrepareError(`no such case: ${unknown.join(', ')}; the cases are ${cases.join(', ')}`)
-  }
-  return (asked.length > 0 ? asked : cases).flatMap((name) => {
+  return (asked.length > 0 ? asked : cases).flatMap((word) => {
+    const [name, source] = word.split(/:(.*)/s)
+    if (!cases.includes(name))
+      throw new PrepareError(`no such case: ${name}; the cases are ${cases.join(', ')}`)
     const { sources = ['tarball'], byName = false } = JSON.parse(
       fs.readFileSync(path.join(CASES, name, 'package.json'), 'utf8'),
     )
     if (byName && asked.length === 0) return []
-    return sources.map((source) => ({ name, source }))
+    if (source === undefined) return sources.map((source) => ({ name, source }))
+    if (sources.includes(source)) return [{ name, source }]
+    throw new PrepareError(`no such source: ${word}; the sources of ${name} are ${sources.join(', ')}`)
   })
 }
 
+/** A case that is named twice runs once, since each has one folder. */
+function withoutRepeats(cases) {
+  return [...new Map(cases.map((one) => [`${one.name}:${one.source}`, one])).values()]
+}
+
 async function main() {
-  const waiting = chosenCases(process.argv.slice(2))
+  const waiting = withoutRepeats(chosenCases(process.argv.slice(2)))
   prepare()
   const work = fs.mkdtempSync(path.join(os.tmpdir(), 'ringcache-packages-'))
   const sources = sourcesIn(work)
