@@ -2,7 +2,7 @@
  * For the cases of this folder: compiles and runs an example of docs/guide/integrations.md, as a user's application would.
  *
  * The example is the first code block after a heading. It connects to a node that is started here instead of to
- * 127.0.0.1:7401. A line `await call // result` becomes an assertion of that result.
+ * 127.0.0.1:7401, with long timeouts. A line `await call // result` becomes an assertion of that result.
  */
 
 import { spawnSync } from 'node:child_process'
@@ -19,6 +19,9 @@ const COMPILER_OPTIONS = [
   ...['--experimentalDecorators', '--emitDecoratorMetadata'],
 ]
 
+/** Options of a client whose timeouts are not the subject of the test. */
+export const PATIENT = { connectTimeout: '60s', timeout: '30s' }
+
 const SILENT = { debug() {}, info() {}, warn() {}, error() {} }
 
 /** The packages of the case, not those of the checkout. */
@@ -34,7 +37,10 @@ const require = createRequire(path.join(process.cwd(), 'package.json'))
 export async function runExample(heading, { exports = [], packages = {} } = {}) {
   const node = await startNode()
   try {
-    let code = codeAfter(heading).replaceAll(DOCUMENTED_ADDRESS, node.address)
+    const options = `nodes: ['${node.address}'], ...(${JSON.stringify(PATIENT)} as const)`
+    let code = codeAfter(heading).replaceAll(`nodes: ['${DOCUMENTED_ADDRESS}']`, options)
+    if (code.includes(DOCUMENTED_ADDRESS))
+      throw new Error(`the example of ${heading} names its node in another way`)
     for (const [name, replacement] of Object.entries(packages)) {
       code = code.replaceAll(`from '${name}'`, `from '${replacement}'`)
     }
@@ -60,7 +66,7 @@ export async function startNode(given) {
   const address = given ?? `127.0.0.1:${await freePort()}`
   const config = { nodes: [{ id: 'a', address, dataDir: 'none' }], memory: { limit: '256mb' } }
   const node = await CacheNode.start({ config, nodeId: 'a', log: SILENT })
-  await node.whenServing()
+  await node.whenServing(120_000)
   return { address, close: () => node.close() }
 }
 

@@ -57,7 +57,7 @@ test('three nodes serve a client, also when one of them has died', async () => {
 })
 
 test('the command shows the state of the cluster', async () => {
-  const args = ['status', '-o', 'json', '--address', addresses[0]]
+  const args = ['status', '-o', 'json', '--address', addresses[0], '--timeout', '30s']
   const { stdout } = await promisify(execFile)(COMMAND, args)
   assert.match(stdout, /"node1"/)
 })

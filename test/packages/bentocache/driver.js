@@ -6,7 +6,7 @@ import { ringcacheDriver } from 'ringcache/bentocache'
 test.group('ringcacheDriver', (group) => {
   let cache
   group.setup(async () => {
-    cache = await connect({ embedded: true })
+    cache = await connect({ embedded: true, timeout: '30s' })
     return () => cache.close()
   })
   registerCacheDriverTestSuite({

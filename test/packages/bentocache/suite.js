@@ -3,5 +3,5 @@
 import { assert } from '@japa/assert'
 import { configure, run } from '@japa/runner'
 
-configure({ files: ['driver.js'], plugins: [assert()] })
+configure({ files: ['driver.js'], plugins: [assert()], timeout: 120_000 })
 await run()

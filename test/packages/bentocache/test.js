@@ -4,12 +4,14 @@ import { BentoCache, bentostore } from 'bentocache'
 import { memoryDriver } from 'bentocache/drivers/memory'
 import { ringcacheBus, ringcacheDriver } from 'ringcache/bentocache'
 
-const { runExample } = await import(`${process.env.RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`)
+const { PATIENT, runExample } = await import(
+  `${process.env.RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`
+)
 
 test('the documented example runs, and another process learns what it changes', async () => {
   const { example, address, close } = await runExample('BentoCache', { exports: ['bento', 'cache'] })
   const { bento, cache } = example
-  const connection = { cache: { nodes: [address] } }
+  const connection = { cache: { nodes: [address], ...PATIENT } }
   const users = bentostore()
     .useL1Layer(memoryDriver())
     .useL2Layer(ringcacheDriver(connection))

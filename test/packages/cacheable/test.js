@@ -4,12 +4,14 @@ import { Cacheable } from 'cacheable'
 import { Keyv } from 'keyv'
 import { KeyvRingcache } from 'ringcache/keyv'
 
-const { runExample } = await import(`${process.env.RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`)
+const { PATIENT, runExample } = await import(
+  `${process.env.RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`
+)
 
 test('the documented example runs, and another process finds the value in the second layer', async () => {
   const { example, address, close } = await runExample('Cacheable', { exports: ['cache'] })
   const { cache } = example
-  const secondary = new Keyv({ store: new KeyvRingcache({ nodes: [address] }) })
+  const secondary = new Keyv({ store: new KeyvRingcache({ nodes: [address], ...PATIENT }) })
   const other = new Cacheable({ secondary })
   assert.deepEqual(await other.get('user:1'), { name: 'Ada' })
   assert.deepEqual(await other.getMany(['user:1', 'user:2']), [{ name: 'Ada' }, undefined])

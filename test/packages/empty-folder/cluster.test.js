@@ -9,11 +9,13 @@ import path from 'node:path'
 import { createInterface } from 'node:readline'
 import { test } from 'node:test'
 
+const PATIENT = "connect({ connectTimeout: '60s', timeout: '30s',"
+
 /** Runs the README's program for a cluster, and kills a node after the first round. */
 async function countThroughKill(cwd) {
   const readme = readFileSync(path.join(cwd, 'node_modules/ringcache/README.md'), 'utf8')
   const [, program] = /```js\n([\s\S]+?)```/.exec(readme)
-  const here = program.replaceAll(':740', ':2242').replace('connect({', "connect({ timeout: '30s',")
+  const here = program.replaceAll(':740', ':2242').replace('connect({', PATIENT)
   writeFileSync(path.join(cwd, 'count.mjs'), here)
   const counting = spawn(process.execPath, ['count.mjs'], { cwd, stdio: ['ignore', 'pipe', 'inherit'] })
   const lines = []
@@ -47,7 +49,10 @@ test('init and up give a cluster that returns a value, also after Ctrl-C and ano
     })
   })
   assert.match(said, /^Dashboard: http:\/\/127\.0\.0\.1:22521\/$/m)
-  writeFileSync(path.join(cwd, 'try.mjs'), /^ {2}import .*close\(\)$/ms.exec(said)[0])
+  writeFileSync(
+    path.join(cwd, 'try.mjs'),
+    /^ {2}import .*close\(\)$/ms.exec(said)[0].replace('connect({', PATIENT),
+  )
   assert.equal(run('node try.mjs'), "{ name: 'Ada' }\n")
   process.kill(-up.pid, 'SIGINT')
   await closed

@@ -7,7 +7,7 @@ import session from 'express-session'
 import { connect } from 'ringcache'
 import { RingcacheStore } from 'ringcache/express-session'
 
-const { runExample, startNode } = await import(
+const { PATIENT, runExample, startNode } = await import(
   `${process.env.RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`
 )
 
@@ -55,7 +55,7 @@ let gate
 const servers = []
 
 async function startServer() {
-  const cache = await connect({ nodes: [node.address] })
+  const cache = await connect({ nodes: [node.address], ...PATIENT })
   const store = new RingcacheStore({ cache })
   const app = express()
   app.use(session({ store, secret: 'test', resave: false, saveUninitialized: false }))

@@ -9,7 +9,7 @@ import { postgresStore } from 'ringcache/postgres'
 import { createTestCluster, dataStoreContract, memoryStore } from 'ringcache/testing'
 
 test('an embedded cache returns what was set', async () => {
-  const cache = await connect({ embedded: true })
+  const cache = await connect({ embedded: true, timeout: '30s' })
   await cache.set('user:1', { name: 'Ada', since: new Date(0) }, { ttl: '10m' })
   assert.deepEqual(await cache.get('user:1'), { name: 'Ada', since: new Date(0) })
   await cache.close()

@@ -5,7 +5,7 @@ describe('in Jest with CommonJS', () => {
   let cache
 
   beforeAll(async () => {
-    cache = await connect({ embedded: true })
+    cache = await connect({ embedded: true, timeout: '30s' })
   })
   afterAll(() => cache.close())
   beforeEach(() => cache.clear())

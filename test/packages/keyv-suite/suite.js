@@ -20,7 +20,7 @@ const forKeyv6 = {
       : it(name, run),
 }
 
-const cache = await connect({ embedded: true })
+const cache = await connect({ embedded: true, timeout: '30s' })
 afterAll(() => cache.close())
 
 for (const [name, Keyv, test] of [

@@ -5,11 +5,13 @@ import { Keyv as Keyv6 } from 'keyv6'
 import { connect } from 'ringcache'
 import { KeyvRingcache } from 'ringcache/keyv'
 
-const { runExample } = await import(`${process.env.RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`)
+const { PATIENT, runExample } = await import(
+  `${process.env.RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`
+)
 
 test('the documented example runs with Keyv 5', async () => {
   const { example, address, close } = await runExample('Keyv', { exports: ['keyv'] })
-  const other = new Keyv({ store: new KeyvRingcache({ nodes: [address] }), namespace: 'users' })
+  const other = new Keyv({ store: new KeyvRingcache({ nodes: [address], ...PATIENT }), namespace: 'users' })
   assert.deepEqual(await other.get('1'), { name: 'Ada' })
   await Promise.all([example.keyv.disconnect(), other.disconnect()])
   await close()
@@ -27,7 +29,7 @@ for (const [name, Version, unserialized] of [
   ['Keyv 6', Keyv6, { serialization: false }],
 ]) {
   test(`${name} without serialization returns values as they were`, async () => {
-    const cache = await connect({ embedded: true })
+    const cache = await connect({ embedded: true, timeout: '30s' })
     const keyv = new Version({ store: new KeyvRingcache(cache), ...unserialized })
     const value = { at: new Date(5), tags: new Set(['a']), size: 2n ** 70n }
     await keyv.set('k', value, 60_000)
@@ -37,7 +39,7 @@ for (const [name, Version, unserialized] of [
   })
 
   test(`${name} gives the entries their time to live`, async () => {
-    const cache = await connect({ embedded: true })
+    const cache = await connect({ embedded: true, timeout: '30s' })
     const keyv = new Version({ store: new KeyvRingcache(cache), ttl: 60_000 })
     await keyv.set('default', 1)
     await keyv.set('own', 1, 3_600_000)
@@ -52,7 +54,7 @@ for (const [name, Version, unserialized] of [
   })
 
   test(`${name} reports each failure once`, async () => {
-    const cache = await connect({ embedded: true })
+    const cache = await connect({ embedded: true, timeout: '30s' })
     await cache.close()
     const keyv = new Version({ store: new KeyvRingcache(cache) })
     const codes = []

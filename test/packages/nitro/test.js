@@ -62,7 +62,7 @@ before(async () => {
   assert.match(stderr, /UNAVAILABLE/, 'the prerenderer has used the driver')
   fs.cpSync('.output', deployed, { recursive: true, verbatimSymlinks: true })
   node = await startNode(address)
-  cache = await connect({ nodes: [address], timeout: '30s' })
+  cache = await connect({ nodes: [address], connectTimeout: '60s', timeout: '30s' })
   ;[a, b] = await Promise.all([startServer(), startServer()])
 })
 
@@ -96,7 +96,10 @@ test('a driver that a plugin mounts is shared too, and takes maxAge where nothin
 })
 
 test('unstorage keeps values, bytes, metadata and long keys, and clears only the mount', async (t) => {
-  const storage = createStorage().mount('mine', ringcache({ cache: { nodes: [address] }, base: 'own' }))
+  const storage = createStorage().mount(
+    'mine',
+    ringcache({ cache: { nodes: [address], connectTimeout: '60s', timeout: '30s' }, base: 'own' }),
+  )
   t.after(() => storage.dispose())
   await cache.set('owner', 'stays')
   const items = [{ name: 'Ada' }, [1], 'text', 0, false].map((value, index) => ({

@@ -7,7 +7,7 @@ interface User {
 }
 
 async function main(): Promise<void> {
-  const cache = await connect<User>({ embedded: true })
+  const cache = await connect<User>({ embedded: true, timeout: '30s' })
   await cache.set('user:1', { name: 'Ada', since: new Date(0) }, { ttl: '10m' })
   const user: User | undefined = await cache.get('user:1')
   assert.deepEqual(user, { name: 'Ada', since: new Date(0) })

@@ -6,7 +6,7 @@ interface User {
   since: Date
 }
 
-const cache = await connect<User>({ embedded: true })
+const cache = await connect<User>({ embedded: true, timeout: '30s' })
 await cache.set('user:1', { name: 'Ada', since: new Date(0) }, { ttl: '10m' })
 assert.deepEqual(await cache.get('user:1'), { name: 'Ada', since: new Date(0) })
 await cache.close()

@@ -9,7 +9,7 @@ interface User {
 let cache: Cache<User>
 
 beforeAll(async () => {
-  cache = await connect<User>({ embedded: true })
+  cache = await connect<User>({ embedded: true, timeout: '30s' })
 })
 afterAll(() => cache.close())
 beforeEach(() => cache.clear())
