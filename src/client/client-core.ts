@@ -1,6 +1,7 @@
 /** The state shared by all regions of one client: connections, codec, settings, and the features that are in use. */
 
 import type { Clock } from '../kernel/clock.ts'
+import { CONNECT_LIMIT_FIRST_MS } from '../kernel/connect-limit.ts'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import type { ProcessHold } from '../kernel/process-hold.ts'
 import type { Random } from '../kernel/random.ts'
@@ -35,8 +36,6 @@ import { ClientMeter } from './observing/client-meter.ts'
 import { CallOptionsCheck } from './options/call-options.ts'
 import { type CallOptions, type ClientSettings, parseTimeoutMs } from './options/client-options.ts'
 
-/** Time limit for opening one stream, in milliseconds. `connectTimeout` covers several attempts. */
-const DIAL_TIMEOUT_MS = 1_000
 /** Largest decompressed value that is accepted, in bytes. */
 const RAW_BYTES_MAX = 256 * 1024 * 1024
 /** Applies until a node reports its limit. */
@@ -179,7 +178,8 @@ export class ClientCore implements CallServices {
         random,
         dialer,
         budget: this.pending,
-        connectTimeoutMs: Math.min(DIAL_TIMEOUT_MS, settings.connectTimeoutMs),
+        firstAttemptMs: Math.min(CONNECT_LIMIT_FIRST_MS, settings.connectTimeoutMs),
+        slowAddresses: new Map(),
       },
     })
   }

@@ -276,10 +276,14 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     return peer?.incarnation === incarnation ? peer.diskId : undefined
   }
 
-  /** State of the stream to the node. */
-  linkTo(nodeId: string): { readonly linked: boolean; readonly reason: string | undefined } {
+  /** State of the stream to the node. Until the node answers, only its `address` leads to the reason. */
+  linkTo(
+    nodeId: string,
+    address?: string,
+  ): { readonly linked: boolean; readonly reason: string | undefined } {
     const link = this.#links.to(nodeId)
-    return { linked: link?.peer !== undefined, reason: link?.lastError?.message }
+    const tried = link ?? (address === undefined ? undefined : this.#links.at(address))
+    return { linked: link?.peer !== undefined, reason: tried?.lastError?.message }
   }
 
   /** Monotonic time of the last confirmed contact with a majority of the voters; −∞: there was none. */

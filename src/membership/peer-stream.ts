@@ -2,15 +2,17 @@
  * Keeps one stream to another node open. It connects, sends PEER_HELLO, proves that it may take part if it is asked to
  * (peer-access.ts), checks the PEER_WELCOME, passes on the frames that follow, and reconnects whenever the stream ends.
  *
- * Connecting may take 1 s, the welcome 2 s more. The n-th attempt after a loss waits for a random time between half of
- * min(1 s, 50 ms · 2^(n−1)) and all of it, so that nodes do not reconnect at the same moment. A node that starts ends
- * this wait for its peers by its own first stream (`listens`): a cluster forms as soon as its last node is there.
+ * Connecting may take 1 to 8 s (connect-limit.ts), the welcome 2 s more. The n-th attempt after a loss waits for a random
+ * time between half of min(1 s, 50 ms · 2^(n−1)) and all of it, so that nodes do not reconnect at the same moment. A node
+ * that starts ends this wait for its peers by its own first stream (`listens`): a cluster forms as soon as its last node
+ * is there.
  *
  * All lanes share this class. The handler decides what a loss says about the other node.
  */
 
 import { type Backoff, backoffMs } from '../kernel/backoff.ts'
 import { ByteReader } from '../kernel/bytes.ts'
+import { ConnectLimit, type SlowAddresses } from '../kernel/connect-limit.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import type { Random } from '../kernel/random.ts'
@@ -63,6 +65,8 @@ export interface PeerStreamPorts {
   readonly clock: { monotonicMs(): number }
   readonly random: Random
   readonly log: Log
+  /** Shared by the streams of a node. Default: the stream learns on its own. */
+  readonly slowAddresses?: SlowAddresses
   /** What answers at the address did not prove that it is a node of the cluster. */
   unproven?(address: string, error: CacheError): void
 }
@@ -84,7 +88,6 @@ export interface PeerStreamHandler {
 }
 
 const RETRY: Backoff = { firstMs: 50, maxMs: 1000 }
-const CONNECT_TIMEOUT_MS = 1000
 const WELCOME_TIMEOUT_MS = 2000
 
 interface Dialling {
@@ -116,6 +119,7 @@ export class PeerStream {
   readonly #policy: PeerStreamPolicy
   readonly #ports: PeerStreamPorts
   readonly #handler: PeerStreamHandler
+  readonly #limit: ConnectLimit
   #state: State = { is: 'idle' }
   /** Failed attempts since the last steady stream. */
   #failures = 0
@@ -134,6 +138,7 @@ export class PeerStream {
     this.#policy = policy
     this.#ports = ports
     this.#handler = handler
+    this.#limit = new ConnectLimit(ports.slowAddresses ?? new Map())
   }
 
   /** The process at the other end; undefined while the stream is not open. */
@@ -163,20 +168,25 @@ export class PeerStream {
     if (state.is === 'waiting') state.timer.cancel()
     const { clock, dialer, scheduler } = this.#ports
     const dialledMs = clock.monotonicMs()
+    const connectTimeoutMs = this.#limit.begin(this.target.address, dialledMs)
     const stream = dialer.open(
       this.target.address,
-      { service: 'cluster', lane: this.#policy.lane, connectTimeoutMs: CONNECT_TIMEOUT_MS },
+      { service: 'cluster', lane: this.#policy.lane, connectTimeoutMs },
       {
         frame: (body) => this.#frame(stream, body),
         drained: () => {
           if (this.stream === stream) this.#handler.drained?.()
         },
-        closed: (error) => this.#ended(stream, error),
+        closed: (error) => {
+          if (error?.failure === 'timeout' && this.#stateOf(stream)?.is === 'dialling') this.#limit.timedOut()
+          this.#ended(stream, error)
+        },
       },
     )
-    const timer = scheduler.after(CONNECT_TIMEOUT_MS + WELCOME_TIMEOUT_MS, () =>
-      this.#abort(stream, this.#unavailable(`${this.#name} accepted a connection and does not answer`)),
-    )
+    const timer = scheduler.after(connectTimeoutMs + WELCOME_TIMEOUT_MS, () => {
+      this.#limit.timedOut()
+      this.#abort(stream, this.#unavailable(`${this.#name} accepted a connection and does not answer`))
+    })
     const proof = this.#identity.access?.opening(this.#ports.random)
     const hello = this.#hello(proof?.nonce)
     proof?.greets(hello)
@@ -187,12 +197,20 @@ export class PeerStream {
   /**
    * The node has opened a stream to this one, so it listens by now. Ends the wait after an attempt that came too early
    * for it. After any other failure the backoff stands: two nodes that refuse each other must not call each other back
-   * without end.
+   * without end. A long attempt that may have begun while the node was away is replaced.
    */
   listens(): void {
+    const state = this.#state
+    if (state.is === 'dialling' && this.#limit.peerReturned(this.#ports.clock.monotonicMs())) {
+      state.timer.cancel()
+      this.#state = { is: 'idle' }
+      state.stream.close(true)
+      this.dial()
+      return
+    }
     const error = this.#lastError
     const cameEarly = error?.failure === 'refused' || error?.code === 'NOT_READY'
-    if (this.#state.is === 'waiting' && cameEarly) this.dial()
+    if (state.is === 'waiting' && cameEarly) this.dial()
   }
 
   /** Ends the stream in any state. The next attempt follows the backoff. */
@@ -271,7 +289,9 @@ export class PeerStream {
     }
     this.#handler.check?.(peer)
     timer.cancel()
-    this.#state = { is: 'open', stream, peer, sinceMs: this.#ports.clock.monotonicMs() }
+    const sinceMs = this.#ports.clock.monotonicMs()
+    this.#limit.succeeded(sinceMs)
+    this.#state = { is: 'open', stream, peer, sinceMs }
     this.#lastError = undefined
     this.#handler.opened(peer, stream, dialledMs)
   }

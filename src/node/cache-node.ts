@@ -219,7 +219,7 @@ export class CacheNode implements AsyncDisposable {
           timer.cancel()
           const missing = peers
             .filter((peer) => !peer.linked)
-            .map((peer) => `${peer.nodeId} (${peer.address})`)
+            .map(({ nodeId, address, reason }) => `${nodeId} (${address}${reason ? `: ${reason}` : ''})`)
           const why =
             missing.length > 0 ? `it has no connection to ${missing.join(', ')}` : 'no topology was agreed on'
           reject(new CacheError('NOT_READY', `${this.nodeId} does not serve after ${timeoutMs} ms: ${why}`))

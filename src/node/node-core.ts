@@ -8,6 +8,7 @@ import type { ClusterControl } from '../control/cluster-control.ts'
 import { ControlPlane } from '../control/control-plane.ts'
 import { failureTimes, type NodeOptions, ownAddress } from '../control/node-options.ts'
 import type { Clock } from '../kernel/clock.ts'
+import type { SlowAddresses } from '../kernel/connect-limit.ts'
 import type { DurableStore } from '../kernel/durable-store.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Incarnation, NodeId } from '../kernel/ids.ts'
@@ -134,7 +135,13 @@ export class NodeCore implements NodeContext {
     const isProcess = ports.processMemory !== undefined
     this.memory = new MemoryAccount(options.memoryLimitBytes, options.memoryHighShare, isProcess)
 
-    const streamPorts = { ...this.ports, unproven: this.#unproven, dataPlane: () => this.#plane }
+    const slowAddresses: SlowAddresses = new Map()
+    const streamPorts = {
+      ...this.ports,
+      slowAddresses,
+      unproven: this.#unproven,
+      dataPlane: () => this.#plane,
+    }
     this.control = this.#createControlPlane(streamPorts)
     this.#gossip = this.#createGossip(streamPorts)
     this.#links = new PeerLinks(options, this.control.identity, streamPorts)

@@ -194,12 +194,18 @@ export class SimulatedNetwork {
   #open(from: SimulatedHost, address: string, options: DialOptions, handler: FrameHandler): FrameStream {
     const near = new End(from, this.#options.bufferBytes)
     near.handler = handler
-    const attempt = (): void => {
+    const attempt = (waitedMs: number): void => {
       const listener = this.#listeners.get(address)
       const toName = listener?.host.name ?? this.#machines.get(address) ?? address
       if (this.isCut(from.name, toName) || this.isCut(toName, from.name)) {
-        // A connection attempt across a cut link fails after the timeout.
-        from.after(options.connectTimeoutMs ?? 1000, () =>
+        // Across a cut link, TCP repeats its request after 1, 3, 7 … s (RFC 6298), until the attempt times out.
+        const { connectTimeoutMs = 1000 } = options
+        const againMs = 2 * waitedMs + 1000
+        if (againMs < connectTimeoutMs) {
+          from.after(againMs - waitedMs, () => attempt(againMs))
+          return
+        }
+        from.after(connectTimeoutMs - waitedMs, () =>
           near.fail(
             new CacheError('UNAVAILABLE', `connecting to ${address} timed out`, {
               node: address,
@@ -232,7 +238,7 @@ export class SimulatedNetwork {
         far.start()
       })
     }
-    from.after(this.latencyMs(), attempt)
+    from.after(this.latencyMs(), () => attempt(0))
     return near
   }
 }

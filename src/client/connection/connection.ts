@@ -5,11 +5,15 @@
  * counts as down after two refusals at least 200 ms apart. Operations that wait for it then fail, and new ones are
  * rejected at once, until it answers again. Reconnecting continues in the background, every 50 ms to 2 s with jitter.
  *
+ * An attempt has 1 to 8 s until the welcome (connect-limit.ts). Each second of it counts as a refusal, so a higher limit
+ * does not make operations wait longer for a node that is silent.
+ *
  * A malformed frame closes the stream and fails its unanswered operations.
  */
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
+import { ConnectLimit, type SlowAddresses } from '../../kernel/connect-limit.ts'
 import { CacheError, errorCodeFromWire, toCacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
@@ -39,7 +43,9 @@ export interface ConnectionPorts {
   readonly random: Random
   readonly dialer: Dialer
   readonly budget: PendingBudget
-  readonly connectTimeoutMs: number
+  /** Time limit of an attempt to connect before it has grown, in milliseconds. */
+  readonly firstAttemptMs: number
+  readonly slowAddresses: SlowAddresses
 }
 
 export interface ConnectionEvents {
@@ -95,6 +101,7 @@ export class Connection {
   readonly #ports: ConnectionPorts
   readonly #events: ConnectionEvents
   readonly #reader = new ByteReader(new Uint8Array(0))
+  readonly #limit: ConnectLimit
   #state: State = { kind: 'idle' }
   #failures = 0
   #firstFailureMs = 0
@@ -111,6 +118,7 @@ export class Connection {
     this.#lane = lane
     this.#ports = ports
     this.#events = events
+    this.#limit = new ConnectLimit(ports.slowAddresses, ports.firstAttemptMs)
     this.batcher = new Batcher({
       link,
       clock: ports.clock,
@@ -157,12 +165,15 @@ export class Connection {
 
   /**
    * The node is reported to be back: earlier refusals no longer count, and it is connected to at once instead of after
-   * the backoff.
+   * the backoff, or after a long attempt that may have begun while it was away.
    */
   retryNow(): void {
     this.#failures = 0
     const state = this.#state
-    if (state.kind !== 'waiting') return
+    if (state.kind === 'connecting' && this.#limit.peerReturned(this.#ports.clock.nowMs())) {
+      this.#state = { kind: 'idle' }
+      state.stream.close(true)
+    } else if (state.kind !== 'waiting') return
     state.timer.cancel()
     this.#backoffStep = 1
     this.#open()
@@ -233,16 +244,35 @@ export class Connection {
     }
     this.#token = token
     this.#openedAtMs = this.#ports.clock.nowMs()
-    const { dialer, scheduler, connectTimeoutMs } = this.#ports
-    const timer = scheduler.after(connectTimeoutMs, () => {
-      this.#reset(this.#unavailable(`did not answer within ${connectTimeoutMs} ms`))
-    })
+    const connectTimeoutMs = this.#limit.begin(this.#link.address, this.#openedAtMs)
+    const timer = this.#awaitWelcome(0, connectTimeoutMs)
     const handler = new StreamHandler(this)
     const options = { service: 'cache', lane: this.#lane, connectTimeoutMs } as const
-    const stream = dialer.open(this.#link.address, options, handler)
+    const stream = this.#ports.dialer.open(this.#link.address, options, handler)
     handler.stream = stream
     this.#state = { kind: 'connecting', stream, timer }
     stream.send(this.#events.hello(this.#lane, token))
+  }
+
+  /** Counts a failure for each `firstAttemptMs` of the attempt, and ends it at its limit. */
+  #awaitWelcome(waitedMs: number, limitMs: number): Timer {
+    const { scheduler, firstAttemptMs } = this.#ports
+    const untilMs = Math.min(limitMs, waitedMs + firstAttemptMs)
+    return scheduler.after(untilMs - waitedMs, () => {
+      const state = this.#state
+      if (state.kind !== 'connecting') return
+      const error = this.#unavailable(`did not answer within ${untilMs} ms`)
+      if (untilMs === limitMs) {
+        this.#limit.timedOut()
+        this.#reset(error)
+        return
+      }
+      this.#state = { ...state, timer: this.#awaitWelcome(untilMs, limitMs) }
+      this.#countFailure()
+      this.#lastError = error
+      const down = this.downError
+      if (down !== undefined) this.batcher.failUnsent(down)
+    })
   }
 
   /** Called by the stream's handler. */
@@ -270,6 +300,7 @@ export class Connection {
   onClosed(stream: FrameStream, error: CacheError | undefined): void {
     const state = this.#state
     if (!('stream' in state) || state.stream !== stream) return
+    if (state.kind === 'connecting' && error?.failure === 'timeout') this.#limit.timedOut()
     this.#lose(error ?? this.#unavailable('closed the stream'))
   }
 
@@ -371,6 +402,8 @@ export class Connection {
   #onWelcome(welcome: Welcome): void {
     const state = this.#state
     if (state.kind !== 'connecting') return
+    // This comes first, because the topology in the welcome may lead to `retryNow`.
+    this.#limit.succeeded(this.#ports.clock.nowMs())
     this.#events.welcomed(welcome)
     // The calls above may have closed this connection.
     if (this.#state !== state) return
@@ -405,12 +438,10 @@ export class Connection {
     const state = this.#state
     if (!('stream' in state)) return
     const error = cause.node === this.#link.name ? cause : this.#named(cause)
-    const nowMs = this.#ports.clock.nowMs()
-    if (this.#failures === 0) this.#firstFailureMs = nowMs
     if (state.kind === 'connecting') {
       state.timer.cancel()
-      this.#failures++
-    } else if (nowMs - this.#readyAtMs >= STABLE_MS) {
+      this.#countFailure()
+    } else if (this.#ports.clock.nowMs() - this.#readyAtMs >= STABLE_MS) {
       this.#backoffStep = 0
     }
     this.#failed(error)
@@ -418,13 +449,15 @@ export class Connection {
 
   /** There is no token to open a stream with. It is not the node's fault, unless the client can't get one. */
   #lackToken(error: CacheError | undefined): void {
-    if (error !== undefined) {
-      if (this.#failures === 0) this.#firstFailureMs = this.#ports.clock.nowMs()
-      this.#failures++
-    }
+    if (error !== undefined) this.#countFailure()
     this.#failed(
       this.#named(error ?? new CacheError('UNAVAILABLE', 'the client is still fetching its token')),
     )
+  }
+
+  #countFailure(): void {
+    if (this.#failures === 0) this.#firstFailureMs = this.#ports.clock.nowMs()
+    this.#failures++
   }
 
   #failed(error: CacheError): void {

@@ -64,6 +64,11 @@ export class ControlLinks {
     this.#links.get(address)?.listens()
   }
 
+  /** The stream to the address, open or not. */
+  at(address: string): ControlLink | undefined {
+    return this.#links.get(address)
+  }
+
   /** The open stream to the node. */
   to(nodeId: string): ControlLink | undefined {
     for (const link of this.#links.values()) if (link.peer?.nodeId === nodeId) return link

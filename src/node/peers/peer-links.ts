@@ -47,7 +47,7 @@ export class PeerLinks implements PeerLinkHandler {
       .filter((node) => node.nodeId !== this.#options.nodeId)
       .map((node) => {
         const link = this.#links.get(processName(node))
-        const controlLink = control.linkTo(node.nodeId)
+        const controlLink = control.linkTo(node.nodeId, node.address)
         const linked = topology === undefined ? controlLink.linked : link?.isLinked === true
         return {
           nodeId: node.nodeId,

@@ -177,6 +177,32 @@ describe('a stream to another node', () => {
     expect(bench.events).toHaveLength(1)
   })
 
+  it('waits longer for the welcome after an attempt that timed out, but not after one that it ended', async () => {
+    const bench = new Bench()
+    bench.stream.hangUp('not wanted')
+    await bench.time.advance(50 + 3000 + 100)
+    expect(bench.dialled).toHaveLength(3)
+    const { last } = bench
+    await bench.time.advance(3990)
+    expect(last.closed).toBe(false)
+    await bench.time.advance(20)
+    expect(last.closed).toBe(true)
+  })
+
+  it('replaces an overdue attempt when the peer connects, and once only', async () => {
+    const bench = new Bench()
+    bench.welcome()
+    await bench.refuse(1)
+    await bench.time.advance(3000 + 100 + 500)
+    bench.stream.listens()
+    expect(bench.dialled).toHaveLength(3)
+    for (let i = 0; i < 2; i++) {
+      await bench.time.advance(1500)
+      bench.stream.listens()
+    }
+    expect(bench.dialled.map(({ stream }) => stream.closed).slice(2)).toEqual([true, false])
+  })
+
   it('refuses another node, an objection of its handler, and a frame before the welcome', async () => {
     const bench = new Bench()
     bench.welcome('c')
