@@ -5,7 +5,7 @@ import { entriesOf, numbered, RealCluster } from './clusters.ts'
 
 const KEYS = numbered('order', 100)
 const YAML = `
-replication: { factor: 2, partitions: 12 }
+replication: { factor: 2, partitions: 12, network: wan }
 maintenance:
   tasks:
     - { type: rebalance, threshold: 0.1 }
@@ -30,6 +30,8 @@ afterAll(() => cluster.close())
 
 describe('an operator', () => {
   it('fails a node over to another, and back', async () => {
+    // A node that has stalled leads nothing for a while.
+    await expect.poll(() => keysOn('node1')).toBeGreaterThan(0)
     const { gained } = await admin.failoverNode('node1', 'node2')
     expect(gained['node2']).toBeGreaterThan(0)
     await expect.poll(() => keysOn('node1')).toBe(0)

@@ -3,8 +3,9 @@ import type { Admin } from 'ringcache/admin'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { entriesOf, numbered, RealCluster } from './clusters.ts'
 
+const NODES = ['node1', 'node2', 'node3']
 const cluster = new RealCluster(25620, 3).configure(`
-replication: { partitions: 8 }
+replication: { partitions: 8, network: wan }
 memory: { limit: 128mb }
 regions:
   tiny: { maxEntries: 16 }
@@ -20,7 +21,7 @@ beforeAll(async () => {
   await cluster.start()
   cache = await cluster.connect({ compression: false })
   admin = await cluster.admin()
-  // Counts stay with a node, so no partition may move from here on.
+  // A read that meets a moving partition is repeated, and may count twice.
   await admin.checkSafe({ wait: true })
   await admin.rebalance({ wait: true })
   await cache.mset(entriesOf(numbered('book', 30)))
@@ -30,22 +31,31 @@ afterAll(() => cluster.close())
 
 describe('after 30 hits and 10 misses', () => {
   it('a client has the statistics of its region, and metrics of its own', async () => {
-    const stats = await cache.stats()
-    expect(stats).toMatchObject({ hits: 30, misses: 10, hitRate: 0.75, entries: 30, evictions: 0 })
-    expect(stats.bytes).toBeGreaterThan(30 * 'book:0'.length)
+    // Entries count at their primaries, which change for a while after a stall.
+    await expect
+      .poll(() => cache.stats())
+      .toMatchObject({
+        hits: 30,
+        misses: 10,
+        hitRate: 0.75,
+        entries: 30,
+        evictions: 0,
+        bytes: expect.toSatisfy((bytes: number) => bytes > 30 * 'book:0'.length),
+      })
     expect(prometheusText(cache)).toMatch(/^ringcache_client_\w+\{.*region="default".*\} [1-9]/m)
   })
 
   it('an administrator has the hit rate, the latencies and the distribution', async () => {
-    const metrics = await admin.getMetrics()
-    expect(metrics).toMatchObject({ hitRate: 75, entries: 30, missing: [] })
-    expect(metrics.avgNetworkLatency).toBeGreaterThan(0)
-    const { keyDistribution, nodeUtilization } = await admin.getDistribution()
-    expect(Object.values(keyDistribution).reduce((sum, count) => sum + count)).toBe(30)
-    for (const node of ['node1', 'node2', 'node3']) {
-      expect(keyDistribution[node]).toBeGreaterThan(0)
-      expect(nodeUtilization[node]).toBeGreaterThan(0)
+    await expect.poll(() => admin.getMetrics()).toMatchObject({ hitRate: 75, entries: 30, missing: [] })
+    expect((await admin.getMetrics()).avgNetworkLatency).toBeGreaterThan(0)
+    const spread = async () => {
+      const { keyDistribution, nodeUtilization } = await admin.getDistribution()
+      return {
+        keys: Object.values(keyDistribution).reduce((sum, count) => sum + count),
+        used: NODES.filter((node) => Number(keyDistribution[node]) > 0 && Number(nodeUtilization[node]) > 0),
+      }
     }
+    await expect.poll(spread, { interval: 200 }).toEqual({ keys: 30, used: NODES })
   })
 
   it('Prometheus and the command get the same counts', async () => {

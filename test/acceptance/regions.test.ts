@@ -3,8 +3,9 @@ import type { Admin } from 'ringcache/admin'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { entriesOf, numbered, RealCluster } from './clusters.ts'
 
-const cluster = new RealCluster(25600, 3).configure(`
-replication: { factor: 2, partitions: 8 }
+// The order of use and the count of evictions stay with a node. A single node cannot fail over.
+const single = new RealCluster(25605, 1).configure(`
+replication: { partitions: 8 }
 memory: { limit: 2gb }
 groups:
   single: { partitions: 1 }
@@ -15,16 +16,14 @@ regions:
   picky: { maxEntryBytes: 4kb }
 `)
 let cache: Cache
-let admin: Admin
-
-beforeAll(async () => {
-  await cluster.start()
-  cache = await cluster.connect({ compression: false })
-  admin = await cluster.admin()
-})
-afterAll(() => cluster.close())
 
 describe('a region of cluster.yaml', () => {
+  beforeAll(async () => {
+    await single.start()
+    cache = await single.connect({ compression: false })
+  })
+  afterAll(() => single.close())
+
   it.for([
     ['recent', 3_600_000, true],
     ['queue', 1_800_000, false],
@@ -66,6 +65,19 @@ describe('a region of cluster.yaml', () => {
 })
 
 describe('in a running cluster', () => {
+  const cluster = new RealCluster(25600, 3).configure(`
+replication: { factor: 2, partitions: 8, network: wan }
+memory: { limit: 2gb }
+`)
+  let admin: Admin
+
+  beforeAll(async () => {
+    await cluster.start()
+    cache = await cluster.connect({ compression: false })
+    admin = await cluster.admin()
+  })
+  afterAll(() => cluster.close())
+
   it('a region is created with its limits', async () => {
     await admin.regions.create('drafts', { size: '8mb', ttl: '10m', policy: 'fifo' })
     expect(await admin.regions.get('drafts')).toMatchObject({ sizeBytes: 8 * 1024 * 1024, policy: 'fifo' })
@@ -93,8 +105,8 @@ describe('in a running cluster', () => {
         .filter(({ entries }) => entries > 0)
         .map(({ node }) => node)
         .sort()
-    expect(await holdersOf('books')).toEqual(['node1', 'node2'])
-    expect(await holdersOf('films')).toEqual(['node2', 'node3'])
+    await expect.poll(() => holdersOf('books')).toEqual(['node1', 'node2'])
+    await expect.poll(() => holdersOf('films')).toEqual(['node2', 'node3'])
     expect(await cache.mget(['song:1', 'book:1'])).toEqual(['song:1', undefined])
   })
 })

@@ -13,7 +13,7 @@ import { CacheNode } from '../../src/node/cache-node.ts'
 import { untilBalanced } from '../support/balance.ts'
 import { ask, runCommand } from '../support/commands.ts'
 import { configure } from '../support/configured-nodes.ts'
-import { PATIENT, until } from '../support/patience.ts'
+import { PATIENT, PATIENT_REPLICATION, until } from '../support/patience.ts'
 import { folderForSuite } from '../support/temporary-folder.ts'
 
 const PORT = 9870
@@ -27,7 +27,7 @@ const folder = folderForSuite()
 
 beforeAll(async () => {
   processes = await startNodeProcesses(PORT, 4, {
-    replication: { partitions: 32 },
+    replication: { ...PATIENT_REPLICATION, partitions: 32 },
     maintenance: { schedule: '0 3 * * *', tasks: [{ type: 'cleanup', olderThan: '1h' }] },
     log: { level: 'error' },
   })

@@ -8,6 +8,7 @@ import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { EventFeed } from '../../src/observability/cluster/event-feed.ts'
 import { untilBalanced } from '../support/balance.ts'
 import { ObservedNode } from '../support/observed-node.ts'
+import { PATIENT_REPLICATION } from '../support/patience.ts'
 
 const PORT = 21_320
 
@@ -19,7 +20,10 @@ it('reports a lost node once, as events and by webhook', async () => {
   onTestFinished(() => void hook.close())
   await once(hook.listen(PORT + 9, '127.0.0.1'), 'listening')
   const alerts = { webhook: `http://127.0.0.1:${PORT + 9}/secret` }
-  await using cluster = await startNodeProcesses(PORT, 3, { replication: { partitions: 16 }, alerts })
+  await using cluster = await startNodeProcesses(PORT, 3, {
+    replication: { ...PATIENT_REPLICATION, partitions: 16 },
+    alerts,
+  })
   using second = new ObservedNode(`127.0.0.1:${PORT + 1}`)
   using third = new ObservedNode(`127.0.0.1:${PORT + 2}`)
   const events = async (...kinds: string[]): Promise<string[]> => {

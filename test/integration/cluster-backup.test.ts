@@ -14,12 +14,15 @@ import { connect } from '../../src/client/connect.ts'
 import { expectVaried, REGIONS, writeVaried } from '../support/backup/varied-data.ts'
 import { untilBalanced } from '../support/balance.ts'
 import { ask, resultOf } from '../support/commands.ts'
-import { PATIENT, until } from '../support/patience.ts'
+import { PATIENT, PATIENT_REPLICATION, until } from '../support/patience.ts'
 import { folderForSuite } from '../support/temporary-folder.ts'
 import { isFull, sized } from '../support/test-size.ts'
 
 const PORT = 9400
-const FAST = { memory: { limit: '256mb' }, replication: { partitions: 24, backlog: '32mb' } }
+const FAST = {
+  memory: { limit: '256mb' },
+  replication: { ...PATIENT_REPLICATION, partitions: 24, backlog: '32mb' },
+}
 
 const folder = folderForSuite()
 
@@ -28,7 +31,7 @@ it('a backup of three nodes comes back into another number of nodes and partitio
   await using three = await startNodeProcesses(PORT, 3, { ...FAST, regions: REGIONS })
   await using from = await connect({ ...PATIENT, nodes: three.addresses })
   const known = await writeVaried(from, sized(100, 1000))
-  // Only primaries write parts.
+  // Only primaries write parts, so a node that stalls from here on may write none.
   await untilBalanced(three.addresses)
   // Others write meanwhile.
   let isStopped = false
@@ -49,7 +52,8 @@ it('a backup of three nodes comes back into another number of nodes and partitio
   const made = await create(5000)
   isStopped = true
   await load
-  expect(made.nodes).toEqual(['node1', 'node2', 'node3'])
+  expect(made.nodes).not.toEqual([])
+  expect(['node1', 'node2', 'node3']).toEqual(expect.arrayContaining([...made.nodes]))
   expect(made.entries).toBeGreaterThanOrEqual(known.length)
   // Any node knows it.
   const others = three.addresses.slice(1)

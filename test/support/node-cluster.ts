@@ -2,7 +2,7 @@
 
 import { silentLog } from '../../src/kernel/log.ts'
 import { CacheNode } from '../../src/node/cache-node.ts'
-import { WAIT_MS_MAX } from './patience.ts'
+import { PATIENT_REPLICATION, WAIT_MS_MAX } from './patience.ts'
 
 export interface NodeCluster extends AsyncDisposable {
   readonly nodes: readonly CacheNode[]
@@ -10,13 +10,17 @@ export interface NodeCluster extends AsyncDisposable {
   close(): Promise<void>
 }
 
-/** @param more options of the configuration besides name and nodes */
+/**
+ * Several nodes have `PATIENT_REPLICATION`, unless `more` names a network. A single node keeps the default.
+ * @param more options of the configuration besides name and nodes
+ */
 export async function startNodeCluster(
   firstPort: number,
   count: number,
   more: object = {},
 ): Promise<NodeCluster> {
   const addresses = Array.from({ length: count }, (_, index) => `127.0.0.1:${firstPort + index}`)
+  const { replication = { partitions: 64, backlog: '16mb' } }: { replication?: object } = more
   const config = {
     nodes: addresses.map((address, index) => ({
       id: `node${index + 1}`,
@@ -26,8 +30,8 @@ export async function startNodeCluster(
     })),
     // Each counts the whole process, the test runner and the other nodes included: far from where it would evict.
     memory: { limit: '1gb' },
-    replication: { partitions: 64, backlog: '16mb' },
     ...more,
+    replication: { ...(count > 1 ? PATIENT_REPLICATION : {}), ...replication },
   }
   const nodes = await Promise.all(
     config.nodes.map(({ id }) => CacheNode.start({ config, nodeId: id, log: silentLog })),

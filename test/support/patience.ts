@@ -11,6 +11,9 @@ export const PATIENT = { timeout: 30_000, connectTimeout: 60_000 } as const
 /** The same for a `ringcache` command. */
 export const PATIENT_COMMAND = ['--timeout', '30s'] as const
 
+/** Part of `replication` for a cluster whose failure times are not the subject of the test: a node may be silent for 3 s. */
+export const PATIENT_REPLICATION = { network: 'wan' } as const
+
 export async function until(condition: () => boolean | Promise<boolean>, intervalMs = 2): Promise<void> {
   const giveUpMs = performance.now() + WAIT_MS_MAX
   while (!(await condition())) {
