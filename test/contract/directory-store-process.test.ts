@@ -4,11 +4,12 @@ import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { DirectoryStore, type DirectoryStoreOptions } from '../../src/adapters/backup/directory-store.ts'
 import { FolderWorker } from '../../src/adapters/backup/folder-worker.ts'
 import type { HungFolderReport } from '../support/backup/hung-folder.ts'
 import { hangFolder } from '../support/backup/hung-mount.ts'
+import { makeStepsPatient } from '../support/backup/patient-steps.ts'
 import { WAIT_MS_MAX } from '../support/patience.ts'
 import { folderForTest } from '../support/temporary-folder.ts'
 import { pieces, whole } from './backup-store.contract.ts'
@@ -105,9 +106,12 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
   })
 
   it('takes no more content than it has room for when it stands still', async () => {
+    const endPatience = makeStepsPatient()
+    onTestFinished(endPatience)
     const store = await open({ timeoutMs: 1500 })
     let taken = 0
     const content = async function* (): AsyncIterable<Uint8Array> {
+      endPatience()
       for (const pid of processes()) process.kill(pid, 'SIGSTOP')
       for (; taken < 1000 * MIB; taken += MIB) yield new Uint8Array(MIB)
     }

@@ -12,7 +12,7 @@ import { encodeHello } from '../../src/wire/handshake.ts'
 import { beginRequest, Opcode, writeOperationStart, writeTarget } from '../../src/wire/operations.ts'
 import { partitionOfKey, shown, text, written } from '../support/cluster-bench.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
-import { until } from '../support/patience.ts'
+import { PATIENT, until } from '../support/patience.ts'
 import { RawClient } from '../support/raw-client.ts'
 import { callHeaders, Http2Frame, http2Frame, RawHttp2 } from '../support/raw-http2.ts'
 
@@ -49,7 +49,8 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
   })
 
   async function honest(): Promise<RawClient> {
-    const client = new RawClient(dialer, `127.0.0.1:${PORT}`, (++sessions).toString(16).padStart(16, '0'))
+    const session = (++sessions).toString(16).padStart(16, '0')
+    const client = new RawClient(dialer, `127.0.0.1:${PORT}`, session, 'operations', 1, PATIENT)
     expect(await client.opened()).toBe(true)
     return client
   }
@@ -57,8 +58,7 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
   /** Each operation is carried out. */
   async function expectServed(client: RawClient, operations: number): Promise<void> {
     for (let i = 0; i < operations; i++) {
-      // The node shares this process with the flood, so a busy machine may need longer than the usual timeout.
-      const result = await client.set(`honest-${i}`, text('v'), { timeoutMs: 30_000 })
+      const result = await client.set(`honest-${i}`, text('v'))
       expect(written(result)).toEqual(expect.any(Number))
       expect(shown(await client.get(`honest-${i}`))).toBe('v')
     }

@@ -44,7 +44,7 @@ describe('a node among hostile clients', () => {
       limits: { streams: 200, credit: '1mb' },
     })
     dialer = new GrpcDialer()
-    honest = new RawClient(dialer, ADDRESS, '00000000000000ab')
+    honest = new RawClient(dialer, ADDRESS, '00000000000000ab', 'operations', 1, PATIENT)
     await honest.opened()
   })
   afterEach(async () => {

@@ -240,7 +240,7 @@ class Load {
 
 async function isAccepted(address: string, own: { ca: string; cert: string; key: string }): Promise<boolean> {
   try {
-    await using cache = await connect({ nodes: [address], tls: own, connectTimeout: 5000 })
+    await using cache = await connect({ ...PATIENT, nodes: [address], tls: own })
     return (await cache.has('x')) === false
   } catch {
     return false

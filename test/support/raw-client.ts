@@ -54,10 +54,15 @@ export class RawClient {
     session: string,
     lane: 'operations' | 'bulk' = 'operations',
     streamNumber = 1,
+    { timeout, connectTimeout }: { timeout: number; connectTimeout?: number } = { timeout: 2000 },
   ) {
     this.#stream = dialer.open(
       address,
-      { service: 'cache', lane },
+      {
+        service: 'cache',
+        lane,
+        ...(connectTimeout === undefined ? {} : { connectTimeoutMs: connectTimeout }),
+      },
       {
         frame: (body) => this.#frame(body),
         drained: () => {},
@@ -82,7 +87,7 @@ export class RawClient {
         clusterId: '',
         clientName: 'raw',
         token: '',
-        timeoutMs: 2000,
+        timeoutMs: timeout,
       }),
     )
   }

@@ -10,6 +10,7 @@ import { lookup } from 'node:dns/promises'
 import { join } from 'node:path'
 import { DirectoryStore } from '../../../src/adapters/backup/directory-store.ts'
 import { LevelStore } from '../../../src/adapters/level/level-store.ts'
+import { makeStepsPatient } from './patient-steps.ts'
 
 export interface HungFolderReport {
   /** Codes of the calls that hung until they were given up. */
@@ -38,7 +39,9 @@ const hangingCalls = (store: DirectoryStore): Promise<string>[] =>
     }
   })
 
+const endPatience = makeStepsPatient()
 const hasty = await DirectoryStore.open({ path, timeoutMs: 1500 })
+endPatience()
 const patient = await DirectoryStore.open({ path })
 for (let i = 0; i < CALLS; i++) execFileSync(MAKE_PIPE, [join(path, `hangs-${i}`)])
 

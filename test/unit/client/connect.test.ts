@@ -101,6 +101,7 @@ describe('connect cannot reach', () => {
 describe('an embedded node', () => {
   it('holds values of every kind as they are, in regions of its own, and is gone when disposed of', async () => {
     const cache = await connect({
+      ...PATIENT,
       embedded: { regions: [{ name: 'few', maxEntries: 200, ttl: '1h', policy: 'fifo' }], memory: '32mb' },
     })
     const values: Record<string, unknown> = {
@@ -144,8 +145,8 @@ describe('an embedded node', () => {
   it('is another for each connect, and closes at the end of its block', async () => {
     let kept: Awaited<ReturnType<typeof connect>> | undefined
     {
-      await using one = await connect({ embedded: true })
-      await using two = await connect({ embedded: true })
+      await using one = await connect({ ...PATIENT, embedded: true })
+      await using two = await connect({ ...PATIENT, embedded: true })
       await one.set('k', 1)
       expect(await two.has('k')).toBe(false)
       kept = one

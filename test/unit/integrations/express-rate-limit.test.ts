@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { RingcacheRateLimitStore } from '../../../src/integrations/express-rate-limit.ts'
 import { shareCluster } from '../../support/client-on-cluster.ts'
+import { PATIENT } from '../../support/patience.ts'
 
 const WINDOW_MS = 60_000
 const open = shareCluster()
@@ -60,7 +61,7 @@ describe('RingcacheRateLimitStore', () => {
   })
 
   it('counts long keys apart on a cache of its own', async () => {
-    const store = storeOn({ embedded: true })
+    const store = storeOn({ ...PATIENT, embedded: true })
     const long = 'k'.repeat(5000)
     const totals = []
     for (const end of ['a', 'b', 'a']) totals.push((await store.increment(long + end)).totalHits)
@@ -69,7 +70,7 @@ describe('RingcacheRateLimitStore', () => {
   })
 
   it('rejects a hit that it cannot count, but not one that it cannot take back', async () => {
-    const store = storeOn({ embedded: true })
+    const store = storeOn({ ...PATIENT, embedded: true })
     await store.shutdown()
     await expect(store.increment('ada')).rejects.toMatchObject({ code: 'CLOSED' })
     await expect(store.decrement('ada')).resolves.toBeUndefined()

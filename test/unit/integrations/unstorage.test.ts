@@ -3,6 +3,7 @@ import { backgroundScheduler } from '../../../src/adapters/system/scheduler.ts'
 import { CacheSource } from '../../../src/integrations/cache-source.ts'
 import defaultExport, { unstorageDriver } from '../../../src/integrations/unstorage.ts'
 import { shareCluster } from '../../support/client-on-cluster.ts'
+import { PATIENT } from '../../support/patience.ts'
 
 const open = shareCluster()
 
@@ -57,7 +58,7 @@ describe('the unstorage driver', () => {
   })
 
   it('keeps long keys apart, and lists them in a form that finds the item', async () => {
-    const driver = unstorageDriver({ cache: { embedded: true } })
+    const driver = unstorageDriver({ cache: { ...PATIENT, embedded: true } })
     onTestFinished(driver.dispose)
     const long = 'é'.repeat(3000)
     for (const end of ['a', 'b']) await driver.setItem(long + end, end)

@@ -1,11 +1,12 @@
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { connect } from '../../../../src/client/connect.ts'
+import { PATIENT } from '../../../support/patience.ts'
 import { WatchedStore } from '../../../support/watched-store.ts'
 
 it('warns if the process of an embedded cache exits with unflushed writes', async () => {
   const before = process.listeners('exit')
   const added = () => process.listeners('exit').filter((listener) => !before.includes(listener))
-  const cache = await connect({ embedded: { regions: [{ name: 'users', write: 'behind' }] } })
+  const cache = await connect({ ...PATIENT, embedded: { regions: [{ name: 'users', write: 'behind' }] } })
   onTestFinished(() => cache.close())
   const printedOnExit = () => {
     const write = vi.spyOn(process.stderr, 'write').mockReturnValue(true)
