@@ -1,8 +1,10 @@
-/** Gossip between real processes over gRPC: what only the system's own sockets and signals can show. */
+/**
+ * Gossip between real processes over gRPC: what only the system's own sockets and signals can show. A stall of the machine may get
+ * any process suspected or given up, but never proven dead. That nobody else is accused is asserted in simulation/membership.test.ts.
+ */
 
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { until } from '../support/patience.ts'
@@ -22,7 +24,10 @@ describe('gossip between processes', () => {
   let seen: Seen[]
 
   function start(nodeId: string): void {
-    const child = fork(SCRIPT, [nodeId, ...ADDRESSES], { execArgv: ['--import', 'tsx'] })
+    const child = fork(SCRIPT, [nodeId, ...ADDRESSES], {
+      execArgv: ['--import', 'tsx'],
+      stdio: ['pipe', 'inherit', 'inherit', 'ipc'],
+    })
     child.on('message', (message: Omit<Seen, 'by'>) => seen.push({ by: nodeId, ...message }))
     children.set(nodeId, child)
   }
@@ -33,22 +38,32 @@ describe('gossip between processes', () => {
     return found
   }
 
-  const count = (of: string, verdict: string): number =>
-    new Set(seen.filter((one) => one.of === of && one.verdict === verdict).map(({ by }) => by)).size
+  /** The latest verdict of each process about this one. */
+  function verdictsOn(nodeId: string): Seen[] {
+    const all = seen.filter(({ of, by, verdict }) => of === nodeId && by !== nodeId && verdict !== 'linked')
+    return [...new Map(all.map((one) => [one.by, one])).values()]
+  }
+
+  const bothHold = (nodeId: string, verdict: string): boolean =>
+    verdictsOn(nodeId).filter((one) => one.verdict === verdict).length === 2
+
+  const untilAllAlive = (): Promise<void> =>
+    until(() => [...children.keys()].every((nodeId) => bothHold(nodeId, 'alive')))
+
+  const provenDead = (): Set<string> =>
+    new Set(seen.filter(({ verdict, proven }) => proven && verdict.endsWith('dead')).map(({ of }) => of))
 
   beforeEach(async () => {
     seen = []
     for (const nodeId of ['n1', 'n2', 'n3']) start(nodeId)
-    // A process that starts late may be suspected at first, so only the latest verdict of each about each other counts.
-    const latest = (): string[] => [
-      ...new Map(
-        seen.filter(({ verdict }) => verdict !== 'linked').map((one) => [`${one.by} ${one.of}`, one.verdict]),
-      ).values(),
-    ]
     // A process may be known by hearsay alone. Only those with a stream of their own to it can prove its death.
-    const isLinked = (): boolean => [...children.keys()].every((nodeId) => count(nodeId, 'linked') === 2)
-    await until(() => isLinked() && latest().filter((verdict) => verdict === 'alive').length === 6)
-    seen = []
+    const linksTo = (nodeId: string): number =>
+      new Set(seen.filter(({ of, verdict }) => of === nodeId && verdict === 'linked').map(({ by }) => by))
+        .size
+    await until(() => [...children.keys()].every((nodeId) => linksTo(nodeId) === 2))
+    await untilAllAlive()
+    // A process that starts late may be accused at first.
+    seen = [...children.keys()].flatMap(verdictsOn)
   })
 
   afterEach(async () => {
@@ -63,28 +78,25 @@ describe('gossip between processes', () => {
 
   it('proves a killed process dead, and takes its successor in', async () => {
     child('n3').kill('SIGKILL')
-    await until(() => count('n3', 'dead') === 2)
-    const dead = seen.filter(({ verdict }) => verdict === 'dead')
-    expect(dead.every(({ of, proven }) => of === 'n3' && proven)).toBe(true)
+    await until(() => bothHold('n3', 'dead') && verdictsOn('n3').every(({ proven }) => proven))
+    expect(provenDead()).toEqual(new Set(['n3']))
     start('n3')
-    await until(() => count('n3', 'alive') === 2)
+    await until(() => bothHold('n3', 'alive'))
   })
 
   it('gives a stopped process up, without proof, and takes it back', async () => {
     child('n2').kill('SIGSTOP')
-    await until(() => count('n2', 'dead') === 2)
-    const dead = seen.filter(({ verdict }) => verdict === 'dead')
-    expect(dead.every(({ of, proven }) => of === 'n2' && !proven)).toBe(true)
-    seen = []
+    await until(() => bothHold('n2', 'dead'))
     child('n2').kill('SIGCONT')
-    await until(() => count('n2', 'alive') === 2)
-    expect(seen.filter(({ verdict }) => verdict === 'dead' || verdict === 'declared-dead')).toEqual([])
+    await untilAllAlive()
+    expect(provenDead()).toEqual(new Set())
   })
 
-  it('declares nobody dead because of a process whose event loop stalls for two seconds', async () => {
-    child('n1').send(2000)
-    await sleep(6000)
-    expect(seen.filter(({ verdict }) => verdict === 'dead')).toEqual([])
-    expect(seen.filter(({ verdict, of }) => verdict === 'suspect' && of !== 'n1')).toEqual([])
+  it('suspects a process whose event loop stalls, and clears it when the loop turns again', async () => {
+    child('n1').send('stall')
+    await until(() => seen.some(({ of, verdict }) => of === 'n1' && verdict === 'suspect'))
+    child('n1').stdin?.write('.')
+    await untilAllAlive()
+    expect(provenDead()).toEqual(new Set())
   })
 })

@@ -1,5 +1,6 @@
 /** A process that does nothing but gossip over gRPC; run by tests that kill and stop real processes. */
 
+import { readSync } from 'node:fs'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
 import { GrpcServer } from '../../src/adapters/grpc/server.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
@@ -44,9 +45,9 @@ const gossip = new WatchedGossip(
     declaredDead: () => process.send?.({ of: nodeId, verdict: 'declared-dead', proven: true }),
   },
 )
-process.on('message', (stallMs: number) => {
-  // Nothing runs in this process meanwhile.
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, stallMs)
+process.on('message', () => {
+  // Nothing runs in this process until a byte arrives on its standard input.
+  readSync(0, Buffer.alloc(1))
 })
 process.on('disconnect', () => process.exit())
 await GrpcServer.listen(address, {
