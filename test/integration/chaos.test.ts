@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, describe, expect, it } from 'vitest'
 import { CommandLine } from '../../scripts/harness/command-line.ts'
+import { COARSE_TIMER, type DelayTimer } from '../../scripts/harness/network/delay-timer.ts'
 import { PairProxy } from '../../scripts/harness/network/pair-proxy.ts'
 import { parseHistory } from '../../src/testing/history.ts'
 import { parseOptions, USAGE } from '../chaos/options.ts'
@@ -46,7 +47,7 @@ describe('a proxy between two processes', () => {
   })
 
   /** Echoes in capitals. */
-  async function open(): Promise<PairProxy> {
+  async function open(timer?: DelayTimer): Promise<PairProxy> {
     const listening = createServer((socket) => {
       sockets.add(socket)
       socket.on('data', (bytes) => socket.write(bytes.toString().toUpperCase()))
@@ -54,7 +55,7 @@ describe('a proxy between two processes', () => {
     })
     server = listening
     await new Promise<void>((resolve) => listening.listen(NODE_PORT, '127.0.0.1', resolve))
-    const opened = new PairProxy(PROXY_PORT, NODE_PORT)
+    const opened = new PairProxy(PROXY_PORT, NODE_PORT, timer)
     proxy = opened
     opened.nodeIsUp(true)
     return opened
@@ -110,16 +111,24 @@ describe('a proxy between two processes', () => {
   })
 
   it('delivers late, and in order, what is delayed', async () => {
-    const between = await open()
+    // The delay does not end before the test lets it.
+    const held: Parameters<DelayTimer['at']>[] = []
+    let at: DelayTimer['at'] = (...wait) => void held.push(wait)
+    const between = await open({ arrivalMs: () => COARSE_TIMER.arrivalMs(), at: (...wait) => at(...wait) })
     const { socket, heard } = await dial()
     socket.write('a')
     await until(() => heard() === 'A')
     between.setDelay('forth', 200)
+    const sentMs = performance.now()
     socket.write('b')
-    await sleep(100)
+    await until(() => held.length > 0)
+    expect(held[0]?.[0]).toBeGreaterThanOrEqual(sentMs + 200)
     between.setDelay('forth', 0)
     socket.write('c')
+    await sleep(100)
     expect(heard()).toBe('A')
+    at = (...wait) => COARSE_TIMER.at(...wait)
+    for (const wait of held) at(...wait)
     await until(() => heard() === 'ABC')
   })
 

@@ -19,8 +19,8 @@ import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
 const PORT = 9220
 /** Makes a command the first process of a PID namespace, as that of a container is. */
 const CONTAINER = ['unshare', '--pid', '--fork', '--kill-child', '--mount-proc']
-/** Long enough for a node to have started, in milliseconds. */
-const MOMENTS_MS = [0, 10, 100, 400, 1500].map((most) => Math.round(most * Math.random()))
+/** From the launch until a node has started, in milliseconds. The machine varies what a process is doing at each of them. */
+const MOMENTS_MS = [0, 5, 50, 200, 750]
 
 const SIGNALS: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGINT']
 

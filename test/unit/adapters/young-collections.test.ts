@@ -6,20 +6,18 @@ const FOLDER = new URL('../../../src/adapters/system', import.meta.url).href
 /** Whether each 4 MiB of received messages start a young collection. The module changes its whole process. */
 function collects(isOwner: boolean): boolean {
   const program = `
-    import { constants, PerformanceObserver } from 'node:perf_hooks'
-    import { setImmediate, setTimeout } from 'node:timers/promises'
+    import { setImmediate } from 'node:timers/promises'
+    import { GCProfiler } from 'node:v8'
     import { noteReceived } from '${FOLDER}/received-bytes.ts'
     import { collectYoungOften } from '${FOLDER}/young-collections.ts'
     if (${isOwner}) collectYoungOften()
-    let young = 0
-    new PerformanceObserver((list) => {
-      young += list.getEntries().filter(({ detail }) => detail.kind === constants.NODE_PERFORMANCE_GC_MINOR).length
-    }).observe({ entryTypes: ['gc'] })
+    const profiler = new GCProfiler()
+    profiler.start()
     for (let i = 0; i < 16; i++) {
       noteReceived(4 * 1024 * 1024)
       await setImmediate()
     }
-    await setTimeout(20)
+    const young = profiler.stop().statistics.filter(({ gcType }) => gcType === 'Scavenge').length
     console.log(String(young >= 15))`
   const args = ['--import', 'tsx', '--input-type=module', '--eval', program]
   return execFileSync(process.execPath, args, { encoding: 'utf8' }).trim() === 'true'
