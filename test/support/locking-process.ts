@@ -1,9 +1,10 @@
 /** A process that adds to a guarded counter under a lock until it is told to stop: `locking-process.ts NAME URL ADDRESS…`. */
 
-import { connect } from '../../src/client/connect.ts'
+import { connect } from './built-client.ts'
+import { PATIENT } from './patience.ts'
 
 const [name = '', url = '', ...nodes] = process.argv.slice(2)
-const cache = await connect({ nodes, connectTimeout: 20_000, timeout: 10_000 })
+const cache = await connect({ nodes, connectTimeout: PATIENT.connectTimeout, timeout: 10_000 })
 
 /** @returns the counter's value; undefined once it is time to stop */
 async function ask(path: string): Promise<number | undefined> {
