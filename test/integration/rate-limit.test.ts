@@ -40,10 +40,15 @@ class Callers implements AsyncDisposable {
   async call(limits: readonly NamedLimit[], isOver: () => Promise<void>): Promise<void> {
     await this.#whenIdle()
     this.#idle = 0
-    this.#tell(limits)
+    this.tell(limits)
     await isOver()
-    this.#tell([])
+    this.tell([])
     await this.#whenIdle()
+  }
+
+  /** The processes go on with these limits once their calls have been answered. */
+  tell(limits: readonly NamedLimit[]): void {
+    for (const child of this.#children) child.send(limits)
   }
 
   of({ key }: NamedLimit, allowed: boolean): readonly LimitedAnswer[] {
@@ -52,10 +57,6 @@ class Callers implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     for (const child of this.#children) child.kill('SIGKILL')
-  }
-
-  #tell(limits: readonly NamedLimit[]): void {
-    for (const child of this.#children) child.send(limits)
   }
 
   async #whenIdle(): Promise<void> {
@@ -89,11 +90,14 @@ it('exactly the limit passes per window, from 8 processes, also when the primary
   const exhaust = async (name: string, fault: (node: string) => Promise<void>): Promise<void> => {
     // The bucket gets no token back meanwhile.
     const limits = limitsOf(name, 800, '10m', '365d')
-    await callers.call(limits, async () => {
+    // Until the fault, the callers stop at three quarters of the limit, however late this process is.
+    const first = limits.map((one) => ({ ...one, callsMax: 600 / PROCESSES }))
+    await callers.call(first, async () => {
       const passed = (): number => Math.min(...limits.map((one) => callers.of(one, true).length))
       await expect.poll(passed).toBeGreaterThan(200)
-      expect(passed()).toBeLessThan(800)
-      await fault(primary())
+      const faulted = fault(primary())
+      callers.tell(limits)
+      await faulted
       const { length } = callers.answers
       const refused = (): boolean =>
         limits.every(({ key }) =>
@@ -127,11 +131,15 @@ it('exactly the limit passes per window, from 8 processes, also when the primary
     expect.poll(() => ends().length).toBeGreaterThanOrEqual(4),
   )
   expect(callers.errors).toEqual([])
-  // Whole windows of 50 calls, and the first calls of the one in which the callers were stopped.
-  const remaining = callers.of(fixed, true).map((one) => one.remaining)
-  expect(remaining.sort()).toEqual(remaining.map((_, i) => 49 - (i % 50)).sort())
-  for (const [i, { receivedMs }] of begins().slice(1).entries())
-    expect(receivedMs - (begins()[i]?.sentMs ?? 0)).toBeGreaterThan(1000 - CLOCK_MS)
+  // Each window counts down from 49 without a gap. It ends early if the callers stall or are stopped.
+  const passed = callers.of(fixed, true)
+  const counts = Array.from(
+    { length: 50 },
+    (_, left) => passed.filter((one) => one.remaining === left).length,
+  )
+  expect(counts).toEqual([...counts].sort((a, b) => a - b))
+  expect(counts.reduce((sum, count) => sum + count)).toBe(passed.length)
+  expect(mostWithin(1000 - CLOCK_MS, begins())).toBeLessThanOrEqual(1)
   expect(mostWithin(1000 - CLOCK_MS, callers.of(sliding, true))).toBeLessThanOrEqual(50)
   expect(mostWithin(1000 - CLOCK_MS, callers.of(bucket, true))).toBeLessThanOrEqual(100)
   await watch.close()

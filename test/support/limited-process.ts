@@ -5,9 +5,13 @@
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { RateLimitOptions } from '../../src/client/options/methods.ts'
+import { connect } from './built-client.ts'
+import { PATIENT } from './patience.ts'
 
 export interface NamedLimit extends RateLimitOptions {
   readonly key: string
+  /** The most calls that the process makes for it. Default: no limit. */
+  readonly callsMax?: number
 }
 
 export interface LimitedAnswer {
@@ -28,10 +32,7 @@ export interface LimitedReport {
 /** Between two calls for one limit. */
 const PACE_MS = 20
 
-// Starts faster than the source does.
-const build = new URL('../../dist/index.js', import.meta.url).href
-const { connect } = (await import(build)) as typeof import('../../src/index.ts')
-const cache = await connect({ nodes: process.argv.slice(2), connectTimeout: 20_000, timeout: 30_000 })
+const cache = await connect({ nodes: process.argv.slice(2), ...PATIENT })
 let given: readonly NamedLimit[] = []
 
 function report(one: LimitedReport): void {
@@ -42,8 +43,9 @@ function nowMs(): number {
   return Number(process.hrtime.bigint()) / 1e6
 }
 
-async function call(limits: readonly NamedLimit[], { key, ...options }: NamedLimit): Promise<void> {
-  while (given === limits) {
+async function call(limits: readonly NamedLimit[], limit: NamedLimit): Promise<void> {
+  const { key, callsMax = Number.POSITIVE_INFINITY, ...options } = limit
+  for (let made = 0; given === limits && made < callsMax; made++) {
     const sentMs = nowMs()
     try {
       const { allowed, remaining } = await cache.rateLimit(key, options)
