@@ -1,8 +1,10 @@
-/** What changes do to entries that are being loaded, or are stale. */
+/** What changes and crashes do to entries that are being loaded, or are stale. */
 
-import { afterEach, beforeEach, expect, it, vi } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
+import { sleep } from '../../src/kernel/sleep.ts'
 import { createTestCluster, type TestCluster } from '../../src/testing/test-cluster.ts'
+import { partitionOfKey } from '../support/cluster-bench.ts'
 
 let cluster: TestCluster
 let cache: Cache
@@ -180,4 +182,97 @@ it('an atomic group that is given a grace fails no other call', async () => {
   const options = { ttl: '1m', grace: '1h' } as const
   await cluster.run(Promise.all([cache.atomic().set('{a}1', 1, options).execute(), cache.set('{a}2', 2)]))
   expect(await cluster.run(cache.mget(['{a}1', '{a}2']))).toEqual([1, 2])
+})
+
+const TIMEOUT_MS = 10_000
+const HARD_TIMEOUT_MS = 5_000
+
+describe('callers in 4 processes that ask for one missing key', () => {
+  const NAMES = ['app1', 'app2', 'app3', 'app4']
+
+  /** Returns the process of each load so far, and for each process the different values that its callers get. */
+  async function askAll(): Promise<{ loaders: string[]; answers: Map<string, Promise<unknown[]>> }> {
+    const clients = new Map<string, Cache>()
+    for (const name of NAMES) clients.set(name, await cluster.connect({ timeout: TIMEOUT_MS }, name))
+    const loaders: string[] = []
+    const answers = new Map<string, Promise<unknown[]>>()
+    const options = { hardTimeout: HARD_TIMEOUT_MS, cacheTimeout: TIMEOUT_MS }
+    for (const [name, client] of clients) {
+      const load = async (): Promise<string> => {
+        const number = loaders.push(name)
+        await sleep(cluster.clientHost(name), 200)
+        return `answer ${number}`
+      }
+      const calls = Array.from({ length: 25 }, () => client.getOrSet('report', load, options))
+      answers.set(
+        name,
+        Promise.all(calls).then((values) => [...new Set(values)]),
+      )
+    }
+    await cluster.waitFor(() => loaders.length === 1)
+    return { loaders, answers }
+  }
+
+  function killApplication(name: string, answers: Map<string, unknown>): void {
+    const host = cluster.clientHost(name)
+    host.crash()
+    cluster.network.crash(host)
+    answers.delete(name)
+  }
+
+  it('get the value of one load', async () => {
+    const { loaders, answers } = await askAll()
+    expect(await cluster.run(Promise.all(answers.values()))).toEqual(NAMES.map(() => ['answer 1']))
+    expect(loaders).toHaveLength(1)
+  })
+
+  it('get the value of a second load if the process of the first is killed', async () => {
+    const { loaders, answers } = await askAll()
+    killApplication(loaders[0] as string, answers)
+    expect(await cluster.run(Promise.all(answers.values()))).toEqual(NAMES.slice(1).map(() => ['answer 2']))
+    expect(loaders).toHaveLength(2)
+  })
+
+  it('cause at most three loads if the primary of the key is killed, too, and wait no longer than promised', async () => {
+    const startMs = cluster.time.monotonicMs()
+    const { loaders, answers } = await askAll()
+    killApplication(loaders[0] as string, answers)
+    await cluster.waitFor(() => loaders.length === 2)
+    const topology = cluster.nodes[0]?.core?.control.topology
+    const primary = topology?.nodes[topology.partitions[partitionOfKey('report', 8)]?.primary ?? -1]
+    const victim = cluster.nodes.find(({ nodeId }) => nodeId === primary?.nodeId)
+    if (victim === undefined) throw new Error('the key has no primary')
+    cluster.killNode(victim)
+    const ends = await cluster.run(Promise.all(answers.values()))
+    expect(ends).toHaveLength(NAMES.length - 1)
+    for (const end of ends.flat()) expect(end).toMatch(/^answer [23]$/)
+    expect(loaders.length).toBeLessThanOrEqual(3)
+    expect(cluster.time.monotonicMs() - startMs).toBeLessThan(HARD_TIMEOUT_MS + TIMEOUT_MS)
+  })
+})
+
+it('an application whose whole cluster is killed answers every request in time, and has hits again afterwards', async () => {
+  const keys = 10
+  const client = await cluster.connect({ timeout: TIMEOUT_MS })
+  const load = vi.fn(() => after(20, 'page'))
+  const request = async (key: string): Promise<void> => {
+    const startMs = cluster.time.monotonicMs()
+    expect(await client.getOrSet(key, load, { ttl: '10m', hardTimeout: HARD_TIMEOUT_MS })).toBe('page')
+    expect(cluster.time.monotonicMs() - startMs).toBeLessThan(HARD_TIMEOUT_MS + TIMEOUT_MS)
+  }
+  /** Makes 50 requests a second, and returns the number of loads that they cause. */
+  const loadsIn = async (ms: number): Promise<number> => {
+    load.mockClear()
+    const requests = Array.from({ length: ms / 20 }, (_, i) =>
+      after(20 * i, `page:${i % keys}`).then(request),
+    )
+    await cluster.run(Promise.all(requests))
+    return load.mock.calls.length
+  }
+  expect(await loadsIn(1000)).toBe(keys)
+  for (const node of cluster.nodes) cluster.killNode(node)
+  expect(await loadsIn(HARD_TIMEOUT_MS + TIMEOUT_MS)).toBeGreaterThan(10 * keys)
+  for (const node of cluster.nodes) cluster.startNode(node)
+  await loadsIn(8000)
+  expect(await loadsIn(1000)).toBe(0)
 })

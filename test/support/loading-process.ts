@@ -4,14 +4,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { type CallOutcome, OpenLoop } from '../../scripts/harness/open-loop.ts'
 import { serveMethods } from '../../scripts/harness/remote-process.ts'
 import type { Cache } from '../../src/client/cache.ts'
-import { connect } from '../../src/client/connect.ts'
 import type { GetOrSetOptions } from '../../src/client/loading/load-options.ts'
 import type { ConnectOptions } from '../../src/client/options/client-options.ts'
+import { connect } from './built-client.ts'
 
 export interface Asked {
   /** Each different value or error that the callers got. */
   readonly ends: readonly string[]
-  readonly longestMs: number
 }
 
 export interface Served {
@@ -19,7 +18,6 @@ export interface Served {
   readonly failed: number
   /** Messages of failed requests, and how many had each. */
   readonly errors: Readonly<Record<string, number>>
-  readonly longestMs: number
 }
 
 export interface LoadingMethods {
@@ -59,14 +57,11 @@ serveMethods<LoadingMethods>({
       return answer.text()
     }
     const ends = new Set<string>()
-    let longestMs = 0
     const call = async (): Promise<void> => {
-      const startMs = performance.now()
       ends.add(String(await present(cache).getOrSet(key, load, options).catch(String)))
-      longestMs = Math.max(longestMs, performance.now() - startMs)
     }
     await Promise.all(Array.from({ length: callers }, call))
-    return { ends: [...ends], longestMs }
+    return { ends: [...ends] }
   },
   async serve({ perSecond, keys, loadMs, options }) {
     const load = async (): Promise<string> => {
@@ -93,8 +88,7 @@ serveMethods<LoadingMethods>({
     return { requests, loads }
   },
   async stop() {
-    const { dueMs, endMs, outcome, errors } = await present(loop).stop()
-    const longestMs = endMs.reduce((longest, end, at) => Math.max(longest, end - (dueMs[at] as number)), 0)
-    return { requests: dueMs.length, failed: outcome.filter((one) => one !== 0).length, errors, longestMs }
+    const { dueMs, outcome, errors } = await present(loop).stop()
+    return { requests: dueMs.length, failed: outcome.filter((one) => one !== 0).length, errors }
   },
 })
