@@ -1,0 +1,66 @@
+/** Clients whose tokens last five seconds, on a cluster that accepts none of them a moment longer. */
+
+import { afterEach, beforeEach, expect, it } from 'vitest'
+import { CacheError } from '../../src/kernel/errors.ts'
+import { sleep } from '../../src/kernel/sleep.ts'
+import type { Identity } from '../../src/security/identity.ts'
+import { createTestCluster, type TestCluster } from '../../src/testing/test-cluster.ts'
+
+const LIFE_MS = 5000
+
+let cluster: TestCluster
+
+/** The text of a token is the time of its end. */
+function issue(): { token: string; expiresAt: number } {
+  const expiresAt = Math.floor(cluster.time.wallMs()) + LIFE_MS
+  return { token: String(expiresAt), expiresAt }
+}
+
+function identify(_remote: unknown, token: string): Identity {
+  const expiresAtMs = Number(token)
+  if (expiresAtMs <= cluster.time.wallMs()) throw new CacheError('UNAUTHENTICATED', 'the token has expired')
+  return { name: 'shop', roles: ['admin'], proof: 'token', expiresAtMs }
+}
+
+beforeEach(async () => {
+  cluster = await createTestCluster({ authenticator: { identify } })
+})
+afterEach(() => cluster.close())
+
+it('tokens change under load without one failed call, a lost message or a lost lock', async () => {
+  const client = await cluster.connect<number>({ auth: { token: issue } })
+  const heard: unknown[] = []
+  await cluster.run(client.subscribe('ticks', (tick) => void heard.push(tick)))
+  const ticks = Array.from({ length: (3 * LIFE_MS) / 50 }, (_, i) => i + 1)
+  const work = async (): Promise<void> => {
+    for (const tick of ticks) {
+      expect(await client.increment('counter')).toBe(tick)
+      await client.publish('ticks', tick)
+      await sleep(cluster.time, 50)
+    }
+  }
+  // Rejects if the lock is lost.
+  await cluster.run(client.withLock('work', work, { ttl: '4s' }))
+  expect(heard).toEqual(ticks)
+})
+
+it('a client whose token can not be renewed goes on until it expires, then fails clearly, and returns with the next one', async () => {
+  let isDown = false
+  const token = (): ReturnType<typeof issue> => {
+    if (isDown) throw new Error('the issuer is down')
+    return issue()
+  }
+  const client = await cluster.connect<number>({ auth: { token } })
+  const errors: unknown[] = []
+  client.on('tokenError', (error) => errors.push(error))
+  isDown = true
+  await cluster.run(client.set('k', 1, { ttl: '1h' }))
+  await cluster.time.advance(LIFE_MS - 500)
+  expect(errors.length).toBeGreaterThan(0)
+  expect(await cluster.run(client.get('k'))).toBe(1)
+  await cluster.time.advance(2000)
+  await expect(cluster.run(client.get('k'))).rejects.toMatchObject({ code: 'UNAUTHENTICATED' })
+  isDown = false
+  await cluster.time.advance(10_000)
+  expect(await cluster.run(client.get('k'))).toBe(1)
+})
