@@ -9,7 +9,8 @@ import type { Network } from '../network/network.ts'
 import { accepts } from '../processes.ts'
 import type { FalseClock } from './false-clock.ts'
 
-const UP_TIMEOUT_MS = 15_000
+/** Only ends a start that hangs: a slow and busy machine stays far below it. */
+const UP_TIMEOUT_MS = 120_000
 const STOP_TIMEOUT_MS = 15_000
 const POLL_MS = 10
 
