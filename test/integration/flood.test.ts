@@ -4,8 +4,9 @@
  */
 
 import { platform } from 'node:os'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
+import { Keepalive } from '../../src/adapters/grpc/keepalive.ts'
 import { ByteWriter } from '../../src/kernel/bytes.ts'
 import { sealFrame } from '../../src/wire/frames.ts'
 import { encodeHello } from '../../src/wire/handshake.ts'
@@ -13,7 +14,7 @@ import { beginRequest, Opcode, writeOperationStart, writeTarget } from '../../sr
 import { partitionOfKey, shown, text, written } from '../support/cluster-bench.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, until } from '../support/patience.ts'
-import { RawClient } from '../support/raw-client.ts'
+import { RawClient, type RawResult } from '../support/raw-client.ts'
 import { callHeaders, Http2Frame, http2Frame, RawHttp2 } from '../support/raw-http2.ts'
 
 const PORT = 7980
@@ -36,6 +37,8 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
   let sessions = 0
 
   beforeAll(async () => {
+    // The node shares this process with the flood. A client would take a stall of both for a hung node, and end its stream.
+    vi.spyOn(Keepalive.prototype, 'watch').mockImplementation(() => {})
     cluster = await startNodeCluster(PORT, 1, {
       memory: { limit: '1gb' },
       replication: { partitions: PARTITIONS, backlog: '16mb' },
@@ -46,6 +49,7 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
     for (const { socket } of flood) socket.destroy()
     dialer.close()
     await cluster.close()
+    vi.restoreAllMocks()
   })
 
   async function honest(): Promise<RawClient> {
@@ -58,9 +62,9 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
   /** Each operation is carried out. */
   async function expectServed(client: RawClient, operations: number): Promise<void> {
     for (let i = 0; i < operations; i++) {
-      const result = await client.set(`honest-${i}`, text('v'))
-      expect(written(result)).toEqual(expect.any(Number))
-      expect(shown(await client.get(`honest-${i}`))).toBe('v')
+      const result = await inContact(() => client.set(`honest-${i}`, text('v')))
+      expect(written(result), result.error?.message).toEqual(expect.any(Number))
+      expect(shown(await inContact(() => client.get(`honest-${i}`)))).toBe('v')
     }
   }
 
@@ -76,8 +80,9 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
 
   it('goes on serving others', async () => {
     const early = await honest()
-    for (const key of KEYS) expect(written(await early.set(key, text('v')))).toBeGreaterThan(0)
-    expect(written(await early.set('large', new Uint8Array(60_000)))).toBeGreaterThan(0)
+    for (const key of KEYS)
+      expect(written(await inContact(() => early.set(key, text('v'))))).toBeGreaterThan(0)
+    expect(written(await inContact(() => early.set('large', new Uint8Array(60_000))))).toBeGreaterThan(0)
 
     // More connections than an address may have, and each wants a stream.
     for (let i = 0; i < 600; i++) await flooding()
@@ -109,6 +114,19 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
     expect(answered.length).toBeLessThan(scanning.length / 2)
   })
 })
+
+/**
+ * A node that has stood still for three seconds refuses all calls until it has contact with the voters again, even if it is the only
+ * one. This waits for that state, as a real client does. Any other error is returned.
+ */
+async function inContact(call: () => Promise<RawResult>): Promise<RawResult> {
+  let result: RawResult | undefined
+  await until(async () => {
+    result = await call()
+    return result.error?.message.includes('has lost contact with the cluster') !== true
+  }, 20)
+  return result as RawResult
+}
 
 /** A gRPC message in a DATA frame of the first stream. */
 function data(message: Uint8Array): Buffer {
