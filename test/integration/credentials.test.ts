@@ -70,7 +70,7 @@ it('tokens change under load without one failed call, and a subscription and a l
     }
   })()
   // Rejects if the lock is lost.
-  const locked = client.withLock('work', () => until(isOver, 50), { ttl: '10m' })
+  const locked = client.withLock('work', () => until(isOver, 50), { ttl: '30s' })
   await Promise.all([...Array.from({ length: 8 }, (_, i) => work(`counter-${i}`)), ticking, locked])
   const hearsMore = async (): Promise<boolean> => {
     await client.publish('ticks', ticks)

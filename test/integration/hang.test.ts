@@ -30,7 +30,6 @@ async function untilWhole(): Promise<void> {
 beforeAll(async () => {
   processes = await startNodeProcesses(FIRST_PORT, 3, { log: { level: 'error' } })
   watch = await TopologyWatch.open(processes.addresses)
-  await untilWhole()
 })
 
 afterAll(async () => {
@@ -40,6 +39,7 @@ afterAll(async () => {
 
 it.each([0, 1, 2])('process %i fails, returns, and gets its copies back', async (at) => {
   const { id, child } = processes.nodes[at] as NodeProcess
+  await untilWhole()
   child.kill('SIGSTOP')
   await expect.poll(() => stateOf(id)).toBe('failed')
   await sleep(HELD_MS)

@@ -9,7 +9,7 @@ export function makeStepsPatient(): () => void {
   const { prototype } = FolderProcess
   const { call } = prototype
   prototype.call = function (this: FolderProcess, name, args, _timeoutMs, what) {
-    return call.call(this, name, args, PATIENT.timeout, what) as never
+    return Reflect.apply(call, this, [name, args, PATIENT.timeout, what]) as never
   }
   return () => {
     prototype.call = call
