@@ -1,9 +1,9 @@
 /**
- * `npm run check`: all static checks. Every step runs, even if an earlier one failed; the exit code is 1 if any failed.
+ * `npm run check`: all static checks. Two steps run at a time, and all run even if one fails; the exit code is 1 if any failed.
  * `npm run check -- types layers` runs only those.
  */
 
-import { spawnSync } from 'node:child_process'
+import { execFile } from 'node:child_process'
 import { join, resolve } from 'node:path'
 import { findTests, membershipProblems } from '../ci/membership.ts'
 import { CORE, SUITES } from '../ci/suites.ts'
@@ -16,8 +16,8 @@ import { askForVulnerabilities } from './vulnerabilities.ts'
 interface Step {
   readonly name: string
   readonly what: string
-  /** Runs the step and prints the problems. Returns whether there were none. */
-  run(): boolean
+  /** Returns the problems. */
+  run(): readonly string[] | Promise<readonly string[]>
 }
 
 const root: string = resolve(import.meta.dirname, '../..')
@@ -31,15 +31,14 @@ const DECLARATIONS = [
   'node_modules/.cache/declarations',
 ]
 
-/** Runs a tool of node_modules by its script, with its output passed through. */
-function tool(script: string, ...args: string[]): boolean {
+/** Runs a tool of node_modules by its script. Its output is the problem, if it fails. */
+function tool(script: string, ...args: string[]): Promise<string[]> {
   const path = join(root, 'node_modules', script)
-  return spawnSync(process.execPath, [path, ...args], { cwd: root, stdio: 'inherit' }).status === 0
-}
-
-function report(problems: readonly string[]): boolean {
-  for (const problem of problems) console.error(`  ${problem}`)
-  return problems.length === 0
+  return new Promise((resolve) => {
+    execFile(process.execPath, [path, ...args], { cwd: root, maxBuffer: 1 << 26 }, (error, stdout, stderr) =>
+      resolve(error === null ? [] : [`${stdout}${stderr}`.trim() || error.message]),
+    )
+  })
 }
 
 const steps: readonly Step[] = [
@@ -51,32 +50,31 @@ const steps: readonly Step[] = [
   {
     name: 'types',
     what: 'types (tsc)',
-    run: () =>
-      [
-        tool('typescript/bin/tsc', '-p', '.', ...DECLARATIONS),
-        tool('typescript/bin/tsc', '-p', 'src/dashboard'),
-      ].every(Boolean),
+    run: async () => [
+      ...(await tool('typescript/bin/tsc', '-p', '.', ...DECLARATIONS)),
+      ...(await tool('typescript/bin/tsc', '-p', 'src/dashboard')),
+    ],
   },
   {
     name: 'layers',
     what: 'which layer imports which (dependency-cruiser)',
-    run: () => report(layerProblems(checkLayers(root))),
+    run: () => layerProblems(checkLayers(root)),
   },
   { name: 'dead', what: 'unused files, exports and packages (knip)', run: () => tool('knip/bin/knip.js') },
   {
     name: 'suites',
     what: 'each test belongs to one suite of .ci/run',
-    run: () => report(membershipProblems(findTests(root), [CORE, ...SUITES])),
+    run: () => membershipProblems(findTests(root), [CORE, ...SUITES]),
   },
   {
     name: 'lockfile',
     what: 'package-lock.json names every package, those of other platforms too',
-    run: () => report(lockfileProblems(root)),
+    run: () => lockfileProblems(root),
   },
   {
     name: 'licences',
     what: 'licences of all packages',
-    run: () => report(licenceProblems(root)),
+    run: () => licenceProblems(root),
   },
   {
     name: 'vulnerabilities',
@@ -84,13 +82,13 @@ const steps: readonly Step[] = [
     run: () => {
       const { problems, notice } = askForVulnerabilities(root)
       if (notice !== undefined) console.error(`  ${notice}`)
-      return report(problems)
+      return problems
     },
   },
   {
     name: 'docs',
     what: 'documents and the types of the admin calls (`npm run docs` writes the generated ones)',
-    run: () => report(docProblems(root)),
+    run: () => docProblems(root),
   },
 ]
 
@@ -102,10 +100,16 @@ if (unknown.length > 0) {
 }
 
 const failed: string[] = []
-for (const step of steps) {
-  if (asked.length > 0 && !asked.includes(step.name)) continue
-  console.error(`check ${step.name}: ${step.what}`)
-  if (!step.run()) failed.push(step.name)
+const waiting = steps.filter(({ name }) => asked.length === 0 || asked.includes(name))
+async function work(): Promise<void> {
+  for (let step = waiting.shift(); step !== undefined; step = waiting.shift()) {
+    console.error(`check ${step.name}: ${step.what}`)
+    const problems = await step.run()
+    if (problems.length === 0) continue
+    failed.push(step.name)
+    console.error([`check ${step.name} failed:`, ...problems].join('\n  '))
+  }
 }
+await Promise.all([work(), work()])
 console.error(failed.length === 0 ? 'check: all good' : `check: failed in ${failed.join(', ')}`)
 process.exitCode = failed.length === 0 ? 0 : 1
