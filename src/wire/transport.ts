@@ -80,12 +80,17 @@ export interface Dialer {
   close(): void
 }
 
+/** `direct`: our own handling of HTTP/2, between two of our ends. `http2`: that of node:http2. The wire is gRPC on both. */
+export type TransportPath = 'direct' | 'http2'
+
 /** The other end of an accepted stream, as far as the transport knows it. */
 export interface Remote {
   /** For logs: `host:port`, or the name of the process. */
   readonly address: string
   /** The stream began in this process. */
   readonly isLocal?: boolean
+  /** Set where there is a socket. */
+  readonly path?: TransportPath
   /** Set where the connection is encrypted. */
   readonly tls?: RemoteTls
 }

@@ -118,19 +118,3 @@ export class Admission {
     return `this node has ${this.#connections.used} connections, and may open only ${this.#filesMax} files: close some clients, or ${RAISE_FILES}`
   }
 }
-
-const SETTINGS = 0x04
-const GOAWAY = 0x07
-const ENHANCE_YOUR_CALM = 0x0b
-
-/** An empty SETTINGS, with which each end begins, and a GOAWAY with the reason (RFC 9113, 6.5 and 6.8). */
-export function goAway(reason: string): Uint8Array {
-  const text = Buffer.from(reason)
-  const bytes = Buffer.alloc(9 + 9 + 8 + text.length)
-  bytes[3] = SETTINGS
-  bytes.writeUIntBE(8 + text.length, 9, 3)
-  bytes[12] = GOAWAY
-  bytes.writeUInt32BE(ENHANCE_YOUR_CALM, 22)
-  text.copy(bytes, 26)
-  return bytes
-}

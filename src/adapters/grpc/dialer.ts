@@ -4,17 +4,22 @@ import type { Dialer, DialOptions, FrameHandler, FrameStream } from '../../wire/
 import { inSharedContext } from '../system/async-context.ts'
 import type { TlsConnector } from '../tls/tls-connector.ts'
 import { GrpcClientStream } from './client-stream.ts'
+import type { DialSettings } from './dial.ts'
+import { isDirectPathOn } from './direct/opening.ts'
 import { Keepalive } from './keepalive.ts'
 
 export class GrpcDialer implements Dialer {
   /** Each with the promise of its end. */
   readonly #streams: Map<GrpcClientStream, Promise<void>> = new Map()
   readonly #keepalive = new Keepalive()
-  readonly #tls: TlsConnector | undefined
+  readonly #settings: DialSettings
 
-  /** @param tls makes encrypted connections. Default: nothing is encrypted. */
-  constructor(tls?: TlsConnector) {
-    this.#tls = tls
+  /**
+   * @param tls makes encrypted connections. Default: nothing is encrypted.
+   * @param isDirect whether to try the direct path. Default: as RINGCACHE_DIRECT says.
+   */
+  constructor(tls?: TlsConnector, isDirect: boolean = isDirectPathOn(process.env)) {
+    this.#settings = { tls, isDirect }
   }
 
   open(address: string, options: DialOptions, handler: FrameHandler): FrameStream {
@@ -26,7 +31,7 @@ export class GrpcDialer implements Dialer {
     const end = new Promise<void>((resolve) => {
       ended = resolve
     })
-    const stream = new GrpcClientStream(address, options, handler, this.#tls, (closed) => {
+    const stream = new GrpcClientStream(address, options, handler, this.#settings, (closed) => {
       this.#keepalive.unwatch(closed)
       this.#streams.delete(closed)
       ended()

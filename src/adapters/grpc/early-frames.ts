@@ -1,48 +1,45 @@
-/** Keeps what is sent on a stream until its connection is known to be safe. */
+/** Keeps what is sent on a stream until it has a carrier. */
 
-import { QUEUE_HIGH_BYTES } from './channel-options.ts'
+import type { Outlet } from './carrier.ts'
 
-export class EarlyFrames {
-  bytes = 0
-  readonly #attempt = new AbortController()
-  readonly #sends: (() => void)[] = []
+export class EarlyFrames implements Outlet {
+  queuedBytes = 0
+  #calls: ((outlet: Outlet) => void)[] = []
   /** For senders who wait to reuse their bytes. */
-  readonly #drops: (() => void)[] = []
-  #end: (() => void) | undefined
+  #drops: (() => void)[] = []
 
-  /** Ends the attempt to connect. */
-  get signal(): AbortSignal {
-    return this.#attempt.signal
+  send(message: Uint8Array): void {
+    const copy = new Uint8Array(message)
+    this.queuedBytes += copy.length
+    this.#calls.push((outlet) => outlet.send(copy))
   }
 
-  /**
-   * @param dropped called instead of `send` if there will be no connection
-   * @returns false when more should wait for `drained`
-   */
-  add(bytes: number, send: () => void, dropped?: () => void): boolean {
-    if (this.#end !== undefined) {
-      dropped?.()
-      return true
-    }
-    this.bytes += bytes
-    this.#sends.push(send)
-    if (dropped !== undefined) this.#drops.push(dropped)
-    return this.bytes <= QUEUE_HIGH_BYTES
+  sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent: () => void): void {
+    const copy = new Uint8Array(head)
+    this.queuedBytes += parts.reduce((sum, part) => sum + part.length, copy.length)
+    this.#calls.push((outlet) => outlet.sendParts(copy, parts, sent))
+    this.#drops.push(sent)
   }
 
-  /** @param end closes the stream once everything is sent */
-  end(end: () => void): void {
-    this.#end ??= end
+  end(): void {
+    this.#calls.push((outlet) => outlet.end())
   }
 
-  sendAll(): void {
-    for (const send of this.#sends) send()
-    this.#end?.()
+  abort(): void {
+    const drops = this.#drops
+    this.#clear()
+    for (const dropped of drops) dropped()
   }
 
-  drop(): void {
-    this.bytes = 0
-    this.#attempt.abort()
-    for (const dropped of this.#drops) dropped()
+  moveTo(outlet: Outlet): void {
+    const calls = this.#calls
+    this.#clear()
+    for (const call of calls) call(outlet)
+  }
+
+  #clear(): void {
+    this.queuedBytes = 0
+    this.#calls = []
+    this.#drops = []
   }
 }

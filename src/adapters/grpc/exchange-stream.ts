@@ -1,5 +1,5 @@
 /**
- * The common part of both ends of an Exchange stream: frames in gRPC's framing on an HTTP/2 stream of node:http2.
+ * The common part of both ends of an Exchange stream: frames in gRPC's framing on a carrier (carrier.ts).
  *
  * On the wire this is gRPC, so any gRPC implementation can be the peer. These streams bypass grpc-js, whose layers cost
  * about as much per message as HTTP/2 itself (measured in docs/internals/decisions/0009-exchange-on-http2.md), and messages
@@ -8,15 +8,13 @@
  * Subclasses define how each end begins and ends a stream.
  */
 
-import type { Http2Stream } from 'node:http2'
-import { constants } from 'node:http2'
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import { isChunk, openFrame } from '../../wire/frames.ts'
 import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
 import { noteReceived } from '../system/received-bytes.ts'
+import type { Carrier, Outlet } from './carrier.ts'
 import { QUEUE_HIGH_BYTES } from './channel-options.ts'
-import { MessageReader, MessageWriter } from './message-framing.ts'
-import { SpentReads } from './spent-reads.ts'
+import { MessageReader } from './message-framing.ts'
 
 /** Time limit of an orderly close before the stream is reset, because the peer may have stopped reading. */
 const CLOSE_TIMEOUT_MS = 2_000
@@ -30,32 +28,27 @@ type State = 'connecting' | 'open' | 'closing' | 'aborted' | 'closed'
 export abstract class ExchangeStream implements FrameStream {
   readonly copies = true
   protected state: State
+  protected handler: FrameHandler | undefined
   /** Whether data has arrived. */
   protected heard = false
   /** Whether nothing has arrived since the last frame was sent. */
   protected isUnanswered = false
   /** The reason why this side aborted; reported instead of the resulting errors. */
   protected failure: CacheError | undefined
-  #stream: Http2Stream | undefined
-  #handler: FrameHandler | undefined
-  readonly #writer = new MessageWriter()
-  /** A destroyed stream reports writes whose bytes its socket may still send. No other stream must get their memory. */
-  readonly #written = (): void => {
-    if (this.#stream?.destroyed === false) this.#writer.written()
-  }
+  /** The carrier, or what keeps the frames until there is one. */
+  #outlet: Outlet
+  #carrier: Carrier | undefined
   readonly #reader: MessageReader
-  readonly #reads: SpentReads
   #timer: NodeJS.Timeout | undefined
   #paused = false
   #aboveMark = false
-  /** The peer has ended its direction. Takes effect once all earlier data is delivered. */
+  /** The peer has ended its direction. Takes effect once the stream is not paused. */
   #remoteEnded = false
 
-  /** @param isAlone whether this is the only stream that its connection has had */
-  protected constructor(state: 'connecting' | 'open', messageBytesMax: number, isAlone: () => boolean) {
+  protected constructor(state: 'connecting' | 'open', outlet: Outlet, messageBytesMax: number) {
     this.state = state
+    this.#outlet = outlet
     this.#reader = new MessageReader(messageBytesMax)
-    this.#reads = new SpentReads(isAlone)
   }
 
   get isClosing(): boolean {
@@ -63,56 +56,46 @@ export abstract class ExchangeStream implements FrameStream {
   }
 
   get queuedBytes(): number {
-    const stream = this.#stream
-    return stream === undefined || this.state === 'closed' || stream.destroyed ? 0 : stream.writableLength
+    return this.state === 'closed' || this.state === 'aborted' ? 0 : this.#outlet.queuedBytes
   }
 
   send(message: Uint8Array): boolean {
-    const stream = this.#writable()
-    if (stream === undefined) return true
-    stream.write(this.#writer.frame(message), this.#written)
-    return this.#mayGoOn(stream)
+    if (!this.#isOpen()) return true
+    this.#outlet.send(message)
+    return this.#mayGoOn()
   }
 
   sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent: () => void = () => {}): boolean {
-    const stream = this.#writable()
-    const last = parts.at(-1)
-    if (stream === undefined || last === undefined) {
-      const mayGoOn = stream === undefined || this.send(head)
+    if (!this.#isOpen() || parts.length === 0) {
+      const mayGoOn = this.send(head)
       sent()
       return mayGoOn
     }
-    const bytes = parts.reduce((sum, part) => sum + part.length, 0)
-    stream.cork()
-    stream.write(this.#writer.frame(head, bytes), this.#written)
-    // Called when the socket has taken the last part, or when the stream is destroyed.
-    for (const part of parts) part === last ? stream.write(part, () => sent()) : stream.write(part)
-    stream.uncork()
-    return this.#mayGoOn(stream)
+    this.#outlet.sendParts(head, parts, sent)
+    return this.#mayGoOn()
   }
 
   pause(): void {
+    if (!this.#isOpen()) return
     this.#paused = true
-    this.#stream?.pause()
+    this.#carrier?.pause()
   }
 
   resume(): void {
     if (!this.#paused) return
     this.#paused = false
-    // The rest of an interrupted chunk comes first, and never from inside this call.
+    // Nothing is delivered from inside this call.
     process.nextTick(() => {
-      this.#deliver()
-      if (!this.#paused) this.#stream?.resume()
+      if (!this.#paused) this.#carrier?.resume()
+      this.#checkRemoteEnd()
     })
   }
 
   close(abort = false): void {
     if (abort) this.abort(undefined)
-    else if (this.state === 'open' || this.state === 'connecting') this.endOrderly()
+    else if (this.#isOpen()) this.endOrderly()
   }
 
-  /** Ends this direction. */
-  protected abstract endWriting(stream: Http2Stream): void
   /** The peer has ended its direction normally. */
   protected abstract remoteEnded(): void
   /** The stream has ended. Returns the error for the handler, if any. */
@@ -122,46 +105,32 @@ export abstract class ExchangeStream implements FrameStream {
   /** The frame is malformed or the handler failed. */
   protected abstract rejected(error: CacheError): void
 
-  /** `handler` learns of an end before `attach`, too. */
-  protected expect(handler: FrameHandler): void {
-    this.#handler = handler
-  }
-
-  /** Delivers frames to `handler` from now on. */
-  protected attach(stream: Http2Stream, handler: FrameHandler): void {
-    this.#stream = stream
-    this.#handler = handler
-    stream.on('data', (chunk: Buffer) => {
-      this.heard = true
-      this.isUnanswered = false
-      if (this.state === 'closing') return
-      this.#reads.arrived(chunk)
-      this.#reader.push(chunk)
-      this.#deliver()
+  /** Sends on the carrier, and delivers its frames to the handler from now on. */
+  protected attach(carrier: Carrier): void {
+    this.#outlet = carrier
+    this.#carrier = carrier
+    if (this.#paused) carrier.pause()
+    carrier.start({
+      data: (bytes, start, end) => this.#deliver(carrier, bytes, start, end),
+      drained: () => {
+        if (!this.#aboveMark) return
+        this.#aboveMark = false
+        if (this.#isOpen()) this.handler?.drained()
+      },
+      ended: () => {
+        this.#remoteEnded = true
+        this.#checkRemoteEnd()
+      },
+      closed: () => this.finish(),
     })
-    stream.on('drain', () => {
-      if (!this.#aboveMark) return
-      this.#aboveMark = false
-      if (this.state === 'open') this.#handler?.drained()
-    })
-    stream.on('end', () => {
-      this.#remoteEnded = true
-      this.#deliver()
-    })
-    // The close event follows and reports the error.
-    stream.on('error', () => {})
-    stream.on('close', () => this.finish())
-    if (this.#paused) stream.pause()
   }
 
   protected endOrderly(): void {
     this.state = 'closing'
     this.startTimer(CLOSE_TIMEOUT_MS, () => this.abort(this.failure))
-    const stream = this.#stream
-    if (stream === undefined) return
-    this.endWriting(stream)
+    this.#outlet.end()
     // Further data is discarded, but must be read to reach the end.
-    stream.resume()
+    this.resume()
   }
 
   protected abort(failure: CacheError | undefined): void {
@@ -169,8 +138,7 @@ export abstract class ExchangeStream implements FrameStream {
     this.state = 'aborted'
     this.failure = failure
     this.stopTimer()
-    const stream = this.#stream
-    if (stream !== undefined && !stream.destroyed) stream.close(constants.NGHTTP2_CANCEL)
+    this.#outlet.abort()
     process.nextTick(() => this.finish())
   }
 
@@ -181,8 +149,8 @@ export abstract class ExchangeStream implements FrameStream {
     this.state = 'closed'
     this.stopTimer()
     this.released()
-    const handler = this.#handler
-    this.#handler = undefined
+    const { handler } = this
+    this.handler = undefined
     handler?.closed(error)
   }
 
@@ -195,38 +163,44 @@ export abstract class ExchangeStream implements FrameStream {
     clearTimeout(this.#timer)
   }
 
-  #writable(): Http2Stream | undefined {
-    const stream = this.#stream
-    const isOpen = this.state === 'open' || this.state === 'connecting'
-    return isOpen && stream !== undefined && !stream.destroyed ? stream : undefined
+  #isOpen(): boolean {
+    return this.state === 'open' || this.state === 'connecting'
   }
 
   /** To be called after each write. */
-  #mayGoOn(stream: Http2Stream): boolean {
+  #mayGoOn(): boolean {
     this.isUnanswered = true
-    if (stream.writableLength <= QUEUE_HIGH_BYTES) return true
+    if (this.#outlet.queuedBytes <= QUEUE_HIGH_BYTES) return true
     this.#aboveMark = true
     return false
   }
 
-  #deliver(): void {
+  #checkRemoteEnd(): void {
+    if (this.#remoteEnded && !this.#paused && this.#isOpen()) this.remoteEnded()
+  }
+
+  #deliver(carrier: Carrier, bytes: Uint8Array, start: number, end: number): number {
+    this.heard = true
+    this.isUnanswered = false
+    const reader = this.#reader
+    reader.push(bytes, start, end)
     try {
-      while (!this.#paused && (this.state === 'open' || this.state === 'connecting')) {
-        const message = this.#reader.next()
+      while (!this.#paused && this.#isOpen()) {
+        const message = reader.next()
         if (message === undefined) break
         const body = openFrame(message)
-        const isUsedUp = isChunk(body[0])
-        if (!isUsedUp) {
-          this.#reads.keep()
+        if (isChunk(body[0])) {
+          this.handler?.frame(body)
+          reader.done()
+        } else {
           noteReceived(message.length)
+          this.handler?.frame(reader.isView ? carrier.keep(body) : body)
         }
-        this.#handler?.frame(body)
-        if (isUsedUp) this.#reader.done()
       }
     } catch (error) {
       this.rejected(toCacheError(error))
-      return
     }
-    if (this.#remoteEnded && !this.#paused) this.remoteEnded()
+    const position = reader.release()
+    return this.#isOpen() ? position : end
   }
 }

@@ -5,7 +5,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 
-const PREFIX_BYTES = 5
+export const PREFIX_BYTES: number = 5
 
 /**
  * Initial size. Buffers double until they have room for several messages of the size that did not fit. So the one large
@@ -68,16 +68,13 @@ export class MessageWriter {
     if (buffer.bytes.length < BUFFER_BYTES_MAX) this.#spare = buffer
   }
 
-  /** Returns a copy of the message with its prefix, or the start of a message of which `moreBytes` follow. */
-  frame(message: Uint8Array, moreBytes = 0): Uint8Array {
-    const framed = this.#take(PREFIX_BYTES + message.length)
-    const length = message.length + moreBytes
-    framed[0] = 0
-    framed[1] = length >>> 24
-    framed[2] = length >>> 16
-    framed[3] = length >>> 8
-    framed[4] = length
-    framed.set(message, PREFIX_BYTES)
+  /**
+   * Returns a copy of the message with its prefix, or the start of a message of which `moreBytes` follow.
+   * @param headroom bytes that are left free before the prefix
+   */
+  frame(message: Uint8Array, moreBytes = 0, headroom = 0): Uint8Array {
+    const framed = this.#take(headroom + PREFIX_BYTES + message.length)
+    writeMessage(framed, headroom, message, moreBytes)
     return framed
   }
 
@@ -108,6 +105,17 @@ export class MessageWriter {
   }
 }
 
+/** Copies the message with its prefix into `target`. */
+export function writeMessage(target: Uint8Array, at: number, message: Uint8Array, moreBytes: number): void {
+  const length = message.length + moreBytes
+  target[at] = 0
+  target[at + 1] = length >>> 24
+  target[at + 2] = length >>> 16
+  target[at + 3] = length >>> 8
+  target[at + 4] = length
+  target.set(message, at + PREFIX_BYTES)
+}
+
 function emptyBuffer(length: number): OutBuffer {
   return { bytes: new Uint8Array(Buffer.allocUnsafeSlow(length).buffer), used: 0, unwritten: 0 }
 }
@@ -120,6 +128,7 @@ export class MessageReader {
   readonly #messageBytesMax: number
   #chunk: Uint8Array | undefined
   #at = 0
+  #end = 0
   readonly #prefix = new Uint8Array(PREFIX_BYTES)
   #prefixBytes = 0
   /** A message that spans chunks, and how much of it has arrived. */
@@ -133,10 +142,22 @@ export class MessageReader {
     this.#messageBytesMax = messageBytesMax
   }
 
-  /** Call only when `next` has returned undefined. */
-  push(chunk: Uint8Array): void {
+  /** Whether the last returned message is a view of its chunk. */
+  get isView(): boolean {
+    return this.#lent === undefined
+  }
+
+  /** Call only when `next` has returned undefined, or after `release`. */
+  push(chunk: Uint8Array, start = 0, end: number = chunk.length): void {
     this.#chunk = chunk
-    this.#at = 0
+    this.#at = start
+    this.#end = end
+  }
+
+  /** Lets go of the chunk. @returns the position up to which it was read */
+  release(): number {
+    this.#chunk = undefined
+    return this.#at
   }
 
   /**
@@ -150,10 +171,10 @@ export class MessageReader {
       const length = this.#length()
       this.#prefixBytes = 0
       this.#lent = undefined
-      if (chunk.length - this.#at >= length) {
+      if (this.#end - this.#at >= length) {
         // Not a Buffer, whose `slice` would give those who keep a part of the message no copy.
         const message = new Uint8Array(chunk.buffer, chunk.byteOffset + this.#at, length)
-        this.#consume(chunk, length)
+        this.#consume(length)
         return message
       }
       this.#lent = this.#buffer(length)
@@ -161,10 +182,10 @@ export class MessageReader {
       this.#messageBytes = 0
     }
     const message = this.#message
-    const count = Math.min(message.length - this.#messageBytes, chunk.length - this.#at)
+    const count = Math.min(message.length - this.#messageBytes, this.#end - this.#at)
     message.set(chunk.subarray(this.#at, this.#at + count), this.#messageBytes)
     this.#messageBytes += count
-    this.#consume(chunk, count)
+    this.#consume(count)
     if (this.#messageBytes < message.length) return undefined
     this.#message = undefined
     return message
@@ -190,7 +211,7 @@ export class MessageReader {
 
   #readPrefix(chunk: Uint8Array): boolean {
     while (this.#prefixBytes < PREFIX_BYTES) {
-      if (this.#at === chunk.length) {
+      if (this.#at === this.#end) {
         this.#chunk = undefined
         return false
       }
@@ -218,8 +239,8 @@ export class MessageReader {
     return length
   }
 
-  #consume(chunk: Uint8Array, count: number): void {
+  #consume(count: number): void {
     this.#at += count
-    if (this.#at === chunk.length) this.#chunk = undefined
+    if (this.#at === this.#end) this.#chunk = undefined
   }
 }

@@ -4,6 +4,8 @@
  * It owns its TCP listener, to report a port in use clearly, and to count and close connections. Bounds: connections,
  * Exchange streams in total and per connection, and HTTP/2 streams per connection. An excess stream receives an ERROR
  * frame with OVERLOADED and is ended.
+ *
+ * A connection that opens as ringcache's own diallers do takes the direct path (direct/opening.ts). grpc-js gets all others.
  */
 
 import type { Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
@@ -11,23 +13,18 @@ import { createServer, type Socket, type Server as TcpServer } from 'node:net'
 import { type ConnectionInjector, Server, ServerCredentials } from '@grpc/grpc-js'
 import { parseAddress } from '../../kernel/address.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { encodeError } from '../../wire/handshake.ts'
-import type { Accept, FrameHandler, Remote, WideStream } from '../../wire/transport.ts'
+import type { Accept, Remote, TransportPath } from '../../wire/transport.ts'
 import { listenError } from '../system/listen-error.ts'
 import { TlsPort, type TlsPortOptions } from '../tls/tls-port.ts'
-import { Admission, type AdmissionOptions, goAway, STREAMS_PER_CONNECTION_MAX } from './admission.ts'
-import {
-  BULK_STREAMS_WIDE,
-  BULK_WINDOW_BYTES,
-  DATA_FRAME_BYTES_MAX,
-  EXCHANGE_PATHS,
-  FAR_STREAMS_WIDE,
-  FAR_WINDOW_BYTES,
-  WINDOW_BYTES,
-} from './channel-options.ts'
+import { AcceptedHttp2 } from './accepted-http2.ts'
+import { AcceptedStreams } from './accepted-streams.ts'
+import { Admission, type AdmissionOptions, STREAMS_PER_CONNECTION_MAX } from './admission.ts'
+import { EXCHANGE_PATHS } from './channel-options.ts'
 import { Departures } from './departures.ts'
+import { AcceptedDirect } from './direct/direct-ends.ts'
+import { refusalOfConnection } from './direct/frames.ts'
+import { acceptDirect, isDirectPathOn } from './direct/opening.ts'
 import { refuse, takeStreams } from './http2-server.ts'
-import { GrpcServerStream } from './server-stream.ts'
 
 export interface GrpcServerOptions extends AdmissionOptions {
   readonly accept: Accept
@@ -37,6 +34,8 @@ export interface GrpcServerOptions extends AdmissionOptions {
   readonly services?: readonly LateService[]
   /** Default: nothing is encrypted. */
   readonly tls?: TlsPortOptions
+  /** Whether to accept the direct path. Default: as RINGCACHE_DIRECT says. */
+  readonly isDirect?: boolean
 }
 
 /** Adds an ordinary service to the server. */
@@ -56,6 +55,8 @@ const MIB = 1024 * 1024
 const SESSION_MIB_MIN = 32
 /** A refused connection is cut after this time if the client does not close it. */
 const REFUSED_MS = 1000
+/** A connection has this long for the bytes that choose its path. */
+const OPENING_TIMEOUT_MS = 10_000
 const KEEPALIVE_TIME_MS = 10_000
 const KEEPALIVE_TIMEOUT_MS = 5_000
 
@@ -70,12 +71,14 @@ export class GrpcServer {
   readonly #admission: Admission
   readonly #departures = new Departures(KEEPALIVE_TIMEOUT_MS)
   readonly #remotes: WeakMap<Http2Session, Remote> = new WeakMap()
-  /** Clients' streams with a wide window. */
-  readonly #wideStreams: Record<WideStream, number> = { operations: 0, bulk: 0, far: 0 }
+  readonly #streams: AcceptedStreams
+  readonly #isDirect: boolean
 
   private constructor(options: GrpcServerOptions) {
     this.#options = options
     this.#admission = new Admission(options)
+    this.#streams = new AcceptedStreams(this.#admission, options.accept)
+    this.#isDirect = options.isDirect ?? isDirectPathOn(process.env)
     const messageBytesMax = options.messageBytesMax ?? 32 * 1024 * 1024
     this.#server = new Server({
       'grpc.enable_channelz': 0,
@@ -93,7 +96,7 @@ export class GrpcServer {
       services.find((one) => path.startsWith(one.path))?.ready(),
     )
     this.#usual = services.filter(({ isUsual }) => isUsual)
-    this.#tls = options.tls && new TlsPort(options.tls, (socket) => this.#inject(socket))
+    this.#tls = options.tls && new TlsPort(options.tls, (socket) => void this.#choosePath(socket))
     this.#listener = createServer({ noDelay: true }, (socket) => this.#connected(socket))
   }
 
@@ -155,29 +158,44 @@ export class GrpcServer {
     const refusal = this.#admission.connected(socket)
     if (refusal !== undefined) {
       // Behind TLS nobody would understand it.
-      if (this.#tls === undefined) socket.end(goAway(refusal))
+      if (this.#tls === undefined) socket.end(refusalOfConnection(refusal))
       else socket.end()
       setTimeout(() => socket.destroy(), REFUSED_MS).unref()
       return
     }
-    if (this.#tls === undefined) this.#inject(socket)
+    if (this.#tls === undefined) void this.#choosePath(socket)
     else this.#tls.take(socket)
   }
 
-  #inject(socket: Socket): void {
+  /** Reads the first bytes of a connection, which choose its path. */
+  async #choosePath(socket: Socket): Promise<void> {
     this.#departures.pace(socket)
-    this.#injector.injectConnection(socket)
+    const remote = this.#remoteOf(socket, 'direct')
+    // The direct path has no frame for a refusal. The peer connects again, and learns the reason from node:http2.
+    const isAllowed = this.#isDirect && this.#tls?.refusal(remote.tls, EXCHANGE_PATHS.cache) === undefined
+    const deadline = setTimeout(() => socket.destroy(), OPENING_TIMEOUT_MS).unref()
+    // A connection that fails now has no stream yet, so there is nobody to tell.
+    const service = isAllowed ? await acceptDirect(socket).catch(() => void socket.destroy()) : undefined
+    clearTimeout(deadline)
+    if (!this.#listener.listening) socket.destroy()
+    if (socket.destroyed) return
+    if (service === undefined) return this.#injector.injectConnection(socket)
+    const carrier = new AcceptedDirect(socket)
+    this.#departures.keepAlive(carrier, () => carrier.takeHeard())
+    if (service === 'cache') this.#departures.watch(carrier)
+    this.#streams.accept(service, carrier, remote, () => true)
+  }
+
+  #remoteOf(socket: Socket, path: TransportPath): Remote {
+    const tls = this.#tls?.remote(socket)
+    const address = `${socket.remoteAddress}:${socket.remotePort}`
+    return tls === undefined ? { address, path } : { address, path, tls }
   }
 
   /** @returns undefined when the connection has ended */
-  #remoteOf(session: Http2Session | undefined): Remote | undefined {
+  #remoteOfSession(session: Http2Session | undefined): Remote | undefined {
     if (session === undefined || session.destroyed) return undefined
-    const known = this.#remotes.get(session)
-    if (known !== undefined) return known
-    const { socket } = session
-    const tls = this.#tls?.remote(socket)
-    const address = `${socket.remoteAddress}:${socket.remotePort}`
-    const remote = tls === undefined ? { address } : { address, tls }
+    const remote = this.#remotes.get(session) ?? this.#remoteOf(session.socket, 'http2')
     this.#remotes.set(session, remote)
     return remote
   }
@@ -189,7 +207,7 @@ export class GrpcServer {
     isAlone: () => boolean,
   ): boolean => {
     const path = headers[':path'] ?? ''
-    const remote = this.#remoteOf(http2.session)
+    const remote = this.#remoteOfSession(http2.session)
     if (remote === undefined) {
       http2.on('error', () => {})
       return true
@@ -204,41 +222,9 @@ export class GrpcServer {
     const service =
       path === EXCHANGE_PATHS.cache ? 'cache' : path === EXCHANGE_PATHS.cluster ? 'cluster' : undefined
     if (service === undefined || !headers['content-type']?.startsWith('application/grpc')) return false
-    const connection = remote.address
-    const refusal = this.#admission.refusal(service, connection)
-    if (refusal !== undefined) {
-      const refused = new GrpcServerStream(http2, connection, {
-        isAlone,
-        widen(): void {},
-        closed(): void {},
-      })
-      refused.start(IGNORE)
-      refused.send(encodeError('OVERLOADED', refusal))
-      refused.close()
-      return true
-    }
-    this.#admission.opened(service, connection)
-    if (service === 'cache' && isAlone() && http2.session) this.#departures.watch(http2.session)
-    let wide: WideStream | undefined
-    const stream = new GrpcServerStream(http2, connection, {
-      isAlone,
-      widen: (kind) => {
-        const { streamsMax, bytes } = WIDE_WINDOWS[kind]
-        const isWider = wide === undefined || bytes > WIDE_WINDOWS[wide].bytes
-        if (!isWider || service !== 'cache' || this.#wideStreams[kind] >= streamsMax || !isAlone()) return
-        if (wide !== undefined) this.#wideStreams[wide]--
-        wide = kind
-        this.#wideStreams[kind]++
-        widenWindow(http2, bytes)
-      },
-      closed: () => {
-        if (wide !== undefined) this.#wideStreams[wide]--
-        this.#admission.closed(service, connection)
-      },
-    })
-    // Other nodes are few and trusted with memory, so their large values need no round trip per 64 KiB.
-    if (service === 'cluster') widenWindow(http2, WINDOW_BYTES)
-    stream.start(this.#options.accept(service, stream, remote))
+    const { session } = http2
+    if (service === 'cache' && isAlone() && session !== undefined) this.#departures.watch(session)
+    this.#streams.accept(service, new AcceptedHttp2(http2, isAlone), remote, isAlone)
     return true
   }
 }
@@ -274,19 +260,3 @@ class LoadedOnce {
     this.#isLoaded = true
   }
 }
-
-const WIDE_WINDOWS = {
-  operations: { streamsMax: Number.POSITIVE_INFINITY, bytes: WINDOW_BYTES },
-  bulk: { streamsMax: BULK_STREAMS_WIDE, bytes: BULK_WINDOW_BYTES },
-  far: { streamsMax: FAR_STREAMS_WIDE, bytes: FAR_WINDOW_BYTES },
-} as const
-
-/** Lets the peer send `bytes` ahead, on the stream and on its connection. */
-function widenWindow(http2: ServerHttp2Stream, bytes: number): void {
-  const { session } = http2
-  if (session === undefined || session.destroyed) return
-  session.setLocalWindowSize(bytes)
-  session.settings({ initialWindowSize: bytes, maxFrameSize: DATA_FRAME_BYTES_MAX })
-}
-
-const IGNORE: FrameHandler = { frame(): void {}, drained(): void {}, closed(): void {} }

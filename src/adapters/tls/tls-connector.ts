@@ -9,9 +9,10 @@
  * changes over, and protects against nobody who can change what is sent.
  */
 
-import { connect as connectPlain, isIP, type Socket } from 'node:net'
+import { isIP, type Socket } from 'node:net'
 import { connect, type TLSSocket } from 'node:tls'
 import type { Address } from '../../kernel/address.ts'
+import { connectPlain, settled } from '../system/connect-socket.ts'
 import type { CertificateFiles } from './certificate-files.ts'
 import { isOtherProtocol, tlsError } from './tls-error.ts'
 
@@ -47,7 +48,7 @@ export class TlsConnector {
   async connect(address: Address, signal: AbortSignal, opened?: Socket): Promise<Socket> {
     const name = nameOf(address)
     if (this.#fallsBack && (this.#plainUntilMs.get(name) ?? 0) > Date.now())
-      return opened ?? (await this.#plain(address, signal))
+      return opened ?? (await connectPlain(address, signal))
     await this.#files.refreshNowAndThen()
     try {
       return await this.#encrypted(address, signal, opened)
@@ -55,7 +56,7 @@ export class TlsConnector {
       this.#sessions.delete(name)
       if (!this.#fallsBack || !isOtherProtocol(error)) throw tlsError(error, name) ?? error
       this.#plainUntilMs.set(name, Date.now() + PLAIN_MS)
-      return this.#plain(address, signal)
+      return connectPlain(address, signal)
     }
   }
 
@@ -82,43 +83,6 @@ export class TlsConnector {
     })
     return settled(socket, 'secureConnect', signal)
   }
-
-  #plain({ host, port }: Address, signal: AbortSignal): Promise<Socket> {
-    return settled(connectPlain({ host, port, noDelay: true }), 'connect', signal)
-  }
-}
-
-/** Resolves when the connection stands. */
-function settled<S extends Socket>(socket: S, event: string, signal: AbortSignal): Promise<S> {
-  return new Promise((resolve, reject) => {
-    const abort = (): void => {
-      socket.destroy()
-      reject(new Error('the connection attempt was aborted'))
-    }
-    const end = (): void => {
-      signal.removeEventListener('abort', abort)
-      socket.off('close', closed)
-    }
-    const closed = (): void => {
-      end()
-      reject(Object.assign(new Error('the other end closed the connection'), { code: 'ECONNRESET' }))
-    }
-    if (signal.aborted) {
-      abort()
-      return
-    }
-    signal.addEventListener('abort', abort, { once: true })
-    socket.once('close', closed)
-    socket.once(event, () => {
-      end()
-      resolve(socket)
-    })
-    // Stays: HTTP/2 reports later errors through its session.
-    socket.on('error', (error) => {
-      end()
-      reject(error)
-    })
-  })
 }
 
 function nameOf({ host, port }: Address): string {

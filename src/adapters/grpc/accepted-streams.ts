@@ -1,0 +1,67 @@
+/** Admits the Exchange streams of a node, on either path, and gives out their flow-control windows (channel-options.ts). */
+
+import { encodeError } from '../../wire/handshake.ts'
+import type { Accept, FrameHandler, Remote, StreamService, WideStream } from '../../wire/transport.ts'
+import type { Admission } from './admission.ts'
+import type { AcceptedCarrier } from './carrier.ts'
+import {
+  BULK_STREAMS_WIDE,
+  BULK_WINDOW_BYTES,
+  FAR_STREAMS_WIDE,
+  FAR_WINDOW_BYTES,
+  WINDOW_BYTES,
+} from './channel-options.ts'
+import { GrpcServerStream } from './server-stream.ts'
+
+const WIDE_WINDOWS = {
+  operations: { streamsMax: Number.POSITIVE_INFINITY, bytes: WINDOW_BYTES },
+  bulk: { streamsMax: BULK_STREAMS_WIDE, bytes: BULK_WINDOW_BYTES },
+  far: { streamsMax: FAR_STREAMS_WIDE, bytes: FAR_WINDOW_BYTES },
+} as const
+
+const IGNORE: FrameHandler = { frame(): void {}, drained(): void {}, closed(): void {} }
+
+export class AcceptedStreams {
+  readonly #admission: Admission
+  readonly #accept: Accept
+  /** Clients' streams with a wide window. */
+  readonly #wideStreams: Record<WideStream, number> = { operations: 0, bulk: 0, far: 0 }
+
+  constructor(admission: Admission, accept: Accept) {
+    this.#admission = admission
+    this.#accept = accept
+  }
+
+  /** @param isAlone whether the stream is the only one that its connection has had */
+  accept(service: StreamService, carrier: AcceptedCarrier, remote: Remote, isAlone: () => boolean): void {
+    const connection = remote.address
+    const refusal = this.#admission.refusal(service, connection)
+    if (refusal !== undefined) {
+      const refused = new GrpcServerStream(carrier, connection, { widen(): void {}, closed(): void {} })
+      refused.send(encodeError('OVERLOADED', refusal))
+      refused.close()
+      refused.start(IGNORE)
+      return
+    }
+    this.#admission.opened(service, connection)
+    let wide: WideStream | undefined
+    const stream = new GrpcServerStream(carrier, connection, {
+      widen: (kind) => {
+        const { streamsMax, bytes } = WIDE_WINDOWS[kind]
+        const isWider = wide === undefined || bytes > WIDE_WINDOWS[wide].bytes
+        if (!isWider || service !== 'cache' || this.#wideStreams[kind] >= streamsMax || !isAlone()) return
+        if (wide !== undefined) this.#wideStreams[wide]--
+        wide = kind
+        this.#wideStreams[kind]++
+        carrier.widen(bytes)
+      },
+      closed: () => {
+        if (wide !== undefined) this.#wideStreams[wide]--
+        this.#admission.closed(service, connection)
+      },
+    })
+    // Other nodes are few and trusted with memory, so their large values need no round trip per 64 KiB.
+    if (service === 'cluster') carrier.widen(WINDOW_BYTES)
+    stream.start(this.#accept(service, stream, remote))
+  }
+}

@@ -1,0 +1,62 @@
+/**
+ * Makes the connection of an Exchange stream, and chooses its path.
+ *
+ * The direct path is tried first on every connection, and a failure is not remembered. Streams live long, so the second
+ * connection costs little, and a node that has been upgraded gets the direct path at once.
+ */
+
+import type { Socket } from 'node:net'
+import { parseAddress } from '../../kernel/address.ts'
+import { invalidArgument } from '../../kernel/errors.ts'
+import type { StreamService } from '../../wire/transport.ts'
+import { connectPlain } from '../system/connect-socket.ts'
+import type { TlsConnector } from '../tls/tls-connector.ts'
+import type { DialledCarrier } from './carrier.ts'
+import { DialledHttp2 } from './dialled-http2.ts'
+import { DialledDirect } from './direct/direct-ends.ts'
+import { offerDirect } from './direct/opening.ts'
+
+export interface DialSettings {
+  /** Makes encrypted connections. Undefined: nothing is encrypted. */
+  readonly tls: TlsConnector | undefined
+  readonly isDirect: boolean
+}
+
+/**
+ * Calls `opened` with the carrier, unless the signal has ended the attempt.
+ * @throws CacheError when the address is invalid or the connection is not safe; an error of Node.js when there is no connection
+ */
+export async function dial(
+  address: string,
+  service: StreamService,
+  { tls, isDirect }: DialSettings,
+  signal: AbortSignal,
+  opened: (carrier: DialledCarrier) => void,
+): Promise<void> {
+  const parsed = parseAddress(address)
+  if (parsed === undefined) throw invalidArgument(`${address} is not a valid address; use host:port`)
+  let socket: Socket | undefined
+  const connect = async (): Promise<Socket> => {
+    socket?.destroy()
+    signal.throwIfAborted()
+    socket = await (tls === undefined ? connectPlain(parsed, signal) : tls.connect(parsed, signal))
+    if (signal.aborted) socket.destroy()
+    return socket
+  }
+  const giveUp = (): unknown => socket?.destroy()
+  signal.addEventListener('abort', giveUp)
+  try {
+    const first = await connect()
+    const isAccepted = isDirect && (await offerDirect(first))
+    const chosen = isAccepted || !isDirect ? first : await connect()
+    signal.throwIfAborted()
+    opened(
+      isAccepted ? new DialledDirect(chosen, address, service) : new DialledHttp2(chosen, address, service),
+    )
+  } catch (error) {
+    giveUp()
+    throw error
+  } finally {
+    signal.removeEventListener('abort', giveUp)
+  }
+}

@@ -1,0 +1,190 @@
+/**
+ * Carries an Exchange stream on a socket, once both ends have recognised each other (opening.ts). It knows only the frames that our
+ * own ends send. Any other frame ends the connection, and so does an abort: with one stream, there is nothing else to reset.
+ *
+ * Bounds: received data by the window (inflow.ts), a frame other than DATA by CONTROL_BYTES_MAX, and the answers to a peer that
+ * does not read by UNSENT_CONTROL_MAX. The owner bounds the data that it sends by `queuedBytes`.
+ */
+
+import type { Socket } from 'node:net'
+import { type CacheError, toCacheError } from '../../../kernel/errors.ts'
+import type { Carrier, CarrierEvents } from '../carrier.ts'
+import { FrameParser, unexpected, violation } from './frame-parser.ts'
+import {
+  CONNECTION,
+  ErrorCode,
+  goAway,
+  HEADER_BYTES,
+  PING,
+  PING_ACK,
+  STREAM,
+  Type,
+  windowUpdates,
+} from './frames.ts'
+import { Inflow } from './inflow.ts'
+import { Outflow } from './outflow.ts'
+import { copyOfRead, readInto } from './socket-reads.ts'
+
+/** Our ends wait for the answer to a ping, and for room in the window, so only a few such frames are ever under way. */
+const UNSENT_CONTROL_MAX = 64
+
+export abstract class DirectCarrier implements Carrier {
+  /** The first error, which is the cause of later ones. */
+  protected broken: Error | undefined
+  /** Whether the peer's direction has ended, and all its data is delivered. */
+  protected hasPeerEnded = false
+  /** The last stream that the peer has opened, for GOAWAY. */
+  protected abstract readonly lastPeerStream: number
+  protected readonly socket: Socket
+  protected readonly inflow: Inflow
+  readonly #outflow: Outflow
+  readonly #parser: FrameParser
+  readonly #lastFrame: Buffer
+  /** Those who wait for the answers to pings, in order. */
+  readonly #pings: (() => void)[] = []
+  #events: CarrierEvents | undefined
+  #unsentControlCount = 0
+  #hasEnded = false
+  #isHeard = true
+
+  /** @param lastFrame ends the direction of this end */
+  protected constructor(socket: Socket, lastFrame: Buffer) {
+    this.socket = socket
+    this.#lastFrame = lastFrame
+    this.#outflow = new Outflow(socket, () => this.#events?.drained())
+    this.inflow = new Inflow(
+      {
+        data: (bytes, start, end) => this.#events?.data(bytes, start, end) ?? end,
+        ended: () => {
+          this.hasPeerEnded = true
+          this.#events?.ended()
+          if (this.#hasEnded) this.destroy()
+        },
+      },
+      (bytes) => this.sendControl(windowUpdates(bytes)),
+    )
+    this.#parser = new FrameParser({
+      data: (bytes, start, end) => this.receiveData(bytes, start, end),
+      control: (frame) => this.#receiveControl(frame),
+    })
+    socket.on('error', (error) => {
+      this.broken ??= error
+    })
+    socket.on('end', () => this.destroy())
+    socket.on('close', () => {
+      this.#outflow.drop()
+      this.#events?.closed()
+    })
+  }
+
+  get destroyed(): boolean {
+    return this.socket.destroyed
+  }
+
+  get queuedBytes(): number {
+    return this.socket.destroyed ? 0 : this.#outflow.queuedBytes
+  }
+
+  start(events: CarrierEvents): void {
+    this.#events = events
+    readInto(this.socket, (bytes, end) => this.#read(bytes, end))
+  }
+
+  send(message: Uint8Array): void {
+    if (!this.socket.destroyed) this.#outflow.send(message)
+  }
+
+  sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent: () => void): void {
+    if (this.socket.destroyed) sent()
+    else this.#outflow.sendParts(head, parts, sent)
+  }
+
+  keep(view: Uint8Array): Uint8Array {
+    return copyOfRead(view)
+  }
+
+  pause(): void {
+    this.inflow.pause()
+  }
+
+  resume(): void {
+    this.inflow.resume()
+  }
+
+  ping(answered: () => void): void {
+    this.#pings.push(answered)
+    this.sendControl(PING)
+  }
+
+  /** Whether anything has arrived since the last call. */
+  takeHeard(): boolean {
+    const isHeard = this.#isHeard
+    this.#isHeard = false
+    return isHeard
+  }
+
+  end(): void {
+    this.#outflow.end(this.#lastFrame, () => {
+      this.#hasEnded = true
+      if (this.hasPeerEnded) this.destroy()
+    })
+  }
+
+  abort(): void {
+    this.destroy()
+  }
+
+  destroy(): void {
+    this.socket.destroy()
+  }
+
+  /** Handles a frame that only the other end sends. @returns false if it is none of those */
+  protected abstract receiveFrame(frame: Buffer): boolean
+
+  protected receiveData(bytes: Uint8Array, start: number, end: number): void {
+    this.inflow.receive(bytes, start, end)
+  }
+
+  /** Sends a frame ahead of the data that waits for the window. */
+  protected sendControl(frame: Buffer): void {
+    if (this.socket.destroyed) return
+    if (++this.#unsentControlCount > UNSENT_CONTROL_MAX) {
+      this.#fail(violation('the peer asks for more answers than it reads'))
+      return
+    }
+    this.socket.write(frame, () => {
+      this.#unsentControlCount--
+      this.#outflow.checkDrained()
+    })
+  }
+
+  #read(bytes: Uint8Array, end: number): void {
+    if (this.socket.destroyed) return
+    this.#isHeard = true
+    try {
+      this.#parser.push(bytes, end)
+    } catch (error) {
+      this.#fail(toCacheError(error))
+    }
+  }
+
+  #receiveControl(frame: Buffer): void {
+    const id = frame.readUInt32BE(5)
+    if (frame[3] === Type.windowUpdate && frame.length === HEADER_BYTES + 4 && id <= STREAM) {
+      if (id === STREAM) this.#outflow.widen(frame.readUInt32BE(HEADER_BYTES))
+    } else if (frame[3] === Type.goAway && frame.length >= HEADER_BYTES + 8 && id === CONNECTION) {
+      // The peer says why it refuses the connection.
+      this.broken ??= new Error(frame.toString('utf8', HEADER_BYTES + 8))
+      this.destroy()
+    } else if (frame.equals(PING)) this.sendControl(PING_ACK)
+    else if (frame.equals(PING_ACK) && this.#pings.length > 0) this.#pings.shift()?.()
+    else if (!this.receiveFrame(frame)) throw unexpected(frame)
+  }
+
+  #fail(error: CacheError): void {
+    if (this.socket.destroyed) return
+    this.broken ??= error
+    this.socket.write(goAway(ErrorCode.protocolError, this.lastPeerStream, error.message))
+    this.destroy()
+  }
+}

@@ -1,0 +1,80 @@
+/** Splits the bytes of a direct connection into frames, wherever the reads cut them. It keeps at most one short frame. */
+
+import { CacheError } from '../../../kernel/errors.ts'
+import { CONTROL_BYTES_MAX, HEADER_BYTES, STREAM, Type } from './frames.ts'
+
+export interface FrameSink {
+  /** A piece of the payload of a DATA frame. It is not empty, and valid until this returns. */
+  data(bytes: Uint8Array, start: number, end: number): void
+  /** Any other frame, with its header. That includes a DATA frame that has flags or no payload. */
+  control(frame: Buffer): void
+}
+
+export class FrameParser {
+  readonly #sink: FrameSink
+  readonly #header: Buffer = Buffer.alloc(HEADER_BYTES)
+  /** The header, or the control frame that it began, and how much of that has arrived. */
+  #partial: Buffer = this.#header
+  #partialBytes = 0
+  /** What is missing of the current DATA frame. */
+  #dataBytes = 0
+
+  constructor(sink: FrameSink) {
+    this.#sink = sink
+  }
+
+  /** Reads the first `end` bytes. @throws CacheError PROTOCOL_ERROR, or what the sink throws. The parser is then of no use. */
+  push(bytes: Uint8Array, end: number): void {
+    let at = 0
+    while (at < end) {
+      if (this.#dataBytes > 0) {
+        const start = at
+        at = Math.min(end, start + this.#dataBytes)
+        this.#dataBytes -= at - start
+        this.#sink.data(bytes, start, at)
+        continue
+      }
+      const partial = this.#partial
+      let filled = this.#partialBytes
+      while (filled < partial.length && at < end) partial[filled++] = bytes[at++] as number
+      this.#partialBytes = filled
+      if (filled < partial.length) return
+      if (partial === this.#header) this.#beginFrame()
+      else this.#endControlFrame()
+    }
+  }
+
+  #beginFrame(): void {
+    const header = this.#header
+    const length = header.readUIntBE(0, 3)
+    if (header[3] === Type.data && header[4] === 0 && header.readUInt32BE(5) === STREAM && length > 0) {
+      this.#dataBytes = length
+      this.#partialBytes = 0
+      return
+    }
+    if (length > CONTROL_BYTES_MAX) throw unexpected(header)
+    this.#partial = Buffer.allocUnsafe(HEADER_BYTES + length)
+    this.#partial.set(header)
+    if (length === 0) this.#endControlFrame()
+  }
+
+  #endControlFrame(): void {
+    const frame = this.#partial
+    this.#partial = this.#header
+    this.#partialBytes = 0
+    this.#sink.control(frame)
+  }
+}
+
+/** @param frame at least its header */
+export function unexpected(frame: Buffer): CacheError {
+  const header = frame.toString('hex', 0, HEADER_BYTES)
+  return violation(`the frame with the header ${header} is not allowed here`)
+}
+
+export function violation(what: string): CacheError {
+  return new CacheError(
+    'PROTOCOL_ERROR',
+    `${what}: if something between the two ends changes HTTP/2, set RINGCACHE_DIRECT=off`,
+  )
+}

@@ -1,0 +1,113 @@
+/**
+ * The receiving direction of a direct connection: flow control, and the data that waits while the stream is paused.
+ *
+ * The socket is always read, so that a paused stream still answers pings. The window is renewed only for delivered bytes, and a
+ * peer that exceeds it is refused. So no more than a window ever waits here.
+ */
+
+import type { CarrierEvents } from '../carrier.ts'
+import { violation } from './frame-parser.ts'
+import { INITIAL_WINDOW_BYTES } from './frames.ts'
+
+/** The window is renewed when this part of it has been delivered. */
+const RENEW_SHARE = 1 / 4
+/** Our ends never renew by less. Tiny steps would make the sender queue a write for every few bytes. */
+export const INCREMENT_BYTES_MIN: number = Math.floor(INITIAL_WINDOW_BYTES * RENEW_SHARE)
+/** Waiting bytes are packed into blocks, so that many short frames take no more memory than a long one. */
+const BLOCK_BYTES = 16 * 1024
+
+interface Block {
+  readonly bytes: Uint8Array
+  start: number
+  end: number
+}
+
+export class Inflow {
+  readonly #events: Pick<CarrierEvents, 'data' | 'ended'>
+  readonly #grant: (bytes: number) => void
+  readonly #waiting: Block[] = []
+  #windowBytes = INITIAL_WINDOW_BYTES
+  /** What the peer may still send, and what has been delivered since the last renewal. */
+  #allowedBytes = INITIAL_WINDOW_BYTES
+  #deliveredBytes = 0
+  #isPaused = false
+  /** `ending`: the end has arrived, and data before it waits. */
+  #state: 'open' | 'ending' | 'ended' = 'open'
+
+  /** @param grant lets the peer send so many more bytes */
+  constructor(events: Pick<CarrierEvents, 'data' | 'ended'>, grant: (bytes: number) => void) {
+    this.#events = events
+    this.#grant = grant
+  }
+
+  /** @throws CacheError PROTOCOL_ERROR if the peer may not send these bytes. */
+  receive(bytes: Uint8Array, start: number, end: number): void {
+    this.#allowedBytes -= end - start
+    if (this.#allowedBytes < 0) throw violation('the peer has exceeded its flow-control window')
+    if (this.#state !== 'open') throw violation('data has arrived after the end of the stream')
+    const taken = this.#isPaused ? start : this.#deliver(bytes, start, end)
+    if (taken < end) this.#hold(bytes.subarray(taken, end))
+  }
+
+  /** @throws CacheError PROTOCOL_ERROR the second time. */
+  receiveEnd(): void {
+    if (this.#state !== 'open') throw violation('the stream has ended twice')
+    this.#state = 'ending'
+    this.#checkEnd()
+  }
+
+  widen(windowBytes: number): void {
+    const bytes = windowBytes - this.#windowBytes
+    if (bytes < INCREMENT_BYTES_MIN) return
+    this.#windowBytes = windowBytes
+    this.#allow(bytes)
+  }
+
+  pause(): void {
+    this.#isPaused = true
+  }
+
+  resume(): void {
+    this.#isPaused = false
+    for (let block = this.#waiting[0]; block !== undefined && !this.#isPaused; block = this.#waiting[0]) {
+      block.start = this.#deliver(block.bytes, block.start, block.end)
+      if (block.start === block.end) this.#waiting.shift()
+    }
+    this.#checkEnd()
+  }
+
+  #deliver(bytes: Uint8Array, start: number, end: number): number {
+    const taken = this.#events.data(bytes, start, end)
+    this.#deliveredBytes += taken - start
+    if (this.#deliveredBytes >= this.#windowBytes * RENEW_SHARE && this.#state === 'open') {
+      this.#allow(this.#deliveredBytes)
+      this.#deliveredBytes = 0
+    }
+    return taken
+  }
+
+  #allow(bytes: number): void {
+    this.#allowedBytes += bytes
+    this.#grant(bytes)
+  }
+
+  #hold(bytes: Uint8Array): void {
+    for (let at = 0; at < bytes.length; ) {
+      let block = this.#waiting.at(-1)
+      if (block === undefined || block.end === block.bytes.length) {
+        block = { bytes: Buffer.allocUnsafeSlow(Math.max(BLOCK_BYTES, bytes.length - at)), start: 0, end: 0 }
+        this.#waiting.push(block)
+      }
+      const piece = bytes.subarray(at, at + block.bytes.length - block.end)
+      block.bytes.set(piece, block.end)
+      block.end += piece.length
+      at += piece.length
+    }
+  }
+
+  #checkEnd(): void {
+    if (this.#state !== 'ending' || this.#waiting.length > 0) return
+    this.#state = 'ended'
+    this.#events.ended()
+  }
+}

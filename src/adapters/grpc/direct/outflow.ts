@@ -1,0 +1,134 @@
+/**
+ * The sending direction of a direct connection: messages in DATA frames, as far as the peer's window allows.
+ *
+ * A message that fits the window is one frame and one write. Others wait here, in order. Our ends renew the windows of the
+ * connection and of its stream together, so one number stands for both.
+ */
+
+import type { Socket } from 'node:net'
+import { MessageWriter } from '../message-framing.ts'
+import { violation } from './frame-parser.ts'
+import { FRAME_BYTES_MAX, HEADER_BYTES, INITIAL_WINDOW_BYTES, STREAM, Type, writeHeader } from './frames.ts'
+import { INCREMENT_BYTES_MIN } from './inflow.ts'
+
+const WINDOW_BYTES_MAX = 2 ** 31 - 1
+
+interface Piece {
+  bytes: Uint8Array
+  /** Called when the socket no longer needs the bytes. */
+  readonly done: (() => void) | undefined
+}
+
+export class Outflow {
+  readonly #socket: Socket
+  readonly #drained: () => void
+  readonly #writer = new MessageWriter()
+  readonly #waiting: Piece[] = []
+  #waitingBytes = 0
+  #windowBytes = INITIAL_WINDOW_BYTES
+  /** The last frame, while data before it waits. */
+  #end: Piece | undefined
+  /** A destroyed socket reports writes whose bytes it may still send. No other stream must get their memory. */
+  readonly #written = (): void => {
+    if (this.#socket.destroyed) return
+    this.#writer.written()
+    this.checkDrained()
+  }
+
+  constructor(socket: Socket, drained: () => void) {
+    this.#socket = socket
+    this.#drained = drained
+  }
+
+  get queuedBytes(): number {
+    return this.#waitingBytes + this.#socket.writableLength
+  }
+
+  send(message: Uint8Array): void {
+    const frame = this.#writer.frame(message, 0, HEADER_BYTES)
+    const length = frame.length - HEADER_BYTES
+    if (this.#waitingBytes > 0 || length > this.#windowBytes) {
+      this.#add(frame.subarray(HEADER_BYTES), this.#written)
+      this.#sendWaiting()
+      return
+    }
+    this.#windowBytes -= length
+    writeHeader(frame, length, Type.data, 0, STREAM)
+    this.#socket.write(frame, this.#written)
+  }
+
+  sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent: () => void): void {
+    const bytes = parts.reduce((sum, part) => sum + part.length, 0)
+    const done = (): void => {
+      sent()
+      this.checkDrained()
+    }
+    this.#add(this.#writer.frame(head, bytes), this.#written)
+    for (const [index, part] of parts.entries())
+      this.#add(part, index === parts.length - 1 ? done : undefined)
+    this.#sendWaiting()
+  }
+
+  /** Sends the frame that ends this direction, after all data. */
+  end(frame: Uint8Array, done: () => void): void {
+    this.#end = { bytes: frame, done }
+    this.#sendWaiting()
+  }
+
+  /** @throws CacheError PROTOCOL_ERROR for an increment that our ends do not send. */
+  widen(bytes: number): void {
+    this.#windowBytes += bytes
+    if (bytes < INCREMENT_BYTES_MIN || this.#windowBytes > WINDOW_BYTES_MAX)
+      throw violation(`the peer has changed the flow-control window by ${bytes} bytes`)
+    this.#sendWaiting()
+  }
+
+  /** To be called when any write to the socket has completed. */
+  checkDrained(): void {
+    if (this.queuedBytes === 0) this.#drained()
+  }
+
+  /** Releases what waits, once the socket is destroyed. */
+  drop(): void {
+    this.#end = undefined
+    for (const { done } of this.#waiting.splice(0)) done?.()
+  }
+
+  #add(bytes: Uint8Array, done: Piece['done']): void {
+    this.#waiting.push({ bytes, done })
+    this.#waitingBytes += bytes.length
+  }
+
+  #sendWaiting(): void {
+    const socket = this.#socket
+    socket.cork()
+    while (this.#waitingBytes > 0 && this.#windowBytes > 0)
+      this.#sendFrame(Math.min(this.#waitingBytes, this.#windowBytes, FRAME_BYTES_MAX))
+    if (this.#waitingBytes === 0 && this.#end !== undefined) {
+      socket.write(this.#end.bytes, this.#end.done)
+      this.#end = undefined
+    }
+    socket.uncork()
+  }
+
+  #sendFrame(length: number): void {
+    const header = Buffer.allocUnsafe(HEADER_BYTES)
+    writeHeader(header, length, Type.data, 0, STREAM)
+    this.#socket.write(header)
+    this.#windowBytes -= length
+    this.#waitingBytes -= length
+    let left = length
+    let count = 0
+    for (const piece of this.#waiting) {
+      if (piece.bytes.length > left) {
+        if (left > 0) this.#socket.write(piece.bytes.subarray(0, left))
+        piece.bytes = piece.bytes.subarray(left)
+        break
+      }
+      this.#socket.write(piece.bytes, piece.done)
+      left -= piece.bytes.length
+      count++
+    }
+    this.#waiting.splice(0, count)
+  }
+}

@@ -1,0 +1,83 @@
+/** Carries an Exchange stream on node:http2, for peers that do not take the direct path: proxies, other languages, earlier releases. */
+
+import type { Http2Stream } from 'node:http2'
+import type { Carrier, CarrierEvents } from './carrier.ts'
+import { MessageWriter } from './message-framing.ts'
+import { SpentReads } from './spent-reads.ts'
+
+/** The error code CANCEL (RFC 9113, section 7). */
+const CANCEL = 0x8
+
+export class Http2Carrier implements Carrier {
+  readonly #stream: Http2Stream
+  readonly #reads: SpentReads
+  readonly #writer = new MessageWriter()
+  /** A destroyed stream reports writes whose bytes its socket may still send. No other stream must get their memory. */
+  readonly #written = (): void => {
+    if (!this.#stream.destroyed) this.#writer.written()
+  }
+
+  /** @param isAlone whether this is the only stream that its connection has had */
+  constructor(stream: Http2Stream, isAlone: () => boolean) {
+    this.#stream = stream
+    this.#reads = new SpentReads(isAlone)
+  }
+
+  get queuedBytes(): number {
+    return this.#stream.destroyed ? 0 : this.#stream.writableLength
+  }
+
+  start(events: CarrierEvents): void {
+    const stream = this.#stream
+    stream.on('data', (chunk: Buffer) => {
+      this.#reads.arrived(chunk)
+      const taken = events.data(chunk, 0, chunk.length)
+      if (taken < chunk.length) stream.unshift(chunk.subarray(taken))
+    })
+    stream.on('drain', () => events.drained())
+    stream.on('end', () => events.ended())
+    // The close event follows and reports the error.
+    stream.on('error', () => {})
+    stream.on('close', () => events.closed())
+  }
+
+  send(message: Uint8Array): void {
+    if (!this.#stream.destroyed) this.#stream.write(this.#writer.frame(message), this.#written)
+  }
+
+  sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent: () => void): void {
+    const stream = this.#stream
+    if (stream.destroyed) {
+      sent()
+      return
+    }
+    const bytes = parts.reduce((sum, part) => sum + part.length, 0)
+    stream.cork()
+    stream.write(this.#writer.frame(head, bytes), this.#written)
+    // Called when the socket has taken the last part, or when the stream is destroyed.
+    for (const [index, part] of parts.entries())
+      stream.write(part, index === parts.length - 1 ? () => sent() : undefined)
+    stream.uncork()
+  }
+
+  keep(view: Uint8Array): Uint8Array {
+    this.#reads.keep()
+    return view
+  }
+
+  pause(): void {
+    this.#stream.pause()
+  }
+
+  resume(): void {
+    this.#stream.resume()
+  }
+
+  end(): void {
+    this.#stream.end()
+  }
+
+  abort(): void {
+    if (!this.#stream.destroyed) this.#stream.close(CANCEL)
+  }
+}

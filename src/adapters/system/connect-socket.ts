@@ -1,0 +1,42 @@
+/** Opens TCP connections. */
+
+import { connect, type Socket } from 'node:net'
+import type { Address } from '../../kernel/address.ts'
+
+/** @param signal ends the attempt */
+export function connectPlain({ host, port }: Address, signal: AbortSignal): Promise<Socket> {
+  return settled(connect({ host, port, noDelay: true }), 'connect', signal)
+}
+
+/** Resolves when the connection stands. */
+export function settled<S extends Socket>(socket: S, event: string, signal: AbortSignal): Promise<S> {
+  return new Promise((resolve, reject) => {
+    const abort = (): void => {
+      socket.destroy()
+      reject(new Error('the connection attempt was aborted'))
+    }
+    const end = (): void => {
+      signal.removeEventListener('abort', abort)
+      socket.off('close', closed)
+    }
+    const closed = (): void => {
+      end()
+      reject(Object.assign(new Error('the other end closed the connection'), { code: 'ECONNRESET' }))
+    }
+    if (signal.aborted) {
+      abort()
+      return
+    }
+    signal.addEventListener('abort', abort, { once: true })
+    socket.once('close', closed)
+    socket.once(event, () => {
+      end()
+      resolve(socket)
+    })
+    // This listener stays, so that a later error is not an uncaught one.
+    socket.on('error', (error) => {
+      end()
+      reject(error)
+    })
+  })
+}
