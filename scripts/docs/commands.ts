@@ -53,6 +53,7 @@ ${common.map(optionItem).join('\n')}
 | \`RINGCACHE_TOKEN\`, \`RINGCACHE_TOKEN_FILE\` | A token, or the path of a file that contains one. Tokens are not accepted as options. |
 | \`RINGCACHE_CA\`, \`RINGCACHE_CERT\`, \`RINGCACHE_KEY\` | The CA certificate, the client certificate and its key. If none is set and the configuration has a \`tls\` section, commands use the \`admin\` certificate that \`ringcache cert init\` created. |
 | \`RINGCACHE_ENCRYPTION_KEYS\` | The encryption keys, unless \`--encryption-keys\` names a file. |
+| \`RINGCACHE_DIRECT\` | \`off\` switches off the [direct path](deployment.md#the-direct-path), in commands, nodes and applications. |
 | \`RINGCACHE_SECRET\` | The secret that the nodes share, unless \`auth.secret\` is set. |
 
 ## Exit codes

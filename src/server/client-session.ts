@@ -114,6 +114,7 @@ export class ClientSession implements FrameHandler {
       perSecond: this.#runner.calls.perSecond(nowMs),
       connectedMs: Math.round(nowMs - this.#openedMs),
       protocolVersion: negotiate(hello.versionMin, hello.versionMax),
+      path: this.#remote.path ?? (this.#remote.isLocal === true ? 'local' : ''),
     }
   }
 

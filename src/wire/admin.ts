@@ -669,6 +669,11 @@ export interface ClientMessage {
   /** For how long it has been connected. */
   readonly connectedMs: number
   readonly protocolVersion: number
+  /**
+   * What carries its frames: "direct", "http2" (node:http2), "mixed" if its connections differ, or "local" within a process.
+   * Empty if a node does not say.
+   */
+  readonly path: string
 }
 
 export interface ListEventsRequest {

@@ -1,3 +1,4 @@
+import { expect } from 'vitest'
 import { TestAuthority } from '../../scripts/harness/certificates.ts'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
 import { GrpcServer } from '../../src/adapters/grpc/server.ts'
@@ -13,12 +14,15 @@ import { LoopbackNetwork } from '../../src/wire/loopback.ts'
 import { until } from '../support/patience.ts'
 import { type TransportHarness, transportContract } from './transport.contract.ts'
 
-transportContract('gRPC', async () => overGrpc())
+for (const ends of ['direct', 'http2', 'only the dialler direct', 'only the node direct'] as const) {
+  transportContract(`gRPC, ${ends}`, async () => overGrpc(undefined, undefined, ends))
 
-transportContract('gRPC with TLS', async () => {
-  const { certificates, trusted } = await localCertificates()
-  return overGrpc({ certificates, mode: 'required', clients: 'optional' }, new TlsConnector(trusted))
-})
+  if (ends === 'only the node direct') continue
+  transportContract(`gRPC with TLS, ${ends}`, async () => {
+    const { certificates, trusted } = await localCertificates()
+    return overGrpc({ certificates, mode: 'required', clients: 'optional' }, new TlsConnector(trusted), ends)
+  })
+}
 
 transportContract('gRPC without TLS, where it is optional', async () => {
   const { certificates } = await localCertificates()
@@ -65,8 +69,10 @@ transportContract('simulated', async (): Promise<TransportHarness> => {
   }
 })
 
-function overGrpc(tls?: TlsPortOptions, connector?: TlsConnector): TransportHarness {
-  const dialer = new GrpcDialer(connector)
+/** Each test also fails if a stream takes another path than the two ends should agree on. */
+function overGrpc(tls?: TlsPortOptions, connector?: TlsConnector, ends = 'direct'): TransportHarness {
+  const dialer = new GrpcDialer(connector, ends === 'direct' || ends === 'only the dialler direct')
+  const paths = new Set<string | undefined>([ends === 'direct' ? 'direct' : 'http2'])
   let server: GrpcServer | undefined
   return {
     address: '127.0.0.1:7550',
@@ -75,7 +81,11 @@ function overGrpc(tls?: TlsPortOptions, connector?: TlsConnector): TransportHarn
     holdsSenderBack: true,
     listen: async (accept) => {
       server = await GrpcServer.listen('127.0.0.1:7550', {
-        accept,
+        accept: (service, stream, remote) => {
+          paths.add(remote.path)
+          return accept(service, stream, remote)
+        },
+        isDirect: ends === 'direct' || ends === 'only the node direct',
         streamsMax: { cache: 100, cluster: 100 },
         ...(tls && { tls }),
       })
@@ -85,6 +95,7 @@ function overGrpc(tls?: TlsPortOptions, connector?: TlsConnector): TransportHarn
     close: async () => {
       dialer.close()
       await server?.close(0)
+      expect([...paths]).toHaveLength(1)
     },
   }
 }

@@ -2,6 +2,7 @@
 
 import type { Target } from './target.ts'
 import { clientFrames } from './targets/client-frames.ts'
+import { directTargets } from './targets/direct.ts'
 import { peerFrames } from './targets/peer-frames.ts'
 import { requests } from './targets/requests.ts'
 import { siteTargets } from './targets/sites.ts'
@@ -14,6 +15,7 @@ export const TARGETS: readonly Target[] = [
   requests,
   ...clientFrames,
   ...peerFrames,
+  ...directTargets,
   ...topologyTargets,
   ...storageTargets,
   ...siteTargets,

@@ -29,7 +29,7 @@ it('the commands name the key and the client, as text', async () => {
   expect(hot).toMatch(/^KEY .*\n"hot\\u001b\[2J" +default +\d+ .* "web\\u001b\[2J"\n$/)
   expect(big).toMatch(/^KEY .*\n"video\\n1" +default +10.0 MiB +\S+\n$/)
   expect(slow).toMatch(/ set +default +"video\\n1" +10.0 MiB +"web\\u001b\[2J" +\d+ /)
-  expect(clients).toMatch(/^NAME .*\n"web\\u001b\[2J" +127.0.0.1:\d+ +anyone +\d+ .*\n$/)
+  expect(clients).toMatch(/^NAME .*\n"web\\u001b\[2J" +127.0.0.1:\d+ +anyone +direct +\d+ .*\n$/)
   expect(advice).toMatch(
     /^default: More memory would buy nothing.*\n.*SIZE +HIT RATIO\nhalf .*\nnow .* 0\.0% +·+\n/,
   )

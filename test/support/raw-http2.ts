@@ -9,6 +9,7 @@ export const Http2Frame = {
   settings: 0x4,
   ping: 0x6,
   goAway: 0x7,
+  windowUpdate: 0x8,
   continuation: 0x9,
 } as const
 
@@ -65,11 +66,12 @@ export class RawHttp2 {
     })
   }
 
-  static async open(port: number, localAddress = '127.0.0.1'): Promise<RawHttp2> {
+  /** @param opening its first bytes. Default: those of an ordinary client. */
+  static async open(port: number, localAddress = '127.0.0.1', opening?: Uint8Array): Promise<RawHttp2> {
     const socket = connect({ port, host: '127.0.0.1', localAddress, noDelay: true })
     const raw = new RawHttp2(socket)
     await new Promise<void>((resolve, reject) => socket.once('connect', resolve).once('error', reject))
-    raw.write(Buffer.from(PREFACE), http2Frame(Http2Frame.settings, 0, 0))
+    raw.write(opening ?? Buffer.concat([Buffer.from(PREFACE), http2Frame(Http2Frame.settings, 0, 0)]))
     return raw
   }
 

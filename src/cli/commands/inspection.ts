@@ -147,11 +147,12 @@ async function clients(admin: Admin, { limit }: ListOptions): Promise<Listing> {
     one.name === '' ? '-' : shownText(one.name),
     shownText(one.address),
     shownText(one.identity),
+    shownText(one.path || 'http2'),
     Math.round(one.perSecond),
     durationText(one.connectedMs),
   ])
   const more = total > shown.length ? `\nand ${total - shown.length} more` : ''
-  const head = ['NAME', 'ADDRESS', 'IDENTITY', 'OP/S', 'CONNECTED']
+  const head = ['NAME', 'ADDRESS', 'IDENTITY', 'PATH', 'OP/S', 'CONNECTED']
   const text = (): string => (rows.length === 0 ? 'no clients' : table(head, rows) + more)
   return { json: { clients: shown, total }, missing, text }
 }

@@ -61,6 +61,7 @@ export function Clients({ overview: { nowMs } }: { overview: Overview }): JSX.El
           ['Address', ({ address }) => address],
           ['Identity', ({ identity }) => <Name text={identity} />],
           ['Connected', ({ connectedMs }) => <Time ms={nowMs - connectedMs} nowMs={nowMs} />],
+          ['Path', ({ path }) => path || 'http2'],
           ['Protocol', ({ protocolVersion }) => protocolVersion, 'number'],
         ]}
       />

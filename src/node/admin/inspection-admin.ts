@@ -2,6 +2,7 @@
 
 import { Freshness, NO_ENTRY } from '../../engine/engine.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { joinedClient } from '../../observability/cluster/merged-inspection.ts'
 import type { Caller } from '../../security/audited-admin.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import { BigKeys } from '../../server/inspection/big-keys.ts'
@@ -81,7 +82,7 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
     const byId = new Map<string, api.ClientMessage>()
     for (const stream of this.#node.clients()) {
       const first = byId.get(stream.id)
-      byId.set(stream.id, first ? { ...first, perSecond: first.perSecond + stream.perSecond } : stream)
+      byId.set(stream.id, first ? joinedClient(first, stream) : stream)
     }
     const clients = [...byId.values()].sort((a, b) => b.perSecond - a.perSecond).slice(0, limitOf(request))
     return { nodeId: this.#node.options.nodeId, clients, total: byId.size }

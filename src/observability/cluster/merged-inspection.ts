@@ -36,12 +36,21 @@ export function mergedClients(replies: readonly api.ListClientsReply[]): api.Cli
     replies.flatMap(({ clients }) => clients),
     'perSecond',
     ({ id }) => id,
-    (sum, one) => ({
-      ...sum,
-      perSecond: sum.perSecond + one.perSecond,
-      connectedMs: Math.max(sum.connectedMs, one.connectedMs),
-    }),
+    joinedClient,
   )
+}
+
+/** Two connections of one client. A node that does not name the path belongs to a release that has only node:http2. */
+export function joinedClient(first: api.ClientMessage, other: api.ClientMessage): api.ClientMessage {
+  const paths = new Set([first.path, other.path].map((path) => path || 'http2'))
+  // An embedded member is local only to its own node.
+  if (paths.size > 1) paths.delete('local')
+  return {
+    ...first,
+    perSecond: first.perSecond + other.perSecond,
+    connectedMs: Math.max(first.connectedMs, other.connectedMs),
+    path: paths.size > 1 ? 'mixed' : [...paths].join(),
+  }
 }
 
 function nameOf(one: KeyMessage): string | object {

@@ -22,12 +22,11 @@ let shared: Buffer | undefined
 let slab: ArrayBufferLike = new ArrayBuffer(0)
 let slabBytes = SLAB_BYTES
 
-/** Passes on what the socket has already read, and all that follows. @returns whether it uses the shared buffer */
-export function readInto(socket: Socket, onRead: OnRead): boolean {
-  const isShared = IS_NODE && useSharedBuffer(socket, onRead)
+/** Passes on what the socket has already read, and all that follows. */
+export function readInto(socket: Socket, onRead: OnRead): void {
+  if (IS_NODE) useSharedBuffer(socket, onRead)
   for (let early = socket.read(); early !== null; early = socket.read()) onRead(early, early.length)
   socket.on('data', (bytes: Buffer) => onRead(bytes, bytes.length)).resume()
-  return isShared
 }
 
 /** Returns a copy that outlives the read. */
@@ -47,17 +46,15 @@ export function copyOfRead(view: Uint8Array): Uint8Array {
   return copy
 }
 
-function useSharedBuffer(socket: Socket, onRead: OnRead): boolean {
+function useSharedBuffer(socket: Socket, onRead: OnRead): void {
   const symbols = Object.getOwnPropertySymbols(socket)
   const [buffer, callback] = ['kBuffer', 'kBufferCb'].map((name) =>
     symbols.find(({ description }) => description === name),
   )
   const handle: { useUserBuffer?(buffer: Buffer): void } | null = Reflect.get(socket, '_handle')
-  if (buffer === undefined || callback === undefined || typeof handle?.useUserBuffer !== 'function')
-    return false
+  if (buffer === undefined || callback === undefined || typeof handle?.useUserBuffer !== 'function') return
   shared ??= Buffer.allocUnsafeSlow(BUFFER_BYTES)
   Reflect.set(socket, buffer, shared)
   Reflect.set(socket, callback, (length: number, bytes: Buffer) => onRead(bytes, length))
   handle.useUserBuffer(shared)
-  return true
 }

@@ -17,7 +17,13 @@ async function streamToPeer() {
   const { port } = server.address() as AddressInfo
   const handler = { frame: vi.fn(), drained() {}, closed() {} }
   const options = { service: 'cluster', connectTimeoutMs: 30_000 } as const
-  const stream = new GrpcClientStream(`127.0.0.1:${port}`, options, handler, { tls: undefined, isDirect: false }, () => {})
+  const stream = new GrpcClientStream(
+    `127.0.0.1:${port}`,
+    options,
+    handler,
+    { tls: undefined, isDirect: false },
+    () => {},
+  )
   onTestFinished(() => {
     stream.close(true)
     server.close()

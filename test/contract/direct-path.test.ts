@@ -1,0 +1,289 @@
+/** How the direct path is chosen, and what a peer that has chosen it can take of a node. transport.test.ts has its contract. */
+
+import { once } from 'node:events'
+import { createServer as createHttp2Server } from 'node:http2'
+import { connect, createServer, type Socket } from 'node:net'
+import { setImmediate as turn } from 'node:timers/promises'
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
+import { RELEASES_PER_TURN } from '../../src/adapters/grpc/departures.ts'
+import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
+import * as frames from '../../src/adapters/grpc/direct/frames.ts'
+import { readInto } from '../../src/adapters/grpc/direct/socket-reads.ts'
+import { GrpcServer, type GrpcServerOptions } from '../../src/adapters/grpc/server.ts'
+import type { Remote } from '../../src/wire/transport.ts'
+import { PATIENT, until } from '../support/patience.ts'
+import { callHeaders, Http2Frame, http2Frame, RawHttp2 } from '../support/raw-http2.ts'
+import { frame, Recorder } from './transport.contract.ts'
+
+const PORT = 24_310
+const ADDRESS = `127.0.0.1:${PORT}`
+const OPENING = Buffer.concat([frames.OFFER, frames.request('cache')])
+
+let server: GrpcServer | undefined
+let accepted: (Recorder & { remote: Remote })[] = []
+const sockets: Socket[] = []
+
+afterEach(async () => {
+  vi.useRealTimers()
+  vi.unstubAllEnvs()
+  for (const socket of sockets.splice(0)) socket.destroy()
+  await server?.close(0)
+  server = undefined
+})
+
+async function listen(options: Partial<GrpcServerOptions> = {}): Promise<void> {
+  accepted = []
+  server = await GrpcServer.listen(ADDRESS, {
+    accept: (_, stream, remote) => {
+      const recorder = Object.assign(new Recorder(), { stream, remote })
+      accepted.push(recorder)
+      return recorder
+    },
+    streamsMax: { cache: 1000, cluster: 10 },
+    ...options,
+  })
+}
+
+function dial(): Recorder {
+  const dialer = new GrpcDialer()
+  onTestFinished(() => dialer.close())
+  const near = new Recorder()
+  near.stream = dialer.open(ADDRESS, { service: 'cache', connectTimeoutMs: PATIENT.connectTimeout }, near)
+  return near
+}
+
+async function raw(opening: Uint8Array = OPENING): Promise<RawHttp2> {
+  const connection = await RawHttp2.open(PORT, undefined, opening)
+  sockets.push(connection.socket)
+  return connection
+}
+
+/** Works while timers are faked. */
+async function turnsUntil(isReached: () => boolean): Promise<void> {
+  while (!isReached()) await turn()
+}
+
+const data = (payload: Uint8Array) => http2Frame(Http2Frame.data, 0, 1, payload)
+
+describe('the choice of the path', () => {
+  it('keeps the bytes by which released ends recognise each other', () => {
+    const text = (...parts: Buffer[]) => Buffer.concat(parts).toString('latin1')
+    const settings = '\0\0\x12\x04\0\0\0\0\0\xf0\xca\0\0\0\x01\0\x02\0\0\0\0\0\x05\0\xff\xff\xff'
+    expect(text(frames.OFFER)).toBe(`PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n${settings}`)
+    expect(text(frames.request('cache'))).toBe(
+      '\0\0\0\x04\x01\0\0\0\0\0\0\x83\x01\x04\0\0\0\x01\0\x07:method\x04POST\0\x07:scheme\x04http' +
+        '\0\x05:path\x1c/ringcache.v1.Cache/Exchange\0\x0a:authority\x09ringcache' +
+        '\0\x0ccontent-type\x10application/grpc\0\x02te\x08trailers',
+    )
+    expect(text(frames.RESPONSE, frames.TRAILERS)).toBe(
+      '\0\0\x2c\x01\x04\0\0\0\x01\0\x07:status\x03200\0\x0ccontent-type\x10application/grpc' +
+        '\0\0\x0f\x01\x05\0\0\0\x01\0\x0bgrpc-status\x010',
+    )
+  })
+
+  it.each([
+    ['', 'direct'],
+    ['on', 'direct'],
+    ['off', 'http2'],
+    [' FALSE ', 'http2'],
+  ])('RINGCACHE_DIRECT=%j gives the path %s, in a node and in a client', async (text, path) => {
+    for (const end of ['node', 'client']) {
+      vi.stubEnv('RINGCACHE_DIRECT', end === 'node' ? text : '')
+      await listen()
+      vi.stubEnv('RINGCACHE_DIRECT', end === 'client' ? text : '')
+      dial()
+      await until(() => accepted.length === 1)
+      expect(accepted[0]?.remote.path).toBe(path)
+      await server?.close(0)
+    }
+  })
+
+  it('refuses another value of RINGCACHE_DIRECT', () => {
+    vi.stubEnv('RINGCACHE_DIRECT', 'of')
+    expect(dial).toThrow('RINGCACHE_DIRECT is "of"; give "on" or "off"')
+  })
+
+  it('shows another server only one request, and takes the direct path as soon as a node replaces it', async () => {
+    let requests = 0
+    const earlier = createHttp2Server().on('stream', (stream) => {
+      requests++
+      stream.respond({ 'content-type': 'application/grpc' })
+      stream.on('error', () => {}).pipe(stream)
+    })
+    await once(earlier.listen(PORT, '127.0.0.1'), 'listening')
+    const dialer = new GrpcDialer()
+    const options = { service: 'cache', connectTimeoutMs: PATIENT.connectTimeout } as const
+    const near = new Recorder()
+    dialer.open(ADDRESS, options, near).send(frame(10, 1))
+    await until(() => near.bodies.length === 1)
+    expect(requests).toBe(1)
+    dialer.close()
+    await once(earlier.close(), 'close')
+    await listen()
+    dialer.open(ADDRESS, options, new Recorder())
+    await until(() => accepted.length === 1)
+    expect(accepted[0]?.remote.path).toBe('direct')
+    dialer.close()
+  })
+
+  it('recognises an opening that is cut at any position, and one that differs late', async () => {
+    await listen()
+    const ordinary = Buffer.concat([
+      frames.OFFER.subarray(0, -1),
+      Buffer.of(0xfe),
+      http2Frame(Http2Frame.headers, 4, 1, callHeaders('/ringcache.v1.Cache/Exchange')),
+    ])
+    for (const [opening, path] of [
+      [OPENING, 'direct'],
+      [ordinary, 'http2'],
+    ] as const) {
+      for (let cut = 1; cut < opening.length; cut++) {
+        const connection = await raw(opening.subarray(0, cut))
+        for (let i = 0; i < 4; i++) await turn()
+        connection.write(opening.subarray(cut))
+        await until(() => accepted.length === 1, 0)
+        expect(accepted.pop()?.remote.path).toBe(path)
+      }
+    }
+  })
+
+  it('reads sockets into the shared buffer on this release of Node.js', async () => {
+    const listener = createServer()
+    onTestFinished(() => void listener.close())
+    await once(listener.listen(PORT, '127.0.0.1'), 'listening')
+    const near = connect(PORT, '127.0.0.1')
+    const [far] = await once(listener, 'connection')
+    sockets.push(near, far)
+    const reads: Uint8Array[] = []
+    readInto(far, (bytes) => reads.push(bytes))
+    for (const count of [1, 2]) {
+      near.write('x')
+      await until(() => reads.length === count)
+    }
+    expect(reads[0]).toBe(reads[1])
+  })
+})
+
+describe('a node on the direct path', () => {
+  const increment = (bytes: number) => frames.windowUpdates(bytes)
+
+  it.each([
+    ['a second stream', http2Frame(Http2Frame.headers, 4, 3, callHeaders('/ringcache.v1.Cache/Get'))],
+    ['data of another stream', http2Frame(Http2Frame.data, 0, 3, Buffer.alloc(1))],
+    ['empty data', data(Buffer.alloc(0))],
+    ['padded data', http2Frame(Http2Frame.data, 8, 1, Buffer.alloc(1))],
+    ['more settings', frames.SETTINGS],
+    ['the header of a long control frame', Buffer.from('ffffff060000000000', 'hex')],
+    ['the answer to no ping', frames.PING_ACK],
+    ['a tiny increment of the window', increment(1)],
+    ['a window above 2 GiB', increment(2 ** 31 - 1)],
+    ['data after its end', Buffer.concat([frames.END_OF_DATA, data(Buffer.alloc(1))])],
+  ])('ends a connection that sends %s, and says why', async (_, bytes) => {
+    await listen()
+    const connection = await raw(Buffer.concat([OPENING, bytes]))
+    await until(() => connection.closed && accepted[0]?.ends.length === 1)
+    expect(connection.goAway).toMatchObject({
+      code: 1,
+      text: expect.stringContaining('RINGCACHE_DIRECT=off'),
+    })
+    expect(server?.streams).toBe(0)
+  })
+
+  it('holds a window of tiny frames for a paused stream in little memory, and refuses one byte more', async () => {
+    await listen()
+    const connection = await raw(Buffer.concat([frames.OFFER, frames.request('cluster')]))
+    await until(() => accepted.length === 1)
+    accepted[0]?.stream.pause()
+    const window = 2304 * 1024
+    const tiny = Buffer.alloc(10 * window, data(Buffer.alloc(1)))
+    const before = process.memoryUsage()
+    connection.write(tiny, frames.PING)
+    await until(() => connection.received.includes(Http2Frame.ping))
+    // An object for each frame would take more than 100 bytes.
+    expect(process.memoryUsage().heapUsed - before.heapUsed).toBeLessThan(30 * window)
+    expect(connection.closed).toBe(false)
+    connection.write(data(Buffer.alloc(1)))
+    await until(() => connection.closed)
+    expect(connection.goAway?.text).toMatch(/exceeded its flow-control window/)
+  })
+
+  it('ends a connection that sends pings without end and reads no answer', async () => {
+    await listen()
+    const connection = await raw()
+    connection.socket.pause()
+    await until(() => accepted.length === 1)
+    // So few that each burst is within the limit until the buffers of the system are full.
+    const pings = Buffer.alloc(50 * frames.PING.length, frames.PING)
+    while (accepted[0]?.ends.length === 0) {
+      connection.write(pings)
+      await turn()
+    }
+    expect(server?.streams).toBe(0)
+  })
+
+  it('tells its owner to wait for a peer that grants a wide window and does not read', async () => {
+    await listen()
+    const connection = await raw(Buffer.concat([OPENING, increment(2 ** 30)]))
+    connection.socket.pause()
+    await until(() => accepted.length === 1)
+    let count = 0
+    while (count < 1000 && accepted[0]?.stream.send(frame(100_000, count++))) await turn()
+    expect(count).toBeLessThan(1000)
+  })
+
+  it.each([
+    ['nothing', Buffer.alloc(0)],
+    ['half of an opening', frames.OFFER.subarray(0, 30)],
+    ['no request after its opening', frames.OFFER],
+  ])('ends a connection that sends %s after ten seconds', async (_, bytes) => {
+    await listen()
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
+    const connection = await raw(bytes)
+    await turnsUntil(() => vi.getTimerCount() > 0)
+    vi.advanceTimersByTime(10_000)
+    await turnsUntil(() => connection.closed)
+    expect(accepted).toHaveLength(0)
+  })
+
+  it('ends a stream whose peer is silent for 15 s, and keeps one that answers pings', async () => {
+    await listen()
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'setInterval', 'clearInterval'] })
+    const [live, dead] = [await raw(), await raw()]
+    live.answersPings = true
+    await turnsUntil(() => accepted.length === 2)
+    vi.advanceTimersByTime(10_000)
+    await turnsUntil(() => live.received.includes(Http2Frame.ping))
+    // The answer to this one follows the live peer's own.
+    live.write(frames.PING)
+    await turnsUntil(() => live.received.filter((type) => type === Http2Frame.ping).length === 2)
+    vi.advanceTimersByTime(5000)
+    await turnsUntil(() => dead.closed && server?.streams !== 2)
+    expect([live.closed, server?.streams]).toEqual([false, 1])
+  })
+
+  it('when crowded, ends a silent stream without waiting for its keepalive', async () => {
+    await listen({ streamsMax: { cache: 1, cluster: 1 } })
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] })
+    const dead = await raw()
+    await turnsUntil(() => accepted.length === 1)
+    vi.advanceTimersByTime(2000)
+    await raw(frames.OFFER)
+    await turnsUntil(() => dead.received.includes(Http2Frame.ping))
+    vi.advanceTimersByTime(5000)
+    await turnsUntil(() => server?.streams === 0)
+    expect(accepted[0]?.ends).toMatchObject([{ code: 'UNAVAILABLE' }])
+  })
+
+  it('releases connections that end together over several turns', async () => {
+    await listen()
+    for (let i = 0; i < 3 * RELEASES_PER_TURN; i++) await raw()
+    await until(() => accepted.length === sockets.length)
+    for (const socket of sockets) socket.destroy()
+    let most = 0
+    for (let open = accepted.length; open > 0; open = server?.streams ?? 0) {
+      await turn()
+      most = Math.max(most, open - (server?.streams ?? 0))
+    }
+    expect(most).toBeLessThanOrEqual(RELEASES_PER_TURN)
+  })
+})

@@ -1,0 +1,156 @@
+/**
+ * Two ends of the direct path, on sockets whose bytes the test moves. Whatever is sent, paused and cut: frames arrive whole and in
+ * order, kept frames stay as they are, no end is refused, and a paused end takes no more than its window.
+ */
+
+import assert from 'node:assert/strict'
+import type { Socket } from 'node:net'
+import { Duplex } from 'node:stream'
+import { setImmediate as turn } from 'node:timers/promises'
+import fc from 'fast-check'
+import { expect, it } from 'vitest'
+import type { Carrier } from '../../../../src/adapters/grpc/carrier.ts'
+import { WINDOW_BYTES } from '../../../../src/adapters/grpc/channel-options.ts'
+import { AcceptedDirect, DialledDirect } from '../../../../src/adapters/grpc/direct/direct-ends.ts'
+import * as frames from '../../../../src/adapters/grpc/direct/frames.ts'
+import { GrpcServerStream } from '../../../../src/adapters/grpc/server-stream.ts'
+import { ByteWriter } from '../../../../src/kernel/bytes.ts'
+import { beginFrame, FRAME_HEADROOM, FrameType, finishFrame } from '../../../../src/wire/frames.ts'
+import { sized } from '../../../support/test-size.ts'
+
+/** Like a socket, it reads a written buffer only when it sends it, and delivers all reads in the same memory. */
+class Wire extends Duplex {
+  readonly #writes: { bytes: Buffer; done?: () => void }[] = []
+  movedBytes = 0
+
+  override _read() {}
+
+  override _writev(chunks: { chunk: Buffer }[], done: () => void) {
+    for (const { chunk } of chunks) this.#writes.push({ bytes: chunk })
+    this.#writes.push({ bytes: Buffer.alloc(0), done })
+  }
+
+  moveTo(other: Wire | undefined, bytesMax: number): void {
+    let left = bytesMax
+    for (let write = this.#writes[0]; write !== undefined; write = this.#writes[0]) {
+      if (left === 0 && write.bytes.length > 0) return
+      const read = Buffer.from(write.bytes.subarray(0, left))
+      write.bytes = write.bytes.subarray(read.length)
+      left -= read.length
+      this.movedBytes += read.length
+      other?.emit('data', read)
+      read.fill(0xee)
+      if (write.bytes.length === 0) this.#writes.shift()?.done?.()
+    }
+  }
+}
+
+function endOn(carrier: Carrier, wire: Wire) {
+  const stream = new GrpcServerStream(carrier, 'peer', { widen() {}, closed() {} })
+  const end = { stream, wire, sent: [] as Uint8Array[], got: [] as Uint8Array[], ends: [] as unknown[] }
+  const state = { lent: 0, pausesAfterFrame: false, awaitsDrain: false }
+  stream.start({
+    frame: (body) => {
+      end.got.push(body)
+      if (state.pausesAfterFrame) stream.pause()
+    },
+    drained: () => {
+      state.awaitsDrain = false
+    },
+    closed: (error) => end.ends.push(error),
+  })
+  const send = (bytes: number, inParts: boolean) => {
+    const payload = Buffer.alloc(bytes, `${end.sent.length} abcdefg`)
+    const writer = new ByteWriter()
+    beginFrame(writer, FrameType.request)
+    const head = finishFrame(writer, bytes)
+    const whole = Buffer.concat([head, payload])
+    end.sent.push(new Uint8Array(whole.subarray(FRAME_HEADROOM)))
+    if (inParts) state.lent++
+    const reuse = () => {
+      state.lent--
+      payload.fill(0xdd)
+    }
+    const parts = [payload.subarray(0, bytes >> 1), payload.subarray(bytes >> 1)]
+    if (!(inParts ? stream.sendParts(head, parts, reuse) : stream.send(whole))) state.awaitsDrain = true
+    whole.fill(0xcc)
+  }
+  return { ...end, state, send }
+}
+
+function connectedPair() {
+  const [near, far] = [new Wire(), new Wire()]
+  const dialled = new DialledDirect(near as unknown as Socket, 'node:1', 'cache')
+  // The opening has consumed these bytes.
+  near.moveTo(undefined, frames.request('cache').length)
+  const accepted = new AcceptedDirect(far as unknown as Socket)
+  const ends = [endOn(dialled, near), endOn(accepted, far)] as const
+  const settle = async () => {
+    for (let before = -1; before < near.movedBytes + far.movedBytes; await turn()) {
+      before = near.movedBytes + far.movedBytes
+      await turn()
+      near.moveTo(far, 1 << 30)
+      far.moveTo(near, 1 << 30)
+    }
+  }
+  return { ends, dialled, accepted, settle }
+}
+
+const size = fc.oneof(fc.nat(20), fc.nat(5000), fc.integer({ min: 60_000, max: 70_000 }), fc.nat(600_000))
+const step = fc.record({
+  side: fc.constantFrom(0 as const, 1 as const),
+  kind: fc.constantFrom('send', 'send', 'parts', 'move', 'move', 'pause', 'pause later', 'resume', 'widen'),
+  size,
+})
+
+it('delivers every frame whole and in order, and then ends in order', async () => {
+  const property = fc.asyncProperty(fc.array(step, { maxLength: 60, size: 'max' }), async (steps) => {
+    const { ends, accepted, settle } = connectedPair()
+    for (const { side, kind, size } of steps) {
+      const end = ends[side]
+      if (kind === 'send' || kind === 'parts') end.send(size, kind === 'parts')
+      else if (kind === 'move') end.wire.moveTo(ends[side === 0 ? 1 : 0].wire, size)
+      else if (kind === 'pause') end.stream.pause()
+      else if (kind === 'pause later') end.state.pausesAfterFrame = true
+      else if (kind === 'resume') end.stream.resume()
+      else accepted.widen(size)
+      await turn()
+    }
+    for (const { state, stream } of ends) {
+      state.pausesAfterFrame = false
+      stream.resume()
+    }
+    await settle()
+    assert.deepEqual(ends[1].got, ends[0].sent)
+    assert.deepEqual(ends[0].got, ends[1].sent)
+    ends[0].stream.close()
+    await settle()
+    for (const end of ends)
+      assert.deepEqual([end.state.lent, end.state.awaitsDrain, end.ends], [0, false, [undefined]])
+  })
+  await fc.assert(property, { numRuns: sized(40, 1000) })
+})
+
+it.each([
+  ['the node', 1, frames.INITIAL_WINDOW_BYTES],
+  ['the dialler', 0, WINDOW_BYTES],
+] as const)(
+  '%s takes only its window while it is paused, and still answers pings',
+  async (_, side, window) => {
+    const { ends, dialled, accepted, settle } = connectedPair()
+    const sender = ends[side === 0 ? 1 : 0]
+    ends[side].stream.pause()
+    for (let i = 0; i < 50; i++) sender.send(100_000, false)
+    let isAnswered = false
+    ;(side === 1 ? dialled : accepted).ping(() => {
+      isAnswered = true
+    })
+    await settle()
+    expect(isAnswered).toBe(true)
+    expect(sender.wire.movedBytes - window).toBeGreaterThan(0)
+    expect(sender.wire.movedBytes - window).toBeLessThan(1000)
+    ends[side].stream.resume()
+    await settle()
+    expect(ends[side].got).toHaveLength(50)
+  },
+)
