@@ -71,7 +71,7 @@ describe('the choice of the path', () => {
     const settings = '\0\0\x12\x04\0\0\0\0\0\xf0\xca\0\0\0\x01\0\x02\0\0\0\0\0\x05\0\xff\xff\xff'
     expect(text(frames.OFFER)).toBe(`PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n${settings}`)
     expect(text(frames.request('cache'))).toBe(
-      '\0\0\0\x04\x01\0\0\0\0\0\0\x83\x01\x04\0\0\0\x01\0\x07:method\x04POST\0\x07:scheme\x04http' +
+      '\0\0\0\x04\x01\0\0\0\0\0\0\x82\x01\x04\0\0\0\x01\0\x07:method\x04POST\0\x07:scheme\x04http' +
         '\0\x05:path\x1c/ringcache.v1.Cache/Exchange\0\x0a:authority\x09ringcache' +
         '\0\x0ccontent-type\x10application/grpc\0\x02te\x08trailers',
     )
@@ -118,7 +118,7 @@ describe('the choice of the path', () => {
     await until(() => near.bodies.length === 1)
     expect(requests).toBe(1)
     dialer.close()
-    await once(earlier.close(), 'close')
+    await new Promise((resolve) => earlier.close(resolve))
     await listen()
     dialer.open(ADDRESS, options, new Recorder())
     await until(() => accepted.length === 1)

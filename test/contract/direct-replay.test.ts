@@ -18,7 +18,8 @@ import { Http2Frame } from '../support/raw-http2.ts'
 import { frame, Recorder } from './transport.contract.ts'
 
 const [NODE_PORT, TAP_PORT, GRPC_PORT, REPLAY_PORT] = [24_300, 24_301, 24_302, 24_303]
-const WIDE = { 'grpc-node.flow_control_window': 16 * 2 ** 20, 'grpc-node.max_session_memory': 100 }
+const WINDOW_BYTES = 16 * 2 ** 20
+const WIDE = { 'grpc-node.flow_control_window': WINDOW_BYTES, 'grpc-node.max_session_memory': 100 }
 const MESSAGES = [1, 100, 70_000, 3, 900_000, 16_384, 300_000].map((bytes, index) => frame(bytes, index))
 const identity = (bytes: Buffer) => bytes
 const sent = { dialler: [] as Buffer[], node: [] as Buffer[] }
@@ -54,9 +55,13 @@ beforeAll(async () => {
   const { connect: connectHttp2, createServer: createHttp2 } = http2
   const widened = (given?: http2.SessionOptions) => ({
     ...given,
-    settings: { ...given?.settings, maxFrameSize: FRAME_BYTES_MAX },
+    settings: { ...given?.settings, maxFrameSize: FRAME_BYTES_MAX, initialWindowSize: WINDOW_BYTES },
   })
-  vi.spyOn(http2, 'createServer').mockImplementation((given) => createHttp2(widened(given as object)))
+  vi.spyOn(http2, 'createServer').mockImplementation((given) =>
+    createHttp2(widened(given as object)).on('session', (session) =>
+      session.setLocalWindowSize(WINDOW_BYTES),
+    ),
+  )
   vi.spyOn(http2, 'connect').mockImplementation((to, given) => connectHttp2(to, widened(given)))
 })
 afterAll(() => void vi.restoreAllMocks())
