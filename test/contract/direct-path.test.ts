@@ -174,6 +174,7 @@ describe('a node on the direct path', () => {
     ['padded data', http2Frame(Http2Frame.data, 8, 1, Buffer.alloc(1))],
     ['more settings', frames.SETTINGS],
     ['the header of a long control frame', Buffer.from('ffffff060000000000', 'hex')],
+    ['a burst of pings', Buffer.alloc(100 * frames.PING.length, frames.PING)],
     ['the answer to no ping', frames.PING_ACK],
     ['a tiny increment of the window', increment(1)],
     ['a window above 2 GiB', increment(2 ** 31 - 1)],
@@ -212,8 +213,7 @@ describe('a node on the direct path', () => {
     const connection = await raw()
     connection.socket.pause()
     await until(() => accepted.length === 1)
-    // So few that each burst is within the limit until the buffers of the system are full.
-    const pings = Buffer.alloc(50 * frames.PING.length, frames.PING)
+    const pings = Buffer.alloc(1000 * frames.PING.length, frames.PING)
     while (accepted[0]?.ends.length === 0) {
       connection.write(pings)
       await turn()

@@ -5,7 +5,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 
-export const PREFIX_BYTES: number = 5
+const PREFIX_BYTES = 5
 
 /**
  * Initial size. Buffers double until they have room for several messages of the size that did not fit. So the one large
@@ -106,7 +106,7 @@ export class MessageWriter {
 }
 
 /** Copies the message with its prefix into `target`. */
-export function writeMessage(target: Uint8Array, at: number, message: Uint8Array, moreBytes: number): void {
+function writeMessage(target: Uint8Array, at: number, message: Uint8Array, moreBytes: number): void {
   const length = message.length + moreBytes
   target[at] = 0
   target[at + 1] = length >>> 24

@@ -22,7 +22,8 @@ interface Outcome {
 function outcomeOf(end: End, pieces: readonly Uint8Array[]): Outcome {
   const outcome: Outcome = { delivered: [], written: [], hasEnded: false, error: undefined }
   const write = (bytes: Buffer, _: string, done: () => void): void => {
-    outcome.written.push(bytes.toString('hex'))
+    // When the window is renewed depends on the cuts.
+    if (bytes[3] !== Http2Frame.windowUpdate) outcome.written.push(bytes.toString('hex'))
     done()
   }
   const socket = new Duplex({ read(): void {}, write }) as Socket
@@ -44,6 +45,12 @@ function outcomeOf(end: End, pieces: readonly Uint8Array[]): Outcome {
   return outcome
 }
 
+function piecesOf(input: Uint8Array, bytes: number): Uint8Array[] {
+  return Array.from({ length: Math.ceil(input.length / bytes) }, (_, i) =>
+    input.subarray(i * bytes, (i + 1) * bytes),
+  )
+}
+
 function directTarget(end: End, first: readonly Buffer[], last: Buffer): Target {
   const data = (text: string): Buffer => http2Frame(Http2Frame.data, 0, 1, Buffer.from(text))
   const usual = [data('a'), frames.PING, data('x'.repeat(40)), frames.windowUpdates(20_000), frames.PING_ACK]
@@ -55,11 +62,11 @@ function directTarget(end: End, first: readonly Buffer[], last: Buffer): Target 
     ],
     refusals: ['PROTOCOL_ERROR'],
     read: (input) => {
-      const whole = outcomeOf(end, [input])
+      // The fuzzer does not wait for the window, so no piece may be larger than that.
+      const whole = outcomeOf(end, piecesOf(input, 32_768))
       const comparable = ({ error, ...rest }: Outcome): object => ({ ...rest, error: error?.message })
       // Single bytes cut the input at every position.
-      const bytes = Array.from(input, (byte) => Uint8Array.of(byte))
-      deepStrictEqual(comparable(outcomeOf(end, bytes)), comparable(whole))
+      deepStrictEqual(comparable(outcomeOf(end, piecesOf(input, 1))), comparable(whole))
       if (whole.error instanceof CacheError) throw whole.error
       return whole
     },

@@ -64,8 +64,9 @@ export abstract class DirectCarrier implements Carrier {
       (bytes) => this.sendControl(windowUpdates(bytes)),
     )
     this.#parser = new FrameParser({
-      data: (bytes, start, end) => this.receiveData(bytes, start, end),
-      control: (frame) => this.#receiveControl(frame),
+      // The connection may end in the middle of a read.
+      data: (bytes, start, end) => socket.destroyed || this.receiveData(bytes, start, end),
+      control: (frame) => socket.destroyed || this.#receiveControl(frame),
     })
     socket.on('error', (error) => {
       this.broken ??= error
@@ -159,7 +160,6 @@ export abstract class DirectCarrier implements Carrier {
   }
 
   #read(bytes: Uint8Array, end: number): void {
-    if (this.socket.destroyed) return
     this.#isHeard = true
     try {
       this.#parser.push(bytes, end)

@@ -15,7 +15,7 @@ export const Type = {
   goAway: 0x7,
   windowUpdate: 0x8,
 } as const
-export const Flag = { endStream: 0x1, ack: 0x1, endHeaders: 0x4 } as const
+const Flag = { endStream: 0x1, ack: 0x1, endHeaders: 0x4 } as const
 /** The identifiers of the connection and of its one stream. */
 export const CONNECTION: number = 0
 export const STREAM: number = 1

@@ -154,3 +154,20 @@ it.each([
     expect(ends[side].got).toHaveLength(50)
   },
 )
+
+it('ends a connection whose peer pings slowly and reads no answer', async () => {
+  const { ends, accepted } = connectedPair()
+  let count = 0
+  for (; count < 1000 && !accepted.destroyed; count++) {
+    ends[1].wire.emit('data', frames.PING)
+    await turn()
+  }
+  expect(count).toBe(64)
+})
+
+it('delivers nothing that follows a GOAWAY in the same read', async () => {
+  const { ends } = connectedPair()
+  const message = Buffer.from('000008000000000001' + '0000000003' + '0a0102', 'hex')
+  ends[1].wire.emit('data', Buffer.concat([message, frames.goAway(0, 0, 'enough'), message]))
+  expect(ends[1].got).toHaveLength(1)
+})
