@@ -1,8 +1,8 @@
 /** The frames of the direct path, as each end reads them. Wherever the bytes are cut, the outcome must be the same. */
 
 import { deepStrictEqual } from 'node:assert'
+import { EventEmitter } from 'node:events'
 import type { Socket } from 'node:net'
-import { Duplex } from 'node:stream'
 import { AcceptedDirect, DialledDirect } from '../../../src/adapters/grpc/direct/direct-ends.ts'
 import * as frames from '../../../src/adapters/grpc/direct/frames.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
@@ -11,64 +11,70 @@ import { type Target, target } from '../target.ts'
 
 type End = 'node' | 'dialler'
 
-/** All that an end does with its input. */
-interface Outcome {
-  readonly delivered: number[]
-  readonly written: string[]
-  hasEnded: boolean
-  error: Error | undefined
+/** More than any control frame, and less than the bytes after which a window is renewed, because that depends on the cuts. */
+const INPUT_BYTES_MAX = 2048
+
+/** Takes every write at once. */
+class InstantSocket extends EventEmitter {
+  readonly writableLength = 0
+  destroyed = false
+  written = ''
+  read = (): null => null
+  resume(): void {}
+  cork(): void {}
+  uncork(): void {}
+
+  write(bytes: Buffer, done?: () => void): void {
+    this.written += bytes.toString('hex')
+    done?.()
+  }
+
+  destroy(): void {
+    this.destroyed = true
+  }
 }
 
-function outcomeOf(end: End, pieces: readonly Uint8Array[]): Outcome {
-  const outcome: Outcome = { delivered: [], written: [], hasEnded: false, error: undefined }
-  const write = (bytes: Buffer, _: string, done: () => void): void => {
-    // When the window is renewed depends on the cuts.
-    if (bytes[3] !== Http2Frame.windowUpdate) outcome.written.push(bytes.toString('hex'))
-    done()
-  }
-  const socket = new Duplex({ read(): void {}, write }) as Socket
+/** All that an end does with an input that arrives in pieces of this size. */
+function outcomeOf(end: End, input: Uint8Array, pieceBytes: number): { effects: string[]; error: unknown } {
+  const fake = new InstantSocket()
+  const socket = fake as unknown as Socket
   const carrier = end === 'node' ? new AcceptedDirect(socket) : new DialledDirect(socket, 'node:1', 'cache')
+  let delivered = ''
   carrier.start({
     data: (bytes, start, stop) => {
-      for (let at = start; at < stop; at++) outcome.delivered.push(bytes[at] as number)
+      delivered += String.fromCharCode(...bytes.subarray(start, stop))
       return stop
     },
     drained(): void {},
     ended: () => {
-      outcome.hasEnded = true
+      delivered += '(end)'
     },
     closed(): void {},
   })
   carrier.ping(() => {})
-  for (const piece of pieces) socket.emit('data', piece)
-  outcome.error = Reflect.get(carrier, 'broken')
-  return outcome
-}
-
-function piecesOf(input: Uint8Array, bytes: number): Uint8Array[] {
-  return Array.from({ length: Math.ceil(input.length / bytes) }, (_, i) =>
-    input.subarray(i * bytes, (i + 1) * bytes),
-  )
+  for (let at = 0; at < input.length && !fake.destroyed; at += pieceBytes)
+    fake.emit('data', input.subarray(at, at + pieceBytes))
+  const error: unknown = Reflect.get(carrier, 'broken')
+  return { effects: [delivered, fake.written, String(error)], error }
 }
 
 function directTarget(end: End, first: readonly Buffer[], last: Buffer): Target {
   const data = (text: string): Buffer => http2Frame(Http2Frame.data, 0, 1, Buffer.from(text))
   const usual = [data('a'), frames.PING, data('x'.repeat(40)), frames.windowUpdates(20_000), frames.PING_ACK]
-  return target<Outcome>({
+  return target<string[]>({
     name: `direct-${end}`,
     samples: () => [
       Buffer.concat([...first, ...usual, last]),
       Buffer.concat([...first, data('b'), frames.goAway(0xb, 0, 'too many')]),
     ],
     refusals: ['PROTOCOL_ERROR'],
-    read: (input) => {
-      // The fuzzer does not wait for the window, so no piece may be larger than that.
-      const whole = outcomeOf(end, piecesOf(input, 32_768))
-      const comparable = ({ error, ...rest }: Outcome): object => ({ ...rest, error: error?.message })
+    read: (whole) => {
+      const input = whole.subarray(0, INPUT_BYTES_MAX)
+      const { effects, error } = outcomeOf(end, input, INPUT_BYTES_MAX)
       // Single bytes cut the input at every position.
-      deepStrictEqual(comparable(outcomeOf(end, piecesOf(input, 1))), comparable(whole))
-      if (whole.error instanceof CacheError) throw whole.error
-      return whole
+      for (const pieceBytes of [1, 7]) deepStrictEqual(outcomeOf(end, input, pieceBytes).effects, effects)
+      if (error instanceof CacheError) throw error
+      return effects
     },
   })
 }
