@@ -178,6 +178,7 @@ export class ClientCore implements CallServices {
         random,
         dialer,
         budget: this.pending,
+        copies: this.copies,
         firstAttemptMs: Math.min(CONNECT_LIMIT_FIRST_MS, settings.connectTimeoutMs),
         slowAddresses: new Map(),
       },

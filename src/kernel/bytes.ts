@@ -200,25 +200,22 @@ export class ByteWriter {
   }
 }
 
-/** Reads from `bytes[at..end)`. Reusable through `reset`. */
+const FLOAT = new DataView(new ArrayBuffer(8))
+
+/** Reads from `bytes[at..end)`. Reusable through `reset`. It has no DataView, because making one costs more than reading a frame. */
 export class ByteReader {
   bytes: Uint8Array
   at: number
   end: number
-  #view: DataView
 
   constructor(bytes: Uint8Array, start = 0, end: number = bytes.length) {
     this.bytes = bytes
     this.at = start
     this.end = end
-    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   }
 
   reset(bytes: Uint8Array, start = 0, end: number = bytes.length): this {
-    if (bytes !== this.bytes) {
-      this.bytes = bytes
-      this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-    }
+    this.bytes = bytes
     this.at = start
     this.end = end
     return this
@@ -234,20 +231,24 @@ export class ByteReader {
   }
 
   uint16(): number {
-    return this.#view.getUint16(this.skip(2), true)
+    return uint16At(this.bytes, this.skip(2))
   }
 
   uint32(): number {
-    return this.#view.getUint32(this.skip(4), true)
+    return uint32At(this.bytes, this.skip(4))
   }
 
   uint48(): number {
     const at = this.skip(6)
-    return this.#view.getUint32(at, true) + this.#view.getUint16(at + 4, true) * TWO_32
+    return uint32At(this.bytes, at) + uint16At(this.bytes, at + 4) * TWO_32
   }
 
   float64(): number {
-    return this.#view.getFloat64(this.skip(8), true)
+    const { bytes } = this
+    const at = this.skip(8)
+    FLOAT.setUint32(0, uint32At(bytes, at), true)
+    FLOAT.setUint32(4, uint32At(bytes, at + 4), true)
+    return FLOAT.getFloat64(0, true)
   }
 
   varint(): number {
@@ -308,6 +309,14 @@ export class ByteReader {
   blob(): Uint8Array {
     return this.raw(this.varint())
   }
+}
+
+function uint16At(bytes: Uint8Array, at: number): number {
+  return (bytes[at] as number) | ((bytes[at + 1] as number) << 8)
+}
+
+function uint32At(bytes: Uint8Array, at: number): number {
+  return (uint16At(bytes, at) | (uint16At(bytes, at + 2) << 16)) >>> 0
 }
 
 function truncated(): CacheError {

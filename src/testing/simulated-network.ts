@@ -12,7 +12,7 @@
 
 import { CacheError } from '../kernel/errors.ts'
 import { integerBetween, type Random, uniform } from '../kernel/random.ts'
-import { joinFrame, openFrame } from '../wire/frames.ts'
+import { isLent, joinFrame, openFrame } from '../wire/frames.ts'
 import type { Accept, Dialer, DialOptions, FrameHandler, FrameStream, Lane } from '../wire/transport.ts'
 import type { SimulatedHost } from './simulated-host.ts'
 import type { VirtualTime } from './virtual-time.ts'
@@ -337,7 +337,10 @@ class End implements FrameStream {
       const body = this.#inbox.shift()
       if (body === undefined) break
       this.unreadBytes -= body.length
-      this.handler.frame(body)
+      // As on a real socket, a handler that keeps a lent frame finds other bytes in it later.
+      const lent = isLent(body[0]) ? new Uint8Array(body) : undefined
+      this.handler.frame(lent ?? body)
+      lent?.fill(0xee)
     }
     this.#incoming?.pump()
   }

@@ -146,9 +146,15 @@ export function unexpectedFrame(type: number | undefined, where: string): CacheE
       )
 }
 
-/** Whether frames of this type contain chunks of large values or of partitions. The receiver must copy their bytes at once. */
-export function isChunk(type: number | undefined): boolean {
+/**
+ * Whether the bytes of such a frame are valid only during the call that delivers it. These are the log and the chunks of large
+ * values and of partitions, which their receivers copy anyway. The simulated network overwrites them after the call.
+ */
+export function isLent(type: number | undefined): boolean {
   return (
+    type === FrameType.replicate ||
+    type === FrameType.ack ||
+    type === FrameType.marks ||
     type === FrameType.upload ||
     type === FrameType.stage ||
     type === FrameType.recordValue ||
@@ -216,11 +222,11 @@ export function openFrame(message: Uint8Array): Uint8Array {
   let at = 1
   let bodyBytes = 0
   if (message.length < 3 || message[0] !== 0x0a) throw new CacheError('PROTOCOL_ERROR', 'not a Frame message')
-  for (let shift = 0; ; shift += 7) {
+  for (let factor = 1; ; factor *= 128) {
     const byte = message[at++]
-    if (byte === undefined || shift > 28)
+    if (byte === undefined || factor > 2 ** 28)
       throw new CacheError('PROTOCOL_ERROR', 'the length of a Frame is malformed')
-    bodyBytes += (byte & 0x7f) * 2 ** shift
+    bodyBytes += (byte & 0x7f) * factor
     if (byte < 0x80) break
   }
   if (bodyBytes !== message.length - at || bodyBytes === 0) {

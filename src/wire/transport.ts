@@ -14,8 +14,8 @@ export type StreamService = 'cache' | 'cluster'
 /** Implemented by the owner of a stream. */
 export interface FrameHandler {
   /**
-   * Receives a frame's body. The handler may keep the bytes, except those of chunks (`isChunk`), which are valid until
-   * it returns.
+   * Receives a frame's body. The handler may keep the bytes, except those of some types (`isLent`), which are valid
+   * until it returns.
    */
   frame(body: Uint8Array): void
   /** Called after `send` returned false, once the buffer has drained: sending may continue. */
@@ -41,6 +41,8 @@ export interface FrameStream {
    * a copy, so their bytes must not change until `sent` is called. It is called once, also when the stream ends.
    */
   sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent?: () => void): boolean
+  /** Lets the frames that are sent from now until the end of this turn share a write. */
+  join?(): void
   /** Bytes queued here and not yet passed to the network. */
   readonly queuedBytes: number
   /** Stops delivering frames; flow control slows down the sender. */

@@ -26,6 +26,8 @@ export interface Outlet {
   send(message: Uint8Array): void
   /** Sends a copy of `head` and then the parts themselves, of which there is at least one, as one message. */
   sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent: () => void): void
+  /** As `FrameStream.join`. node:http2 does that by itself. */
+  join?(): void
   /** Ends this direction after what is queued. */
   end(): void
   /** Drops what is queued, and ends both directions. */

@@ -9,7 +9,7 @@
  */
 
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
-import { isChunk, openFrame } from '../../wire/frames.ts'
+import { isLent, openFrame } from '../../wire/frames.ts'
 import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
 import { noteReceived } from '../system/received-bytes.ts'
 import type { Carrier, Outlet } from './carrier.ts'
@@ -73,6 +73,10 @@ export abstract class ExchangeStream implements FrameStream {
     }
     this.#outlet.sendParts(head, parts, sent)
     return this.#mayGoOn()
+  }
+
+  join(): void {
+    this.#outlet.join?.()
   }
 
   pause(): void {
@@ -189,7 +193,7 @@ export abstract class ExchangeStream implements FrameStream {
         const message = reader.next()
         if (message === undefined) break
         const body = openFrame(message)
-        if (isChunk(body[0])) {
+        if (isLent(body[0])) {
           this.handler?.frame(body)
           reader.done()
         } else {

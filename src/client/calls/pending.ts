@@ -116,6 +116,8 @@ export class Frame {
   state: 'open' | 'queued' | 'sent' = 'open'
   /** The encoded frame, from closing until it is sent. */
   message: Uint8Array | undefined
+  /** The buffer of a large message. */
+  copy: { readonly bytes: Uint8Array; release(): void } | undefined
   /** Those of its unanswered operations, and its header. */
   bytes = 0
 

@@ -19,6 +19,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import { onDemand, type Scheduler, type SleepingTimer, type Timer } from '../../kernel/scheduler.ts'
 import { beginFrame, FRAME_HEADROOM, FrameType, finishFrame, sealFrame } from '../../wire/frames.ts'
 import { beginRequest, Opcode, TIMED, unnumberRequest } from '../../wire/operations.ts'
+import type { FrameStream } from '../../wire/transport.ts'
 import {
   type Call,
   type FailureStage,
@@ -30,6 +31,7 @@ import {
 } from '../calls/pending.ts'
 import { TIMED_VERSION, UNNUMBERED_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
+import type { CopyPool } from './copy-pool.ts'
 import { FramesInFlight } from './frames-in-flight.ts'
 import type { TurnClock } from './turn-clock.ts'
 
@@ -44,6 +46,8 @@ const UNNUMBERED_CHECK_MS = 10
 /** The results of a more distant node would always be late. */
 const UNNUMBERED_LATENCY_MS_MAX = 5
 const FIRST_FRAME_BYTES = 1024
+/** Larger frames wait in reused buffers. New ones would make V8 collect the whole heap after every few batches. */
+const POOLED_FROM_BYTES = 32 * 1024
 /** Ids in one CANCEL frame. */
 const CANCEL_MAX = 4096
 
@@ -52,6 +56,7 @@ export interface BatcherOptions {
   readonly clock: TurnClock
   readonly scheduler: Scheduler
   readonly budget: PendingBudget
+  readonly copies: CopyPool
   /** Decides whether a failed operation is retried. */
   failed(call: Call, slot: number, error: CacheError, stage: FailureStage): void
   /** A frame has waited too long for its answer. */
@@ -65,7 +70,7 @@ export class Batcher {
   leftUnansweredMs: number = Number.POSITIVE_INFINITY
   readonly #options: BatcherOptions
   readonly #writer = new ByteWriter(FIRST_FRAME_BYTES)
-  #send: ((message: Uint8Array) => void) | undefined
+  #stream: FrameStream | undefined
   #creditBytes = 0
   #operationsMax = 0
   /** Unfinished frames, by number; the last one may be open. */
@@ -123,13 +128,13 @@ export class Batcher {
       if (frame === this.#open) w.length = start
       throw error
     }
-    if (this.#flushScheduled || this.#send === undefined) return
+    if (this.#flushScheduled || this.#stream === undefined) return
     if (this.#queue.length > 0 || !this.inFlight.isBusy) this.#schedule()
   }
 
   /** The stream is ready: sends what is queued. */
-  start(send: (message: Uint8Array) => void, creditBytes: number, operationsMax: number): void {
-    this.#send = send
+  start(stream: FrameStream, creditBytes: number, operationsMax: number): void {
+    this.#stream = stream
     this.#creditBytes = creditBytes
     this.#operationsMax = operationsMax
     this.#schedule()
@@ -137,7 +142,7 @@ export class Batcher {
 
   /** Stops sending frames until `start` is called again. Frames already sent are still answered. */
   hold(): void {
-    this.#send = undefined
+    this.#stream = undefined
   }
 
   /** The stream is lost: fails what was sent and keeps the rest. */
@@ -168,18 +173,18 @@ export class Batcher {
   answered(frameNumber: number): void {
     this.#unheardSinceMs = this.#options.clock.nowMs()
     this.inFlight.heard(frameNumber, this.#unheardSinceMs)
-    if (this.#send !== undefined && (this.#queue.length > 0 || this.#open !== undefined)) this.#schedule()
+    if (this.#stream !== undefined && (this.#queue.length > 0 || this.#open !== undefined)) this.#schedule()
   }
 
   /** Sends a frame without operations, to learn whether the node answers. Does nothing if a frame waits anyway. */
   ask(): void {
-    if (this.#send === undefined || !this.inFlight.isEmpty) return
+    if (this.#stream === undefined || !this.inFlight.isEmpty) return
     const w = new ByteWriter(32)
     beginRequest(w, this.#takeFrameNumber(), this.#nextId, this.#options.link.ids.firstIncomplete)
     const nowMs = this.#options.clock.nowMs()
     this.inFlight.sent(0, nowMs)
     this.#unnumbered = undefined
-    this.#send(finishFrame(w))
+    this.#stream.send(finishFrame(w))
     if (this.#timerMs > nowMs + ANSWER_TIMEOUT_MS) this.#arm(nowMs + ANSWER_TIMEOUT_MS)
   }
 
@@ -247,7 +252,7 @@ export class Batcher {
   /** Of the operations of one call that follow each other in a frame, the first stands for all. */
   #isToTime(call: Call, frame: Frame): boolean {
     // The next stream may lead to an earlier release.
-    if (this.#send === undefined || this.#options.link.protocolVersion < TIMED_VERSION) return false
+    if (this.#stream === undefined || this.#options.link.protocolVersion < TIMED_VERSION) return false
     const before = frame.count === 0 ? -1 : this.ring.find((this.#nextId - 1) >>> 0)
     return before < 0 || this.ring.call(before) !== call
   }
@@ -304,7 +309,8 @@ export class Batcher {
     this.#open = undefined
     frame.state = 'queued'
     frame.bytes = this.#writer.length
-    const message = this.#writer.take()
+    if (frame.bytes >= POOLED_FROM_BYTES) frame.copy = this.#options.copies.copy(this.#writer.lend())
+    const message = frame.copy?.bytes ?? this.#writer.take()
     sealFrame(message)
     frame.message = message
     this.#queue.push(frame)
@@ -325,7 +331,7 @@ export class Batcher {
     const nowMs = this.#options.clock.nowMs()
     if (inFlight.isOverdue(nowMs)) return
     const isFilling = inFlight.isBusy
-    while (this.#send !== undefined) {
+    for (let stream = this.#stream; stream !== undefined; stream = this.#stream) {
       if (this.#queue.length === 0 && !isFilling) this.#close()
       const frame = this.#queue[0]
       if (frame === undefined) return
@@ -351,7 +357,10 @@ export class Batcher {
       }
       this.#sentBytes += frame.bytes
       this.#sentLive += frame.live
-      this.#send(message)
+      stream.send(message)
+      // Any other stream owns the bytes now.
+      if (stream.copies === true) frame.copy?.release()
+      frame.copy = undefined
     }
   }
 
@@ -376,7 +385,7 @@ export class Batcher {
     // Further operations may be written into an open frame: the timer must not wait for the deadlines of those that left.
     if (frame.state === 'open') frame.deadlineMs = Number.POSITIVE_INFINITY
     if (frame.state === 'sent') this.#sentBytes -= frame.bytes
-    if (frame.state !== 'open') frame.message = undefined
+    if (frame.state !== 'open') frame.message = frame.copy = undefined
     this.#framesDone++
     if (this.#framesDone >= 64 && this.#framesDone * 2 >= this.#frames.length) {
       this.#frames = this.#frames.filter((other) => other.live > 0 || other.state === 'open')
@@ -424,12 +433,12 @@ export class Batcher {
 
   /** Tells the node to drop these operations. */
   cancel(ids: readonly number[]): void {
-    if (this.#send === undefined) return
+    if (this.#stream === undefined) return
     for (let from = 0; from < ids.length; from += CANCEL_MAX) {
       const w = new ByteWriter(16 + 4 * Math.min(CANCEL_MAX, ids.length - from))
       beginFrame(w, FrameType.cancel)
       for (const id of ids.slice(from, from + CANCEL_MAX)) w.uint32(id)
-      this.#send(finishFrame(w))
+      this.#stream.send(finishFrame(w))
     }
   }
 

@@ -27,6 +27,7 @@ import { SECURITY_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { NearStream } from '../near/near-stream.ts'
 import { Batcher } from './batcher.ts'
+import type { CopyPool } from './copy-pool.ts'
 import type { TurnClock } from './turn-clock.ts'
 
 const RECONNECT: Backoff = { firstMs: 50, maxMs: 2_000 }
@@ -43,6 +44,7 @@ export interface ConnectionPorts {
   readonly random: Random
   readonly dialer: Dialer
   readonly budget: PendingBudget
+  readonly copies: CopyPool
   /** Time limit of an attempt to connect before it has grown, in milliseconds. */
   readonly firstAttemptMs: number
   readonly slowAddresses: SlowAddresses
@@ -124,6 +126,7 @@ export class Connection {
       clock: ports.clock,
       scheduler: ports.scheduler,
       budget: ports.budget,
+      copies: ports.copies,
       failed: (call, slot, error, stage) => events.failed(call, slot, error, stage),
       stuck: () => this.#reset(this.#unavailable('stopped answering')),
     })
@@ -413,7 +416,7 @@ export class Connection {
     this.#lastError = undefined
     this.#readyAtMs = this.#ports.clock.nowMs()
     this.batcher.inFlight.begin(this.#readyAtMs - this.#openedAtMs)
-    this.batcher.start((message) => state.stream.send(message), welcome.creditBytes, welcome.operationsMax)
+    this.batcher.start(state.stream, welcome.creditBytes, welcome.operationsMax)
     this.#events.ready()
   }
 

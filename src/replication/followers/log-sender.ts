@@ -648,6 +648,8 @@ export class LogSender {
   #sendMarks(stream: FrameStream): void {
     const { changes } = this.#parts.engine.marks
     if (this.#marksSent === changes) return
+    // Another frame follows at once.
+    stream.join?.()
     for (const frame of markFrames(this.#parts, FrameType.marks, this.#marksSent)) stream.send(frame)
     this.#marksSent = changes
   }
@@ -673,6 +675,7 @@ export class LogSender {
 /** Sends the value without a copy, and retains it until then: its record may leave the backlog earlier. */
 function sendValue(stream: FrameStream, { stageId, value }: StagedValue): void {
   const { totalBytes } = value
+  stream.join?.()
   for (let offset = 0; offset < totalBytes; offset += DOWNLOAD_CHUNK_BYTES) {
     const bytes = Math.min(DOWNLOAD_CHUNK_BYTES, totalBytes - offset)
     const head = encodeStageHead(stageId, totalBytes, offset, bytes, FrameType.recordValue)

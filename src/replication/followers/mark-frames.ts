@@ -1,7 +1,7 @@
 /** Brings the marks of tags (engine/tag-marks.ts) to other nodes, in the frames MARKS and HELD_MARKS. */
 
-import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { beginFrame, FRAME_HEADROOM, type FrameType, finishFrame } from '../../wire/frames.ts'
+import { ByteReader } from '../../kernel/bytes.ts'
+import { FRAME_HEADROOM, type FrameType, sealFrame } from '../../wire/frames.ts'
 import type { NodeState } from '../state/node-state.ts'
 
 export type MarksParts = Pick<NodeState, 'engine' | 'clock'>
@@ -13,10 +13,12 @@ export function* markFrames(
   since: number,
 ): Generator<Uint8Array> {
   for (const section of engine.marks.sections(since, () => clock.monotonicMs())) {
-    const w = new ByteWriter(FRAME_HEADROOM + 1 + section.length)
-    beginFrame(w, type)
-    w.raw(section)
-    yield finishFrame(w)
+    // Most sections have one row. Buffer cuts those from a pool, and a ByteWriter would allocate twice.
+    const message = Buffer.allocUnsafe(FRAME_HEADROOM + 1 + section.length)
+    message[FRAME_HEADROOM] = type
+    message.set(section, FRAME_HEADROOM + 1)
+    sealFrame(message)
+    yield message
   }
 }
 

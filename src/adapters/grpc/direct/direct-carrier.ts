@@ -100,6 +100,13 @@ export abstract class DirectCarrier implements Carrier {
     else this.#outflow.sendParts(head, parts, sent)
   }
 
+  join(): void {
+    const { socket } = this
+    if (socket.writableCorked > 0) return
+    socket.cork()
+    process.nextTick(() => socket.uncork())
+  }
+
   keep(view: Uint8Array): Uint8Array {
     return copyOfRead(view)
   }

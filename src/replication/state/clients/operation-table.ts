@@ -269,7 +269,7 @@ export class OperationTable {
   readonly #room: Room
   readonly #shares: Shares
   readonly #idleMs: number
-  /** By the low half of the session. Sessions that share it are in one list. */
+  /** By the low half of the session, signed so that V8 keeps it as a small integer. Sessions that share it are in one list. */
   readonly #sessions = new Map<number, SessionOutcomes[]>()
   #last: SessionOutcomes | undefined
 
@@ -309,18 +309,18 @@ export class OperationTable {
   /** As `admit`, but undefined if there are too many sessions. */
   open(low: number, high: number, host = ''): SessionOutcomes | undefined {
     if (this.#shares.allows(host)) return this.session(low, high, host)
-    return this.#sessions.get(low)?.find((one) => one.high === high)
+    return this.#sessions.get(low | 0)?.find((one) => one.high === high)
   }
 
   /** The outcomes of a session, which is created if necessary, without a limit. */
   session(low: number, high: number, host = ''): SessionOutcomes {
     const last = this.#last
     if (last !== undefined && last.low === low && last.high === high) return last
-    const list = this.#sessions.get(low)
+    const list = this.#sessions.get(low | 0)
     let found = list?.find((one) => one.high === high)
     if (found === undefined) {
       found = new SessionOutcomes(low, high, this.#room, host)
-      this.#sessions.set(low, list === undefined ? [found] : [...list, found])
+      this.#sessions.set(low | 0, list === undefined ? [found] : [...list, found])
       this.#shares.add(host, 1)
     }
     this.#last = found
