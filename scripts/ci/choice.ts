@@ -11,8 +11,8 @@ import type { Suite } from './suites.ts'
 const COMMITS_MAX = 10
 
 export interface History {
-  /** The paths that each of the last commits changed, the newest commit first. */
-  readonly changes: readonly (readonly string[])[]
+  /** The paths that the last commits changed. */
+  readonly changedPaths: readonly string[]
   /** The number of all commits. It says whose turn it is. */
   readonly commitCount: number
 }
@@ -28,28 +28,24 @@ export function readHistory(root: string): History {
     '-m',
     '--no-renames',
     '--name-only',
-    '--format=%x00',
+    '--format=',
   )
   return {
-    changes: log
-      .split('\0')
-      .slice(1)
-      .map((paths) => paths.split('\n').filter((path) => path !== '')),
+    changedPaths: log.split('\n').filter((path) => path !== ''),
     commitCount: Number(git('rev-list', '--count', 'HEAD')),
   }
 }
 
-/** How many commits ago the code or the tests of the suite changed. It is infinite if none of the last commits changed them. */
-export function commitsSinceChange(suite: Suite, suites: readonly Suite[], { changes }: History): number {
+/** Whether the last commits have changed the code or the tests of the suite. */
+export function isTouched(suite: Suite, suites: readonly Suite[], { changedPaths }: History): boolean {
   const cases = (suite.packages ?? []).map((entry) => `test/packages/${entry.split(':')[0]}/`)
   const starts = [...(suite.covers ?? []), ...cases]
-  const touches = (path: string): boolean =>
-    starts.some((start) => path.startsWith(start)) || suitesOf(path, suites).includes(suite)
-  const index = changes.findIndex((paths) => paths.some(touches))
-  return index < 0 ? Number.POSITIVE_INFINITY : index
+  return changedPaths.some(
+    (path) => starts.some((start) => path.startsWith(start)) || suitesOf(path, suites).includes(suite),
+  )
 }
 
-/** The suites that fit into the minutes: those that changed most recently first, and otherwise in turn. */
+/** The suites that fit into the minutes: first those that are touched, and then the others. Within both, they take turns. */
 export function chooseSuites(
   core: Suite,
   suites: readonly Suite[],
@@ -57,13 +53,15 @@ export function chooseSuites(
   minutes: number,
 ): Suite[] {
   const candidates = suites.filter(({ byName }) => !byName)
-  const turn = history.commitCount % candidates.length
-  const age = (suite: Suite): number =>
-    Math.min(COMMITS_MAX, commitsSinceChange(suite, [core, ...suites], history))
-  const queue = [...candidates.slice(turn), ...candidates.slice(0, turn)].sort((a, b) => age(a) - age(b))
+  const touched = candidates.filter((suite) => isTouched(suite, [core, ...suites], history))
+  const others = candidates.filter((suite) => !touched.includes(suite))
+  const inTurn = (some: readonly Suite[]): Suite[] => {
+    const turn = history.commitCount % some.length
+    return [...some.slice(turn), ...some.slice(0, turn)]
+  }
   const chosen = [core]
   let minutesLeft = minutes - core.minutes
-  for (const suite of queue) {
+  for (const suite of [...inTurn(touched), ...inTurn(others)]) {
     if (suite.minutes > minutesLeft) continue
     chosen.push(suite)
     minutesLeft -= suite.minutes

@@ -6,7 +6,7 @@
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { scriptArguments } from '../script-arguments.ts'
-import { chooseSuites, commitsSinceChange, readHistory } from './choice.ts'
+import { chooseSuites, isTouched, readHistory } from './choice.ts'
 import { findTests, suitesOf } from './membership.ts'
 import { Report, timeLine } from './report.ts'
 import { npmRun, Steps } from './steps.ts'
@@ -86,9 +86,7 @@ async function runSuites(steps: Steps, suites: readonly Suite[]): Promise<string
 function leftOutLines(chosen: readonly Suite[]): string[] {
   const leftOut = KNOWN.filter((suite) => !chosen.includes(suite))
   const byName = leftOut.filter((suite) => suite.byName)
-  const touched = leftOut.filter(
-    (suite) => !suite.byName && Number.isFinite(commitsSinceChange(suite, KNOWN, history)),
-  )
+  const touched = leftOut.filter((suite) => !suite.byName && isTouched(suite, KNOWN, history))
   const others = leftOut.filter((suite) => !byName.includes(suite) && !touched.includes(suite))
   const line = (text: string, suites: readonly Suite[]): string[] =>
     suites.length === 0 ? [] : [`${text}: .ci/run ${namesOf(suites)}`]

@@ -53,7 +53,7 @@ export const SUITES: readonly Suite[] = [
     covers: [
       ...below('src', 'adapters/grpc/ client/connection/ client/loading/ client/locks/ jobs/'),
       ...below('src', 'consensus/ control/ membership/ replication/ server/'),
-      'test/chaos/',
+      ...words('scripts/harness/cluster/ scripts/harness/network/ test/chaos/'),
     ],
   },
   {
@@ -67,7 +67,10 @@ export const SUITES: readonly Suite[] = [
       ),
       'bench/test/integration/',
     ],
-    covers: below('src', 'adapters/backup/ adapters/level/ backup/ snapshot/ node/backup/ node/snapshots/'),
+    covers: below(
+      'src',
+      'adapters/backup/ adapters/files/ adapters/keys/ adapters/level/ adapters/lz4/ backup/ node/backup/ node/snapshots/ snapshot/',
+    ),
   },
   {
     name: 'commands',
@@ -77,7 +80,10 @@ export const SUITES: readonly Suite[] = [
       `alerts audit commands configured-commands events inspection-commands key-commands launcher local-cluster
        lock-commands message-commands secure-setup signals site-commands stores`,
     ),
-    covers: below('src', 'admin/ cli/ config/ node/admin/ node/alerts/ node/events/ node/process/'),
+    covers: below(
+      'src',
+      'adapters/audit/ admin/ cli/ config/ node/admin/ node/alerts/ node/events/ node/process/ observability/',
+    ),
   },
   {
     name: 'releases',
@@ -88,7 +94,10 @@ export const SUITES: readonly Suite[] = [
     ],
     servers: ['postgres'],
     needsReleases: true,
-    covers: ['proto/', ...below('src', 'adapters/grpc/ replication/log/ snapshot/ topology/ wire/')],
+    covers: [
+      'proto/',
+      ...below('src', 'adapters/grpc/ adapters/tls/ replication/log/ snapshot/ topology/ wire/'),
+    ],
   },
   {
     name: 'drills',
@@ -107,6 +116,7 @@ export const SUITES: readonly Suite[] = [
     covers: [
       ...below('src', 'adapters/postgres/ client/stores/ replication/primary/pending-'),
       ...below('src/integrations', 'cassandra postgres stores/'),
+      'scripts/harness/databases/',
     ],
   },
   {
@@ -132,6 +142,12 @@ export const SUITES: readonly Suite[] = [
       'application:git application:folder application:readme empty-folder first-value jest vitest esbuild tsx ts-node',
     ),
     covers: words('Dockerfile package.json package-lock.json scripts/build- scripts/prepare.mjs'),
+  },
+  {
+    name: 'runtimes',
+    minutes: 2,
+    packages: ['runtimes'],
+    covers: below('src/adapters', 'grpc/ system/ tls/'),
   },
   {
     name: 'bench',
@@ -184,6 +200,5 @@ export const SUITES: readonly Suite[] = [
     servers: ['kubernetes'],
     byName: true,
   },
-  { name: 'runtimes', minutes: 2, packages: ['runtimes'], byName: true },
   { name: 'vendure', minutes: 5, packages: ['vendure'], servers: ['postgres'], byName: true },
 ]

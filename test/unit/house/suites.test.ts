@@ -45,7 +45,7 @@ describe('the table of suites', () => {
   it('leaves time for each suite beside the core', () => {
     const reached = new Set(
       SUITES.flatMap((_, commitCount) =>
-        chooseSuites(CORE, SUITES, { changes: [], commitCount }, RUN_MINUTES_MAX),
+        chooseSuites(CORE, SUITES, { changedPaths: [], commitCount }, RUN_MINUTES_MAX),
       ),
     )
     expect(namesOf(SUITES.filter((suite) => !suite.byName && !reached.has(suite)))).toEqual([])
@@ -53,8 +53,8 @@ describe('the table of suites', () => {
 })
 
 describe('a run without names', () => {
-  const chosen = (changes: string[][], commitCount = 0, minutes = 15) =>
-    namesOf(chooseSuites(core, suites, { changes, commitCount }, minutes))
+  const chosen = (changedPaths: string[], commitCount = 0, minutes = 15) =>
+    namesOf(chooseSuites(core, suites, { changedPaths, commitCount }, minutes))
 
   it('takes the suites in turn, and fills the time that is left', () => {
     expect([0, 1, 2, 3].map((count) => chosen([], count)[1])).toEqual(['unit', 'installs', 'short', 'unit'])
@@ -62,11 +62,12 @@ describe('a run without names', () => {
     expect(chosen([], 0, 100)).toEqual(['core', 'unit', 'installs', 'short'])
   })
 
-  it('first takes the suite whose code or tests changed last', () => {
-    expect(chosen([['README.md'], ['package.json'], ['src/engine/engine.ts']])).toEqual(['core', 'installs'])
-    expect(chosen([['test/integration/kill.test.ts']])).toEqual(['core', 'short'])
-    expect(chosen([['test/packages/app/main.js']])).toEqual(['core', 'installs'])
-    expect(chosen([['test/unit/a/x.test.ts']], 1)).toEqual(['core', 'installs'])
+  it('first takes the suites whose code or tests have changed, and those in turn', () => {
+    const both = ['README.md', 'package.json', 'src/engine/engine.ts']
+    expect([2, 3].map((count) => chosen(both, count)[1])).toEqual(['unit', 'installs'])
+    expect(chosen(['test/integration/kill.test.ts'])).toEqual(['core', 'short'])
+    expect(chosen(['test/packages/app/main.js'])).toEqual(['core', 'installs'])
+    expect(chosen(['test/unit/a/x.test.ts'], 1)).toEqual(['core', 'installs'])
   })
 
   it('reads a merge as one commit with all its changes', () => {
@@ -85,7 +86,7 @@ describe('a run without names', () => {
     commit('c')
     git('checkout', '-q', '-')
     git('merge', '--no-ff', '--no-edit', 'side')
-    expect(readHistory(folder)).toEqual({ changes: [['b', 'c'], ['a']], commitCount: 4 })
+    expect(readHistory(folder)).toEqual({ changedPaths: ['b', 'c', 'a'], commitCount: 4 })
   })
 })
 
