@@ -168,7 +168,6 @@ export class ClientCore implements CallServices {
           turns: this.turns,
           budget: this.pending,
           values: this.values,
-          valuesKeepBytes: typeof settings.serializer === 'object',
         }),
       near: this.near,
       credentials: this.#credentials,

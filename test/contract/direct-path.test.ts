@@ -10,6 +10,8 @@ import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
 import * as frames from '../../src/adapters/grpc/direct/frames.ts'
 import { readInto } from '../../src/adapters/grpc/direct/socket-reads.ts'
 import { GrpcServer, type GrpcServerOptions } from '../../src/adapters/grpc/server.ts'
+import { silentLog } from '../../src/kernel/log.ts'
+import { CacheNode } from '../../src/node/cache-node.ts'
 import type { Remote } from '../../src/wire/transport.ts'
 import { PATIENT, until } from '../support/patience.ts'
 import { callHeaders, Http2Frame, http2Frame, RawHttp2 } from '../support/raw-http2.ts'
@@ -101,6 +103,25 @@ describe('the choice of the path', () => {
   it('refuses another value of RINGCACHE_DIRECT', () => {
     vi.stubEnv('RINGCACHE_DIRECT', 'of')
     expect(dial).toThrow('RINGCACHE_DIRECT is "of"; give "on" or "off"')
+  })
+
+  it('is direct from a real node to another, and to a real node', async () => {
+    await listen()
+    const nodes = [
+      { id: 'real', address: `127.0.0.1:${PORT + 1}`, dataDir: 'none' },
+      { id: 'other', address: ADDRESS, dataDir: 'none' },
+    ]
+    await using _node = await CacheNode.start({ config: { nodes }, nodeId: 'real', log: silentLog })
+    await until(() => accepted.length > 0)
+    expect(new Set(accepted.map(({ remote }) => remote.path))).toEqual(new Set(['direct']))
+    const connection = await RawHttp2.open(
+      PORT + 1,
+      undefined,
+      Buffer.concat([frames.OFFER, frames.request('cluster')]),
+    )
+    sockets.push(connection.socket)
+    const [answer] = await once(connection.socket, 'data')
+    expect(answer.subarray(0, frames.SETTINGS.length)).toEqual(frames.SETTINGS)
   })
 
   it('shows another server only one request, and takes the direct path as soon as a node replaces it', async () => {
@@ -243,6 +264,15 @@ describe('a node on the direct path', () => {
     vi.advanceTimersByTime(10_000)
     await turnsUntil(() => connection.closed)
     expect(accepted).toHaveLength(0)
+  })
+
+  it('closes without waiting for a connection that has not chosen its path', async () => {
+    await listen()
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
+    const connection = await raw(Buffer.alloc(0))
+    await turnsUntil(() => vi.getTimerCount() > 0)
+    await server?.close(1000)
+    await turnsUntil(() => connection.closed)
   })
 
   it('ends a stream whose peer is silent for 15 s, and keeps one that answers pings', async () => {

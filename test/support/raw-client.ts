@@ -64,7 +64,8 @@ export class RawClient {
         ...(connectTimeout === undefined ? {} : { connectTimeoutMs: connectTimeout }),
       },
       {
-        frame: (body) => this.#frame(body),
+        // Results keep views of their frames, and those are only lent.
+        frame: (body) => this.#frame(body.slice()),
         drained: () => {},
         closed: (error) => {
           this.ended = true

@@ -68,6 +68,8 @@ export class GrpcServer {
   readonly #listener: TcpServer
   readonly #tls: TlsPort | undefined
   readonly #sockets: Set<Socket> = new Set()
+  /** Those that have not chosen their path yet. */
+  readonly #opening: Set<Socket> = new Set()
   readonly #admission: Admission
   readonly #departures = new Departures(KEEPALIVE_TIMEOUT_MS)
   readonly #remotes: WeakMap<Http2Session, Remote> = new WeakMap()
@@ -139,6 +141,7 @@ export class GrpcServer {
   /** Accepts no further connections, waits up to `deadlineMs` for open calls, then closes the remaining connections. */
   async close(deadlineMs = 1_000): Promise<void> {
     const closed = new Promise<void>((resolve) => this.#listener.close(() => resolve()))
+    for (const socket of this.#opening) socket.destroy()
     this.#injector.drain(deadlineMs)
     const cut = setTimeout(() => {
       for (const socket of this.#sockets) socket.destroy()
@@ -174,8 +177,10 @@ export class GrpcServer {
     // The direct path has no frame for a refusal. The peer connects again, and learns the reason from node:http2.
     const isAllowed = this.#isDirect && this.#tls?.refusal(remote.tls, EXCHANGE_PATHS.cache) === undefined
     const deadline = setTimeout(() => socket.destroy(), OPENING_TIMEOUT_MS).unref()
+    this.#opening.add(socket)
     // A connection that fails now has no stream yet, so there is nobody to tell.
     const service = isAllowed ? await acceptDirect(socket).catch(() => void socket.destroy()) : undefined
+    this.#opening.delete(socket)
     clearTimeout(deadline)
     if (!this.#listener.listening) socket.destroy()
     if (socket.destroyed) return

@@ -358,7 +358,10 @@ export class EncryptingCodec extends ValueCodec {
     if (known !== undefined && keys.find(known.master.id) === known.master) return this.#use(known, name)
     const master = keys.find(name.slice(1, -WRAPPED_BYTES))
     if (master === undefined) return undefined
-    const opened = { master, dataKey: openDataKey(master, bytes.subarray(end - WRAPPED_BYTES, end)) }
+    const opened = {
+      master,
+      dataKey: openDataKey(master, new Uint8Array(bytes.subarray(end - WRAPPED_BYTES, end))),
+    }
     if (this.#opened.size >= OPENED_MAX) this.#opened.delete(this.#opened.keys().next().value as string)
     this.#opened.set(name, opened)
     return this.#use(opened, name)
@@ -383,8 +386,8 @@ export class EncryptingCodec extends ValueCodec {
     const id = keyIdOf(bytes, start, end)
     const message = `the value is encrypted with the key ${id}, which this client does not have (it has ${keys.ids.join(', ')}): add it to encryption.keys`
     if (!keys.mayLearn(id)) return new CacheError('SERIALIZATION', message)
+    const own = Uint8Array.prototype.slice.call(bytes, start, end)
     return new LateValue<EncodedValue>(message, async () => {
-      const own = Uint8Array.prototype.slice.call(bytes, start, end)
       if ((await keys.learn(id)) === undefined) throw new CacheError('SERIALIZATION', message)
       return this.#open(own, 0, own.length, region, key, purpose)
     })

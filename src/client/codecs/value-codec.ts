@@ -225,11 +225,9 @@ export class ValueCodec implements ByteRange {
       stored === VERSIONED ? readVersionHead(bytes) : { version: 0, codec: stored, start: 0 }
     if (format === undefined) throw otherVersion(version, 0)
     const serializer = format.serializer ?? this.#options.serializer
-    // A serializer of the application may keep the bytes.
-    const own = codec === Codec.custom && !owned ? Buffer.from(bytes) : bytes
     // Nodes write counters, without a version.
     return format.read(codec === Codec.counter ? format.version : version, () =>
-      this.#decodeRaw(codec, own, start, own.length, owned, serializer),
+      this.#decodeRaw(codec, bytes, start, bytes.length, owned, serializer),
     )
   }
 
@@ -280,7 +278,7 @@ export class ValueCodec implements ByteRange {
       case Codec.text:
         return decodeText(asBuffer(bytes), start, end)
       case Codec.bytes: {
-        // A copy: a view would keep the whole frame in memory as long as the value.
+        // A copy, because the memory of the frame is reused.
         const view = bytes.subarray(start, end)
         if (codec & BUFFER_BIT) return owned ? asBuffer(view) : Buffer.from(view)
         return owned ? new Uint8Array(view.buffer, view.byteOffset, view.length) : new Uint8Array(view)
@@ -291,8 +289,11 @@ export class ValueCodec implements ByteRange {
         return this.#reader.reset(bytes, start, end).float64()
       case Codec.json:
         return decodeJson(decodeText(asBuffer(bytes), start, end))
-      case Codec.custom:
-        return decodeCustom(serializer, bytes.subarray(start, end))
+      case Codec.custom: {
+        // A serializer of the application may keep the bytes, as `v8.deserialize` does.
+        const view = bytes.subarray(start, end)
+        return decodeCustom(serializer, owned ? view : ownBuffer(view))
+      }
       case Codec.encrypted:
         throw new CacheError(
           'SERIALIZATION',
@@ -309,6 +310,13 @@ export class ValueCodec implements ByteRange {
     this.start = 0
     this.end = bytes.length
   }
+}
+
+/** A copy outside the pool of Buffer, so that the application can transfer its memory to a worker. */
+function ownBuffer(bytes: Uint8Array): Buffer {
+  const copy = Buffer.allocUnsafeSlow(bytes.length)
+  copy.set(bytes)
+  return copy
 }
 
 function encodeJson(value: unknown): Uint8Array {

@@ -35,8 +35,6 @@ export interface DirectReadsPorts {
   readonly turns: LoopTurns
   readonly budget: PendingBudget
   readonly values: ValueCodec
-  /** Whether decoded values may refer to the bytes that they were decoded from. */
-  readonly valuesKeepBytes: boolean
 }
 
 export class DirectReads {
@@ -106,7 +104,6 @@ export class DirectReads {
   }
 
   #readerOf(result: ByteWriter): ByteReader {
-    if (this.#ports.valuesKeepBytes) return new ByteReader(Buffer.from(result.toBytes().buffer))
     const { bytes, length } = result
     if (bytes !== this.#bytes) {
       this.#bytes = bytes

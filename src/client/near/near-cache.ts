@@ -273,7 +273,7 @@ export class NearCache implements NearStore {
     }
     const { codec, bytes, start, end } = encoded
     entry.codec = codec
-    // A view would keep the whole frame.
+    // A copy, because the memory of the frame is reused.
     entry.bytes = Buffer.from(bytes.subarray(start, end))
   }
 }

@@ -81,7 +81,7 @@ function openStream(): { send(message: Uint8Array): Promise<Uint8Array[]> } {
     'node',
     { service: 'cache' },
     {
-      frame: (body) => received.push(body),
+      frame: (body) => received.push(body.slice()),
       drained: () => {},
       closed: (error) => {
         throw new Error(`the node closed the stream: ${error?.message}`)

@@ -20,7 +20,7 @@ const IS_NODE = process.versions['bun'] === undefined && process.versions['deno'
 
 let shared: Buffer | undefined
 let slab: ArrayBufferLike = new ArrayBuffer(0)
-let slabBytes = SLAB_BYTES
+let slabBytes = 0
 
 /** Passes on what the socket has already read, and all that follows. */
 export function readInto(socket: Socket, onRead: OnRead): void {
@@ -35,7 +35,8 @@ export function copyOfRead(view: Uint8Array): Uint8Array {
   let copy: Uint8Array
   if (length > IN_SLAB_BYTES_MAX) copy = new Uint8Array(Buffer.allocUnsafeSlow(length).buffer, 0, length)
   else {
-    if (slabBytes + length > SLAB_BYTES) {
+    // A slab that somebody has transferred has no bytes left.
+    if (slabBytes + length > slab.byteLength) {
       slab = Buffer.allocUnsafeSlow(SLAB_BYTES).buffer
       slabBytes = 0
     }

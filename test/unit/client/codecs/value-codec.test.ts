@@ -1,5 +1,6 @@
 import { deepStrictEqual } from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
+import { deserialize, serialize } from 'node:v8'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { ValueCodec } from '../../../../src/client/codecs/value-codec.ts'
@@ -327,6 +328,14 @@ describe('the value codec', () => {
     expect(json.decode(msgpack.codec, msgpack.bytes, msgpack.start, msgpack.end)).toEqual({ a: new Date(5) })
     expect(thrownBy(() => json.encode(undefined)).code).toBe('SERIALIZATION')
     expect(thrownBy(() => json.encode(1n)).code).toBe('SERIALIZATION')
+  })
+
+  it('gives a serializer of the application bytes that it can keep and transfer', () => {
+    const serializer = { encode: (value: unknown) => serialize(value), decode: deserialize }
+    const custom = new ValueCodec({ serializer, compressFromBytes: 1024, rawBytesMax: RAW_BYTES_MAX })
+    const { image } = roundTrip({ image: Buffer.from('hello') }, custom) as { image: Buffer<ArrayBuffer> }
+    expect(image.toString()).toBe('hello')
+    expect(structuredClone(image.buffer, { transfer: [image.buffer] }).byteLength).toBeLessThan(100)
   })
 
   it('uses a serializer of the application', () => {
