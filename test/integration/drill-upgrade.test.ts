@@ -1,5 +1,7 @@
-/** A rolling upgrade from the last release, under the running shop. */
+/** A rolling upgrade from each of the last two releases, under the running shop. */
 
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { expect, it } from 'vitest'
 import { connect } from '../../src/client/connect.ts'
 import { COLD_CONFIG, ColdEntries } from '../support/cold-entries.ts'
@@ -10,20 +12,21 @@ import { PATIENT } from '../support/patience.ts'
 const PORT = 22_680
 const NODES = ['node1', 'node2', 'node3']
 
-it.runIf(hasCommit(RELEASES.last))(
-  'loses no cart and no cold entry, and leaves all replicas equal',
-  async () => {
+it.runIf(hasCommit(RELEASES.atLevel7)).each([RELEASES.atLevel7, RELEASES.last])(
+  'from %s loses no cart and no cold entry, serves the clients of both releases, and leaves all replicas equal',
+  async (release) => {
+    const earlier = buildRelease(release)
+    const before: { connect: typeof connect } = await import(
+      pathToFileURL(join(earlier, 'dist/index.js')).href
+    )
     const config = {
       nodes: 3,
       replication: { partitions: 16, network: 'wan' },
       snapshots: { interval: '5m' },
     }
-    await using drill = await Drill.start(
-      PORT,
-      { ...config, moreRegions: COLD_CONFIG },
-      buildRelease(RELEASES.last),
-    )
+    await using drill = await Drill.start(PORT, { ...config, moreRegions: COLD_CONFIG }, earlier)
     const cache = await connect({ ...PATIENT, nodes: [`127.0.0.1:${PORT}`], compression: false })
+    await using oldCache = await before.connect({ ...PATIENT, nodes: [`127.0.0.1:${PORT}`] })
     const cold = new ColdEntries()
     try {
       await cold.write(cache)
@@ -31,6 +34,7 @@ it.runIf(hasCommit(RELEASES.last))(
         await drill.succeed('ringcache cluster safe --wait')
         expect(await drill.kill(nodeId, 'SIGTERM')).toBe(0)
         for (let i = 0; i < 20; i++) await cold.change(cache)
+        await oldCache.increment('steps')
         drill.startNode(nodeId)
         await drill.customers.served()
       }
@@ -42,6 +46,7 @@ it.runIf(hasCommit(RELEASES.last))(
           code: 0,
           stdout: expect.stringMatching(/^no differences in \d{4,} entries of 16 partitions\n$/),
         })
+      expect(await oldCache.increment('steps')).toBe(NODES.length + 1)
       expect(await cold.differences(cache)).toEqual([])
       expect(await drill.customers.lost()).toEqual([])
       for (const nodeId of NODES) expect(drill.log(nodeId)).not.toContain('please report')

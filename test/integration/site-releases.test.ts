@@ -1,4 +1,4 @@
-/** Sites are upgraded one after the other, so a site of this build works beside one of the last release. */
+/** Sites are upgraded one after the other, so a site of this build works beside one of an earlier release. */
 
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -46,12 +46,12 @@ async function startSite(port: number, release: string) {
   }
 }
 
-it.runIf(hasCommit(RELEASES.last))(
-  'a site of this build and one of the last release exchange changes and copies, and say what a restart has emptied',
+it.runIf(hasCommit(RELEASES.atLevel7))(
+  'a site of this build and one of an earlier release exchange changes and copies, and say what a restart has emptied',
   async () => {
     const [eu, us] = await Promise.all([
       startSite(23_150, THIS_BUILD),
-      startSite(23_160, buildRelease(RELEASES.last)),
+      startSite(23_160, buildRelease(RELEASES.atLevel7)),
     ])
     await eu.cache.set('kept', 1)
     expect(await eu.site(`add us ${us.address} --as eu --yes`)).toMatchObject({ code: 0 })

@@ -1,4 +1,4 @@
-/** Clients and nodes of the last release work beside those of this one, on the same tables and pending writes. */
+/** Clients and nodes of an earlier release work beside those of this one, on the same tables and pending writes. */
 
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -18,13 +18,13 @@ const BORN = new Date(1990, 4, 11)
 
 const current = { connect, postgresStore }
 
-describe.skipIf(!postgresInstalled || !hasCommit(RELEASES.last))('with PostgreSQL', () => {
+describe.skipIf(!postgresInstalled || !hasCommit(RELEASES.atLevel7))('with PostgreSQL', () => {
   const { sql, column } = sharePostgres(PORT)
   let folder: string
   let released: typeof current
 
   beforeAll(async () => {
-    folder = buildRelease(RELEASES.last)
+    folder = buildRelease(RELEASES.atLevel7)
     const part = (name: string) => import(pathToFileURL(join(folder, 'dist', 'lib', name)).href)
     released = { ...(await part('index.js')), ...(await part('postgres.js')) }
   })

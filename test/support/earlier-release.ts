@@ -14,8 +14,10 @@ export const RELEASES = {
   first: 'a558e5e',
   /** It invalidates tags, but without marks. */
   withoutMarks: '4118814',
-  /** Users upgrade from this one. Only it has sites and stores for existing tables. */
-  last: '69b17bb',
+  /** It has sites and stores for existing tables, at feature level 7. */
+  atLevel7: '69b17bb',
+  /** Users upgrade from this one. It has no direct path. */
+  last: '1e9fb64',
 } as const
 
 export type Release = (typeof RELEASES)[keyof typeof RELEASES]
