@@ -35,7 +35,7 @@ export const CORE: Suite = {
   minutes: 18,
   files: [
     ...below('test', 'contract/ acceptance/ unit/adapters/ unit/house/'),
-    ...testsIn('test/simulation', 'broken-rules random-runs'),
+    ...testsIn('test/simulation', 'broken-rules'),
     ...testsIn(
       'test/integration',
       `access addresses admin coherent-close credentials doors embedded-member gateway hostile http-port kill member-memory

@@ -4,6 +4,7 @@ import { expect, it, onTestFinished, vi } from 'vitest'
 import { PairProxy } from '../../scripts/harness/network/pair-proxy.ts'
 import { outputOf } from '../../scripts/harness/run-command.ts'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
+import { OFFER } from '../../src/adapters/grpc/direct/frames.ts'
 import { connectAdmin } from '../../src/admin/connect.ts'
 import { connect } from '../../src/client/connect.ts'
 import type { CacheError } from '../../src/kernel/errors.ts'
@@ -63,7 +64,8 @@ it('a client whose machine stood still checks its connections with a short limit
     { service: 'cache', connectTimeoutMs: 60_000 },
     { frame() {}, drained() {}, closed: (error) => void ends.push(error) },
   )
-  await until(() => proxy.bytes('forth') > 0)
+  // The stream has a connection once more than its offer has passed.
+  await until(() => proxy.bytes('forth') > OFFER.length)
   proxy.setCut('back', true)
   vi.setSystemTime(Date.now() + 600_000)
   await until(() => ends.length > 0)

@@ -147,6 +147,10 @@ export class GrpcServer {
       for (const socket of this.#sockets) socket.destroy()
     }, deadlineMs)
     await closed
+    // The listener reports its end before the sockets do, and direct streams end with those.
+    await Promise.all(
+      [...this.#sockets].map((socket) => new Promise((resolve) => socket.once('close', resolve))),
+    )
     clearTimeout(cut)
     this.#injector.destroy()
     this.#server.forceShutdown()
