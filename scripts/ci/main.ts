@@ -62,7 +62,13 @@ async function runSuite(steps: Steps, suite: Suite): Promise<void> {
 
 /** @returns a line with the time of each suite. */
 async function runSuites(steps: Steps, suites: readonly Suite[]): Promise<string[]> {
-  const installed = await steps.command('install and build', ['npm', 'ci', '--no-audit', '--no-fund'])
+  const installed = await steps.command('install and build', [
+    'npm',
+    'ci',
+    '--prefer-offline',
+    '--no-audit',
+    '--no-fund',
+  ])
   if (installed === undefined) return []
   await Promise.all([
     suites.includes(CORE) ? steps.command('npm run check', npmRun('check')) : undefined,

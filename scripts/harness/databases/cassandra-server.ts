@@ -89,6 +89,12 @@ endpoint_snitch: SimpleSnitch
 authenticator: PasswordAuthenticator
 commitlog_sync: batch
 auto_snapshot: false
+# The defaults of 2 to 12 s are too short for a machine that stalls.
+read_request_timeout: 60s
+range_request_timeout: 60s
+write_request_timeout: 60s
+request_timeout: 60s
+native_transport_timeout: 60s
 listen_address: 127.0.0.1
 rpc_address: 127.0.0.1
 native_transport_port: ${port}
