@@ -5,7 +5,7 @@
 
 export interface Suite {
   readonly name: string
-  /** On two idle cores, with the installation of its servers. The end of each run prints the real time beside it. */
+  /** On two slow cores, with the installation of its servers. The end of each run prints the real time beside it. */
   readonly minutes: number
   /** The beginnings of the paths of its test files. If several suites match a file, the longest match wins. */
   readonly files?: readonly string[]
@@ -22,7 +22,7 @@ export interface Suite {
 }
 
 /** The declared minutes of a run without names. The rest of half an hour is left for a slower machine. */
-export const RUN_MINUTES_MAX = 26
+export const RUN_MINUTES_MAX = 27
 
 const words = (text: string): string[] => text.trim().split(/\s+/)
 const below = (folder: string, names: string): string[] => words(names).map((name) => `${folder}/${name}`)
@@ -32,7 +32,7 @@ const testsIn = (folder: string, names: string): string[] =>
 /** Runs on every commit, after `npm run check` and `npm test`, whose time its minutes include. */
 export const CORE: Suite = {
   name: 'core',
-  minutes: 18,
+  minutes: 19,
   files: [
     ...below('test', 'contract/ acceptance/ unit/adapters/ unit/house/'),
     ...testsIn('test/simulation', 'broken-rules'),
@@ -48,7 +48,7 @@ export const CORE: Suite = {
 export const SUITES: readonly Suite[] = [
   {
     name: 'faults',
-    minutes: 5,
+    minutes: 4,
     files: testsIn('test/integration', 'chaos flood get-or-set gossip hang jobs locks rate-limit'),
     covers: [
       ...below('src', 'adapters/grpc/ client/connection/ client/loading/ client/locks/ jobs/'),
@@ -58,7 +58,7 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'disks',
-    minutes: 4,
+    minutes: 3,
     files: [
       ...testsIn(
         'test/integration',
@@ -74,7 +74,7 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'commands',
-    minutes: 4,
+    minutes: 3,
     files: testsIn(
       'test/integration',
       `alerts audit commands configured-commands events inspection-commands key-commands launcher local-cluster
@@ -87,7 +87,7 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'releases',
-    minutes: 5,
+    minutes: 6,
     files: [
       ...testsIn('test/integration', 'change-over drill-upgrade site-releases upgrade'),
       ...testsIn('test/services', 'postgres-releases'),
@@ -101,7 +101,7 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'drills',
-    minutes: 4,
+    minutes: 3,
     files: ['test/integration/drill-', ...testsIn('test/integration', 'examples shop sites-link')],
     covers: ['docs/guide/', 'examples/', ...below('src', 'cli/launcher/ control/ sites/')],
   },
@@ -121,7 +121,7 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'servers',
-    minutes: 5,
+    minutes: 4,
     files: testsIn('test/services', 'cluster-backup kafka python s3-store'),
     servers: ['kafka', 'python', 's3'],
     covers: ['proto/', ...below('src', 'adapters/backup/ backup/ integrations/kafka node/gateway/ sites/')],
@@ -136,7 +136,7 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'installs',
-    minutes: 5,
+    minutes: 6,
     files: testsIn('test/integration', 'docker'),
     packages: words(
       'application:git application:folder application:readme empty-folder first-value jest vitest esbuild tsx ts-node',
@@ -145,26 +145,26 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'runtimes',
-    minutes: 2,
+    minutes: 1,
     packages: ['runtimes'],
     covers: below('src/adapters', 'grpc/ system/ tls/'),
   },
   {
     name: 'bench',
-    minutes: 4,
+    minutes: 6,
     files: below('bench/test', 'services/ unit/'),
     servers: ['redis', 'memcached'],
     covers: ['bench/'],
   },
   {
     name: 'soak-engine',
-    minutes: 5,
+    minutes: 6,
     files: below('test/unit', 'backup/ engine/ fuzz/ golden/ kernel/ snapshot/ wire/'),
     covers: [...below('src', 'backup/ engine/ kernel/ snapshot/ wire/'), 'test/fuzz/'],
   },
   {
     name: 'soak-client',
-    minutes: 5,
+    minutes: 3,
     files: below('test/unit', 'admin/ chaos/ cli/ client/ config/ harness/ integrations/ testing/ warming/'),
     covers: below('src', 'admin/ client/ integrations/ testing/ warming/'),
   },
@@ -182,7 +182,7 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'soak-cluster',
-    minutes: 5,
+    minutes: 8,
     files: ['test/simulation/'],
     covers: below('src', 'client/connection/ consensus/ control/ membership/ replication/ sites/ topology/'),
   },
