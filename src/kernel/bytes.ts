@@ -311,6 +311,7 @@ export class ByteReader {
   }
 }
 
+/** The casts are safe, because `skip` has checked the bounds. */
 function uint16At(bytes: Uint8Array, at: number): number {
   return (bytes[at] as number) | ((bytes[at + 1] as number) << 8)
 }

@@ -63,6 +63,7 @@ export class ConnectLimit {
     const limitMs = doubled(nowMs - startMs)
     slow.delete(address)
     if (limitMs > this.#firstMs) slow.set(address, limitMs)
+    // The map is not empty here, so it has a first key, which is the oldest.
     if (slow.size > ADDRESSES_MAX) slow.delete(slow.keys().next().value as string)
     this.#nextMs = this.#firstMs
     this.#usualMs = Math.max(this.#firstMs, limitMs)

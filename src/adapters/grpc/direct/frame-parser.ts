@@ -36,6 +36,7 @@ export class FrameParser {
       }
       const partial = this.#partial
       let filled = this.#partialBytes
+      // The cast is safe, because `at` is below `end`.
       while (filled < partial.length && at < end) partial[filled++] = bytes[at++] as number
       this.#partialBytes = filled
       if (filled < partial.length) return
