@@ -16,6 +16,7 @@ import { spawn } from 'node:child_process'
 import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
+import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { PrepareError, prepare, root } from './prepare.mjs'
 
 const CASES = path.join(root, 'test', 'packages')
@@ -163,10 +164,15 @@ async function main() {
     for (let next = waiting.shift(); next !== undefined; next = waiting.shift()) {
       const folder = path.join(work, `${next.name}-${next.source}`)
       const startedMs = performance.now()
+      const delays = monitorEventLoopDelay({ resolution: 20 })
+      delays.enable()
       const { ok, output } = await runCase(next, folder, sources)
+      delays.disable()
       counts[ok ? 'passed' : 'failed']++
       const seconds = ((performance.now() - startedMs) / 1000).toFixed(1)
       console.log(`${ok ? 'ok    ' : 'FAILED'} ${next.name} from ${next.source} (${seconds} s)`)
+      // This process only waits, so a delay of seconds shows that the machine stalled.
+      if (!ok) console.log(`       longest delay of the event loop: ${Math.round(delays.max / 1e6)} ms`)
       const lines = output.trimEnd().split('\n')
       for (const line of lines) if (!ok || line.startsWith('> ')) console.log(`       ${line}`)
       fs.rmSync(folder, { recursive: true, force: true })

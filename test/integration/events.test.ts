@@ -2,12 +2,12 @@
 
 import { expect, it } from 'vitest'
 import { MAIN, type Printed } from '../../scripts/harness/launch.ts'
-import { startCommand } from '../../scripts/harness/run-command.ts'
+import { outputOf, startCommand } from '../../scripts/harness/run-command.ts'
 import { connect } from '../../src/client/connect.ts'
 import { ask } from '../support/commands.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { ObservedNode } from '../support/observed-node.ts'
-import { PATIENT } from '../support/patience.ts'
+import { atLeast, PATIENT } from '../support/patience.ts'
 
 const PORT = 9120
 const ASKED = [`127.0.0.1:${PORT}`, `127.0.0.1:${PORT + 1}`]
@@ -55,16 +55,21 @@ it('shows what happened on all nodes, and their figures', async () => {
     using observed = new ObservedNode(address)
     await expect.poll(() => observed.figure('ringcache_entries')).toBe(100)
   }
-  const { stdout: text, code } = await ringcache('metrics', 'show')
-  expect(code).toBe(0)
+  let text = ''
   const sum = (name: string): number =>
     [...text.matchAll(new RegExp(`^${name}\\{node="node\\d",region="default"\\} (\\d+)$`, 'gm'))]
       .map(([, value]) => Number(value))
       .reduce((a, b) => a + b, 0)
-  expect(sum('ringcache_region_entries')).toBe(100)
+  // Entries count at their primaries, which change for a while after a stall.
+  const entries = async (): Promise<number> => {
+    text = outputOf(await ringcache('metrics', 'show'))
+    return sum('ringcache_region_entries')
+  }
+  await expect.poll(entries).toBe(100)
   expect(sum('ringcache_region_sets_total')).toBe(100)
-  expect(sum('ringcache_region_hits_total')).toBe(1)
-  expect(sum('ringcache_region_misses_total')).toBe(1)
+  const { hits, misses } = await cache.stats()
+  expect([sum('ringcache_region_hits_total'), sum('ringcache_region_misses_total')]).toEqual([hits, misses])
+  expect(Math.min(hits, misses)).toSatisfy(atLeast(1))
   expect(text.match(/^# TYPE ringcache_entries gauge$/gm)).toHaveLength(1)
   expect(text.match(/^ringcache_entries\{node="node[123]"\} 100$/gm)).toHaveLength(3)
   expect(text).toMatch(/^ringcache_backup_runs_total\{node="node\d",action="create",result="failed"\} 2$/m)

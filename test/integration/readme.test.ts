@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, it } from 'vitest'
-import { WAIT_MS_MAX } from '../support/patience.ts'
+import { PATIENT, WAIT_MS_MAX } from '../support/patience.ts'
 
 const ROOT = join(import.meta.dirname, '../..')
 const GETTING_STARTED = 'docs/guide/getting-started.md'
@@ -19,7 +19,9 @@ function blocks(document: string, language: string): string[] {
 }
 
 /** Runs a module in the project's folder, where the package finds itself by its name. */
-async function run(code: string, type = 'module'): Promise<string> {
+async function run(written: string, type = 'module'): Promise<string> {
+  // A machine may stall for longer than the default timeout.
+  const code = written.replace('connect({ ', `connect({ timeout: ${PATIENT.timeout}, `)
   const { stdout } = await promisify(execFile)(process.execPath, [`--input-type=${type}`, '--eval', code], {
     cwd: ROOT,
     timeout: WAIT_MS_MAX,

@@ -142,7 +142,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       )
       await sql(invalidatorSql({ triggers: [{ table: 'users', region: 'rows', keys: ['{id}'] }] }).up)
       const { cache, invalidator } = await open([])
-      const users = cache.region('rows', { store: store('users'), flushInterval: '1h' })
+      const users = cache.region('rows', { store: store('users'), flushInterval: '1h', storeTimeout: '1m' })
       await users.get('1')
       await users.set('2', { name: 'pending' })
       await sql(`update users set name = 'sql'`)
@@ -172,7 +172,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
           await sleep(ms)
         },
       } as typeof real
-      const users = cache.region('through', { store: stalling })
+      const users = cache.region('through', { store: stalling, storeTimeout: '1m' })
       await users.set('1', { name: 'written' })
       await flushed
       await expect.poll(waiting).toBe(0)

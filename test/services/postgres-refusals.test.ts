@@ -5,8 +5,8 @@ import { postgresInstalled } from '../../scripts/harness/databases/postgres-serv
 import { cacheWith, sharePostgres } from '../support/shared-postgres.ts'
 
 const PORT = 21426
-const BY_TIMER = { flushInterval: 50 }
-const BY_CALL = { flushInterval: '1h' } as const
+const BY_TIMER = { flushInterval: 50, storeTimeout: '1m' } as const
+const BY_CALL = { flushInterval: '1h', storeTimeout: '1m' } as const
 
 const trigger = (body: string, kind = 'trigger guard before insert on $T'): string => `
   create function $T() returns trigger language plpgsql as $$ declare x int; begin

@@ -49,6 +49,7 @@ describe('the counts of a region', () => {
     await time.advance(10_000)
     expect(countsOf(cluster)).toEqual({ sets: 47, deletes: 5, hits: 35, misses: 5, expirations: 7 })
     expect([timedCalls(cluster, 'read'), timedCalls(cluster, 'write')]).toEqual([40, 52])
+    expect(await run(cache.stats())).toMatchObject({ hits: 35, misses: 5, hitRate: 0.875, entries: 35 })
     expect(total(cluster, 'ringcache_region_entries')).toBe(35)
     expect(total(cluster, 'ringcache_entries')).toBe(3 * 35)
     expect(total(cluster, 'ringcache_client_streams')).toBe(3)

@@ -254,6 +254,9 @@ test('a killed node fails no request and loses no invalidation', async () => {
 })
 
 test('pages render while the cluster is away, and an invalidation arrives when it is back', async () => {
+  // Calls have to time out here. Each step waits for a state, so one that times out too early does no harm.
+  await Promise.all([a, b].map(kill))
+  ;[a, b] = await Promise.all([a, b].map(() => startInstance('one', origin, { timeout: '4s' })))
   const pages = await outdatedPages()
   for (const node of nodes) node.kill('SIGSTOP')
   for (const { name, path } of pages) {

@@ -58,8 +58,8 @@ export function configure(addresses = []) {
   process.env.NODES = addresses.join()
   const guide = fs.readFileSync('node_modules/ringcache/docs/guide/nextjs.md', 'utf8')
   const [handler, config] = [...guide.matchAll(/```js\n(.*?)```/gs)].map((match) => match[1])
-  // A timeout counts as a miss, and a busy machine exceeds the default.
-  const options = "process.env.NODES.split(','), timeout: '4s'"
+  // A timeout counts as a miss, and a machine may stall for longer than the default.
+  const options = "process.env.NODES.split(','), timeout: process.env.TIMEOUT ?? '30s'"
   fs.writeFileSync('cache-handler.mjs', handler.replace("['127.0.0.1:7401']", options))
   fs.writeFileSync('documented.config.mjs', config)
 }
@@ -85,12 +85,16 @@ export async function build(release, origin) {
   return stdout + stderr
 }
 
-export async function startInstance(release, origin, { hasHandler = true } = {}) {
+export async function startInstance(release, origin, { hasHandler = true, timeout } = {}) {
   const [port] = await freePorts(1)
   const folder = deployed(`.next-${release}`)
   if (!hasHandler) removeHandler(folder, `.next-${release}`)
   const args = fs.existsSync(`${folder}/server.js`) ? ['server.js'] : [NEXT, 'start', '-H', '127.0.0.1']
-  const instance = start(args, { ...variables(release, origin), HOSTNAME: '127.0.0.1', PORT: port }, folder)
+  const instance = start(
+    args,
+    { ...variables(release, origin), HOSTNAME: '127.0.0.1', PORT: port, TIMEOUT: timeout },
+    folder,
+  )
   await until('Next.js is ready', () => instance.output.includes('Ready'))
   return Object.assign(instance, { url: `http://127.0.0.1:${port}` })
 }

@@ -55,7 +55,9 @@ async function storedKey(pattern) {
 }
 
 before(async () => {
-  fs.writeFileSync('documented.ts', codeAfter(HEADING).replace('127.0.0.1:7401', address))
+  // A machine may stall for longer than the default timeout.
+  const options = `['${address}'], timeout: '30s'`
+  fs.writeFileSync('documented.ts', codeAfter(HEADING).replace("['127.0.0.1:7401']", options))
   fs.mkdirSync('plugins', { recursive: true })
   fs.writeFileSync('plugins/late.ts', codeAfter(HEADING, 1).replace("mount('cache'", "mount('late'"))
   const { stderr } = await run('node_modules/.bin/nitro', ['build'], { env, timeout: 300_000 })
