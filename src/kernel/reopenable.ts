@@ -14,7 +14,7 @@
  */
 
 import { CacheError, type ErrorCode } from './errors.ts'
-import type { Scheduler } from './scheduler.ts'
+import { afterRunning, type Scheduler } from './scheduler.ts'
 
 interface Closable {
   close(): Promise<void>
@@ -99,7 +99,9 @@ export class Reopenable<H extends Closable> {
   /** Runs work outside the database with the same deadline and errors. */
   within<T>(what: string, work: () => Promise<T>, timeoutMs: number = this.#options.timeoutMs): Promise<T> {
     return new Promise((resolve, reject) => {
-      const timer = this.#options.scheduler.after(timeoutMs, () => reject(this.#tooLate(what, timeoutMs)))
+      const timer = afterRunning(this.#options.scheduler, timeoutMs, () =>
+        reject(this.#tooLate(what, timeoutMs)),
+      )
       work()
         .then(resolve, (error: unknown) => reject(this.#failure(what, error)))
         .finally(() => timer.cancel())

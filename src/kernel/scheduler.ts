@@ -24,6 +24,21 @@ export function alignedMs(scheduler: Scheduler, delayMs: number): number {
   return scheduler.alignedMs?.(delayMs) ?? delayMs
 }
 
+const RUNNING_STEP_MS = 1000
+
+/** As `after`, for a limit on the work of others. A stall of this process counts for a second at most, because they may have stalled too. */
+export function afterRunning(scheduler: Scheduler, delayMs: number, task: () => void): Timer {
+  let timer: Timer
+  const arm = (leftMs: number): void => {
+    timer = scheduler.after(
+      Math.min(leftMs, RUNNING_STEP_MS),
+      leftMs > RUNNING_STEP_MS ? () => arm(leftMs - RUNNING_STEP_MS) : task,
+    )
+  }
+  arm(delayMs)
+  return { cancel: () => timer.cancel() }
+}
+
 /** Repeats `task` until cancelled. The delay counts from the end of a run, so runs never overlap. */
 export function every(scheduler: Scheduler, periodMs: number, task: () => void): Timer {
   return repeat(scheduler, () => periodMs, task)

@@ -7,12 +7,19 @@
  *
  * `op` is reused for each operation, and keys and values stay in `body`, so an operation allocates no object. The
  * reader of the stream limits the size of the queue.
+ *
+ * A frame arrives in the buffer of the socket, and most are finished at once. Only the others are copied, by `keep`.
  */
 
 import { ByteReader } from '../kernel/bytes.ts'
 import { readAtomicMember } from '../wire/atomic.ts'
 import { FrameType } from '../wire/frames.ts'
 import { Opcode, Operation, readOperation, TIMED } from '../wire/operations.ts'
+
+interface Queued {
+  bytes: Uint8Array
+  readonly arrivedMs: number
+}
 
 export class RequestQueue {
   /** The operation that `next` has read. */
@@ -29,8 +36,9 @@ export class RequestQueue {
   /** Positioned in the current frame, after the part already read. */
   readonly reader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #cancelledMax: number
-  readonly #frames: Uint8Array[] = []
-  readonly #arrivals: number[] = []
+  readonly #frames: Queued[] = []
+  /** The last frame, while it is unfinished and has no memory of its own. */
+  #lent: Queued | undefined
   readonly #member: Operation = new Operation()
   #body: Uint8Array | undefined
   #nextRequestId = 0
@@ -55,9 +63,27 @@ export class RequestQueue {
     return this.reader.remaining > 0
   }
 
-  push(frame: Uint8Array, arrivedMs = 0): void {
-    this.#arrivals.push(arrivedMs)
-    this.#frames.push(frame)
+  push(frame: Uint8Array): void {
+    this.#frames.push({ bytes: frame, arrivedMs: 0 })
+  }
+
+  /** As `push`, for a REQUEST whose bytes are valid only until the caller has called `keep`. */
+  lend(frame: Uint8Array, arrivedMs: number): void {
+    this.#lent = { bytes: frame, arrivedMs }
+    this.#frames.push(this.#lent)
+  }
+
+  /** Copies the frame that was lent, unless it is finished. */
+  keep(): void {
+    const lent = this.#lent
+    if (lent === undefined) return
+    this.#lent = undefined
+    const copy = new Uint8Array(lent.bytes)
+    if (this.#body === lent.bytes) {
+      this.#body = copy
+      this.reader.reset(copy, this.reader.at)
+    }
+    lent.bytes = copy
   }
 
   /**
@@ -65,9 +91,10 @@ export class RequestQueue {
    * `reader`
    */
   take(): number | undefined {
-    const frame = this.#frames.shift()
-    if (frame === undefined) return undefined
-    this.arrivedMs = this.#arrivals.shift() ?? 0
+    const queued = this.#frames.shift()
+    if (queued === undefined) return undefined
+    const frame = queued.bytes
+    this.arrivedMs = queued.arrivedMs
     const r = this.reader.reset(frame, 1)
     const type = frame[0]
     if (type !== FrameType.request) return type
@@ -106,13 +133,15 @@ export class RequestQueue {
 
   /** Ends the current REQUEST. */
   finish(): void {
+    if (this.#body === this.#lent?.bytes) this.#lent = undefined
     this.#body = undefined
-    this.#cancelled.clear()
+    // Clearing allocates, even if the set is empty.
+    if (this.#cancelled.size > 0) this.#cancelled.clear()
   }
 
   clear(): void {
     this.#frames.length = 0
-    this.#arrivals.length = 0
+    this.#lent = undefined
     this.#body = undefined
   }
 

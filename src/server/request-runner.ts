@@ -202,8 +202,9 @@ export class RequestRunner {
       case FrameType.request: {
         const nowMs = this.#ports.clock.monotonicMs()
         if (!this.#isBulk) this.#ports.dataPlane()?.replicator.pace.sawSmall(nowMs)
-        this.#requests.push(body, this.#ports.calls.stalls.arrival(nowMs))
+        this.#requests.lend(body, this.#ports.calls.stalls.arrival(nowMs))
         this.proceed()
+        this.#requests.keep()
         return
       }
       case FrameType.uploadDrop:
@@ -338,8 +339,7 @@ export class RequestRunner {
   /** Runs operations of the present request until the slice is over. */
   #carryOut(): void {
     const requests = this.#requests
-    const { op, body } = requests
-    if (body === undefined) return
+    const { op } = requests
     this.#ports.dataPlane()?.replicator.quarantine.look()
     while (requests.hasNext && !this.#slice.isOver) {
       const isOperation = requests.next()
@@ -351,8 +351,9 @@ export class RequestRunner {
         writeErrorResult(this.#out, requestId, 'ABORTED', 'cancelled before it was carried out')
         continue
       }
+      if (specOf(op.opcode).keepsFrame) requests.keep()
       this.near.feed?.hold()
-      this.#execute(op, body, requestId)
+      this.#execute(op, requests.body ?? NO_BODY, requestId)
       this.near.feed?.release()
       this.#slice.carriedOut(op.opcode)
       if (this.#responses.isFull && requests.hasNext) {

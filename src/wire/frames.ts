@@ -147,11 +147,12 @@ export function unexpectedFrame(type: number | undefined, where: string): CacheE
 }
 
 /**
- * Whether the bytes of such a frame are valid only during the call that delivers it. These are responses, the log, and the
+ * Whether the bytes of such a frame are valid only during the call that delivers it. These are requests, responses, the log, and the
  * chunks of large values and of partitions. Their receivers copy what they keep. The simulated network overwrites them after the call.
  */
 export function isLent(type: number | undefined): boolean {
   return (
+    type === FrameType.request ||
     type === FrameType.response ||
     type === FrameType.replicate ||
     type === FrameType.ack ||

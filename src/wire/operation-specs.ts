@@ -63,6 +63,8 @@ export interface OperationSpec {
   readonly isGroupable: boolean
   /** Whether its time depends on what is stored, or on what others have subscribed to. */
   readonly isSlow: boolean
+  /** Whether the node may refer to the bytes of the request after its first step. Others run without a copy of their frame. */
+  readonly keepsFrame: boolean
   /** Whether a region with `write` takes it, if it is a write. */
   readonly withStore: 'allowed' | 'with-lease' | 'refused'
 }
@@ -80,11 +82,14 @@ function row(kind: OperationKind, rest: Partial<OperationSpec>): OperationSpec {
     setsTags: false,
     isGroupable: false,
     isSlow: false,
+    keepsFrame: true,
     withStore: 'refused',
     ...rest,
   }
 }
 
+const LENT = { keepsFrame: false } as const
+const READ = { ...LENT, result: 'answer' } as const
 const WRITE = { needs: ['write'], statistic: 'sets' } as const
 const SET = { ...WRITE, result: 'version', creates: true, isConditional: true, setsTags: true } as const
 const UPDATE = { needs: ['read', 'write'], statistic: 'sets', creates: true } as const
@@ -102,33 +107,33 @@ const IMPORT = { ...SITES, needs: ['write', 'delete'] } as const
 const LOCK = { since: 4, needs: ['write'], isSlow: true } as const
 
 const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
-  get: row('read', { result: 'answer' }),
-  getEntry: row('read', { result: 'answer' }),
-  has: row('read', { result: 'answer' }),
-  ttl: row('read', { result: 'answer' }),
+  get: row('read', READ),
+  getEntry: row('read', READ),
+  has: row('read', READ),
+  ttl: row('read', READ),
   // It grants the lease to load the entry, for which others wait.
-  fetch: row('fetch', { since: 2, needs: ['read', 'write'], result: 'answer' }),
+  fetch: row('fetch', { ...READ, since: 2, needs: ['read', 'write'] }),
   lease: row('lease', { since: 2, needs: ['write'] }),
-  set: row('write', { ...SET, isGroupable: true }),
+  set: row('write', { ...SET, ...LENT, isGroupable: true }),
   setUploaded: row('uploaded-write', SET),
-  fill: row('write', FILL),
+  fill: row('write', { ...FILL, ...LENT }),
   fillUploaded: row('uploaded-write', FILL),
   rewrite: row('write', REWRITE),
   rewriteUploaded: row('uploaded-write', REWRITE),
-  delete: row('write', { ...DELETE, ...ALLOWED }),
+  delete: row('write', { ...DELETE, ...LENT, ...ALLOWED }),
   expire: row('write', WRITE),
   touch: row('write', WRITE),
-  increment: row('write', { ...UPDATE, result: 'float', isGroupable: true }),
+  increment: row('write', { ...UPDATE, ...LENT, result: 'float', isGroupable: true }),
   getAndDelete: row('write', { ...DELETE, ...ANSWER, needs: ['read', 'delete'] }),
   getAndTouch: row('write', { ...UPDATE, ...ANSWER, creates: false, isConditional: true }),
-  count: row('write', { ...UPDATE, ...ANSWER, isConditional: true }),
-  rateLimit: row('write', { ...UPDATE, ...ANSWER }),
+  count: row('write', { ...UPDATE, ...LENT, ...ANSWER, isConditional: true }),
+  rateLimit: row('write', { ...UPDATE, ...LENT, ...ANSWER }),
   atomic: row('write', { ...UPDATE, subject: 'members', needs: [], result: 'bytes', isSlow: true }),
   clear: row('write', { ...ALLOWED, subject: 'prefix', needs: ['delete'], result: 'count', isSlow: true }),
   // Any entry may carry the tag.
   invalidate: row('write', { ...ALLOWED, since: 2, subject: 'region', needs: ['delete'], isSlow: true }),
   // The search refuses a tag that is also on entries which the caller may not delete.
-  invalidateTags: row('search', { ...SEARCH, since: 7, needs: ['delete'] }),
+  invalidateTags: row('search', { ...SEARCH, ...LENT, since: 7, needs: ['delete'] }),
   findPattern: row('search', { ...SEARCH, since: 7 }),
   findPrefix: row('search', { ...SEARCH, since: 7, subject: 'prefix', needs: ['delete'] }),
   scan: row('scan', SEARCH),

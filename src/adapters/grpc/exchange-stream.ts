@@ -9,7 +9,7 @@
  */
 
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
-import { isLent, openFrame } from '../../wire/frames.ts'
+import { FrameType, isLent, openFrame } from '../../wire/frames.ts'
 import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
 import { noteReceived } from '../system/received-bytes.ts'
 import type { Carrier, Outlet } from './carrier.ts'
@@ -193,13 +193,13 @@ export abstract class ExchangeStream implements FrameStream {
         const message = reader.next()
         if (message === undefined) break
         const body = openFrame(message)
-        if (isLent(body[0])) {
+        const lent = isLent(body[0])
+        // A node copies the requests that it can't finish at once.
+        if (!lent || body[0] === FrameType.request) noteReceived(message.length)
+        if (lent) {
           this.handler?.frame(body)
           reader.done()
-        } else {
-          noteReceived(message.length)
-          this.handler?.frame(reader.isView ? carrier.keep(body) : body)
-        }
+        } else this.handler?.frame(reader.isView ? carrier.keep(body) : body)
       }
     } catch (error) {
       this.rejected(toCacheError(error))

@@ -123,6 +123,7 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
     item.ids?.finish(item.counter)
     if (item.outcome !== undefined) return
     item.outcome = outcome
+    item.mutation.copy?.release()
     if (--this.#missing === 0) this.resolve(this.#items)
   }
 

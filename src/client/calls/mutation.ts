@@ -4,7 +4,7 @@
  */
 
 import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { type CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { warnOfUnknown } from '../../kernel/option-checks.ts'
 import { specOf } from '../../wire/operation-specs.ts'
@@ -59,8 +59,10 @@ export class Mutation {
   conditionSequence = 0
   /** The cluster that gave the version of the condition, if that is known. */
   conditionCluster: string | undefined
-  /** The pooled buffer that holds a large value, which is uploaded; released when the write has finished. */
+  /** The pooled buffer that holds the value; released when the write has finished. */
   copy: PooledCopy | undefined
+  /** The same, if the value is so large that it is uploaded. */
+  upload: PooledCopy | undefined
 
   constructor(opcode: Opcode, options: WriteOptions | undefined, defaults: WriteDefaults) {
     this.opcode = opcode
@@ -113,6 +115,7 @@ export class Mutation {
     uploadId: number,
     link: Link,
   ): void {
+    if (this.copy?.isFree === true) throw new CacheError('INTERNAL', 'a write that is over was sent again')
     let flags = session === undefined ? this.flags : this.flags | Flag.session
     if (this.replication > 0) {
       const durability = durabilityFor(this.replication, (flags & Flag.durability) >> 2, target)

@@ -77,7 +77,7 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
     this.#mutation = mutation
     this.#timeoutMs = deadline.timeoutMs
     this.#showsCurrent = showsCurrent
-    this.lane = mutation.copy === undefined ? 'operations' : 'bulk'
+    this.lane = mutation.upload === undefined ? 'operations' : 'bulk'
   }
 
   get origin(): unknown {
@@ -89,7 +89,7 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
   }
 
   get upload(): PooledCopy | undefined {
-    return this.#mutation.copy
+    return this.#mutation.upload
   }
 
   locate(_slot: number, target: Target): void {

@@ -22,11 +22,16 @@ const SAMPLE_BYTES = 16 * 1024
 /** Smallest share of a sample that compression must save. */
 const SAMPLE_SAVING_MIN = 1 / 32
 
+/** Blocks up to this size get their prefix in a buffer that is used again. */
+const SCRATCH_BYTES = 256 * 1024
+let scratch: Buffer | undefined
+
 /**
  * Returns the compressed form of `raw`, or undefined when compression saves nothing, or too little on a large value.
  */
 export function compress(raw: Uint8Array): Uint8Array | undefined {
   if (raw.length >= SAMPLED_FROM_BYTES && !mayShrink(raw)) return undefined
+  if (!hasRepetition(raw)) return undefined
   const block = lz4().compressSync(asBuffer(raw))
   const length = varintBytes(raw.length)
   // From 256 MiB, the length does not fit in place of the prefix. Values of that size could not be read back either.
@@ -36,6 +41,33 @@ export function compress(raw: Uint8Array): Uint8Array | undefined {
   for (let i = 0; i < length; i++)
     block[start + i] = ((raw.length >> (7 * i)) & 0x7f) | (i < length - 1 ? 0x80 : 0)
   return block.subarray(start)
+}
+
+/** By the hash of four bytes: where they were seen last, in this value or an earlier one. */
+const positions = new Int32Array(4096)
+
+/**
+ * Whether LZ4 finds four bytes twice. It looks at the same positions as the library, whose steps grow while it finds nothing. So
+ * this takes a few microseconds for an image or an archive, for which the library would allocate a buffer in vain.
+ */
+function hasRepetition(raw: Uint8Array): boolean {
+  for (let at = 0, misses = 32; at + 4 <= raw.length; at += misses++ >> 5) {
+    const word = wordAt(raw, at)
+    const slot = Math.imul(word, 0x9e37_79b1) >>> 20
+    const seen = positions[slot] as number
+    if (seen < at && wordAt(raw, seen) === word) return true
+    positions[slot] = at
+  }
+  return false
+}
+
+function wordAt(bytes: Uint8Array, at: number): number {
+  return (
+    (bytes[at] as number) |
+    ((bytes[at + 1] as number) << 8) |
+    ((bytes[at + 2] as number) << 16) |
+    ((bytes[at + 3] as number) << 24)
+  )
 }
 
 /** Whether at least one of several samples becomes smaller. */
@@ -57,7 +89,9 @@ export function decompress(r: ByteReader, rawBytesMax: number): Uint8Array {
   if (rawBytes > rawBytesMax || rawBytes > r.remaining * EXPANSION_MAX) {
     throw new CacheError('SERIALIZATION', `a compressed value claims to be ${rawBytes} bytes long`)
   }
-  const prefixed = Buffer.allocUnsafeSlow(PREFIX_BYTES + r.remaining)
+  const length = PREFIX_BYTES + r.remaining
+  scratch ??= Buffer.allocUnsafeSlow(SCRATCH_BYTES)
+  const prefixed = length <= SCRATCH_BYTES ? scratch.subarray(0, length) : Buffer.allocUnsafeSlow(length)
   prefixed.writeUInt32LE(rawBytes, 0)
   prefixed.set(r.raw(r.remaining), PREFIX_BYTES)
   const { uncompressSync } = lz4()

@@ -31,7 +31,7 @@ import {
 } from '../calls/pending.ts'
 import { TIMED_VERSION, UNNUMBERED_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
-import type { CopyPool } from './copy-pool.ts'
+import { type CopyPool, POOLED_FROM_BYTES } from './copy-pool.ts'
 import { FramesInFlight } from './frames-in-flight.ts'
 import type { TurnClock } from './turn-clock.ts'
 
@@ -46,8 +46,6 @@ const UNNUMBERED_CHECK_MS = 10
 /** The results of a more distant node would always be late. */
 const UNNUMBERED_LATENCY_MS_MAX = 5
 const FIRST_FRAME_BYTES = 1024
-/** Larger frames wait in reused buffers. New ones would make V8 collect the whole heap after every few batches. */
-const POOLED_FROM_BYTES = 32 * 1024
 /** Ids in one CANCEL frame. */
 const CANCEL_MAX = 4096
 
@@ -279,12 +277,13 @@ export class Batcher {
   /** Moves the operation just written at `start` into the next frame, because it does not fit. */
   #move(call: Call, slot: number, partition: number, start: number): void {
     const w = this.#writer
-    const operation = w.bytes.slice(start, w.length)
+    const operation = this.#options.copies.copy(w.bytes.subarray(start, w.length))
     w.length = start
     this.#close()
     const frame = this.#begin()
     const moved = w.length
-    w.raw(operation)
+    w.raw(operation.bytes)
+    operation.release()
     this.#register(call, slot, partition, frame, moved)
   }
 

@@ -1,5 +1,5 @@
 /**
- * Copies large values into reusable buffers.
+ * Copies values and frames of some kilobytes and more into reusable buffers.
  *
  * The application may change a value as soon as `set` has returned, so it is copied once. A fresh buffer costs a page
  * fault for every 4 KiB (8 ms instead of 1 for 16 MiB), and V8 collects the whole heap after every few such buffers.
@@ -13,12 +13,14 @@ import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 
 /** In bytes: four values of the default size limit, the number sent to a node at a time. */
 const FREE_BYTES_MAX = 64 * 1024 * 1024
-const BUFFER_BYTES_MIN = 64 * 1024
+/** Fewer bytes are cut from the slabs of Node.js or of a writer, which costs less. */
+export const POOLED_FROM_BYTES: number = 4 * 1024
 const IDLE_MS = 2_000
 
 export class CopyPool {
   readonly #scheduler: Scheduler
-  readonly #free: Uint8Array[] = []
+  /** By size, which is a power of two. */
+  readonly #free = new Map<number, Uint8Array[]>()
   #freeBytes = 0
   #timer: Timer | undefined
   #isIdle = false
@@ -33,7 +35,7 @@ export class CopyPool {
     return this.#freeBytes
   }
 
-  /** Copies the bytes. The copy has one reference. */
+  /** Copies the bytes, of which there must be some. The copy has one reference. */
   copy(bytes: Uint8Array): PooledCopy {
     const buffer = this.#take(bytes.length)
     const copy = buffer.subarray(0, bytes.length)
@@ -48,9 +50,8 @@ export class CopyPool {
 
   #take(length: number): Uint8Array {
     this.#isIdle = false
-    const size = Math.max(BUFFER_BYTES_MIN, 2 ** Math.ceil(Math.log2(length)))
-    const at = this.#free.findIndex((buffer) => buffer.length === size)
-    const [buffer] = at < 0 ? [] : this.#free.splice(at, 1)
+    const size = 2 ** (32 - Math.clz32(length - 1))
+    const buffer = this.#free.get(size)?.pop()
     if (buffer === undefined) return new Uint8Array(Buffer.allocUnsafeSlow(size).buffer)
     this.#freeBytes -= size
     return buffer
@@ -58,7 +59,9 @@ export class CopyPool {
 
   #give(buffer: Uint8Array): void {
     if (this.#closed || this.#freeBytes + buffer.length > FREE_BYTES_MAX) return
-    this.#free.push(buffer)
+    const ofSize = this.#free.get(buffer.length)
+    if (ofSize === undefined) this.#free.set(buffer.length, [buffer])
+    else ofSize.push(buffer)
     this.#freeBytes += buffer.length
     if (this.#timer === undefined) this.#watch()
   }
@@ -74,7 +77,7 @@ export class CopyPool {
   #clear(): void {
     this.#timer?.cancel()
     this.#timer = undefined
-    this.#free.length = 0
+    this.#free.clear()
     this.#freeBytes = 0
   }
 }

@@ -92,7 +92,7 @@ class EntriesCall {
       try {
         const mutation = this.#mutationOf(key, value, own)
         bytes += mutation.value?.length ?? 0
-        if (mutation.copy === undefined) items.push(new ManyWritesItem(key, mutation))
+        if (mutation.upload === undefined) items.push(new ManyWritesItem(key, mutation))
         else large.push(this.#writeLarge(key, mutation))
       } catch (error) {
         this.#note(key, toCacheError(error))

@@ -13,7 +13,7 @@ import { expectStatus } from '../calls/read-call.ts'
 import { readCurrent } from '../calls/shown-entry.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
-import type { CopyPool } from '../connection/copy-pool.ts'
+import { type CopyPool, POOLED_FROM_BYTES } from '../connection/copy-pool.ts'
 import { parseGraceMs, parseTtlMs, type SetOptions, type WriteOptions } from '../options/client-options.ts'
 import { type AccessControl, readVersion } from './entry.ts'
 
@@ -41,20 +41,17 @@ export class SetMutation extends Mutation {
     return this.isReserved ? SECURITY_VERSION : super.version
   }
 
-  /** Copies the value that was just encoded. @throws CacheError VALUE_TOO_LARGE */
+  /** Copies the value that was just encoded. The copy ends with the next call. @throws CacheError VALUE_TOO_LARGE */
   setValue(values: ValueCodec, valueBytesMax: number, copies: CopyPool | undefined): void {
     const length = checkSize(values, valueBytesMax)
     const encoded =
       values.start === 0 && values.end === values.bytes.length
         ? values.bytes
         : values.bytes.subarray(values.start, values.end)
-    if (length > INLINE_SET_BYTES_MAX && copies !== undefined) {
-      this.copy = copies.copy(encoded)
-      this.value = this.copy.bytes
-    } else {
-      this.value = Buffer.allocUnsafe(length)
-      this.value.set(encoded)
-    }
+    this.copy = length >= POOLED_FROM_BYTES ? copies?.copy(encoded) : undefined
+    this.upload = length > INLINE_SET_BYTES_MAX ? this.copy : undefined
+    this.value = this.copy?.bytes ?? Buffer.allocUnsafe(length)
+    if (this.copy === undefined) this.value.set(encoded)
     this.codec = values.codec
   }
 
@@ -93,7 +90,7 @@ export class SetMutation extends Mutation {
 }
 
 /**
- * @param copies the pool that large values are copied into
+ * @param copies the pool that the value is copied into
  * @param token the lease to load the entry; 0: none
  * @throws CacheError when the value or an option is invalid
  */

@@ -105,7 +105,6 @@ class SentFrame {
 
 const SPARE_FRAMES = 64
 const SESSIONS_PER_FRAME = 3000
-const NO_SESSIONS: readonly SessionOutcomes[] = []
 
 export class LogSender {
   readonly node: NodeIndex
@@ -147,7 +146,7 @@ export class LogSender {
   /** Partitions for which the peer is to be asked for its position. */
   readonly #asks = new Set<Replica>()
   /** Sessions whose watermark the peer does not know yet. */
-  readonly moved: Set<SessionOutcomes> = new Set()
+  moved: Set<SessionOutcomes> = new Set()
   /** Records sent again after a reconnect or refusal. */
   resent = 0
 
@@ -342,8 +341,7 @@ export class LogSender {
     while (this.#following && this.#inFlightBytes < this.#windowBytes) {
       const frame = this.#spare.pop() ?? new SentFrame()
       frame.count = 0
-      const watermarks = this.moved.size === 0 ? NO_SESSIONS : [...this.moved].slice(0, SESSIONS_PER_FRAME)
-      this.#begin(watermarks)
+      const watermarks = this.#begin()
       this.#fillFromCatchUps(frame)
       this.#fillFromCursor(frame)
       // Watermarks are not urgent: they are sent with records and with the heartbeat.
@@ -352,8 +350,7 @@ export class LogSender {
         this.#spare.push(frame)
         return
       }
-      for (const session of watermarks) this.moved.delete(session)
-      this.#send(frame)
+      this.#send(frame, watermarks)
     }
     this.#isCut = this.#following
   }
@@ -363,10 +360,7 @@ export class LogSender {
     if (!this.#following) return
     const frame = this.#spare.pop() ?? new SentFrame()
     frame.count = 0
-    const watermarks = this.moved.size === 0 ? NO_SESSIONS : [...this.moved].slice(0, SESSIONS_PER_FRAME)
-    this.#begin(watermarks)
-    for (const session of watermarks) this.moved.delete(session)
-    this.#send(frame)
+    this.#send(frame, this.#begin())
   }
 
   /** As `heartbeat`, unless it would tell the peer nothing and it is the peer's turn. */
@@ -607,18 +601,23 @@ export class LogSender {
     frame.add(replica.partition, replica.partitionEpoch, sequence)
   }
 
-  #begin(watermarks: readonly SessionOutcomes[]): void {
+  /** Begins a frame. @returns how many of the sessions that `moved` it has */
+  #begin(): number {
     const w = this.#w
     beginFrame(w, FrameType.replicate)
     this.#frameNumber = (this.#frameNumber + 1) >>> 0
     w.uint32(this.#frameNumber)
     w.float64(this.#parts.replicas.time.nowMs())
-    w.varint(watermarks.length)
-    for (const session of watermarks) {
+    const count = Math.min(this.moved.size, SESSIONS_PER_FRAME)
+    w.varint(count)
+    let left = count
+    for (const session of this.moved) {
+      if (left-- === 0) break
       w.uint32(session.low)
       w.uint32(session.high)
       w.varint(session.watermark)
     }
+    return count
   }
 
   #endPeersTurn(): void {
@@ -626,7 +625,9 @@ export class LogSender {
     this.#isPeersTurn = false
   }
 
-  #send(frame: SentFrame): void {
+  #send(frame: SentFrame, watermarks: number): void {
+    if (watermarks > 0)
+      this.moved = new Set(watermarks < this.moved.size ? [...this.moved].slice(watermarks) : undefined)
     if (this.#isPeersTurn) this.#endPeersTurn()
     frame.frameNumber = this.#frameNumber
     frame.stamp = this.#parts.stamps.next()

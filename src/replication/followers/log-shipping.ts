@@ -30,9 +30,9 @@ export class LogShipping {
   readonly #open: (node: NodeIndex) => LogSender
   #peers: (LogSender | undefined)[] = []
   /** Peers to be sent to once all sockets were read. */
-  readonly #eager = new Set<LogSender>()
+  #eager = new Set<LogSender>()
   /** Peers that must acknowledge a frame sent from now on. */
-  readonly #probed = new Set<LogSender>()
+  #probed = new Set<LogSender>()
   /** Bytes of the medium values that were logged since the last flush. */
   #mediumBytes = 0
   #flushDue = false
@@ -252,7 +252,8 @@ export class LogShipping {
     if (this.#closed) return
     for (const peer of this.#probed) peer.probe()
     for (const peer of this.#eager) peer.hurry()
-    this.#eager.clear()
-    this.#probed.clear()
+    // `clear` takes longer, and allocates in the old generation.
+    this.#eager = new Set()
+    if (this.#probed.size > 0) this.#probed = new Set()
   }
 }

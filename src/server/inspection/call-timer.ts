@@ -27,6 +27,8 @@ export interface CallTimerPorts {
   dataPlane(): DataPlane | undefined
 }
 
+/** V8 keeps an array of this size inside its heap. */
+const KEY_BYTES_USUAL = 64
 const SLOTS_MIN = 8
 const SLOTS_MAX = 4096
 /** The rate covers one to two of these. */
@@ -61,10 +63,10 @@ class Call {
   regionId = 0
   /** Of the id of a write, which its retries keep. 0: none. */
   counter = 0
-  /** The frame that holds the key, until the call is finished. */
-  body: Uint8Array | undefined = undefined
-  keyStart = 0
-  keyEnd = 0
+  /** A copy, because the frame may be gone when the call is finished. */
+  key: Uint8Array = new Uint8Array(KEY_BYTES_USUAL)
+  /** 0: it has no valid key. */
+  keyBytes = 0
   bytes = 0
   weight = 0
   arrivedMs = 0
@@ -164,8 +166,7 @@ export class CallTimer {
 
   /** The operation was cancelled, or has waited on purpose. */
   forget(requestId: number): void {
-    const call = this.#take(requestId)
-    if (call !== undefined) call.body = undefined
+    this.#take(requestId)
   }
 
   perSecond(nowMs: number): number {
@@ -195,9 +196,11 @@ export class CallTimer {
     call.opcode = opcode
     call.regionId = op.regionId
     call.counter = KINDS[opcode] === 'write' ? op.counter : 0
-    call.body = body
-    call.keyStart = keyStart
-    call.keyEnd = keyEnd
+    const keyBytes = hasKey(opcode) && keyEnd - keyStart <= KEY_BYTES_MAX ? keyEnd - keyStart : 0
+    if (keyBytes > call.key.length) call.key = new Uint8Array(2 * keyBytes)
+    const { key } = call
+    for (let i = 0; i < keyBytes; i++) key[i] = body[keyStart + i] as number
+    call.keyBytes = keyBytes
     call.bytes = hasInlineValue(opcode) ? op.valueEnd - op.valueStart : this.#largeBytes
     call.arrivedMs = isLarge ? Math.min(this.#largeSinceMs, this.arrivedMs) : this.arrivedMs
     call.begunMs = this.#readMs
@@ -244,7 +247,6 @@ export class CallTimer {
       )
     if (durationMs >= SLOW_MS) this.#logSlow(call, nowMs, error)
     if (error !== undefined && !REDIRECTS.has(error)) this.#countError(call)
-    call.body = undefined
   }
 
   #countError({ opcode, regionId, counter }: Call): void {
@@ -296,9 +298,8 @@ export class CallTimer {
 }
 
 /** A copy. */
-function keyOf({ opcode, body, keyStart, keyEnd }: Call): Uint8Array | undefined {
-  const isValid = hasKey(opcode) && keyEnd > keyStart && keyEnd - keyStart <= KEY_BYTES_MAX
-  return body !== undefined && isValid ? Uint8Array.from(body.subarray(keyStart, keyEnd)) : undefined
+function keyOf({ key, keyBytes }: Call): Uint8Array | undefined {
+  return keyBytes > 0 ? key.slice(0, keyBytes) : undefined
 }
 
 /** An atomic group names its first key. */

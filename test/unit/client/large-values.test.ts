@@ -1,4 +1,5 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
+import { CopyPool } from '../../../src/client/connection/copy-pool.ts'
 import { Opcode } from '../../../src/wire/operations.ts'
 import { openOwnCluster } from '../../support/client-on-cluster.ts'
 import { openBench } from '../../support/client-on-loopback.ts'
@@ -15,6 +16,27 @@ describe('large values', () => {
     const [a, b, c, d] = (await run(cache.mget(['small', 'large', 'missing', 'medium']))) as unknown[]
     expect([a, c]).toEqual([1, undefined])
     expect((b as Buffer).equals(large) && (d as Buffer).equals(medium)).toBe(true)
+  })
+
+  it('of some kilobytes keep their bytes until they are written, and then give their buffers back', async () => {
+    const { cache, run, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
+    const node = cluster.node(0)
+    const value = (n: number): Buffer => Buffer.alloc(10_000, n)
+    node.behave = (op) => (op.opcode === Opcode.set ? 'hold' : undefined)
+    const held = [cache.set('1', value(1)), cache.mset({ 2: value(2), 3: value(3) })]
+    await time.advance(5)
+    node.behave = undefined
+    await run(cache.mset({ 4: value(4), 5: value(5) }))
+    await run(cache.set('6', value(6)))
+    // The first three are encoded again.
+    for (const stream of node.streams) stream.close(true)
+    await run(Promise.all(held))
+    expect(await run(cache.mget(['1', '2', '3', '4', '5', '6']))).toEqual([1, 2, 3, 4, 5, 6].map(value))
+    const copied = vi.spyOn(CopyPool.prototype, 'copy')
+    await run(Promise.all([cache.set('7', value(7)), cache.mset({ 8: value(8) })]))
+    const values = copied.mock.results.map(({ value }) => value).filter(({ bytes }) => bytes.length === 10_000)
+    copied.mockRestore()
+    expect(values.map(({ isFree }) => isFree)).toEqual([true, true])
   })
 
   it('may have 16 MiB', async () => {

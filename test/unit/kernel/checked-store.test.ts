@@ -130,3 +130,22 @@ it('closes while it is being opened, and leaves nothing open', async () => {
   expect(open).toBe(0)
   await expect(time.until(store.get('k'))).rejects.toMatchObject({ code: 'CLOSED' })
 })
+
+it('does not blame the disk for a time in which the process itself stood still', async () => {
+  const time = new VirtualTime()
+  const host = new SimulatedHost('a', time)
+  const store = new CheckedStore({
+    scheduler: host,
+    timeoutMs: 10_000,
+    place: 'the disk',
+    open: async () => {
+      for (let step = 0; step < 3; step++) await new Promise<void>((resolve) => host.after(100, resolve))
+      return Object.assign(new MemoryStore(), { close: async () => {} })
+    },
+  })
+  const opening = store.open()
+  host.pause()
+  await time.advance(12_000)
+  host.resume()
+  await expect(time.until(opening)).resolves.toBeUndefined()
+})
