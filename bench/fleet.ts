@@ -17,6 +17,7 @@ import type { Row } from './deployment/workload.ts'
 
 interface Options extends SharedOptions {
   readonly clients: number
+  readonly isTls: boolean
 }
 
 export interface FleetCell {
@@ -42,6 +43,7 @@ const OWN: OwnSettings = { rows: ROWS, seconds: 5, portBase: 8760 }
 const USAGE = `npm run bench -- fleet [options]
 
   --clients N      each with one call under way (100)
+  --tls            encrypt all connections of both subjects, also those between servers
 ${sharedUsage(OWN)}`
 
 /** @returns the exit code */
@@ -54,7 +56,7 @@ async function compare(options: Options): Promise<number> {
   await subjects.start(options, options.clients)
   await subjects.warmUp([ROWS.set, ROWS.get], options.warmupSeconds)
 
-  console.log(`Node.js ${process.version}, ${options.clients} clients\n`)
+  console.log(`Node.js ${process.version}, ${options.clients} clients${options.isTls ? ', TLS' : ''}\n`)
   print('servers, per call', ['', 'CPU µs', 'to Redis', 'writes', 'calls/s'])
   const cells: FleetCell[] = []
   for (const [name, row] of options.rows) {
@@ -104,5 +106,9 @@ function rowOf(title: string, call: Row['call'], valueBytes: number): Row {
 }
 
 function optionsOf(given: CommandLine): Options {
-  return { ...parseShared(given, OWN), clients: given.whole('clients', 100, 1, 1000) }
+  return {
+    ...parseShared(given, OWN),
+    clients: given.whole('clients', 100, 1, 1000),
+    isTls: given.has('tls'),
+  }
 }

@@ -10,7 +10,12 @@ import { type Row, Workload } from './workload.ts'
 export interface Methods {
   /** Without a build, the clients are ioredis. */
   connect: {
-    params: { build: string | undefined; addresses: readonly string[]; clients: number }
+    params: {
+      build: string | undefined
+      addresses: readonly string[]
+      clients: number
+      ca: string | undefined
+    }
     result: undefined
   }
   prepare: { params: Row; result: undefined }
@@ -26,10 +31,12 @@ const clients: Client[] = []
 let workload: Workload
 
 serveMethods<Methods>({
-  connect: async ({ build, addresses, clients: count }) => {
+  connect: async ({ build, addresses, clients: count, ca }) => {
     while (clients.length < count)
       clients.push(
-        build === undefined ? redisClient(addresses[0] as string) : await ringcacheClient(addresses, build),
+        build === undefined
+          ? redisClient(addresses[0] as string, ca)
+          : await ringcacheClient(addresses, build, ca),
       )
   },
   prepare: async (row) => {

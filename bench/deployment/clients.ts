@@ -21,9 +21,18 @@ export interface Client {
 const LIFETIME_MS = 60_000
 const NEVER_REACHED_LIMIT = 1_000_000
 
-export async function ringcacheClient(addresses: readonly string[], build: string): Promise<Client> {
+/** @param ca the certificate to trust; undefined: no TLS */
+export async function ringcacheClient(
+  addresses: readonly string[],
+  build: string,
+  ca?: string,
+): Promise<Client> {
   const library = await fromDist<{ connect: typeof connect }>(build, 'index.js')
-  const cache = await library.connect<Uint8Array>({ nodes: addresses, timeout: '20s' })
+  const cache = await library.connect<Uint8Array>({
+    nodes: addresses,
+    timeout: '20s',
+    ...(ca && { tls: { ca } }),
+  })
   return {
     get: (key) => cache.get(key),
     mget: (keys) => cache.mget(keys),
@@ -41,9 +50,10 @@ export async function ringcacheClient(addresses: readonly string[], build: strin
  * ioredis with its defaults, and the least that an application could do: `getOrSet` is cache-aside without a lease, and an
  * invalidation stores the time of the tag, which no read looks at.
  */
-export function redisClient(address: string): Client {
-  const reads = new Redis(`redis://${address}`)
-  const writes = new ReplicatedWrites(address)
+export function redisClient(address: string, ca?: string): Client {
+  const options = ca === undefined ? {} : { tls: { ca } }
+  const reads = new Redis(`redis://${address}`, options)
+  const writes = new ReplicatedWrites(address, options)
   return {
     get: (key) => reads.getBuffer(key),
     mget: (keys) => reads.mgetBuffer(keys),

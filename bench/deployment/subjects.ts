@@ -4,6 +4,7 @@
  * short turns.
  */
 
+import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
 import type { ProxyNetwork } from '../../scripts/harness/network/proxy-network.ts'
@@ -13,6 +14,7 @@ import { cpuUsOf, writesOf } from '../peers/process-usage.ts'
 import { requireFreePorts } from '../peers/servers/process.ts'
 import { startReplicatedRedis } from '../peers/servers/replicated-redis.ts'
 import { missingRingcache, startRingcache } from '../peers/servers/ringcache.ts'
+import { createCertificates } from '../security/certificates.ts'
 import type { Methods } from './application-process.ts'
 import { PORTS_PER_SUBJECT, type SharedOptions } from './options.ts'
 import type { Row } from './workload.ts'
@@ -51,12 +53,16 @@ export class Subjects implements AsyncDisposable {
    * @param networkAt makes the network of a subject. Without it, nothing is between the processes.
    */
   async start(
-    { build: otherBuild, portBase }: SharedOptions,
+    { build: otherBuild, portBase, isTls }: SharedOptions & { readonly isTls?: boolean },
     clients: number,
     networkAt?: (firstPort: number) => ProxyNetwork,
   ): Promise<void> {
     const problem = missingRingcache() ?? missingRingcache(otherBuild)
     if (problem !== undefined) throw new Error(problem)
+    const folder = isTls === true ? await createCertificates() : undefined
+    this.#stops.push(async () => folder?.remove())
+    const ca = folder && readFileSync(folder.sources.ca, 'utf8')
+    const sections = folder === undefined ? [] : [`tls: { folder: '${folder.path}' }`]
     const builds: [name: string, build: string | undefined][] = [['ringcache', THIS_BUILD]]
     if (otherBuild !== undefined) builds.push(['--build', otherBuild])
     builds.push(['Redis', undefined])
@@ -67,12 +73,12 @@ export class Subjects implements AsyncDisposable {
       const network = networkAt?.(firstPort)
       if (network !== undefined) this.#stops.push(() => network[Symbol.asyncDispose]())
       const { addresses, pids, stop } = await (build === undefined
-        ? startReplicatedRedis(firstPort, { network })
-        : startRingcache(firstPort, { network }, build))
+        ? startReplicatedRedis(firstPort, { network, certificates: folder?.path })
+        : startRingcache(firstPort, { network, sections }, build))
       await network?.addClient(name)
       const application = new RemoteProcess<Methods>(network ?? new DirectNetwork(0), name, APPLICATION)
       this.#stops.push(stop, () => application[Symbol.asyncDispose]())
-      await application.call('connect', { build, addresses, clients })
+      await application.call('connect', { build, addresses, clients, ca })
       this.#subjects.push({ name, firstPort, pids, application })
     }
   }

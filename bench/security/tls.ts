@@ -1,32 +1,20 @@
 /** The cost of TLS between clients and nodes, and between nodes. */
 
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { TestAuthority } from '../../scripts/harness/certificates.ts'
+import { createCertificates } from './certificates.ts'
 import { costOf, type Load, PLAIN } from './clusters.ts'
 
-const NODES = ['node1', 'node2', 'node3']
-
 export async function measureTls(load: Load): Promise<number> {
-  const folder = mkdtempSync(join(tmpdir(), 'ringcache-bench-tls-'))
-  const file = (name: string): string => join(folder, name)
+  const folder = await createCertificates()
   try {
-    const authority = await TestAuthority.create()
-    writeFileSync(file('ca.crt'), authority.ca)
-    for (const name of [...NODES, 'client']) {
-      const { cert, key } = await (name === 'client' ? authority.client() : authority.node({ name }))
-      writeFileSync(file(`${name}.crt`), cert)
-      writeFileSync(file(`${name}.key`), key)
-    }
     const variables = {
-      RINGCACHE_CA: file('ca.crt'),
-      RINGCACHE_CERT: file('client.crt'),
-      RINGCACHE_KEY: file('client.key'),
+      RINGCACHE_CA: folder.sources.ca,
+      RINGCACHE_CERT: join(folder.path, 'client.crt'),
+      RINGCACHE_KEY: join(folder.path, 'client.key'),
     }
-    const sections = [`tls: { folder: '${folder}', clients: required }`]
+    const sections = [`tls: { folder: '${folder.path}', clients: required }`]
     return await costOf(PLAIN, { name: 'TLS', settings: { sections }, variables }, load)
   } finally {
-    rmSync(folder, { recursive: true, force: true })
+    folder.remove()
   }
 }

@@ -50,6 +50,11 @@ export class PartitionTags {
     return this.#tags.filters.mayHave(partition, tagHash)
   }
 
+  /** The positions of the partitions that may have one of the tags, ascending. */
+  select(partitions: Int32Array, tagHashes: readonly number[]): number[] {
+    return this.#tags.filters.select(partitions, tagHashes)
+  }
+
   /** Whether the tag index of a primary has all its entries. If not, the partition is linked before others. */
   awaitIndex(partition: number): boolean {
     const p = this.#catalog.partition(partition)

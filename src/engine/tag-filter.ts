@@ -123,6 +123,20 @@ export class TagFilters {
     const words = this.#words[partition]
     return words !== undefined && has(words, hashBits(tagHash))
   }
+
+  /** As `mayHave`, for hundreds of partitions. @returns the positions of those that may have one of the tags */
+  select(partitions: Int32Array, tagHashes: readonly number[]): number[] {
+    const selected: number[] = []
+    for (const tagHash of tagHashes) {
+      const bits = hashBits(tagHash)
+      const mask = maskOf(bits)
+      for (let at = 0; at < partitions.length; at++) {
+        const words = this.#words[partitions[at] as number]
+        if (words !== undefined && ((words[bits % words.length] as number) & mask) === mask) selected.push(at)
+      }
+    }
+    return tagHashes.length === 1 ? selected : [...new Set(selected)].sort((a, b) => a - b)
+  }
 }
 
 function has(words: Uint32Array, bits: number): boolean {

@@ -3,7 +3,7 @@
  * out in one pipeline with the write. It blocks its connection, so each write under way has a connection of its own.
  */
 
-import { Redis } from 'ioredis'
+import { Redis, type RedisOptions } from 'ioredis'
 
 type RedisCommand = readonly [name: string, ...args: (string | number | Buffer)[]]
 
@@ -11,16 +11,18 @@ const WAIT_TIMEOUT_MS = 20_000
 
 export class ReplicatedWrites {
   readonly #address: string
+  readonly #options: RedisOptions
   /** As many as there have been writes under way at once. */
   readonly #idle: Redis[] = []
 
-  constructor(address: string) {
+  constructor(address: string, options: RedisOptions = {}) {
     this.#address = address
+    this.#options = options
   }
 
   /** @returns the reply to the first command */
   async write(...commands: readonly RedisCommand[]): Promise<unknown> {
-    const connection = this.#idle.pop() ?? new Redis(`redis://${this.#address}`)
+    const connection = this.#idle.pop() ?? new Redis(`redis://${this.#address}`, this.#options)
     const pipeline = connection.pipeline()
     for (const [name, ...args] of commands) pipeline.call(name, args)
     const replies = (await pipeline.wait(1, WAIT_TIMEOUT_MS).exec()) ?? []

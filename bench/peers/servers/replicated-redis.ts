@@ -1,5 +1,6 @@
 /** One redis-server with replicas and without persistence. By default there are three copies, as ringcache has. */
 
+import { join } from 'node:path'
 import { Redis } from 'ioredis'
 import type { ProxyNetwork } from '../../../scripts/harness/network/proxy-network.ts'
 import { accepts } from '../../../scripts/harness/processes.ts'
@@ -11,6 +12,8 @@ export interface RedisSettings {
   readonly copies?: number
   /** Further arguments of each server. */
   readonly args?: readonly string[]
+  /** A folder of security/certificates.ts. Clients and replicas then use TLS, on as many further ports. */
+  readonly certificates?: string | undefined
   /** A network with the same first port and no nodes yet. The replicas reach the master through it. */
   readonly network?: ProxyNetwork | undefined
 }
@@ -20,10 +23,11 @@ const MASTER = 'master'
 /** Uses a port for each copy, from `port`. The first is that of the master. */
 export async function startReplicatedRedis(
   port: number,
-  { copies = 3, args = [], network }: RedisSettings = {},
+  { copies = 3, args = [], network, certificates }: RedisSettings = {},
 ): Promise<Pick<Servers, 'addresses' | 'pids' | 'stop'> & AsyncDisposable> {
   const ports = Array.from({ length: copies }, (_, at) => port + at)
   await requireFreePorts(ports)
+  const offset = certificates === undefined ? 0 : copies
   await network?.addNode(MASTER)
   network?.nodeIsUp(MASTER, true)
   const processes: ServerProcess[] = []
@@ -36,10 +40,15 @@ export async function startReplicatedRedis(
       const role: string[] = []
       if (at > 0) {
         await network?.addClient(`replica${at}`)
-        role.push('--replicaof', '127.0.0.1', String(network?.portOfProxy(`replica${at}`, MASTER) ?? port))
+        role.push(
+          '--replicaof',
+          '127.0.0.1',
+          String(network?.portOfProxy(`replica${at}`, MASTER) ?? port + offset),
+        )
       }
       const server = new ServerProcess('redis-server', () => [
         ...['--port', String(own), '--bind', '127.0.0.1', '--save', '', '--repl-diskless-sync-delay', '0'],
+        ...(certificates === undefined ? [] : tlsArguments(own + offset, certificates)),
         ...role,
         ...args,
       ])
@@ -58,5 +67,13 @@ export async function startReplicatedRedis(
     master.disconnect()
   }
   const pids = processes.map((server) => server.pid)
-  return { addresses: [`127.0.0.1:${port}`], pids, stop, [Symbol.asyncDispose]: stop }
+  return { addresses: [`127.0.0.1:${port + offset}`], pids, stop, [Symbol.asyncDispose]: stop }
+}
+
+function tlsArguments(port: number, folder: string): string[] {
+  return [
+    ...['--tls-port', String(port), '--tls-replication', 'yes', '--tls-auth-clients', 'no'],
+    ...['--tls-cert-file', join(folder, 'node1.crt'), '--tls-key-file', join(folder, 'node1.key')],
+    ...['--tls-ca-cert-file', join(folder, 'ca.crt')],
+  ]
 }

@@ -34,14 +34,20 @@ it.skipIf(!hasRedis)('bench network delays clients and replication, for both sub
   expect(geometricMeans).toEqual({ ringcache: expect.closeTo(product ** (1 / rows.length)) })
 })
 
-it.skipIf(!hasRedis)('bench fleet measures each of its calls in both subjects', async () => {
-  expect(await runFleet([...short, '--clients', '3'])).toBe(0)
-  const cells = JSON.parse(readFileSync(file, 'utf8')) as FleetCell[]
-  expect(cells.map(({ row, subject }) => `${row} ${subject}`)).toEqual(
-    ['set', 'get', 'rate-limit', 'miss', 'invalidate'].flatMap((row) => [`${row} ringcache`, `${row} Redis`]),
-  )
-  for (const { callsPerSecond } of cells) expect(callsPerSecond).toBeGreaterThan(0)
-})
+it.skipIf(!hasRedis).for([[], ['--tls']])(
+  'bench fleet %j measures each of its calls in both subjects',
+  async (more) => {
+    expect(await runFleet([...short, '--clients', '3', ...more])).toBe(0)
+    const cells = JSON.parse(readFileSync(file, 'utf8')) as FleetCell[]
+    expect(cells.map(({ row, subject }) => `${row} ${subject}`)).toEqual(
+      ['set', 'get', 'rate-limit', 'miss', 'invalidate'].flatMap((row) => [
+        `${row} ringcache`,
+        `${row} Redis`,
+      ]),
+    )
+    for (const { callsPerSecond } of cells) expect(callsPerSecond).toBeGreaterThan(0)
+  },
+)
 
 it.each([
   ['--row get', runNetwork, 'choose of get-1k, '],

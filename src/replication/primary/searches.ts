@@ -34,7 +34,7 @@ export type Visit = (replica: Replica, isLate: boolean) => 'none' | 'found' | 'a
  * Called once, before the visits, if there is a partition to search.
  * @returns the partitions to visit, in their order. The others count as searched, and have nothing
  */
-export type Begin = (partitions: readonly ServedPartition[]) => readonly ServedPartition[]
+export type Begin = (partitions: ServedPartitions) => readonly ServedPartition[]
 
 interface Search {
   readonly request: SearchRequest
@@ -149,8 +149,7 @@ export class Searches {
     search.partitions ??= this.#admitAll(search)
     const { partitions } = search
     try {
-      if (isFirst && partitions.all.length > 0)
-        search.visits = search.begin?.(partitions.all) ?? partitions.all
+      if (isFirst && partitions.all.length > 0) search.visits = search.begin?.(partitions) ?? partitions.all
       this.#visitSome(search, isFirst, slice)
     } catch (error) {
       return () => request.outcome.fail(toCacheError(error))

@@ -16,6 +16,8 @@ export interface ServedPartition extends AskedPartition {
 export class ServedPartitions {
   /** Ascending. */
   readonly all: readonly ServedPartition[]
+  /** The same without objects, each of which would miss the CPU cache. */
+  readonly numbers: Int32Array
   readonly #replicas: ReplicaTable
   readonly #byNumber = new Map<number, ServedPartition>()
   #samples: readonly ServedPartition[] = []
@@ -25,6 +27,7 @@ export class ServedPartitions {
 
   constructor(all: readonly ServedPartition[], replicas: ReplicaTable) {
     this.all = all
+    this.numbers = Int32Array.from(all, ({ partition }) => partition)
     this.#replicas = replicas
     for (const one of all) this.#byNumber.set(one.partition, one)
   }

@@ -15,7 +15,7 @@ import type { ReplicationLog } from '../log/replication-log.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import type { SearchRequest } from './coverage.ts'
 import { Searches, type SearchesParts, type Visit } from './searches.ts'
-import type { ServedPartition } from './served-partitions.ts'
+import type { ServedPartition, ServedPartitions } from './served-partitions.ts'
 import type { TagSweeps } from './tag-sweeps.ts'
 
 export interface TagInvalidatorParts extends SearchesParts {
@@ -68,20 +68,14 @@ export class TagInvalidator {
   #begin(
     request: TagRequest,
     hashes: readonly number[],
-    partitions: readonly ServedPartition[],
+    { all, numbers }: ServedPartitions,
   ): readonly ServedPartition[] {
     const { engine, clock, curves } = this.#parts
     engine.marks.mark(hashes, request.staleMs, clock.monotonicMs(), request.scopes)
     for (const hash of hashes) curves.invalidated(request.region.regionId, hash)
     request.outcome.applied = true
-    if (request.announcement !== undefined || hashes.length > FILTERED_TAGS_MAX) return partitions
-    const visits: ServedPartition[] = []
-    for (const served of partitions) {
-      let at = 0
-      while (at < hashes.length && !engine.tags.mayHave(served.partition, hashes[at] as number)) at++
-      if (at < hashes.length) visits.push(served)
-    }
-    return visits
+    if (request.announcement !== undefined || hashes.length > FILTERED_TAGS_MAX) return all
+    return engine.tags.select(numbers, hashes).map((at) => all[at] as ServedPartition)
   }
 
   #visitor(request: TagRequest, hashes: readonly number[]): Visit {
