@@ -2,7 +2,7 @@
 
 import { once } from 'node:events'
 import { createServer as createHttp2Server } from 'node:http2'
-import { connect, createServer, type Socket } from 'node:net'
+import { connect, createServer, Socket } from 'node:net'
 import { setImmediate as turn } from 'node:timers/promises'
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { RELEASES_PER_TURN } from '../../src/adapters/grpc/departures.ts'
@@ -227,6 +227,34 @@ describe('a node on the direct path', () => {
     connection.write(data(Buffer.alloc(1)))
     await until(() => connection.closed)
     expect(connection.goAway?.text).toMatch(/exceeded its flow-control window/)
+  })
+
+  it('reports an error, and not an orderly end, when the connection of a paused stream is lost with its data', async () => {
+    await listen()
+    const connection = await raw()
+    await until(() => accepted.length === 1)
+    accepted[0]?.stream.pause()
+    connection.write(data(Buffer.alloc(5)), frames.END_OF_DATA, frames.PING)
+    await until(() => connection.received.includes(Http2Frame.ping))
+    connection.socket.destroy()
+    await until(() => accepted[0]?.ends.length === 1)
+    expect(accepted[0]).toMatchObject({ bodies: [], ends: [{ code: 'UNAVAILABLE' }] })
+  })
+
+  it('writes frames that are joined to the socket at once', async () => {
+    await listen()
+    const near = dial()
+    await until(() => accepted.length === 1)
+    const far = accepted[0]?.stream
+    far?.send(frame(10, 0))
+    await until(() => near.bodies.length === 1)
+    const [alone, together] = [vi.spyOn(Socket.prototype, '_write'), vi.spyOn(Socket.prototype, '_writev')]
+    onTestFinished(() => void vi.restoreAllMocks())
+    far?.join?.()
+    for (const mark of [1, 2, 3]) far?.send(frame(10, mark))
+    await new Promise(process.nextTick)
+    expect([alone.mock.calls.length, together.mock.calls.length]).toEqual([0, 1])
+    await until(() => near.bodies.length === 4)
   })
 
   it('ends a connection that sends pings without end and reads no answer', async () => {

@@ -372,10 +372,10 @@ function chunkHead(bytes: number): Uint8Array {
   return finishFrame(w, bytes)
 }
 
-/** A frame whose body has `bodyBytes` bytes; all but the first are `mark`. */
+/** A frame that its receiver may keep. Its body has `bodyBytes` bytes; all but the first are `mark`. */
 export function frame(bodyBytes: number, mark: number): Uint8Array {
   const w = new ByteWriter(bodyBytes + 16)
-  beginFrame(w, FrameType.request)
+  beginFrame(w, FrameType.cancel)
   w.raw(new Uint8Array(bodyBytes - 1).fill(mark & 0xff))
   return finishFrame(w)
 }

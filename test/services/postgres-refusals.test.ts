@@ -6,7 +6,8 @@ import { cacheWith, sharePostgres } from '../support/shared-postgres.ts'
 
 const PORT = 21426
 const BY_TIMER = { flushInterval: 50, storeTimeout: '1m' } as const
-const BY_CALL = { flushInterval: '1h', storeTimeout: '1m' } as const
+/** A write that looks like an outage is tried for 12 of these seconds. The rest is left for a stall. */
+const BY_CALL = { flushInterval: '1h', storeTimeout: '20s' } as const
 
 const trigger = (body: string, kind = 'trigger guard before insert on $T'): string => `
   create function $T() returns trigger language plpgsql as $$ declare x int; begin

@@ -61,8 +61,8 @@ export class Mutation {
   conditionCluster: string | undefined
   /** The pooled buffer that holds the value; released when the write has finished. */
   copy: PooledCopy | undefined
-  /** The same, if the value is so large that it is uploaded. */
-  upload: PooledCopy | undefined
+  /** Whether the value in `copy` is small enough to be written into a frame. */
+  isInline = false
 
   constructor(opcode: Opcode, options: WriteOptions | undefined, defaults: WriteDefaults) {
     this.opcode = opcode
@@ -70,6 +70,11 @@ export class Mutation {
       options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
     this.flags = durability << 2
     this.replication = replicationOf(options)
+  }
+
+  /** The value, if it has to be uploaded. */
+  get upload(): PooledCopy | undefined {
+    return this.isInline ? undefined : this.copy
   }
 
   /** The protocol version that a node needs for this write. */

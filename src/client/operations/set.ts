@@ -49,7 +49,7 @@ export class SetMutation extends Mutation {
         ? values.bytes
         : values.bytes.subarray(values.start, values.end)
     this.copy = length >= POOLED_FROM_BYTES ? copies?.copy(encoded) : undefined
-    this.upload = length > INLINE_SET_BYTES_MAX ? this.copy : undefined
+    this.isInline = length <= INLINE_SET_BYTES_MAX
     this.value = this.copy?.bytes ?? Buffer.allocUnsafe(length)
     if (this.copy === undefined) this.value.set(encoded)
     this.codec = values.codec

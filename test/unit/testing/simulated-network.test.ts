@@ -42,7 +42,7 @@ const frame = (type: number): Uint8Array => Uint8Array.from([0x0a, 1, type])
 
 function frameOf(bytes: number): Uint8Array {
   const w = new ByteWriter(bytes + FRAME_HEADROOM)
-  beginFrame(w, FrameType.request)
+  beginFrame(w, FrameType.cancel)
   w.raw(new Uint8Array(bytes))
   return finishFrame(w)
 }

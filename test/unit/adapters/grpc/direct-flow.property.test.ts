@@ -62,7 +62,7 @@ function endOn(carrier: Carrier, wire: Wire) {
   const send = (bytes: number, inParts: boolean) => {
     const payload = Buffer.alloc(bytes, `${end.sent.length} abcdefg`)
     const writer = new ByteWriter()
-    beginFrame(writer, FrameType.request)
+    beginFrame(writer, FrameType.cancel)
     const head = finishFrame(writer, bytes)
     const whole = Buffer.concat([head, payload])
     end.sent.push(new Uint8Array(whole.subarray(FRAME_HEADROOM)))
