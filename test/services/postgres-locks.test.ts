@@ -1,6 +1,5 @@
 /** Locked rows and tables hold up nothing else, and the store's load on the server is bounded. */
 
-import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import {
@@ -9,11 +8,9 @@ import {
   postgresUrl,
   startPgBouncer,
 } from '../../scripts/harness/databases/postgres-server.ts'
-import { DEFAULT_REGION } from '../../src/control/node-options.ts'
-import { type Cache, connect, type Duration, type StoredCache } from '../../src/index.ts'
+import { connect, type Duration, type StoredCache } from '../../src/index.ts'
 import type { PostgresStore } from '../../src/integrations/postgres.ts'
 import { never } from '../contract/data-store.contract.ts'
-import { openEmbedded } from '../support/embedded-client.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, until } from '../support/patience.ts'
 import { cacheWith, type Row, sharePostgres } from '../support/shared-postgres.ts'
@@ -46,23 +43,6 @@ async function startBehind(
     cache.on('storeError', () => {})
     return cache.region('rows', { store, ...timing })
   }
-}
-
-/** A cache with a region of write-through. Its clock follows real time in small steps, and so leaves out a stall of the machine. */
-async function throughWithoutStalls(): Promise<Cache> {
-  const regions = [{ ...DEFAULT_REGION, name: 'rows', write: 'through' as const }]
-  const { cache, time } = await openEmbedded(PATIENT, true, regions)
-  cache.on('storeError', () => {})
-  let isOpen = true
-  const ticking = (async () => {
-    while (isOpen) await sleep(10).then(() => time.advance(10))
-  })()
-  onTestFinished(async () => {
-    await cache.close()
-    isOpen = false
-    await ticking
-  })
-  return cache
 }
 
 describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
@@ -104,9 +84,9 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
 
     it.each([1, 40])('fail only their own write-throughs, for certain (%i locked)', async (lockedCount) => {
       const { opened, unlock, changed } = await open(lockedCount)
-      const cache = await throughWithoutStalls()
-      // One call has the rows that must time out and those that must be stored.
-      const rows = cache.region('rows', { store: opened, flushInterval: '1h', storeTimeout: '10s' })
+      await using cache = await cacheWith({ rows: 'through' })
+      // One call has the rows that must time out and those that must be stored. They are tried for 12 s, and the rest is left for a stall.
+      const rows = cache.region('rows', { store: opened, flushInterval: '1h', storeTimeout: '20s' })
       const outcomes = await rows.mset(entries(1))
       const failed = KEYS.filter((key) => outcomes.get(key) instanceof Error)
       expect(failed).toEqual(KEYS.slice(0, lockedCount))

@@ -39,22 +39,15 @@ export interface EmbeddedClient {
   run<T>(promise: Promise<T>): Promise<T>
 }
 
-/**
- * @param isDirect whether the node answers reads without frames
- * @param regions those beside `default` and `other`
- */
-export async function openEmbedded(
-  options: ConnectOptions = {},
-  isDirect = true,
-  regions: readonly (typeof DEFAULT_REGION)[] = [],
-): Promise<EmbeddedClient> {
+/** @param isDirect whether the node answers reads without frames */
+export async function openEmbedded(options: ConnectOptions = {}, isDirect = true): Promise<EmbeddedClient> {
   const time = new VirtualTime()
   const network = new LoopbackNetwork(time)
   const core = new NodeCore(
     {
       ...SINGLE_NODE,
       nodes: [{ nodeId: SINGLE_NODE.nodeId, address: ADDRESS, zone: '' }],
-      regions: [DEFAULT_REGION, { ...DEFAULT_REGION, name: 'other' }, ...regions],
+      regions: [DEFAULT_REGION, { ...DEFAULT_REGION, name: 'other' }],
     },
     {
       clock: time,
