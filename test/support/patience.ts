@@ -18,7 +18,9 @@ export const PATIENT_REPLICATION = { network: 'wan' } as const
  * For `expect.toSatisfy`. A read that is under way during a stall is sent again, and the nodes count it twice. The exact counts are
  * asserted on virtual time, in simulation/figures.test.ts.
  */
-export const atLeast = (least: number) => (count: number) => count >= least
+export function atLeast(least: number): (count: number) => boolean {
+  return (count) => count >= least
+}
 
 export async function until(condition: () => boolean | Promise<boolean>, intervalMs = 2): Promise<void> {
   const giveUpMs = performance.now() + WAIT_MS_MAX

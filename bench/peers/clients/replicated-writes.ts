@@ -3,9 +3,13 @@
  * out in one pipeline with the write. It blocks its connection, so each write under way has a connection of its own.
  */
 
-import { Redis, type RedisOptions } from 'ioredis'
+import { Redis } from 'ioredis'
 
 type RedisCommand = readonly [name: string, ...args: (string | number | Buffer)[]]
+
+interface RedisOptions {
+  readonly tls?: { readonly ca: string }
+}
 
 const WAIT_TIMEOUT_MS = 20_000
 

@@ -34,7 +34,9 @@ describe('large values', () => {
     expect(await run(cache.mget(['1', '2', '3', '4', '5', '6']))).toEqual([1, 2, 3, 4, 5, 6].map(value))
     const copied = vi.spyOn(CopyPool.prototype, 'copy')
     await run(Promise.all([cache.set('7', value(7)), cache.mset({ 8: value(8) })]))
-    const values = copied.mock.results.map(({ value }) => value).filter(({ bytes }) => bytes.length === 10_000)
+    const values = copied.mock.results
+      .map(({ value }) => value)
+      .filter(({ bytes }) => bytes.length === 10_000)
     copied.mockRestore()
     expect(values.map(({ isFree }) => isFree)).toEqual([true, true])
   })
