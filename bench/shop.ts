@@ -11,12 +11,19 @@ import { join } from 'node:path'
 import { runCommand } from './command.ts'
 import { warnIfBusy } from './peers/process-usage.ts'
 import { requireFreePorts } from './peers/servers/process.ts'
+import { compare } from './shop/comparison.ts'
 import { clockOf } from './shop/meter.ts'
 import { parseOptions, type ShopBenchOptions, USAGE } from './shop/options.ts'
 import { type PeerResult, runPeer } from './shop/peer-run.ts'
 import { planOf } from './shop/plan.ts'
-import { goalsOf, render } from './shop/report.ts'
+import { goalsOf, render, renderComparison } from './shop/report.ts'
 import { runRingcache } from './shop/ringcache-run.ts'
+
+interface Outcome {
+  readonly results: object
+  /** Of the shop on this build. */
+  readonly faults: Readonly<Record<string, number>>
+}
 
 /** @returns the exit code: 0; 1 after a fault of the shop on ringcache, or if the run failed; 2 for invalid arguments. */
 export function run(args: readonly string[]): Promise<number> {
@@ -35,18 +42,10 @@ async function measure(options: ShopBenchOptions): Promise<number> {
   process.once('exit', removeFolder)
   let isRight = false
   try {
-    const plan = planOf(options, folder)
-    await requireFreePorts([...plan.nodePorts, ...plan.shopPorts, ...plan.redisPorts])
-    const peerMs = options.peerCopies.length * plan.comparedMs
-    const peerTime = peerMs > 0 ? `${clockOf(peerMs)} on BentoCache and ` : ''
-    console.error(`${peerTime}${clockOf(plan.endMs)} on ringcache, after filling each cache`)
-    const peers: PeerResult[] = []
-    for (const copies of options.peerCopies) peers.push(await runPeer(plan, copies))
-    const ringcache = await runRingcache(plan)
-    for (const line of render(plan, ringcache, peers)) console.log(line)
-    const results = { node: process.version, goals: goalsOf(plan, ringcache, peers), peers, ringcache }
-    if (options.json !== undefined) writeFileSync(options.json, `${JSON.stringify(results, undefined, 2)}\n`)
-    isRight = Object.values(ringcache.faults).every((count) => count === 0)
+    const { results, faults } = await (options.isComparison ? inTurns : withFailures)(options, folder)
+    if (options.json !== undefined)
+      writeFileSync(options.json, `${JSON.stringify({ node: process.version, ...results }, undefined, 2)}\n`)
+    isRight = Object.values(faults).every((count) => count === 0)
   } catch (error) {
     console.error(error instanceof Error ? error.message : error)
   }
@@ -54,4 +53,23 @@ async function measure(options: ShopBenchOptions): Promise<number> {
   if (isRight) removeFolder()
   else console.error(`FAILED. The logs of the nodes are in ${folder}`)
   return isRight ? 0 : 1
+}
+
+async function withFailures(options: ShopBenchOptions, folder: string): Promise<Outcome> {
+  const plan = planOf(options, folder)
+  await requireFreePorts([...plan.nodePorts, ...plan.shopPorts, ...plan.redisPorts])
+  const peerMs = options.peerCopies.length * plan.comparedMs
+  const peerTime = peerMs > 0 ? `${clockOf(peerMs)} on BentoCache and ` : ''
+  console.error(`${peerTime}${clockOf(plan.endMs)} on ringcache, after filling each cache`)
+  const peers: PeerResult[] = []
+  for (const copies of options.peerCopies) peers.push(await runPeer(plan, copies))
+  const ringcache = await runRingcache(plan)
+  for (const line of render(plan, ringcache, peers)) console.log(line)
+  return { results: { goals: goalsOf(plan, ringcache, peers), peers, ringcache }, faults: ringcache.faults }
+}
+
+async function inTurns(options: ShopBenchOptions, folder: string): Promise<Outcome> {
+  const caches = await compare(options, folder)
+  for (const line of renderComparison(caches)) console.log(line)
+  return { results: { caches }, faults: caches.at(-1)?.faults ?? {} }
 }

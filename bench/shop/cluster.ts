@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parse, stringify } from 'yaml'
 import { ClusterNode } from '../../scripts/harness/cluster/cluster-node.ts'
-import { launchCommand, MAIN } from '../../scripts/harness/launch.ts'
+import { launchCommand, mainOf } from '../../scripts/harness/launch.ts'
 import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
 import { THIS_BUILD } from '../peers/build.ts'
 
@@ -18,7 +18,7 @@ export class ShopCluster implements AsyncDisposable {
   /** Of the first three nodes. */
   readonly addresses: readonly string[]
 
-  constructor(ports: readonly number[], memoryBytes: number, folder: string) {
+  constructor(ports: readonly number[], memoryBytes: number, folder: string, build: string = THIS_BUILD) {
     const example = parse(readFileSync(join(THIS_BUILD, 'examples/shop/cluster.yaml'), 'utf8')) as object
     const network = new DirectNetwork(ports[0] as number)
     const listed = ports.map((port, at) => {
@@ -34,7 +34,7 @@ export class ShopCluster implements AsyncDisposable {
       return new ClusterNode({
         id,
         network,
-        main: MAIN,
+        main: mainOf(build),
         configFile,
         dataDir,
         logFile: `${dataDir}.log`,

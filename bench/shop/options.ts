@@ -16,6 +16,9 @@ export interface ShopBenchOptions {
   readonly traceFile: string | undefined
   /** One for each run on BentoCache. */
   readonly peerCopies: readonly PeerCopies[]
+  /** Whether the caches take turns, without failures. */
+  readonly isComparison: boolean
+  readonly build: string | undefined
   readonly firstPort: number
   readonly json: string | undefined
 }
@@ -29,7 +32,9 @@ export const USAGE: string = `npm run bench -- shop [options]
   --traces DIR     folder with ${TRACE}, for the popularity of products (without it: Zipf)
   --peer-copies N  run BentoCache only on a Redis with so many copies, 1 or 3 (both)
   --no-peer        leave out BentoCache with Redis
-  --port-base N    first of the 12 loopback ports used (7500)
+  --compare        no failures: fill all caches, and let each take three turns of a quarter of --minutes
+  --build DIR      the same, also with another checkout, built
+  --port-base N    first of the 12 loopback ports used, or of 48 in a comparison (7500)
   --json FILE      also write the results there
 
 Exits with 1 when a customer of the shop on ringcache would have noticed a fault.
@@ -44,7 +49,10 @@ export function parseOptions(given: CommandLine): ShopBenchOptions {
   const chosen = given.text('peer-copies')
   const peerCopies = PEER_COPIES.filter((copies) => chosen === undefined || chosen === `${copies}`)
   if (peerCopies.length === 0) throw new UsageError(`--peer-copies ${chosen}: give 1 or 3`)
+  const build = given.path('build')
   return {
+    isComparison: given.has('compare') || build !== undefined,
+    build,
     durationMs: 60_000 * given.number('minutes', 20, 0.5, 240),
     memoryBytes: 2 ** 20 * given.whole('memory', 1024, 256, 16_384),
     traceFile,

@@ -8,7 +8,7 @@ import { Customers } from './customers.ts'
 import { clockOf, type Figures, Meter } from './meter.ts'
 import type { PeerCopies } from './options.ts'
 import type { Plan } from './plan.ts'
-import { Shops } from './shops.ts'
+import { Shops, type Subject } from './shops.ts'
 import type { Fault } from './witness.ts'
 
 export interface PeerResult {
@@ -17,23 +17,44 @@ export interface PeerResult {
   readonly faults: Readonly<Record<Fault, number>>
 }
 
-export async function runPeer(plan: Plan, copies: PeerCopies): Promise<PeerResult> {
-  const { catalogue, redisPorts, comparedMs } = plan
+/** Starts the servers, and the shop on them. Disposing of the result stops the servers. */
+export async function startPeer(
+  plan: Plan,
+  copies: PeerCopies,
+  shops: Shops,
+): Promise<AsyncDisposable & { readonly pids: readonly number[] }> {
+  const { catalogue, redisPorts } = plan
   const eviction = ['--maxmemory', String(plan.memoryBytes), '--maxmemory-policy', 'allkeys-lru']
   const [pagesPort, statePort] = [redisPorts[0], redisPorts[redisPorts.length / 2]] as [number, number]
-  await using pages = await startReplicatedRedis(pagesPort, { copies, args: eviction })
-  await using state = await startReplicatedRedis(statePort, { copies })
-  const name = copies === 1 ? 'bentocache' : 'bentocache-replicated'
-  await using shops = new Shops(plan.shopPorts)
-  await shops.start(name, [pagesPort, statePort], catalogue.products, plan.folder)
+  const servers = [await startReplicatedRedis(pagesPort, { copies, args: eviction })]
+  const stop = async (): Promise<void> => {
+    for (const server of servers) await server.stop()
+  }
+  try {
+    servers.push(await startReplicatedRedis(statePort, { copies }))
+    await shops.start(nameOf(copies), [pagesPort, statePort], catalogue.products, plan.folder)
+  } catch (error) {
+    await stop()
+    throw error
+  }
+  return { pids: servers.flatMap(({ pids }) => pids), [Symbol.asyncDispose]: stop }
+}
 
+function nameOf(copies: PeerCopies): Subject {
+  return copies === 1 ? 'bentocache' : 'bentocache-replicated'
+}
+
+export async function runPeer(plan: Plan, copies: PeerCopies): Promise<PeerResult> {
+  const { catalogue, comparedMs } = plan
+  await using shops = new Shops(plan.shopPorts)
+  await using peer = await startPeer(plan, copies, shops)
   const customers = new Customers(shops.ports, catalogue, plan.customers)
   const progress = (): string => `${clockOf(comparedMs - meter.elapsedMs)} left`
   using meter: Meter = new Meter({
-    name,
+    name: nameOf(copies),
     shops,
     customers,
-    serverPids: () => [...pages.pids, ...state.pids],
+    serverPids: () => peer.pids,
     progress,
   })
   await customers.arrive()
@@ -41,5 +62,7 @@ export async function runPeer(plan: Plan, copies: PeerCopies): Promise<PeerResul
   await customers.shopUntil(() => meter.elapsedMs > comparedMs)
   const compared = await meter.read()
   await customers.leave()
+  // Before their servers, or they would report lost connections.
+  await shops[Symbol.asyncDispose]()
   return { copies, compared, faults: customers.witness.faults }
 }

@@ -20,6 +20,8 @@ export interface Plan {
   readonly endMs: number
 }
 
+export const PORT_COUNT = 12
+
 export function planOf(
   { durationMs, memoryBytes, traceFile, firstPort }: ShopBenchOptions,
   folder: string,

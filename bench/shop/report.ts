@@ -19,7 +19,7 @@ const RESIDENT_MAX = 1.15
 const GROWTH_MAX = 0.05
 const HIT_RATIO_GAP_MAX = 0.02
 /** `speedMin`: the goal for the requests/s of ringcache, as a multiple of the peer's. */
-const PEERS: Readonly<Record<PeerCopies, { readonly title: string; readonly speedMin: number }>> = {
+export const PEERS: Readonly<Record<PeerCopies, { readonly title: string; readonly speedMin: number }>> = {
   1: { title: 'Redis, 1 copy', speedMin: 0.8 },
   3: { title: 'Redis, 3 copies', speedMin: 1 },
 }
@@ -80,8 +80,6 @@ function goalsAgainst({ copies, compared }: PeerResult, ours: Figures): Goal[] {
 export function render(plan: Plan, ours: RingcacheResult, peers: readonly PeerResult[]): string[] {
   const { catalogue, memoryBytes } = plan
   const { three, four } = ours.capacity
-  const row = (name: string, ...cells: readonly (string | number)[]): string =>
-    name.padEnd(28) + cells.map((cell) => String(cell).padStart(17)).join('')
   return [
     `${catalogue.products} products with ${mebibytes(catalogue.bytes)} of pages, popularity ${catalogue.popularity}, ` +
       `${mebibytes(memoryBytes)} per copy, ${BROWSERS} browsers, Node.js ${process.version}`,
@@ -103,6 +101,25 @@ export function render(plan: Plan, ours: RingcacheResult, peers: readonly PeerRe
     ),
     ...ours.examples,
   ]
+}
+
+/** @param columns the figures of each cache */
+export function renderComparison(
+  columns: readonly {
+    readonly title: string
+    readonly medians: Figures
+    readonly faults: PeerResult['faults']
+  }[],
+): string[] {
+  return [
+    row('medians of the turns', ...columns.map(({ title }) => title)),
+    ...ROWS.map(([name, of]) => row(name, ...columns.map(({ medians }) => of(medians)))),
+    ...FAULTS.map((fault) => row(`${fault}s`, ...columns.map(({ faults }) => faults[fault]))),
+  ]
+}
+
+function row(name: string, ...cells: readonly (string | number)[]): string {
+  return name.padEnd(28) + cells.map((cell) => String(cell).padStart(17)).join('')
 }
 
 function percent(share: number): string {

@@ -2,9 +2,10 @@
 
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
-import { fileURLToPath, pathToFileURL } from 'node:url'
+import { pathToFileURL } from 'node:url'
 import { SqliteDatabase } from '../../examples/shop/sqlite-database.ts'
 import { accepts } from '../../scripts/harness/processes.ts'
+import { THIS_BUILD } from '../peers/build.ts'
 import { ServerProcess } from '../peers/servers/process.ts'
 
 export type Subject = 'ringcache' | 'bentocache' | 'bentocache-replicated'
@@ -15,16 +16,18 @@ export interface Counts {
   readonly renders: number
 }
 
-const SHOP_PROCESS = fileURLToPath(new URL('./shop-process.ts', import.meta.url))
 /** The processes run outside the checkout. There tsx ignores tsconfig.json, so `ringcache` is dist, as for users. */
 const TSX = pathToFileURL(createRequire(import.meta.url).resolve('tsx')).href
 
 export class Shops implements AsyncDisposable {
   readonly ports: readonly number[]
+  readonly #program: string
   readonly #processes: ServerProcess[] = []
 
-  constructor(ports: readonly number[]) {
+  /** @param build the checkout whose shop and client run */
+  constructor(ports: readonly number[], build: string = THIS_BUILD) {
     this.ports = ports
+    this.#program = join(build, 'bench/shop/shop-process.ts')
   }
 
   get pids(): number[] {
@@ -40,7 +43,7 @@ export class Shops implements AsyncDisposable {
     const file = join(folder, `${subject}.db`)
     new SqliteDatabase(file, products).close()
     for (const port of this.ports) {
-      const args = ['--import', TSX, SHOP_PROCESS, subject, port, file, ...serverPorts].map(String)
+      const args = ['--import', TSX, this.#program, subject, port, file, ...serverPorts].map(String)
       const shop = new ServerProcess(process.execPath, () => args, { NODE_ENV: 'production' })
       this.#processes.push(shop)
       await shop.waitFor('listening', () => accepts(port))
@@ -61,6 +64,6 @@ export class Shops implements AsyncDisposable {
   /** Shows the end of what each process has printed: the errors behind a status 500. */
   async [Symbol.asyncDispose](): Promise<void> {
     for (const { output } of this.#processes) if (output !== '') console.error(output.slice(-2000))
-    await Promise.all(this.#processes.map((shop) => shop.stop()))
+    await Promise.all(this.#processes.splice(0).map((shop) => shop.stop()))
   }
 }

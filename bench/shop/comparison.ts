@@ -1,0 +1,97 @@
+/**
+ * The shop without failures, on several caches at once. Each is filled once, and then they take turns, so that a machine whose
+ * speed changes treats them alike.
+ */
+
+import { mkdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { median } from '../../scripts/harness/statistics.ts'
+import { THIS_BUILD } from '../peers/build.ts'
+import { requireFreePorts } from '../peers/servers/process.ts'
+import { ShopCluster } from './cluster.ts'
+import { Customers } from './customers.ts'
+import { type Figures, Meter, type Metered } from './meter.ts'
+import type { PeerCopies, ShopBenchOptions } from './options.ts'
+import { startPeer } from './peer-run.ts'
+import { type Plan, PORT_COUNT, planOf } from './plan.ts'
+import { PEERS } from './report.ts'
+import { Shops } from './shops.ts'
+import type { Fault } from './witness.ts'
+
+export interface Compared {
+  readonly title: string
+  readonly turns: readonly Figures[]
+  readonly medians: Figures
+  readonly faults: Readonly<Record<Fault, number>>
+}
+
+const TURNS = 3
+
+export async function compare(options: ShopBenchOptions, folder: string): Promise<Compared[]> {
+  const caches: (readonly [title: string, cache: PeerCopies | string])[] = [
+    ...options.peerCopies.map((copies) => [PEERS[copies].title, copies] as const),
+    ...(options.build === undefined ? [] : [['--build', options.build] as const]),
+    ['ringcache', THIS_BUILD],
+  ]
+  const started: AsyncDisposable[] = []
+  const subjects: { readonly metered: Metered; readonly turnMs: number; readonly turns: Figures[] }[] = []
+  try {
+    for (const [at, [name, cache]] of caches.entries()) {
+      const firstPort = options.firstPort + at * PORT_COUNT
+      const plan = planOf({ ...options, firstPort }, join(folder, String(at)))
+      mkdirSync(plan.folder)
+      await requireFreePorts([...plan.nodePorts, ...plan.shopPorts, ...plan.redisPorts])
+      const shops = new Shops(plan.shopPorts, typeof cache === 'string' ? cache : THIS_BUILD)
+      const pids = await start(plan, cache, shops, started).finally(() => started.push(shops))
+      const customers = new Customers(shops.ports, plan.catalogue, plan.customers)
+      const metered = { name, shops, customers, serverPids: () => pids, progress: () => 'its turn' }
+      using _progress = new Meter(metered)
+      await customers.arrive()
+      subjects.push({ metered, turnMs: plan.comparedMs, turns: [] })
+    }
+    for (let turn = 1; turn <= TURNS; turn++) {
+      console.error(`turn ${turn} of ${TURNS}`)
+      for (const { metered, turnMs, turns } of subjects) {
+        using meter = new Meter(metered)
+        await meter.start()
+        await metered.customers.shopUntil(() => meter.elapsedMs > turnMs)
+        turns.push(await meter.read())
+      }
+    }
+    for (const { metered } of subjects) await metered.customers.leave()
+  } finally {
+    for (const one of started.toReversed()) await one[Symbol.asyncDispose]()
+  }
+  return subjects.map(({ metered: { name, customers }, turns }) => ({
+    title: name,
+    turns,
+    medians: mediansOf(turns),
+    faults: customers.witness.faults,
+  }))
+}
+
+/** @returns the process ids of the cache's servers */
+async function start(
+  plan: Plan,
+  cache: PeerCopies | string,
+  shops: Shops,
+  started: AsyncDisposable[],
+): Promise<readonly number[]> {
+  if (typeof cache === 'number') {
+    const peer = await startPeer(plan, cache, shops)
+    started.push(peer)
+    return peer.pids
+  }
+  const cluster = new ShopCluster(plan.nodePorts, plan.memoryBytes, plan.folder, cache)
+  started.push(cluster)
+  await cluster.start()
+  await shops.start('ringcache', plan.nodePorts.slice(0, 3), plan.catalogue.products, plan.folder)
+  return cluster.nodes.filter(({ isRunning }) => isRunning).map(({ pid }) => pid)
+}
+
+function mediansOf(turns: readonly Figures[]): Figures {
+  const medians = { ...(turns[0] as Figures) }
+  for (const name of Object.keys(medians) as (keyof Figures)[])
+    medians[name] = median(turns.map((figures) => figures[name]))
+  return medians
+}
