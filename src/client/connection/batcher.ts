@@ -17,8 +17,8 @@
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { onDemand, type Scheduler, type SleepingTimer, type Timer } from '../../kernel/scheduler.ts'
-import { beginFrame, FRAME_HEADROOM, FrameType, finishFrame, sealFrame } from '../../wire/frames.ts'
-import { beginRequest, Opcode, TIMED, unnumberRequest } from '../../wire/operations.ts'
+import { FRAME_HEADROOM, finishFrame, sealFrame } from '../../wire/frames.ts'
+import { beginRequest, TIMED, unnumberRequest } from '../../wire/operations.ts'
 import type { FrameStream } from '../../wire/transport.ts'
 import {
   type Call,
@@ -31,6 +31,7 @@ import {
 } from '../calls/pending.ts'
 import { TIMED_VERSION, UNNUMBERED_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
+import { blank, cancelFrames } from './cancelling.ts'
 import { type CopyPool, POOLED_FROM_BYTES } from './copy-pool.ts'
 import { FramesInFlight } from './frames-in-flight.ts'
 import type { TurnClock } from './turn-clock.ts'
@@ -46,8 +47,6 @@ const UNNUMBERED_CHECK_MS = 10
 /** The results of a more distant node would always be late. */
 const UNNUMBERED_LATENCY_MS_MAX = 5
 const FIRST_FRAME_BYTES = 1024
-/** Ids in one CANCEL frame. */
-const CANCEL_MAX = 4096
 
 export interface BatcherOptions {
   readonly link: Link
@@ -433,12 +432,7 @@ export class Batcher {
   /** Tells the node to drop these operations. */
   cancel(ids: readonly number[]): void {
     if (this.#stream === undefined) return
-    for (let from = 0; from < ids.length; from += CANCEL_MAX) {
-      const w = new ByteWriter(16 + 4 * Math.min(CANCEL_MAX, ids.length - from))
-      beginFrame(w, FrameType.cancel)
-      for (const id of ids.slice(from, from + CANCEL_MAX)) w.uint32(id)
-      this.#stream.send(finishFrame(w))
-    }
+    for (const frame of cancelFrames(ids)) this.#stream.send(frame)
   }
 
   #arm(deadlineMs: number): void {
@@ -502,19 +496,4 @@ export interface Moved {
 interface Failure {
   readonly call: Call
   readonly slot: number
-}
-
-/** Overwrites an operation with a no-op of the same length. */
-function blank(bytes: Uint8Array, start: number, end: number): void {
-  const length = end - start
-  bytes[start] = Opcode.none
-  bytes[start + 1] = 0
-  if (length - 3 < 0x80) {
-    bytes[start + 2] = length - 3
-    return
-  }
-  const rest = length - 5
-  bytes[start + 2] = (rest & 0x7f) | 0x80
-  bytes[start + 3] = ((rest >>> 7) & 0x7f) | 0x80
-  bytes[start + 4] = rest >>> 14
 }

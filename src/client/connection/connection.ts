@@ -13,22 +13,20 @@
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
-import { ConnectLimit, type SlowAddresses } from '../../kernel/connect-limit.ts'
+import { ConnectLimit } from '../../kernel/connect-limit.ts'
 import { CacheError, errorCodeFromWire, toCacheError } from '../../kernel/errors.ts'
-import type { Random } from '../../kernel/random.ts'
-import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import type { Timer } from '../../kernel/scheduler.ts'
 import type { NodePart } from '../../observability/call-observer.ts'
 import { FrameType } from '../../wire/frames.ts'
 import { decodeError, decodeWelcome, encodeToken, type Welcome } from '../../wire/handshake.ts'
 import { readErrorResult, readTimes, Status } from '../../wire/results.ts'
-import type { Dialer, FrameHandler, FrameStream } from '../../wire/transport.ts'
-import type { Call, FailureStage, Link, PendingBudget } from '../calls/pending.ts'
+import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
+import type { Call, Link } from '../calls/pending.ts'
 import { SECURITY_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { NearStream } from '../near/near-stream.ts'
 import { Batcher } from './batcher.ts'
-import type { CopyPool } from './copy-pool.ts'
-import type { TurnClock } from './turn-clock.ts'
+import type { ConnectionEvents, ConnectionPorts } from './connection-ports.ts'
 
 const RECONNECT: Backoff = { firstMs: 50, maxMs: 2_000 }
 /** A node counts as down after this many refusals … */
@@ -37,48 +35,6 @@ const DOWN_FAILURES = 2
 const DOWN_AFTER_MS = 200
 /** A stream that lasted this long, in milliseconds, is reopened without delay. */
 const STABLE_MS = 1_000
-
-export interface ConnectionPorts {
-  readonly clock: TurnClock
-  readonly scheduler: Scheduler
-  readonly random: Random
-  readonly dialer: Dialer
-  readonly budget: PendingBudget
-  readonly copies: CopyPool
-  /** Time limit of an attempt to connect before it has grown, in milliseconds. */
-  readonly firstAttemptMs: number
-  readonly slowAddresses: SlowAddresses
-}
-
-export interface ConnectionEvents {
-  /** The token for the next stream. Undefined: it is being fetched; `renew` follows. */
-  token(): string | CacheError | undefined
-  /** The node did not accept the token. @returns whether another one is there, or on its way */
-  tokenRefused(token: string): boolean
-  /** The HELLO for the next stream. */
-  hello(lane: 'operations' | 'bulk', token: string): Uint8Array
-  /** The node has refused the cluster that HELLO named. @returns the error of the stream */
-  wrongCluster(error: CacheError): CacheError
-  /** @throws CacheError when the node must not be used (it belongs to another cluster). */
-  welcomed(welcome: Welcome): void
-  /** The stream is open and accepts frames. */
-  ready(): void
-  /** A newer topology was pushed. */
-  topology(bytes: Uint8Array): void
-  /** What changed since the last topology on this stream. */
-  topologyChange(r: ByteReader): void
-  /** Messages of channels arrived. */
-  messages(r: ByteReader): void
-  failed(call: Call, slot: number, error: CacheError, stage: FailureStage): void
-  /** A write was answered. */
-  wrote(call: Call, slot: number, near: NearStream | undefined): void
-  /** Bytes of a value arrived on a bulk stream. */
-  value(requestId: number, bytes: Uint8Array): void
-  /** The stream's buffer has room again. */
-  drained(): void
-  /** The stream was lost, or could not be opened. */
-  lost(error: CacheError): void
-}
 
 type State =
   | { readonly kind: 'idle' }

@@ -1,0 +1,32 @@
+/** How an operation is taken back: before its frame is sent, and afterwards. */
+
+import { ByteWriter } from '../../kernel/bytes.ts'
+import { beginFrame, FrameType, finishFrame } from '../../wire/frames.ts'
+import { Opcode } from '../../wire/operations.ts'
+
+/** Ids in one CANCEL frame. */
+const CANCEL_MAX = 4096
+
+/** Overwrites an operation with a no-op of the same length. */
+export function blank(bytes: Uint8Array, start: number, end: number): void {
+  const length = end - start
+  bytes[start] = Opcode.none
+  bytes[start + 1] = 0
+  if (length - 3 < 0x80) {
+    bytes[start + 2] = length - 3
+    return
+  }
+  const rest = length - 5
+  bytes[start + 2] = (rest & 0x7f) | 0x80
+  bytes[start + 3] = ((rest >>> 7) & 0x7f) | 0x80
+  bytes[start + 4] = rest >>> 14
+}
+
+export function* cancelFrames(ids: readonly number[]): Generator<Uint8Array> {
+  for (let from = 0; from < ids.length; from += CANCEL_MAX) {
+    const w = new ByteWriter(16 + 4 * Math.min(CANCEL_MAX, ids.length - from))
+    beginFrame(w, FrameType.cancel)
+    for (const id of ids.slice(from, from + CANCEL_MAX)) w.uint32(id)
+    yield finishFrame(w)
+  }
+}

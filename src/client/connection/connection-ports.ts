@@ -1,0 +1,55 @@
+/** What a connection needs of its client, and what it tells its owner. */
+
+import type { ByteReader } from '../../kernel/bytes.ts'
+import type { SlowAddresses } from '../../kernel/connect-limit.ts'
+import type { CacheError } from '../../kernel/errors.ts'
+import type { Random } from '../../kernel/random.ts'
+import type { Scheduler } from '../../kernel/scheduler.ts'
+import type { Welcome } from '../../wire/handshake.ts'
+import type { Dialer } from '../../wire/transport.ts'
+import type { Call, FailureStage, PendingBudget } from '../calls/pending.ts'
+import type { NearStream } from '../near/near-stream.ts'
+import type { CopyPool } from './copy-pool.ts'
+import type { TurnClock } from './turn-clock.ts'
+
+export interface ConnectionPorts {
+  readonly clock: TurnClock
+  readonly scheduler: Scheduler
+  readonly random: Random
+  readonly dialer: Dialer
+  readonly budget: PendingBudget
+  readonly copies: CopyPool
+  /** Time limit of an attempt to connect before it has grown, in milliseconds. */
+  readonly firstAttemptMs: number
+  readonly slowAddresses: SlowAddresses
+}
+
+export interface ConnectionEvents {
+  /** The token for the next stream. Undefined: it is being fetched; `renew` follows. */
+  token(): string | CacheError | undefined
+  /** The node did not accept the token. @returns whether another one is there, or on its way */
+  tokenRefused(token: string): boolean
+  /** The HELLO for the next stream. */
+  hello(lane: 'operations' | 'bulk', token: string): Uint8Array
+  /** The node has refused the cluster that HELLO named. @returns the error of the stream */
+  wrongCluster(error: CacheError): CacheError
+  /** @throws CacheError when the node must not be used (it belongs to another cluster). */
+  welcomed(welcome: Welcome): void
+  /** The stream is open and accepts frames. */
+  ready(): void
+  /** A newer topology was pushed. */
+  topology(bytes: Uint8Array): void
+  /** What changed since the last topology on this stream. */
+  topologyChange(r: ByteReader): void
+  /** Messages of channels arrived. */
+  messages(r: ByteReader): void
+  failed(call: Call, slot: number, error: CacheError, stage: FailureStage): void
+  /** A write was answered. */
+  wrote(call: Call, slot: number, near: NearStream | undefined): void
+  /** Bytes of a value arrived on a bulk stream. */
+  value(requestId: number, bytes: Uint8Array): void
+  /** The stream's buffer has room again. */
+  drained(): void
+  /** The stream was lost, or could not be opened. */
+  lost(error: CacheError): void
+}
