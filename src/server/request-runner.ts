@@ -357,6 +357,7 @@ export class RequestRunner {
       this.near.feed?.release()
       this.#slice.carriedOut(op.opcode)
       if (this.#responses.isFull && requests.hasNext) {
+        this.#messages.flush()
         this.#responses.flush(0)
         if (this.#isBlocked()) break
       }
@@ -370,6 +371,7 @@ export class RequestRunner {
         this.#ports.dataPlane()?.replicator.keptWatch.look()
         this.near.feed.promised()
       }
+      this.#messages.flush()
       this.#responses.flush(requests.frameNumber)
     }
   }

@@ -87,6 +87,13 @@ export class MessageOutbox {
     this.#flushSoon()
   }
 
+  /** Sends what waits now, because a response follows. A client that has published may end its subscription as soon as it has that. */
+  flush(): void {
+    if (this.#waiting.length === 0 || this.#isBlocked) return
+    this.#stream.join?.()
+    this.#send()
+  }
+
   /** The buffer of the stream has room again. */
   drained(): void {
     if (!this.#isBlocked) return

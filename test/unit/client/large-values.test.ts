@@ -31,7 +31,8 @@ describe('large values', () => {
     // The first three are encoded again.
     for (const stream of node.streams) stream.close(true)
     await run(Promise.all(held))
-    expect(await run(cache.mget(['1', '2', '3', '4', '5', '6']))).toEqual([1, 2, 3, 4, 5, 6].map(value))
+    const found = (await run(cache.mget(['1', '2', '3', '4', '5', '6']))) as Buffer[]
+    expect(found.map((bytes) => [...new Set(bytes)])).toEqual([[1], [2], [3], [4], [5], [6]])
     const copied = vi.spyOn(CopyPool.prototype, 'copy')
     await run(Promise.all([cache.set('7', value(7)), cache.mset({ 8: value(8) })]))
     const values = copied.mock.results

@@ -8,6 +8,7 @@ import { resolveSettings } from '../../../src/client/options/client-options.ts'
 import type { CacheError } from '../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
+import { FrameType } from '../../../src/wire/frames.ts'
 import { openBench } from '../../support/client-on-loopback.ts'
 import { cacheErrorOf } from '../../support/failures.ts'
 
@@ -38,6 +39,15 @@ function failure(promise: Promise<unknown>): Promise<CacheError> {
 }
 
 describe('a subscription', () => {
+  it('is sent what its own client publishes before that call is answered', async () => {
+    const subscription = await cluster.run(cache.subscribe('news', () => {}))
+    const frames: number[] = []
+    cluster.network.onDelivery = (_, to, body) => to === 'app' && frames.push(body[0] as number)
+    await cluster.run(cache.publish('news', 1))
+    expect(frames).toEqual([FrameType.message, FrameType.response])
+    await cluster.run(subscription.close())
+  })
+
   it('gets what is published to its channel, as it was given, and nothing else', async () => {
     const values = ['text', 7, null, { at: new Date(5), big: 7n }, new Map([[1, 'a']]), Buffer.from('bytes')]
     const subscription = await cluster.run(cache.subscribe('news'))
