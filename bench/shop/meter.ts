@@ -39,10 +39,11 @@ export class Meter implements Disposable {
   readonly #serverCpuUs = new Map<number, number>()
   #start: Totals | undefined
   #requestsShown = 0
-  #examplesShown = 0
+  #examplesShown: number
 
   constructor(metered: Metered) {
     this.#metered = metered
+    this.#examplesShown = metered.customers.witness.examples.length
   }
 
   get elapsedMs(): number {

@@ -1,8 +1,8 @@
 /**
  * Keeps received messages from starting collections of the whole heap, in a process that runs nothing but a node.
  *
- * On both paths, each request gets new memory outside the heap. V8 collects the whole heap for every 64 MiB of that,
- * and before Node.js 24 for every 8 MiB. With values of some kilobytes, full collections would take a third to half of
+ * Stored entries, and requests that are copied, get new memory outside the heap. V8 collects the whole heap for every 64 MiB of that,
+ * and before Node.js 24 for every 8 MiB. With values of some kilobytes, full collections would take a tenth to a fifth of
  * the node's time. A collection of the young generation frees the same buffers in a millisecond.
  */
 
