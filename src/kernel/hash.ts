@@ -117,7 +117,8 @@ export function mix32(x: number): number {
   return (h ^ (h >>> 16)) >>> 0
 }
 
-function word(bytes: Uint8Array, at: number): number {
+/** Four bytes, the lowest first. They must be inside the array. */
+export function word(bytes: Uint8Array, at: number): number {
   return (
     (bytes[at] as number) |
     ((bytes[at + 1] as number) << 8) |

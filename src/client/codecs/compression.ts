@@ -6,6 +6,7 @@
 
 import { type ByteReader, varintBytes } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import { word } from '../../kernel/hash.ts'
 import { lz4 } from '../late-packages.ts'
 
 const PREFIX_BYTES = 4
@@ -52,22 +53,14 @@ const positions = new Int32Array(4096)
  */
 function hasRepetition(raw: Uint8Array): boolean {
   for (let at = 0, misses = 32; at + 4 <= raw.length; at += misses++ >> 5) {
-    const word = wordAt(raw, at)
-    const slot = Math.imul(word, 0x9e37_79b1) >>> 20
+    const bytes = word(raw, at)
+    const slot = Math.imul(bytes, 0x9e37_79b1) >>> 20
+    // The slot has 12 bits, so it is inside the table.
     const seen = positions[slot] as number
-    if (seen < at && wordAt(raw, seen) === word) return true
+    if (seen < at && word(raw, seen) === bytes) return true
     positions[slot] = at
   }
   return false
-}
-
-function wordAt(bytes: Uint8Array, at: number): number {
-  return (
-    (bytes[at] as number) |
-    ((bytes[at + 1] as number) << 8) |
-    ((bytes[at + 2] as number) << 16) |
-    ((bytes[at + 3] as number) << 24)
-  )
 }
 
 /** Whether at least one of several samples becomes smaller. */
