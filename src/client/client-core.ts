@@ -15,7 +15,6 @@ import type { KeyRing } from '../security/key-ring.ts'
 import type { LocalNode } from '../wire/local-node.ts'
 import type { Dialer } from '../wire/transport.ts'
 import type { CallServices, Deadline } from './calls/call.ts'
-import { HeldSteps } from './calls/held-steps.ts'
 import { Signals } from './calls/signals.ts'
 import { EncryptingCodec } from './codecs/encrypting-codec.ts'
 import { ValueCodec, type ValueCodecOptions } from './codecs/value-codec.ts'
@@ -35,6 +34,7 @@ import { NearCaches } from './near/near-caches.ts'
 import { ClientMeter } from './observing/client-meter.ts'
 import { CallOptionsCheck } from './options/call-options.ts'
 import { type CallOptions, type ClientSettings, parseTimeoutMs } from './options/client-options.ts'
+import type { CallOrder } from './order/call-order.ts'
 
 /** Largest decompressed value that is accepted, in bytes. */
 const RAW_BYTES_MAX = 256 * 1024 * 1024
@@ -77,7 +77,6 @@ export class ClientCore implements CallServices {
   readonly ownWaits: OwnWaits
   readonly meter: ClientMeter
   readonly signals: Signals = new Signals()
-  readonly held: HeldSteps = new HeldSteps(this)
   readonly status: ConnectionStatus
   readonly options: CallOptionsCheck = new CallOptionsCheck()
   readonly features: Features<ClientCore> = new Features<ClientCore>(this)
@@ -186,6 +185,10 @@ export class ClientCore implements CallServices {
 
   get scheduler(): Scheduler {
     return this.ports.scheduler
+  }
+
+  get order(): CallOrder {
+    return this.router.order
   }
 
   wallMs(): number {

@@ -10,7 +10,7 @@ import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import { writeCurrent, writeEntryHead } from '../replication/primary/entry-result.ts'
 import type { Assurance } from '../replication/primary/linearizable-reads.ts'
-import type { WriteRequest } from '../replication/primary/primary.ts'
+import type { WriteEffect, WriteRequest } from '../replication/primary/primary.ts'
 import { ToldSink } from '../replication/primary/told-sink.ts'
 import { checkKey, checkWrite, type WriteLimits } from '../replication/primary/write-limits.ts'
 import type { Replicator } from '../replication/replicator.ts'
@@ -568,16 +568,17 @@ export class Dispatcher {
   }
 
   /** Counts the write once, however often its client has to send it. @throws CacheError when it is refused */
-  write(replica: Replica, request: WriteRequest): void {
+  write(replica: Replica, request: WriteRequest): WriteEffect {
     const { counters, replicator } = this.#ports
     const { regionId, opcode } = request.op
     const { answeredFromTable } = replicator.primary
     const { lastSequence } = replica
-    replicator.primary.write(replica, request)
-    if (replicator.primary.answeredFromTable > answeredFromTable) return
+    const effect = replicator.primary.write(replica, request)
+    if (effect === 'undone' || replicator.primary.answeredFromTable > answeredFromTable) return effect
     // A write to a store that has logged nothing got no grant: as a rule it waits for another, and is sent again.
-    if (replica.lastSequence === lastSequence && specOf(opcode).result === 'grant') return
-    counters.written(regionId, opcode)
+    if (replica.lastSequence > lastSequence || specOf(opcode).result !== 'grant')
+      counters.written(regionId, opcode)
+    return effect
   }
 
   /** SCAN: returns whole buckets of one partition, from `op.bucket`, until they hold `op.bytesMax` bytes of keys. */

@@ -14,7 +14,7 @@
 import { ByteReader } from '../kernel/bytes.ts'
 import { readAtomicMember } from '../wire/atomic.ts'
 import { FrameType } from '../wire/frames.ts'
-import { Opcode, Operation, readOperation, TIMED } from '../wire/operations.ts'
+import { FOLLOWS, Opcode, Operation, readOperation, TIMED } from '../wire/operations.ts'
 
 interface Queued {
   bytes: Uint8Array
@@ -27,6 +27,8 @@ export class RequestQueue {
   requestId = 0
   /** Whether the client wants the times of that operation. */
   isTimed = false
+  /** How many request ids before it the operations lie that it follows. */
+  readonly follows: number[] = []
   /** Number of the current REQUEST. */
   frameNumber = 0
   /** When it arrived, in monotonic milliseconds. */
@@ -114,6 +116,11 @@ export class RequestQueue {
     const { op, reader } = this
     this.requestId = this.#nextRequestId
     this.#nextRequestId = (this.requestId + 1) >>> 0
+    if (this.follows.length > 0) this.follows.length = 0
+    while (reader.remaining > 0 && reader.bytes[reader.at] === FOLLOWS) {
+      reader.skip(1)
+      this.follows.push(reader.varint())
+    }
     this.isTimed = reader.bytes[reader.at] === TIMED
     if (this.isTimed) reader.skip(1)
     readOperation(reader, op)

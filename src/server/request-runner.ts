@@ -13,16 +13,18 @@ import { ByteReader, type ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, type ErrorCode, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
+import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import type { Turns } from '../kernel/turns.ts'
 import { FrameType } from '../wire/frames.ts'
 import type { Hello } from '../wire/handshake.ts'
 import { specOf } from '../wire/operation-specs.ts'
 import type { Operation } from '../wire/operations.ts'
-import { writeErrorResult } from '../wire/results.ts'
+import { Status, writeErrorResult, writeResult } from '../wire/results.ts'
 import type { FrameStream } from '../wire/transport.ts'
 import type { CallerAccess } from './caller-access.ts'
 import type { DataPlane } from './data-plane.ts'
+import { FollowedRequests } from './followed-requests.ts'
 import type { CallMonitor } from './inspection/call-monitor.ts'
 import { CallTimer } from './inspection/call-timer.ts'
 import { TracedCalls } from './inspection/traced-calls.ts'
@@ -46,6 +48,7 @@ export interface RunnerPorts {
   readonly turns: Turns
   readonly sends: Sends
   readonly calls: CallMonitor
+  readonly brokenRules?: BrokenRules | undefined
   /** Undefined until a topology is committed. */
   dataPlane(): DataPlane | undefined
   /** Whether the node accepts no more operations because another one is about to take over. */
@@ -90,13 +93,26 @@ export class RequestRunner {
   readonly #uploaded: UploadedWrites
   /** Messages of the channels that the client has subscribed to. */
   readonly #messages: MessageOutbox
+  readonly #followed = new FollowedRequests()
+  /** False while a write runs that follows one which was not logged. */
+  #mayChange = true
   readonly #context: OperationContext
   readonly #parts: SessionParts = {
     nearFeed: (plane) =>
       this.#isBulk ? undefined : this.near.feedFor(this.#context.op, this.#context.body, plane),
     write: ({ dispatcher }) => {
       const { op, body, requestId, timeoutMs } = this.#context
-      this.#writes.write(dispatcher, op, body, requestId, timeoutMs, undefined)
+      const effect = this.#writes.write(
+        dispatcher,
+        op,
+        body,
+        requestId,
+        timeoutMs,
+        undefined,
+        this.#mayChange,
+      )
+      if (effect === 'undone') this.#sendBack(requestId)
+      else if (effect === 'unchanged') this.#followed.note(requestId, effect)
     },
     widen: () => this.#stream.widen?.('far'),
     uploadedWrite: (plane) => {
@@ -344,11 +360,20 @@ export class RequestRunner {
     while (requests.hasNext && !this.#slice.isOver) {
       const isOperation = requests.next()
       this.#slice.counts()
-      if (!isOperation) continue
       const { requestId } = requests
+      this.#followed.begin(requestId)
+      if (!isOperation) {
+        this.#followed.note(requestId, 'undone')
+        continue
+      }
       if (requests.takeCancellation()) {
         if (specOf(op.opcode).kind === 'uploaded-write') this.#uploaded.drop(op.uploadId)
         writeErrorResult(this.#out, requestId, 'ABORTED', 'cancelled before it was carried out')
+        this.#followed.note(requestId, 'undone')
+        continue
+      }
+      if (!this.#mayRun(op)) {
+        this.#sendBack(requestId)
         continue
       }
       if (specOf(op.opcode).keepsFrame) requests.keep()
@@ -376,9 +401,22 @@ export class RequestRunner {
     }
   }
 
+  /** Whether the operations that it follows allow it (R161). */
+  #mayRun(op: Operation): boolean {
+    const { follows } = this.#requests
+    const worst = follows.length === 0 ? undefined : this.#followed.worstOf(follows)
+    this.#mayChange = worst === undefined || !keeps(this.#ports.brokenRules, 'follows-logged')
+    return this.#mayChange || (worst === 'unchanged' && specOf(op.opcode).kind === 'write')
+  }
+
+  #sendBack(requestId: number): void {
+    writeResult(this.#out, requestId, Status.early)
+    this.#followed.note(requestId, 'undone')
+  }
+
   #execute(op: Operation, body: Uint8Array, requestId: number): void {
     const before = this.#out.length
-    const waiting = this.#results.waiting
+    const { waiting, tooLarge } = this.#results
     const downloads = this.#results.downloads.count
     const { isTimed, arrivedMs } = this.#requests
     if (isTimed) this.#traced.begin(requestId, arrivedMs)
@@ -407,6 +445,7 @@ export class RequestRunner {
       writeErrorResult(this.#out, requestId, cacheError.code, cacheError.message)
       refusal = cacheError.code
     }
+    if (refusal !== undefined || this.#results.tooLarge > tooLarge) this.#followed.note(requestId, 'undone')
     // A write that waits may have added notices for the client's near cache.
     const isOpen = this.#results.waiting > waiting || this.#out.length === before
     if (isTimed && !isOpen) this.#traced.answered(requestId)

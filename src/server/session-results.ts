@@ -33,6 +33,8 @@ export class SessionResults implements OutcomeSink, LargeResults {
   waiting = 0
   /** Bytes held by results that wait. */
   heldBytes = 0
+  /** How often a value was too large for its result. */
+  tooLarge = 0
   readonly downloads: Downloads
   /** Receives the results of reads that had to wait. */
   readonly reads: OutcomeSink = {
@@ -101,7 +103,9 @@ export class SessionResults implements OutcomeSink, LargeResults {
     const { stream, isBulk, mediumBytesMax } = this.#parts
     if (isBulk) return Status.chunked
     const underWay = stream.queuedBytes + this.#responses.bytes + this.heldBytes + bytes
-    return bytes <= mediumBytesMax && underWay <= MEDIUM_UNDER_WAY_BYTES_MAX ? Status.ok : Status.large
+    if (bytes <= mediumBytesMax && underWay <= MEDIUM_UNDER_WAY_BYTES_MAX) return Status.ok
+    this.tooLarge++
+    return Status.large
   }
 
   send(requestId: number, value: LargeValue): void {

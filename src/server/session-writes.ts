@@ -3,7 +3,7 @@
 import type { Clock } from '../kernel/clock.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import type { StagedValue } from '../replication/large-values/large-value-sender.ts'
-import type { WriteRequest } from '../replication/primary/primary.ts'
+import type { WriteEffect, WriteRequest } from '../replication/primary/primary.ts'
 import type { Operation } from '../wire/operations.ts'
 import type { DataPlane } from './data-plane.ts'
 import type { Dispatcher } from './dispatcher.ts'
@@ -36,7 +36,8 @@ export class SessionWrites {
     requestId: number,
     timeoutMs: number,
     staged: StagedValue | undefined,
-  ): void {
+    mayChange = true,
+  ): WriteEffect {
     const replica = dispatcher.writable(op, body)
     const own = op.session === ''
     if (!own) this.#checkForeign(op.session)
@@ -50,10 +51,13 @@ export class SessionWrites {
       sink: this.#results,
       deadlineMs: this.#clock.monotonicMs() + timeoutMs,
       staged,
+      mayChange,
     }
     this.#results.waiting++
     try {
-      dispatcher.write(replica, request)
+      const effect = dispatcher.write(replica, request)
+      if (effect === 'undone') this.#results.waiting--
+      return effect
     } catch (error) {
       this.#results.waiting--
       throw error

@@ -3,7 +3,7 @@
  *
  * ```
  * REQUEST := type(0x02) frameNumber:u32 firstRequestId:u32 firstIncomplete:varint operation*
- * operation := [TIMED] opcode:u8 flags:u8 [timeoutMs:varint] body
+ * operation := (FOLLOWS distance:varint)* [TIMED] opcode:u8 flags:u8 [timeoutMs:varint] body
  * ```
  * The n-th operation of a frame has request id `firstRequestId + n` (mod 2^32). `firstIncomplete` is the session's
  * watermark: every write with a smaller counter is finished at the client.
@@ -118,6 +118,9 @@ export type Opcode = (typeof Opcode)[keyof typeof Opcode]
 
 /** Before an operation: the node follows its result with its times (`Status.timed`). Protocol version 7. */
 export const TIMED = 0x7e
+/** Before an operation: it must not overtake the one so many request ids earlier (`Status.early`). */
+export const FOLLOWS = 0x7d
+export const FOLLOWS_VERSION = 9
 
 /** Whether the operation stores a value that it contains. */
 export function hasInlineValue(opcode: number): boolean {
@@ -210,6 +213,11 @@ export const ReadCode = {
   /** As `majority`, but reads the pending record of the key instead of its entry. Protocol version 7. */
   record: 6,
 } as const
+
+/** Whether only the primary answers. @param readKind a ReadCode other than `region` */
+export function isOfPrimary(readKind: number): boolean {
+  return readKind !== ReadCode.replica && readKind !== ReadCode.nearest
+}
 
 /**
  * Encoding of a value's bytes: the low three bits of the codec byte. Bit 3 (0x08): the bytes are a varint of the raw
@@ -365,6 +373,11 @@ export function beginRequest(
 /** Sets the number of a finished REQUEST to 0, which asks for no RESPONSE without results. */
 export function unnumberRequest(message: Uint8Array): void {
   message.fill(0, FRAME_HEADROOM + 1, FRAME_HEADROOM + 5)
+}
+
+export function writeFollows(w: ByteWriter, requestId: number, earlierId: number): void {
+  w.uint8(FOLLOWS)
+  w.varint((requestId - earlierId) >>> 0)
 }
 
 /** Writes opcode, flags and timeout. Call it before the body. `timeoutMs` 0: the stream's timeout. */

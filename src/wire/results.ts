@@ -81,6 +81,8 @@ export const Status = {
   invalidated: 12,
   /** Not a result: the times of the result before, whose operation asked for them. Payload: see `writeTimes`. Version 7. */
   timed: 13,
+  /** Not carried out, because it could have overtaken an operation that it follows: send it again. No payload. Version 9. */
+  early: 14,
   /** Lowest error status: 0x80 + the error's wire number. Payload: a string. */
   error: 0x80,
 } as const

@@ -6,6 +6,8 @@ import { ReadCode } from '../../wire/operations.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
 import type { Router } from '../connection/router.ts'
 import type { TurnClock } from '../connection/turn-clock.ts'
+import type { Claim } from '../order/claim.ts'
+import type { Turn } from '../order/turn.ts'
 import { errorOfCall, rejectWithCallers, withStackAbove } from './call-error.ts'
 import type { Call, Link } from './pending.ts'
 import type { Signals } from './signals.ts'
@@ -42,6 +44,9 @@ export abstract class OneCall<T> {
   protected isLate = false
   /** Whether the application has the promise, so that it may await it. */
   isAwaited = false
+  claim: Claim | undefined
+  /** Its place among the calls of its key. */
+  protected turn: Turn | undefined
 
   constructor(deadlineMs: number, link: Link | undefined) {
     this.deadlineMs = deadlineMs
@@ -58,6 +63,10 @@ export abstract class OneCall<T> {
   /** The key of a slot, for errors. */
   keyOf(_slot: number): string | undefined {
     return undefined
+  }
+
+  turnOf(_slot: number): Turn | undefined {
+    return this.turn
   }
 
   get settled(): boolean {
@@ -96,6 +105,7 @@ export abstract class OneCall<T> {
     if (resolve === undefined || this.isLate) return
     this.#resolve = undefined
     this.#reject = undefined
+    this.turn?.leave(value)
     resolve(value)
     this.onSettled?.()
   }
@@ -106,6 +116,7 @@ export abstract class OneCall<T> {
     if (resolve === undefined || reject === undefined || this.isLate) return
     this.#resolve = undefined
     this.#reject = undefined
+    this.turn?.leave(error)
     const own = errorOfCall(error, { operation: this.operation, key: this.keyOf(slot) })
     if (this.isAwaited) resolve(rejectWithCallers(own))
     else reject(withStackAbove(own, this.reject))

@@ -9,6 +9,8 @@ import { Opcode, type Operation } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { MISS, type NearCache } from '../near/near-cache.ts'
 import { NearRead } from '../near/near-read.ts'
+import type { CallOrder } from '../order/call-order.ts'
+import type { Turn } from '../order/turn.ts'
 import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Call, Link } from './pending.ts'
 import { expectStatus, LargeRead, readValue, writeRead, writeTaggedRead } from './read-call.ts'
@@ -29,6 +31,7 @@ export class ManyReads extends OneCall<unknown[]> implements Call {
   readonly #stalenessMs: number | undefined
   /** By slot. */
   readonly #nearReads: (NearRead | undefined)[] | undefined
+  readonly #turns: (Turn | undefined)[]
   #missing: number
   /** Bytes of all results. */
   bytes = 0
@@ -57,6 +60,7 @@ export class ManyReads extends OneCall<unknown[]> implements Call {
     this.#tags = tags
     // Every hole is filled before the promise resolves.
     this.#values = new Array<unknown>(keys.length)
+    this.#turns = new Array<Turn | undefined>(keys.length)
     this.#missing = keys.length
     if (near !== undefined) {
       this.#near = near
@@ -79,7 +83,8 @@ export class ManyReads extends OneCall<unknown[]> implements Call {
 
   submit(): void {
     const { router } = this.#services
-    for (let slot = 0; slot < this.#keys.length; slot++) {
+    // A call that was aborted before takes no turns.
+    for (let slot = 0; slot < this.#keys.length && !this.settled; slot++) {
       if (this.#isNear(slot)) continue
       router.submit(this, slot)
       if (!this.settled) continue
@@ -108,6 +113,19 @@ export class ManyReads extends OneCall<unknown[]> implements Call {
   /** Asks for nothing more, and has the nodes drop what they were asked. */
   abandon(): void {
     this.#services.router.abandon(this, new CacheError('ABORTED', 'another key of the same call failed'))
+  }
+
+  takeTurn(order: CallOrder, slot: number): void {
+    this.#turns[slot] = order.enter(this, slot, 'read', this.#region, this.#keys[slot] as string)
+  }
+
+  override turnOf(slot: number): Turn | undefined {
+    return this.#turns[slot]
+  }
+
+  override reject(slot: number, error: CacheError): void {
+    if (!this.settled) for (const turn of this.#turns) turn?.leave(error)
+    super.reject(slot, error)
   }
 
   locate(slot: number, target: Target): void {
@@ -150,6 +168,7 @@ export class ManyReads extends OneCall<unknown[]> implements Call {
 
   receive(slot: number, value: unknown): void {
     if (this.isLate) return
+    this.#turns[slot]?.leave(undefined)
     this.#values[slot] = value
     if (--this.#missing === 0) this.resolve(this.#values)
   }

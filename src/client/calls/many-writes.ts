@@ -5,6 +5,8 @@ import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import { LateValue } from '../codecs/late-value.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
+import type { CallOrder } from '../order/call-order.ts'
+import type { Turn } from '../order/turn.ts'
 import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Mutation, WriteOutcome } from './mutation.ts'
 import type { OperationIds } from './operation-ids.ts'
@@ -18,6 +20,7 @@ export class ManyWritesItem {
   outcome: WriteOutcome | CacheError | undefined
   counter = 0
   ids: OperationIds | undefined
+  turn: Turn | undefined
   attempts = 0
   lost = false
 
@@ -62,8 +65,18 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
 
   submit(): void {
     const { router } = this.#services
-    for (let slot = 0; slot < this.#items.length; slot++) router.submit(this, slot)
+    for (let slot = 0; slot < this.#items.length; slot++) if (!this.isSettled(slot)) router.submit(this, slot)
     if (this.#items.length === 0) this.resolve(this.#items)
+  }
+
+  takeTurn(order: CallOrder, slot: number): void {
+    const item = this.#item(slot)
+    item.turn = order.enter(this, slot, 'write', this.#region, item.key, item.mutation.valueBytes)
+    item.turn.mutation = item.mutation
+  }
+
+  override turnOf(slot: number): Turn | undefined {
+    return this.#item(slot).turn
   }
 
   locate(slot: number, target: Target): void {
@@ -123,6 +136,7 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
     item.ids?.finish(item.counter)
     if (item.outcome !== undefined) return
     item.outcome = outcome
+    item.turn?.leave(outcome)
     item.mutation.copy?.release()
     if (--this.#missing === 0) this.resolve(this.#items)
   }

@@ -3,14 +3,20 @@
 import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { nextTurn } from '../../kernel/sleep.ts'
+import type { Claim } from '../order/claim.ts'
+import type { RegionCalls } from './region-calls.ts'
 
 /** Members checked in one event-loop turn. */
 const CHECKED_MAX = 8192
 
 export class Members<T> {
+  /** Holds the keys that are not taken yet. The steps of the call name it. */
+  claim: Claim | undefined
   readonly #list: Iterable<T> | AsyncIterable<T>
   readonly #check: (member: T) => void
   #isChecked = false
+  #taken = 0
+  #isTaken = false
   #iterator: Iterator<T> | AsyncIterator<T> | undefined
 
   /** @param check throws if a member is invalid */
@@ -19,6 +25,29 @@ export class Members<T> {
     if (Array.isArray(list)) this.#list = list.slice()
     else this.#list = list instanceof Set && list.size <= CHECKED_MAX ? [...list] : list
     this.#check = check
+  }
+
+  /** Whether every member was taken. */
+  get isTaken(): boolean {
+    return this.#isTaken || this.#taken === sizeOf(this.#list)
+  }
+
+  /**
+   * Keeps later calls behind the members that the call could not send at once, until it has settled. The keys of other
+   * iterables than arrays, sets and maps are not known in advance: each gets its place when it is taken.
+   */
+  keepPlace({ core, region, near }: RegionCalls, isWrite: boolean, call: Promise<unknown>): void {
+    const size = sizeOf(this.#list)
+    if (size === undefined || this.isTaken) return
+    const claim = core.order.claim(region, keysOf(this.#list), isWrite)
+    claim.advance(this.#taken)
+    this.claim = claim
+    const end = (): void => claim.end()
+    call.then(end, end)
+    // Otherwise the near cache would answer later reads with what the call replaces.
+    if (!isWrite || near === undefined) return
+    if (size > CHECKED_MAX) core.near?.wroteMany(region)
+    else for (const key of keysOf(this.#list)) if (typeof key === 'string') core.near?.wrote(region, key)
   }
 
   /**
@@ -47,7 +76,9 @@ export class Members<T> {
       } catch (cause) {
         throw failureOfList(cause)
       }
-      if (!this.#add(step, add)) return undefined
+      if (this.#add(step, add)) continue
+      this.claim?.advance(this.#taken)
+      return undefined
     }
   }
 
@@ -83,10 +114,25 @@ export class Members<T> {
 
   /** Returns whether to go on. */
   #add(step: IteratorResult<T>, add: (member: T) => boolean): boolean {
+    this.#isTaken = step.done === true
     if (step.done === true) return false
+    this.#taken++
     if (!this.#isChecked) this.#check(step.value)
     return add(step.value)
   }
+}
+
+/** Undefined unless the members are known in advance. */
+export function sizeOf(list: object): number | undefined {
+  if (Array.isArray(list)) return list.length
+  return list instanceof Set || list instanceof Map ? list.size : undefined
+}
+
+/** The keys of a list of keys or of entries, if it has a size. */
+export function* keysOf(list: object): Generator<unknown> {
+  if (list instanceof Map) yield* list.keys()
+  else if (Array.isArray(list) || list instanceof Set)
+    for (const member of list) yield Array.isArray(member) ? member[0] : member
 }
 
 function failureOfList(cause: unknown): CacheError {

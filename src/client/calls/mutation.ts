@@ -42,6 +42,11 @@ export class Answer {
 
 export type WriteOutcome = Version | SetResult<unknown> | number | boolean | Answer
 
+export interface StoredValue {
+  readonly codec: number
+  readonly bytes: Uint8Array
+}
+
 /** Defaults of the client or region for writes without options of their own. */
 export interface WriteDefaults {
   readonly ttlMs: number
@@ -75,6 +80,24 @@ export class Mutation {
   /** The value, if it has to be uploaded. */
   get upload(): PooledCopy | undefined {
     return this.isInline ? undefined : this.copy
+  }
+
+  get valueBytes(): number {
+    return this.copy?.bytes.length ?? 0
+  }
+
+  /** Whether it stores what a loader has returned. Its lease refuses it after any other write, so it needs no turn. */
+  get isLoad(): boolean {
+    return false
+  }
+
+  /** Whether `stored` tells what a read finds just after its success. */
+  get isPredictable(): boolean {
+    return false
+  }
+
+  stored(_outcome: unknown): StoredValue | undefined {
+    return undefined
   }
 
   /** The protocol version that a node needs for this write. */

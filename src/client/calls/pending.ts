@@ -11,6 +11,9 @@ import type { NodePart } from '../../observability/call-observer.ts'
 import type { PendingPlaces } from '../connection/pending-places.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
+import type { CallOrder } from '../order/call-order.ts'
+import type { Claim } from '../order/claim.ts'
+import type { Turn } from '../order/turn.ts'
 import type { OperationIds } from './operation-ids.ts'
 import type { Target } from './target.ts'
 
@@ -51,6 +54,13 @@ export interface Call {
   readonly link: Link | undefined
   /** Set if the call is traced: gets the times that nodes report for its operations. */
   timed?: ((part: NodePart) => void) | undefined
+  /** Set for a step of a call that has claimed its keys. */
+  readonly claim?: Claim | undefined
+  /** Puts an operation on a key behind the earlier ones. Called once, when it is submitted. @throws CacheError OVERLOADED */
+  takeTurn?(order: CallOrder, slot: number): void
+  turnOf?(slot: number): Turn | undefined
+  /** Settles a read with what this write before it has stored. @returns false if the write had no effect */
+  answerFrom?(write: Turn): boolean
   /** Fills in the target of the operation. @throws CacheError when it has none. */
   locate(slot: number, target: Target): void
   /** For a call that only waits until it has a target: called instead of sending it. */
@@ -82,10 +92,24 @@ export interface Call {
   wasLost(slot: number): boolean
 }
 
+/** An operation of a call. */
+export interface CallSlot {
+  readonly call: Call
+  readonly slot: number
+}
+
+/** An operation that is to be sent to another node. */
+export interface Moved extends CallSlot {
+  /** Whether it may have taken effect. */
+  readonly wasSent: boolean
+}
+
 /** The number of pending operations of one client, shared by all its streams. */
 export interface PendingBudget {
   count: number
   readonly max: number
+  /** Of the values of pending writes. */
+  bytes: number
   /** Their partitions, if the client reads from a node in its process. */
   readonly places?: PendingPlaces | undefined
 }
@@ -94,6 +118,21 @@ export interface PendingBudget {
 export function reserve(budget: PendingBudget): void {
   if (budget.count >= budget.max) throw overloaded(budget)
   budget.count++
+}
+
+/** The values of pending writes may take so many bytes for each operation of `maxPending`, and no fewer than a gibibyte. */
+const BYTES_PER_OPERATION = 16 * 1024
+const BYTES_MIN = 1024 ** 3
+
+/** Counts the value of a write until the caller subtracts it. @throws CacheError OVERLOADED at the limit. */
+export function reserveBytes(budget: PendingBudget, bytes: number): void {
+  const bytesMax = Math.max(BYTES_MIN, budget.max * BYTES_PER_OPERATION)
+  if (budget.bytes + bytes > bytesMax)
+    throw new CacheError(
+      'OVERLOADED',
+      `the values of pending writes take ${budget.bytes} bytes: wait for some before issuing more, or raise maxPending`,
+    )
+  budget.bytes += bytes
 }
 
 export function overloaded({ max }: PendingBudget): CacheError {

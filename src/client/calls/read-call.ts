@@ -14,6 +14,8 @@ import { ValueMismatch } from '../codecs/value-format.ts'
 import type { BulkCall } from '../connection/bulk.ts'
 import type { NearRead } from '../near/near-read.ts'
 import { type EntryHead, makeEntry, readEntryHead } from '../operations/entry.ts'
+import type { CallOrder } from '../order/call-order.ts'
+import type { Turn } from '../order/turn.ts'
 import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Call, Link } from './pending.ts'
 import { LOADING_VERSION, needVersion } from './protocol-version.ts'
@@ -82,6 +84,38 @@ export class ReadCall extends OneCall<unknown> implements Call, ValueReceiver {
 
   override keyOf(): string {
     return this.#key
+  }
+
+  takeTurn(order: CallOrder): void {
+    if (this.link !== undefined) return
+    this.turn = order.enter(this, 0, 'read', this.#region, this.#key)
+    if (this.#opcode === Opcode.get && this.#tags === undefined) order.findSource(this.turn)
+  }
+
+  answerFrom({ call, slot, mutation, outcome }: Turn): boolean {
+    if (outcome instanceof CacheError) {
+      if (!call.wasLost(slot)) return false
+      const text = 'the answer was lost, and the key may show a later write of this client: read it again'
+      this.reject(0, new CacheError('UNAVAILABLE', text, { cause: outcome }))
+      return true
+    }
+    const stored = mutation?.stored(outcome)
+    if (stored === undefined) return false
+    const bytes = Buffer.from(stored.bytes)
+    deliver(
+      this,
+      0,
+      this.#services,
+      this.#region,
+      this.#key,
+      undefined,
+      stored.codec,
+      bytes,
+      0,
+      bytes.length,
+      true,
+    )
+    return true
   }
 
   locate(_slot: number, target: Target): void {

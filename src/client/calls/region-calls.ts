@@ -13,9 +13,9 @@ import type { NearCache } from '../near/near-cache.ts'
 import type { RegionMeter } from '../observing/region-meter.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { COUNTS_PROGRESS, type Method, NEEDS_TOPOLOGY } from '../options/methods.ts'
+import type { Claim } from '../order/claim.ts'
 import { type OneCall, PrimaryCall, watchSignal } from './call.ts'
 import { errorOfCall, rejectWithCallers, withStackAbove } from './call-error.ts'
-import type { Step, StepItems } from './held-steps.ts'
 import type { WriteDefaults } from './mutation.ts'
 import type { Call } from './pending.ts'
 import type { Pace } from './portions.ts'
@@ -23,6 +23,13 @@ import type { RegionHandle, Target } from './target.ts'
 
 /** Carries out a call with its checked options. */
 type Run<T, O> = (options: O | undefined) => Promise<T>
+
+/** A step that can be submitted. */
+interface Step extends Call {
+  readonly slots: number
+  /** A step of several operations submits them itself. */
+  submit?(): void
+}
 
 export class RegionCalls {
   readonly core: ClientCore
@@ -78,15 +85,17 @@ export class RegionCalls {
     })
   }
 
-  /** Submits one step of a call, and aborts it when the call's signal fires. */
-  send<T>(step: OneCall<T> & Step, options: CallOptions | undefined, items?: StepItems): Promise<T> {
+  /**
+   * Submits one step of a call, and aborts it when the call's signal fires.
+   * @param claim keeps the place of the call for its later steps
+   */
+  send<T>(step: OneCall<T> & Step, options: CallOptions | undefined, claim?: Claim): Promise<T> {
     const { core } = this
     if (options?.signal !== undefined) watchSignal(step, options.signal, core)
     core.meter.sends(step)
-    if (!core.held.takes(this.region, step, items)) {
-      if (step.submit !== undefined) step.submit()
-      else if (!step.isSettled(0)) core.router.submit(step, 0)
-    }
+    step.claim = claim
+    if (step.submit !== undefined) step.submit()
+    else if (!step.isSettled(0)) core.router.submit(step, 0)
     step.isAwaited = true
     return step.settled ? core.turns.answer(step.promise, core.clock.exactMs()) : step.promise
   }

@@ -3,7 +3,7 @@
  * the last of them has finished.
  */
 
-import { invalidArgument } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 
 /** Aborts a call. `reason` is the signal's. */
 export type Abort = (reason: unknown) => void
@@ -51,4 +51,14 @@ export class Signals {
 export function checkSignal(signal: unknown): void {
   if (signal === undefined || signal instanceof AbortSignal) return
   throw invalidArgument('signal must be an AbortSignal')
+}
+
+/** Stops waiting when the signal fires. The work goes on: others may wait for it. */
+export function untilAborted<T>(value: Promise<T>, signal: AbortSignal, signals: Signals): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const abort = (cause: unknown): void =>
+      reject(new CacheError('ABORTED', 'the call was aborted by its signal', { cause }))
+    const stop = signals.watch(signal, abort)
+    value.then(resolve, reject).finally(stop)
+  })
 }

@@ -13,6 +13,7 @@ import type { NearStream } from '../near/near-stream.ts'
 import type { Entry } from '../operations/entry.ts'
 import type { WriteOptions } from '../options/client-options.ts'
 import type { Method } from '../options/methods.ts'
+import type { CallOrder } from '../order/call-order.ts'
 import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Mutation, WriteOutcome } from './mutation.ts'
 import type { OperationIds } from './operation-ids.ts'
@@ -92,6 +93,12 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
     return this.#mutation.upload
   }
 
+  takeTurn(order: CallOrder): void {
+    if (this.#mutation.isLoad) return
+    this.turn = order.enter(this, 0, 'write', this.#region, this.#key, this.#mutation.valueBytes)
+    this.turn.mutation = this.#mutation
+  }
+
   locate(_slot: number, target: Target): void {
     target.setKey(this.#region, this.#key)
   }
@@ -115,7 +122,7 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
     const outcome = this.#mutation.readResult(status, r, this.#services, this.#region, this.#key)
     this.#finish()
     if (outcome instanceof LateValue) settleLater(outcome, this)
-    else if (outcome instanceof CacheError) super.reject(0, outcome)
+    else if (outcome instanceof CacheError) this.reject(0, outcome)
     else if (outcome === CURRENT_IS_LARGE && this.#showsCurrent && !this.settled) this.#readCurrent()
     else this.resolve(outcome)
   }

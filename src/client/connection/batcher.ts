@@ -22,9 +22,11 @@ import { beginRequest, TIMED, unnumberRequest } from '../../wire/operations.ts'
 import type { FrameStream } from '../../wire/transport.ts'
 import {
   type Call,
+  type CallSlot,
   type FailureStage,
   Frame,
   type Link,
+  type Moved,
   type PendingBudget,
   PendingRing,
   reserve,
@@ -114,7 +116,10 @@ export class Batcher {
     const frame = this.#open ?? this.#begin()
     const w = this.#writer
     const start = w.length
+    const id = this.#nextId
+    const turn = call.turnOf?.(slot)
     try {
+      turn?.encode(w, id)
       if (call.timed !== undefined && this.#isToTime(call, frame)) w.uint8(TIMED)
       call.encode(slot, w, target, link)
       if (w.length - FRAME_HEADROOM > FRAME_BODY_BYTES_MAX && frame.count > 0)
@@ -125,6 +130,7 @@ export class Batcher {
       if (frame === this.#open) w.length = start
       throw error
     }
+    turn?.queued(link, this.ring, this.#open, id, target)
     if (this.#flushScheduled || this.#stream === undefined) return
     if (this.#queue.length > 0 || !this.inFlight.isBusy) this.#schedule()
   }
@@ -392,8 +398,8 @@ export class Batcher {
   }
 
   /** Removes every operation of the matching frames from the ring. */
-  #takeAll(matches: (frame: Frame) => boolean): Failure[] {
-    const failures: Failure[] = []
+  #takeAll(matches: (frame: Frame) => boolean): CallSlot[] {
+    const failures: CallSlot[] = []
     for (const frame of [...this.#frames]) {
       if (frame.live === 0 || !matches(frame)) continue
       for (let n = 0; n < frame.count; n++) {
@@ -407,7 +413,7 @@ export class Batcher {
     return failures
   }
 
-  #report(failures: readonly Failure[], error: CacheError, stage: FailureStage): void {
+  #report(failures: readonly CallSlot[], error: CacheError, stage: FailureStage): void {
     for (const { call, slot } of failures) this.#options.failed(call, slot, error, stage)
   }
 
@@ -483,17 +489,4 @@ export class Batcher {
     }
     frame.deadlineMs = nextMs
   }
-}
-
-/** An operation that is to be sent to another node. */
-export interface Moved {
-  readonly call: Call
-  readonly slot: number
-  /** Whether it may have taken effect. */
-  readonly wasSent: boolean
-}
-
-interface Failure {
-  readonly call: Call
-  readonly slot: number
 }

@@ -12,11 +12,11 @@ import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { beginFrame, FrameType, finishFrame, UPLOAD_CHUNK_BYTES } from '../../wire/frames.ts'
 import { Status } from '../../wire/results.ts'
-import type { Call, FailureStage, Link } from '../calls/pending.ts'
+import type { Call, FailureStage, Link, Moved } from '../calls/pending.ts'
 import type { Target } from '../calls/target.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
-import type { Moved } from './batcher.ts'
+import type { Turn } from '../order/turn.ts'
 import type { Connection } from './connection.ts'
 import type { PooledCopy } from './copy-pool.ts'
 import type { TurnClock } from './turn-clock.ts'
@@ -333,6 +333,10 @@ class Transfer implements Call {
   }
   get readKind(): number {
     return this.call.readKind
+  }
+
+  turnOf(slot: number): Turn | undefined {
+    return this.call.turnOf?.(slot)
   }
 
   locate(slot: number, target: Target): void {

@@ -7,7 +7,7 @@ import type { Random } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import type { Welcome } from '../../wire/handshake.ts'
 import type { Dialer } from '../../wire/transport.ts'
-import type { Call, FailureStage, PendingBudget } from '../calls/pending.ts'
+import type { Call, FailureStage, PendingBudget, PendingRing } from '../calls/pending.ts'
 import type { NearStream } from '../near/near-stream.ts'
 import type { CopyPool } from './copy-pool.ts'
 import type { TurnClock } from './turn-clock.ts'
@@ -44,6 +44,10 @@ export interface ConnectionEvents {
   /** Messages of channels arrived. */
   messages(r: ByteReader): void
   failed(call: Call, slot: number, error: CacheError, stage: FailureStage): void
+  /** An operation was answered that had been given up. */
+  answeredLate(ring: PendingRing, requestId: number): void
+  /** The node reads nothing more from the earlier streams, or the connection is closed for good. */
+  replaced(ring: PendingRing): void
   /** A write was answered. */
   wrote(call: Call, slot: number, near: NearStream | undefined): void
   /** Bytes of a value arrived on a bulk stream. */

@@ -185,6 +185,7 @@ export class Connection {
     this.batcher.stop(error)
     this.batcher.failUnsent(error)
     this.batcher.close()
+    this.#events.replaced(this.batcher.ring)
   }
 
   #makeReady(): void {
@@ -278,7 +279,7 @@ export class Connection {
         if (traced?.requestId === requestId) traced.timed({ ...traced.part, ...times })
         continue
       }
-      if (near !== undefined && status >= Status.kept && status < Status.error) {
+      if (near !== undefined && status >= Status.kept && status < Status.early) {
         near.told(status, requestId, r)
         continue
       }
@@ -291,6 +292,15 @@ export class Connection {
       const call = ring.call(at)
       const slot = ring.slot(at)
       const abandoned = ring.start(at) < 0
+      if (abandoned) this.#events.answeredLate(ring, requestId)
+      if (status === Status.early) {
+        const turn = call.turnOf?.(slot)
+        if (turn === undefined)
+          throw new CacheError('PROTOCOL_ERROR', `node ${link.name} sent request ${requestId} back`)
+        this.batcher.finish(at)
+        if (!abandoned) turn.sentBack()
+        continue
+      }
       if (call.timed !== undefined)
         traced = { requestId, timed: call.timed, part: partOf(link, call, status) }
       if (status >= Status.error) {
@@ -373,6 +383,7 @@ export class Connection {
     this.#readyAtMs = this.#ports.clock.nowMs()
     this.batcher.inFlight.begin(this.#readyAtMs - this.#openedAtMs)
     this.batcher.start(state.stream, welcome.creditBytes, welcome.operationsMax)
+    this.#events.replaced(this.batcher.ring)
     this.#events.ready()
   }
 

@@ -11,15 +11,14 @@ import { MEDIUM_UNDER_WAY_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN 
 import { encodeHello, type Welcome } from '../../wire/handshake.ts'
 import { NEAR_HITS_VERSION } from '../../wire/near-hits.ts'
 import { OperationIds } from '../calls/operation-ids.ts'
-import { type Call, type FailureStage, reserve } from '../calls/pending.ts'
+import { type Call, type FailureStage, type Moved, reserve } from '../calls/pending.ts'
 import { TELLING_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
-import type { Moved } from './batcher.ts'
 import { type BulkCall, type BulkHost, BulkTransfers } from './bulk.ts'
 import { Connection } from './connection.ts'
-import type { ConnectionPorts } from './connection-ports.ts'
+import type { ConnectionEvents, ConnectionPorts } from './connection-ports.ts'
 import type { Credentials } from './credentials.ts'
 import type { TurnClock } from './turn-clock.ts'
 
@@ -37,7 +36,7 @@ export interface LinkOptions {
   readonly credentials: Credentials
 }
 
-export interface LinkEvents {
+export interface LinkEvents extends Pick<ConnectionEvents, 'answeredLate' | 'replaced'> {
   /** The cluster that the client expects on the next stream; '': any. */
   clusterId(link: NodeLink, lane: 'operations' | 'bulk'): string
   /** The node belongs to another one. @returns the error of the stream */
@@ -244,6 +243,8 @@ export class NodeLink implements BulkHost {
         if (call.lane === 'operations') this.report(call, slot, error, stage)
         else transfers.failed(call, error, stage)
       },
+      answeredLate: (ring, requestId) => this.#events.answeredLate(ring, requestId),
+      replaced: (ring) => this.#events.replaced(ring),
       value: (requestId, bytes) => {
         if (lane !== 'bulk') throw new CacheError('PROTOCOL_ERROR', 'a VALUE frame outside a bulk stream')
         transfers.value(requestId, bytes)

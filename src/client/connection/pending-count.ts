@@ -5,6 +5,7 @@ import type { PendingBudget } from '../calls/pending.ts'
 import type { PendingPlaces } from './pending-places.ts'
 
 export class PendingCount implements PendingBudget, ProcessHold {
+  bytes = 0
   readonly max: number
   readonly places: PendingPlaces | undefined
   readonly #hold: ProcessHold | undefined

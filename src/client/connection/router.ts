@@ -16,10 +16,14 @@ import type { Scheduler } from '../../kernel/scheduler.ts'
 import { disproves, readPartitionChanges } from '../../topology/partition-changes.ts'
 import { NO_RING, type NodeRecord, type Topology } from '../../topology/topology.ts'
 import type { Welcome } from '../../wire/handshake.ts'
-import { ReadCode } from '../../wire/operations.ts'
+import { isOfPrimary, ReadCode } from '../../wire/operations.ts'
+import { finalError } from '../calls/final-error.ts'
 import { type Call, type FailureStage, reserve } from '../calls/pending.ts'
 import { defaultRetryPolicy, isTransient, type RetryPolicy, RetryQueue } from '../calls/retry.ts'
 import { type RegionHandle, Target } from '../calls/target.ts'
+import { CallOrder } from '../order/call-order.ts'
+import type { Stray } from '../order/strays.ts'
+import type { Turn } from '../order/turn.ts'
 import type { ConnectionStatus } from './connection-status.ts'
 import type { DirectReads } from './direct-reads.ts'
 import { LinkTable } from './link-table.ts'
@@ -57,19 +61,6 @@ export interface RouterListener {
   messages(r: ByteReader): void
 }
 
-/** When a node reports one of these, it is the final outcome of the write, regardless of earlier attempts. */
-const OUTCOMES: ReadonlySet<ErrorCode> = new Set([
-  'INVALID_ARGUMENT',
-  'KEY_TOO_LARGE',
-  'VALUE_TOO_LARGE',
-  'UNKNOWN_REGION',
-  'WRONG_TYPE',
-  'UNSUPPORTED',
-  'OUTCOME_UNKNOWN',
-  'UNAUTHENTICATED',
-  'PERMISSION_DENIED',
-])
-
 /**
  * A takeover is over within this time, in milliseconds: a hang is noticed after about 3 s. What has not been served for
  * longer needs nodes that are away.
@@ -93,6 +84,7 @@ const EMPTY: Topology = {
 export class Router {
   /** Set once the client has subscribed to something. */
   listener: RouterListener | undefined
+  readonly order: CallOrder
   readonly #options: RouterOptions
   readonly #target = new Target(EMPTY)
   readonly #retries: RetryQueue
@@ -115,6 +107,12 @@ export class Router {
     this.#options = options
     this.#retry = options.retry ?? defaultRetryPolicy(options.random)
     this.#retries = new RetryQueue(options.scheduler, (call, slot) => this.#submitAgain(call, slot))
+    this.order = new CallOrder({
+      ...options.ports,
+      brokenRules: options.brokenRules,
+      resume: (call, slot) => this.#submitAgain(call, slot),
+      fail: (call, slot, error) => this.failed(call, slot, error, 'unsent'),
+    })
     this.#succession = new Succession(options, this.#links)
     this.#refusals = new Refusals(options.scheduler)
     this.#reachability = new Reachability({
@@ -186,21 +184,28 @@ export class Router {
   /** What a node in this process answers to a `get` without options. @returns undefined if the call must be submitted */
   getNow(region: RegionHandle, key: string, readKind: number): Promise<unknown> | undefined {
     const { direct } = this.#options
-    if (direct === undefined || this.#reachability.isAlert) return undefined
+    if (direct === undefined || this.#reachability.isAlert || this.order.writeClaims > 0) return undefined
     return direct.get(region, key, readKind, this.#target)
   }
 
   #send(call: Call, slot: number, isNew: boolean): void {
     const target = this.#target
     try {
+      if (isNew) call.takeTurn?.(this.order, slot)
       call.locate(slot, target)
       if (call.located !== undefined) {
         call.located()
         return
       }
-      if (this.#options.direct?.answer(call, slot, target) === true) return
-      const link = call.link ?? this.#choose(target, call.readKind)
-      link.submit(call, slot, target)
+      const { order } = this
+      if (isNew && order.writeClaims === 0 && this.#options.direct?.answer(call, slot, target) === true)
+        return
+      const readKind = readKindOf(call, target)
+      const link = call.link ?? this.#choose(target, readKind)
+      const turn = call.turnOf?.(slot)
+      // A link that is down refuses the operation.
+      if (turn === undefined || link.isDown || order.admits(turn, readKind, link, target.partitionEpoch))
+        link.submit(call, slot, target)
     } catch (error) {
       const reason = toCacheError(error)
       // Before the first contact no region is known.
@@ -229,6 +234,7 @@ export class Router {
   failed(call: Call, slot: number, error: CacheError, stage: FailureStage): void {
     if (call.isSettled(slot)) return
     if (stage === 'lost' || error.code === 'OUTCOME_UNKNOWN') call.lost(slot)
+    if (stage === 'lost') this.#strayed(call.turnOf?.(slot))
     if (isTransient(error) && !this.#closed && this.#retryLater(call, slot, error, stage)) return
     this.#reject(call, slot, finalError(call, slot, error, stage))
   }
@@ -250,12 +256,22 @@ export class Router {
     this.#closed = true
     const error = new CacheError('CLOSED', 'the client was closed')
     this.#reachability.close(error)
-    for (const { call, slot } of this.#retries.takeAll()) {
+    for (const { call, slot } of [...this.#retries.takeAll(), ...this.order.takeAll()]) {
       this.#options.ports.budget.count--
       this.failed(call, slot, error, 'unsent')
     }
     this.#links.clear(error)
   }
+
+  /** The last attempt of the operation gets no answer. */
+  #strayed(turn: Turn | undefined): void {
+    if (turn?.access === 'write' && !this.#isRuledOut(turn)) this.order.strays.add(turn)
+  }
+
+  /** Whether the present topology keeps this attempt of a write from taking effect later. */
+  readonly #isRuledOut = ({ link, partition, partitionEpoch }: Turn | Stray): boolean =>
+    this.#primaries[partition] !== link ||
+    this.topology.partitions[partition]?.partitionEpoch !== partitionEpoch
 
   #refuse(call: Call, slot: number, error: CacheError): void {
     this.#options.countError(error.code)
@@ -312,10 +328,9 @@ export class Router {
         `partition ${target.partition} has no primary: too many of its copies are lost`,
       )
     }
-    if (isOfPrimary(readKind, target)) return withRole(primary)
-    const kind = readKind === ReadCode.region ? ReadCode[target.regionRead] : readKind
+    if (isOfPrimary(readKind)) return withRole(primary)
     const inSync = topology.partitions[target.partition]?.inSync ?? []
-    if (kind === ReadCode.replica)
+    if (readKind === ReadCode.replica)
       return this.#anyOf(inSync.length > 1 ? inSync.slice(1) : inSync) ?? withRole(primary)
     return this.#nearestOf(inSync) ?? withRole(primary)
   }
@@ -360,6 +375,8 @@ export class Router {
       topologyChange: (from, r) =>
         this.#heard(from, from.name, readPartitionChanges(r, this.topology, 'client')),
       failed: (call, slot, error, stage) => this.failed(call, slot, error, stage),
+      answeredLate: (ring, requestId) => this.order.strays.end(ring, requestId),
+      replaced: (ring) => this.order.strays.endAll(ring),
       messages: (r) => this.listener?.messages(r),
       lost: (from, error) => {
         this.listener?.streamLost(from)
@@ -412,7 +429,8 @@ export class Router {
     this.#primaries = []
     this.#setTopology(topology, EMPTY)
     this.#options.clusterReplaced()
-    for (const { call, slot } of this.#retries.takeAll()) this.#submitAgain(call, slot, error)
+    for (const { call, slot } of [...this.#retries.takeAll(), ...this.order.takeAll()])
+      this.#submitAgain(call, slot, error)
     this.listener?.topologyChanged()
   }
 
@@ -423,6 +441,7 @@ export class Router {
     if (this.#links.assign(topology.nodes)) {
       const replaced = new Set<NodeLink>()
       this.#followLinks(topology, replaced)
+      this.order.strays.endWhere(this.#isRuledOut)
       for (const link of replaced) this.#moveUnanswered(link)
       for (const link of this.nodes) link.operations.connect()
       this.#retries.topologyChanged()
@@ -472,6 +491,7 @@ export class Router {
           this.#lead(p, this.#links.ofNodes[partition.primary], replaced)
       })
     } else this.#adoptNodes(topology, former.nodes, replaced)
+    this.order.strays.endWhere(this.#isRuledOut)
     if (keeps(this.#options.brokenRules, 'unanswered-calls-move'))
       for (const link of replaced) this.#moveUnanswered(link)
   }
@@ -525,17 +545,15 @@ export class Router {
       return true
     }
     if (this.#primaries[target.partition] === link) return true
-    const members = isOfPrimary(call.readKind, target)
+    const members = isOfPrimary(readKindOf(call, target))
       ? []
       : target.topology.partitions[target.partition]?.inSync
     return members?.some((node) => this.#links.ofNodes[node] === link) ?? false
   }
 }
 
-/** Whether only the primary answers. */
-function isOfPrimary(readKind: number, { regionRead }: Target): boolean {
-  const kind = readKind === ReadCode.region ? ReadCode[regionRead] : readKind
-  return kind !== ReadCode.replica && kind !== ReadCode.nearest
+function readKindOf({ readKind }: Call, { regionRead }: Target): number {
+  return readKind === ReadCode.region ? ReadCode[regionRead] : readKind
 }
 
 function isSameProcess(a: NodeRecord, b: NodeRecord): boolean {
@@ -554,28 +572,5 @@ function withRole(link: NodeLink): NodeLink {
     'NO_ROLE',
     `node ${link.name} restarted and holds no replicas: its partitions wait for the cluster to choose other primaries`,
     { node: link.name },
-  )
-}
-
-/**
- * The error that the application receives. A write that may have been applied is reported as OUTCOME_UNKNOWN, never as
- * a definite failure.
- */
-function finalError(call: Call, slot: number, last: CacheError, stage: FailureStage): CacheError {
-  const { node } = last
-  // The client knows the region, or it would not have sent the operation.
-  const error =
-    last.code === 'UNKNOWN_REGION' && node !== undefined
-      ? new CacheError('UNAVAILABLE', `${node} has not heard of this region yet: try again`, {
-          cause: last,
-          node,
-        })
-      : last
-  const isOutcome = stage === 'answered' && OUTCOMES.has(error.code)
-  if (!call.isWrite || !call.wasLost(slot) || isOutcome) return error
-  return new CacheError(
-    'OUTCOME_UNKNOWN',
-    `the write was sent but not confirmed (${error.message}): read the key to find out whether it took effect`,
-    { cause: error, ...(error.node === undefined ? {} : { node: error.node }) },
   )
 }

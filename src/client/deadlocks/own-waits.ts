@@ -50,6 +50,20 @@ export class OwnWaits {
     return this.#graph?.isWithin(String(this.#number)) === true
   }
 
+  /** Runs the function with which the store of the region writes through. */
+  runStore<T>(region: string, task: () => Promise<T>): Promise<T> {
+    return this.#graph?.run([this.#storeOf(region)], task) ?? task()
+  }
+
+  /** Whether the caller is that function, for which the region's writes wait. */
+  isWithinStore(region: string): boolean {
+    return this.#graph?.isWithin(this.#storeOf(region)) === true
+  }
+
+  #storeOf(region: string): string {
+    return `store ${this.#number}\0${region}`
+  }
+
   #nameOf(held: Held, region: RegionHandle, key: string): string {
     return `${held} ${this.#clusterId() || this.#number}\0${region.name}\0${region.prefix}${key}`
   }

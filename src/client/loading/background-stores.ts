@@ -1,6 +1,6 @@
 /**
  * The requests with which loads end after their callers have returned (`returnEarly`): mostly stores, else a removal or
- * the release of the lease. Later calls for the key wait for them (calls/held-steps.ts), and so does `close`. Each ends
+ * the release of the lease. Later calls for the key wait for them (order/call-order.ts), and so does `close`. Each ends
  * within its `cacheTimeout`.
  *
  * Their number and their bytes are bounded. A load that finds no room keeps its caller waiting, which slows it to the
@@ -32,11 +32,9 @@ export class BackgroundStores implements FeatureHooks {
 
   /** @param request has been submitted. @returns false if the caller has to wait for it */
   admit(region: RegionHandle, key: string, request: Promise<unknown>, bytes: number): boolean {
-    const { status, held } = this.#core
+    const { status, router } = this.#core
     if (this.#ends.size >= this.#countMax || this.#bytes + bytes > BACKGROUND_BYTES_MAX) return false
     if (status.state === 'closed') return false
-    // A read that is held already may pass this request, and leave the former entry in a near cache.
-    if (held.has(region, key)) return false
     const ended = (): void => {
       this.#ends.delete(end)
       this.#bytes -= bytes
@@ -44,7 +42,7 @@ export class BackgroundStores implements FeatureHooks {
     const end = request.then(ended, ended)
     this.#ends.add(end)
     this.#bytes += bytes
-    held.holdUntil(region, key, end)
+    router.order.holdUntil(region, key, end)
     return true
   }
 

@@ -17,6 +17,7 @@ import { readShownEntry, SHOWN_IS_LARGE } from '../calls/shown-entry.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 import type { NearRead } from '../near/near-read.ts'
 import type { Entry } from '../operations/entry.ts'
+import type { CallOrder } from '../order/call-order.ts'
 
 export interface Fetched {
   /** `again`: whoever loaded the entry has finished or given up, or still loads it. */
@@ -25,6 +26,8 @@ export interface Fetched {
   readonly entry: Entry<unknown> | undefined
   /** The lease to load the entry. 0: none. */
   readonly token: number
+  /** Whether a retry got the lease after a later write of this client was sent. That write has not ended the lease. */
+  readonly isSuperseded?: boolean
 }
 
 export interface FetchRequest {
@@ -62,6 +65,10 @@ export class FetchCall extends PrimaryCall<Fetched> implements Call, ValueReceiv
 
   override keyOf(): string {
     return this.#request.key
+  }
+
+  takeTurn(order: CallOrder): void {
+    this.turn = order.enter(this, 0, 'fetch', this.#region, this.#request.key)
   }
 
   locate(_slot: number, target: Target): void {
@@ -109,9 +116,10 @@ export class FetchCall extends PrimaryCall<Fetched> implements Call, ValueReceiv
   /** Receives the entry, whose value was perhaps read separately. */
   receive(_slot: number, entry: unknown): void {
     const { kind, token } = this.#found
+    const isSuperseded = this.turn?.isOvertaken === true && this.wasLost(0)
     // What was fresh may have been deleted in between.
     if (entry === undefined && kind !== 'granted') this.resolve(AGAIN)
-    else this.resolve({ kind, token, entry: entry as Entry<unknown> | undefined })
+    else this.resolve({ kind, token, entry: entry as Entry<unknown> | undefined, isSuperseded })
   }
 
   /** Unlike a miss, the entry is there: the caller has to ask for the lease to replace it. */

@@ -98,16 +98,19 @@ export class GetOrSet {
 
   /** The last load failed: uses what there is, and leaves the lease to load to others. */
   async #inBackoff(call: LoadCall, startMs: number): Promise<unknown> {
-    const { region, key, settings } = call
-    const { core } = this.#services
-    const answer = await this.#ask(call, FetchMode.load, settings.cacheMs)
+    const answer = await this.#ask(call, FetchMode.load, call.settings.cacheMs)
     if (answer instanceof CacheError || answer.kind !== 'granted' || answer.entry === undefined)
       return this.#goOn(call, startMs, answer)
-    const release = new LeaseCall(region, key, answer.token, true, core.clock.nowMs() + settings.cacheMs)
+    this.#giveBack(call, answer.token)
+    return this.#stale(call, answer.entry)
+  }
+
+  #giveBack({ region, key, settings }: LoadCall, token: number): void {
+    const { core } = this.#services
+    const release = new LeaseCall(region, key, token, true, core.clock.nowMs() + settings.cacheMs)
     core.router.submit(release, 0)
     // Without it the lease ends by itself.
     release.promise.catch(() => {})
-    return this.#stale(call, answer.entry)
   }
 
   async #goOn(call: LoadCall, startMs: number, first: Fetched | CacheError): Promise<unknown> {
@@ -137,7 +140,9 @@ export class GetOrSet {
         // The value is of another serializer, schema or version: a new one replaces it.
         mode = FetchMode.reload
       } else if (answer.kind === 'granted') {
-        return this.#loadWithLease(call, answer, limitMs)
+        if (answer.isSuperseded !== true) return this.#loadWithLease(call, answer, limitMs)
+        this.#giveBack(call, answer.token)
+        return this.#answer(call, await this.#loadOwn(call, limitMs), undefined)
       } else if (answer.entry !== undefined) {
         if (answer.kind === 'fresh') {
           this.#refreshIfDue(call, answer.entry)
@@ -179,7 +184,7 @@ export class GetOrSet {
     )
   }
 
-  /** Loads for this caller only, and stores nothing: the value of another load could not be copied. */
+  /** Loads for this caller only, and stores nothing. */
   async #loadOwn(call: LoadCall, limitMs: number): Promise<LoadEnd> {
     const { end } = new LoadRun(this.#services, { ...call, previous: undefined, token: 0 })
     return (await this.#endBefore(end, limitMs)) ?? tooLate(call.key)
@@ -205,7 +210,7 @@ export class GetOrSet {
     const near = isKept ? new NearRead(core.near.of(region), region, key) : undefined
     const call = new FetchCall(core, region, request, near)
     core.meter.sends(call)
-    if (!core.held.takes(region, call)) core.router.submit(call, 0)
+    core.router.submit(call, 0)
     return call.promise
   }
 

@@ -10,7 +10,7 @@ import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
 import { isOutage } from '../../kernel/retrying.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
-import { encodeTags } from '../calls/mutation.ts'
+import { encodeTags, listOfTags } from '../calls/mutation.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import type { NotStored } from '../connection/connection-status.ts'
@@ -68,6 +68,7 @@ export class LoadRun {
   readonly #abort = new AbortController()
   /** What the loader asked for. */
   readonly #stored: LoadedOptions = {}
+  readonly #addedTags: string[] = []
   #isSkipped = false
   /** The outcome, while it is being stored. */
   #loaded: LoadEnd | undefined
@@ -185,7 +186,9 @@ export class LoadRun {
         return SKIPPED as unknown as undefined
       },
       set: (options) => {
-        Object.assign(this.#stored, this.#request.check(options))
+        const checked = this.#request.check(options)
+        Object.assign(this.#stored, checked)
+        if (checked?.tags !== undefined) this.#addedTags.push(...listOfTags(checked.tags))
       },
     }
     return new Promise((resolve, reject) => {
@@ -215,7 +218,7 @@ export class LoadRun {
     const { region, key, settings, token } = this.#request
     const { options } = settings
     try {
-      const { ttl = options.ttl, grace = options.grace, tags = options.tags } = this.#stored
+      const { ttl = options.ttl, grace = options.grace } = this.#stored
       const { accessControl = options.accessControl, encryption = options.encryption } = this.#stored
       const givenTtl = value === undefined ? options.negativeTtl : ttl
       const ttlMs = givenTtl === undefined ? this.#defaultTtlMs() : parseTtlMs(givenTtl)
@@ -223,7 +226,7 @@ export class LoadRun {
       const own: SetOptions = {
         ttl: ttlMs === 0 ? 'never' : Math.max(1, Math.round(shortened)),
         ...(grace === undefined ? {} : { grace }),
-        ...(tags === undefined ? {} : { tags }),
+        tags: this.#allTags(),
         accessControl,
         ...(options.durability === undefined ? {} : { durability: options.durability }),
         ...(options.replication === undefined ? {} : { replication: options.replication }),
@@ -281,9 +284,14 @@ export class LoadRun {
     return (await call.promise) !== false
   }
 
+  /** Those of the call, and all that the loader has added. */
+  #allTags(): readonly string[] {
+    return [...listOfTags(this.#request.settings.options.tags ?? []), ...this.#addedTags]
+  }
+
   #tags(): Uint8Array | undefined {
     try {
-      return encodeTags(this.#stored.tags ?? this.#request.settings.options.tags ?? [])
+      return encodeTags(this.#allTags())
     } catch {
       // Nobody can invalidate tags that are not valid.
       return undefined

@@ -6,7 +6,6 @@ import type { Random } from '../../kernel/random.ts'
 import type { BrokenRules } from '../../kernel/rule-switch.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import type { CallServices } from '../calls/call.ts'
-import type { HeldSteps } from '../calls/held-steps.ts'
 import type { WriteDefaults } from '../calls/mutation.ts'
 import type { PendingBudget } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
@@ -24,7 +23,6 @@ export interface LoadCore extends CallServices {
   readonly valueBytesMax: number
   readonly turns: LoopTurns
   readonly ownWaits: OwnWaits
-  readonly held: HeldSteps
   readonly pending: PendingBudget
   readonly status: ConnectionStatus
   readonly meter: ClientMeter

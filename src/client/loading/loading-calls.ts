@@ -3,7 +3,7 @@
 import { CacheError, invalidArgument, throwIfAborted } from '../../kernel/errors.ts'
 import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import type { Signals } from '../calls/signals.ts'
+import { untilAborted } from '../calls/signals.ts'
 import type { ClientCore } from '../client-core.ts'
 import { listOf } from '../operations/many-keys.ts'
 import { backgroundStores } from './background-stores.ts'
@@ -119,18 +119,4 @@ export function loadFromStore(
   const { loads, check } = core.features.get(loading)
   const value = loads.run({ region, key, load, settings, breaker: undefined, check, isBehind })
   return signal === undefined ? value : untilAborted(value, signal, core.signals)
-}
-
-/** Stops waiting when the signal fires. The load goes on: others may wait for it. */
-export function untilAborted(
-  value: Promise<unknown>,
-  signal: AbortSignal,
-  signals: Signals,
-): Promise<unknown> {
-  return new Promise((resolve, reject) => {
-    const abort = (cause: unknown): void =>
-      reject(new CacheError('ABORTED', 'the call was aborted by its signal', { cause }))
-    const stop = signals.watch(signal, abort)
-    value.then(resolve, reject).finally(stop)
-  })
 }

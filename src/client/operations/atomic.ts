@@ -34,6 +34,7 @@ import {
   type WriteOptions,
 } from '../options/client-options.ts'
 import type { Method, RateLimitOptions } from '../options/methods.ts'
+import type { CallOrder } from '../order/call-order.ts'
 import { type Count, CountMutation, IncrementMutation } from './counters.ts'
 import { DeleteMutation } from './delete.ts'
 import { LimitMutation, type RateLimitResult } from './rate-limit.ts'
@@ -176,7 +177,6 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
       return calls.send(
         new AtomicCall(core, region, this.#checks, this.#writes, own, defaults, core.deadline(own)),
         own,
-        [...this.#checks, ...this.#writes],
       )
     }) as Promise<AtomicResult<R>>
   }
@@ -256,13 +256,21 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
     super(deadline.deadlineMs, undefined)
     this.#services = services
     this.#region = region
-    this.#checks = checks
-    this.#writes = writes
+    // The application may go on adding to its group.
+    this.#checks = [...checks]
+    this.#writes = [...writes]
     this.#durability =
       options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
     this.#replication = replicationOf(options)
     this.#timeoutMs = deadline.timeoutMs
     this.#member = new Target(services.router.topology)
+  }
+
+  takeTurn(order: CallOrder): void {
+    const [first = '', ...others] = new Set([...this.#checks, ...this.#writes].map(({ key }) => key))
+    const bytes = this.#writes.reduce((sum, { mutation }) => sum + mutation.valueBytes, 0)
+    this.turn = order.enter(this, 0, 'write', this.#region, first, bytes)
+    for (const key of others) order.addKey(this.turn, this.#region, key)
   }
 
   locate(_slot: number, target: Target): void {

@@ -1,10 +1,10 @@
 /** INCREMENT and COUNT. */
 
-import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
-import { Opcode } from '../../wire/operations.ts'
+import { Codec, Opcode } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { Answer, Mutation, type WriteDefaults } from '../calls/mutation.ts'
+import { Answer, Mutation, type StoredValue, type WriteDefaults } from '../calls/mutation.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import {
   type CountOptions,
@@ -32,6 +32,16 @@ export class IncrementMutation extends Mutation {
     this.#by = checkCounterStep(by)
     this.#initial = checkCounterStep(options?.initial ?? 0)
     this.setTtl(options?.ttl === undefined ? defaults.ttlMs : parseTtlMs(options.ttl))
+  }
+
+  override get isPredictable(): boolean {
+    return true
+  }
+
+  override stored(sum: unknown): StoredValue {
+    const w = new ByteWriter(8)
+    w.float64(Number(sum))
+    return { codec: Codec.counter, bytes: w.toBytes() }
   }
 
   override readResult(status: number, r: ByteReader): number {

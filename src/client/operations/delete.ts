@@ -18,7 +18,11 @@ export class DeleteMutation extends Mutation {
   }
 
   override get version(): number {
-    return this.flags & Flag.stale ? LOADING_VERSION : super.version
+    return this.isStale ? LOADING_VERSION : super.version
+  }
+
+  get isStale(): boolean {
+    return (this.flags & Flag.stale) !== 0
   }
 
   setMode(mode: DeleteOptions['mode']): void {

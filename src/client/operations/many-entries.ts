@@ -18,6 +18,8 @@ import { type SetMutation, setMutation } from './set.ts'
 /** `[key, value, options]` */
 export type Pair = readonly [string, unknown, SetOptions?]
 
+type Written = Pick<ManyWritesItem, 'key' | 'outcome'>
+
 /** Encoded values in a portion, in bytes. */
 const PORTION_BYTES = 256 * 1024
 /** Failures that get their stack in one event-loop turn. */
@@ -39,8 +41,16 @@ export async function setMany(
   entries: Readonly<Record<string, unknown>> | Iterable<Pair>,
   options: SetOptions | undefined,
 ): Promise<Map<string, Version | CacheError>> {
-  const call = new EntriesCall(calls, new Members(listOf(entries), checkPair), options)
-  await call.run()
+  const pairs = new Members(listOf(entries), checkPair)
+  const call = new EntriesCall(calls, pairs, options)
+  const running = call.run()
+  pairs.keepPlace(calls, true, running)
+  const ended = pairs.isTaken ? undefined : calls.core.order.of(calls.region).writes.addSteps()
+  try {
+    await running
+  } finally {
+    ended?.()
+  }
   for (let from = 0; from < call.failures.length; from += FAILURES_MAX) {
     if (from > 0) await nextTurn(calls.core.scheduler)
     await addCallers(call.failures.slice(from, from + FAILURES_MAX))
@@ -81,8 +91,9 @@ class EntriesCall {
   }
 
   async #next(countMax: number): Promise<Portion | undefined> {
-    const items: ManyWritesItem[] = []
-    const large: Promise<readonly [string, Version | CacheError]>[] = []
+    // In the order of the entries, because a key may be named twice.
+    const steps: Promise<readonly Written[]>[] = []
+    let items: ManyWritesItem[] = []
     let count = 0
     let bytes = 0
     const taking = this.#pairs.take(([key, value, own]) => {
@@ -93,7 +104,10 @@ class EntriesCall {
         const mutation = this.#mutationOf(key, value, own)
         bytes += mutation.value?.length ?? 0
         if (mutation.upload === undefined) items.push(new ManyWritesItem(key, mutation))
-        else large.push(this.#writeLarge(key, mutation))
+        else {
+          steps.push(this.#writeSmall(items), this.#writeLarge(key, mutation))
+          items = []
+        }
       } catch (error) {
         this.#note(key, toCacheError(error))
       }
@@ -101,7 +115,7 @@ class EntriesCall {
     })
     if (taking !== undefined) await taking
     if (count === 0) return undefined
-    const end = this.#finish(items, large, this.#before)
+    const end = this.#finish([...steps, this.#writeSmall(items)], this.#before)
     this.#before = end.catch(() => {})
     return { count, isLast: count < countMax && bytes < PORTION_BYTES, end }
   }
@@ -114,26 +128,26 @@ class EntriesCall {
     return setMutation(values, region, key, value, options, defaults, valueBytesMax, copies)
   }
 
-  async #writeLarge(key: string, mutation: Mutation): Promise<readonly [string, Version | CacheError]> {
+  async #writeSmall(items: readonly ManyWritesItem[]): Promise<readonly Written[]> {
+    if (items.length > 0) await writeItems(this.#calls, items, this.#options, this.#pairs.claim)
+    return items
+  }
+
+  async #writeLarge(key: string, mutation: Mutation): Promise<readonly Written[]> {
     const { core, region } = this.#calls
     try {
       const call = new WriteCall(core, region, key, mutation, core.deadline(this.#options), 'mset', false)
-      return [key, versionOf(await this.#calls.send(call, this.#options))]
+      return [{ key, outcome: await this.#calls.send(call, this.#options, this.#pairs.claim) }]
     } catch (error) {
-      return [key, toCacheError(error)]
+      return [{ key, outcome: toCacheError(error) }]
     }
   }
 
-  async #finish(
-    items: readonly ManyWritesItem[],
-    large: readonly Promise<readonly [string, Version | CacheError]>[],
-    before: Promise<unknown>,
-  ): Promise<number> {
-    await writeItems(this.#calls, items, this.#options)
-    const others = await Promise.all(large)
+  async #finish(steps: readonly Promise<readonly Written[]>[], before: Promise<unknown>): Promise<number> {
+    const written = await Promise.all(steps)
     await before
-    for (const { key, outcome } of items) this.#note(key, versionOf(outcome as WriteOutcome | CacheError))
-    for (const [key, outcome] of others) this.#note(key, outcome)
+    for (const { key, outcome } of written.flat())
+      this.#note(key, versionOf(outcome as WriteOutcome | CacheError))
     if (this.#stop !== undefined) throw this.#stop
     return 0
   }
@@ -171,14 +185,12 @@ function notSent({ code, message, node, outcome }: CacheError): CacheError {
   )
 }
 
-function* pairsOf(entries: Readonly<Record<string, unknown>>): Iterable<Pair> {
-  for (const key of Object.keys(entries)) yield [key, entries[key]]
-}
-
 function listOf(entries: Readonly<Record<string, unknown>> | Iterable<Pair>): Iterable<Pair> {
   if (typeof entries !== 'object' || entries === null)
     throw invalidArgument('mset takes { key: value } or [[key, value, options], …]')
-  return Symbol.iterator in entries ? (entries as Iterable<Pair>) : pairsOf(entries)
+  return Symbol.iterator in entries
+    ? (entries as Iterable<Pair>)
+    : Object.keys(entries).map((key) => [key, entries[key]])
 }
 
 function checkPair(pair: Pair): void {

@@ -12,6 +12,7 @@ import type { RegionCalls } from '../calls/region-calls.ts'
 import { checkKey } from '../calls/target.ts'
 import { stalenessOf, usesNear } from '../near/near-read.ts'
 import { type CallOptions, type ReadOptions, readCode, type WriteOptions } from '../options/client-options.ts'
+import type { Claim } from '../order/claim.ts'
 import { DeleteMutation } from './delete.ts'
 
 export function getMany(
@@ -32,14 +33,14 @@ async function getInPortions(
 ): Promise<unknown[]> {
   const values: unknown[] = []
   const running = new Set<ManyReads>()
-  const read = async (portion: readonly string[]): Promise<number> => {
+  const read = async (portion: readonly string[], claim: Claim | undefined): Promise<number> => {
     const start = values.length
     // Keeps the places: a later portion may be answered first.
     for (let i = 0; i < portion.length; i++) values.push(undefined)
     const call = manyReads(calls, portion, options)
     running.add(call)
     try {
-      const found = await calls.send(call, options)
+      const found = await calls.send(call, options, claim)
       for (let i = 0; i < found.length; i++) values[start + i] = found[i]
       return call.bytes
     } catch (error) {
@@ -60,9 +61,9 @@ export async function deleteMany(
   options: WriteOptions | undefined,
 ): Promise<number> {
   let deleted = 0
-  const send = async (portion: readonly string[]): Promise<number> => {
+  const send = async (portion: readonly string[], claim: Claim | undefined): Promise<number> => {
     const items = portion.map((key) => new ManyWritesItem(key, new DeleteMutation(options, calls.defaults)))
-    await writeItems(calls, items, options)
+    await writeItems(calls, items, options, claim)
     let failed: CacheError | undefined
     for (const { key, outcome } of items) {
       if (outcome === true) deleted++
@@ -86,9 +87,10 @@ export async function writeItems(
   calls: RegionCalls,
   items: readonly ManyWritesItem[],
   options: CallOptions | undefined,
+  claim: Claim | undefined,
 ): Promise<void> {
   const { core, region } = calls
-  await calls.send(new ManyWrites(core, region, items, core.deadline(options)), options, items)
+  await calls.send(new ManyWrites(core, region, items, core.deadline(options)), options, claim)
 }
 
 function manyReads(
@@ -115,14 +117,25 @@ function manyReads(
 }
 
 /** @param send sends some of the keys and resolves with the bytes received */
-async function sendKeys(
+function sendKeys(
   calls: RegionCalls,
   method: 'mget' | 'mdelete',
   list: Iterable<string> | AsyncIterable<string>,
   options: CallOptions | undefined,
-  send: (keys: readonly string[]) => Promise<number>,
+  send: (keys: readonly string[], claim: Claim | undefined) => Promise<number>,
 ): Promise<void> {
   const keys = new Members(listOf(list, method), (key) => checkKey(calls.region, key))
+  const sent = sendMembers(calls, keys, options, send)
+  keys.keepPlace(calls, method === 'mdelete', sent)
+  return sent
+}
+
+async function sendMembers(
+  calls: RegionCalls,
+  keys: Members<string>,
+  options: CallOptions | undefined,
+  send: (keys: readonly string[], claim: Claim | undefined) => Promise<number>,
+): Promise<void> {
   try {
     const checking = keys.checkAll(calls.core.scheduler)
     if (checking !== undefined) await checking
@@ -131,7 +144,7 @@ async function sendKeys(
       const taking = keys.take((key) => portion.push(key) < countMax)
       if (taking !== undefined) await taking
       const count = portion.length
-      return count === 0 ? undefined : { count, isLast: count < countMax, end: send(portion) }
+      return count === 0 ? undefined : { count, isLast: count < countMax, end: send(portion, keys.claim) }
     })
   } catch (error) {
     await keys.close()

@@ -22,7 +22,7 @@ export function getAtOnce({ core, region, readKind, near }: RegionCalls, key: st
   const fill = near === undefined ? undefined : new NearRead(near, region, key)
   const deadline = core.deadline(undefined)
   const call = new ReadCall(core, region, key, Opcode.get, kind, 0, deadline, undefined, undefined, fill)
-  if (!core.held.takes(region, call)) core.router.submit(call, 0)
+  core.router.submit(call, 0)
   call.isAwaited = true
   return call.promise
 }

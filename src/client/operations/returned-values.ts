@@ -17,6 +17,7 @@ import type { RegionHandle } from '../calls/target.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import { LateValue } from '../codecs/late-value.ts'
 import { type GetAndTouchOptions, parseTtlMs } from '../options/client-options.ts'
+import type { Claim } from '../order/claim.ts'
 import { type Entry, type EntryHead, makeEntry } from './entry.ts'
 
 type ReturningMethod = 'getAndDelete' | 'getAndTouch'
@@ -35,26 +36,36 @@ export function changeAndReturn(
     const endMs = core.deadline(options).deadlineMs
     const left = (): Deadline =>
       core.deadline({ timeout: Math.max(1, Math.min(core.timeoutMs(options), endMs - core.clock.nowMs())) })
+    let claim: Claim | undefined
     const change = (deadline: Deadline, entry?: Entry<unknown>): Promise<WriteOutcome> => {
       const mutation = new ReturningMutation(method, options, defaults)
       if (entry !== undefined) mutation.setCondition({ valueVersion: entry.valueVersion })
-      return calls.send(new WriteCall(core, region, key, mutation, deadline, method), options)
+      const call = new WriteCall(core, region, key, mutation, deadline, method)
+      // Later calls on the key wait for the further steps.
+      mutation.onLarge = () => {
+        if (!call.settled) claim ??= core.order.claim(region, [key], true, call.turnOf(0)?.rank)
+      }
+      return calls.send(call, options, claim)
     }
-    for (;;) {
-      const outcome = await change(core.deadline(options))
-      if (outcome !== IS_LARGE) return (outcome as Answer).value
-      const read = new LargeValueRead(
-        core,
-        region,
-        key,
-        Opcode.getEntry,
-        ReadCode.primary,
-        0,
-        left(),
-        undefined,
-      )
-      const entry = (await calls.send(read, options)) as Entry<unknown> | undefined
-      if (entry !== undefined && (await change(left(), entry)) === true) return entry.value
+    try {
+      for (;;) {
+        const outcome = await change(core.deadline(options))
+        if (outcome !== IS_LARGE) return (outcome as Answer).value
+        const read = new LargeValueRead(
+          core,
+          region,
+          key,
+          Opcode.getEntry,
+          ReadCode.primary,
+          0,
+          left(),
+          undefined,
+        )
+        const entry = (await calls.send(read, options, claim)) as Entry<unknown> | undefined
+        if (entry !== undefined && (await change(left(), entry)) === true) return entry.value
+      }
+    } finally {
+      claim?.end()
     }
   })
 }
@@ -68,6 +79,8 @@ class LargeValueRead extends ReadCall {
 
 /** With a condition, its outcome is whether that held. */
 export class ReturningMutation extends Mutation {
+  onLarge: (() => void) | undefined
+
   constructor(method: ReturningMethod, options: GetAndTouchOptions | undefined, defaults: WriteDefaults) {
     super(Opcode[method], options, defaults)
     if (options?.ttl !== undefined) this.setTtl(parseTtlMs(options.ttl))
@@ -88,6 +101,7 @@ export class ReturningMutation extends Mutation {
     if (status === Status.absent) return new Answer(undefined)
     if (status === Status.large) {
       r.varint()
+      this.onLarge?.()
       return IS_LARGE
     }
     const codec = r.uint8()

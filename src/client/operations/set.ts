@@ -7,7 +7,13 @@ import { roleTag } from '../../kernel/role-tags.ts'
 import { Codec, Flag, Opcode, TAG_BYTES_MAX } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import type { CallServices } from '../calls/call.ts'
-import { encodeTags, Mutation, type WriteDefaults, type WriteOutcome } from '../calls/mutation.ts'
+import {
+  encodeTags,
+  Mutation,
+  type StoredValue,
+  type WriteDefaults,
+  type WriteOutcome,
+} from '../calls/mutation.ts'
 import { NOT_FOUND_VERSION, SECURITY_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import { readCurrent } from '../calls/shown-entry.ts'
@@ -39,6 +45,23 @@ export class SetMutation extends Mutation {
   override get version(): number {
     if (this.codec === Codec.none) return NOT_FOUND_VERSION
     return this.isReserved ? SECURITY_VERSION : super.version
+  }
+
+  override get valueBytes(): number {
+    return this.value?.length ?? 0
+  }
+
+  override get isLoad(): boolean {
+    return this.token > 0
+  }
+
+  override get isPredictable(): boolean {
+    const isSet = this.opcode === Opcode.set || this.opcode === Opcode.fill
+    return isSet && this.isInline && !this.isReserved && (this.flags & Flag.condition) === 0
+  }
+
+  override stored(): StoredValue | undefined {
+    return this.value && { codec: this.codec, bytes: this.value }
   }
 
   /** Copies the value that was just encoded. The copy ends with the next call. @throws CacheError VALUE_TOO_LARGE */

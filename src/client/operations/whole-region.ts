@@ -9,6 +9,7 @@ import type { RegionCalls } from '../calls/region-calls.ts'
 import { replicationOf } from '../calls/replication.ts'
 import { RegionHandle } from '../calls/target.ts'
 import { type CallOptions, durabilityCode, type WriteOptions } from '../options/client-options.ts'
+import { removeAfterWrites } from '../order/after-writes.ts'
 import { allAnswers, partitionsOf, partitionsWithKeys } from '../searches/search.ts'
 import { type NodeStats, parseNodeStats, type Stats, sumStats } from './stats.ts'
 
@@ -33,25 +34,27 @@ const STEP_PARTITIONS_MAX = 128
 export async function clearRegion(calls: RegionCalls, options: WriteOptions | undefined): Promise<number> {
   const { core, region, defaults } = calls
   let removed = 0
-  core.near?.wroteMany(region)
   try {
     const durability =
       options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
     const replication = replicationOf(options)
-    const all = partitionsOf(calls)
-    // One step costs less than a search, and keeps its place among the calls of this client. A search counts no copies.
-    const partitions =
-      all.length <= CLEAR_STEPS.partitions || replication > 0
-        ? all
-        : await partitionsWithKeys(calls, 'clear', region.prefixBytes, durability, options)
-    await onPartitions(calls, partitions, CLEAR_STEPS, async (partition) => {
-      const count = await calls.send(
-        new ClearCall(region, partition, durability, core.deadline(options), replication),
-        options,
-      )
-      removed += count
+    await removeAfterWrites(calls, options, async () => {
+      core.near?.wroteMany(region)
+      const all = partitionsOf(calls)
+      // One step costs less than a search, and keeps its place among the calls of this client. A search counts no copies.
+      const partitions =
+        all.length <= CLEAR_STEPS.partitions || replication > 0
+          ? all
+          : await partitionsWithKeys(calls, 'clear', region.prefixBytes, durability, options)
+      await onPartitions(calls, partitions, CLEAR_STEPS, async (partition) => {
+        const count = await calls.send(
+          new ClearCall(region, partition, durability, core.deadline(options), replication),
+          options,
+        )
+        removed += count
+      })
+      core.near?.wroteMany(region)
     })
-    core.near?.wroteMany(region)
     return removed
   } catch (error) {
     throw errorOfCall(toCacheError(error), { operation: 'clear', done: removed })

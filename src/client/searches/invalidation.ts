@@ -8,6 +8,7 @@ import { DeleteMutation } from '../operations/delete.ts'
 import { deleteMany } from '../operations/many-keys.ts'
 import { clearElsewhere } from '../operations/whole-region.ts'
 import type { CallOptions } from '../options/client-options.ts'
+import { removeAfterWrites } from '../order/after-writes.ts'
 import { literalStart } from './literal-start.ts'
 import { invalidateTags } from './tag-invalidation.ts'
 import { keysToDelete } from './thorough-scan.ts'
@@ -53,7 +54,10 @@ export async function deleteMatching(
     if (isWhole) deleted = await deleteMany(calls, [prefix], options)
     else await clearElsewhere(calls, prefix, options)
   }
-  return deleted + (await deleteMany(calls, keysToDelete(calls, glob), options))
+  await removeAfterWrites(calls, options, async () => {
+    deleted += await deleteMany(calls, keysToDelete(calls, glob), options)
+  })
+  return deleted
 }
 
 async function byTag(calls: RegionCalls, tags: readonly unknown[]): Promise<void> {

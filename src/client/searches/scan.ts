@@ -79,8 +79,10 @@ export function pages(
     )
   }
   // The keys of earlier loads with `returnEarly` belong to the result. A thorough scan finds them by their leases.
-  const stored = thorough === undefined ? core.held.end() : undefined
-  return stored === undefined ? fetch : (...page) => stored.then(() => fetch(...page))
+  const { stores } = core.order.of(region)
+  if (thorough !== undefined || stores.size === 0) return fetch
+  const stored = Promise.all(stores)
+  return (...page) => stored.then(() => fetch(...page))
 }
 
 /** The keys that match a pattern. Iterate once, with `for await`. */

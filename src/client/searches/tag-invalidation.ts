@@ -12,6 +12,7 @@ import { travels } from '../calls/site-call.ts'
 import { onPartitions, type Steps } from '../operations/whole-region.ts'
 import { type CallOptions, parseTtlMs } from '../options/client-options.ts'
 import type { InvalidateTagsOptions } from '../options/methods.ts'
+import { removeAfterWrites } from '../order/after-writes.ts'
 import { announceAndInvalidate } from './announced-tags.ts'
 import { partitionsOf, search } from './search.ts'
 
@@ -31,14 +32,16 @@ export async function invalidateTags(
   if (list.length === 0) return
   for (const tag of list) checkTag(tag)
   const staleMs = staleMsOf(options)
-  core.near?.invalidated(region, list)
   // With few partitions sharing saves little, and would send the call after the later writes of this turn.
   const isAlone =
     options?.signal !== undefined ||
     list.length > TAGS_MAX ||
     region.group(core.router.topology).partitionCount <= INVALIDATION_STEPS.partitions
-  await (isAlone ? send : share)(calls, list, staleMs, options)
-  core.near?.invalidated(region, list)
+  await removeAfterWrites(calls, options, async () => {
+    core.near?.invalidated(region, list)
+    await (isAlone ? send : share)(calls, list, staleMs, options)
+    core.near?.invalidated(region, list)
+  })
 }
 
 /** The calls that are sent at the end of this event-loop turn: the tags of those that differ in nothing else. */

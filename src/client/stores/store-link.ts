@@ -78,7 +78,9 @@ export class StoreLink {
       run: (items) => this.#load([...items.keys()]),
     })
     const run = (rows: ReadonlyMap<string, TableRow<unknown>>): Promise<Written> =>
-      this.#writeAndLoad([...rows.values()], undefined, ONLY_REFUSED)
+      core.ownWaits.runStore(regionName, () =>
+        this.#writeAndLoad([...rows.values()], undefined, ONLY_REFUSED),
+      )
     this.#writes = new SharedQuery({ scheduler, batchSize, gatherMs: () => 0, run })
     this.#rewrites = new SharedQuery({ scheduler, batchSize, gatherMs: () => 0, run })
   }

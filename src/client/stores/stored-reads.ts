@@ -8,6 +8,7 @@ import type { Version } from '../../kernel/ids.ts'
 import type { WriteMode } from '../../topology/region-settings.ts'
 import { ReadCode } from '../../wire/operations.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
+import { untilAborted } from '../calls/signals.ts'
 import {
   ADJUST_LOAD,
   type AdjustedRead,
@@ -15,7 +16,7 @@ import {
   type LoadSettings,
   loadSettings,
 } from '../loading/load-options.ts'
-import { loadFromStore, untilAborted } from '../loading/loading-calls.ts'
+import { loadFromStore } from '../loading/loading-calls.ts'
 import type { Entry } from '../operations/entry.ts'
 import { listOf } from '../operations/many-keys.ts'
 import { readChecked } from '../operations/reads.ts'
@@ -122,7 +123,7 @@ export class StoredReads {
     return { value, version: NO_VERSION, valueVersion: NO_VERSION, ...times, tags: [], stale: false }
   }
 
-  /** A read of a table waits for the layout, and for the write-behinds of its key that this process has begun. */
+  /** A read waits for the layout of a table, and for the writes of its key that this client has begun. */
   #inTurn<T>(
     given: string,
     options: ReadOptions | undefined,
@@ -130,17 +131,27 @@ export class StoredReads {
   ): Promise<T> {
     const { calls, store } = this.#parts
     const { table } = store.link
-    if (table === undefined) return read.call(this, given, options)
-    const opening = table.opening()
+    const opening = table?.opening()
     if (opening !== undefined) {
-      const signal = options?.signal
-      const opened = signal === undefined ? opening : untilAborted(opening, signal, calls.core.signals)
-      return opened.then(() => this.#inTurn(given, options, read))
+      const value = opening.then(() => this.#inTurn(given, options, read))
+      return options?.signal === undefined ? value : untilAborted(value, options.signal, calls.core.signals)
     }
-    const key = table.spelt(given)
-    const turn = store.queue.endOf(key)
-    if (turn === undefined || this.#mode() !== 'behind') return read.call(this, key, options)
-    return waitForTurn(store, key, turn, options).then(() => read.call(this, key, options))
+    const key = table?.spelt(given) ?? given
+    if (store.queue.endOf(key) === undefined || calls.core.ownWaits.isWithinStore(calls.region.name))
+      return read.call(this, key, options)
+    return this.#afterWrites(key, options, () => read.call(this, key, options))
+  }
+
+  async #afterWrites<T>(key: string, options: ReadOptions | undefined, read: () => Promise<T>): Promise<T> {
+    const { store } = this.#parts
+    const { turn, leave } = store.queue.join(key)
+    try {
+      if (turn !== undefined) await waitForTurn(store, key, turn, options)
+      // Not awaited, because it may wait for a load.
+      return read()
+    } finally {
+      leave()
+    }
   }
 
   #mode(): WriteMode | undefined {

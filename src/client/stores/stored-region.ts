@@ -8,6 +8,7 @@ import type { Version } from '../../kernel/ids.ts'
 import type { WriteMode } from '../../topology/region-settings.ts'
 import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import type { WriteOutcome } from '../calls/mutation.ts'
+import { reserveBytes } from '../calls/pending.ts'
 import { RegionCalls } from '../calls/region-calls.ts'
 import type { SetResult } from '../calls/shown-entry.ts'
 import { checkKey, type RegionHandle } from '../calls/target.ts'
@@ -19,7 +20,6 @@ import { listOf } from '../operations/many-keys.ts'
 import type { CallOptions, DeleteOptions, SetOptions, WriteOptions } from '../options/client-options.ts'
 import type { RegionOptions } from '../options/region-options.ts'
 import type { Flusher } from './flusher.ts'
-import { inPortions } from './in-portions.ts'
 import { type RegionStore, regionStores } from './region-stores.ts'
 import { isRow, membersOf, RowFormat } from './row-format.ts'
 import { encodedRow, rowValue, setRawValue, toCached } from './row-values.ts'
@@ -27,22 +27,31 @@ import { type Amendment, StoreMutation } from './store-mutations.ts'
 import type { StoreSettings } from './store-options.ts'
 import { StoredReads } from './stored-reads.ts'
 import { writeToTable } from './table-write.ts'
-import { waitForTurn } from './write-queue.ts'
+import { writeList } from './write-list.ts'
+import { type WriteQueue, waitForTurn } from './write-queue.ts'
 import { writeThrough } from './write-through.ts'
 
 type Entries = Readonly<Record<string, unknown>> | Iterable<readonly [string, unknown, SetOptions?]>
 
 /** A set or a delete, with its value encoded. */
 interface Write {
-  readonly method: string
+  readonly method: 'set' | 'mset' | 'delete' | 'mdelete' | 'evict'
   readonly key: string
   readonly mutation: StoreMutation
   /** Of a row of a table. */
   readonly members: readonly string[]
   readonly options: SetOptions | undefined
+  readonly queue: WriteQueue
+  /** Of a delete: what is sent if it concerns only the copy. */
+  readonly ofCopy?: DeleteMutation
 }
 
+/** Where a write goes. Undefined: it only removes the copy. */
+type Way = { readonly mode: WriteMode; readonly flusher: Flusher } | undefined
+
 const NO_MEMBERS: readonly string[] = []
+/** About what a waiting write takes besides its value. */
+const WRITE_BYTES = 2048
 
 export class StoredRegion {
   readonly reads: StoredReads
@@ -100,11 +109,14 @@ export class StoredRegion {
         throw invalidArgument('entries must be an object, or an iterable of [key, value]')
       const outcomes = new Map<string, Version | CacheError>()
       const addsUp = this.#store.link.table !== undefined
-      const one = async ([key, value, own]: readonly [string, unknown, SetOptions?]): Promise<void> => {
+      const one = async (
+        [key, value, own]: readonly [string, unknown, SetOptions?],
+        queue: WriteQueue,
+      ): Promise<void> => {
         try {
           const checked = this.#calls.core.options.check('an entry of mset', own)
           // See StoreMutation.
-          const outcome = (await this.#set('mset', key, value, { ...options, ...checked })) as
+          const outcome = (await this.#set('mset', key, value, { ...options, ...checked }, queue)) as
             | Version
             | SetResult<unknown>
           if ('ok' in outcome && !outcome.ok)
@@ -115,13 +127,7 @@ export class StoredRegion {
           outcomes.set(key, this.#calls.failure(error, 'mset', key))
         }
       }
-      const list = Symbol.iterator in entries ? entries : Object.entries(entries)
-      await inPortions<readonly [string, unknown, SetOptions?]>(list, async (portion) => {
-        // A write that is retried could land after a later one of its key, so only the last is made. Those of a table add up.
-        await Promise.all(
-          (addsUp ? portion : [...new Map(portion.map((entry) => [entry[0], entry])).values()]).map(one),
-        )
-      })
+      await writeList(this.#store, Symbol.iterator in entries ? entries : Object.entries(entries), one)
       return outcomes
     })
   }
@@ -129,12 +135,18 @@ export class StoredRegion {
   mdelete(keys: Iterable<string> | AsyncIterable<string>, given: WriteOptions | undefined): Promise<number> {
     return this.#calls.enterSteps('mdelete', undefined, given, async (options) => {
       let done = 0
-      await inPortions(listOf(keys, 'mdelete'), async (portion) => {
-        const ends = await Promise.allSettled(portion.map((key) => this.#delete('mdelete', key, options)))
-        done += ends.filter((end) => end.status === 'fulfilled' && end.value).length
-        const errors = ends.flatMap((end) => (end.status === 'rejected' ? [toCacheError(end.reason)] : []))
-        const error = errors.find(({ outcome }) => outcome === 'unknown') ?? errors[0]
-        if (error !== undefined) throw errorOfCall(error, { operation: 'mdelete', done })
+      let failure: CacheError | undefined
+      const one = async (key: string, queue: WriteQueue): Promise<void> => {
+        try {
+          if (await this.#delete('mdelete', key, options, queue)) done++
+        } catch (error) {
+          // An unknown outcome says more than a known one.
+          if (failure === undefined || toCacheError(error).outcome === 'unknown')
+            failure = toCacheError(error)
+        }
+      }
+      await writeList(this.#store, listOf(keys, 'mdelete'), one, () => {
+        if (failure !== undefined) throw errorOfCall(failure, { operation: 'mdelete', done })
       })
       return done
     })
@@ -149,21 +161,20 @@ export class StoredRegion {
     key: string,
     value: unknown,
     given: SetOptions | undefined,
+    queue: WriteQueue = this.#store.queue,
   ): Promise<WriteOutcome> {
     const { table } = this.#store.link
     if (value === undefined) throw invalidArgument('a row cannot hold undefined: use delete, or store null')
     if (table !== undefined && !isRow(value))
       throw invalidArgument('the value of a row must be an object with columns as its members')
     const options = this.#entry === undefined ? given : { ...this.#entry, ...given }
-    const opening = table?.opening()
-    if (opening === undefined) return this.#setValue(this.#calls, method, key, value, options)
+    if (table?.opening() === undefined) return this.#setValue(this.#calls, method, key, value, options, queue)
     // The caller may change the value meanwhile.
-    const copy = rowValue(this.#store.calls, key, encodedRow(this.#calls, key, value, options?.encryption))
-    return this.#named(
-      method,
-      key,
-      opening.then(() => this.#setValue(this.#store.calls, method, key, copy, options)),
-    )
+    const encoded = encodedRow(this.#calls, key, value, options?.encryption)
+    const copy = rowValue(this.#store.calls, key, encoded)
+    const run = (): Promise<WriteOutcome> =>
+      this.#setValue(this.#store.calls, method, key, copy, options, queue)
+    return this.#named(method, key, this.#afterOpening(run, encoded.bytes.length) ?? run())
   }
 
   /** @param encoding the calls whose format encodes the value */
@@ -173,6 +184,7 @@ export class StoredRegion {
     given: string,
     value: unknown,
     options: SetOptions | undefined,
+    queue: WriteQueue,
   ): Promise<WriteOutcome> {
     const { core, defaults } = this.#calls
     const { table } = this.#store.link
@@ -181,9 +193,7 @@ export class StoredRegion {
     core.values.encodeFor(encoding.region, key, toCached(encoding, value), options?.encryption)
     mutation.setValue(core.values, core.valueBytesMax, core.copies)
     const members = table !== undefined && isRow(value) ? membersOf(value).map(([name]) => name) : NO_MEMBERS
-    const write = { method, key, mutation, members, options }
-    if (core.router.hasTopology) return this.#write(write)
-    return this.#calls.locate(method, options).then(() => this.#write(write))
+    return this.#write({ method, key, mutation, members, options, queue })
   }
 
   /** The cache cannot tell whether there was a row: for a row, the result is false only if a condition did not hold. */
@@ -191,78 +201,130 @@ export class StoredRegion {
     method: 'delete' | 'mdelete' | 'evict',
     given: string,
     options: DeleteOptions | undefined,
+    queue: WriteQueue = this.#store.queue,
   ): Promise<boolean> {
     const run = async (): Promise<boolean> => {
-      const { core, region, defaults } = this.#calls
+      const { defaults } = this.#calls
       const ofCopy = new DeleteMutation(options, defaults)
       ofCopy.setCondition(options?.when)
       ofCopy.setMode(options?.mode)
       const key = this.#store.link.table?.spelt(given) ?? given
-      if (!core.router.hasTopology) await this.#calls.locate(method, options)
-      if (
-        method === 'evict' ||
-        options?.mode === 'stale' ||
-        region.record(core.router.topology).write === undefined
-      )
-        return (await this.#send(this.#calls, { method, key, options }, ofCopy)) === true
       const mutation = new StoreMutation(true, options, defaults)
-      const outcome = await this.#write({ method, key, mutation, members: NO_MEMBERS, options })
-      return !(typeof outcome === 'object' && 'ok' in outcome && !outcome.ok)
+      const outcome = await this.#write({
+        method,
+        key,
+        mutation,
+        members: NO_MEMBERS,
+        options,
+        queue,
+        ofCopy,
+      })
+      return outcome !== false && !(typeof outcome === 'object' && 'ok' in outcome && !outcome.ok)
     }
-    return this.#store.link.table?.opening()?.then(run) ?? run()
+    return this.#afterOpening(run, 0) ?? run()
+  }
+
+  /** Undefined if the layout of a table need not be awaited. Invalidations wait for the write meanwhile. */
+  #afterOpening<T>(run: () => Promise<T>, bytes: number): Promise<T> | undefined {
+    const opening = this.#store.link.table?.opening()
+    if (opening === undefined) return undefined
+    const ended = this.#count(bytes)
+    return opening.then(run).finally(ended)
+  }
+
+  /** Counts a write that waits outside of the router. @returns what ends that. @throws CacheError OVERLOADED */
+  #count(bytes: number): () => void {
+    const { core, region } = this.#calls
+    reserveBytes(core.pending, bytes + WRITE_BYTES)
+    const ended = core.order.of(region).writes.addSteps()
+    core.pending.hold()
+    return () => {
+      core.pending.bytes -= bytes + WRITE_BYTES
+      ended()
+      core.pending.release()
+    }
   }
 
   #write(write: Write): Promise<WriteOutcome> {
+    if (!this.#calls.core.router.hasTopology) return this.#writeInTurn(write, undefined)
+    const way = this.#wayOf(write)
+    const isAlone = write.queue.endOf(write.key) === undefined
+    return isAlone && this.#isOneStep(way) ? this.#sendStep(write, way) : this.#writeInTurn(write, { way })
+  }
+
+  /** @throws CacheError if the write cannot be made */
+  #wayOf({ method, key, ofCopy }: Write): Way {
     const { core, region } = this.#calls
-    const { flusher, link } = this.#store
+    const { flusher } = this.#store
     const mode = region.record(core.router.topology).write
+    if (ofCopy !== undefined && (method === 'evict' || ofCopy.isStale || mode === undefined)) return undefined
     if (core.status.state === 'closed') throw new CacheError('CLOSED', 'the client is closed')
     if (mode === undefined || flusher === undefined) throw cannotWrite(region.name, mode)
     // The store could not tell the key from its hash.
-    if (region.hashesLongKeys) checkKey(this.#store.calls.region, write.key)
-    if (mode === 'through' || link.table !== undefined) return this.#writeInTurn(write, mode, flusher)
+    if (region.hashesLongKeys) checkKey(this.#store.calls.region, key)
+    return { mode, flusher }
+  }
+
+  #isOneStep(way: Way): boolean {
+    return way === undefined || (way.mode === 'behind' && this.#store.link.table === undefined)
+  }
+
+  #sendStep(write: Write, way: Way): Promise<WriteOutcome> {
+    if (way === undefined) return this.#send(this.#calls, write, write.ofCopy ?? write.mutation)
     this.#requireKey(write.key)
-    flusher.written(false)
-    write.mutation.onStored = flusher.written
+    way.flusher.written(false)
+    write.mutation.onStored = way.flusher.written
     return this.#send(this.#calls, write, write.mutation)
   }
 
-  /** A write of several steps. It waits for this process's earlier writes of the key. */
-  async #writeInTurn(write: Write, mode: WriteMode, flusher: Flusher): Promise<WriteOutcome> {
+  /** A write that waits for this client's earlier calls on the key. @param known undefined until the cluster is */
+  async #writeInTurn(write: Write, known: { readonly way: Way } | undefined): Promise<WriteOutcome> {
     const { core } = this.#calls
-    const { link, queue } = this.#store
-    const { method, key, mutation, options } = write
+    const { link } = this.#store
+    const { method, key, mutation, options, queue } = write
     // The mutation's own copy would end with its first call.
     let value = mutation.value && new RawValue(mutation.codec, Buffer.from(mutation.value))
     mutation.copy?.release()
+    mutation.value = mutation.copy = undefined
     const begunMs = core.clock.nowMs()
     const { turn, leave } = queue.join(key)
-    core.pending.hold()
+    let ended: (() => void) | undefined
     try {
-      // The type of the key may have been changed.
-      if (link.faultOfKey(key) !== undefined) await link.table?.refresh()
-      this.#requireKey(key)
-      if (turn !== undefined) await waitForTurn(this.#store, key, turn, options)
+      ended = this.#count(value?.bytes.length ?? 0)
+      if (known === undefined) await this.#calls.locate(method, options)
+      const way = known === undefined ? this.#wayOf(write) : known.way
+      if (way !== undefined) {
+        // The type of the key may have been changed.
+        if (link.faultOfKey(key) !== undefined) await link.table?.refresh()
+        this.#requireKey(key)
+      }
+      if (turn !== undefined && !(way === undefined && core.ownWaits.isWithinStore(this.handle.name)))
+        await waitForTurn(this.#store, key, turn, options)
+      if (way === undefined || this.#isOneStep(way)) {
+        if (value !== undefined) setRawValue(core, mutation, value)
+        // Not awaited: the next call need not wait for the answer.
+        return this.#sendStep(write, way)
+      }
       if (value !== undefined && link.table?.lacks(write.members)) {
         // The column may be new, and hold local times.
         await link.table.refresh()
         const { calls } = this.#store
         value = encodedRow(calls, key, await rowValue(calls, key, value), options?.encryption)
       }
-      if (mode === 'behind') return await this.#writeToTable(write, value, flusher)
+      if (way.mode === 'behind') return await this.#writeToTable(write, value, way.flusher)
       const send = (): Promise<WriteOutcome> => this.#send(this.#calls, write, mutation)
       return await writeThrough(this.#store, {
         ...write,
         value,
         begunMs,
         send,
-        blocked: () => flusher.hurry(),
+        blocked: () => way.flusher.hurry(),
       })
     } catch (error) {
       return rejectWithCallers(this.#calls.failure(error, method, key))
     } finally {
       leave()
-      core.pending.release()
+      ended?.()
     }
   }
 

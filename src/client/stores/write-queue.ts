@@ -1,8 +1,11 @@
-/** Keeps writes of one key that take several steps in the order in which this process began them. At the node, any could be next. */
+/**
+ * Keeps the calls on one key of a region with a store in the order in which this client made them. A write of several steps
+ * keeps its place until it has ended. Any other call leaves once its step is submitted, and order/call-order.ts takes over.
+ */
 
 import { CacheError, quoteKey, throwIfAborted } from '../../kernel/errors.ts'
 import { within } from '../../kernel/sleep.ts'
-import { untilAborted } from '../loading/loading-calls.ts'
+import { untilAborted } from '../calls/signals.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import type { FlushParts } from './flush-pass.ts'
 
@@ -12,32 +15,57 @@ export interface Place {
   leave(): void
 }
 
+/** A call that writes a list of keys in several portions. */
+interface List {
+  readonly keys: ReadonlySet<unknown>
+  readonly end: Promise<unknown>
+}
+
 export class WriteQueue {
+  readonly #lists = new Set<List>()
   /** By key: resolves when its last write has left, and all before it. */
   readonly #ends = new Map<string, Promise<unknown>>()
 
   /** Resolves when the writes of the key that have begun have left. Undefined if there are none. */
   endOf(key: string): Promise<unknown> | undefined {
-    return this.#ends.get(key)
+    const end = this.#ends.get(key)
+    if (this.#lists.size === 0) return end
+    const lists = [...this.#lists].filter(({ keys }) => keys.has(key))
+    return lists.length === 0 ? end : Promise.all([end, ...lists.map((list) => list.end)])
   }
 
   /** As `endOf`, for all keys. */
   end(): Promise<unknown> {
-    return Promise.all(this.#ends.values())
+    return Promise.all([...this.#ends.values(), ...[...this.#lists].map((list) => list.end)])
+  }
+
+  /** Takes a place behind all calls, and before the later ones on these keys. */
+  joinList(keys: ReadonlySet<unknown>): Place {
+    const turn = this.end()
+    const { left, leave } = leaving()
+    const list = { keys, end: Promise.all([turn, left]) }
+    this.#lists.add(list)
+    void list.end.then(() => this.#lists.delete(list))
+    return { turn, leave }
   }
 
   join(key: string): Place {
-    const turn = this.#ends.get(key)
-    let leave = (): void => {}
-    const left = new Promise<void>((resolve) => {
-      leave = resolve
-    })
+    const turn = this.endOf(key)
+    const { left, leave } = leaving()
     const end: Promise<unknown> = Promise.all([turn, left]).then(() => {
       if (this.#ends.get(key) === end) this.#ends.delete(key)
     })
     this.#ends.set(key, end)
     return { turn, leave }
   }
+}
+
+function leaving(): { readonly left: Promise<void>; leave(): void } {
+  let leave = (): void => {}
+  const left = new Promise<void>((resolve) => {
+    leave = resolve
+  })
+  return { left, leave }
 }
 
 /** How long a write waits for others of its key. One whose process has died is finished after `storeTimeout`. */

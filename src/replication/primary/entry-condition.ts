@@ -1,7 +1,7 @@
 /** Whether the condition of an operation holds for the present entry of its key. */
 
-import type { Engine, EntryIndex } from '../../engine/engine.ts'
-import { ConditionCode, OF_VALUE, type Operation } from '../../wire/operations.ts'
+import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../../engine/engine.ts'
+import { ConditionCode, OF_VALUE, Opcode, type Operation } from '../../wire/operations.ts'
 
 /** @param entry the fresh entry, if there is one */
 export function conditionHolds(engine: Engine, op: Operation, entry: EntryIndex | undefined): boolean {
@@ -20,4 +20,28 @@ export function conditionHolds(engine: Engine, op: Operation, entry: EntryIndex 
     default:
       return true
   }
+}
+
+const OF_AN_ENTRY: ReadonlySet<number> = new Set([
+  Opcode.delete,
+  Opcode.expire,
+  Opcode.touch,
+  Opcode.getAndDelete,
+  Opcode.getAndTouch,
+])
+
+/** Whether the write is sure to leave its key as it is: its condition fails, or it needs an entry and there is none. */
+export function changesNothing(
+  engine: Engine,
+  partition: number,
+  op: Operation,
+  body: Uint8Array,
+  nowMs: number,
+): boolean {
+  if (op.opcode !== Opcode.set && !OF_AN_ENTRY.has(op.opcode)) return false
+  const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
+  const found = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
+  const freshness = found === NO_ENTRY ? Freshness.gone : engine.freshness(found, nowMs)
+  if (op.opcode !== Opcode.set) return freshness === Freshness.gone
+  return !conditionHolds(engine, op, freshness === Freshness.fresh ? found : undefined)
 }

@@ -50,7 +50,7 @@ import type { Replica } from '../state/replicas/replica.ts'
 import { BATCH_SLACK_BYTES, expiryOf, ttlOf, type Write } from './admitted-write.ts'
 import type { AtomicGroup } from './atomic-group.ts'
 import type { ClearSteps } from './clear-steps.ts'
-import { conditionHolds } from './entry-condition.ts'
+import { changesNothing, conditionHolds } from './entry-condition.ts'
 import { writeCurrent } from './entry-result.ts'
 import { EVICTIONS_PER_WRITE, type ExpiryAndEviction } from './expiry-and-eviction.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
@@ -91,7 +91,12 @@ export interface WriteRequest {
   /** Monotonic time at which waiting ends, in milliseconds. */
   readonly deadlineMs: number
   readonly staged: StagedValue | undefined
+  /** False if it follows a write that was not logged, whose retry must not find a change of this one (R161). */
+  readonly mayChange?: boolean
 }
+
+/** `unchanged`: it was answered, but not logged. `undone`: it would have changed something, and gets no outcome. */
+export type WriteEffect = 'logged' | 'unchanged' | 'undone'
 
 /** Result of a delete that removed a stale entry only: to its caller there was none. */
 const ONLY_STALE = 1
@@ -133,11 +138,19 @@ export class Primary {
    * Executes one write. The outcome reaches `request.sink`, perhaps before this returns.
    * @throws CacheError if the write is refused: nothing happened.
    */
-  write(replica: Replica, request: WriteRequest): void {
+  write(replica: Replica, request: WriteRequest): WriteEffect {
     const { op } = request
     const region = this.#parts.regions.get(op.regionId)
     if (region === undefined) throw new CacheError('UNKNOWN_REGION', `there is no region ${op.regionId}`)
     const durability = this.#admit(replica, region, op)
+    const { body, staged, mayChange = true } = request
+    const nowMs = this.#log.timeMs(replica)
+    // Other sites may hold the key, so there every deletion is a change.
+    if (
+      !mayChange &&
+      (region.sites !== undefined || !changesNothing(this.#parts.engine, replica.partition, op, body, nowMs))
+    )
+      return 'undone'
     const told = region.coherent === true ? this.#toldSink(replica, request) : request.sink
     const sink = op.opcode === Opcode.clear ? this.#parts.clearSteps.delaying(replica, told) : told
     const outcome = new Outcome(sink, request.requestId, op.opcode, request.deadlineMs)
@@ -146,7 +159,7 @@ export class Primary {
       session = this.#parts.operations.admit(request.sessionLow, request.sessionHigh, request.host)
       if (session.find(op.counter)) {
         this.#repeat(replica, session, outcome, durability)
-        return
+        return 'logged'
       }
       session.admit(op.counter)
     }
@@ -154,19 +167,13 @@ export class Primary {
       session === undefined
         ? undefined
         : { sessionLow: session.low, sessionHigh: session.high, counter: op.counter }
-    const { body, staged } = request
-    this.#decide({ replica, region, op, body, staged, id, outcome, nowMs: this.#log.timeMs(replica) })
+    this.#decide({ replica, region, op, body, staged, id, outcome, nowMs })
     outcome.partitionEpoch = replica.partitionEpoch
-    if (durability === 'one' && outcome.status !== Status.conditionFailed) {
-      outcome.complete()
-      return
-    }
-    if (!outcome.applied) {
-      // The answer shows the state of the entry, so it must be current.
-      this.#parts.reads.admit(replica, outcome)
-      return
-    }
-    this.#parts.outcomes.add(replica, outcome, durability === 'all' ? 'all' : 'quorum')
+    if (durability === 'one' && outcome.status !== Status.conditionFailed) outcome.complete()
+    // The answer shows the state of the entry, so it must be current.
+    else if (!outcome.applied) this.#parts.reads.admit(replica, outcome)
+    else this.#parts.outcomes.add(replica, outcome, durability === 'all' ? 'all' : 'quorum')
+    return outcome.applied ? 'logged' : 'unchanged'
   }
 
   /** Nobody sees a change in a coherent region before all know of it. */

@@ -3,7 +3,8 @@
  * (messages.ts) and ends with it.
  */
 
-import { createWriteStream, type WriteStream } from 'node:fs'
+import { createWriteStream, existsSync, type WriteStream } from 'node:fs'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { COHERENT_REGION, hasCoherent } from '../../../scripts/harness/cluster/coherent-region.ts'
 import { codeOf, connectOf } from '../../../scripts/harness/dist.ts'
@@ -12,8 +13,10 @@ import { OpenLoop } from '../../../scripts/harness/open-loop.ts'
 import { serveMethods } from '../../../scripts/harness/remote-process.ts'
 import { TopologyWatch } from '../../../scripts/harness/topology-watch.ts'
 import type { Cache } from '../../../src/client/cache.ts'
+import { SeededRandom } from '../../../src/kernel/random.ts'
 import { HistoryRecorder, historyLine } from '../../../src/testing/history.ts'
 import { ColdEntries } from '../../support/cold-entries.ts'
+import { OverlappingCalls } from '../../support/overlapping-calls.ts'
 import { CheckedWorkload } from './checked-workload.ts'
 import { Ledger } from './ledger.ts'
 import { LockWorkload } from './lock-workload.ts'
@@ -22,6 +25,7 @@ import type { ClientMethods, ClientSettings, ReadMode, WorkloadResult, WorkloadS
 /** Keys of a probe: enough to meet every primary. */
 const PROBES = 128
 const COLD_CHANGE_MS = 500
+const OVERLAPPING_SIZES = [8, 5000, 40_000, 110_000, 1_100_000]
 
 class ChaosClient {
   #cache: Cache | undefined
@@ -38,6 +42,8 @@ class ChaosClient {
         file: WriteStream
       }
     | undefined
+  #overlapping: Promise<void> | undefined
+  readonly #outOfOrder: string[] = []
   #probes = 0
   readonly #cold = new ColdEntries(5000)
   /** It ends with the process: `close` would try to flush the cold rows. */
@@ -77,12 +83,23 @@ class ChaosClient {
     workload.start()
     locks.start()
     this.#run = { workload, locks, loop, recorder, file }
+    // Earlier releases promise no order.
+    if (existsSync(join(build, 'dist', 'client', 'order')))
+      this.#overlapping = new OverlappingCalls({
+        name: String(client),
+        cache,
+        random: new SeededRandom(seed + client),
+        sizes: OVERLAPPING_SIZES,
+        sleep,
+        violation: (_, what) => this.#outOfOrder.push(what),
+      }).run(() => this.#run === undefined)
     return null
   }
 
   async stop(): Promise<WorkloadResult> {
     const { workload, locks, loop, recorder, file } = this.#require(this.#run)
-    const [samples] = await Promise.all([loop.stop(), workload.stop(), locks.stop()])
+    this.#run = undefined
+    const [samples] = await Promise.all([loop.stop(), workload.stop(), locks.stop(), this.#overlapping])
     recorder.close()
     await new Promise<void>((resolve) => file.end(resolve))
     return {
@@ -93,7 +110,7 @@ class ChaosClient {
       codes: Object.fromEntries(workload.codes),
       samples,
       ledger: this.#require(this.#ledger).counts,
-      problems: workload.problems.slice(0, 20),
+      problems: [...this.#outOfOrder, ...workload.problems].slice(0, 20),
     }
   }
 

@@ -46,6 +46,8 @@ export interface Coverage {
   coherentHits: number
   /** Answers of operations that return more than whether they were done. */
   primitives: number
+  /** Answered calls that overlapped with others of their client on the same key. */
+  overlapping: number
   /** Changes that watches told of, watches that went on from a cursor, and those that missed some. */
   watched: number
   resumed: number
@@ -103,6 +105,7 @@ export function noCoverage(): Coverage {
     nearHits: 0,
     coherentHits: 0,
     primitives: 0,
+    overlapping: 0,
     watched: 0,
     resumed: 0,
     missed: 0,
@@ -142,6 +145,7 @@ const NEEDED: readonly Counter[] = [
   'nearHits',
   'coherentHits',
   'primitives',
+  'overlapping',
   'watched',
   'resumed',
   'evictions',

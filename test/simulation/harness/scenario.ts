@@ -25,6 +25,8 @@ export const LOADED: string = 'loaded'
 export const LOADED_ID: number = 2
 /** The coherent region. It follows that one. */
 export const COHERENT: string = 'coherent'
+/** The region of the client whose calls overlap. It is the last one that a cluster starts with. */
+export const ORDERED: string = 'ordered'
 
 const MIB = 1024 * 1024
 /** The pages of a full cluster have any of these policies. */
@@ -71,6 +73,8 @@ export interface Scenario {
   readonly primitives: number
   /** How many clients watch entries that they change. */
   readonly watchers: number
+  /** Whether a client makes calls on a key without awaiting the earlier ones. */
+  readonly overlaps: boolean
   /** Whether the majority of the voters is lost for good, and a recovery is forced. */
   readonly losesMajority: boolean
   /** The memory limits of the nodes, in turn, if a client keeps them full; otherwise empty. */
@@ -105,6 +109,7 @@ export function scenarioOf(seed: number, limits: ScenarioLimits = ANY_SIZE): Sce
     faultEveryMs: between(120, 700),
     faultsMin: 5,
     regroups: seed % 3 !== 0,
+    overlaps: true,
     churn: chance(0.3),
     hasty: chance(0.5),
     losesMajority: seed % 5 === 0,
@@ -133,6 +138,7 @@ export const PLAIN: Partial<Scenario> = {
   primitives: 0,
   lockers: 0,
   watchers: 0,
+  overlaps: false,
   churn: false,
   regroups: false,
   losesMajority: false,
@@ -170,6 +176,7 @@ export function regionsOf({
     ...(coherent > 0 ? [{ name: COHERENT, coherent: true, ...budget }] : []),
     ...(isFull ? [{ name: PAGES, policy }] : []),
     ...COLD_REGIONS,
+    { name: ORDERED, sizeBytes: 64 * MIB },
   ]
 }
 

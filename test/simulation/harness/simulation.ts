@@ -26,6 +26,7 @@ import { loweredLimits } from './lowered-limits.ts'
 import { MemoryPressure, PAGES } from './memory-pressure.ts'
 import { MessageWitness, MessagingApplication } from './messaging-application.ts'
 import { NearReader } from './near-reader.ts'
+import { OVERLAPPING, overlappingClient } from './overlapping-client.ts'
 import { before, partitionOfKey } from './partition-history.ts'
 import { PrimitivesApplication } from './primitives-application.ts'
 import { GROUPED, misplaced, Regrouping } from './regrouping.ts'
@@ -182,6 +183,10 @@ class Run {
     for (let i = 0; i < this.#scenario.primitives; i++) primitives.push(await this.#primitives(i))
     const watching = this.#watchers
     for (let i = 0; i < this.#scenario.watchers; i++) watching.push(await this.#watching(i))
+    const witnesses = { watch: this.#watch, log: this.#log }
+    const overlapping = this.#scenario.overlaps
+      ? [await overlappingClient(this.#cluster, this.#scenario, witnesses)]
+      : []
     const faults = new Faults({
       cluster: this.#cluster,
       random: new SeededRandom(this.#random.uint32()),
@@ -196,6 +201,7 @@ class Run {
         ...coherent.map((_, i) => `coherent-${i}`),
         ...primitives.map((_, i) => `primitives-${i}`),
         ...watching.map((_, i) => `watcher-${i}`),
+        ...overlapping.map(() => OVERLAPPING),
       ],
       everyMs: faultEveryMs,
       say: (line) => this.#log.say(line),
@@ -225,6 +231,7 @@ class Run {
       ...primitives,
       ...locking,
       ...watching,
+      ...overlapping,
     ].map((one) => one.run(enough))
     work.push(this.#data.change(200, () => !enough()))
     if (grouped !== undefined) work.push(this.#regroup(grouped, enough))
@@ -254,6 +261,7 @@ class Run {
     for (const one of near) this.#coverage.nearHits += one.hits
     for (const one of coherent) this.#coverage.coherentHits += one.hits
     for (const one of primitives) this.#coverage.primitives += one.answers
+    for (const one of overlapping) this.#coverage.overlapping += one.answers
     for (const one of applications) {
       this.#coverage.operations += one.operations
       this.#coverage.unknown += one.unknown

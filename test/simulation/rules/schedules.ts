@@ -12,6 +12,7 @@ import { MEMORY_SCHEDULES } from './memory.ts'
 import { MESSAGE_SCHEDULES } from './messages.ts'
 import { NEAR_SCHEDULES } from './near.ts'
 import { OPERATION_SCHEDULES } from './operations.ts'
+import { ORDER_SCHEDULES } from './order.ts'
 import { PROCESS_SCHEDULES } from './processes.ts'
 import type { Schedule } from './schedule.ts'
 import { SET_SCHEDULES } from './sets.ts'
@@ -40,6 +41,7 @@ export const SCHEDULES: readonly Schedule[] = [
   ...FALSE_CLAIM_SCHEDULES,
   ...STORE_SCHEDULES,
   ...SITE_SCHEDULES,
+  ...ORDER_SCHEDULES,
 ]
 
 /** The schedules that show what a rule is for. */

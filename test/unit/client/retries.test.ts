@@ -492,9 +492,11 @@ describe('closing', () => {
     const { cache, run, failure, cluster, time } = await openBench()
     for (const node of cluster.nodes) node.behave = () => 'hold'
     const read = cache.get('a').catch((error: unknown) => error)
-    const write = cache.set('a', 1).catch((error: unknown) => error)
+    const write = cache.set('b', 1).catch((error: unknown) => error)
+    const held = cache.set('a', 1).catch((error: unknown) => error)
     await time.advance(5)
     await run(cache.close())
+    expect(await held).toMatchObject({ code: 'CLOSED' })
     expect(await read).toMatchObject({ code: 'CLOSED' })
     expect(await write).toMatchObject({ code: 'OUTCOME_UNKNOWN' })
     expect(await failure(cache.get('a'))).toMatchObject({ code: 'CLOSED' })

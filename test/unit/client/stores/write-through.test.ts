@@ -22,14 +22,16 @@ describe('write-through', () => {
   })
 
   it('shows no value before the store has it', async () => {
-    const { users, store, run, time } = await open({ rows: { a: 'old' } })
+    const { users, store, run, time, connect } = await open({ rows: { a: 'old' } })
+    const others = (await connect()).region('users', { store })
     const release = store.hold('beforeWrite')
     const writing = users.set('a', 'new')
     await time.advance(100)
-    expect(await run(users.get('a'))).toBe('old')
+    const own = users.get('a')
+    expect(await run(others.get('a'))).toBe('old')
     release()
     await run(writing)
-    expect(await run(users.get('a'))).toBe('new')
+    expect([await run(own), await run(others.get('a'))]).toEqual(['new', 'new'])
   })
 
   it('shares queries among writers of different keys, and lets those of one key take turns', async () => {

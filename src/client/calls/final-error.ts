@@ -1,0 +1,40 @@
+/** Decides what an operation that is not retried reports. */
+
+import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
+import type { Call, FailureStage } from './pending.ts'
+
+/** When a node reports one of these, it is the final outcome of the write, regardless of earlier attempts. */
+const OUTCOMES: ReadonlySet<ErrorCode> = new Set([
+  'INVALID_ARGUMENT',
+  'KEY_TOO_LARGE',
+  'VALUE_TOO_LARGE',
+  'UNKNOWN_REGION',
+  'WRONG_TYPE',
+  'UNSUPPORTED',
+  'OUTCOME_UNKNOWN',
+  'UNAUTHENTICATED',
+  'PERMISSION_DENIED',
+])
+
+/**
+ * The error that the application receives. A write that may have been applied is reported as OUTCOME_UNKNOWN, never as
+ * a definite failure.
+ */
+export function finalError(call: Call, slot: number, last: CacheError, stage: FailureStage): CacheError {
+  const { node } = last
+  // The client knows the region, or it would not have sent the operation.
+  const error =
+    last.code === 'UNKNOWN_REGION' && node !== undefined
+      ? new CacheError('UNAVAILABLE', `${node} has not heard of this region yet: try again`, {
+          cause: last,
+          node,
+        })
+      : last
+  const isOutcome = stage === 'answered' && OUTCOMES.has(error.code)
+  if (!call.isWrite || !call.wasLost(slot) || isOutcome) return error
+  return new CacheError(
+    'OUTCOME_UNKNOWN',
+    `the write was sent but not confirmed (${error.message}): read the key to find out whether it took effect`,
+    { cause: error, ...(error.node === undefined ? {} : { node: error.node }) },
+  )
+}

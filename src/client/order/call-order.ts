@@ -1,0 +1,248 @@
+/**
+ * Keeps the calls of one client on one key in the order in which they were made.
+ *
+ * Each operation on a key takes a turn when it is submitted, and the router asks before every attempt whether it may be
+ * sent (overtaking.ts). One that may not is held here. It keeps its deadline and its signal, and counts towards `maxPending`.
+ * Held operations are looked at again at the end of the turn of the event loop in which their line has changed.
+ */
+
+import { CacheError } from '../../kernel/errors.ts'
+import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import { type Call, type Link, type PendingBudget, reserve, reserveBytes } from '../calls/pending.ts'
+import type { RegionHandle } from '../calls/target.ts'
+import type { TurnClock } from '../connection/turn-clock.ts'
+import { Claim } from './claim.ts'
+import type { Line } from './line.ts'
+import { mayBeSent } from './overtaking.ts'
+import { RegionOrder } from './region-order.ts'
+import { Strays } from './strays.ts'
+import { type Access, Turn, type TurnEvents } from './turn.ts'
+
+/** Deadlines closer together than this, in milliseconds, are handled together. */
+const DEADLINE_GRAIN_MS = 10
+
+export interface CallOrderParts {
+  readonly clock: TurnClock
+  readonly scheduler: Scheduler
+  readonly budget: PendingBudget
+  readonly brokenRules: BrokenRules | undefined
+  /** Routes a held operation again. It is still counted in the budget. */
+  resume(call: Call, slot: number): void
+  fail(call: Call, slot: number, error: CacheError): void
+}
+
+export class CallOrder implements TurnEvents {
+  readonly strays: Strays = new Strays((line) => this.#changed(line))
+  /** Claims of writes, in all regions. */
+  writeClaims = 0
+  readonly #parts: CallOrderParts
+  readonly #regions = new Map<string, RegionOrder>()
+  readonly #held = new Set<Turn>()
+  /** Lines whose first held operation may be free. */
+  readonly #due = new Set<Line>()
+  readonly #keepsOrder: boolean
+  #lastRegion: RegionOrder | undefined
+  #count = 0
+  #timer: Timer | undefined
+  #timerMs = Number.POSITIVE_INFINITY
+
+  constructor(parts: CallOrderParts) {
+    this.#parts = parts
+    this.#keepsOrder = keeps(parts.brokenRules, 'calls-keep-order')
+  }
+
+  of({ name }: RegionHandle): RegionOrder {
+    if (this.#lastRegion?.name === name) return this.#lastRegion
+    const region = this.#regions.get(name) ?? new RegionOrder(name)
+    this.#regions.set(name, region)
+    this.#lastRegion = region
+    return region
+  }
+
+  /** @param bytes of its values. @throws CacheError OVERLOADED */
+  enter(call: Call, slot: number, access: Access, region: RegionHandle, key: string, bytes = 0): Turn {
+    if (bytes > 0) reserveBytes(this.#parts.budget, bytes)
+    const number = ++this.#count
+    const turn = new Turn(this, call, slot, access, call.claim?.rank ?? number, number)
+    turn.bytes = bytes
+    if (access === 'write') turn.generation = this.of(region).writes.add()
+    this.addKey(turn, region, key)
+    return turn
+  }
+
+  /** The operation concerns this key, too. Each key is given once. */
+  addKey(turn: Turn, region: RegionHandle, key: string): void {
+    // The router refuses what is no key.
+    if (typeof key !== 'string') return
+    const place = this.of(region)
+      .lineOf(region.prefix + key)
+      .add(turn)
+    place.sibling = turn.place
+    turn.place = place
+  }
+
+  /** Lets later writes pass a `get` that can take its answer from the write before it, should its own answer be lost. */
+  findSource(read: Turn): void {
+    const write = read.place?.earlierWrite?.turn
+    if (write?.mutation?.isPredictable !== true || !write.isUnsent || this.writeClaims > 0) return
+    read.source = write
+    write.mutation.copy?.retain()
+  }
+
+  /** @returns false if the operation is held, or needs no node. @throws CacheError OVERLOADED */
+  admits(turn: Turn, readKind: number, link: Link, partitionEpoch: number): boolean {
+    turn.readKind = readKind
+    if (turn.place?.isAlone === true && !turn.isOvertaken) {
+      turn.follows = undefined
+      return true
+    }
+    if (this.#keepsOrder && !mayBeSent(turn, { link, partitionEpoch })) {
+      reserve(this.#parts.budget)
+      this.#hold(turn)
+      return false
+    }
+    if (turn.isOvertaken && turn.source !== undefined && turn.call.answerFrom?.(turn.source) === true)
+      return false
+    if (turn.follows !== undefined)
+      for (const earlier of turn.follows) if (earlier.access !== 'write') earlier.isOvertaken = true
+    for (let place = turn.place; place !== undefined; place = place.sibling) this.#changed(place.line)
+    return true
+  }
+
+  sentBack(turn: Turn): void {
+    this.#parts.budget.count++
+    this.#hold(turn)
+    for (let place = turn.place; place !== undefined; place = place.sibling) {
+      if (turn.access === 'write') place.line.narrow()
+      this.#changed(place.line)
+    }
+  }
+
+  left(turn: Turn): void {
+    if (turn.isHeld) {
+      this.#release(turn)
+      this.#parts.budget.count--
+    }
+    this.#parts.budget.bytes -= turn.bytes
+    // Operations that are sent after an upload has begun can pass it.
+    if (turn.call.lane === 'bulk') turn.generation?.late()
+    turn.generation?.remove()
+    turn.source?.mutation?.copy?.release()
+    for (let place = turn.place; place !== undefined; place = place.sibling) {
+      place.line.remove(place)
+      this.#changed(place.line)
+    }
+    turn.place = undefined
+    turn.follows = undefined
+  }
+
+  /** All operations on the key wait for `end`, which must not reject. */
+  holdUntil(handle: RegionHandle, key: string, end: Promise<unknown>): void {
+    const region = this.of(handle)
+    const line = region.lineOf(handle.prefix + key)
+    line.stores++
+    region.stores.add(end)
+    void end.then(() => {
+      line.stores--
+      region.stores.delete(end)
+      this.#changed(line)
+    })
+  }
+
+  /** @param rank of the call; by default it is made now */
+  claim(
+    handle: RegionHandle,
+    keys: Iterable<unknown>,
+    isWrite: boolean,
+    rank: number = ++this.#count,
+  ): Claim {
+    const { claims } = this.of(handle)
+    const claim = new Claim({
+      rank,
+      isWrite,
+      keys,
+      prefix: handle.prefix,
+      scheduler: this.#parts.scheduler,
+      wake: (line) => this.#wake(line),
+      ended: () => {
+        claims.splice(claims.indexOf(claim), 1)
+        if (isWrite) this.writeClaims--
+      },
+    })
+    claims.push(claim)
+    if (isWrite) this.writeClaims++
+    return claim
+  }
+
+  /** Takes all held operations, in the order of their calls. They are still counted in the budget. */
+  takeAll(): readonly Turn[] {
+    const held = [...this.#held].sort((a, b) => (a.isBefore(b) ? -1 : 1))
+    for (const turn of held) this.#release(turn)
+    return held
+  }
+
+  #changed(line: Line): void {
+    if (line.firstHeld === undefined) line.region.drop(line)
+    else this.#wake(line)
+  }
+
+  #wake(line: Line): void {
+    if (this.#due.size === 0) this.#parts.scheduler.endOfTurn(this.#proceed)
+    this.#due.add(line)
+  }
+
+  readonly #proceed = (): void => {
+    for (const line of this.#due) {
+      for (let turn = line.firstHeld?.turn; turn !== undefined; turn = line.firstHeld?.turn) {
+        if (!mayBeSent(turn, undefined)) break
+        this.#release(turn)
+        this.#parts.resume(turn.call, turn.slot)
+        if (turn.isHeld) break
+      }
+      this.#due.delete(line)
+    }
+  }
+
+  #hold(turn: Turn): void {
+    turn.isHeld = true
+    this.#held.add(turn)
+    for (let place = turn.place; place !== undefined; place = place.sibling) place.line.held(place)
+    if (turn.call.deadlineMs < this.#timerMs) this.#arm(turn.call.deadlineMs)
+  }
+
+  #release(turn: Turn): void {
+    turn.isHeld = false
+    this.#held.delete(turn)
+    for (let place = turn.place; place !== undefined; place = place.sibling) place.line.released(place)
+    if (this.#held.size > 0) return
+    this.#timer?.cancel()
+    this.#timerMs = Number.POSITIVE_INFINITY
+  }
+
+  #arm(deadlineMs: number): void {
+    const { clock, scheduler } = this.#parts
+    this.#timer?.cancel()
+    this.#timerMs = deadlineMs
+    this.#timer = scheduler.after(Math.max(0, deadlineMs - clock.nowMs()) + DEADLINE_GRAIN_MS, () => {
+      this.#timerMs = Number.POSITIVE_INFINITY
+      const nowMs = clock.nowMs()
+      let nextMs = Number.POSITIVE_INFINITY
+      for (const turn of [...this.#held]) {
+        if (turn.call.deadlineMs > nowMs) nextMs = Math.min(nextMs, turn.call.deadlineMs)
+        else if (turn.isHeld) this.#expire(turn)
+      }
+      if (this.#held.size > 0 && nextMs < this.#timerMs) this.#arm(nextMs)
+    })
+  }
+
+  /** If the node cannot be reached, routing the operation fails with a better reason than the wait. */
+  #expire(turn: Turn): void {
+    this.#release(turn)
+    this.#parts.resume(turn.call, turn.slot)
+    if (!turn.isHeld) return
+    const text =
+      'the call waited for an earlier call of this client on the same key, which no node has answered'
+    this.#parts.fail(turn.call, turn.slot, new CacheError('TIMEOUT', text))
+  }
+}

@@ -1,0 +1,42 @@
+/**
+ * Remembers which recent requests of a stream have left nothing that makes their retry harmless, so that an operation
+ * which follows one of them is sent back (docs/internals/wire-format.md, "Order").
+ */
+
+/** `unchanged`: a write that had nothing to do. `undone`: it was refused, cancelled, or has to be asked again. */
+export type Unlogged = 'unchanged' | 'undone'
+
+/** With more, all requests so far count as undone. That only costs those that follow them a round trip. */
+const REMEMBERED_MAX = 4096
+
+export class FollowedRequests {
+  readonly #unlogged = new Map<number, Unlogged>()
+  #nextId = -1
+  /** How many requests just before the present one arrived on this stream, and are remembered. */
+  #known = 0
+
+  /** The next operation of the stream has this id. */
+  begin(requestId: number): void {
+    if (requestId === this.#nextId && this.#unlogged.size < REMEMBERED_MAX) this.#known++
+    else {
+      this.#known = 0
+      if (this.#unlogged.size > 0) this.#unlogged.clear()
+    }
+    this.#nextId = (requestId + 1) >>> 0
+  }
+
+  note(requestId: number, what: Unlogged): void {
+    this.#unlogged.set(requestId, what)
+  }
+
+  /** The worst of the requests that lie so far before the present one. Undefined if nothing stands in its way. */
+  worstOf(distances: readonly number[]): Unlogged | undefined {
+    let worst: Unlogged | undefined
+    for (const distance of distances) {
+      const what = distance > this.#known ? 'undone' : this.#unlogged.get((this.#nextId - 1 - distance) >>> 0)
+      if (what === 'undone') return what
+      worst ??= what
+    }
+    return worst
+  }
+}

@@ -1,0 +1,38 @@
+/** A client of a simulation whose calls on a key overlap (test/support/overlapping-calls.ts). */
+
+import { SeededRandom } from '../../../src/kernel/random.ts'
+import type { TestCluster } from '../../../src/testing/test-cluster.ts'
+import { OverlappingCalls } from '../../support/overlapping-calls.ts'
+import { partitionOfKey } from './partition-history.ts'
+import type { RunLog } from './run-log.ts'
+import { ORDERED, regionsOf, type Scenario } from './scenario.ts'
+import type { TopologyWatch } from './topology-watch.ts'
+
+/** In a frame, in a pooled buffer, uploaded, medium or large as the run's limits have it, and always large. */
+const SIZES = [8, 5000, 40_000, 110_000, 1_100_000]
+
+export const OVERLAPPING = 'overlapping'
+
+/** In half of the runs it has a near cache. */
+export async function overlappingClient(
+  cluster: TestCluster,
+  scenario: Scenario,
+  { watch, log }: { readonly watch: TopologyWatch; readonly log: RunLog },
+): Promise<OverlappingCalls> {
+  const { seed, timeoutMs, partitions, memoryLimitsBytes } = scenario
+  const name = OVERLAPPING
+  const host = cluster.clientHost(name)
+  const regionId = regionsOf(scenario).length - 1
+  const options = { region: ORDERED, timeout: timeoutMs, connectTimeout: 20_000, nearCache: seed % 8 < 4 }
+  return new OverlappingCalls({
+    name,
+    cache: await cluster.connect({ ...options, compression: false }, name),
+    random: new SeededRandom(seed ^ 0x0bde_5000),
+    // The nodes of a full cluster have a few mebibytes each.
+    sizes: memoryLimitsBytes.length > 0 ? SIZES.slice(0, 3) : SIZES,
+    sleep: (ms) => new Promise((resolve) => host.after(ms, resolve)),
+    violation: (key, what) => {
+      if (!watch.recovered.has(partitionOfKey(key, partitions, regionId))) log.violation(`${name}: ${what}`)
+    },
+  })
+}
