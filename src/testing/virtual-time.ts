@@ -24,10 +24,12 @@ export interface Runnable {
   run(): void
 }
 
+const NOTHING: Runnable = { run() {} }
+
 class Task implements VirtualTimer {
   readonly dueMs: number
   readonly order: number
-  readonly what: Runnable
+  what: Runnable
   cancelled = false
 
   constructor(dueMs: number, order: number, what: Runnable) {
@@ -38,6 +40,8 @@ class Task implements VirtualTimer {
 
   cancel(): void {
     this.cancelled = true
+    // It stays in the heap until it is due. Like a real timer, it keeps nothing in memory meanwhile.
+    this.what = NOTHING
   }
 }
 
