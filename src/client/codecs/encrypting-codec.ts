@@ -26,6 +26,7 @@ import { asBuffer } from './compression.ts'
 import { COUNTER_BYTES, FORMAT, HEADER_BYTES_MAX, headerEnd, ID_AT, keyIdOf } from './encrypted-value.ts'
 import { LateValue } from './late-value.ts'
 import type { RawValue } from './raw-value.ts'
+import { releaseIfLarge } from './release.ts'
 import type { EncodedValue } from './value-codec.ts'
 import { ValueCodec, type ValueCodecOptions } from './value-codec.ts'
 import type { ValueFormat } from './value-format.ts'
@@ -95,6 +96,9 @@ export class EncryptingCodec extends ValueCodec {
   #lastName: Uint8Array = new Uint8Array(0)
   /** What the last encrypted value contained. */
   #plain: EncodedValue = { codec: 0, bytes: this.#small, start: 0, end: 0 }
+  readonly #releasePlain = (): void => {
+    this.#plain = { codec: 0, bytes: this.#small, start: 0, end: 0 }
+  }
 
   constructor(options: ValueCodecOptions, settings: EncryptionSettings, ports: EncryptionPorts) {
     super(options)
@@ -194,6 +198,7 @@ export class EncryptingCodec extends ValueCodec {
     this.bytes = plain.bytes
     this.start = plain.start
     this.end = plain.end
+    releaseIfLarge(plain.end, this.release)
     this.#seal(region, key, Purpose.value)
   }
 
@@ -298,6 +303,7 @@ export class EncryptingCodec extends ValueCodec {
       throw error
     }
     this.#plain = plain
+    releaseIfLarge(plain.end, this.#releasePlain)
     return this.#decodeOpened(plain, format)
   }
 
@@ -387,10 +393,12 @@ export class EncryptingCodec extends ValueCodec {
     const message = `the value is encrypted with the key ${id}, which this client does not have (it has ${keys.ids.join(', ')}): add it to encryption.keys`
     if (!keys.mayLearn(id)) return new CacheError('SERIALIZATION', message)
     const own = Uint8Array.prototype.slice.call(bytes, start, end)
-    return new LateValue<EncodedValue>(message, async () => {
-      if ((await keys.learn(id)) === undefined) throw new CacheError('SERIALIZATION', message)
+    const learn = (): Promise<unknown> => keys.learn(id)
+    const later = async (): Promise<EncodedValue> => {
+      if ((await learn()) === undefined) throw new CacheError('SERIALIZATION', message)
       return this.#open(own, 0, own.length, region, key, purpose)
-    })
+    }
+    return new LateValue(message, later, learn)
   }
 
   #dataOf(region: RegionHandle, key: string, purpose: number): Buffer {

@@ -16,12 +16,17 @@ import { writeGraph } from './graph-writer.ts'
 import { NOT_PLAIN, PlainReader } from './plain-reader.ts'
 import { isPlain, isWellFormed } from './plain-value.ts'
 import { NEEDS_GRAPH, PlainWriter, UNDECIDED } from './plain-writer.ts'
+import { releaseIfLarge } from './release.ts'
 
 const GRAPH_TYPE = 0x47
 const EXT_32 = 0xc9
 const GRAPH_HEADER_BYTES = 6
 /** Released clients read longer values with msgpackr alone. */
 const MARKED_BYTES_MAX = 64 * 1024
+/** msgpackr's buffer grows to four times what is needed, so values of up to 8 MiB find theirs again. */
+const TARGET_BYTES_MAX = 33 * 1024 * 1024
+const TARGET_BYTES_FIRST = 8192
+const NIL = 0xc0
 const BYTE_ORDER_MARK = Buffer.from('\ufeff')
 
 export interface ByteRange {
@@ -38,11 +43,20 @@ export class MsgpackCodec {
   readonly #range = { start: 0, end: 0 }
   readonly #plainReader = new PlainReader((bytes, start, end) => this.#unpack(bytes, start, end))
   readonly #plainWriter = new PlainWriter((value) => this.#packr.pack(value, msgpackr().RESET_BUFFER_MODE))
+  /** msgpackr keeps its last source and its largest buffer for the whole process. A `pack` under way would lose its buffer. */
+  readonly #release = (): void => {
+    const packr = this.#loaded
+    if (packr === undefined) return
+    packr.unpack(Buffer.of(NIL))
+    if (packr.pack(null, msgpackr().RESET_BUFFER_MODE).buffer.byteLength > TARGET_BYTES_MAX)
+      packr.useBuffer(Buffer.allocUnsafeSlow(TARGET_BYTES_FIRST))
+  }
 
   /** Sets `into` to the encoded bytes, which stay valid until the next call. */
   encode(value: unknown, into: ByteRange): void {
     if (this.#encodePlain(value, into)) return
     const table = this.#packr.pack(writeGraph(value))
+    releaseIfLarge(table.length, this.#release)
     const bytes = Buffer.allocUnsafe(GRAPH_HEADER_BYTES + table.length)
     bytes[0] = EXT_32
     bytes.writeUInt32BE(table.length, 1)
@@ -70,6 +84,7 @@ export class MsgpackCodec {
 
   /** @throws CacheError SERIALIZATION when the bytes are not exactly one MessagePack value. */
   decode(bytes: Uint8Array, start: number, end: number): unknown {
+    releaseIfLarge(end - start, this.#release)
     const buffer = asBuffer(bytes)
     const isGraph =
       bytes[start] === EXT_32 && end - start > GRAPH_HEADER_BYTES && bytes[start + 5] === GRAPH_TYPE
@@ -123,6 +138,8 @@ export class MsgpackCodec {
 
   #pack(value: unknown, into: ByteRange): void {
     const { RESET_BUFFER_MODE, REUSE_BUFFER_MODE } = msgpackr()
+    // Before the size is known, because a getter may throw when the buffer has grown.
+    releaseIfLarge(Number.POSITIVE_INFINITY, this.#release)
     const reused = this.#packr.pack(value, REUSE_BUFFER_MODE | RESET_BUFFER_MODE) as ReusedBuffer
     into.bytes = reused
     into.start = reused.start

@@ -3,6 +3,7 @@
  */
 
 import { CacheError } from '../../kernel/errors.ts'
+import { releaseIfLarge } from './release.ts'
 import { ValueCodec } from './value-codec.ts'
 
 /** A value with its codec byte (wire/operations.ts). */
@@ -27,6 +28,7 @@ export class RawValueCodec extends ValueCodec {
     this.bytes = value.bytes
     this.start = 0
     this.end = value.bytes.length
+    releaseIfLarge(this.end, this.release)
   }
 
   override decode(codec: number, bytes: Uint8Array, start: number, end: number, owned = false): RawValue {

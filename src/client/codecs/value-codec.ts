@@ -19,6 +19,7 @@ import { keyIdOf } from './encrypted-value.ts'
 import { LateValue } from './late-value.ts'
 import { type ByteRange, MsgpackCodec } from './msgpack.ts'
 import { isLeafObject } from './plain-value.ts'
+import { releaseIfLarge } from './release.ts'
 import { decodeText } from './text.ts'
 import { leafOf } from './value-form.ts'
 import {
@@ -34,6 +35,7 @@ const BUFFER_BIT = 0x10
 /** Clients and tools that know no versions take it for a value of a custom serializer, and leave it alone. */
 const VERSIONED = Codec.custom | 0x10
 const COUNTER_BYTES = 8
+const NO_BYTES = new Uint8Array(0)
 
 export interface ValueCodecOptions {
   readonly serializer: 'msgpack' | 'json' | Serializer
@@ -55,14 +57,18 @@ export interface EncodedValue {
 
 /** Encrypts nothing; encrypting-codec.ts does. */
 export class ValueCodec implements ByteRange {
-  /** The result of the last `encode`, valid until the next. */
-  bytes: Uint8Array = new Uint8Array(0)
+  /** The result of the last `encode`, valid until the next, and not after an `await`. */
+  bytes: Uint8Array = NO_BYTES
   start = 0
   end = 0
   codec = 0
   readonly #options: ValueCodecOptions
   readonly #msgpack = new MsgpackCodec()
   readonly #reader = new ByteReader(this.bytes)
+  protected readonly release = (): void => {
+    this.#set(0, NO_BYTES)
+    this.#reader.reset(NO_BYTES)
+  }
 
   constructor(options: ValueCodecOptions) {
     this.#options = options
@@ -75,6 +81,7 @@ export class ValueCodec implements ByteRange {
   encode(value: unknown, format?: ValueFormat): void {
     if (format === undefined) this.#encodeRaw(value, this.#options.serializer)
     else this.#encodeWith(format, value)
+    releaseIfLarge(this.end - this.start, this.release)
     if (this.end - this.start < this.#options.compressFromBytes) return
     const compressed = compress(this.bytes.subarray(this.start, this.end))
     if (compressed === undefined) return
@@ -122,6 +129,7 @@ export class ValueCodec implements ByteRange {
     } catch {
       return undefined
     }
+    releaseIfLarge(this.end - this.start, this.release)
     const { codec } = this
     const bytes = Buffer.from(this.bytes.subarray(this.start, this.end))
     const copy = this.decodePlain(codec, bytes, 0, bytes.length, false, undefined)
@@ -162,7 +170,8 @@ export class ValueCodec implements ByteRange {
         if (!(failure instanceof ValueMismatch)) throw failure
         this.countMismatch(region, key, failure)
       }
-      if (error instanceof LateValue) throw new LateValue(error.message, () => error.later().catch(miss))
+      if (error instanceof LateValue)
+        throw new LateValue(error.message, () => error.later().catch(miss), error.learn)
       return miss(error)
     }
   }
@@ -199,6 +208,7 @@ export class ValueCodec implements ByteRange {
     format: ValueFormat | undefined,
   ): unknown {
     if (codec & Codec.lz4) {
+      releaseIfLarge(end - start, this.release)
       const raw = decompress(this.#reader.reset(bytes, start, end), this.#options.rawBytesMax)
       return this.decodePlain(codec & ~Codec.lz4, raw, 0, raw.length, true, format)
     }
@@ -312,8 +322,8 @@ export class ValueCodec implements ByteRange {
   }
 }
 
-/** A copy outside the pool of Buffer, so that the application can transfer its memory to a worker. */
-function ownBuffer(bytes: Uint8Array): Buffer {
+/** A copy outside the pool of Buffer, so that it can be transferred to a worker, and keeps no other bytes in memory. */
+export function ownBuffer(bytes: Uint8Array): Buffer {
   const copy = Buffer.allocUnsafeSlow(bytes.length)
   copy.set(bytes)
   return copy
