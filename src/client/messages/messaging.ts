@@ -5,7 +5,9 @@ import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { type ReceivedMessage, readMessage } from '../../wire/messages.ts'
 import type { Link } from '../calls/pending.ts'
 import { LateValue } from '../codecs/late-value.ts'
+import { rawBytesOf } from '../codecs/value-codec.ts'
 import type { RouterListener } from '../connection/router.ts'
+import { LateMessages } from './late-messages.ts'
 import { Publisher, type PublisherServices } from './publisher.ts'
 import { Registration, type RegistrationServices, type SubscribedName } from './registration.ts'
 import { Inbox, type MessageHandler } from './subscription.ts'
@@ -15,8 +17,7 @@ export type MessagingServices = PublisherServices & RegistrationServices
 export interface OpenSubscription {
   readonly registration: Registration
   readonly inbox: Inbox<unknown>
-  /** Settles once no message waits for an encryption key. */
-  late?: Promise<void> | undefined
+  readonly late: LateMessages
 }
 
 export class Messaging implements RouterListener {
@@ -50,10 +51,9 @@ export class Messaging implements RouterListener {
     const { router, scheduler } = this.#services
     const id = this.#nextId++
     const inbox = new Inbox<unknown>({ handler, onMissed, scheduler, close: () => this.end(id) })
-    const registration = new Registration(id, name, this.#services, () =>
-      this.#inTurn(one, () => inbox.gap()),
-    )
-    const one: OpenSubscription = { registration, inbox }
+    const late = new LateMessages(inbox)
+    const registration = new Registration(id, name, this.#services, () => late.gap())
+    const one: OpenSubscription = { registration, inbox, late }
     this.#open.set(id, one)
     router.listener = this
     return one
@@ -80,7 +80,7 @@ export class Messaging implements RouterListener {
       const one = this.#open.get(r.varint())
       const lost = r.varint()
       if (lost > 0) {
-        if (one !== undefined) this.#inTurn(one, () => one.inbox.drop(lost))
+        one?.late.drop(lost)
         continue
       }
       readMessage(r, this.#message)
@@ -95,55 +95,55 @@ export class Messaging implements RouterListener {
   }
 
   #deliver(one: OpenSubscription, bytes: Uint8Array): void {
-    const { registration, inbox } = one
+    const { registration, inbox, late } = one
     const { partition, term, channelStart, channelEnd, codec, valueStart, valueEnd } = this.#message
     if (!registration.accepts(partition, term)) {
-      this.#inTurn(one, () => inbox.drop(1))
+      late.drop(1)
       return
     }
     const { channel, region } = registration
     const name = channel ?? textOf(bytes, channelStart, channelEnd).slice(region.prefix.length)
-    const size = valueEnd - channelStart
-    const unreadable = (error: unknown): void => {
-      inbox.drop(1)
-      this.#warn(toCacheError(error))
-    }
-    let message: unknown
+    const { values } = this.#services
     try {
-      message = this.#services.values.decodeMessage(codec, bytes, valueStart, valueEnd, region, name)
+      const message = values.decodeMessage(codec, bytes, valueStart, valueEnd, region, name)
+      const size = valueStart - channelStart + rawBytesOf(values.plainOf(codec, bytes, valueStart, valueEnd))
+      if (late.isEmpty) inbox.deliver(message, name, size)
+      else late.add(size, () => inbox.deliver(message, name, size))
     } catch (error) {
-      if (error instanceof LateValue) {
-        const value = error.later()
-        // It may fail while earlier messages are waited for.
-        value.catch(() => {})
-        this.#afterLate(one, async () => {
-          try {
-            inbox.deliver(await value, name, size)
-          } catch (failure) {
-            unreadable(failure)
-          }
-        })
-      } else this.#inTurn(one, () => unreadable(error))
-      return
+      if (error instanceof LateValue)
+        this.#deliverLate(
+          one,
+          name,
+          codec,
+          new Uint8Array(bytes.subarray(valueStart, valueEnd)),
+          error.learn(),
+        )
+      else {
+        late.drop(1)
+        this.#warn(toCacheError(error))
+      }
     }
-    if (one.late === undefined) inbox.deliver(message, name, size)
-    else this.#afterLate(one, () => inbox.deliver(message, name, size))
   }
 
-  /** At once, unless earlier messages wait for an encryption key. */
-  #inTurn(one: OpenSubscription, task: () => void): void {
-    if (one.late === undefined) task()
-    else this.#afterLate(one, task)
-  }
-
-  /** Runs after what the messages that wait for an encryption key lead to. */
-  #afterLate(one: OpenSubscription, task: () => void | Promise<void>): void {
-    const late: Promise<void> = Promise.resolve(one.late)
-      .then(task)
-      .finally(() => {
-        if (one.late === late) one.late = undefined
-      })
-    one.late = late
+  /** The message waits as it came, since nobody knows how large it is once it is decoded. */
+  #deliverLate(
+    { registration, inbox, late }: OpenSubscription,
+    name: string,
+    codec: number,
+    bytes: Uint8Array,
+    learnt: Promise<unknown>,
+  ): void {
+    const { values } = this.#services
+    late.add(name.length + bytes.length, async () => {
+      try {
+        await learnt
+        const message = values.decodeMessage(codec, bytes, 0, bytes.length, registration.region, name)
+        inbox.deliver(message, name, name.length + rawBytesOf(values.plainOf(codec, bytes, 0, bytes.length)))
+      } catch (error) {
+        inbox.drop(1)
+        this.#warn(toCacheError(error))
+      }
+    })
   }
 
   /** Another client wrote what this one can't read: the application can't catch that. */

@@ -2,7 +2,7 @@
  * Sends messages, in order for each channel: one request of a channel is under way at a time, and the messages published
  * meanwhile form the next. So no later message overtakes one that has to be sent again, and batches grow with the load.
  *
- * A message that waits here counts as a pending operation of the client.
+ * A message that waits here counts as a pending operation of the client. It holds its bytes until it is settled.
  */
 
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
@@ -19,6 +19,8 @@ import { type EncodedMessage, PublishCall, unconfirmed } from './message-calls.t
 const REQUEST_BYTES_TARGET = 40 * 1024
 /** Deadlines closer together than this, in milliseconds, are handled together. */
 const DEADLINE_GRAIN_MS = 10
+const PENDING_BYTES_MAX = 1024 * 1024 * 1024
+const NO_BYTES = new Uint8Array(0)
 
 export interface PublisherServices extends CallServices {
   readonly scheduler: Scheduler
@@ -27,17 +29,27 @@ export interface PublisherServices extends CallServices {
 
 class Publication implements EncodedMessage {
   readonly codec: number
-  readonly value: Uint8Array
+  value: Uint8Array
   readonly deadlineMs: number
   readonly channel: string
   readonly promise: Promise<number>
   #resolve: ((receivers: number | Promise<never>) => void) | undefined
   readonly #pending: PendingBudget
+  readonly #room: { bytes: number }
   /** Stops watching the caller's signal. */
   unwatch: (() => void) | undefined
 
-  constructor(channel: string, codec: number, value: Uint8Array, deadlineMs: number, pending: PendingBudget) {
+  constructor(
+    channel: string,
+    codec: number,
+    value: Uint8Array,
+    deadlineMs: number,
+    pending: PendingBudget,
+    room: { bytes: number },
+  ) {
     reserve(pending)
+    room.bytes -= value.length
+    this.#room = room
     this.#pending = pending
     this.channel = channel
     this.codec = codec
@@ -57,6 +69,8 @@ class Publication implements EncodedMessage {
     if (resolve === undefined) return
     this.#resolve = undefined
     this.#pending.count--
+    this.#room.bytes += this.value.length
+    this.value = NO_BYTES
     this.unwatch?.()
     resolve(receivers)
   }
@@ -72,7 +86,7 @@ interface Lane {
   readonly key: string
   readonly region: RegionHandle
   readonly channel: string
-  waiting: Publication[]
+  readonly waiting: Set<Publication>
   /** What is under way. */
   sent: readonly Publication[]
   call: PublishCall | undefined
@@ -81,10 +95,13 @@ interface Lane {
 export class Publisher {
   readonly #services: PublisherServices
   readonly #lanes = new Map<string, Lane>()
+  /** What is left for further messages. */
+  readonly #room: { bytes: number }
   #timer: Timer | undefined
   #timerMs = Number.POSITIVE_INFINITY
 
-  constructor(services: PublisherServices) {
+  constructor(services: PublisherServices, bytesMax: number = PENDING_BYTES_MAX) {
+    this.#room = { bytes: bytesMax }
     this.#services = services
   }
 
@@ -105,11 +122,23 @@ export class Publisher {
         `the message has ${bytes} bytes encoded; at most ${MESSAGE_BYTES_MAX} are allowed: store the value under a key and publish the key`,
       )
     if (signal?.aborted === true) throw aborted(signal.reason)
+    if (bytes > this.#room.bytes)
+      throw new CacheError(
+        'OVERLOADED',
+        'the pending messages take 1 GiB: wait for some before publishing more',
+      )
     // `slice` of a Buffer would not copy.
     const value = new Uint8Array(values.bytes.subarray(values.start, values.end))
-    const publication = new Publication(channel, values.codec, value, deadline.deadlineMs, pending)
+    const publication = new Publication(
+      channel,
+      values.codec,
+      value,
+      deadline.deadlineMs,
+      pending,
+      this.#room,
+    )
     const lane = this.#laneOf(region, channel)
-    lane.waiting.push(publication)
+    lane.waiting.add(publication)
     if (signal !== undefined)
       publication.unwatch = signals.watch(signal, (reason) =>
         this.#giveUp(lane, publication, aborted(reason)),
@@ -121,14 +150,17 @@ export class Publisher {
   close(error: CacheError): void {
     this.#timer?.cancel()
     this.#timer = undefined
-    for (const { waiting } of this.#lanes.values()) for (const publication of waiting) publication.fail(error)
+    for (const { waiting } of this.#lanes.values()) {
+      for (const publication of waiting) publication.fail(error)
+      waiting.clear()
+    }
   }
 
   #laneOf(region: RegionHandle, channel: string): Lane {
     const key = `${region.name}\n${region.prefix}${channel}`
     const known = this.#lanes.get(key)
     if (known !== undefined) return known
-    const lane: Lane = { key, region, channel, waiting: [], sent: [], call: undefined }
+    const lane: Lane = { key, region, channel, waiting: new Set(), sent: [], call: undefined }
     this.#lanes.set(key, lane)
     // Messages published in the same turn share a request.
     this.#services.scheduler.endOfTurn(() => this.#send(lane))
@@ -138,15 +170,14 @@ export class Publisher {
   /** Sends the next messages. A lane without any ends. */
   #send(lane: Lane): void {
     const batch: Publication[] = []
-    let taken = 0
-    for (let bytes = 0; taken < lane.waiting.length && bytes < REQUEST_BYTES_TARGET; taken++) {
-      const publication = lane.waiting[taken] as Publication
-      if (publication.settled) continue
+    let bytes = 0
+    for (const publication of lane.waiting) {
+      if (bytes >= REQUEST_BYTES_TARGET) break
       if (batch.length > 0 && bytes + publication.value.length > REQUEST_BYTES_TARGET) break
       bytes += publication.value.length
       batch.push(publication)
+      lane.waiting.delete(publication)
     }
-    lane.waiting.splice(0, taken)
     lane.sent = batch
     if (batch.length === 0) {
       this.#lanes.delete(lane.key)
@@ -170,7 +201,8 @@ export class Publisher {
 
   /** Fails one message. The others of its request go on. */
   #giveUp(lane: Lane, publication: Publication, error: CacheError): void {
-    const { call, sent } = lane
+    const { call, sent, waiting } = lane
+    waiting.delete(publication)
     const isUnderWay = call?.isUnderWay === true && sent.includes(publication)
     publication.fail(isUnderWay ? unconfirmed(error) : error)
     if (call === undefined || !sent.every((one) => one.settled)) return

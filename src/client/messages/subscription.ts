@@ -29,9 +29,9 @@ export interface Subscription<T = unknown> extends AsyncIterable<Message<T>>, As
   close(): Promise<void>
 }
 
-/** Messages that wait, to be read with `for await` or for the subscription to become live, and their size in encoded bytes. */
+/** Messages that wait, to be read with `for await` or for the subscription to become live, and their size before compression. */
 export const BUFFERED_MAX: number = 10_000
-const BUFFERED_BYTES_MAX = 16 * 1024 * 1024
+export const BUFFERED_BYTES_MAX: number = 16 * 1024 * 1024
 
 export interface InboxOptions<T> {
   readonly handler: MessageHandler<T> | undefined
@@ -116,7 +116,7 @@ export class Inbox<T> implements Subscription<T> {
     this.#options.scheduler.endOfTurn(() => this.#passOnHeld())
   }
 
-  /** @param bytes its encoded size */
+  /** @param bytes its size before compression */
   deliver(message: T, channel: string, bytes: number): void {
     if (this.#closed) return
     if (this.#held !== undefined) {
@@ -223,7 +223,8 @@ export class Inbox<T> implements Subscription<T> {
       if (this.#closed) return Promise.resolve({ done: true, value: undefined })
       const next = this.#buffer[this.#first]
       if (next === undefined) return new Promise((resolve) => this.#readers.push(resolve))
-      this.#first++
+      // Frees the message. Nothing before `#first` is read again.
+      this.#buffer[this.#first++] = MISSING
       if (this.#first * 2 >= this.#buffer.length) {
         this.#buffer = this.#buffer.slice(this.#first)
         this.#first = 0

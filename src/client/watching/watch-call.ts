@@ -10,7 +10,7 @@ import { needOperation } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 import { LateValue } from '../codecs/late-value.ts'
-import type { ValueCodec } from '../codecs/value-codec.ts'
+import { rawBytesOf, type ValueCodec } from '../codecs/value-codec.ts'
 
 /** What is watched. */
 export interface WatchedName {
@@ -27,6 +27,8 @@ export interface ReportedChange {
   /** As stored, prefix included. */
   readonly key: string
   readonly value: unknown
+  /** Before compression. */
+  readonly valueBytes: number
   /** Whether the value could not be decoded. */
   readonly isUnreadable: boolean
   /** From where to go on after it. */
@@ -42,6 +44,7 @@ export interface Section {
 
 interface ReadValue {
   value: unknown
+  valueBytes: number
   isUnreadable: boolean
 }
 
@@ -102,7 +105,10 @@ export class WatchCall extends PrimaryCall<readonly Section[]> implements Call {
     for (let kind = r.uint8(); kind !== ChangeKind.end; kind = r.uint8()) {
       const at = { partition, epoch: r.varint(), next: r.varint(), record: 0 }
       const key = r.text()
-      const value = kind === ChangeKind.set ? this.#value(r, key) : { value: undefined, isUnreadable: false }
+      const value =
+        kind === ChangeKind.set
+          ? this.#value(r, key)
+          : { value: undefined, valueBytes: 0, isUnreadable: false }
       changes.push(Object.assign(value, { kind, key, at }))
     }
     return { state, changes, end: { partition, epoch: r.varint(), next: r.varint(), record: r.varint() } }
@@ -113,19 +119,29 @@ export class WatchCall extends PrimaryCall<readonly Section[]> implements Call {
     const bytes = r.varint()
     const start = r.skip(bytes)
     try {
-      const region = this.#watched.region.unprefixed
-      const value = this.#values.decode(codec, r.bytes, start, start + bytes, false, region, key)
-      return { value, isUnreadable: false }
+      return this.#decode(codec, r.bytes, start, start + bytes, key)
     } catch (error) {
-      const unreadable: ReadValue = { value: undefined, isUnreadable: true }
-      if (error instanceof LateValue)
+      const unreadable: ReadValue = { value: undefined, valueBytes: 0, isUnreadable: true }
+      if (error instanceof LateValue) {
+        const own = new Uint8Array(r.bytes.subarray(start, start + bytes))
+        const decode = (): void => void Object.assign(unreadable, this.#decode(codec, own, 0, bytes, key))
         this.#late.push(
-          error.later().then(
-            (value) => void Object.assign(unreadable, { value, isUnreadable: false }),
-            () => {},
-          ),
+          error
+            .learn()
+            .then(decode)
+            .catch(() => {}),
         )
+      }
       return unreadable
+    }
+  }
+
+  #decode(codec: number, bytes: Uint8Array, start: number, end: number, key: string): ReadValue {
+    const value = this.#values.decode(codec, bytes, start, end, false, this.#watched.region.unprefixed, key)
+    return {
+      value,
+      valueBytes: rawBytesOf(this.#values.plainOf(codec, bytes, start, end)),
+      isUnreadable: false,
     }
   }
 }

@@ -49,8 +49,9 @@ export interface Watch<V = unknown> extends AsyncIterable<Change<V>>, AsyncDispo
   close(): Promise<void>
 }
 
-/** Changes that wait to be read. With more, no further ones are asked for. */
+/** Changes that wait to be read, and the size of their values. With more, no further ones are asked for. */
 const READY_MAX = 1000
+const READY_BYTES_MAX = 16 * 1024 * 1024
 /** So long a node may wait for a change before it answers. */
 const WAIT_MS = 1000
 const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
@@ -71,6 +72,7 @@ export interface WatchStart {
 interface Ready {
   readonly change: Change
   readonly after: Waypoint
+  readonly bytes: number
 }
 
 type Reader = (result: IteratorResult<Change, undefined>) => void
@@ -87,6 +89,7 @@ export class OpenWatch implements Watch {
   /** With what they wake. */
   readonly #timers = new Map<Timer, () => void>()
   #ready: Ready[] = []
+  #readyBytes = 0
   readonly #readers: Reader[] = []
   /** Up to the last change that was read. */
   #read: Waypoint
@@ -152,6 +155,7 @@ export class OpenWatch implements Watch {
     if (this.#closed) return Promise.resolve()
     this.#closed = true
     this.#read = this.#ready.length === 0 ? this.#trail.here() : this.#read
+    this.#ready = []
     for (const [timer, wake] of this.#timers) {
       timer.cancel()
       wake()
@@ -181,13 +185,15 @@ export class OpenWatch implements Watch {
     const next = this.#ready.shift()
     if (next === undefined) return new Promise((resolve) => this.#readers.push(resolve))
     this.#read = next.after
-    if (this.#ready.length < READY_MAX) this.#goOn()
+    this.#readyBytes -= next.bytes
+    this.#goOn()
     return Promise.resolve({ done: false, value: next.change })
   }
 
   /** Asks for everything that no request is under way for. */
   #goOn(): void {
-    if (this.#closed || !this.#isLive || this.#idle.size === 0 || this.#ready.length >= READY_MAX) return
+    if (this.#closed || !this.#isLive || this.#idle.size === 0) return
+    if (this.#ready.length >= READY_MAX || this.#readyBytes >= READY_BYTES_MAX) return
     this.#followRegion()
     for (const group of this.#groups([...this.#idle.keys()])) void this.#poll(group)
   }
@@ -275,12 +281,12 @@ export class OpenWatch implements Watch {
 
   #take({ state, changes, end }: Section): void {
     if (state === SectionState.elsewhere) return
-    for (const { kind, key, value, isUnreadable, at } of changes) {
+    for (const { kind, key, value, valueBytes, isUnreadable, at } of changes) {
       this.#trail.step(at)
       const name = this.#watched.key ?? key.slice(this.#watched.region.prefix.length)
       const type = TYPES[kind]
       if (type === undefined || isUnreadable) this.#missed()
-      else this.#add(type === 'set' ? { type, key: name, value } : { type, key: name })
+      else this.#add(type === 'set' ? { type, key: name, value } : { type, key: name }, valueBytes)
     }
     this.#trail.step(end)
     this.#idle.set(end.partition, end)
@@ -290,10 +296,10 @@ export class OpenWatch implements Watch {
   /** Changes are missing here. Once is enough until others follow. */
   #missed(): void {
     if (this.#ready.at(-1)?.change.type === 'missed') this.#ready.pop()
-    this.#add({ type: 'missed' })
+    this.#add({ type: 'missed' }, 0)
   }
 
-  #add(what: WithoutCursor): void {
+  #add(what: WithoutCursor, bytes: number): void {
     if (this.#closed) return
     const after = this.#trail.here()
     const change = Object.defineProperty(what, 'cursor', {
@@ -302,7 +308,8 @@ export class OpenWatch implements Watch {
     }) as Change
     const reader = this.#readers.shift()
     if (reader === undefined) {
-      this.#ready.push({ change, after })
+      this.#ready.push({ change, after, bytes })
+      this.#readyBytes += bytes
       return
     }
     this.#read = after

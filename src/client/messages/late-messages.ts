@@ -1,0 +1,64 @@
+/** Keeps the order of a subscription while a message waits for an encryption key. It has the bounds of the inbox. */
+
+import { BUFFERED_BYTES_MAX, BUFFERED_MAX, type Inbox } from './subscription.ts'
+
+export class LateMessages {
+  readonly #inbox: Inbox<unknown>
+  /** Settles once nothing waits. */
+  #end: Promise<void> | undefined
+  #count = 0
+  #bytes = 0
+  /** Set while the last that waits is a loss. Further losses join it, so they take no memory. */
+  #lost: { count: number } | undefined
+
+  constructor(inbox: Inbox<unknown>) {
+    this.#inbox = inbox
+  }
+
+  get isEmpty(): boolean {
+    return this.#end === undefined
+  }
+
+  /** Delivers a message after the earlier ones, or drops it if too many wait. @param deliver must not reject */
+  add(bytes: number, deliver: () => void | Promise<void>): void {
+    if (this.#count >= BUFFERED_MAX || this.#bytes + bytes > BUFFERED_BYTES_MAX) {
+      this.drop(1)
+      return
+    }
+    this.#count++
+    this.#bytes += bytes
+    this.#append(async () => {
+      await deliver()
+      this.#count--
+      this.#bytes -= bytes
+    })
+  }
+
+  drop(count: number): void {
+    if (this.isEmpty) this.#inbox.drop(count)
+    else if (this.#lost !== undefined) this.#lost.count += count
+    else {
+      const lost = { count }
+      this.#append(() => {
+        if (this.#lost === lost) this.#lost = undefined
+        this.#inbox.drop(lost.count)
+      })
+      this.#lost = lost
+    }
+  }
+
+  gap(): void {
+    if (this.isEmpty) this.#inbox.gap()
+    else this.#append(() => this.#inbox.gap())
+  }
+
+  #append(task: () => void | Promise<void>): void {
+    const end: Promise<void> = Promise.resolve(this.#end)
+      .then(task)
+      .finally(() => {
+        if (this.#end === end) this.#end = undefined
+      })
+    this.#end = end
+    this.#lost = undefined
+  }
+}
