@@ -12,7 +12,7 @@ import type { Sampler } from '../../kernel/sampler.ts'
 import type { ReadKind, Topology } from '../../topology/topology.ts'
 import { ReadCode } from '../../wire/operations.ts'
 import type { RegionHandle } from '../calls/target.ts'
-import { type EncodedValue, rawBytesOf, type ValueCodec } from '../codecs/value-codec.ts'
+import { type EncodedValue, ownBuffer, rawBytesOf, type ValueCodec } from '../codecs/value-codec.ts'
 import { lruCache } from '../late-packages.ts'
 import type { EntryHead } from '../operations/entry.ts'
 import type { NearEntry, NearStore } from './near-entry.ts'
@@ -30,6 +30,8 @@ const DRIFT = 0.05
 const MARKS = 4096
 /** Estimate of what an entry takes besides its key and value. */
 const ENTRY_BYTES = 300
+/** The same for each of its tags, besides the name. */
+const TAG_BYTES = 100
 
 export interface NearCacheParts {
   readonly clock: Clock
@@ -254,7 +256,8 @@ export class NearCache implements NearStore {
     // The cache calls `dispose` for the entry that it replaces, even if that is the same one.
     this.#entries.delete(key)
     entry.fence.stream.add(entry)
-    const size = ENTRY_BYTES + 2 * key.length + (encoded === undefined ? 0 : memoryOf(entry.value, encoded))
+    let size = ENTRY_BYTES + 2 * key.length + (encoded === undefined ? 0 : memoryOf(entry.value, encoded))
+    for (const tag of entry.tags) size += TAG_BYTES + 2 * tag.length
     this.#entries.set(key, entry, { size })
     if (this.#entries.size > this.#parts.settings.entriesMax) this.#entries.pop()
     // It may be too large for the whole cache.
@@ -274,7 +277,7 @@ export class NearCache implements NearStore {
     const { codec, bytes, start, end } = encoded
     entry.codec = codec
     // A copy, because the memory of the frame is reused.
-    entry.bytes = Buffer.from(bytes.subarray(start, end))
+    entry.bytes = ownBuffer(bytes.subarray(start, end))
   }
 }
 

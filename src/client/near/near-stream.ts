@@ -64,7 +64,8 @@ export class NearStream implements AnswerSource {
   readonly #entries = new Map<number, NearEntry>()
   /** By region, then by partition. */
   readonly #fences = new Map<number, Map<number, Fence>>()
-  readonly #used: NearEntry[] = []
+  /** Records rather than entries, which may be dropped before the report. */
+  readonly #used: number[] = []
   /** Changes that the node has told, and how many of them it knows to be applied. */
   #told = 0
   #acknowledged = 0
@@ -194,7 +195,7 @@ export class NearStream implements AnswerSource {
   used(entry: NearEntry): void {
     if (this.#used.length === USED_MAX) return
     entry.isUsed = true
-    this.#used.push(entry)
+    this.#used.push(entry.record)
   }
 
   /** The frame that tells the node which entries were read, so that it does not evict them, and which most often. */
@@ -203,9 +204,10 @@ export class NearStream implements AnswerSource {
     if (used.length === 0) return undefined
     const w = new ByteWriter(16 + 4 * used.length)
     beginFrame(w, FrameType.used)
-    for (const entry of used) {
-      entry.isUsed = false
-      w.varint(entry.record)
+    for (const record of used) {
+      for (let entry = this.#entries.get(record); entry !== undefined; entry = entry.next)
+        entry.isUsed = false
+      w.varint(record)
     }
     writeNearHits(w, hits)
     return finishFrame(w)
