@@ -17,6 +17,7 @@ export class Breaker {
   readonly #settings: BreakerSettings | undefined
   #failures = 0
   #openUntilMs = 0
+  /** Kept only while it is open. */
   #lastError: unknown
 
   /** @param settings without them it never opens */
@@ -45,12 +46,13 @@ export class Breaker {
 
   succeeded(): void {
     this.#failures = 0
+    this.#lastError = undefined
   }
 
   failed(error: unknown): void {
     this.#failures++
+    if (this.#settings === undefined || this.#failures < this.#settings.failures) return
     this.#lastError = error
-    if (this.#settings !== undefined && this.#failures >= this.#settings.failures)
-      this.#openUntilMs = this.#clock.monotonicMs() + this.#settings.retryAfterMs
+    this.#openUntilMs = this.#clock.monotonicMs() + this.#settings.retryAfterMs
   }
 }

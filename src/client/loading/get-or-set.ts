@@ -19,6 +19,7 @@ import { MISS, type NearCache } from '../near/near-cache.ts'
 import { NearRead } from '../near/near-read.ts'
 import { type Entry, makeEntry } from '../operations/entry.ts'
 import { parseGraceMs } from '../options/client-options.ts'
+import { BusyKeys } from './busy-keys.ts'
 import { FetchCall, type Fetched } from './fetch-call.ts'
 import { LeaseCall } from './lease-call.ts'
 import { copierOf, failed, forOther, type LoadEnd } from './load-end.ts'
@@ -52,8 +53,8 @@ interface Joinable {
 
 export class GetOrSet {
   readonly #services: LoadServices
-  /** Loads of this process with the lease to store, and for a while those that stored nothing. */
-  readonly #runs = new KeyMap<Joinable>()
+  /** Loads of this process with the lease to store, and those that stored nothing while a call may wait for them. */
+  readonly #busy = new BusyKeys<Joinable>()
   /** Loads without the cluster. */
   readonly #alone = new KeyMap<Joinable>()
   /** Until when the stale entry is used after a failed load. */
@@ -69,8 +70,10 @@ export class GetOrSet {
   run(call: LoadCall): Promise<unknown> {
     const { settings } = call
     const startMs = this.#services.core.clock.nowMs()
-    if (settings.acceptsStale && (this.#backoffMs.get(call.region, call.key) ?? 0) > startMs)
-      return this.#inBackoff(call, startMs)
+    if (settings.acceptsStale && (this.#backoffMs.get(call.region, call.key) ?? 0) > startMs) {
+      const busy = this.#busy.enter(call.key)
+      return this.#inBackoff(call, startMs).finally(() => this.#busy.leave(busy))
+    }
     const { fresh, refreshAhead, earlyExpiration } = settings.options
     const isRefreshed = refreshAhead !== undefined || earlyExpiration !== undefined
     const { near } = this.#services.core
@@ -79,10 +82,21 @@ export class GetOrSet {
       const value = this.#near(cache, call, isRefreshed)
       if (value !== MISS) return this.#services.core.turns.answer(value, cache.hitMs)
     }
-    return this.#fetch(call, fresh === true ? FetchMode.reload : FetchMode.load, settings.cacheMs).then(
-      (fetched) =>
-        fetched.kind === 'fresh' && !isRefreshed ? fetched.entry?.value : this.#goOn(call, startMs, fetched),
-      (error: unknown) => this.#goOn(call, startMs, toCacheError(error)),
+    const asked = this.#fetch(call, fresh === true ? FetchMode.reload : FetchMode.load, settings.cacheMs)
+    const busy = this.#busy.enter(call.key)
+    return asked.then(
+      (fetched) => {
+        const isHit = fetched.kind === 'fresh' && !isRefreshed
+        // `#goOn` enters before this leaves.
+        const value = isHit ? fetched.entry?.value : this.#goOn(call, startMs, fetched)
+        this.#busy.leave(busy)
+        return value
+      },
+      (error: unknown) => {
+        const value = this.#goOn(call, startMs, toCacheError(error))
+        this.#busy.leave(busy)
+        return value
+      },
     )
   }
 
@@ -114,9 +128,11 @@ export class GetOrSet {
     const { processHold, core } = this.#services
     processHold.hold()
     const waited = core.ownWaits.wait('load', call.region, call.key)
+    const busy = this.#busy.enter(call.key)
     try {
       return await this.#find(call, startMs, first)
     } finally {
+      this.#busy.leave(busy)
       waited?.()
       processHold.release()
     }
@@ -152,7 +168,7 @@ export class GetOrSet {
         this.#refuseOwn(call)
         // Another caller may have replaced a value that could not be read.
         if (settings.options.fresh !== true) mode = FetchMode.load
-        const ended = this.#runs.get(region, key)
+        const ended = this.#busy.runsOf(key)?.get(region, key)
         if (ended !== undefined && ended.endMs >= startMs) {
           const end = await this.#endBefore(ended.end, Math.min(waitLimitMs, ended.untilMs))
           if (end?.isShared === true)
@@ -249,13 +265,16 @@ export class GetOrSet {
     const { region, key } = call
     const run = new LoadRun(this.#services, { ...call, previous, token, returnsEarly })
     const unstored = this.#joinable(call, run)
-    this.#runs.set(region, key, unstored)
+    const busy = this.#busy.enter(key)
+    busy.runs ??= new KeyMap()
+    busy.runs.set(region, key, unstored)
     // A call that begins after an early return does not share the outcome: the node may have confirmed it before.
     void run.answer.then(() => {
       unstored.endMs = this.#services.clock.monotonicMs()
     })
     void run.end.then((end) => {
-      if (!end.isShared) this.#runs.delete(region, key, unstored)
+      if (!end.isShared) busy.runs?.delete(region, key, unstored)
+      this.#busy.leave(busy)
     })
     return run
   }
@@ -364,7 +383,7 @@ export class GetOrSet {
     if (refreshAhead === undefined && earlyExpiration === undefined) return
     if (!isRefreshDue(entry, settings.options, durations.of(region, key), uniform(random))) return
     const nowMs = this.#services.clock.monotonicMs()
-    const running = this.#runs.get(region, key)
+    const running = this.#busy.runsOf(key)?.get(region, key)
     if (running?.endMs === Number.POSITIVE_INFINITY && nowMs < running.untilMs) return
     // Hits of a near cache are many, and their node need not hear of each.
     if ((this.#refreshMs.get(region, key) ?? 0) > nowMs) return

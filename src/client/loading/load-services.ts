@@ -1,5 +1,6 @@
 /** What loads of all regions of a client share. */
 
+import { createHash } from 'node:crypto'
 import type { Clock } from '../../kernel/clock.ts'
 import type { ProcessHold } from '../../kernel/process-hold.ts'
 import type { Random } from '../../kernel/random.ts'
@@ -49,6 +50,8 @@ export interface LoadServices {
 
 /** Most keys of which something is remembered. */
 const KEYS_MAX = 10_000
+/** Of a longer name only a digest is kept: with `longKeys`, a key has any length. */
+const ID_LENGTH_MAX = 1024
 /** Share of the newest load in the average. */
 const NEWEST_SHARE = 0.1
 
@@ -72,7 +75,7 @@ export class KeyMap<T> {
   readonly #values = new Map<string, T>()
 
   get(region: RegionHandle, key: string): T | undefined {
-    return this.#values.get(idOf(region, key))
+    return this.#values.size === 0 ? undefined : this.#values.get(idOf(region, key))
   }
 
   set(region: RegionHandle, key: string, value: T): void {
@@ -95,5 +98,6 @@ export class KeyMap<T> {
 }
 
 function idOf(region: RegionHandle, key: string): string {
-  return `${region.name}\0${region.formatId}\0${region.prefix}${key}`
+  const id = `${region.name}\0${region.formatId}\0${region.prefix}${key}`
+  return id.length <= ID_LENGTH_MAX ? id : createHash('sha256').update(id, 'utf16le').digest('base64')
 }

@@ -37,13 +37,16 @@ export function wrap<A extends readonly unknown[], T>(
 
 /** One key for all calls. That is right only while they are alike. */
 function fixedKey<A extends readonly unknown[]>(key: string, parameters: number): (...args: A) => string {
+  /** Each object is in a set of its own, which recognises it without keeping it. */
   let first: readonly unknown[] | undefined
   let isReported = false
   return function (this: unknown, ...args: A): string {
     const call = [this, ...args]
-    first ??= call
+    first ??= call.map((part) => (isObject(part) ? new WeakSet([part]) : part))
     for (let i = 0; i < Math.max(first.length, call.length); i++) {
-      if (Object.is(call[i], first[i])) continue
+      const known = first[i]
+      const part: unknown = call[i]
+      if (known instanceof WeakSet ? isObject(part) && known.has(part) : Object.is(part, known)) continue
       const text = `a wrapped function with the fixed key ${quoteKey(key)} was called with ${i === 0 ? 'another `this`' : 'other arguments'} than before: ${KEY_FUNCTION}`
       if (i >= 1 && i <= parameters && isImmutable(call[i]))
         throw new CacheError('INVALID_ARGUMENT', text, { key })
@@ -53,6 +56,10 @@ function fixedKey<A extends readonly unknown[]>(key: string, parameters: number)
     }
     return key
   }
+}
+
+function isObject(value: unknown): value is object {
+  return typeof value === 'function' || !isImmutable(value)
 }
 
 function hasObjects(args: readonly unknown[]): boolean {
