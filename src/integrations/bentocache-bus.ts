@@ -18,6 +18,8 @@ import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-sour
 /** Keys in one message take at most this many characters; a message has at most 64 KiB. */
 const KEYS_LENGTH_MAX = 16_000
 const RETRY_MS = 1000
+/** Beyond this, the namespaces that changed longest ago count as never seen. */
+const SEEN_BYTES_MAX = 16 * 1024 * 1024
 
 export interface RingcacheBusOptions {
   /** An open cache, which stays open after `disconnect`, or the options of `connect`. */
@@ -139,6 +141,7 @@ class Layers {
   readonly #handler: (change: Change) => unknown
   /** The number of gaps after which each was last known to be right. */
   readonly #seen = new Map<string | undefined, number>()
+  #seenBytes = 0
   #gaps = 0
 
   constructor(handler: (change: Change) => unknown) {
@@ -153,8 +156,16 @@ class Layers {
 
   saw({ namespace }: Change): void {
     const isCurrent = (this.#seen.get(namespace) ?? 0) === this.#gaps
+    if (!this.#seen.delete(namespace)) this.#seenBytes += bytesOf(namespace)
     this.#seen.set(namespace, this.#gaps)
     if (!isCurrent) this.#empty(namespace)
+    if (this.#seenBytes <= SEEN_BYTES_MAX) return
+    // Many at once: each new iterator of a Map walks over the places of the keys that were deleted before.
+    for (const oldest of this.#seen.keys()) {
+      if (this.#seenBytes <= SEEN_BYTES_MAX * 0.9) return
+      this.#seen.delete(oldest)
+      this.#seenBytes -= bytesOf(oldest)
+    }
   }
 
   clear(): void {
@@ -168,6 +179,11 @@ class Layers {
   #empty(namespace: string | undefined): void {
     this.#handler({ type: 'clear', keys: [], ...(namespace === undefined ? {} : { namespace }) })
   }
+}
+
+/** Estimate of what it takes to remember a namespace. */
+function bytesOf(namespace: string | undefined): number {
+  return 64 + 2 * (namespace?.length ?? 0)
 }
 
 /** BentoCache writes to what it receives. */

@@ -60,6 +60,7 @@ export class Trigger<E, T> {
   /** Resolves when the signal has fired and the run has ended. */
   async ended(): Promise<void> {
     await whenAborted(this.#signal)
+    this.#queue.length = 0
     await this.#working
   }
 

@@ -100,6 +100,8 @@ export class Reachability {
 
   /** A node with a role in the cluster sent a topology. */
   answered(): void {
+    // Its stack refers to the call that it refused first.
+    this.#error = undefined
     const nowMs = this.#options.clock.nowMs()
     if (this.#awaySinceMs !== undefined) {
       this.#awaySinceMs = undefined

@@ -188,7 +188,11 @@ export class Flusher {
 
   #enqueue<T>(run: () => Promise<T>): Promise<T> {
     const result = this.#queue.then(run)
-    this.#queue = result.catch(() => {})
+    // Keeps neither result nor error.
+    this.#queue = result.then(
+      () => {},
+      () => {},
+    )
     return result
   }
 }

@@ -12,12 +12,15 @@ export class Recent<V> extends Map<string, V> {
 
 export class RecentBytes<V extends { readonly bytes: number }> extends Map<string, V> {
   bytesMax = 0
+  /** Whether it has ever forgotten something for lack of room. */
+  hasOverflowed = false
   #bytes = 0
 
   override set(key: string, value: V): this {
     this.delete(key)
     if (value.bytes > this.bytesMax) return this
     this.#bytes += value.bytes
+    this.hasOverflowed ||= this.#bytes > this.bytesMax
     while (this.#bytes > this.bytesMax && this.size > 0) this.delete(this.keys().next().value ?? key)
     return super.set(key, value)
   }

@@ -8,7 +8,7 @@
 import type { Durations } from './invalidations.ts'
 import { digest } from './names.ts'
 import type { NextPorts } from './ports.ts'
-import { RECENT_MAX, Recent } from './recent.ts'
+import { RECENT_MAX, RecentBytes } from './recent.ts'
 import { type Hit, MADE_OF_STALE, RENDER_MS_MAX, type Results, type Start } from './results.ts'
 
 export interface UseCacheEntry {
@@ -43,18 +43,23 @@ interface Prepared {
   readonly usedMs?: number
 }
 
+/** The least that a read counts for. Soft tags hold the path of the request, so they may take more. */
+const PREPARED_BYTES = 2048
+
 export function createUseCacheHandler(results: Results, { clock, timeOriginMs }: NextPorts): UseCacheHandler {
-  const prepared = new Recent<Prepared & { readonly setMs: number }>()
+  const prepared = new RecentBytes<Prepared & { readonly setMs: number; readonly bytes: number }>()
+  prepared.bytesMax = RECENT_MAX * PREPARED_BYTES
   const writes = new Map<string, Promise<void>>()
 
   function remember(key: string, known: Prepared): void {
-    prepared.set(key, { ...known, setMs: clock.monotonicMs() })
+    const tagBytes = known.softTags.reduce((sum, tag) => sum + 32 + 2 * tag.length, 0)
+    prepared.set(key, { ...known, setMs: clock.monotonicMs(), bytes: Math.max(PREPARED_BYTES, tagBytes) })
   }
 
   /** Whether the reads since then have pushed out all earlier ones. */
   function hasForgotten(atMs: number): boolean {
     const [oldest] = prepared.values()
-    return prepared.size >= RECENT_MAX && oldest !== undefined && oldest.setMs >= atMs
+    return prepared.hasOverflowed && oldest !== undefined && oldest.setMs >= atMs
   }
 
   async function prepareRender(key: string, hit: Hit<Value> | undefined, softTags: string[]): Promise<void> {
