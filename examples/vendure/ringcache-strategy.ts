@@ -1,21 +1,18 @@
 /**
  * A cache strategy for Vendure 3 that keeps its entries in a ringcache cluster. Copy this file into your project.
  *
- * Vendure logs what a strategy throws and goes on with its database, so failures need no handling here. Their order does:
- * Vendure waits only 50 ms for its session cache, and calls that wait for a failover are retried in any order. A session
- * that is stored late could thus undo the logout that followed it. So only removals wait, since their order is irrelevant,
- * and a write that is not done at once becomes a removal.
+ * Vendure logs what a strategy throws and goes on with its database, so failures need no handling here.
+ * It waits only 50 ms for its session cache. A logout still follows a write that takes longer, because the calls of a client
+ * on one key keep their order.
  */
 
 import type { SystemOptions } from '@vendure/core'
-import { type Cache, CacheError, type ConnectOptions, connect } from 'ringcache'
+import { type Cache, type ConnectOptions, connect } from 'ringcache'
 
 /** Vendure does not export these by name. */
 type CacheStrategy = NonNullable<SystemOptions['cacheStrategy']>
 type SetCacheKeyOptions = Parameters<CacheStrategy['set']>[2]
 
-/** As long as Vendure waits for its session cache. */
-const WRITE_TIMEOUT_MS = 50
 /** Vendure never repeats a removal, so it waits for the cluster as long as a call can. */
 const REMOVAL_TIMEOUT_MS = 30_000
 
@@ -45,12 +42,11 @@ export class RingcacheStrategy implements CacheStrategy {
   async set(key: string, value: unknown, { ttl, tags = [] }: SetCacheKeyOptions = {}): Promise<void> {
     const cache = await this.#open()
     try {
-      await cache.set(key, value, { ttl: ttl || 'never', tags, timeout: WRITE_TIMEOUT_MS })
+      await cache.set(key, value, { ttl: ttl || 'never', tags })
     } catch (error) {
-      // Neither the old value may stay, nor the new one if it arrived late.
+      // The old value must not stay.
       await cache.delete(key)
-      const wasSlow = error instanceof CacheError && (error.retryable || error.code === 'OUTCOME_UNKNOWN')
-      if (!wasSlow) throw error
+      throw error
     }
   }
 

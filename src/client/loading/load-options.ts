@@ -46,7 +46,10 @@ export interface LoaderContext<V = unknown> {
   readonly previous: Entry<V> | undefined
   /** Stores nothing, and leaves a stale entry as it is: `return context.skip()`. */
   skip(): undefined
-  /** Changes how this value is stored. Only calls that have the option `grace` are served a stale value. */
+  /**
+   * Changes how this value is stored. `tags` are added to those of the call. Only calls that have the option `grace` are
+   * served a stale value.
+   */
   set(options: LoadedOptions): void
 }
 

@@ -6,6 +6,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
 import { after, before, describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
@@ -162,7 +163,7 @@ describe('the strategy', () => {
     assert.equal(await strategy.get('refused'), undefined)
   })
 
-  /** Makes the call while all nodes hang, for longer than the time limit of a write. */
+  /** Makes the call while all nodes hang, for longer than Vendure waits for its session cache. */
   async function duringPause(call) {
     for (const { child } of cluster.nodes) child.kill('SIGSTOP')
     const resumed = sleep(500).then(() => {
@@ -171,9 +172,10 @@ describe('the strategy', () => {
     await Promise.all([call(), resumed])
   }
 
-  test('leaves neither the old value nor the new one after a write that is late', async () => {
+  test('leaves neither the old value nor the new one if a removal follows a write that is late', async () => {
     await store('late', 'old')
-    await duringPause(() => strategy.set('late', 'new'))
+    const large = randomBytes(1_100_000).toString('hex')
+    await duringPause(() => Promise.all([strategy.set('late', large), strategy.delete('late')]))
     assert.equal(await strategy.get('late'), undefined)
   })
 

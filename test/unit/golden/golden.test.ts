@@ -23,6 +23,7 @@ import { encryptionSamples } from './encryption-samples.ts'
 import { bytesOf, describeBytes, readGolden, type Sample } from './golden-file.ts'
 import { lockSamples } from './lock-samples.ts'
 import { nearSamples } from './near-samples.ts'
+import { orderSamples } from './order-samples.ts'
 import { partitionChangeSamples } from './partition-change-samples.ts'
 import { limitedGroupSamples, primitivesSamples } from './primitives-samples.ts'
 import { rewriteSamples } from './rewrite-samples.ts'
@@ -56,6 +57,7 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
   'searches.txt': searchSamples,
   'stores.txt': storeSamples,
   'tables.txt': tableSamples,
+  'order.txt': orderSamples,
   'clears.txt': clearSamples,
   'sites.txt': siteSamples,
   'snapshots-5.txt': () => snapshotSamples(5),
@@ -109,6 +111,7 @@ describe('nothing is missing', () => {
     ...bodies('searches.txt'),
     ...bodies('stores.txt'),
     ...bodies('tables.txt'),
+    ...bodies('order.txt'),
     ...bodies('clears.txt'),
     ...bodies('sites.txt').filter(([name]) => /^(REQUEST|log) /.test(name)),
   ]
