@@ -24,7 +24,7 @@ export const NIL = 0
 export const NO_LOCATION: number = 0xffff_ffff
 /** Entry numbers have 27 bits: the key index stores 5 bits of the hash beside them. */
 export const ENTRY_BITS = 27
-const ENTRIES_MAX = 2 ** ENTRY_BITS - 1
+export const ENTRIES_MAX: number = 2 ** ENTRY_BITS - 1
 
 const CHUNK_SHIFT = 14
 const CHUNK_ENTRIES = 1 << CHUNK_SHIFT

@@ -15,7 +15,7 @@
  */
 
 import { CacheError } from '../kernel/errors.ts'
-import type { EntryIndex, EntryTable } from './entry-table.ts'
+import { ENTRIES_MAX, type EntryIndex, type EntryTable } from './entry-table.ts'
 import { invariant } from './invariant.ts'
 import { RECORD_ENTRY, recordWords } from './record.ts'
 import { memoryFull, type Segment, type SegmentPool } from './segment-pool.ts'
@@ -32,6 +32,8 @@ const LAST_RESORT_SEGMENTS = 4
 const LAST_RESORT_DEAD_SHARE = 0.03
 const NO_SEGMENT = -1
 const WORD_NUMBERS = 2 ** 32
+/** The records of a batch, the unused ends of their segments, and survivors take less than this together. */
+const BATCH_WORDS_MAX = 2 ** 22
 
 export class MemoryLog {
   /** By segment number; read through `wordsAt` and `bytesAt`. */
@@ -132,6 +134,22 @@ export class MemoryLog {
       budget -= worked
     }
     throw memoryFull(this.#pool.memory)
+  }
+
+  /** Ensures that `overdraw` can store so many entries. @throws CacheError OVERLOADED */
+  admitBatch(count: number): void {
+    const { memory } = this.#pool
+    const words = (this.#used + 2) * this.#segmentWords + BATCH_WORDS_MAX
+    if (words > WORD_NUMBERS || this.#table.count + count >= ENTRIES_MAX)
+      throw new CacheError('OVERLOADED', `a node holds at most 16 GiB and ${ENTRIES_MAX} entries; add nodes`)
+    if (memory.mayOverdraw()) return
+    this.reclaim()
+    if (!memory.mayOverdraw()) throw memoryFull(memory)
+  }
+
+  /** Runs a change of an admitted batch without the memory limit. */
+  overdraw(change: () => void): void {
+    this.#pool.memory.overdraw(change)
   }
 
   /** Compacts until the memory is not full. For those who have to take memory whether there is room or not. */

@@ -5,7 +5,8 @@
  *
  * - `high` (default 0.85 of the limit): compact sooner, and drop copies that are only retained. Entries are evicted when
  *   the memory that is no garbage reaches it (replication/memory/entry-room.ts).
- * - `full` (the limit): release spare memory. If that is not enough, reject what would add bytes.
+ * - `full` (the limit): release spare memory. If that is not enough, reject what would add bytes, except for the rest
+ *   of a change that has begun (`overdraw`).
  *
  * Uncollected garbage looks like memory in use. Therefore the smallest of the last SAMPLES samples counts, and `rest`
  * rises only if one of them followed a collection of the whole heap (R105).
@@ -39,6 +40,7 @@ export class MemoryAccount {
   /** The newest samples, without the bytes that were reported. */
   readonly #samples: MemorySample[] = []
   #releaseSpare: ((bytes: number) => void) | undefined
+  #overdraft: 'none' | 'open' | 'owed' = 'none'
 
   /** @param isProcess whether the limit is that of a whole process, of which `observe` gets samples */
   constructor(limitBytes: number, highShare = 0.85, isProcess = false) {
@@ -65,7 +67,23 @@ export class MemoryAccount {
   makeRoom(bytes: number): boolean {
     const missingBytes = this.#total + bytes - this.limitBytes
     if (missingBytes > 0) this.#releaseSpare?.(missingBytes)
-    return this.#total + bytes <= this.limitBytes
+    return this.#total + bytes <= this.limitBytes || this.#overdraft === 'open'
+  }
+
+  /** Runs `work` without the limit. Callers ask `mayOverdraw` first, so that one overdraft does not add to another. */
+  overdraw(work: () => void): void {
+    this.#overdraft = 'open'
+    try {
+      work()
+    } finally {
+      this.#overdraft = 'owed'
+    }
+  }
+
+  /** False from an overdraft until the account is within its limit again. */
+  mayOverdraw(): boolean {
+    if (this.#overdraft === 'owed' && this.makeRoom(0)) this.#overdraft = 'none'
+    return this.#overdraft === 'none'
   }
 
   /** Takes a sample of the process; the part not reported otherwise becomes `rest`. */

@@ -1,5 +1,8 @@
 /**
  * Applies effects to the engine, at the primary and at its followers alike. Only here does the log become state.
+ *
+ * A batch is applied completely or not at all (R151). Only its first effect can be refused. The others may exceed the
+ * memory limit, and no further batch that could do so begins until the node is within it again.
  */
 
 import {
@@ -120,9 +123,10 @@ export class Applier {
       const start = reader.at
       this.#checkBatch(count, staged)
       reader.at = start
-      for (let left = count; left > 0; left--) {
+      for (let index = 0; index < count; index++) {
         readEffect(reader, effect)
-        this.#applyOne(replica, bytes, versionEpoch, sequence, resolve)
+        if (index === 0) this.#applyOne(replica, bytes, versionEpoch, sequence, resolve)
+        else this.#applyFurther(replica, bytes, versionEpoch, sequence, resolve)
       }
     } else {
       this.#checkRegion()
@@ -168,15 +172,34 @@ export class Applier {
     return engine.find(replica.partition, regionId, hash, bytes, keyStart, keyEnd)
   }
 
-  /** Reads the whole batch, so that a malformed one is refused before any of it is applied. */
+  /** Reads the whole batch, so that one that is malformed or can't be finished is refused before any of it is applied. */
   #checkBatch(count: number, isStaged: boolean): void {
     const effect = this.#effect
-    for (let left = count; left > 0; left--) {
+    let mayOverdraw = false
+    for (let index = 0; index < count; index++) {
       readEffect(this.#reader, effect)
       if (effect.kind === EffectKind.batch || effect.hasId || (effect.staged && !isStaged)) {
         throw new CacheError('PROTOCOL_ERROR', 'an effect that can not be part of a batch')
       }
       this.#checkRegion()
+      mayOverdraw ||= index > 0 && (effect.kind === EffectKind.set || effect.kind === EffectKind.expiry)
+    }
+    if (mayOverdraw) this.#engine.log.admitBatch(count)
+  }
+
+  /** Applies an effect of a batch that has begun. The first attempt compacts, so an overdraft is the last resort. */
+  #applyFurther(
+    replica: Replica,
+    bytes: Uint8Array,
+    versionEpoch: number,
+    sequence: number,
+    resolve: ResolveStage | undefined,
+  ): void {
+    try {
+      this.#applyOne(replica, bytes, versionEpoch, sequence, resolve)
+    } catch (error) {
+      if (!(error instanceof CacheError) || error.code !== 'OVERLOADED') throw error
+      this.#engine.log.overdraw(() => this.#applyOne(replica, bytes, versionEpoch, sequence, resolve))
     }
   }
 

@@ -19,7 +19,7 @@ export interface Write {
   readonly nowMs: number
 }
 
-/** Memory for the segments and columns that a batch may begin. A batch must not fail halfway. */
+/** Memory for the segments and columns that a batch may begin. With it, a primary stays within its limit. */
 export const BATCH_SLACK_BYTES: number = 4 * 1024 * 1024
 
 /** The time to live of the entry that a write stores. In a region with `write` it is finite (R144). */

@@ -384,7 +384,7 @@ export class Imports {
     )
   }
 
-  /** A batch must not fail halfway. */
+  /** Only what the primary has room for goes into a batch. */
   #hasRoom(bytes: number): boolean {
     const { memory } = this.#parts
     return memory.limitBytes - memory.totalBytes >= 2 * (this.#effects.length + bytes) + BATCH_SLACK_BYTES
