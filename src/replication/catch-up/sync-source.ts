@@ -68,6 +68,10 @@ const STUCK_MS = 5000
 const RETRY: Backoff = { firstMs: 200, maxMs: 1000 }
 /** A node that answered `busy` is asked again after this time. */
 const BUSY_MS = 40
+/** What failed attempts have sent to a node in vain delays its next ones, so that it averages no more than this (R152). */
+const LOST_BYTES_PER_MS = 4096
+/** What counts as sent of large values that were refused. */
+const REFUSED_BYTES = 1024 * 1024
 
 export class SyncSource {
   readonly #parts: SyncSourceParts
@@ -76,7 +80,7 @@ export class SyncSource {
   readonly #promotesWhole: boolean
   readonly #sessions = new Map<FollowerProgress, SyncSession>()
   readonly #listed: ListedEntry = { hash: 0, versionEpoch: 0, sequence: 0 }
-  /** Nodes that answered `busy`, with the time until which they are not asked again. */
+  /** Nodes that answered `busy` or failed, with the time until which they are not asked again. */
   readonly #busyUntilMs = new Map<NodeIndex, number>()
   /** Where it is less than NODE_WINDOW_BYTES. */
   readonly #largeWindows = new Map<NodeIndex, number>()
@@ -182,7 +186,7 @@ export class SyncSource {
         // Other nodes are synchronizing it in other partitions. This is no failure, so the retry delay does not grow.
         if (!session.isOnLog) session.spoiledMs = undefined
         this.#queue(session, BUSY_MS)
-        this.#busyUntilMs.set(node, nowMs + BUSY_MS)
+        this.#busyUntilMs.set(node, Math.max(nowMs + BUSY_MS, this.#busyUntilMs.get(node) ?? 0))
         break
       default:
         this.#again(session, 'it could not continue')
@@ -236,6 +240,10 @@ export class SyncSource {
     const { kind } = session.phase
     if (kind === 'promoting' && this.#promotesWhole) return
     if (kind === 'queued') return
+    const { node, attempt } = session
+    const lostBytes = (attempt?.inFlightBytes ?? 0) + (attempt?.stages.range?.failed ? REFUSED_BYTES : 0)
+    const fromMs = Math.max(this.#parts.clock.monotonicMs(), this.#busyUntilMs.get(node) ?? 0)
+    this.#busyUntilMs.set(node, fromMs + Math.floor(lostBytes / LOST_BYTES_PER_MS))
     this.#queue(session, backoffMs(RETRY, session.failures++))
     this.#parts.logger.info('restarting the catch-up of a learner', {
       partition: session.replica.partition,

@@ -208,6 +208,8 @@ export class Failover {
         sequence,
         head.clockMs,
       )
+      // The holder would be asked for the same records for as long as this node is full.
+      if (result === 'full') state.takeover.unavailable(from)
       if (result === 'applied') grew = true
       else if (result !== 'repeated') break
     }

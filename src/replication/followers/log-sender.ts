@@ -8,6 +8,7 @@
  * Invariants:
  * - A follower is sent its records in sequence order without a gap, or it is not `replicating`.
  * - A medium value is sent just before the frame that ends with its record, and counts as part of that frame.
+ * - After a refusal the peer is offered only a few records per heartbeat, until it takes one (refusals.ts).
  * - At most `windowBytes` plus one frame are unacknowledged.
  * - Only an ACK or an answer raises `acked`, and never above what the peer applied under the present epoch (R18).
  * - Each frame is preceded by all marks of tags that this node knows (R125).
@@ -17,20 +18,8 @@ import { ByteWriter } from '../../kernel/bytes.ts'
 import { RoundTrips } from '../../kernel/round-trips.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
-import {
-  beginFrame,
-  DOWNLOAD_CHUNK_BYTES,
-  FrameType,
-  REQUEST_FRAME_BYTES_TARGET,
-  sendFrame,
-} from '../../wire/frames.ts'
-import {
-  type Ack,
-  encodeStageHead,
-  type RejectedPartition,
-  Rejection,
-  type ReplicaPosition,
-} from '../../wire/peer-frames.ts'
+import { beginFrame, FrameType, REQUEST_FRAME_BYTES_TARGET, sendFrame } from '../../wire/frames.ts'
+import { type Ack, type RejectedPartition, Rejection, type ReplicaPosition } from '../../wire/peer-frames.ts'
 import {
   ASKS_PER_FRAME,
   type Ask,
@@ -39,7 +28,6 @@ import {
   PositionStatus,
 } from '../../wire/replica-frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
-import type { StagedValue } from '../large-values/large-value-sender.ts'
 import type { ReplicationLog } from '../log/replication-log.ts'
 import type { SessionOutcomes } from '../state/clients/operation-table.ts'
 import type { NodeState } from '../state/node-state.ts'
@@ -48,6 +36,8 @@ import type { LogEnd } from '../state/replicas/log-end.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import { isPeersTurn } from './heartbeat-turns.ts'
 import { markFrames } from './mark-frames.ts'
+import { Refusals } from './refusals.ts'
+import { isLater, SentFrame, sendValue } from './sent-frame.ts'
 
 export interface LogSenderParts extends NodeState {
   readonly log: ReplicationLog
@@ -70,37 +60,12 @@ export interface AdoptedPosition {
   readonly position: Position
 }
 
-/** Partition, epoch and sequence of each record in one frame. */
-class SentFrame {
-  frameNumber = 0
-  bytes = 0
-  count = 0
-  /** The medium value of its last record, until it is sent. */
-  carried: StagedValue | undefined
-  sentMs = 0
-  stamp = 0
-  /** The changes of marks that preceded it. */
-  marks = 0
-  partitions: Int32Array = new Int32Array(64)
-  epochs: Uint32Array = new Uint32Array(64)
-  sequences: Float64Array = new Float64Array(64)
-
-  add(partition: number, partitionEpoch: number, sequence: number): void {
-    if (this.count === this.partitions.length) {
-      const partitions = new Int32Array(this.count * 2)
-      partitions.set(this.partitions)
-      this.partitions = partitions
-      const epochs = new Uint32Array(this.count * 2)
-      epochs.set(this.epochs)
-      this.epochs = epochs
-      const sequences = new Float64Array(this.count * 2)
-      sequences.set(this.sequences)
-      this.sequences = sequences
-    }
-    this.partitions[this.count] = partition
-    this.epochs[this.count] = partitionEpoch
-    this.sequences[this.count++] = sequence
-  }
+interface CatchUp {
+  readonly replica: Replica
+  member: FollowerProgress
+  record: number
+  /** Only this record is sent: the peer has refused it before. */
+  isOffer: boolean
 }
 
 const SPARE_FRAMES = 64
@@ -129,7 +94,8 @@ export class LogSender {
   #roundTrips = new RoundTrips()
   readonly #sent: SentFrame[] = []
   readonly #spare: SentFrame[] = []
-  readonly #catchUps: { replica: Replica; member: FollowerProgress; record: number }[] = []
+  readonly #catchUps: CatchUp[] = []
+  readonly #refusals: Refusals
   #w: ByteWriter = new ByteWriter(16 * 1024)
   #ackMs = 0
   /** A heartbeat was left out, and no frame was sent since. */
@@ -153,6 +119,7 @@ export class LogSender {
   constructor(node: NodeIndex, parts: LogSenderParts, windowBytes: number = 4 * 1024 * 1024) {
     this.node = node
     this.#parts = parts
+    this.#refusals = new Refusals(node)
     this.#keepsAcks = !keeps(parts.brokenRules, 'acks-per-epoch')
     this.#heedsRefusals = keeps(parts.brokenRules, 'refusal-ends-lease')
     this.#resendsMarks = keeps(parts.brokenRules, 'marks-resent')
@@ -230,6 +197,7 @@ export class LogSender {
     this.#roundTrips = new RoundTrips()
     this.#sent.length = 0
     this.#catchUps.length = 0
+    this.#refusals.takeAll()
     this.#asks.clear()
     this.#hurried = false
     this.#isCut = false
@@ -413,6 +381,9 @@ export class LogSender {
     }
     for (const frame of this.#sent.splice(0, done))
       if (this.#spare.length < SPARE_FRAMES) this.#spare.push(frame)
+    const hasRoomAgain = this.#refusals.isAnyOf(touched)
+    if (hasRoomAgain)
+      for (const { replica, member } of this.#refusals.takeAll()) this.#catchUp(replica, member)
     for (const one of rejected) this.#rejected(one, touched)
     for (const replica of touched) replica.advance()
     return touched
@@ -423,13 +394,21 @@ export class LogSender {
     if (this.#hurried || this.#isCut || this.#catchUps.length > 0 || this.#asks.size > 0) this.flush()
   }
 
-  /** The peer holds a large value that records waited for. */
-  staged(): void {
+  /** The peer holds a large value that records may wait for, or has refused one. */
+  staged(isHeld = true): void {
     for (const replica of this.#parts.replicas.led) {
       const member = replica.follower(this.node)
-      if (member?.state === 'awaiting') this.#catchUp(replica, member)
+      if (member?.state !== 'awaiting') continue
+      if (isHeld) this.#catchUp(replica, member)
+      else this.#refusals.add(replica, member)
     }
     this.flush()
+  }
+
+  /** To be called with each heartbeat: a peer that had no room may have some now. */
+  offerAgain(): void {
+    this.#refusals.takeTurns(({ replica, member }) => this.#catchUp(replica, member, true))
+    this.staged()
   }
 
   #reportedEpoch(replica: Replica, member: FollowerProgress, partitionEpoch: number): void {
@@ -455,7 +434,9 @@ export class LogSender {
     }
     switch (one.reason) {
       case Rejection.gap:
-        this.#resume(replica, member, one.lastSequence)
+        // Records that were under way behind a refused one.
+        if (member.state === 'refused') member.sent = one.lastSequence
+        else this.#resume(replica, member, one.lastSequence)
         return
       case Rejection.notStaged:
         member.sent = one.lastSequence
@@ -463,12 +444,12 @@ export class LogSender {
         return
       case Rejection.full:
         member.sent = one.lastSequence
+        this.#refusals.add(replica, member)
         this.#parts.faults.isFull(replica, member)
         return
       case Rejection.later:
-        // Sent again with the next heartbeat.
         member.sent = one.lastSequence
-        member.state = 'awaiting'
+        this.#refusals.add(replica, member)
         return
       case Rejection.epoch:
         // Records of an older epoch, refused after the peer had reported its position under this one.
@@ -496,30 +477,28 @@ export class LogSender {
       member.acked = lastSequence
       replica.advance()
     }
-    if (lastSequence === replica.lastSequence) {
-      member.state = 'replicating'
-      return
-    }
     this.#catchUp(replica, member)
   }
 
-  #catchUp(replica: Replica, member: FollowerProgress): void {
+  /** @returns the bytes of the first record that the member lacks, with its value */
+  #catchUp(replica: Replica, member: FollowerProgress, isOffer = false): number {
+    if (member.sent === replica.lastSequence) {
+      member.state = 'replicating'
+      return 0
+    }
     const { backlog } = this.#parts.log
     let record = replica.firstRecord
     if (record < backlog.first) record = NO_RECORD
     while (record !== NO_RECORD && backlog.sequence(record) <= member.sent) record = backlog.next(record)
     if (record === NO_RECORD || backlog.sequence(record) !== member.sent + 1) {
       this.#leaveOut(replica, member, 'the records that it lacks have left the backlog')
-      return
+      return 0
     }
     member.state = 'catching-up'
     const waiting = this.#catchUps.find((one) => one.replica === replica)
-    if (waiting === undefined) {
-      this.#catchUps.push({ replica, member, record })
-    } else {
-      waiting.member = member
-      waiting.record = record
-    }
+    if (waiting === undefined) this.#catchUps.push({ replica, member, record, isOffer })
+    else Object.assign(waiting, { member, record, isOffer })
+    return backlog.effectBytes(record) + (backlog.pinned(record)?.byteLength ?? 0)
   }
 
   #leaveOut(replica: Replica, member: FollowerProgress, why: string): void {
@@ -530,8 +509,7 @@ export class LogSender {
 
   #fillFromCatchUps(frame: SentFrame): void {
     const { backlog } = this.#parts.log
-    while (this.#catchUps.length > 0 && this.#hasRoom(frame)) {
-      const one = this.#catchUps[0] as { replica: Replica; member: FollowerProgress; record: number }
+    for (let one = this.#catchUps[0]; one !== undefined && this.#hasRoom(frame); one = this.#catchUps[0]) {
       const { member, replica } = one
       let finished = member.state !== 'catching-up'
       while (!finished && this.#hasRoom(frame)) {
@@ -546,12 +524,10 @@ export class LogSender {
           this.#write(replica, member, record, frame)
           this.resent++
           const next = backlog.next(record)
-          if (next === NO_RECORD) {
-            member.state = 'replicating'
-            finished = true
-          } else {
-            one.record = next
-          }
+          finished = next === NO_RECORD || one.isOffer
+          if (one.isOffer) this.#refusals.add(replica, member)
+          else if (finished) member.state = 'replicating'
+          one.record = next
         }
       }
       if (finished) this.#catchUps.shift()
@@ -671,20 +647,4 @@ export class LogSender {
     for (let at = 0; at < asks.length; at += ASKS_PER_FRAME)
       this.send(encodeAsk(asks.slice(at, at + ASKS_PER_FRAME)))
   }
-}
-
-/** Sends the value without a copy, and retains it until then: its record may leave the backlog earlier. */
-function sendValue(stream: FrameStream, { stageId, value }: StagedValue): void {
-  const { totalBytes } = value
-  stream.join?.()
-  for (let offset = 0; offset < totalBytes; offset += DOWNLOAD_CHUNK_BYTES) {
-    const bytes = Math.min(DOWNLOAD_CHUNK_BYTES, totalBytes - offset)
-    const head = encodeStageHead(stageId, totalBytes, offset, bytes, FrameType.recordValue)
-    stream.sendParts(head, value.retain().views(offset, bytes), () => value.release())
-  }
-}
-
-/** Whether frame number `a` comes after `b`; numbers wrap at 2^32. */
-function isLater(a: number, b: number): boolean {
-  return ((a - b) | 0) > 0
 }

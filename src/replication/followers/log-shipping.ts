@@ -201,8 +201,7 @@ export class LogShipping {
       if (peer === undefined) continue
       peer.flush()
       peer.heartbeat()
-      // A peer that had no room may have some now.
-      peer.staged()
+      peer.offerAgain()
       peer.checkSilence(silentMs)
       peer.askAgain()
       peer.flush()
@@ -218,7 +217,7 @@ export class LogShipping {
   askAgain(): void {
     for (const peer of this.#peers) {
       peer?.askAgain()
-      peer?.staged()
+      peer?.offerAgain()
     }
   }
 

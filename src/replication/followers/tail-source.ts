@@ -36,7 +36,7 @@ export class TailSource {
     }
     // The requesting node may have records that no other node holds. Nothing can be appended to those.
     let record = this.#goesOn(replica, fetch) ? this.#recordOf(replica, fetch.fromSequence) : NO_RECORD
-    if (record === NO_RECORD) {
+    if (record === NO_RECORD || this.#log.wasRefused(from, record)) {
       beginTail(w, { ...head, status: TailStatus.unavailable })
       return finishFrame(w)
     }

@@ -59,14 +59,14 @@ export class LargeValueSender {
   #lastStageId = 0
   /** Bytes of stages whose operation is not ordered yet. */
   #pendingBytes = 0
-  readonly #onHolder: (node: NodeIndex) => void
+  readonly #onAnswer: (node: NodeIndex, isHeld: boolean) => void
   readonly #pace: BulkPace
 
-  /** @param onHolder called when a peer received a stage that was already ordered: its replicas may continue */
-  constructor(bytesMax: number, pace: BulkPace, onHolder: (node: NodeIndex) => void) {
+  /** @param onAnswer called when a peer received or refused a stage that was already ordered, for which replicas may wait */
+  constructor(bytesMax: number, pace: BulkPace, onAnswer: (node: NodeIndex, isHeld: boolean) => void) {
     this.bytesMax = bytesMax
     this.#pace = pace
-    this.#onHolder = onHolder
+    this.#onAnswer = onAnswer
   }
 
   get stageCount(): number {
@@ -154,6 +154,11 @@ export class LargeValueSender {
     return true
   }
 
+  /** Whether the node refused the stage when it was last sent. */
+  wasRefused(node: NodeIndex, stageId: number): boolean {
+    return this.#stages.get(stageId)?.refused.has(node) === true
+  }
+
   /** Ends a stage that is no longer needed. Peers drop what they received and did not apply. */
   end(stageId: number): void {
     const stage = this.#stages.get(stageId)
@@ -180,7 +185,7 @@ export class LargeValueSender {
     }
     this.#pump(node, lane)
     // Replicas that waited for a stage on the old stream request it again.
-    this.#onHolder(node)
+    this.#onAnswer(node, true)
   }
 
   /** The peer may have restarted, so it counts as holding no stage any more. */
@@ -210,7 +215,9 @@ export class LargeValueSender {
     stage.sent.delete(node)
     if (!ok) {
       stage.refused.add(node)
+      this.#endTransfer(node, stage)
       const { waiting } = stage
+      if (waiting === undefined) this.#onAnswer(node, false)
       const left = stage.nodes.filter((one) => !stage.refused.has(one)).length
       if (waiting !== undefined && left < waiting.needed) {
         this.#settle(
@@ -222,7 +229,7 @@ export class LargeValueSender {
     }
     stage.holders.add(node)
     if (stage.waiting === undefined) {
-      this.#onHolder(node)
+      this.#onAnswer(node, true)
       return
     }
     // Counted each time, since a peer whose stream broke is no longer a holder.
@@ -236,14 +243,18 @@ export class LargeValueSender {
 
   #recall(stage: Stage, isNeededBy: (node: NodeIndex) => boolean): void {
     for (const node of stage.nodes.filter((one) => !isNeededBy(one))) {
-      const { transfers, stream } = this.#lane(node)
-      const at = transfers.findIndex((transfer) => transfer.stage === stage)
-      if (at >= 0) transfers.splice(at, 1)
-      stream?.send(encodeStageState(FrameType.stageDrop, stage.stageId, false))
+      this.#endTransfer(node, stage)
+      this.#lane(node).stream?.send(encodeStageState(FrameType.stageDrop, stage.stageId, false))
       stage.nodes.splice(stage.nodes.indexOf(node), 1)
       stage.holders.delete(node)
       stage.sent.delete(node)
     }
+  }
+
+  #endTransfer(node: NodeIndex, stage: Stage): void {
+    const { transfers } = this.#lane(node)
+    const at = transfers.findIndex((transfer) => transfer.stage === stage)
+    if (at >= 0) transfers.splice(at, 1)
   }
 
   #settle(stage: Stage, error: CacheError | undefined): void {

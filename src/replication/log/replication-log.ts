@@ -177,6 +177,11 @@ export class ReplicationLog {
     return stageId !== undefined && this.#parts.largeValues.missing(node, stageId)
   }
 
+  /** Whether the node had no room for the record's large value. */
+  wasRefused(node: NodeIndex, record: number): boolean {
+    return this.#parts.largeValues.wasRefused(node, this.#stageOf.get(record) ?? -1)
+  }
+
   /**
    * Frees staged values at nodes that will not get their records: a follower may have left, or been copied meanwhile. While a
    * partition is unsettled, its new primary may still fetch them.

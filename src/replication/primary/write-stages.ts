@@ -43,8 +43,12 @@ export class WriteStages {
     let stageId = -1
     let early: { error: CacheError | undefined } | undefined
     const tell = (error: CacheError | undefined): void => {
-      if (error === undefined) ready({ stageId, value }, undefined)
-      else ready(undefined, error)
+      if (error === undefined) {
+        ready({ stageId, value }, undefined)
+        return
+      }
+      this.#largeValues.end(stageId)
+      ready(undefined, error)
     }
     stageId = this.#largeValues.begin(value, nodes, Math.min(replica.quorum - 1, nodes.length), (error) => {
       if (stageId < 0) early = { error }

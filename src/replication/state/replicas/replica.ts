@@ -25,10 +25,11 @@ import { BACKUP, changeRole, PRIMARY, type Role, type RoleName } from './role.ts
  * - `probing`: has not reported its position under this epoch.
  * - `replicating`: receives each record as it is logged.
  * - `catching-up`: receives missing records from the backlog, in order.
- * - `awaiting`: waits for a large value, for free memory or for a region that it does not know yet.
+ * - `awaiting`: waits for a large value.
+ * - `refused`: has refused its next record, for lack of memory or because it does not know the region yet.
  * - `needs-sync`: lacks records that the backlog no longer has. Excluded until it is copied again as a learner.
  */
-export type FollowerState = 'probing' | 'replicating' | 'catching-up' | 'awaiting' | 'needs-sync'
+export type FollowerState = 'probing' | 'replicating' | 'catching-up' | 'awaiting' | 'refused' | 'needs-sync'
 
 /** When an epoch begins, nothing is known. */
 export class FollowerProgress {

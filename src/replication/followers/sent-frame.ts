@@ -1,0 +1,55 @@
+/** A frame of the log, from when it is filled until it is acknowledged, and the medium value that it carries. */
+
+import { DOWNLOAD_CHUNK_BYTES, FrameType } from '../../wire/frames.ts'
+import { encodeStageHead } from '../../wire/peer-frames.ts'
+import type { FrameStream } from '../../wire/transport.ts'
+import type { StagedValue } from '../large-values/large-value-sender.ts'
+
+/** Partition, epoch and sequence of each record in one frame. */
+export class SentFrame {
+  frameNumber = 0
+  bytes = 0
+  count = 0
+  /** The medium value of its last record, until it is sent. */
+  carried: StagedValue | undefined
+  sentMs = 0
+  stamp = 0
+  /** The changes of marks that preceded it. */
+  marks = 0
+  partitions: Int32Array = new Int32Array(64)
+  epochs: Uint32Array = new Uint32Array(64)
+  sequences: Float64Array = new Float64Array(64)
+
+  add(partition: number, partitionEpoch: number, sequence: number): void {
+    if (this.count === this.partitions.length) {
+      const partitions = new Int32Array(this.count * 2)
+      partitions.set(this.partitions)
+      this.partitions = partitions
+      const epochs = new Uint32Array(this.count * 2)
+      epochs.set(this.epochs)
+      this.epochs = epochs
+      const sequences = new Float64Array(this.count * 2)
+      sequences.set(this.sequences)
+      this.sequences = sequences
+    }
+    this.partitions[this.count] = partition
+    this.epochs[this.count] = partitionEpoch
+    this.sequences[this.count++] = sequence
+  }
+}
+
+/** Sends the value without a copy, and retains it until then: its record may leave the backlog earlier. */
+export function sendValue(stream: FrameStream, { stageId, value }: StagedValue): void {
+  const { totalBytes } = value
+  stream.join?.()
+  for (let offset = 0; offset < totalBytes; offset += DOWNLOAD_CHUNK_BYTES) {
+    const bytes = Math.min(DOWNLOAD_CHUNK_BYTES, totalBytes - offset)
+    const head = encodeStageHead(stageId, totalBytes, offset, bytes, FrameType.recordValue)
+    stream.sendParts(head, value.retain().views(offset, bytes), () => value.release())
+  }
+}
+
+/** Whether frame number `a` comes after `b`; numbers wrap at 2^32. */
+export function isLater(a: number, b: number): boolean {
+  return ((a - b) | 0) > 0
+}
