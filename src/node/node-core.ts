@@ -43,6 +43,7 @@ import { callMetricsModule } from './call-metrics.ts'
 import { ClientSessions } from './client-sessions.ts'
 import { maintenanceModule } from './jobs/maintenance.ts'
 import { NodeJobs } from './jobs/node-jobs.ts'
+import { LastComparison } from './last-comparison.ts'
 import type { NodeContext } from './node-context.ts'
 import { addNodeMetrics } from './node-metrics.ts'
 import { type NodeModule, NodeModules } from './node-module.ts'
@@ -113,6 +114,7 @@ export class NodeCore implements NodeContext {
   readonly jobs: NodeJobs
   readonly recovery: ForcedRecovery
   readonly replicaChecks: ReplicaChecks = new ReplicaChecks(this)
+  readonly lastComparison: LastComparison = new LastComparison(this)
   readonly snapshots: SnapshotKeeper | undefined
   readonly modules: NodeModules
   /** For clients in this process. */
@@ -171,6 +173,7 @@ export class NodeCore implements NodeContext {
       this.snapshots ?? {},
       this.jobs,
       this.replicaChecks,
+      this.lastComparison,
       ...CORE_MODULES.map((create) => create(this)),
     )
   }

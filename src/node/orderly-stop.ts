@@ -3,7 +3,7 @@
  * closes.
  *
  * ```
- * serving ─► accepts no new work (NOT_READY) ─► pending writes and reads answered ─► goodbye ─► others serve ─► close
+ * serving ─► replicas compared ─► accepts no new work (NOT_READY) ─► pending writes and reads answered ─► goodbye ─► others serve ─► close
  * ```
  * A node with snapshots writes one while it still serves, and the later changes once it accepts no new work. All
  * clients wait while the node drains, so a single write without its quorum must not delay it. After `DRAIN_MS` such a
@@ -15,6 +15,7 @@ import type { Clock } from '../kernel/clock.ts'
 import type { CacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import { sleep } from '../kernel/sleep.ts'
+import type { LastComparison } from './last-comparison.ts'
 import type { SnapshotKeeper } from './snapshots/snapshot-keeper.ts'
 
 export interface Stoppable {
@@ -23,6 +24,7 @@ export interface Stoppable {
   /** Ends the streams of the operations that are still pending, so that none is acknowledged later. */
   abortPending(): void
   readonly snapshots?: Pick<SnapshotKeeper, 'save' | 'saveRest'> | undefined
+  readonly lastComparison?: Pick<LastComparison, 'run'>
   /** Resolves once other nodes have taken over. */
   leave(): Promise<void>
 }
@@ -39,9 +41,10 @@ export async function stopInOrder(
   node: Stoppable,
   clock: Clock,
   scheduler: Scheduler,
-  limitMs: number = DRAIN_MS,
+  limitMs: number = Number.POSITIVE_INFINITY,
 ): Promise<CacheError | undefined> {
   let unsaved = node.snapshots && (await node.snapshots.save())
+  if (node.lastComparison !== undefined) await node.lastComparison.run(limitMs)
   const untilMs = clock.monotonicMs() + Math.min(limitMs, DRAIN_MS)
   while (!node.drain() && clock.monotonicMs() < untilMs) await sleep(scheduler, DRAIN_CHECK_MS)
   node.abortPending()

@@ -131,6 +131,50 @@ describe('the regular comparison', () => {
   })
 })
 
+describe('when a node leaves', () => {
+  const AT = [0, 1, 2] as const
+  const pairs = AT.flatMap((damaged) =>
+    AT.flatMap((stops) => (stops === damaged ? [] : [[damaged, stops] as const])),
+  )
+
+  it.each(pairs)('replica %i is outvoted before replica %i stops in order', async (damaged, stops) => {
+    const replicas = await start()
+    // The regular comparison is as far away as it can be.
+    const compared = await cluster.holdNext(FrameType.compared)
+    compared.release()
+    await cluster.time.advance(50)
+    loseEntry(replicas[damaged])
+    await cluster.run(cluster.stopNode(replicas[stops]))
+    cluster.startNode(replicas[stops])
+    await cluster.time.advance(3000)
+    await cluster.healed()
+    expect(sizes()).toEqual([50, 50, 50])
+  })
+
+  it('votes that do not arrive do not prevent the stop', async () => {
+    const [primary, backup] = await start()
+    cluster.network.hold(({ type }) => type === FrameType.compared)
+    await cluster.run(cluster.stopNode(primary))
+    expect(cluster.replicas()).toHaveLength(2)
+    expect(cluster.replicas()).toContain(backup)
+  })
+
+  it('a crash leaves a tie, which is reported as one', async () => {
+    const [primary, damaged] = await start()
+    loseEntry(damaged)
+    cluster.killNode(primary)
+    await cluster.time.advance(3000)
+    const [kept] = cluster.replicas()
+    const core = kept.core as NodeCore
+    expect(core.observer.events.list({ kinds: ['replicas.differed'] })).toMatchObject([
+      { message: expect.stringContaining('no majority'), details: { kept: kept.nodeId } },
+    ])
+    expect(await cluster.run(core.replicaChecks.findings(cluster.record))).toMatchObject([
+      { cause: expect.stringContaining('entries may be missing') },
+    ])
+  })
+})
+
 describe('cluster verify', () => {
   it.each([
     ['small', 100, FrameType.replicate],

@@ -50,13 +50,16 @@ export class ReplicaChecks implements NodeModule {
   /** This node, as primary, has found a difference. */
   differed(difference: Difference): void {
     const { ports, control } = this.#node
-    const { partition, nodeIds, foundBy } = difference
+    const { partition, nodeIds, foundBy, keptNodeId: kept } = difference
     const nodes = nodeIds.join(', ')
     ports.observer.count('ringcache_replica_differences_total', { check: foundBy })
     ports.observer.raise('replicas.differed', {
-      message: `partition ${partition} has other entries on ${nodes} than on its other replicas`,
+      message:
+        kept === undefined
+          ? `partition ${partition} has other entries on ${nodes} than on its other replicas`
+          : `partition ${partition} differs between ${nodes}, and no majority shows which is right. The entries of ${kept} are kept: some may be missing or outdated`,
       subject: nodes,
-      details: { partition, nodes, check: foundBy },
+      details: { partition, nodes, check: foundBy, ...(kept && { kept }) },
     })
     const named = control.topology?.nodes.filter(({ nodeId }) => nodeIds.includes(nodeId)) ?? []
     const incarnations = named.map(({ incarnation }) => incarnation)
@@ -83,9 +86,14 @@ export class ReplicaChecks implements NodeModule {
       const nodes = [...new Set(some.flatMap(({ nodeIds }) => nodeIds))].sort().join(', ')
       const where = `${count} of ${topology.partitions.length} partitions`
       const verify = 'ringcache cluster verify'
+      const tied = some.filter(({ keptNodeId }) => keptNodeId !== undefined).length
+      const doubt =
+        tied === 0
+          ? ''
+          : `. In ${tied} of them no majority showed which replica was right, so entries may be missing or outdated`
       const cause = lasts
         ? `\`${verify}\` found other entries on ${nodes} in ${where}`
-        : `within the last hour, ${nodes} had other entries in ${where}, which were copied again`
+        : `within the last hour, ${nodes} had other entries in ${where}, which were copied again${doubt}`
       const advice = lasts ? REPAIR_ADVICE : `run \`${verify}\`, and please report it`
       return found(lasts ? 'replicas-differ' : 'replicas-repaired', count, cause, advice, [verify])
     })
@@ -145,10 +153,11 @@ export class ReplicaChecks implements NodeModule {
           : ports.clock.monotonicMs() - atMs < SHOWN_MS
       if (!isShown) this.#noted.delete(name)
     }
-    return [...this.#noted.values()].map(({ partition, nodeIds, foundBy }) => ({
+    return [...this.#noted.values()].map(({ partition, nodeIds, foundBy, keptNodeId }) => ({
       partition,
       nodeIds,
       foundBy,
+      keptNodeId,
     }))
   }
 }

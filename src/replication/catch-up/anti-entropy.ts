@@ -152,7 +152,9 @@ export class AntiEntropy {
     const wrong = outvoted(votes)
     const { faults, proposals } = this.#parts
     const { partition, self, members } = replica
-    if (wrong.length > 0) faults.differs(replica, suspects(votes), 'digests')
+    const named = suspects(votes)
+    const kept = named.find((node) => !wrong.includes(node))
+    if (wrong.length > 0) faults.differs(replica, named, 'digests', kept)
     if (wrong.includes(self)) {
       proposals.removeSilent({
         partition,

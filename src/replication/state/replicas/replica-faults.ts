@@ -30,6 +30,8 @@ export interface Difference {
   readonly nodeIds: readonly string[]
   /** The check at the end of a copy, the regular comparison of digests, or `cluster verify`. */
   readonly foundBy: 'copy' | 'digests' | 'verify'
+  /** If there was no majority: the node whose entries the repair keeps, though they may be the wrong ones. */
+  readonly keptNodeId?: string | undefined
 }
 
 export class ReplicaFaults {
@@ -71,7 +73,6 @@ export class ReplicaFaults {
    * The follower's memory is full. A set of two waits until there is room; a larger one continues without the follower.
    */
   isFull(replica: Replica, follower: FollowerProgress): void {
-    follower.state = 'awaiting'
     if (follower.session > 0 || replica.members.length > 1) this.lags(replica, follower, 'its memory is full')
   }
 
@@ -84,15 +85,23 @@ export class ReplicaFaults {
     })
   }
 
-  differs({ partition }: Replica, nodes: readonly NodeIndex[], foundBy: Difference['foundBy']): Difference {
+  /** @param kept in a tie, the node whose entries stay */
+  differs(
+    { partition }: Replica,
+    nodes: readonly NodeIndex[],
+    foundBy: Difference['foundBy'],
+    kept?: NodeIndex,
+  ): Difference {
     this.counters.repairs += nodes.length
     const nodeIds = nodes.map((node) => this.#topology.nodeId(node) ?? '')
+    const keptNodeId = kept === undefined ? undefined : this.#topology.nodeId(kept)
     this.#log.error('a replica holds something else than its primary: please report it', {
       partition,
       peer: nodeIds.join(', '),
       foundBy,
+      ...(keptNodeId && { why: `no majority shows which is right; the entries of ${keptNodeId} are kept` }),
     })
-    const difference = { partition, nodeIds, foundBy }
+    const difference = { partition, nodeIds, foundBy, keptNodeId }
     this.#differed?.(difference)
     return difference
   }

@@ -1,0 +1,76 @@
+/**
+ * Compares the replicas of a node's partitions before it stops (R153). Without its vote, two replicas that differ would be
+ * tied, and the damaged one might overwrite the other.
+ *
+ * The node asks the primary of each of its partitions, itself included. A primary answers once the replicas agree, or those
+ * that were outvoted have left their sets. One that does not answer, or runs an earlier release, does not hold up the stop.
+ */
+
+import { sleep } from '../kernel/sleep.ts'
+import type { Replica } from '../replication/state/replicas/replica.ts'
+import { isUp } from '../topology/topology.ts'
+import type { NodeContext } from './node-context.ts'
+import type { NodeModule } from './node-module.ts'
+
+/** The topic of the call between nodes. */
+const COMPARE = 'replicas.compare'
+/** Smaller sets have no majority to lose. */
+const REPLICAS_MIN = 3
+/** How long a primary waits for the votes, and after a difference for the repair. */
+const VOTES_MS = 500
+const REPAIR_MS = 2000
+const CHECK_MS = 2
+
+export class LastComparison implements NodeModule {
+  readonly #node: NodeContext
+
+  constructor(node: NodeContext) {
+    this.#node = node
+  }
+
+  start(): void {
+    this.#node.control.calls.serve(COMPARE, async (request, signal) => {
+      await this.#compare('nodeId' in request ? request.nodeId : undefined, signal)
+      return {}
+    })
+  }
+
+  /** Never rejects. */
+  async run(limitMs: number): Promise<void> {
+    const { control, dataPlane, options } = this.#node
+    const { topology, self } = control
+    if (topology === undefined || dataPlane === undefined || !control.hasMajority) return
+    const held = topology.partitions.filter(
+      ({ inSync }) => inSync.length >= REPLICAS_MIN && inSync.includes(self),
+    )
+    const primaries = new Set(held.flatMap(({ primary }) => topology.nodes[primary] ?? []))
+    const call = { timeoutMs: Math.min(limitMs, REPAIR_MS) }
+    await Promise.allSettled(
+      [...primaries]
+        .filter(({ nodeId, state }) => isUp(state) && !dataPlane.replicator.isHung(nodeId))
+        .map(({ nodeId }) => control.calls.call(nodeId, COMPARE, { nodeId: options.nodeId }, call)),
+    )
+  }
+
+  /** Compares the partitions that this node leads and the named one holds. */
+  async #compare(nodeId: unknown, signal: AbortSignal): Promise<void> {
+    const { dataPlane, ports } = this.#node
+    if (dataPlane === undefined) return
+    const { replicator } = dataPlane
+    const { antiEntropy, counters } = replicator
+    const recordOf = ({ partition }: Replica) => replicator.topology?.partitions[partition]
+    const replicas = replicator.primaries.filter((replica) =>
+      recordOf(replica)?.inSync.some((node) => replicator.topology?.nodes[node]?.nodeId === nodeId),
+    )
+    const { repairs } = counters
+    const votedMs = ports.clock.monotonicMs() + VOTES_MS
+    const isOpen = (replica: Replica): boolean =>
+      replica.isDisputed ||
+      replica.members.some(({ state }) => state === 'needs-sync') ||
+      (antiEntropy.isInDoubt(replica) && ports.clock.monotonicMs() < votedMs) ||
+      // An outvoted replica would return to the set if this were not settled yet.
+      (counters.repairs > repairs && recordOf(replica)?.unsettled.length !== 0)
+    antiEntropy.compare(replicas)
+    while (replicas.some(isOpen)) await sleep(ports.scheduler, CHECK_MS, signal)
+  }
+}
