@@ -93,6 +93,7 @@ export class SearchRequests {
       durability: request.durability,
       partitions: request.partitions,
       outcome: request.outcome,
+      bytes: op.tagsEnd - op.tagsStart,
       tags: Array.from(tagViews(op, body), (tag) => new Uint8Array(tag)),
       staleMs: Math.min(op.graceMs, TTL_MS_MAX),
       scopes: this.#scopesMarks ? access.keys(op.regionId)?.where(May.delete) : undefined,

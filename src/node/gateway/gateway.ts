@@ -10,7 +10,7 @@ import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { Entry } from '../../client/operations/entry.ts'
 import type { SetOptions } from '../../client/options/client-options.ts'
 import { deleteMatching } from '../../client/searches/invalidation.ts'
-import { invalidArgument, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import type * as api from '../../wire/cache-service.ts'
 import { runAtomic } from './atomic-call.ts'
 import type { RegionClients } from './gateway-client.ts'
@@ -27,6 +27,8 @@ import {
 import { foundReply, rateLimitReply, rawValueOf, valueMessage } from './value-message.ts'
 
 const OPERATIONS_MAX = 10_000
+/** Of the values that the reads of a batch return. A few bytes can ask for a large value many times. */
+const BATCH_READ_BYTES_MAX = 256 * 1024 * 1024
 const SCAN_LIMIT_DEFAULT = 1_000
 const SCAN_LIMIT_MAX = 10_000
 
@@ -94,10 +96,19 @@ export class Gateway implements api.CacheService {
         `the batch has ${operations.length} operations; at most ${OPERATIONS_MAX} are allowed`,
       )
     }
+    let readBytes = 0
     const results = await Promise.all(
       operations.map(async (operation): Promise<api.BatchResult> => {
         try {
-          return await this.#one(operation, region, call)
+          const result = await this.#one(operation, region, call)
+          const bytes = result.get?.entry?.value.data.length ?? 0
+          if (bytes > 0 && readBytes >= BATCH_READ_BYTES_MAX)
+            throw new CacheError(
+              'VALUE_TOO_LARGE',
+              `the batch reads more than ${BATCH_READ_BYTES_MAX} bytes: split it`,
+            )
+          readBytes += bytes
+          return result
         } catch (error) {
           const { code, message, retryable } = toCacheError(error)
           return { error: { code, message, retryable } }

@@ -31,6 +31,8 @@ export interface SearchRequest {
   readonly partitions: readonly AskedPartition[]
   /** Receives the covered partitions. `applied` is set once the search has changed something. */
   readonly outcome: Outcome
+  /** Of the tags or values that it holds. They count towards the credit of its stream. */
+  readonly bytes?: number
 }
 
 /** Something that one partition waits for. */

@@ -93,7 +93,7 @@ export class Searches {
     }
     const { outcome } = request
     outcome.applied = false
-    outcome.wait()
+    outcome.wait(request.bytes)
     // The other half of its time is for the waits.
     const stopMs = (this.#parts.clock.monotonicMs() + outcome.deadlineMs) / 2
     this.#queue.push({

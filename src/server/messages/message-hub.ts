@@ -125,8 +125,15 @@ export class MessageHub {
     }
     const deadlineMs = this.#ports.clock.monotonicMs() + timeoutMs
     const answer = new Outcome(sink, requestId, op.opcode, deadlineMs)
-    answer.wait()
-    this.#passOnLater(publication, answer)
+    // It keeps its own part of the frame only, and that counts towards the credit of the stream.
+    const own = body.slice(op.keyStart, op.valueEnd)
+    const at = {
+      channelStart: 0,
+      channelEnd: op.keyEnd - op.keyStart,
+      valueStart: op.valueStart - op.keyStart,
+    }
+    answer.wait(own.length)
+    this.#passOnLater({ ...publication, ...at, body: own }, answer)
   }
 
   /**
@@ -286,10 +293,9 @@ export class MessageHub {
       return
     }
     this.#delayed.delete(replica)
-    for (const { publication, answer } of queue) {
-      answer.number = this.#passOn(publication)
-      answer.complete()
-    }
+    for (const { publication, answer } of queue) answer.number = this.#passOn(publication)
+    // Last, because an answer may start the next request of its client.
+    for (const { answer } of queue) answer.complete()
   }
 
   /** Another node is primary, or nobody confirmed in time. Messages with more time go on waiting. */
@@ -297,10 +303,9 @@ export class MessageHub {
     const queue = this.#delayed.get(replica) ?? []
     this.#delayed.delete(replica)
     const nowMs = this.#ports.clock.monotonicMs()
-    for (const { publication, answer } of queue) {
-      if (error.code === 'TIMEOUT' && answer.deadlineMs > nowMs) this.#passOnLater(publication, answer)
-      else answer.fail(error)
-    }
+    const waitsOn = ({ deadlineMs }: Outcome): boolean => error.code === 'TIMEOUT' && deadlineMs > nowMs
+    for (const { publication, answer } of queue) if (waitsOn(answer)) this.#passOnLater(publication, answer)
+    for (const { answer } of queue) if (!waitsOn(answer)) answer.fail(error)
   }
 
   /** @returns the number of subscriptions */

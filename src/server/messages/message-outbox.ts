@@ -82,7 +82,8 @@ export class MessageOutbox {
       return
     }
     if (subscription.lost > 0) this.#tell(subscription)
-    this.#waiting.push({ subscription, message, lost: 0 })
+    // A message shares its buffer with others, which one that waits for long would keep in memory.
+    this.#waiting.push({ subscription, message: this.#isBlocked ? message.slice() : message, lost: 0 })
     this.#hold(bytes)
     this.#flushSoon()
   }

@@ -71,7 +71,7 @@ export class SiteRequests {
     const request = new Uint8Array(body.subarray(op.valueStart, op.valueEnd))
     if (op.opcode === Opcode.feed) this.#feeds.feed(link, decode(FEED_REQUEST, request), access, answer)
     else if (op.opcode === Opcode.import)
-      this.#import(link, decode(IMPORT_REQUEST, request), op.roles, answer)
+      this.#import(link, decode(IMPORT_REQUEST, request), op.roles, answer, request.length)
     else {
       requireWritable(replicator, replica, link.region, 'quorum')
       if (op.opcode === Opcode.copy) this.#copy(replica, link, decode(COPY_REQUEST, request), op, answer)
@@ -98,6 +98,7 @@ export class SiteRequests {
     { origin, partitions, sections }: ImportRequest,
     roles: RoleTags,
     outcome: Outcome,
+    bytes: number,
   ): void {
     const { imports, importSearches } = this.#ports.replicator
     const member = link.admit(origin)
@@ -110,13 +111,16 @@ export class SiteRequests {
     }
     if (partitions.some(({ partition }, i) => partition <= (partitions[i - 1]?.partition ?? -1)))
       throw invalidArgument('the partitions of an import must ascend')
-    importSearches.add({ region: link.region, durability: 'quorum', partitions, outcome }, (replica) => {
-      const left = byPartition.get(replica.partition) ?? []
-      if (left[0] !== undefined && !imports.prepare(replica, link, member, left[0].section)) return 'again'
-      const next = left.shift()
-      if (next !== undefined && !imports.apply(replica, link, member, next, roles)) return 'none'
-      return left.length > 0 ? 'again' : 'found'
-    })
+    importSearches.add(
+      { region: link.region, durability: 'quorum', partitions, outcome, bytes },
+      (replica) => {
+        const left = byPartition.get(replica.partition) ?? []
+        if (left[0] !== undefined && !imports.prepare(replica, link, member, left[0].section)) return 'again'
+        const next = left.shift()
+        if (next !== undefined && !imports.apply(replica, link, member, next, roles)) return 'none'
+        return left.length > 0 ? 'again' : 'found'
+      },
+    )
   }
 
   #onTagStream(replica: Replica, link: Link, opcode: number, request: Uint8Array): Uint8Array {

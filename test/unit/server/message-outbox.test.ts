@@ -49,6 +49,19 @@ it('clients that keep up get all messages, though slow ones have filled the room
   expect(quick.subscription.lost).toBe(0)
 })
 
+it('a message that waits for a slow client does not keep the buffer that it was cut from', () => {
+  const room = { bytesMax: 1_000_000, heldBytes: 0 }
+  const client = new Client()
+  client.isSlow = true
+  client.outbox.add(client.subscription, MESSAGE, room)
+  client.endTurn()
+  const buffer = new Uint8Array(100_000).fill(1)
+  client.outbox.add(client.subscription, buffer.subarray(0, 2), room)
+  buffer.fill(2)
+  client.outbox.drained()
+  expect([...(client.sent[1]?.subarray(-2) ?? [])]).toEqual([1, 1])
+})
+
 it('a client learns of the last message that it lost, though nobody publishes any more', () => {
   const client = new Client()
   client.outbox.add(client.subscription, new Uint8Array(200_000), { bytesMax: 100_000, heldBytes: 0 })

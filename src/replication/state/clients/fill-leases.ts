@@ -14,7 +14,8 @@
  *
  * Keys are told apart by their hash. Two keys with one hash share a lease: their loads follow each other.
  *
- * Bounds: `LEASES_MAX` leases, and `TAGS_MAX` invalidated tags for each. More invalidations end it.
+ * Bounds: `LEASES_MAX` leases, and `TAGS_MAX` invalidated tags for each, or `TAG_BYTES_MAX` for all. More
+ * invalidations end a lease.
  */
 
 import { type Engine, Freshness } from '../../../engine/engine.ts'
@@ -29,6 +30,9 @@ import type { Outcome } from './outcome.ts'
 const SILENCE_MS = 2_000
 const LEASES_MAX = 65_536
 const TAGS_MAX = 1_024
+const TAG_BYTES_MAX = 16 * 1024 * 1024
+/** What a noted tag takes besides its bytes. */
+const TAG_OVERHEAD_BYTES = 32
 /** A token is the epoch in which it was given, and a number below this. So no two primaries give the same one. */
 const NUMBERS = 2 ** 28
 const EPOCHS = 2 ** 24
@@ -58,6 +62,7 @@ export class FillLeases {
   /** By partition, then by the hash of the key. */
   readonly #leases = new Map<number, Map<number, FillLease>>()
   #count = 0
+  #tagBytes = 0
   #number = 0
   readonly #endsOnWrite: boolean
   readonly #checksTags: boolean
@@ -226,8 +231,12 @@ export class FillLeases {
     if (leases === undefined) return
     for (const [hash, lease] of leases) {
       if (lease.regionId !== regionId) continue
-      if (lease.tags.length >= TAGS_MAX) this.#end(partition, hash, lease)
-      else lease.tags.push(latin1(tag))
+      if (lease.tags.length >= TAGS_MAX || this.#tagBytes >= TAG_BYTES_MAX) {
+        this.#end(partition, hash, lease)
+        continue
+      }
+      lease.tags.push(latin1(tag))
+      this.#tagBytes += tag.length + TAG_OVERHEAD_BYTES
     }
   }
 
@@ -271,6 +280,7 @@ export class FillLeases {
     leases.delete(hash)
     if (leases.size === 0) this.#leases.delete(partition)
     this.#count--
+    for (const tag of lease.tags) this.#tagBytes -= tag.length + TAG_OVERHEAD_BYTES
     for (const outcome of lease.waiting) outcome.complete()
   }
 }

@@ -39,7 +39,7 @@ export class Outcome {
   settled = false
   /** Whether it had to wait. */
   waits = false
-  /** Bytes of the payload and the value that it held when it began to wait. */
+  /** Bytes of the request, the payload and the value that it held when it began to wait. */
   heldBytes = 0
 
   constructor(sink: OutcomeSink, requestId: number, opcode: number, deadlineMs: number) {
@@ -55,11 +55,14 @@ export class Outcome {
     this.waitSequence = sequence
   }
 
-  wait(): void {
+  /** @param requestBytes what is kept of its request meanwhile */
+  wait(requestBytes = 0): void {
     if (this.settled || this.waits) return
     this.waits = true
     this.heldBytes =
-      (this.payload?.length ?? 0) + (this.status === Status.chunked ? 0 : (this.large?.totalBytes ?? 0))
+      requestBytes +
+      (this.payload?.length ?? 0) +
+      (this.status === Status.chunked ? 0 : (this.large?.totalBytes ?? 0))
     this.sink.waits(this)
   }
 

@@ -4,8 +4,9 @@
  */
 
 import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../../../engine/engine.ts'
+import { ByteReader } from '../../../kernel/bytes.ts'
 import { CacheError } from '../../../kernel/errors.ts'
-import type { RoleTags } from '../../../kernel/role-tags.ts'
+import { ROLE_TAG, type RoleTags } from '../../../kernel/role-tags.ts'
 
 /** Whether the caller must leave the entry alone. That holds for a stale entry, too. */
 export function isReservedForOthers(
@@ -28,32 +29,56 @@ export function reservedForOthers(what: string): CacheError {
 
 /** Removals that are remembered: as many as records in the backlog. */
 const REMOVALS_MAX = 262_144
+const ROLE_BYTES_MAX = 16 * 1024 * 1024
+/** The tags of an entry that is reserved for a role which nobody has: its name is no UTF-8. */
+const NOBODY = Uint8Array.of(2, ROLE_TAG, ROLE_TAG)
 
 /**
  * For whom the entries were that the log removed, or whose expiry it changed. The log names only their keys, which nobody else
  * may learn from it. Each node notes what it applies, as it keeps the records themselves.
+ *
+ * Beyond `ROLE_BYTES_MAX` the roles of the oldest are forgotten. Only callers who may use every entry learn of those.
  */
 export class ReservedRemovals {
-  readonly #tags = new Map<string, Uint8Array>()
+  readonly #roles = new Map<string, Uint8Array>()
+  /** Older than all of `#roles`. */
+  readonly #forgotten = new Set<string>()
+  #roleBytes = 0
 
   get isEmpty(): boolean {
-    return this.#tags.size === 0
+    return this.#roles.size === 0
   }
 
   /** @param tags those of the entry, which begin with its roles */
   note(partition: number, sequence: number, hash: number, tags: Uint8Array): void {
-    this.#tags.set(nameOf(partition, sequence, hash), tags)
-    if (this.#tags.size <= REMOVALS_MAX) return
-    for (const oldest of this.#tags.keys()) {
-      this.#tags.delete(oldest)
-      return
+    const name = nameOf(partition, sequence, hash)
+    const roles = rolesOf(tags)
+    this.#roleBytes += roles.length - (this.#roles.get(name)?.length ?? 0)
+    this.#roles.set(name, roles)
+    while (this.#roleBytes > ROLE_BYTES_MAX || this.#roles.size > REMOVALS_MAX) {
+      const [[oldest, { length }] = [name, roles]] = this.#roles
+      this.#roles.delete(oldest)
+      this.#roleBytes -= length
+      this.#forgotten.add(oldest)
     }
+    if (this.#roles.size + this.#forgotten.size <= REMOVALS_MAX) return
+    const [oldest = name] = this.#forgotten
+    this.#forgotten.delete(oldest)
   }
 
-  /** The tags of the entry that the record removed; undefined if it was reserved for nobody. */
+  /** The role tags of the entry that the record removed; undefined if it was reserved for nobody. */
   tagsOf(partition: number, sequence: number, hash: number): Uint8Array | undefined {
-    return this.#tags.get(nameOf(partition, sequence, hash))
+    const name = nameOf(partition, sequence, hash)
+    return this.#roles.get(name) ?? (this.#forgotten.has(name) ? NOBODY : undefined)
   }
+}
+
+/** A copy of the tags that are roles. */
+function rolesOf(tags: Uint8Array): Uint8Array {
+  const r = new ByteReader(tags)
+  let end = 0
+  while (r.remaining > 0 && r.blob()[0] === ROLE_TAG) end = r.at
+  return tags.slice(0, end)
 }
 
 function nameOf(partition: number, sequence: number, hash: number): string {

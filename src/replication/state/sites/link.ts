@@ -151,6 +151,6 @@ export class Link {
   }
 }
 
-function bytesOf({ key, winner, loser }: SiteConflict): number {
-  return key.length + winner.bytes.length + loser.bytes.length
+function bytesOf({ key, winner, loser, tags }: RaisedConflict): number {
+  return tags.reduce((sum, { length }) => sum + length, key.length + winner.bytes.length + loser.bytes.length)
 }

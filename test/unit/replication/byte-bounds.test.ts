@@ -1,0 +1,111 @@
+/** What a node keeps for clients has a bound in bytes, however large each item is. */
+
+import { expect, it, onTestFinished } from 'vitest'
+import { Engine } from '../../../src/engine/engine.ts'
+import { admits } from '../../../src/engine/entry-tags.ts'
+import { ByteWriter } from '../../../src/kernel/bytes.ts'
+import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { roleTag } from '../../../src/kernel/role-tags.ts'
+import { Gateway } from '../../../src/node/gateway/gateway.ts'
+import type { RegionClients } from '../../../src/node/gateway/gateway-client.ts'
+import { FillLeases } from '../../../src/replication/state/clients/fill-leases.ts'
+import { ReservedRemovals } from '../../../src/replication/state/regions/reserved-entries.ts'
+import { Link } from '../../../src/replication/state/sites/link.ts'
+import { VirtualTime } from '../../../src/testing/virtual-time.ts'
+import type { BatchRequest } from '../../../src/wire/cache-service.ts'
+import { FrameType } from '../../../src/wire/frames.ts'
+import { Codec } from '../../../src/wire/operations.ts'
+import { ClusterBench } from '../../support/cluster-bench.ts'
+import { publish } from '../../support/raw-messages.ts'
+
+const MIB = 1024 * 1024
+
+function joined(tags: readonly Uint8Array[]): Uint8Array {
+  const w = new ByteWriter()
+  for (const tag of tags) w.blob(tag)
+  return w.toBytes()
+}
+
+it('of a removed entry only the roles are kept', () => {
+  const removals = new ReservedRemovals()
+  removals.note(0, 1, 7, joined([roleTag('admin'), new Uint8Array(200)]))
+  expect(removals.tagsOf(0, 1, 7)).toEqual(joined([roleTag('admin')]))
+})
+
+it('a removal whose roles had to be forgotten is shown to no role', () => {
+  const removals = new ReservedRemovals()
+  const role = roleTag('r'.repeat(250))
+  const tags = joined(Array.from({ length: 16 }, () => role))
+  for (let sequence = 1; sequence <= 5000; sequence++) removals.note(0, sequence, 7, tags)
+  const isShown = (sequence: number): boolean => {
+    const noted = removals.tagsOf(0, sequence, 7)
+    return noted === undefined || admits(noted, 0, noted.length, [role])
+  }
+  expect([isShown(1), isShown(5000)]).toEqual([false, true])
+})
+
+it('loads end when the tags that were invalidated meanwhile take too much, and free that room', () => {
+  const engine = new Engine({ hashKey: { low: 1, high: 2 }, memory: new MemoryAccount(64 * MIB) })
+  const leases = new FillLeases(engine, new VirtualTime(), undefined, () => {})
+  const lasting = (loads: number): number => {
+    for (let hash = 0; hash < loads; hash++) leases.grant(0, 1, hash, 0, {}, 30_000, Uint8Array.of(1))
+    for (let i = 0; i < 500; i++) leases.invalidated(0, 0, new Uint8Array(256))
+    const count = leases.loading(0, 0).length
+    leases.left(0)
+    return count
+  }
+  expect(lasting(200) * 500 * 256).toBeLessThan(16 * MIB)
+  expect(lasting(100)).toBe(100)
+})
+
+it('the tags of conflicts count towards their bound', () => {
+  // Conflicts need nothing of the region.
+  const link = new Link(...([] as unknown as ConstructorParameters<typeof Link>))
+  const value = { site: 'eu', timeMs: 0, codec: 0, bytes: new Uint8Array(1) }
+  const tags = [new Uint8Array(16_000), new Uint8Array(16_000)]
+  const conflict = {
+    key: new Uint8Array(1),
+    version: { epoch: 1, sequence: 1 },
+    winner: value,
+    loser: value,
+    tags,
+  }
+  for (let i = 0; i < 200; i++) link.raise(conflict)
+  expect(link.takesConflicts).toBe(false)
+})
+
+it('a unary batch returns no more than 256 MiB', async () => {
+  const entry = { value: { codec: Codec.bytes, bytes: new Uint8Array(16 * MIB) } }
+  const clients = (async () => ({ getEntry: async () => entry })) as unknown as RegionClients
+  const operations = Array.from({ length: 20 }, () => ({ get: { region: '', key: 'key' } }))
+  const request = { region: '', operations } as unknown as BatchRequest
+  const call = { timeoutMs: undefined, signal: new AbortController().signal }
+  const { results } = await new Gateway(clients, 16 * MIB).batch(request, call)
+  expect(results.map(({ error }) => error?.code)).toEqual([
+    ...new Array(16).fill(undefined),
+    ...new Array(4).fill('VALUE_TOO_LARGE'),
+  ])
+})
+
+it('messages that wait for a lease count towards the credit of their stream, and keep their order', async () => {
+  const bench = await ClusterBench.start({
+    node: { partitionCount: 1, creditBytes: MIB, replicaTimeoutMs: 10_000 },
+  })
+  onTestFinished(() => bench.cluster.close())
+  const client = await bench.client(bench.primaryOf(0))
+  const { network, time } = bench.cluster
+  const cache = await bench.cluster.connect()
+  const received: unknown[] = []
+  await bench.run(cache.subscribe<Uint8Array>('news', (message) => void received.push(message[0])))
+  const release = network.hold(({ type }) => type === FrameType.ack)
+  await time.advance(1000)
+  const numbers = Array.from({ length: 30 }, (_, i) => i)
+  for (const i of numbers) void publish(client, 'news', [new Uint8Array(60_000).fill(i)])
+  void client.set('behind', Uint8Array.of(1))
+  await time.advance(50)
+  expect(bench.replica(bench.primaryOf(0), 'behind').lastSequence).toBe(0)
+  release()
+  await time.advance(500)
+  expect(bench.replica(bench.primaryOf(0), 'behind').lastSequence).toBe(1)
+  expect(received).toEqual(numbers)
+})
