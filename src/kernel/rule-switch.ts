@@ -306,9 +306,9 @@ export const RULES = [
   'site-one-resolver',
   /** A value is refused if it had not seen an invalidation of one of its tags (X12). */
   'site-tags-bar-values',
-  /** A client sends no operation that could overtake an earlier one of its key (R160). */
+  /** A client sends no operation that could overtake an earlier one of its key (R154). */
   'calls-keep-order',
-  /** A node carries an operation out only if those that it follows were logged (R161). */
+  /** A node carries an operation out only if those that it follows were logged (R155). */
   'follows-logged',
 ] as const
 

@@ -401,7 +401,7 @@ export class RequestRunner {
     }
   }
 
-  /** Whether the operations that it follows allow it (R161). */
+  /** Whether the operations that it follows allow it (R155). */
   #mayRun(op: Operation): boolean {
     const { follows } = this.#requests
     const worst = follows.length === 0 ? undefined : this.#followed.worstOf(follows)

@@ -1,12 +1,15 @@
 /** A rolling upgrade from each of the last two releases, under the running shop. */
 
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
 import { expect, it } from 'vitest'
 import { connect } from '../../src/client/connect.ts'
+import { SeededRandom } from '../../src/kernel/random.ts'
 import { COLD_CONFIG, ColdEntries } from '../support/cold-entries.ts'
 import { Drill } from '../support/drill.ts'
 import { buildRelease, hasCommit, RELEASES } from '../support/earlier-release.ts'
+import { OverlappingCalls } from '../support/overlapping-calls.ts'
 import { PATIENT } from '../support/patience.ts'
 
 const PORT = 22_680
@@ -28,6 +31,17 @@ it.runIf(hasCommit(RELEASES.atLevel7)).each([RELEASES.atLevel7, RELEASES.last])(
     const cache = await connect({ ...PATIENT, nodes: [`127.0.0.1:${PORT}`], compression: false })
     await using oldCache = await before.connect({ ...PATIENT, nodes: [`127.0.0.1:${PORT}`] })
     const cold = new ColdEntries()
+    const outOfOrder: string[] = []
+    let isUpgraded = false
+    const overlapping = new OverlappingCalls({
+      name: 'upgrade',
+      cache,
+      random: new SeededRandom(1),
+      sizes: [8, 40_000, 1_100_000],
+      sleep,
+      violation: (_, what) => outOfOrder.push(what),
+    })
+    const ordered = overlapping.run(() => isUpgraded)
     try {
       await cold.write(cache)
       for (const nodeId of NODES) {
@@ -38,6 +52,10 @@ it.runIf(hasCommit(RELEASES.atLevel7)).each([RELEASES.atLevel7, RELEASES.last])(
         drill.startNode(nodeId)
         await drill.customers.served()
       }
+      isUpgraded = true
+      await ordered
+      expect(outOfOrder).toEqual([])
+      expect(overlapping.answers).toBeGreaterThan(0)
       await drill.succeed('ringcache cluster safe --wait')
       // It is refused until the feature level has risen.
       await expect
@@ -51,6 +69,7 @@ it.runIf(hasCommit(RELEASES.atLevel7)).each([RELEASES.atLevel7, RELEASES.last])(
       expect(await drill.customers.lost()).toEqual([])
       for (const nodeId of NODES) expect(drill.log(nodeId)).not.toContain('please report')
     } finally {
+      isUpgraded = true
       // The cold rows cannot be flushed.
       await cache.close().catch(() => {})
     }

@@ -245,7 +245,7 @@ describe('a call that waits for an earlier one', () => {
     const last = keys.at(-1) as string
     await all(cache.set(last, 'old'))
     await all(cache.get(last))
-    expect((await all(cache.mset(keys.map((key) => [key, 'new'])), cache.get(last)))[1]).toBe('new')
+    expect((await all(cache.mset(keys.map((key) => [key, 'new'] as const)), cache.get(last)))[1]).toBe('new')
   })
 })
 
@@ -255,7 +255,7 @@ describe('a long list of keys', () => {
     const keys = keysOf(count)
     const [last, other] = [keys.at(-1), keys.at(-2)] as [string, string]
     const [, , found] = await all(
-      cache.mset(new Map(keys.map((key) => [key, 1]))),
+      cache.mset(new Map(keys.map((key) => [key, 1] as const))),
       cache.set(last, 2),
       cache.get(other),
     )
@@ -271,7 +271,7 @@ describe('a long list of keys', () => {
   it('holds up no other key, and is removed by a later clear', async () => {
     const { cluster, cache, all } = await start()
     let isDone = false
-    const writing = cache.mset(keysOf(12_000).map((key) => [key, 1])).then(() => (isDone = true))
+    const writing = cache.mset(keysOf(12_000).map((key) => [key, 1] as const)).then(() => (isDone = true))
     await all(cache.set('other', 1))
     expect(isDone).toBe(false)
     await all(writing, cache.clear())
@@ -294,7 +294,7 @@ describe.each(['behind', 'through'])('a region that writes %s', (name) => {
     const store = memoryStore()
     const rows = cache.region(name, { store })
     await all(
-      rows.mset(keysOf(1100).map((key) => [key, 1])),
+      rows.mset(keysOf(1100).map((key) => [key, 1] as const)),
       rows.delete('key:1099'),
       rows.set('key:1098', 2),
     )

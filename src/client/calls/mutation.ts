@@ -24,6 +24,7 @@ import { Status } from '../../wire/results.ts'
 import type { PooledCopy } from '../connection/copy-pool.ts'
 import { clusterOf } from '../operations/version-origin.ts'
 import { durabilityCode, type SetOptions, type WriteOptions } from '../options/client-options.ts'
+import type { StoredValue, Written } from '../order/written.ts'
 import type { CallServices } from './call.ts'
 import type { Link } from './pending.ts'
 import { expectStatus } from './read-call.ts'
@@ -42,18 +43,13 @@ export class Answer {
 
 export type WriteOutcome = Version | SetResult<unknown> | number | boolean | Answer
 
-export interface StoredValue {
-  readonly codec: number
-  readonly bytes: Uint8Array
-}
-
 /** Defaults of the client or region for writes without options of their own. */
 export interface WriteDefaults {
   readonly ttlMs: number
   readonly durability: number
 }
 
-export class Mutation {
+export class Mutation implements Written {
   readonly opcode: Opcode
   flags = 0
   /** Copies that must hold it; 0: the durability in `flags` decides. */
@@ -91,7 +87,6 @@ export class Mutation {
     return false
   }
 
-  /** Whether `stored` tells what a read finds just after its success. */
   get isPredictable(): boolean {
     return false
   }

@@ -11,9 +11,6 @@ import type { NodePart } from '../../observability/call-observer.ts'
 import type { PendingPlaces } from '../connection/pending-places.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
-import type { CallOrder } from '../order/call-order.ts'
-import type { Claim } from '../order/claim.ts'
-import type { Turn } from '../order/turn.ts'
 import type { OperationIds } from './operation-ids.ts'
 import type { Target } from './target.ts'
 
@@ -54,13 +51,6 @@ export interface Call {
   readonly link: Link | undefined
   /** Set if the call is traced: gets the times that nodes report for its operations. */
   timed?: ((part: NodePart) => void) | undefined
-  /** Set for a step of a call that has claimed its keys. */
-  readonly claim?: Claim | undefined
-  /** Puts an operation on a key behind the earlier ones. Called once, when it is submitted. @throws CacheError OVERLOADED */
-  takeTurn?(order: CallOrder, slot: number): void
-  turnOf?(slot: number): Turn | undefined
-  /** Settles a read with what this write before it has stored. @returns false if the write had no effect */
-  answerFrom?(write: Turn): boolean
   /** Fills in the target of the operation. @throws CacheError when it has none. */
   locate(slot: number, target: Target): void
   /** For a call that only waits until it has a target: called instead of sending it. */

@@ -33,6 +33,7 @@ import {
 } from '../calls/pending.ts'
 import { TIMED_VERSION, UNNUMBERED_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
+import type { OrderedCall } from '../order/lines.ts'
 import { blank, cancelFrames } from './cancelling.ts'
 import { type CopyPool, POOLED_FROM_BYTES } from './copy-pool.ts'
 import { FramesInFlight } from './frames-in-flight.ts'
@@ -110,7 +111,7 @@ export class Batcher {
   }
 
   /** Writes the operation into the open frame. @throws CacheError OVERLOADED, or what encoding it throws. */
-  add(call: Call, slot: number, target: Target): void {
+  add(call: OrderedCall, slot: number, target: Target): void {
     const { budget, link } = this.#options
     reserve(budget)
     const frame = this.#open ?? this.#begin()

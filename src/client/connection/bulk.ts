@@ -16,7 +16,7 @@ import type { Call, FailureStage, Link, Moved } from '../calls/pending.ts'
 import type { Target } from '../calls/target.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
-import type { Turn } from '../order/turn.ts'
+import type { OrderedCall, Turn } from '../order/lines.ts'
 import type { Connection } from './connection.ts'
 import type { PooledCopy } from './copy-pool.ts'
 import type { TurnClock } from './turn-clock.ts'
@@ -25,7 +25,7 @@ import type { TurnClock } from './turn-clock.ts'
 const CHUNK_HEADER_BYTES = 32
 
 /** A call of one operation whose value may be large. */
-export interface BulkCall extends Call {
+export interface BulkCall extends OrderedCall {
   readonly lane: 'bulk'
   /** The call that the application awaits. */
   readonly origin: unknown

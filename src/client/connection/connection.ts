@@ -25,6 +25,7 @@ import type { Call, Link } from '../calls/pending.ts'
 import { SECURITY_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { NearStream } from '../near/near-stream.ts'
+import type { OrderedCall } from '../order/lines.ts'
 import { Batcher } from './batcher.ts'
 import type { ConnectionEvents, ConnectionPorts } from './connection-ports.ts'
 
@@ -289,7 +290,7 @@ export class Connection {
           'PROTOCOL_ERROR',
           `node ${link.name} answered request ${requestId}, which is not pending`,
         )
-      const call = ring.call(at)
+      const call: OrderedCall = ring.call(at)
       const slot = ring.slot(at)
       const abandoned = ring.start(at) < 0
       if (abandoned) this.#events.answeredLate(ring, requestId)

@@ -21,9 +21,9 @@ import { finalError } from '../calls/final-error.ts'
 import { type Call, type FailureStage, reserve } from '../calls/pending.ts'
 import { defaultRetryPolicy, isTransient, type RetryPolicy, RetryQueue } from '../calls/retry.ts'
 import { type RegionHandle, Target } from '../calls/target.ts'
-import { CallOrder } from '../order/call-order.ts'
+import { CallOrder, type TurnTaker } from '../order/call-order.ts'
+import type { OrderedCall, Turn } from '../order/lines.ts'
 import type { Stray } from '../order/strays.ts'
-import type { Turn } from '../order/turn.ts'
 import type { ConnectionStatus } from './connection-status.ts'
 import type { DirectReads } from './direct-reads.ts'
 import { LinkTable } from './link-table.ts'
@@ -188,7 +188,7 @@ export class Router {
     return direct.get(region, key, readKind, this.#target)
   }
 
-  #send(call: Call, slot: number, isNew: boolean): void {
+  #send(call: TurnTaker, slot: number, isNew: boolean): void {
     const target = this.#target
     try {
       if (isNew) call.takeTurn?.(this.order, slot)
@@ -231,7 +231,7 @@ export class Router {
     )
   }
 
-  failed(call: Call, slot: number, error: CacheError, stage: FailureStage): void {
+  failed(call: OrderedCall, slot: number, error: CacheError, stage: FailureStage): void {
     if (call.isSettled(slot)) return
     if (stage === 'lost' || error.code === 'OUTCOME_UNKNOWN') call.lost(slot)
     if (stage === 'lost') this.#strayed(call.turnOf?.(slot))

@@ -4,7 +4,7 @@ import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import { Codec, Opcode } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { Answer, Mutation, type StoredValue, type WriteDefaults } from '../calls/mutation.ts'
+import { Answer, Mutation, type WriteDefaults } from '../calls/mutation.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import {
   type CountOptions,
@@ -12,6 +12,7 @@ import {
   type IncrementOptions,
   parseTtlMs,
 } from '../options/client-options.ts'
+import type { StoredValue } from '../order/written.ts'
 
 /** The result of `count`. */
 export interface Count {

@@ -7,13 +7,7 @@ import { roleTag } from '../../kernel/role-tags.ts'
 import { Codec, Flag, Opcode, TAG_BYTES_MAX } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import type { CallServices } from '../calls/call.ts'
-import {
-  encodeTags,
-  Mutation,
-  type StoredValue,
-  type WriteDefaults,
-  type WriteOutcome,
-} from '../calls/mutation.ts'
+import { encodeTags, Mutation, type WriteDefaults, type WriteOutcome } from '../calls/mutation.ts'
 import { NOT_FOUND_VERSION, SECURITY_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import { readCurrent } from '../calls/shown-entry.ts'
@@ -21,6 +15,7 @@ import type { RegionHandle } from '../calls/target.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
 import { type CopyPool, POOLED_FROM_BYTES } from '../connection/copy-pool.ts'
 import { parseGraceMs, parseTtlMs, type SetOptions, type WriteOptions } from '../options/client-options.ts'
+import type { StoredValue } from '../order/written.ts'
 import { type AccessControl, readVersion } from './entry.ts'
 
 /** In bytes. Larger values are uploaded on the bulk stream, so that a frame can hold several operations. */

@@ -13,14 +13,18 @@ import { type Call, type Link, type PendingBudget, reserve, reserveBytes } from 
 import type { RegionHandle } from '../calls/target.ts'
 import type { TurnClock } from '../connection/turn-clock.ts'
 import { Claim } from './claim.ts'
-import type { Line } from './line.ts'
+import type { Line } from './lines.ts'
+import { type Access, type OrderedCall, RegionOrder, Turn, type TurnEvents } from './lines.ts'
 import { mayBeSent } from './overtaking.ts'
-import { RegionOrder } from './region-order.ts'
 import { Strays } from './strays.ts'
-import { type Access, Turn, type TurnEvents } from './turn.ts'
 
 /** Deadlines closer together than this, in milliseconds, are handled together. */
 const DEADLINE_GRAIN_MS = 10
+
+export interface TurnTaker extends OrderedCall {
+  /** Puts an operation behind the earlier ones of its key. Called once, when it is submitted. @throws CacheError OVERLOADED */
+  takeTurn?(order: CallOrder, slot: number): void
+}
 
 export interface CallOrderParts {
   readonly clock: TurnClock
@@ -54,14 +58,14 @@ export class CallOrder implements TurnEvents {
 
   of({ name }: RegionHandle): RegionOrder {
     if (this.#lastRegion?.name === name) return this.#lastRegion
-    const region = this.#regions.get(name) ?? new RegionOrder(name)
+    const region = this.#regions.get(name) ?? new RegionOrder(name, (line) => this.#wake(line))
     this.#regions.set(name, region)
     this.#lastRegion = region
     return region
   }
 
   /** @param bytes of its values. @throws CacheError OVERLOADED */
-  enter(call: Call, slot: number, access: Access, region: RegionHandle, key: string, bytes = 0): Turn {
+  enter(call: OrderedCall, slot: number, access: Access, region: RegionHandle, key: string, bytes = 0): Turn {
     if (bytes > 0) reserveBytes(this.#parts.budget, bytes)
     const number = ++this.#count
     const turn = new Turn(this, call, slot, access, call.claim?.rank ?? number, number)
@@ -164,7 +168,6 @@ export class CallOrder implements TurnEvents {
       keys,
       prefix: handle.prefix,
       scheduler: this.#parts.scheduler,
-      wake: (line) => this.#wake(line),
       ended: () => {
         claims.splice(claims.indexOf(claim), 1)
         if (isWrite) this.writeClaims--

@@ -6,10 +6,17 @@
  */
 
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import type { Line } from './line.ts'
 
 /** Keys that are indexed in one event-loop turn. */
 const INDEXED_MAX = 16_384
+
+/** The line of a key. */
+interface Line {
+  /** With its prefix. */
+  readonly key: string
+  /** Its operations may be free now. */
+  wake(): void
+}
 
 export interface ClaimParts {
   readonly rank: number
@@ -18,8 +25,6 @@ export interface ClaimParts {
   /** All keys of the call, in its order. */
   readonly keys: Iterable<unknown>
   readonly scheduler: Scheduler
-  /** Operations of the line may be free now. */
-  wake(line: Line): void
   ended(claim: Claim): void
 }
 
@@ -81,7 +86,7 @@ export class Claim {
   }
 
   #wake(): void {
-    for (const line of this.#waiting) this.#parts.wake(line)
+    for (const line of this.#waiting) line.wake()
     this.#waiting.clear()
   }
 }

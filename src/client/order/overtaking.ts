@@ -11,8 +11,7 @@
 
 import { FOLLOWS_VERSION, isOfPrimary, ReadCode } from '../../wire/operations.ts'
 import type { Link } from '../calls/pending.ts'
-import type { Place } from './line.ts'
-import type { Turn } from './turn.ts'
+import type { Place, Turn } from './lines.ts'
 
 /** Most operations that one operation names. */
 const FOLLOWED_MAX = 256

@@ -10,9 +10,7 @@
  */
 
 import type { Link, PendingRing } from '../calls/pending.ts'
-import type { Line } from './line.ts'
-import type { RegionOrder } from './region-order.ts'
-import type { Turn } from './turn.ts'
+import type { Line, RegionOrder, Turn } from './lines.ts'
 
 export interface Stray {
   readonly link: Link | undefined

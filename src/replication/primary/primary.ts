@@ -91,7 +91,7 @@ export interface WriteRequest {
   /** Monotonic time at which waiting ends, in milliseconds. */
   readonly deadlineMs: number
   readonly staged: StagedValue | undefined
-  /** False if it follows a write that was not logged, whose retry must not find a change of this one (R161). */
+  /** False if it follows a write that was not logged, whose retry must not find a change of this one (R155). */
   readonly mayChange?: boolean
 }
 
@@ -612,7 +612,7 @@ export class Primary {
       return
     }
     outcome.payload = atomic.results.toBytes()
-    // A batch must not fail halfway, so there must be memory for all of it first.
+    // A primary takes only groups for which it has room.
     const { memory } = this.#parts
     if (
       atomic.effectCount > 0 &&

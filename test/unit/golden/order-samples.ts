@@ -1,7 +1,7 @@
 /** What protocol version 9 adds. */
 
 import { converse, keyIn } from './conversation.ts'
-import type { Sample } from './golden.ts'
+import type { Sample } from './golden-file.ts'
 
 export async function orderSamples(): Promise<Sample[]> {
   const key = keyIn(0, 'key')

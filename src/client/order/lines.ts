@@ -1,0 +1,293 @@
+/**
+ * The pending operations of a region, by key and in the order of their calls. An operation has a turn, which has a place in the
+ * line of each of its keys.
+ */
+
+import type { ByteWriter } from '../../kernel/bytes.ts'
+import { writeFollows } from '../../wire/operations.ts'
+import type { Call, Frame, Link, PendingRing } from '../calls/pending.ts'
+import type { Target } from '../calls/target.ts'
+import type { Claim } from './claim.ts'
+import { type Generation, RegionWrites } from './region-writes.ts'
+import type { Written } from './written.ts'
+
+/** A call as the order sees it. One that has none of these members concerns no key. */
+export interface OrderedCall extends Call {
+  /** Set for a step of a call that has claimed its keys. */
+  readonly claim?: Claim | undefined
+  turnOf?(slot: number): Turn | undefined
+  /** Settles a read with what this write before it has stored. @returns false if the write had no effect */
+  answerFrom?(write: Turn): boolean
+}
+
+/** `fetch` is a read that may wait at the node for a loader. */
+export type Access = 'read' | 'fetch' | 'write'
+
+/** What a turn reports to the order of its client. */
+export interface TurnEvents {
+  left(turn: Turn): void
+  sentBack(turn: Turn): void
+}
+
+/** One operation, from when it is submitted until it has its outcome. */
+export class Turn {
+  readonly call: OrderedCall
+  readonly slot: number
+  readonly access: Access
+  /** Rises with each call of the client. All steps of a long list have the same. */
+  readonly rank: number
+  /** Rises with each operation. */
+  readonly number: number
+  /** Its first key. An atomic group has more. */
+  place: Place | undefined
+  /** What it has reserved in the budget. */
+  bytes = 0
+  /** Whether it waits in the client for earlier operations. */
+  isHeld = false
+  hasLeft = false
+  /** What the call got, once it has left. */
+  outcome: unknown
+
+  /** Of a write of one key. */
+  mutation: Written | undefined
+  /** Of a write: those that were pending together with it. */
+  generation: Generation | undefined
+  /** Of a read: a ReadCode, with the default of the region resolved. 0 until the read is routed. */
+  readKind = 0
+  /** Of a read: a write just before it that was still unsent, so that its value is a correct answer. */
+  source: Turn | undefined
+  /** Of a read: whether a later write was sent before the answer arrived. */
+  isOvertaken = false
+
+  /** The last attempt. */
+  attempts = 0
+  link: Link | undefined
+  ring: PendingRing | undefined
+  frame: Frame | undefined
+  requestId = 0
+  partition = 0
+  partitionEpoch = 0
+  /** The unanswered operations on the same stream that it depends on. */
+  follows: Turn[] | undefined
+  /** The requests that it followed when the node last sent it back. */
+  sentBackAfter: readonly number[] | undefined
+  #followed: readonly number[] | undefined
+  readonly #events: TurnEvents
+
+  constructor(
+    events: TurnEvents,
+    call: OrderedCall,
+    slot: number,
+    access: Access,
+    rank: number,
+    number: number,
+  ) {
+    this.#events = events
+    this.call = call
+    this.slot = slot
+    this.access = access
+    this.rank = rank
+    this.number = number
+  }
+
+  isBefore(other: Turn): boolean {
+    return this.rank < other.rank || (this.rank === other.rank && this.number < other.number)
+  }
+
+  /** Whether it is in a frame, and waits for its answer. */
+  get isUnderWay(): boolean {
+    const at = this.ring?.find(this.requestId) ?? -1
+    return at >= 0 && this.ring !== undefined && this.ring.start(at) >= 0
+  }
+
+  /** Whether no node can have received it yet. */
+  get isUnsent(): boolean {
+    return this.attempts === 0 || (this.attempts === 1 && this.frame?.state !== 'sent')
+  }
+
+  /** Writes the prefixes of the operation, which gets this request id. */
+  encode(w: ByteWriter, requestId: number): void {
+    this.#followed = this.follows?.map((earlier) => earlier.requestId)
+    this.follows = undefined
+    if (this.#followed !== undefined) for (const id of this.#followed) writeFollows(w, requestId, id)
+  }
+
+  /** The operation was written into a frame. */
+  queued(link: Link, ring: PendingRing, frame: Frame | undefined, requestId: number, target: Target): void {
+    this.attempts++
+    this.link = link
+    this.ring = ring
+    this.frame = frame
+    this.requestId = requestId
+    this.partition = target.partition
+    this.partitionEpoch = target.partitionEpoch
+    this.generation?.late()
+  }
+
+  /** The node did not carry it out, because of an operation that it follows. */
+  sentBack(): void {
+    this.sentBackAfter = this.#followed
+    if (!this.hasLeft) this.#events.sentBack(this)
+  }
+
+  /** The operation has its outcome, and is never sent again. */
+  leave(outcome: unknown): void {
+    if (this.hasLeft) return
+    this.hasLeft = true
+    this.outcome = outcome
+    this.#events.left(this)
+  }
+}
+
+/** An operation in the line of one of its keys. */
+export class Place {
+  readonly turn: Turn
+  readonly line: Line
+  /** The place of the operation's next key. */
+  sibling: Place | undefined
+  previous: Place | undefined
+  next: Place | undefined
+  /** The last write before it. */
+  earlierWrite: Place | undefined
+  /** Of a write: how many writes entered the line before it. */
+  position = 0
+
+  constructor(turn: Turn, line: Line) {
+    this.turn = turn
+    this.line = line
+  }
+
+  /** Whether nothing else concerns the key of the operation, and it has no other key. */
+  get isAlone(): boolean {
+    const { line } = this
+    if (this.previous !== undefined || this.next !== undefined || this.sibling !== undefined) return false
+    return line.strays === 0 && line.stores === 0 && line.region.claims.length === 0
+  }
+}
+
+export class Line {
+  readonly region: RegionOrder
+  /** With its prefix. */
+  readonly key: string
+  /** The first operation that is held. None behind it is sent. */
+  firstHeld: Place | undefined
+  /** Attempts of writes that a node may still receive (strays.ts). */
+  strays = 0
+  /** Requests of loads whose callers have returned early. */
+  stores = 0
+  #last: Place | undefined
+  #heldCount = 0
+  #writesEntered = 0
+  #writesLeft = 0
+  /** How many writes may be under way; 0: any number. */
+  #window = 0
+
+  constructor(region: RegionOrder, key: string) {
+    this.region = region
+    this.key = key
+  }
+
+  get isIdle(): boolean {
+    return this.#last === undefined && this.strays === 0 && this.stores === 0
+  }
+
+  wake(): void {
+    this.region.wake(this)
+  }
+
+  /** Adds the operation behind those of earlier calls. Only the steps of a long list do not come last. */
+  add(turn: Turn): Place {
+    const place = new Place(turn, this)
+    let previous = this.#last
+    let next: Place | undefined
+    for (; previous !== undefined && turn.isBefore(previous.turn); previous = previous.previous)
+      next = previous
+    place.previous = previous
+    place.next = next
+    place.earlierWrite = previous?.turn.access === 'write' ? previous : previous?.earlierWrite
+    if (previous !== undefined) previous.next = place
+    if (next === undefined) this.#last = place
+    else next.previous = place
+    if (turn.access === 'write') {
+      place.position = this.#writesEntered++
+      setEarlierWrite(next, place)
+    }
+    return place
+  }
+
+  remove({ turn, previous, next, earlierWrite }: Place): void {
+    if (previous !== undefined) previous.next = next
+    if (next === undefined) this.#last = previous
+    else next.previous = previous
+    if (turn.access !== 'write') return
+    setEarlierWrite(next, earlierWrite)
+    this.#writesLeft++
+    if (this.#window > 0) this.#window++
+  }
+
+  held(place: Place): void {
+    this.#heldCount++
+    if (this.firstHeld === undefined || place.turn.isBefore(this.firstHeld.turn)) this.firstHeld = place
+  }
+
+  /** @param place its turn is not held any more */
+  released(place: Place): void {
+    this.#heldCount--
+    if (place !== this.firstHeld) return
+    let first = this.#heldCount === 0 ? undefined : place.next
+    while (first !== undefined && !first.turn.isHeld) first = first.next
+    this.firstHeld = first
+  }
+
+  /**
+   * A write was sent back. The number of those under way starts at one and doubles with each round trip, because a thousand
+   * writes of which each is sent back after the one before would otherwise be sent half a million times.
+   */
+  narrow(): void {
+    this.#window = 1
+  }
+
+  hasRoomFor({ position }: Place): boolean {
+    return this.#window === 0 || position - this.#writesLeft < this.#window
+  }
+}
+
+/** Tells the places from `first` up to the next write of the write before them. */
+function setEarlierWrite(first: Place | undefined, write: Place | undefined): void {
+  for (let place = first; place !== undefined; place = place.next) {
+    place.earlierWrite = write
+    if (place.turn.access === 'write') return
+  }
+}
+
+/** All handles of a region share it, whatever their format or prefix. */
+export class RegionOrder {
+  readonly name: string
+  readonly writes: RegionWrites = new RegionWrites()
+  readonly claims: Claim[] = []
+  /** The ends of the requests that loads have left behind. */
+  readonly stores: Set<Promise<unknown>> = new Set()
+  /** The first held operation of the line may be free. */
+  readonly wake: (line: Line) => void
+  readonly #lines = new Map<string, Line>()
+
+  constructor(name: string, wake: (line: Line) => void) {
+    this.wake = wake
+    this.name = name
+  }
+
+  /** @param key with its prefix */
+  lineOf(key: string): Line {
+    let line = this.#lines.get(key)
+    if (line === undefined) {
+      line = new Line(this, key)
+      this.#lines.set(key, line)
+    }
+    return line
+  }
+
+  /** Forgets the line if nothing is pending for its key. */
+  drop(line: Line): void {
+    if (line.isIdle) this.#lines.delete(line.key)
+  }
+}
