@@ -367,7 +367,15 @@ describe('the tags of a loader', () => {
     const { cache, all, read } = await start()
     const options = { tags: 'of the call' }
     await all(
-      cache.getOrSet('k', ({ set }) => (set({ tags: ['first'] }), set({ tags: 'second' }), 1), options),
+      cache.getOrSet(
+        'k',
+        ({ set }) => {
+          set({ tags: ['first'] })
+          set({ tags: 'second' })
+          return 1
+        },
+        options,
+      ),
     )
     expect(await read()).toBe(1)
     await all(cache.invalidateTags(tag))
