@@ -6,7 +6,7 @@ const KEYS_PER_PORTION = 500
 
 export async function* keysUnder(cache: Cache, prefix: string): AsyncGenerator<readonly string[]> {
   let keys: string[] = []
-  for await (const key of cache.scan(`${prefix.replace(/[*?[\]\\]/g, '\\$&')}*`)) {
+  for await (const key of cache.scan(patternOf(prefix))) {
     if (keys.push(key) < KEYS_PER_PORTION) continue
     yield keys
     keys = []
@@ -16,9 +16,9 @@ export async function* keysUnder(cache: Cache, prefix: string): AsyncGenerator<r
 
 /** Deletes every entry whose key starts with `prefix`; with an empty prefix, every entry that the cache shows. */
 export async function clearUnder(cache: Cache, prefix: string): Promise<void> {
-  if (prefix === '') {
-    await cache.clear()
-    return
-  }
-  for await (const keys of keysUnder(cache, prefix)) await cache.mdelete(keys)
+  await (prefix === '' ? cache.clear() : cache.invalidate('pattern', patternOf(prefix)))
+}
+
+function patternOf(prefix: string): string {
+  return `${prefix.replace(/[*?[\]\\]/g, '\\$&')}*`
 }

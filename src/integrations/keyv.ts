@@ -92,8 +92,7 @@ export class KeyvRingcache extends EventEmitter {
       if (life === 'passed') passed.push(prefix + key)
       else writes.push([prefix + key, value, { ttl: life }])
     }
-    const outcomes = await cache.mset(writes)
-    if (passed.length > 0) await cache.mdelete(passed)
+    const [outcomes] = await Promise.all([cache.mset(writes), cache.mdelete(passed)])
     const failure = [...outcomes.values()].find((outcome) => outcome instanceof CacheError)
     if (failure !== undefined && this.listenerCount('error') > 0) this.emit('error', failure)
     return entries.map(({ key }) => !(outcomes.get(prefix + key) instanceof CacheError))

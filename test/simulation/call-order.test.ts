@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import { openLazyClient } from '../../src/client/cache-client.ts'
 import { type ConnectOptions, resolveSettings } from '../../src/client/options/client-options.ts'
+import { clearUnder } from '../../src/integrations/key-range.ts'
 import { CacheError } from '../../src/kernel/errors.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
 import { memoryStore } from '../../src/testing/index.ts'
@@ -239,6 +240,15 @@ describe('a call that waits for an earlier one', () => {
     expect([await all(...loads), await read()]).toEqual([['loaded', 'written'], 'written'])
   })
 
+  it.each([false, true])('supersedes a load that has not begun, with fresh: %s', async (fresh) => {
+    const { cache, all, read } = await start()
+    let loads = 0
+    const calls = keysOf(5).map(() => cache.getOrSet('k', () => `load ${++loads}`, { fresh }))
+    await all(...calls, fresh ? cache.set('k', 'later') : cache.delete('k'))
+    expect(await read()).toBe(fresh ? 'later' : undefined)
+    expect(loads).toBeLessThan(3)
+  })
+
   it('is not answered by the near cache with what the earlier write replaces', async () => {
     const { cache, all } = await start({ nearCache: true })
     const keys = keysOf(3000)
@@ -317,6 +327,20 @@ describe.each(['behind', 'through'])('a region that writes %s', (name) => {
 })
 
 describe('a write-through', () => {
+  it('lets the function of its store read and invalidate', async () => {
+    const { cache, all } = await start()
+    const store = memoryStore()
+    const seen: unknown[] = []
+    const write: typeof store.write = async (...given) => {
+      seen.push(await rows.get('k'))
+      await rows.invalidateTags('list')
+      return store.write(...given)
+    }
+    const rows: Cache = cache.region('through', { store: { ...store, write } })
+    await all(rows.set('k', 1), rows.set('k', 2))
+    expect([seen, store.rows.get('k')]).toEqual([[undefined, 1], 2])
+  })
+
   it('leaves no copy after a later invalidation', async () => {
     const { cache, all } = await start()
     const rows = cache.region('through', { store: memoryStore() })
@@ -359,6 +383,14 @@ describe('the values of pending writes', () => {
     const rows = cache.region('through', { store: memoryStore() })
     await all(rows.set('k', MEDIUM), cache.mset({ a: MEDIUM, b: 1 }), codeOf(cache.set('', 1)))
     expect(pending.bytes).toBe(2 ** 30 - room)
+  })
+})
+
+describe('an integration that clears its prefix', () => {
+  it('removes an earlier large value', async () => {
+    const { cache, all, read } = await start()
+    await all(cache.set('app:k', LARGE), clearUnder(cache, 'app:'))
+    expect(await read('app:k')).toBeUndefined()
   })
 })
 

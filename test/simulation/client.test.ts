@@ -105,7 +105,8 @@ describe('the real client on a simulated cluster', () => {
     await cluster.time.advance(300)
     controller.abort()
     for (const ended of await Promise.all(writes)) expect(ended).toMatch(/ABORTED|OUTCOME_UNKNOWN/)
-    expect(new Set(await Promise.all(reads))).toEqual(new Set(['ok']))
+    // A read waits for the write of its key.
+    expect(await Promise.all(reads)).toEqual(keys.map((_, i) => (i < 9 ? 'ABORTED' : 'ok')))
     await cluster.time.advance(200)
     cut(true)
     await cluster.time.advance(3000)

@@ -35,6 +35,7 @@ export interface ValueReceiver {
   receive(slot: number, value: unknown): void
   reject(slot: number, error: CacheError): void
   isSettled(slot: number): boolean
+  turnOf?(slot: number): Turn | undefined
   /** Receives a value that does not fit its region. Without this method it is a miss. */
   mismatch?(slot: number, error: ValueMismatch, head: EntryHead | undefined): void
 }
@@ -410,6 +411,8 @@ function deliverFailure(
   error: unknown,
 ): void {
   if (error instanceof LateValue) {
+    // The node has answered, so later calls need not wait for the key that decrypts the value.
+    receiver.turnOf?.(slot)?.leave(undefined)
     error.later().then(
       (value) =>
         receiver.receive(slot, head === undefined ? value : makeEntry(head, value, services.wallMs())),

@@ -168,6 +168,7 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
 
 /** Settles a call whose result shows a value that can't be decoded yet. */
 function settleLater(late: LateValue, call: WriteCall): void {
+  call.turnOf(0)?.leave(undefined)
   late.later().then(
     (outcome) => call.resolve(outcome as WriteOutcome),
     (error: unknown) => call.reject(0, toCacheError(error)),

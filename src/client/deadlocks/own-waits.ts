@@ -50,18 +50,14 @@ export class OwnWaits {
     return this.#graph?.isWithin(String(this.#number)) === true
   }
 
-  /** Runs the function with which the store of the region writes through. */
-  runStore<T>(region: string, task: () => Promise<T>): Promise<T> {
-    return this.#graph?.run([this.#storeOf(region)], task) ?? task()
+  /** Runs the function with which a store writes. */
+  runStore<T>(task: () => Promise<T>): Promise<T> {
+    return this.#graph?.run([`store ${this.#number}`], task) ?? task()
   }
 
-  /** Whether the caller is that function, for which the region's writes wait. */
-  isWithinStore(region: string): boolean {
-    return this.#graph?.isWithin(this.#storeOf(region)) === true
-  }
-
-  #storeOf(region: string): string {
-    return `store ${this.#number}\0${region}`
+  /** Whether the caller is such a function. Writes wait for it, so it must not wait for them. */
+  get isWithinStore(): boolean {
+    return this.#graph?.isWithin(`store ${this.#number}`) === true
   }
 
   #nameOf(held: Held, region: RegionHandle, key: string): string {

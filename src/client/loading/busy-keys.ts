@@ -13,6 +13,9 @@ export interface BusyKey<T> {
   runs: KeyMap<T> | undefined
 }
 
+/** Loaders that never settle would keep their keys for ever. A key that is forgotten only shares no outcome. */
+const KEYS_MAX = 100_000
+
 export class BusyKeys<T> {
   readonly #keys = new Map<string, BusyKey<T>>()
 
@@ -24,6 +27,7 @@ export class BusyKeys<T> {
   enter(key: string): BusyKey<T> {
     let busy = this.#keys.get(key)
     if (busy === undefined) {
+      if (this.#keys.size === KEYS_MAX) this.#keys.clear()
       busy = { key, users: 0, runs: undefined }
       this.#keys.set(key, busy)
     }
@@ -32,6 +36,6 @@ export class BusyKeys<T> {
   }
 
   leave(busy: BusyKey<T>): void {
-    if (--busy.users === 0) this.#keys.delete(busy.key)
+    if (--busy.users === 0 && this.#keys.get(busy.key) === busy) this.#keys.delete(busy.key)
   }
 }

@@ -26,7 +26,7 @@ export interface Fetched {
   readonly entry: Entry<unknown> | undefined
   /** The lease to load the entry. 0: none. */
   readonly token: number
-  /** Whether a retry got the lease after a later write of this client was sent. That write has not ended the lease. */
+  /** Whether a later write of this client may have come first, so that it does not end a lease of this call. */
   readonly isSuperseded?: boolean
 }
 
@@ -92,7 +92,7 @@ export class FetchCall extends PrimaryCall<Fetched> implements Call, ValueReceiv
     this.#near?.answered(link, requestId)
     switch (status) {
       case Status.again:
-        this.resolve(AGAIN)
+        this.#again()
         return
       case Status.absent:
         this.resolve(DELETED)
@@ -116,9 +116,9 @@ export class FetchCall extends PrimaryCall<Fetched> implements Call, ValueReceiv
   /** Receives the entry, whose value was perhaps read separately. */
   receive(_slot: number, entry: unknown): void {
     const { kind, token } = this.#found
-    const isSuperseded = this.turn?.isOvertaken === true && this.wasLost(0)
+    const isSuperseded = this.turn?.isOvertaken === true && this.turn.attempts > 1
     // What was fresh may have been deleted in between.
-    if (entry === undefined && kind !== 'granted') this.resolve(AGAIN)
+    if (entry === undefined && kind !== 'granted') this.#again()
     else this.resolve({ kind, token, entry: entry as Entry<unknown> | undefined, isSuperseded })
   }
 
@@ -132,6 +132,10 @@ export class FetchCall extends PrimaryCall<Fetched> implements Call, ValueReceiv
     const { kind, token } = this.#found
     if (kind === 'granted') this.resolve({ kind, token, entry: undefined })
     else super.reject(slot, error)
+  }
+
+  #again(): void {
+    this.resolve(this.turn?.isOvertaken === true ? { ...AGAIN, isSuperseded: true } : AGAIN)
   }
 
   #shown(kind: 'granted' | 'stale', token: number, r: ByteReader): void {

@@ -19,12 +19,13 @@ import { MISS, type NearCache } from '../near/near-cache.ts'
 import { NearRead } from '../near/near-read.ts'
 import { type Entry, makeEntry } from '../operations/entry.ts'
 import { parseGraceMs } from '../options/client-options.ts'
+import type { WriteWatch } from '../order/call-order.ts'
 import { BusyKeys } from './busy-keys.ts'
 import { FetchCall, type Fetched } from './fetch-call.ts'
 import { LeaseCall } from './lease-call.ts'
 import { copierOf, failed, forOther, type LoadEnd } from './load-end.ts'
 import { FailedLoad, isRefreshDue, type LoadSettings } from './load-options.ts'
-import { type LoadCall, LoadRun } from './load-run.ts'
+import { type LoadCall, type LoadRequest, LoadRun } from './load-run.ts'
 import { KeyMap, type LoadServices } from './load-services.ts'
 
 /** Errors of the call itself: loading without the cluster would hide them. */
@@ -112,19 +113,16 @@ export class GetOrSet {
 
   /** The last load failed: uses what there is, and leaves the lease to load to others. */
   async #inBackoff(call: LoadCall, startMs: number): Promise<unknown> {
-    const answer = await this.#ask(call, FetchMode.load, call.settings.cacheMs)
+    const { region, key, settings } = call
+    const { core } = this.#services
+    const answer = await this.#ask(call, FetchMode.load, settings.cacheMs)
     if (answer instanceof CacheError || answer.kind !== 'granted' || answer.entry === undefined)
       return this.#goOn(call, startMs, answer)
-    this.#giveBack(call, answer.token)
-    return this.#stale(call, answer.entry)
-  }
-
-  #giveBack({ region, key, settings }: LoadCall, token: number): void {
-    const { core } = this.#services
-    const release = new LeaseCall(region, key, token, true, core.clock.nowMs() + settings.cacheMs)
+    const release = new LeaseCall(region, key, answer.token, true, core.clock.nowMs() + settings.cacheMs)
     core.router.submit(release, 0)
     // Without it the lease ends by itself.
     release.promise.catch(() => {})
+    return this.#stale(call, answer.entry)
   }
 
   async #goOn(call: LoadCall, startMs: number, first: Fetched | CacheError): Promise<unknown> {
@@ -132,22 +130,30 @@ export class GetOrSet {
     processHold.hold()
     const waited = core.ownWaits.wait('load', call.region, call.key)
     const busy = this.#busy.enter(call.key)
+    const writes = core.router.order.watch(call.region, call.key)
     try {
-      return await this.#find(call, startMs, first)
+      return await this.#find(call, startMs, first, writes)
     } finally {
+      writes.end()
       this.#busy.leave(busy)
       waited?.()
       processHold.release()
     }
   }
 
-  async #find(call: LoadCall, startMs: number, first: Fetched | CacheError): Promise<unknown> {
+  async #find(
+    call: LoadCall,
+    startMs: number,
+    first: Fetched | CacheError,
+    writes: WriteWatch,
+  ): Promise<unknown> {
     const { region, key, settings } = call
     const { clock, scheduler, random } = this.#services
     const limitMs = startMs + settings.timeoutMs + settings.hardMs
     const waitLimitMs = startMs + settings.timeoutMs + settings.leaseMs
     let mode = settings.options.fresh === true ? FetchMode.reload : FetchMode.load
     let answer = first
+    let isSuperseded = false
     for (let askedMs = startMs; ; ) {
       if (answer instanceof CacheError) {
         if (CALLERS_FAULT.has(answer.code)) throw answer
@@ -156,9 +162,9 @@ export class GetOrSet {
         // The value is of another serializer, schema or version: a new one replaces it.
         mode = FetchMode.reload
       } else if (answer.kind === 'granted') {
-        if (answer.isSuperseded !== true) return this.#loadWithLease(call, answer, limitMs)
-        this.#giveBack(call, answer.token)
-        return this.#answer(call, await this.#loadOwn(call, limitMs), undefined)
+        // From here on, a write ends the lease by itself.
+        writes.end()
+        return this.#loadWithLease(call, answer, limitMs, isSuperseded || answer.isSuperseded === true)
       } else if (answer.entry !== undefined) {
         if (answer.kind === 'fresh') {
           this.#refreshIfDue(call, answer.entry)
@@ -186,6 +192,8 @@ export class GetOrSet {
           await sleep(scheduler, PAUSE_MS * (1 + uniform(random)))
       }
       askedMs = clock.monotonicMs()
+      isSuperseded ||=
+        writes.wasWritten() || (!(answer instanceof CacheError) && answer.isSuperseded === true)
       answer = await this.#ask(call, mode, Math.min(settings.cacheMs, waitLimitMs - askedMs))
     }
   }
@@ -230,14 +238,24 @@ export class GetOrSet {
     return call.promise
   }
 
-  async #loadWithLease(call: LoadCall, { token, entry }: Fetched, limitMs: number): Promise<unknown> {
+  async #loadWithLease(
+    call: LoadCall,
+    { token, entry }: Fetched,
+    limitMs: number,
+    isSuperseded: boolean,
+  ): Promise<unknown> {
     const { settings } = call
     // The loader gets the entry, too.
     const stale =
       settings.acceptsStale && entry !== undefined
         ? { value: (copierOf(this.#services.core.values, call.region, entry.value) ?? (() => entry.value))() }
         : undefined
-    const run = this.#start(call, token, entry, settings.options.returnEarly === true)
+    const run = this.#start(call, {
+      token,
+      previous: entry,
+      returnsEarly: settings.options.returnEarly === true,
+      isSuperseded,
+    })
     const softMs = stale === undefined ? Number.POSITIVE_INFINITY : settings.softMs
     const softLimitMs = this.#services.clock.monotonicMs() + softMs
     const end = await this.#endBefore(run.answer, Math.min(limitMs, softLimitMs))
@@ -261,14 +279,9 @@ export class GetOrSet {
     )
   }
 
-  #start(
-    call: LoadCall,
-    token: number,
-    previous: Entry<unknown> | undefined,
-    returnsEarly: boolean,
-  ): LoadRun {
+  #start(call: LoadCall, lease: Omit<LoadRequest, keyof LoadCall>): LoadRun {
     const { region, key } = call
-    const run = new LoadRun(this.#services, { ...call, previous, token, returnsEarly })
+    const run = new LoadRun(this.#services, { ...call, ...lease })
     const unstored = this.#joinable(call, run)
     const busy = this.#busy.enter(key)
     busy.runs ??= new KeyMap()
@@ -396,7 +409,7 @@ export class GetOrSet {
     void this.#fetch(call, FetchMode.refresh, settings.cacheMs)
       .then(async ({ kind, token, entry: previous }) => {
         if (kind !== 'granted') return
-        const end = await this.#start(call, token, previous, false).end
+        const end = await this.#start(call, { token, previous }).end
         if (!isReported(end, settings)) return
         this.#refreshMs.set(region, key, this.#services.clock.monotonicMs() + settings.backoffMs)
         report(key, end.error)

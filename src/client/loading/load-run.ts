@@ -54,6 +54,8 @@ export interface LoadRequest extends LoadCall {
   readonly token: number
   /** Whether a caller waits that has the option `returnEarly`. */
   readonly returnsEarly?: boolean
+  /** Whether the client has written the key since the call began. Then nothing is stored. */
+  readonly isSuperseded?: boolean
 }
 
 export class LoadRun {
@@ -69,7 +71,7 @@ export class LoadRun {
   /** What the loader asked for. */
   readonly #stored: LoadedOptions = {}
   readonly #addedTags: string[] = []
-  #isSkipped = false
+  #isSkipped: boolean
   /** The outcome, while it is being stored. */
   #loaded: LoadEnd | undefined
   /** Whether the caller has the value already, and may have changed it. */
@@ -86,6 +88,7 @@ export class LoadRun {
     this.#request = request
     this.#clusterId = services.core.router.topology.clusterId
     this.#hasLease = request.token > 0
+    this.#isSkipped = request.isSuperseded === true
     this.end = this.#run()
     this.answer =
       request.returnsEarly === true

@@ -17,8 +17,8 @@ export async function removeAfterWrites(
 ): Promise<void> {
   const { core } = calls
   const region = core.order.of(calls.region)
-  // A function of the store is itself part of such a write.
-  const earlier = core.ownWaits.isWithinStore(region.name) ? undefined : region.writes.end()
+  // Such writes may wait for the function of a store.
+  const earlier = core.ownWaits.isWithinStore ? undefined : region.writes.end()
   const { overtaken } = region.writes
   const hadStrays = core.order.strays.endIn(region) !== undefined
   await remove()

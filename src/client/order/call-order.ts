@@ -26,6 +26,11 @@ export interface TurnTaker extends OrderedCall {
   takeTurn?(order: CallOrder, slot: number): void
 }
 
+export interface WriteWatch {
+  wasWritten(): boolean
+  end(): void
+}
+
 export interface CallOrderParts {
   readonly clock: TurnClock
   readonly scheduler: Scheduler
@@ -152,6 +157,23 @@ export class CallOrder implements TurnEvents {
       region.stores.delete(end)
       this.#changed(line)
     })
+  }
+
+  /** Tells whether the client has issued a write of the key from now on, until `end`. */
+  watch(handle: RegionHandle, key: string): WriteWatch {
+    const line = this.of(handle).lineOf(handle.prefix + key)
+    const { writesEntered } = line
+    let isOver = false
+    line.watchers++
+    return {
+      wasWritten: () => line.writesEntered > writesEntered,
+      end: () => {
+        if (isOver) return
+        isOver = true
+        line.watchers--
+        this.#changed(line)
+      },
+    }
   }
 
   /** @param rank of the call; by default it is made now */

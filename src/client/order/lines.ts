@@ -56,7 +56,7 @@ export class Turn {
   readKind = 0
   /** Of a read: a write just before it that was still unsent, so that its value is a correct answer. */
   source: Turn | undefined
-  /** Of a read: whether a later write was sent before the answer arrived. */
+  /** Of a read: whether a later write was sent before the answer arrived. Of a fetch: whether one was issued. */
   isOvertaken = false
 
   /** The last attempt. */
@@ -173,11 +173,13 @@ export class Line {
   firstHeld: Place | undefined
   /** Attempts of writes that a node may still receive (strays.ts). */
   strays = 0
+  /** Calls of `getOrSet` that have missed. */
+  watchers = 0
+  writesEntered = 0
   /** Requests of loads whose callers have returned early. */
   stores = 0
   #last: Place | undefined
   #heldCount = 0
-  #writesEntered = 0
   #writesLeft = 0
   /** How many writes may be under way; 0: any number. */
   #window = 0
@@ -188,7 +190,7 @@ export class Line {
   }
 
   get isIdle(): boolean {
-    return this.#last === undefined && this.strays === 0 && this.stores === 0
+    return this.#last === undefined && this.strays === 0 && this.stores === 0 && this.watchers === 0
   }
 
   wake(): void {
@@ -209,8 +211,10 @@ export class Line {
     if (next === undefined) this.#last = place
     else next.previous = place
     if (turn.access === 'write') {
-      place.position = this.#writesEntered++
+      place.position = this.writesEntered++
       setEarlierWrite(next, place)
+      for (let read = previous; read !== undefined && read !== place.earlierWrite; read = read.previous)
+        if (read.turn.access === 'fetch') read.turn.isOvertaken = true
     }
     return place
   }

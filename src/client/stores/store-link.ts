@@ -78,9 +78,7 @@ export class StoreLink {
       run: (items) => this.#load([...items.keys()]),
     })
     const run = (rows: ReadonlyMap<string, TableRow<unknown>>): Promise<Written> =>
-      core.ownWaits.runStore(regionName, () =>
-        this.#writeAndLoad([...rows.values()], undefined, ONLY_REFUSED),
-      )
+      this.#writeAndLoad([...rows.values()], undefined, ONLY_REFUSED)
     this.#writes = new SharedQuery({ scheduler, batchSize, gatherMs: () => 0, run })
     this.#rewrites = new SharedQuery({ scheduler, batchSize, gatherMs: () => 0, run })
   }
@@ -160,7 +158,7 @@ export class StoreLink {
   }
 
   async #writeAndLoad(rows: Rows, signal: AbortSignal | undefined, splits: Splits): Promise<Written> {
-    const rejections = await this.#write(rows, signal, splits)
+    const rejections = await this.#core.ownWaits.runStore(() => this.#write(rows, signal, splits))
     const stored = this.table && rows.filter(({ key, value }) => value !== undefined && !rejections.has(key))
     if (stored === undefined || stored.length === 0) return { rejections, loaded: new Map() }
     // After the commit, so that it shows the work of deferred triggers, too. Without it the copies are dropped.

@@ -137,7 +137,7 @@ export class StoredReads {
       return options?.signal === undefined ? value : untilAborted(value, options.signal, calls.core.signals)
     }
     const key = table?.spelt(given) ?? given
-    if (store.queue.endOf(key) === undefined || calls.core.ownWaits.isWithinStore(calls.region.name))
+    if (store.queue.endOf(key) === undefined || calls.core.ownWaits.isWithinStore)
       return read.call(this, key, options)
     return this.#afterWrites(key, options, () => read.call(this, key, options))
   }

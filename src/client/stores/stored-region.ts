@@ -298,7 +298,7 @@ export class StoredRegion {
         if (link.faultOfKey(key) !== undefined) await link.table?.refresh()
         this.#requireKey(key)
       }
-      if (turn !== undefined && !(way === undefined && core.ownWaits.isWithinStore(this.handle.name)))
+      if (turn !== undefined && !(way === undefined && core.ownWaits.isWithinStore))
         await waitForTurn(this.#store, key, turn, options)
       if (way === undefined || this.#isOneStep(way)) {
         if (value !== undefined) setRawValue(core, mutation, value)

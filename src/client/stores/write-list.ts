@@ -53,7 +53,7 @@ export async function writeList<T>(
 
 /** Like other calls, it gets its place once the table's spelling of keys is known. */
 function joinList({ link: { table }, queue }: RegionStore, list: object): Promise<Place> {
-  const spelt = (key: unknown): unknown => (typeof key === 'string' ? (table?.spelt(key) ?? key) : key)
+  const spelt = (key: unknown): string => (typeof key === 'string' ? (table?.spelt(key) ?? key) : '')
   const join = (): Place => queue.joinList(new Set(Array.from(keysOf(list), spelt)))
   return table?.opening()?.then(join) ?? Promise.resolve(join())
 }

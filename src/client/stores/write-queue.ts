@@ -17,7 +17,7 @@ export interface Place {
 
 /** A call that writes a list of keys in several portions. */
 interface List {
-  readonly keys: ReadonlySet<unknown>
+  readonly keys: ReadonlySet<string>
   readonly end: Promise<unknown>
 }
 
@@ -31,7 +31,8 @@ export class WriteQueue {
     const end = this.#ends.get(key)
     if (this.#lists.size === 0) return end
     const lists = [...this.#lists].filter(({ keys }) => keys.has(key))
-    return lists.length === 0 ? end : Promise.all([end, ...lists.map((list) => list.end)])
+    const ends = [...(end === undefined ? [] : [end]), ...lists.map((list) => list.end)]
+    return ends.length <= 1 ? ends[0] : Promise.all(ends)
   }
 
   /** As `endOf`, for all keys. */
@@ -39,9 +40,9 @@ export class WriteQueue {
     return Promise.all([...this.#ends.values(), ...[...this.#lists].map((list) => list.end)])
   }
 
-  /** Takes a place behind all calls, and before the later ones on these keys. */
-  joinList(keys: ReadonlySet<unknown>): Place {
-    const turn = this.end()
+  /** Takes a place for all these keys. */
+  joinList(keys: ReadonlySet<string>): Place {
+    const turn = Promise.all(new Set(Array.from(keys, (key) => this.endOf(key))))
     const { left, leave } = leaving()
     const list = { keys, end: Promise.all([turn, left]) }
     this.#lists.add(list)
