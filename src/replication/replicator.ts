@@ -250,8 +250,8 @@ export class Replicator {
 
     // Log and shipping
     const pace = new BulkPace(clock, scheduler)
-    const largeValuesOut = new LargeValueSender(options.stagingBytes, pace, (node, isHeld) =>
-      this.shipping.peer(node)?.staged(isHeld),
+    const largeValuesOut = new LargeValueSender(options.stagingBytes, pace, (node, refusedStageId) =>
+      this.shipping.peer(node)?.staged(refusedStageId),
     )
     const largeValuesIn = new LargeValueReceiver(engine, options.stagingBytes, options.valueBytesMax)
     const applier = new Applier(engine, operations, regions, { fillLeases, kept, curves }, brokenRules)

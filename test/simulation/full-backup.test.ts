@@ -139,6 +139,40 @@ describe('a node without room', () => {
     expect(cluster.plane(primary).replicator.counters.lagging).toBe(0)
   })
 
+  it('is sent the record of a large value that it took, though it has refused another', async () => {
+    const cluster = await ScriptedCluster.start({ node: { partitionCount: 6 } })
+    const [primary, full] = cluster.replicas()
+    const [refused, taken] = cluster.plane(primary).replicator.primaries
+    if (refused === undefined || taken === undefined) expect.fail()
+    const keyOf = async (replica: typeof taken): Promise<string> => {
+      for (const key of keysOf(50)) {
+        const before = replica.lastSequence
+        await cluster.fill([key], 1, { durability: 'all' })
+        if (replica.lastSequence > before) return key
+      }
+      return expect.fail()
+    }
+    const keys = { refused: await keyOf(refused), taken: await keyOf(taken) }
+    const release = cluster.network.hold(({ type, to }) => type === FrameType.stage && to === full.nodeId)
+    squeeze(full)
+    memoryOf(full).add('rest', -4 * MIB)
+    await cluster.fill([keys.refused], new Uint8Array(8 * MIB))
+    await cluster.fill([keys.taken], new Uint8Array(2 * MIB))
+    await cluster.time.advance(10)
+    const node = cluster.record.nodes.findIndex(({ nodeId }) => nodeId === full.nodeId)
+    const states = () =>
+      [refused, taken].map(({ members }) => members.find((one) => one.node === node)?.state)
+    expect(states()).toEqual(['awaiting', 'awaiting'])
+    const seen = new Set<string>()
+    cluster.network.onDelivery = () => void seen.add(states().join())
+    release()
+    await cluster.waitFor(
+      () => cluster.plane(full).replicator.replica(taken.partition)?.lastSequence === taken.lastSequence,
+    )
+    expect(seen).toContain('refused,replicating')
+    expect([...seen].filter((both) => both.endsWith('refused'))).toEqual([])
+  })
+
   it('is not copied to again and again', async () => {
     const cluster = await ScriptedCluster.start({ network: NETWORK, node: { partitionCount: 48 } })
     const full = cluster.node(2)

@@ -394,13 +394,14 @@ export class LogSender {
     if (this.#hurried || this.#isCut || this.#catchUps.length > 0 || this.#asks.size > 0) this.flush()
   }
 
-  /** The peer holds a large value that records may wait for, or has refused one. */
-  staged(isHeld = true): void {
+  /** The peer holds a large value that records may wait for, or has refused one. The other values may still arrive. */
+  staged(refusedStageId?: number): void {
     for (const replica of this.#parts.replicas.led) {
       const member = replica.follower(this.node)
       if (member?.state !== 'awaiting') continue
-      if (isHeld) this.#catchUp(replica, member)
-      else this.#refusals.add(replica, member)
+      if (refusedStageId === undefined) this.#catchUp(replica, member)
+      else if (this.#parts.log.stageOf(this.#firstUnsent(replica, member)) === refusedStageId)
+        this.#refusals.add(replica, member)
     }
     this.flush()
   }
@@ -487,9 +488,7 @@ export class LogSender {
       return 0
     }
     const { backlog } = this.#parts.log
-    let record = replica.firstRecord
-    if (record < backlog.first) record = NO_RECORD
-    while (record !== NO_RECORD && backlog.sequence(record) <= member.sent) record = backlog.next(record)
+    const record = this.#firstUnsent(replica, member)
     if (record === NO_RECORD || backlog.sequence(record) !== member.sent + 1) {
       this.#leaveOut(replica, member, 'the records that it lacks have left the backlog')
       return 0
@@ -499,6 +498,13 @@ export class LogSender {
     if (waiting === undefined) this.#catchUps.push({ replica, member, record, isOffer })
     else Object.assign(waiting, { member, record, isOffer })
     return backlog.effectBytes(record) + (backlog.pinned(record)?.byteLength ?? 0)
+  }
+
+  #firstUnsent(replica: Replica, member: FollowerProgress): number {
+    const { backlog } = this.#parts.log
+    let record = replica.firstRecord < backlog.first ? NO_RECORD : replica.firstRecord
+    while (record !== NO_RECORD && backlog.sequence(record) <= member.sent) record = backlog.next(record)
+    return record
   }
 
   #leaveOut(replica: Replica, member: FollowerProgress, why: string): void {

@@ -59,11 +59,15 @@ export class LargeValueSender {
   #lastStageId = 0
   /** Bytes of stages whose operation is not ordered yet. */
   #pendingBytes = 0
-  readonly #onAnswer: (node: NodeIndex, isHeld: boolean) => void
+  readonly #onAnswer: (node: NodeIndex, refusedStageId?: number) => void
   readonly #pace: BulkPace
 
   /** @param onAnswer called when a peer received or refused a stage that was already ordered, for which replicas may wait */
-  constructor(bytesMax: number, pace: BulkPace, onAnswer: (node: NodeIndex, isHeld: boolean) => void) {
+  constructor(
+    bytesMax: number,
+    pace: BulkPace,
+    onAnswer: (node: NodeIndex, refusedStageId?: number) => void,
+  ) {
     this.bytesMax = bytesMax
     this.#pace = pace
     this.#onAnswer = onAnswer
@@ -185,7 +189,7 @@ export class LargeValueSender {
     }
     this.#pump(node, lane)
     // Replicas that waited for a stage on the old stream request it again.
-    this.#onAnswer(node, true)
+    this.#onAnswer(node)
   }
 
   /** The peer may have restarted, so it counts as holding no stage any more. */
@@ -217,7 +221,7 @@ export class LargeValueSender {
       stage.refused.add(node)
       this.#endTransfer(node, stage)
       const { waiting } = stage
-      if (waiting === undefined) this.#onAnswer(node, false)
+      if (waiting === undefined) this.#onAnswer(node, stageId)
       const left = stage.nodes.filter((one) => !stage.refused.has(one)).length
       if (waiting !== undefined && left < waiting.needed) {
         this.#settle(
@@ -229,7 +233,7 @@ export class LargeValueSender {
     }
     stage.holders.add(node)
     if (stage.waiting === undefined) {
-      this.#onAnswer(node, true)
+      this.#onAnswer(node)
       return
     }
     // Counted each time, since a peer whose stream broke is no longer a holder.

@@ -177,6 +177,11 @@ export class ReplicationLog {
     return stageId !== undefined && this.#parts.largeValues.missing(node, stageId)
   }
 
+  /** The stage of the record's value, if it has one. */
+  stageOf(record: number): number | undefined {
+    return this.#stageOf.get(record)
+  }
+
   /** Whether the node had no room for the record's large value. */
   wasRefused(node: NodeIndex, record: number): boolean {
     return this.#parts.largeValues.wasRefused(node, this.#stageOf.get(record) ?? -1)
