@@ -4,11 +4,12 @@
  *
  * The node asks the primary of each of its partitions, itself included. A primary answers once the replicas agree, or those
  * that were outvoted have left their sets. One that does not answer, or runs an earlier release, does not hold up the stop.
+ * A member that is behind cannot vote, so its partition is compared again until it can, or the caller no longer waits.
  */
 
 import { sleep } from '../kernel/sleep.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
-import { isUp } from '../topology/topology.ts'
+import { isUp, type Topology } from '../topology/topology.ts'
 import type { NodeContext } from './node-context.ts'
 import type { NodeModule } from './node-module.ts'
 
@@ -20,6 +21,8 @@ const REPLICAS_MIN = 3
 const VOTES_MS = 500
 const REPAIR_MS = 2000
 const CHECK_MS = 2
+/** Between comparisons that leave out a member. */
+const AGAIN_MS = 20
 
 export class LastComparison implements NodeModule {
   readonly #node: NodeContext
@@ -47,7 +50,7 @@ export class LastComparison implements NodeModule {
     const call = { timeoutMs: Math.min(limitMs, REPAIR_MS) }
     await Promise.allSettled(
       [...primaries]
-        .filter(({ nodeId, state }) => isUp(state) && !dataPlane.replicator.isHung(nodeId))
+        .filter((node) => this.#isAlive(node))
         .map(({ nodeId }) => control.calls.call(nodeId, COMPARE, { nodeId: options.nodeId }, call)),
     )
   }
@@ -63,14 +66,31 @@ export class LastComparison implements NodeModule {
       recordOf(replica)?.inSync.some((node) => replicator.topology?.nodes[node]?.nodeId === nodeId),
     )
     const { repairs } = counters
-    const votedMs = ports.clock.monotonicMs() + VOTES_MS
+    let comparedMs = ports.clock.monotonicMs()
+    const lacksVotes = (replica: Replica): boolean =>
+      replica.role === 'primary' &&
+      replica.members.length + 1 >= REPLICAS_MIN &&
+      antiEntropy.leftOut(replica).some((node) => this.#isAlive(replicator.topology?.nodes[node]))
     const isOpen = (replica: Replica): boolean =>
       replica.isDisputed ||
+      lacksVotes(replica) ||
       replica.members.some(({ state }) => state === 'needs-sync') ||
-      (antiEntropy.isInDoubt(replica) && ports.clock.monotonicMs() < votedMs) ||
+      (antiEntropy.isInDoubt(replica) && ports.clock.monotonicMs() < comparedMs + VOTES_MS) ||
       // An outvoted replica would return to the set if this were not settled yet.
       (counters.repairs > repairs && recordOf(replica)?.unsettled.length !== 0)
     antiEntropy.compare(replicas)
-    while (replicas.some(isOpen)) await sleep(ports.scheduler, CHECK_MS, signal)
+    while (replicas.some(isOpen)) {
+      await sleep(ports.scheduler, CHECK_MS, signal)
+      const again = ports.clock.monotonicMs() < comparedMs + AGAIN_MS ? [] : replicas.filter(lacksVotes)
+      if (again.length === 0) continue
+      comparedMs = ports.clock.monotonicMs()
+      antiEntropy.compare(again)
+    }
+  }
+
+  #isAlive(node: Topology['nodes'][number] | undefined): boolean {
+    return (
+      node !== undefined && isUp(node.state) && this.#node.dataPlane?.replicator.isHung(node.nodeId) === false
+    )
   }
 }

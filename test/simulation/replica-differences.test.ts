@@ -151,6 +151,38 @@ describe('when a node leaves', () => {
     expect(sizes()).toEqual([50, 50, 50])
   })
 
+  it.each([
+    ['waits for a large value', 2_000_000, 1, FrameType.stage],
+    ['has a full window', 50_000, 100, FrameType.ack],
+  ])('a replica that %s is compared once it can be', async (_, bytes, count, type) => {
+    const [primary, backup, damaged] = await start()
+    const release = cluster.network.hold(
+      (frame) => frame.type === type && [frame.from, frame.to].includes(damaged.nodeId),
+    )
+    const value = new Uint8Array(bytes)
+    for (let i = 0; i < count; i++) await cluster.run(cluster.cache.set('big', value))
+    const replica = cluster.plane(primary).replicator.replica(0)
+    expect(replica?.members.some(({ sent }) => sent < replica.lastSequence)).toBe(true)
+    loseEntry(damaged)
+    const compared = (backup.core as NodeCore).lastComparison.run(2000)
+    const stopped = compared.then(() => cluster.replicas())
+    await cluster.time.advance(100)
+    release()
+    expect((await cluster.run(stopped)).map(({ nodeId }) => nodeId)).toEqual([primary.nodeId, backup.nodeId])
+  })
+
+  it.each(['down', 'silent'])('a replica that is %s does not use up the time limit', async (fault) => {
+    const [primary, backup, absent] = await start()
+    for (const kind of ['SilentRemoved', 'InSyncShrunk'] as const) cluster.withhold(kind)
+    const ends = [primary.nodeId, absent.nodeId]
+    if (fault === 'down') cluster.killNode(absent)
+    else cluster.network.hold(({ from, to }) => ends.includes(from) && ends.includes(to))
+    await cluster.fill(['big'], new Uint8Array(2_000_000))
+    const begunMs = cluster.time.monotonicMs()
+    await cluster.run((backup.core as NodeCore).lastComparison.run(2000))
+    expect(cluster.time.monotonicMs() - begunMs).toBeLessThan(1500)
+  })
+
   it('votes that do not arrive do not prevent the stop', async () => {
     const [primary, backup] = await start()
     cluster.network.hold(({ type }) => type === FrameType.compared)

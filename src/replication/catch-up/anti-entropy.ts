@@ -86,6 +86,14 @@ export class AntiEntropy {
     return this.#parts.clock.monotonicMs() - round.begunMs < DISPUTED_MS
   }
 
+  /** The members that the last comparison under this epoch left out, or that could not vote in it. */
+  leftOut(replica: Replica): NodeIndex[] {
+    const round = this.#rounds.get(replica)
+    const nodes = replica.members.map(({ node }) => node)
+    if (round?.partitionEpoch !== replica.partitionEpoch) return nodes
+    return nodes.filter((node) => !round.votes.has(node) && !round.awaited.has(node))
+  }
+
   #collect(replica: Replica, compares: Map<LogSender, Compare[]>): void {
     const { partition, partitionEpoch, lastSequence, self } = replica
     const awaited = new Set<NodeIndex>()
@@ -138,11 +146,12 @@ export class AntiEntropy {
     const { partition, partitionEpoch, lastSequence, low, high } = compared
     const replica = this.#parts.replicas.get(partition)
     const round = replica && this.#rounds.get(replica)
-    round?.awaited.delete(node)
+    const isOfRound = round?.partitionEpoch === partitionEpoch && round.lastSequence === lastSequence
+    if (isOfRound) round.awaited.delete(node)
     if (compared.status === CompareStatus.elsewhere) return
     if (replica?.partitionEpoch !== partitionEpoch || replica.member(node) === undefined) return
     if (compared.status === CompareStatus.differs) replica.isDisputed = true
-    if (round?.partitionEpoch !== partitionEpoch || round.lastSequence !== lastSequence) return
+    if (!isOfRound) return
     round.votes.set(node, compared.status === CompareStatus.equal ? AS_PRIMARY : `${low} ${high}`)
     // A member that never answers leaves the set, so the wait ends.
     if (replica.isDisputed && round.votes.size > replica.members.length) this.#decide(replica, round.votes)
