@@ -34,7 +34,8 @@ const DRAIN_MS = 1000
 const DRAIN_CHECK_MS = 10
 
 /**
- * Afterwards the node can be closed. Operations still pending after `limitMs` are aborted.
+ * Afterwards the node can be closed. Operations still pending after `limitMs` are aborted. The comparison and the drain share
+ * that time; snapshots have their own limits.
  * @returns why the node's snapshot was not saved
  */
 export async function stopInOrder(
@@ -44,8 +45,9 @@ export async function stopInOrder(
   limitMs: number = Number.POSITIVE_INFINITY,
 ): Promise<CacheError | undefined> {
   let unsaved = node.snapshots && (await node.snapshots.save())
+  const deadlineMs = clock.monotonicMs() + limitMs
   if (node.lastComparison !== undefined) await node.lastComparison.run(limitMs)
-  const untilMs = clock.monotonicMs() + Math.min(limitMs, DRAIN_MS)
+  const untilMs = Math.min(deadlineMs, clock.monotonicMs() + DRAIN_MS)
   while (!node.drain() && clock.monotonicMs() < untilMs) await sleep(scheduler, DRAIN_CHECK_MS)
   node.abortPending()
   if (node.snapshots !== undefined) unsaved ??= await node.snapshots.saveRest()

@@ -1,15 +1,19 @@
 import { describe, expect, it } from 'vitest'
+import { sleep } from '../../../src/kernel/sleep.ts'
 import { stopInOrder } from '../../../src/node/orderly-stop.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
 /** @returns when the node said goodbye, in milliseconds after it was told to stop */
-async function leftAfter(settledMs: number, limitMs?: number): Promise<number> {
+async function leftAfter(settledMs: number, limitMs?: number, comparedMs = 0): Promise<number> {
   const time = new VirtualTime()
   const begunMs = time.monotonicMs()
   let leftMs = Number.NaN
   const node = {
     drain: () => time.monotonicMs() - begunMs >= settledMs,
     abortPending: () => {},
+    ...(comparedMs > 0 && {
+      lastComparison: { run: (withinMs: number) => sleep(time, Math.min(withinMs, comparedMs)) },
+    }),
     leave: async () => {
       leftMs = time.monotonicMs() - begunMs
     },
@@ -34,5 +38,11 @@ describe('an orderly stop', () => {
 
   it('waits no longer than it is told', async () => {
     expect(await leftAfter(30_000, 200)).toBe(200)
+  })
+
+  it('counts the comparison of the replicas towards that limit', async () => {
+    expect(await leftAfter(30_000, 200, 150)).toBe(200)
+    expect(await leftAfter(30_000, 200, 2000)).toBe(200)
+    expect(await leftAfter(30_000, 5000, 2000)).toBe(3000)
   })
 })
