@@ -3,11 +3,9 @@
  * The same seed repeats the same run, event by event.
  */
 
-import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Cache } from '../client/cache.ts'
 import { openClient } from '../client/cache-client.ts'
 import { decompress } from '../client/codecs/compression.ts'
-import { WaitGraph } from '../client/deadlocks/wait-graph.ts'
 import { type ConnectOptions, resolveSettings } from '../client/options/client-options.ts'
 import {
   type BootstrapRegion,
@@ -123,7 +121,6 @@ export class TestCluster {
   readonly trace: TraceHash
   readonly #nodes: TestNode[] = []
   readonly #bootstrapCount: number
-  readonly #waitGraph = new WaitGraph(new AsyncLocalStorage())
   readonly #options: TestClusterOptions
   readonly #prefix: string
   readonly #hosts = new Map<string, SimulatedHost>()
@@ -270,7 +267,6 @@ export class TestCluster {
       scheduler: machine,
       random: new SeededRandom(this.random.uint32()),
       dialer: this.network.dialer(machine),
-      waitGraph: this.#waitGraph,
       brokenRules: this.#options.brokenRules,
     }
     return this.run(openClient<V>(ports, resolveSettings({ ...options, nodes })))

@@ -1,9 +1,11 @@
 /** The calls of one client on one key take effect in the order in which they were made, whether or not it awaits them. */
 
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { randomBytes } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import { openLazyClient } from '../../src/client/cache-client.ts'
+import { WaitGraph } from '../../src/client/deadlocks/wait-graph.ts'
 import { type ConnectOptions, resolveSettings } from '../../src/client/options/client-options.ts'
 import { clearUnder } from '../../src/integrations/key-range.ts'
 import { CacheError } from '../../src/kernel/errors.ts'
@@ -58,6 +60,19 @@ async function start(options: ConnectOptions = {}, partitionCount = 1) {
     requests,
     read: (key = 'k') => cluster.run(cache.get(key)),
   }
+}
+
+/** It has not connected yet, and knows its callers, as the client of an application does. */
+function lazyClient(cluster: ScriptedCluster): Cache {
+  const host = cluster.clientHost('lazy')
+  const ports = {
+    clock: host,
+    scheduler: host,
+    random: new SeededRandom(1),
+    dialer: cluster.network.dialer(host),
+  }
+  const settings = resolveSettings({ nodes: cluster.nodes.map(({ address }) => address) })
+  return openLazyClient({ ...ports, waitGraph: new WaitGraph(new AsyncLocalStorage()) }, settings)
 }
 
 const codeOf = (call: Promise<unknown>) =>
@@ -315,11 +330,7 @@ describe.each(['behind', 'through'])('a region that writes %s', (name) => {
   it('keeps the order of calls that are made before the client has connected', async () => {
     const { cluster, all } = await start()
     const store = memoryStore()
-    const host = cluster.clientHost('lazy')
-    const rows = openLazyClient(
-      { clock: host, scheduler: host, random: new SeededRandom(1), dialer: cluster.network.dialer(host) },
-      resolveSettings({ nodes: cluster.nodes.map(({ address }) => address) }),
-    ).region(name, { store })
+    const rows = lazyClient(cluster).region(name, { store })
     await all(...keysOf(20).map((_, i) => rows.set('k', i)))
     await all(rows.flush())
     expect(store.rows.get('k')).toBe(19)
@@ -327,19 +338,23 @@ describe.each(['behind', 'through'])('a region that writes %s', (name) => {
 })
 
 describe('a write-through', () => {
-  it('lets the function of its store read and invalidate', async () => {
-    const { cache, all } = await start()
-    const store = memoryStore()
-    const seen: unknown[] = []
-    const write: typeof store.write = async (...given) => {
-      seen.push(await rows.get('k'))
-      await rows.invalidateTags('list')
-      return store.write(...given)
-    }
-    const rows: Cache = cache.region('through', { store: { ...store, write } })
-    await all(rows.set('k', 1), rows.set('k', 2))
-    expect([seen, store.rows.get('k')]).toEqual([[undefined, 1], 2])
-  })
+  it.each(['an application', 'a test cluster'])(
+    'lets the function of its store use the client of %s',
+    async (whose) => {
+      const { cluster, cache: ofTest, all } = await start()
+      const cache = whose === 'a test cluster' ? ofTest : lazyClient(cluster)
+      const store = memoryStore()
+      const seen: unknown[] = []
+      const write: typeof store.write = async (...given) => {
+        if (cache !== ofTest) seen.push(await rows.get('k'))
+        await rows.invalidateTags('list')
+        return store.write(...given)
+      }
+      const rows: Cache = cache.region('through', { store: { ...store, write } })
+      await all(rows.set('k', 1), rows.set('k', 2))
+      expect([seen, store.rows.get('k')]).toEqual([cache === ofTest ? [] : [undefined, 1], 2])
+    },
+  )
 
   it('leaves no copy after a later invalidation', async () => {
     const { cache, all } = await start()

@@ -13,6 +13,8 @@ export class OwnWaits {
   /** Stands for the cluster until that is known. */
   readonly #number = ++clients
   #running = 0
+  /** Functions of stores that run without a graph, as in a test cluster. */
+  #unseenStores = 0
   readonly #ended = (): void => void this.#running--
 
   /** @param graph undefined: nothing is found */
@@ -52,12 +54,19 @@ export class OwnWaits {
 
   /** Runs the function with which a store writes. */
   runStore<T>(task: () => Promise<T>): Promise<T> {
-    return this.#graph?.run([`store ${this.#number}`], task) ?? task()
+    if (this.#graph !== undefined) return this.#graph.run([`store ${this.#number}`], task)
+    this.#unseenStores++
+    return task().finally(() => this.#unseenStores--)
   }
 
   /** Whether the caller is such a function. Writes wait for it, so it must not wait for them. */
   get isWithinStore(): boolean {
     return this.#graph?.isWithin(`store ${this.#number}`) === true
+  }
+
+  /** Without a graph, any caller may be the function that is running. */
+  get mayBeWithinStore(): boolean {
+    return this.#unseenStores > 0 || this.isWithinStore
   }
 
   #nameOf(held: Held, region: RegionHandle, key: string): string {

@@ -18,7 +18,7 @@ export async function removeAfterWrites(
   const { core } = calls
   const region = core.order.of(calls.region)
   // Such writes may wait for the function of a store.
-  const earlier = core.ownWaits.isWithinStore ? undefined : region.writes.end()
+  const earlier = core.ownWaits.mayBeWithinStore ? undefined : region.writes.end()
   const { overtaken } = region.writes
   const hadStrays = core.order.strays.endIn(region) !== undefined
   await remove()
