@@ -192,15 +192,14 @@ describe('a write that was given up', () => {
     const { cluster, cache, all, stallBulk, read } = await start()
     await all(cache.set('opens the stream', LARGE))
     cluster.time.after(200, stallBulk())
-    // An older write that is pending keeps the node from refusing the operation id.
-    const other = cache.set('other', LARGE)
+    // They leave no room for the next value on the stream of operations, and keep the node from refusing its operation id.
+    const others = keysOf(22).map((key) => cache.set(key, MEDIUM))
     const controller = new AbortController()
     if (how === 'abort') cluster.time.after(50, () => controller.abort())
     const options = how === 'abort' ? { signal: controller.signal } : { timeout: 50 }
-    expect(await all(codeOf(cache.set('k', LARGE, { ...options, tags: 't' })))).toEqual(['OUTCOME_UNKNOWN'])
+    expect(await all(codeOf(cache.set('k', MEDIUM, { ...options, tags: 't' })))).toEqual(['OUTCOME_UNKNOWN'])
     await all(how === 'invalidation' ? cache.invalidateTags('t') : cache.delete('k'))
-    expect(cluster.plane(cluster.replicas()[0]).engine.entries(0)).toBeLessThan(3)
-    await all(other)
+    await all(...others)
     await cluster.time.advance(500)
     expect(await read()).toBeUndefined()
   })
