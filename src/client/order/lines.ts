@@ -8,6 +8,7 @@ import { writeFollows } from '../../wire/operations.ts'
 import type { Call, Frame, Link, PendingRing } from '../calls/pending.ts'
 import type { Target } from '../calls/target.ts'
 import type { Claim } from './claim.ts'
+import { KeyTable, slotOf } from './key-table.ts'
 import { type Generation, RegionWrites } from './region-writes.ts'
 import type { Written } from './written.ts'
 
@@ -169,6 +170,7 @@ export class Line {
   readonly region: RegionOrder
   /** With its prefix. */
   readonly key: string
+  readonly slot: number
   /** The first operation that is held. None behind it is sent. */
   firstHeld: Place | undefined
   /** Attempts of writes that a node may still receive (strays.ts). */
@@ -184,7 +186,8 @@ export class Line {
   /** How many writes may be under way; 0: any number. */
   #window = 0
 
-  constructor(region: RegionOrder, key: string) {
+  constructor(region: RegionOrder, key: string, slot: number) {
+    this.slot = slot
     this.region = region
     this.key = key
   }
@@ -273,7 +276,7 @@ export class RegionOrder {
   readonly stores: Set<Promise<unknown>> = new Set()
   /** The first held operation of the line may be free. */
   readonly wake: (line: Line) => void
-  readonly #lines = new Map<string, Line>()
+  readonly #lines = new KeyTable<Line>()
 
   constructor(name: string, wake: (line: Line) => void) {
     this.wake = wake
@@ -282,16 +285,17 @@ export class RegionOrder {
 
   /** @param key with its prefix */
   lineOf(key: string): Line {
-    let line = this.#lines.get(key)
+    const slot = slotOf(key)
+    let line = this.#lines.get(key, slot)
     if (line === undefined) {
-      line = new Line(this, key)
-      this.#lines.set(key, line)
+      line = new Line(this, key, slot)
+      this.#lines.add(line)
     }
     return line
   }
 
   /** Forgets the line if nothing is pending for its key. */
   drop(line: Line): void {
-    if (line.isIdle) this.#lines.delete(line.key)
+    if (line.isIdle) this.#lines.delete(line)
   }
 }
