@@ -4,11 +4,11 @@
  */
 
 import type { ByteWriter } from '../../kernel/bytes.ts'
+import { KeyTable, slotOf } from '../../kernel/key-table.ts'
 import { writeFollows } from '../../wire/operations.ts'
 import type { Call, Frame, Link, PendingRing } from '../calls/pending.ts'
 import type { Target } from '../calls/target.ts'
 import type { Claim } from './claim.ts'
-import { KeyTable, slotOf } from './key-table.ts'
 import { type Generation, RegionWrites } from './region-writes.ts'
 import type { Written } from './written.ts'
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { type Keyed, KeyTable, slotOf } from '../../../src/client/order/key-table.ts'
+import { type Keyed, KeyTable, slotOf } from '../../../src/kernel/key-table.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
 
 it.each([
@@ -23,5 +23,5 @@ it.each([
       model.delete(key)
     }
   }
-  expect(wrong).toBe(0)
+  expect([wrong, table.size]).toEqual([0, model.size])
 })

@@ -22,6 +22,7 @@ export function slotOf(key: string): number {
 }
 
 export class KeyTable<T extends Keyed> {
+  size = 0
   readonly #slots = new Array<T | undefined>(SLOTS).fill(undefined)
   readonly #others = new Map<string, T>()
   /** By slot: how many of its keys are among the others. */
@@ -36,6 +37,7 @@ export class KeyTable<T extends Keyed> {
   /** Only for a key that it does not have. */
   add(entry: T): void {
     const { key, slot } = entry
+    this.size++
     if (this.#slots[slot] === undefined) this.#slots[slot] = entry
     else {
       this.#others.set(key, entry)
@@ -43,9 +45,15 @@ export class KeyTable<T extends Keyed> {
     }
   }
 
+  /** An entry that it does not have is ignored. */
   delete(entry: T): void {
     const { key, slot } = entry
+    if (this.get(key, slot) !== entry) return
+    this.size--
     if (this.#slots[slot] === entry) this.#slots[slot] = undefined
-    else if (this.#others.delete(key)) this.#displaced[slot] = (this.#displaced[slot] ?? 0) - 1
+    else {
+      this.#others.delete(key)
+      this.#displaced[slot] = (this.#displaced[slot] ?? 0) - 1
+    }
   }
 }
