@@ -4,7 +4,7 @@
  * whose slot is taken go into a `Map`, so that no choice of keys makes the table slower than one.
  */
 
-const SLOTS = 2048
+export const SLOTS = 2048
 /** The ends of keys differ most. */
 const HASHED_MAX = 16
 

@@ -63,7 +63,7 @@ export class CallOrder implements TurnEvents {
 
   of({ name }: RegionHandle): RegionOrder {
     if (this.#lastRegion?.name === name) return this.#lastRegion
-    const region = this.#regions.get(name) ?? new RegionOrder(name, (line) => this.#wake(line))
+    const region = this.#regions.get(name) ?? new RegionOrder(name, this)
     this.#regions.set(name, region)
     this.#lastRegion = region
     return region
@@ -73,22 +73,27 @@ export class CallOrder implements TurnEvents {
   enter(call: OrderedCall, slot: number, access: Access, region: RegionHandle, key: string, bytes = 0): Turn {
     if (bytes > 0) reserveBytes(this.#parts.budget, bytes)
     const number = ++this.#count
-    const turn = new Turn(this, call, slot, access, call.claim?.rank ?? number, number)
+    const order = this.of(region)
+    // The router refuses what is no key.
+    const turn = new Turn(
+      order,
+      typeof key === 'string' ? region.prefix + key : '',
+      call,
+      slot,
+      access,
+      call.claim?.rank ?? number,
+      number,
+    )
     turn.bytes = bytes
-    if (access === 'write') turn.generation = this.of(region).writes.add()
-    this.addKey(turn, region, key)
+    if (access === 'write') turn.generation = order.writes.add()
+    order.add(turn)
     return turn
   }
 
   /** The operation concerns this key, too. Each key is given once. */
   addKey(turn: Turn, region: RegionHandle, key: string): void {
-    // The router refuses what is no key.
-    if (typeof key !== 'string') return
-    const place = this.of(region)
-      .lineOf(region.prefix + key)
-      .add(turn)
-    place.sibling = turn.place
-    turn.place = place
+    turn.region.lineOf(turn.key)
+    if (typeof key === 'string') turn.region.lineOf(region.prefix + key).add(turn)
   }
 
   /** Lets later writes pass a `get` that can take its answer from the write before it, should its own answer be lost. */
@@ -102,10 +107,7 @@ export class CallOrder implements TurnEvents {
   /** @returns false if the operation is held, or needs no node. @throws CacheError OVERLOADED */
   admits(turn: Turn, readKind: number, link: Link, partitionEpoch: number): boolean {
     turn.readKind = readKind
-    if (turn.place?.isAlone === true && !turn.isOvertaken) {
-      turn.follows = undefined
-      return true
-    }
+    if (turn.place === undefined) return true
     if (this.#keepsOrder && !mayBeSent(turn, { link, partitionEpoch })) {
       reserve(this.#parts.budget)
       this.#hold(turn)
@@ -138,6 +140,7 @@ export class CallOrder implements TurnEvents {
     if (turn.call.lane === 'bulk') turn.generation?.late()
     turn.generation?.remove()
     turn.source?.mutation?.copy?.release()
+    if (turn.place === undefined) turn.region.lone.remove(turn)
     for (let place = turn.place; place !== undefined; place = place.sibling) {
       place.line.remove(place)
       this.#changed(place.line)
@@ -209,10 +212,10 @@ export class CallOrder implements TurnEvents {
 
   #changed(line: Line): void {
     if (line.firstHeld === undefined) line.region.drop(line)
-    else this.#wake(line)
+    else this.wake(line)
   }
 
-  #wake(line: Line): void {
+  wake(line: Line): void {
     if (this.#due.size === 0) this.#parts.scheduler.endOfTurn(this.#proceed)
     this.#due.add(line)
   }

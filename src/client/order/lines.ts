@@ -1,6 +1,6 @@
 /**
  * The pending operations of a region, by key and in the order of their calls. An operation has a turn, which has a place in the
- * line of each of its keys.
+ * line of each of its keys, unless it is alone there (lone-turns.ts).
  */
 
 import type { ByteWriter } from '../../kernel/bytes.ts'
@@ -9,6 +9,7 @@ import { writeFollows } from '../../wire/operations.ts'
 import type { Call, Frame, Link, PendingRing } from '../calls/pending.ts'
 import type { Target } from '../calls/target.ts'
 import type { Claim } from './claim.ts'
+import { LoneTurns } from './lone-turns.ts'
 import { type Generation, RegionWrites } from './region-writes.ts'
 import type { Written } from './written.ts'
 
@@ -24,8 +25,10 @@ export interface OrderedCall extends Call {
 /** `fetch` is a read that may wait at the node for a loader. */
 export type Access = 'read' | 'fetch' | 'write'
 
-/** What a turn reports to the order of its client. */
+/** What turns and lines report to the order of their client. */
 export interface TurnEvents {
+  /** The first held operation of the line may be free. */
+  wake(line: Line): void
   left(turn: Turn): void
   sentBack(turn: Turn): void
 }
@@ -39,7 +42,13 @@ export class Turn {
   readonly rank: number
   /** Rises with each operation. */
   readonly number: number
-  /** Its first key. An atomic group has more. */
+  readonly region: RegionOrder
+  /** Its first key, with the prefix. */
+  readonly key: string
+  readonly keySlot: number
+  older: Turn | undefined
+  newer: Turn | undefined
+  /** In the line of a key. An atomic group has several. Undefined while it is alone. */
   place: Place | undefined
   /** What it has reserved in the budget. */
   bytes = 0
@@ -73,17 +82,19 @@ export class Turn {
   /** The requests that it followed when the node last sent it back. */
   sentBackAfter: readonly number[] | undefined
   #followed: readonly number[] | undefined
-  readonly #events: TurnEvents
 
   constructor(
-    events: TurnEvents,
+    region: RegionOrder,
+    key: string,
     call: OrderedCall,
     slot: number,
     access: Access,
     rank: number,
     number: number,
   ) {
-    this.#events = events
+    this.region = region
+    this.key = key
+    this.keySlot = slotOf(key)
     this.call = call
     this.slot = slot
     this.access = access
@@ -108,9 +119,10 @@ export class Turn {
 
   /** Writes the prefixes of the operation, which gets this request id. */
   encode(w: ByteWriter, requestId: number): void {
-    this.#followed = this.follows?.map((earlier) => earlier.requestId)
+    if (this.follows === undefined) return
+    this.#followed = this.follows.map((earlier) => earlier.requestId)
     this.follows = undefined
-    if (this.#followed !== undefined) for (const id of this.#followed) writeFollows(w, requestId, id)
+    for (const id of this.#followed) writeFollows(w, requestId, id)
   }
 
   /** The operation was written into a frame. */
@@ -128,7 +140,7 @@ export class Turn {
   /** The node did not carry it out, because of an operation that it follows. */
   sentBack(): void {
     this.sentBackAfter = this.#followed
-    if (!this.hasLeft) this.#events.sentBack(this)
+    if (!this.hasLeft) this.region.events.sentBack(this)
   }
 
   /** The operation has its outcome, and is never sent again. */
@@ -136,7 +148,7 @@ export class Turn {
     if (this.hasLeft) return
     this.hasLeft = true
     this.outcome = outcome
-    this.#events.left(this)
+    this.region.events.left(this)
   }
 }
 
@@ -156,13 +168,6 @@ export class Place {
   constructor(turn: Turn, line: Line) {
     this.turn = turn
     this.line = line
-  }
-
-  /** Whether nothing else concerns the key of the operation, and it has no other key. */
-  get isAlone(): boolean {
-    const { line } = this
-    if (this.previous !== undefined || this.next !== undefined || this.sibling !== undefined) return false
-    return line.strays === 0 && line.stores === 0 && line.region.claims.length === 0
   }
 }
 
@@ -197,12 +202,14 @@ export class Line {
   }
 
   wake(): void {
-    this.region.wake(this)
+    this.region.events.wake(this)
   }
 
   /** Adds the operation behind those of earlier calls. Only the steps of a long list do not come last. */
-  add(turn: Turn): Place {
+  add(turn: Turn): void {
     const place = new Place(turn, this)
+    place.sibling = turn.place
+    turn.place = place
     let previous = this.#last
     let next: Place | undefined
     for (; previous !== undefined && turn.isBefore(previous.turn); previous = previous.previous)
@@ -219,10 +226,12 @@ export class Line {
       for (let read = previous; read !== undefined && read !== place.earlierWrite; read = read.previous)
         if (read.turn.access === 'fetch') read.turn.isOvertaken = true
     }
-    return place
   }
 
-  remove({ turn, previous, next, earlierWrite }: Place): void {
+  remove(place: Place): void {
+    const { turn, previous, next, earlierWrite } = place
+    // Otherwise one that has reached the old generation keeps all later places of a busy key from being collected young.
+    place.previous = place.next = place.earlierWrite = undefined
     if (previous !== undefined) previous.next = next
     if (next === undefined) this.#last = previous
     else next.previous = previous
@@ -267,6 +276,10 @@ function setEarlierWrite(first: Place | undefined, write: Place | undefined): vo
   }
 }
 
+function isOfWrites({ isWrite }: Claim): boolean {
+  return isWrite
+}
+
 /** All handles of a region share it, whatever their format or prefix. */
 export class RegionOrder {
   readonly name: string
@@ -274,13 +287,19 @@ export class RegionOrder {
   readonly claims: Claim[] = []
   /** The ends of the requests that loads have left behind. */
   readonly stores: Set<Promise<unknown>> = new Set()
-  /** The first held operation of the line may be free. */
-  readonly wake: (line: Line) => void
+  readonly events: TurnEvents
+  readonly lone: LoneTurns<Turn> = new LoneTurns()
   readonly #lines = new KeyTable<Line>()
 
-  constructor(name: string, wake: (line: Line) => void) {
-    this.wake = wake
+  constructor(name: string, events: TurnEvents) {
+    this.events = events
     this.name = name
+  }
+
+  add(turn: Turn): void {
+    const isClaimed = turn.access === 'write' ? this.claims.length > 0 : this.claims.some(isOfWrites)
+    if (isClaimed || this.#lines.get(turn.key, turn.keySlot) !== undefined || !this.lone.add(turn))
+      this.lineOf(turn.key).add(turn)
   }
 
   /** @param key with its prefix */
@@ -290,6 +309,7 @@ export class RegionOrder {
     if (line === undefined) {
       line = new Line(this, key, slot)
       this.#lines.add(line)
+      for (const turn of this.lone.take(key, slot)) line.add(turn)
     }
     return line
   }

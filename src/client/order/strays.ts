@@ -32,12 +32,15 @@ export class Strays {
   }
 
   /** The last attempt of the write gets no answer. */
-  add({ ring, requestId, link, partition, partitionEpoch, place: first, generation }: Turn): void {
-    if (ring === undefined) return
+  add(turn: Turn): void {
+    const { ring, requestId, link, partition, partitionEpoch, generation } = turn
+    if (ring === undefined || turn.hasLeft) return
     const ofRing = this.#all.get(ring) ?? new Map<number, Stray>()
     if (ofRing.has(requestId)) return
+    // A turn that was alone gets its line now.
+    turn.region.lineOf(turn.key)
     const lines: Line[] = []
-    for (let place = first; place !== undefined; place = place.sibling) lines.push(place.line)
+    for (let place = turn.place; place !== undefined; place = place.sibling) lines.push(place.line)
     for (const line of lines) line.strays++
     generation?.late()
     this.#all.set(ring, ofRing.set(requestId, { link, partition, partitionEpoch, lines, waiting: [] }))
