@@ -14,7 +14,7 @@ import type { RegionHandle } from '../calls/target.ts'
 import type { TurnClock } from '../connection/turn-clock.ts'
 import { Claim } from './claim.ts'
 import type { Line } from './lines.ts'
-import { type Access, type OrderedCall, RegionOrder, Turn, type TurnEvents } from './lines.ts'
+import { type Access, type OrderedCall, type Place, RegionOrder, Turn, type TurnEvents } from './lines.ts'
 import { mayBeSent } from './overtaking.ts'
 import { Strays } from './strays.ts'
 
@@ -117,7 +117,8 @@ export class CallOrder implements TurnEvents {
       return false
     if (turn.follows !== undefined)
       for (const earlier of turn.follows) if (earlier.access !== 'write') earlier.isOvertaken = true
-    for (let place = turn.place; place !== undefined; place = place.sibling) this.#changed(place.line)
+    for (let place: Place | undefined = turn.place; place !== undefined; place = place.sibling)
+      this.#changed(place.line)
     return true
   }
 

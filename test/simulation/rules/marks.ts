@@ -170,8 +170,11 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
       const [near, other] = [await cluster.connect({ nearCache: true }), await cluster.connect({}, 'other')]
       await cluster.run(other.set('k', 'old', { tags: 't' }))
       await cluster.run(near.get('k'))
+      // An invalidation waits for the writes of its own client anyway.
+      const third = await cluster.connect({}, 'third')
       for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, 'app')
-      const deleted = other.delete('k')
+      const deleted = third.delete('k')
+      await cluster.time.advance(50)
       await cluster.run(other.invalidateTags('t'))
       const kept = near.peek('k')
       await cluster.run(deleted)
