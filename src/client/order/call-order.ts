@@ -13,8 +13,15 @@ import { type Call, type Link, type PendingBudget, reserve, reserveBytes } from 
 import type { RegionHandle } from '../calls/target.ts'
 import type { TurnClock } from '../connection/turn-clock.ts'
 import { Claim } from './claim.ts'
-import type { Line } from './lines.ts'
-import { type Access, type OrderedCall, type Place, RegionOrder, Turn, type TurnEvents } from './lines.ts'
+import {
+  type Access,
+  type Line,
+  type OrderedCall,
+  type Place,
+  RegionOrder,
+  Turn,
+  type TurnEvents,
+} from './lines.ts'
 import { mayBeSent } from './overtaking.ts'
 import { Strays } from './strays.ts'
 
