@@ -278,7 +278,7 @@ export class CallOrder implements TurnEvents {
     this.#parts.resume(turn.call, turn.slot)
     if (!turn.isHeld) return
     const text =
-      'the call waited for an earlier call of this client on the same key, which no node has answered'
+      'the call waited for an earlier call of this client on the same key, which no node has answered: check the cluster, or raise timeout'
     this.#parts.fail(turn.call, turn.slot, new CacheError('TIMEOUT', text))
   }
 }
