@@ -8,7 +8,8 @@
  * - While a node is primary its offset is constant: the time advances exactly with that node's monotonic clock.
  * - A follower sets it with each log record. A write contains the time at which it was ordered, any other record a time
  *   that the primary's clock has reached. Between records it advances by itself. So a time to live is wrong by at most
- *   the drift between two monotonic clocks over its duration, plus the delay of the record.
+ *   the drift between two monotonic clocks over its duration, plus the latency of the link. `FrameDelay` corrects the
+ *   time of a record that was held up for longer.
  * - The time in a record may be earlier than the present one. A follower that receives only such records moves back
  *   towards them by at most `DRIFT`, which is as much as clocks may drift.
  */

@@ -163,6 +163,24 @@ describe('nodes whose wall clocks are hours apart', () => {
   })
 })
 
+describe('a follower that takes over', () => {
+  it('just after it read delayed records ends no entry late', async () => {
+    await start([0, 0, 0])
+    const keys = Array.from({ length: KEYS }, (_, i) => `late-${i}`)
+    const entries = await Entries.write('late', 60_000)
+    for (const i of [1, 2]) node(i).host.pause()
+    const writes = Promise.allSettled(keys.map((key) => cache.set(`{${key}}:other`, 1)))
+    await cluster.time.advance(3000)
+    for (const i of [1, 2]) node(i).host.resume()
+    await cluster.time.advance(1)
+    cluster.killNode(node(0))
+    await cluster.run(writes)
+    await cluster.time.advance(5000)
+    await entries.check()
+    await entries.checkEnd()
+  })
+})
+
 describe('snapshots', () => {
   const SNAPSHOTS = { intervalMs: 2000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
 

@@ -93,6 +93,7 @@ export class LogReceiver {
     if (!(senderWallMs >= 0 && senderWallMs < TIME_MS_END)) {
       throw new CacheError('PROTOCOL_ERROR', `a log sent at the time ${senderWallMs}`)
     }
+    this.#parts.follower.arrived(this.node, senderWallMs)
     this.#acknowledgeSoon()
     for (let count = r.varint(); count > 0; count--) {
       const session = this.#parts.operations.session(r.uint32(), r.uint32())

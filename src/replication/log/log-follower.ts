@@ -14,6 +14,7 @@ import type { NodeState } from '../state/node-state.ts'
 import { forgetEarlierIds } from '../state/replicas/earlier-ids.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import type { Applier } from './applier.ts'
+import { FrameDelay } from './frame-delay.ts'
 import type { ReplicationLog } from './replication-log.ts'
 
 /** Followers keep outcomes longer than the primary. Else a session's counters could arrive without its watermark. */
@@ -35,9 +36,16 @@ export type FollowResult = 'applied' | 'repeated' | 'gap' | 'notStaged' | 'full'
 
 export class LogFollower {
   readonly #parts: LogFollowerParts
+  /** By sending node. They outlast a stream, since the first frame of the next one can be late, too. */
+  readonly #delays: (FrameDelay | undefined)[] = []
 
   constructor(parts: LogFollowerParts) {
     this.#parts = parts
+  }
+
+  /** Notes the time at which `node` sent a frame, before the frame is handled. */
+  arrived(node: NodeIndex, sentMs: number): void {
+    this.#delayOf(node).arrived(sentMs, this.#parts.clock.monotonicMs())
   }
 
   /**
@@ -47,7 +55,7 @@ export class LogFollower {
    */
   heard(node: NodeIndex, timeMs: number): void {
     const { lateClocks } = this.#parts.replicas
-    if (lateClocks.size === 0) return
+    if (lateClocks.size === 0 || this.#delayOf(node).isLate) return
     const nowMs = this.#parts.clock.monotonicMs()
     for (const replica of lateClocks) {
       if (replica.primary !== node) continue
@@ -102,10 +110,15 @@ export class LogFollower {
     const { orderedMs, latestMs } = applier
     // Records fetched for a takeover may have been ordered a while ago.
     if (replica.role === 'taking-over') replica.clock.reach(Math.max(clockMs, latestMs), nowMs)
-    else if (orderedMs > 0) replica.clock.follow(Math.max(clockMs, orderedMs), nowMs)
+    else if (orderedMs > 0) this.#delayOf(from).setClock(replica, Math.max(clockMs, orderedMs), nowMs)
     else replica.clock.heard(Math.max(clockMs, latestMs), nowMs)
     this.#parts.log.followed(replica, bytes, start, end, versionEpoch, large)
     if (stageId >= 0) largeValues.take(from, stageId)
     return 'applied'
+  }
+
+  #delayOf(node: NodeIndex): FrameDelay {
+    this.#delays[node] ??= new FrameDelay(node)
+    return this.#delays[node]
   }
 }

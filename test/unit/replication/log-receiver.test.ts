@@ -41,11 +41,15 @@ describe('a backup', () => {
   afterEach(() => node.core.close())
 
   /** Sends the records in one frame. */
-  function replicate(records: readonly Record[], to: DirectStream = stream): void {
+  function replicate(
+    records: readonly Record[],
+    to: DirectStream = stream,
+    sentMs = node.time.wallMs(),
+  ): void {
     const w = new ByteWriter(256)
     beginFrame(w, FrameType.replicate)
     w.uint32(++frames)
-    w.float64(node.time.wallMs())
+    w.float64(sentMs)
     w.varint(0)
     for (const record of records) {
       const effect = new ByteWriter(64)
@@ -124,6 +128,46 @@ describe('a backup', () => {
     replicate([])
     expect(timeMs()).toBe(nowMs)
     expect(lateClocks?.size).toBe(0)
+  })
+
+  describe('whose primary reports a time in the past', () => {
+    const behindMs = (): number => {
+      const clock = node.core.dataPlane?.replicator.replica(0)?.clock
+      return Math.round(node.time.wallMs() - (clock?.nowMs(node.time.monotonicMs()) ?? 0))
+    }
+
+    /** Sends heartbeats for two seconds, whose times lie `ms` in the past. */
+    async function heartbeats(ms: number): Promise<void> {
+      for (let i = 0; i < 8; i++) {
+        await node.time.advance(250)
+        replicate([], stream, node.time.wallMs() - ms)
+      }
+    }
+
+    beforeEach(async () => {
+      replicate([])
+      await node.time.advance(2000)
+    })
+
+    it('keeps the time if the record was only delayed', async () => {
+      replicate([{ sequence: 1 }], stream, node.time.wallMs() - 1900)
+      expect([last(), behindMs()]).toEqual([1, 0])
+      await heartbeats(0)
+      expect(behindMs()).toBe(0)
+    })
+
+    it('sets its clock back once further frames show that the clock of the primary stood still', async () => {
+      replicate([{ sequence: 1 }], stream, node.time.wallMs() - 1900)
+      await heartbeats(1900)
+      expect(behindMs()).toBe(1900)
+      replicate([{ sequence: 2 }], stream, node.time.wallMs() - 1900)
+      expect([last(), behindMs()]).toEqual([2, 1900])
+    })
+
+    it('sets its clock back at once if no delay explains the time', () => {
+      replicate([{ sequence: 1 }], stream, node.time.wallMs() - 60_000)
+      expect(behindMs()).toBe(60_000)
+    })
   })
 
   it('refuses records behind a gap, and says from where to go on', async () => {

@@ -1,0 +1,75 @@
+/**
+ * Estimates how long the log frames of one primary were held up, by a cut link or by a pause of this process. A follower
+ * sets the clock of a partition by each write. Without this correction, a write that arrives a minute late would set the
+ * clock back by a minute, and after a takeover all entries of the partition would expire that much too late.
+ *
+ * Each frame has the sender's time. The fastest frame so far gives the offset between the two clocks, and the delay of
+ * another frame is by how much it falls short of that offset. One frame cannot tell a delay from a sender whose clock
+ * stood still, but the following ones can: frames that were held up arrive in a burst, whereas a clock that has lost time
+ * stays behind by the same amount. In that case the corrections are undone.
+ */
+
+import type { NodeIndex } from '../../topology/topology.ts'
+import type { Replica } from '../state/replicas/replica.ts'
+
+/** Shorter delays are ordinary latency, and are not corrected. */
+const JITTER_MS = 50
+/** A delay that stays the same for so long is taken for a change of the sender's clock. */
+const STEADY_MS = 1000
+/** Delays that differ by no more than this count as the same. */
+const STEADY_SPREAD_MS = 250
+
+export class FrameDelay {
+  readonly #sender: NodeIndex
+  /** The sender's time minus the monotonic time of this node, for a frame without delay. */
+  #offsetMs: number = Number.NEGATIVE_INFINITY
+  #lastSentMs = 0
+  #delayMs = 0
+  /** The delay that all frames have had since `#steadySinceMs`. */
+  #steadyDelayMs = 0
+  #steadySinceMs = 0
+  /** The replicas whose clocks were corrected since the last punctual frame, with their offsets without the correction. */
+  readonly #corrected: Map<Replica, number> = new Map()
+
+  constructor(sender: NodeIndex) {
+    this.#sender = sender
+  }
+
+  /** Whether the latest frame was held up. */
+  get isLate(): boolean {
+    return this.#delayMs > 0
+  }
+
+  /** Notes a frame, before its records are applied. */
+  arrived(sentMs: number, monotonicMs: number): void {
+    const offsetMs = sentMs - monotonicMs
+    // A time that goes back is no delay: the sender has taken over a partition whose clock is further behind.
+    if (sentMs < this.#lastSentMs - JITTER_MS) this.#offsetMs = offsetMs + this.#delayMs
+    this.#lastSentMs = sentMs
+    this.#offsetMs = Math.max(this.#offsetMs, offsetMs)
+    this.#delayMs = this.#offsetMs - offsetMs
+    if (this.#delayMs < JITTER_MS) {
+      this.#endDelay()
+    } else if (Math.abs(this.#delayMs - this.#steadyDelayMs) > STEADY_SPREAD_MS) {
+      this.#steadyDelayMs = this.#delayMs
+      this.#steadySinceMs = monotonicMs
+    } else if (monotonicMs - this.#steadySinceMs >= STEADY_MS) {
+      for (const [replica, plainMs] of this.#corrected)
+        if (replica.primary === this.#sender) replica.clock.follow(monotonicMs + plainMs, monotonicMs)
+      this.#offsetMs = offsetMs
+      this.#endDelay()
+    }
+  }
+
+  /** Sets the clock of a replica by the time of a write in the latest frame. */
+  setClock(replica: Replica, timeMs: number, monotonicMs: number): void {
+    replica.clock.follow(timeMs + this.#delayMs, monotonicMs)
+    if (this.isLate) this.#corrected.set(replica, timeMs - monotonicMs)
+  }
+
+  #endDelay(): void {
+    this.#delayMs = 0
+    this.#steadyDelayMs = Number.NEGATIVE_INFINITY
+    if (this.#corrected.size > 0) this.#corrected.clear()
+  }
+}
