@@ -46,6 +46,7 @@ const LAYERS = {
   integrations: ['kernel', 'wire', 'observability', 'client', 'adapters', 'sites'],
   sites: ['kernel', 'wire', 'topology', 'client'],
   warming: ['kernel', 'client', 'adapters', 'jobs', 'sites'],
+  proxy: ['kernel', 'wire', 'topology', 'observability', 'client', 'admin', 'adapters'],
   testing: [
     'kernel',
     'wire',
@@ -85,11 +86,12 @@ const PACKAGES = {
   config: ['yaml'],
   dashboard: ['preact', 'uplot'],
   cli: ['commander'],
+  proxy: ['lru-cache', 'wasmoon-lua5.1'],
   integrations: ['express-session', 'pg', 'cassandra-driver', 'avsc', '@opentelemetry', '@platformatic'],
 }
 
 /** Modules of Node.js that compute only, so that any layer may use them. */
-const PURE_CORE = '^(node:)?(assert|buffer|crypto|events|path|url|util|zlib)(/|$)'
+const PURE_CORE = '^(node:)?(assert|buffer|crypto|events|path|stream|url|util|zlib)(/|$)'
 
 const layerRules = Object.entries(LAYERS).map(([layer, allowed]) => ({
   name: `layer-${layer}`,
@@ -162,8 +164,12 @@ module.exports = {
         'Files, sockets, processes and timers are reached through ports; src/adapters implements them.',
       severity: 'error',
       // Reading the one configuration file needs no port: src/config/load.ts is where it happens.
-      // Nor does loading a package.
-      from: { path: '^src/', pathNot: '^src/(adapters/|cli/|(config/load|client/package-loaders)\\.ts$)' },
+      // Nor does loading a package. The proxy keeps its two adapters in its own folder.
+      from: {
+        path: '^src/',
+        pathNot:
+          '^src/(adapters/|cli/|(config/load|client/package-loaders|proxy/server/listener|proxy/lua/interpreter)\\.ts$)',
+      },
       to: { dependencyTypes: ['core'], pathNot: PURE_CORE },
     },
     {

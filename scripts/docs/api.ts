@@ -19,6 +19,7 @@ const ENTRY_POINTS: Readonly<Record<string, string>> = {
   'ringcache/avro': 'src/integrations/avro.ts',
   'ringcache/sites': 'src/sites/index.ts',
   'ringcache/kafka': 'src/integrations/kafka.ts',
+  'ringcache/proxy': 'src/proxy/index.ts',
   'ringcache/warming': 'src/warming/index.ts',
   'ringcache/admin': 'src/admin/index.ts',
   'ringcache/otel': 'src/integrations/otel.ts',

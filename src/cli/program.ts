@@ -21,6 +21,7 @@ const COMMANDS: Readonly<Record<string, () => Promise<Command>>> = {
   up: async () => (await import('./commands/up.ts')).upCommand(),
   down: async () => (await import('./commands/up.ts')).downCommand(),
   start: async () => (await import('./commands/start.ts')).startCommand(),
+  proxy: async () => (await import('./commands/proxy.ts')).proxyCommand(),
   status: async () => (await adminCommands()).statusCommand(),
   health: async () => (await import('./commands/health.ts')).healthCommand(),
   cluster: async () => (await adminCommands()).clusterCommand(),

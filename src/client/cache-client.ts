@@ -414,7 +414,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     return this.#calls.region
   }
 
-  /** For `partitioner` and `synchronizer`. */
+  /** For `partitioner`, `synchronizer` and the proxy. */
   get core(): ClientCore {
     return this.#core
   }

@@ -61,6 +61,8 @@ export interface ClientPorts {
   readonly waitGraph?: WaitGraph
   /** Shows calls, loads and stores to tracers. */
   readonly callObserver?: CallObserver
+  /** Replaces the codec of a client without encryption. */
+  readonly newCodec?: ((options: ValueCodecOptions) => ValueCodec) | undefined
   /** Rules that a test breaks. */
   readonly brokenRules?: BrokenRules | undefined
 }
@@ -116,7 +118,7 @@ export class ClientCore implements CallServices {
     }
     this.values =
       settings.encryption === undefined || keys === undefined
-        ? new ValueCodec(form)
+        ? (ports.newCodec?.(form) ?? new ValueCodec(form))
         : new EncryptingCodec(form, settings.encryption, { keys, random, nowMs: () => this.clock.nowMs() })
     // Otherwise the first write after a quiet time could use a key that the other processes have dropped.
     if (settings.encryption !== undefined)

@@ -22,7 +22,7 @@ import type { MetricFamily } from '../observability/metric-families.ts'
 import type { KeyRing } from '../security/key-ring.ts'
 import { LoopbackNetwork } from '../wire/loopback.ts'
 import type { Cache } from './cache.ts'
-import { openClient, openLazyClient } from './cache-client.ts'
+import { type CacheClient, openClient, openLazyClient } from './cache-client.ts'
 import type { ClientPorts } from './client-core.ts'
 import { decompress } from './codecs/compression.ts'
 import { WaitGraph } from './deadlocks/wait-graph.ts'
@@ -64,22 +64,31 @@ export interface PlaceOptions {
  * region does not exist.
  */
 export async function connect<V = unknown>(options: ConnectOptions & PlaceOptions): Promise<Cache<V>> {
+  return await connectWith(options, process.env)
+}
+
+/** As `connect`, for the proxy, whose clients pass on stored bytes and must not take the credentials of its process. */
+export async function connectWith<V>(
+  options: ConnectOptions & PlaceOptions,
+  variables: NodeJS.ProcessEnv,
+  newCodec?: ClientPorts['newCodec'],
+): Promise<CacheClient<V>> {
   if (typeof options !== 'object' || options === null)
     throw invalidArgument("connect needs options, such as { nodes: ['127.0.0.1:7401'] }")
   refuseUnknown(options, [...CONNECT_OPTIONS, 'embedded', 'lazy'], 'connect')
   const { embedded, lazy = false, ...rest } = options
   if (typeof lazy !== 'boolean') throw invalidArgument('lazy must be true or false')
   if (embedded === undefined || embedded === false) {
-    const token = environmentToken(process.env)
+    const token = environmentToken(variables)
     const settings = resolveSettings({ ...(token === undefined ? {} : { auth: { token } }), ...rest })
     if (settings.nodes.length === 0) {
       throw invalidArgument(
         "connect needs the address of a node, such as { nodes: ['127.0.0.1:7401'] }, or { embedded: true }",
       )
     }
-    const sources = resolveTls(rest.tls, process.env)
+    const sources = resolveTls(rest.tls, variables)
     const tls = sources && (await openTls(sources))
-    const ports = { ...machine(), dialer: new GrpcDialer(tls) }
+    const ports = { ...machine(), dialer: new GrpcDialer(tls), newCodec }
     if (!lazy) return openClient<V>(ports, settings)
     return openLazyClient<V>(ports, settings, undefined, await keysOf(settings))
   }
@@ -89,10 +98,10 @@ export async function connect<V = unknown>(options: ConnectOptions & PlaceOption
   if (embedded !== true && (typeof embedded !== 'object' || embedded === null))
     throw invalidArgument("embedded must be true or an object of options, such as { memory: '256mb' }")
   const details = embedded === true ? {} : embedded
-  const member = resolveMember(details, details.join && resolveTls(rest.tls, process.env))
+  const member = resolveMember(details, details.join && resolveTls(rest.tls, variables))
   if (member === undefined && rest.tls !== undefined && rest.tls !== false)
     throw invalidArgument('tls is for connections to nodes: leave it out, or give embedded.join')
-  return member === undefined ? startEmbedded<V>(rest, details) : joinCluster<V>(rest, member, lazy)
+  return member === undefined ? startEmbedded<V>(rest, details, newCodec) : joinCluster<V>(rest, member, lazy)
 }
 
 async function openTls(sources: TlsSources): Promise<TlsConnector> {
@@ -101,7 +110,11 @@ async function openTls(sources: TlsSources): Promise<TlsConnector> {
   return new TlsConnector(await CertificateFiles.open(sources))
 }
 
-async function startEmbedded<V>(options: ConnectOptions, embedded: EmbeddedOptions): Promise<Cache<V>> {
+async function startEmbedded<V>(
+  options: ConnectOptions,
+  embedded: EmbeddedOptions,
+  newCodec: ClientPorts['newCodec'],
+): Promise<CacheClient<V>> {
   const settings = resolveSettings({ ...options, nodes: [EMBEDDED_ADDRESS] })
   // Imported lazily: a client of a remote cluster does not need the engine.
   const { NodeCore } = await import('../node/node-core.ts')
@@ -138,7 +151,7 @@ async function startEmbedded<V>(options: ConnectOptions, embedded: EmbeddedOptio
   }
   processHold.hold()
   try {
-    const clientPorts = { ...ports, dialer: network.dialer(), localNode: node.local, processHold }
+    const clientPorts = { ...ports, dialer: network.dialer(), localNode: node.local, processHold, newCodec }
     return await openClient<V>(clientPorts, settings, close)
   } finally {
     processHold.release()
@@ -161,7 +174,7 @@ async function joinCluster<V>(
   options: ConnectOptions,
   member: MemberSettings,
   lazy: boolean,
-): Promise<Cache<V>> {
+): Promise<CacheClient<V>> {
   const { address, config, nodeId, join } = member
   const checked = resolveSettings({ ...options, nodes: [address] })
   const keys = lazy ? await keysOf(checked) : undefined

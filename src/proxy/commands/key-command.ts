@@ -1,0 +1,83 @@
+/** The shape of the commands that work on keys, and the checks of arguments that they share. */
+
+import { TTL_MS_MAX } from '../../wire/operations.ts'
+import type { AnyStep, Item, Step } from '../data/draft.ts'
+import { keyOf } from '../data/names.ts'
+import { notAnInteger } from '../resp/errors.ts'
+import { type Binary, type Reply, ReplyError } from '../resp/reply.ts'
+
+/** A command whose keys may be in several partitions, as one step for each key. */
+export interface Steps<S = Step> {
+  readonly steps: readonly S[]
+  /** Whether the steps of a partition take effect together even outside a transaction. */
+  readonly isAtomic?: boolean
+  combine(replies: Reply[]): Reply
+}
+
+export type Plan = AnyStep | Steps<AnyStep>
+
+export interface KeyCommand {
+  /** As in Redis: the number of words with the name, or minus the least number. */
+  readonly arity: number
+  /** @throws ReplyError if an argument is wrong */
+  plan(args: readonly Binary[], wallMs: number): Step | Steps
+}
+
+export type KeyCommands = Readonly<Record<string, KeyCommand>>
+
+/** The units of an expiry, named as the options of SET. */
+export type ExpiryUnit = 'ex' | 'px' | 'exat' | 'pxat'
+
+const INTEGER = /^(0|-?[1-9]\d{0,18})$/
+
+export function fitsArity(arity: number, wordCount: number): boolean {
+  return arity > 0 ? wordCount === arity : wordCount >= -arity
+}
+
+/** A command whose first argument is its only key. */
+export function onKey(
+  arity: number,
+  plan: (key: string, args: readonly Binary[], wallMs: number) => Step,
+): KeyCommand {
+  return { arity, plan: (args, wallMs) => plan(keyOf(args[0] ?? ''), args.slice(1), wallMs) }
+}
+
+export function reading(
+  key: string,
+  answer: (item: Item | undefined) => Reply,
+  direct: Step['direct'],
+): Step {
+  return { keys: [key], access: 'read', run: (draft) => answer(draft.get(key)), direct }
+}
+
+export function changing(key: string, run: Step['run'], direct?: Step['direct']): Step {
+  return { keys: [key], access: 'change', run, direct }
+}
+
+export function combined(plan: Steps<AnyStep>, replies: Reply[]): Reply {
+  return replies.find((reply) => reply instanceof ReplyError) ?? plan.combine(replies)
+}
+
+export function isInt64(value: bigint): boolean {
+  return BigInt.asIntN(64, value) === value
+}
+
+/** Accepts what Redis does: 64 bits in decimal, without a plus sign, spaces or leading zeros. */
+export function integerOf(text: Binary = ''): bigint {
+  const value = INTEGER.test(text) ? BigInt(text) : undefined
+  if (value === undefined || !isInt64(value)) throw notAnInteger()
+  return value
+}
+
+/** The milliseconds that are left, at most 100 years. With 0 or less, the time is up. */
+export function ttlOf(command: string, unit: ExpiryUnit, amount: bigint, wallMs: number): number {
+  const ms = unit.startsWith('e') ? amount * 1000n : amount
+  const nowMs = BigInt(Math.floor(wallMs))
+  const endMs = unit.endsWith('at') ? ms : nowMs + ms
+  if (!isInt64(ms) || !isInt64(endMs)) throw invalidExpiry(command)
+  return Math.min(Number(endMs - nowMs), TTL_MS_MAX)
+}
+
+export function invalidExpiry(command: string): ReplyError {
+  return new ReplyError(`ERR invalid expire time in '${command}' command`)
+}

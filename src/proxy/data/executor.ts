@@ -1,0 +1,185 @@
+/**
+ * Carries out a batch of jobs on the same keys, in order and with few round trips.
+ *
+ * A job is a direct call of the client, an increment, or a transaction. Neighbours of one kind go together: direct calls
+ * are sent at once, increments form one atomic group, and transactions share one read and one commit. So the throughput of a
+ * hot key grows with its load, although only one transaction on it is under way.
+ */
+
+import type { Cache } from '../../client/cache.ts'
+import { backoffMs } from '../../kernel/backoff.ts'
+import type { Clock } from '../../kernel/clock.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import type { Random } from '../../kernel/random.ts'
+import type { Scheduler } from '../../kernel/scheduler.ts'
+import { sleep } from '../../kernel/sleep.ts'
+import { PIPELINE_MAX } from '../limits.ts'
+import { notAnInteger, toReplyError } from '../resp/errors.ts'
+import { type Reply, ReplyError } from '../resp/reply.ts'
+import type { AnyStep } from './draft.ts'
+import { TooLargeToCommit, Transaction, type Watched } from './transaction.ts'
+import type { Value } from './values.ts'
+
+/** Steps on keys of one partition that take effect together. */
+export interface Job {
+  readonly steps: readonly AnyStep[]
+  readonly watched: Watched | undefined
+  /** Monotonic time after which it is not begun or repeated. */
+  readonly deadlineMs: number
+  resolve(replies: Reply[]): void
+  reject(error: unknown): void
+}
+
+export interface ExecutorPorts {
+  readonly clock: Clock
+  readonly scheduler: Scheduler
+  readonly random: Random
+  conflicted(): void
+}
+
+type Kind = 'direct' | 'increment' | 'transaction'
+
+const CONFLICT_BACKOFF = { firstMs: 1, maxMs: 8 }
+/** With more changes of kind, one transaction for the whole batch takes fewer round trips. */
+const RUNS_MAX = 3
+const NO_EXPIRY = { ttl: 'never' } as const
+
+export class Executor {
+  readonly #cache: Cache<Value>
+  readonly #ports: ExecutorPorts
+
+  constructor(cache: Cache<Value>, ports: ExecutorPorts) {
+    this.#cache = cache
+    this.#ports = ports
+  }
+
+  /** Resolves once later calls on the keys cannot overtake the jobs. Never rejects. */
+  async execute(jobs: readonly Job[]): Promise<void> {
+    const runs: { kind: Kind; jobs: Job[] }[] = []
+    for (const job of jobs) {
+      const kind = kindOf(job)
+      if (runs.at(-1)?.kind !== kind) runs.push({ kind, jobs: [] })
+      runs.at(-1)?.jobs.push(job)
+    }
+    if (runs.length > RUNS_MAX && (await this.#attempt(this.#inTime(jobs)))) return
+    for (const run of runs) {
+      const due = this.#inTime(run.jobs)
+      if (run.kind === 'transaction') await this.#transact(due)
+      else if (run.kind === 'increment') await this.#increment(due)
+      else
+        for (const job of due)
+          job.steps[0]?.direct?.(this.#cache).then((reply) => job.resolve([reply]), job.reject)
+    }
+  }
+
+  async #increment(jobs: readonly Job[]): Promise<void> {
+    const key = jobs[0]?.steps[0]?.keys[0]
+    if (key === undefined) return
+    const amounts = jobs.map(({ steps }) => steps[0]?.by ?? 0)
+    try {
+      const sums = await this.#add(key, amounts)
+      if (!Number.isInteger(sums[0])) {
+        // A Node.js client has made the counter fractional. Reading first would double the cost of every increment.
+        await this.#cache.count(key, -amounts.reduce((sum, by) => sum + by), { when: 'present' })
+        throw notAnInteger()
+      }
+      for (const [i, job] of jobs.entries()) job.resolve([Number(sums[i])])
+    } catch (error) {
+      // The value is still text, or the sum needs more than 53 bits.
+      if (error instanceof CacheError && ['WRONG_TYPE', 'INVALID_ARGUMENT'].includes(error.code))
+        await this.#transact(jobs)
+      else for (const job of jobs) job.reject(error)
+    }
+  }
+
+  /** Adds all amounts or none, so that a refused one is not overtaken by the next. */
+  async #add(key: string, amounts: readonly number[]): Promise<readonly unknown[]> {
+    if (amounts.length === 1) return [await this.#cache.increment(key, amounts[0], NO_EXPIRY)]
+    const group = this.#cache.atomic()
+    for (const by of amounts) group.increment(key, by, NO_EXPIRY)
+    const result = await group.execute()
+    if (!result.ok) throw new CacheError('INTERNAL', 'an atomic group without checks has failed one')
+    return result.results
+  }
+
+  async #transact(jobs: readonly Job[]): Promise<void> {
+    const { scheduler, random } = this.#ports
+    for (let retries = 0; !(await this.#attempt(this.#inTime(jobs))); retries++)
+      await sleep(scheduler, backoffMs(CONFLICT_BACKOFF, retries, random))
+  }
+
+  /** Settles the jobs, or returns false after a conflict. */
+  async #attempt(jobs: readonly Job[]): Promise<boolean> {
+    const [first] = jobs
+    if (first === undefined) return true
+    try {
+      const steps = jobs.flatMap((job) => job.steps)
+      const replies = await new Transaction(this.#cache, this.#ports.clock).run(steps, first.watched)
+      if (replies === undefined) {
+        this.#ports.conflicted()
+        return false
+      }
+      for (const job of jobs) job.resolve(replies.splice(0, job.steps.length))
+    } catch (error) {
+      if (jobs.length > 1 && mayConcernOneJob(error)) for (const job of jobs) await this.execute([job])
+      else if (error instanceof TooLargeToCommit && isDivisible(first)) await this.#keyByKey(first)
+      else for (const job of jobs) job.reject(error)
+    }
+    return true
+  }
+
+  /** Frameworks use MULTI and MSET to save round trips, with any number of values, so these must not be refused. */
+  async #keyByKey(job: Job): Promise<void> {
+    const replies = new Map<AnyStep, Reply>()
+    const groups = [...groupBy(job.steps, (step) => step.keys[0]).values()]
+    const run = async (steps: AnyStep[]): Promise<void> => {
+      const results = await new Promise<Reply[]>((resolve, reject) => {
+        void this.execute([{ ...job, steps, resolve, reject }])
+      }).catch((error: unknown) => steps.map(() => toReplyError(error)))
+      for (const [i, step] of steps.entries()) replies.set(step, results[i] ?? null)
+    }
+    while (groups.length > 0) await Promise.all(groups.splice(0, PIPELINE_MAX).map(run))
+    job.resolve(job.steps.map((step) => replies.get(step) ?? null))
+  }
+
+  /** Rejects the jobs whose time is up, and returns the others. */
+  #inTime(jobs: readonly Job[]): Job[] {
+    const nowMs = this.#ports.clock.monotonicMs()
+    return jobs.filter((job) => {
+      if (nowMs < job.deadlineMs) return true
+      job.reject(
+        new ReplyError(
+          'TRYAGAIN the command did not run in time: other clients keep changing its keys, or the cluster is slow',
+        ),
+      )
+      return false
+    })
+  }
+}
+
+export function groupBy<T, K>(items: readonly T[], keyOf: (item: T) => K): Map<K, T[]> {
+  const groups = new Map<K, T[]>()
+  for (const item of items) {
+    const key = keyOf(item)
+    if (groups.get(key)?.push(item) === undefined) groups.set(key, [item])
+  }
+  return groups
+}
+
+function kindOf({ steps, watched }: Job): Kind {
+  if (steps.length !== 1 || watched !== undefined) return 'transaction'
+  if (steps[0]?.direct !== undefined) return 'direct'
+  return steps[0]?.by === undefined ? 'transaction' : 'increment'
+}
+
+/** Whether nothing has changed, and the other jobs of a shared commit may succeed alone. */
+function mayConcernOneJob(error: unknown): boolean {
+  return (
+    error instanceof TooLargeToCommit ||
+    (error instanceof CacheError && error.outcome === 'none' && !error.retryable)
+  )
+}
+
+function isDivisible({ steps, watched }: Job): boolean {
+  return watched === undefined && steps.every(({ keys }) => keys.length === 1)
+}

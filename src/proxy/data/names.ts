@@ -1,0 +1,50 @@
+/**
+ * Converts the keys, channels and patterns of Redis, which are any bytes, to those of ringcache, which are text.
+ *
+ * Valid UTF-8 stays as it is. Every other byte becomes a private-use character in its place, so that prefixes and hash
+ * tags still work. Those characters are themselves escaped byte by byte, so two names never get the same text.
+ */
+
+import { isUtf8 } from 'node:buffer'
+import { NAME_BYTES_MAX } from '../limits.ts'
+import { Refusal } from '../resp/errors.ts'
+import { type Binary, binaryOf } from '../resp/reply.ts'
+
+const FIRST_ESCAPE = 0x10_fe00
+const EMPTY = '\u{10ff00}'
+/** A channel cannot contain `*`. */
+const STAR = '\u{10fe2a}'
+const ESCAPE = /[\u{10fe00}-\u{10ff00}]/u
+const NOT_ASCII = /[\x80-\uffff]/
+const SEQUENCE = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}|[\x80-\xff]/g
+/** The parts of a pattern in which `*` is no wildcard: an escaped character, and a set. */
+const LITERAL = /\\.|\[(?:\\.|[^\]\\])*/gs
+
+/** Also converts a pattern for keys. */
+export function keyOf(name: Binary): string {
+  if (name.length > NAME_BYTES_MAX)
+    throw new Refusal(`ERR a key or channel may have at most ${NAME_BYTES_MAX} bytes`)
+  if (!NOT_ASCII.test(name)) return name === '' ? EMPTY : name
+  return name.replace(SEQUENCE, (sequence) => {
+    const bytes = Buffer.from(sequence, 'latin1')
+    const text = bytes.toString()
+    if (isUtf8(bytes) && !ESCAPE.test(text)) return text
+    return String.fromCodePoint(...Array.from(bytes, (byte) => FIRST_ESCAPE + byte))
+  })
+}
+
+export function channelOf(name: Binary): string {
+  return keyOf(name).replaceAll('*', STAR)
+}
+
+export function channelPatternOf(pattern: Binary): string {
+  return keyOf(pattern).replace(LITERAL, (part) => part.replaceAll('*', STAR))
+}
+
+/** The reverse of `keyOf` and `channelOf`. */
+export function nameOf(key: string): Binary {
+  return key.replace(/\P{ASCII}/gu, (character) => {
+    if (!ESCAPE.test(character)) return binaryOf(character)
+    return character === EMPTY ? '' : String.fromCharCode((character.codePointAt(0) ?? 0) - FIRST_ESCAPE)
+  })
+}

@@ -1,0 +1,171 @@
+/**
+ * One attempt at an optimistic transaction on keys of one partition: it reads the entries, runs the steps on a draft, and
+ * commits the changes on the condition that every entry still has the version that was read. Scripts, MULTI and the
+ * commands for which the client has no call all work this way.
+ *
+ * The commit is a single write of the client, so it takes effect once or not at all, also across a failover.
+ */
+
+import type { Cache } from '../../client/cache.ts'
+import type { Atomic } from '../../client/operations/atomic.ts'
+import type { SetOptions } from '../../client/options/client-options.ts'
+import type { Clock } from '../../kernel/clock.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import { compareVersions, type Version } from '../../kernel/ids.ts'
+import { ATOMIC_MEMBERS_MAX } from '../../wire/atomic.ts'
+import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
+import { Refusal, toReplyError } from '../resp/errors.ts'
+import type { Reply } from '../resp/reply.ts'
+import { type AnyStep, Draft, type Item } from './draft.ts'
+import type { Value } from './values.ts'
+
+/** The versions that WATCH has seen, by key. Undefined: there was no entry. */
+export type Watched = ReadonlyMap<string, Version | undefined>
+
+/** A watched key has changed. */
+export class WatchFailure extends Error {}
+
+export class TooLargeToCommit extends Refusal {
+  constructor() {
+    super(
+      `ERR nothing was changed, because several keys can change atomically only with at most ${ATOMIC_MEMBERS_MAX} reads and writes, 64 KiB for each value and 512 KiB in all`,
+    )
+  }
+}
+
+/** A read that took longer has waited for a failover before the node answered it. */
+const ROUND_TRIP_MS_MAX = 10
+
+export class Transaction {
+  readonly #cache: Cache<Value>
+  readonly #clock: Clock
+  readonly #found = new Map<string, Item | undefined>()
+  /** Monotonic time to which the times to live that were read refer. */
+  #readMs = 0
+
+  constructor(cache: Cache<Value>, clock: Clock) {
+    this.#cache = cache
+    this.#clock = clock
+  }
+
+  /**
+   * Returns a reply for each step, or undefined if another client has changed an entry meanwhile.
+   * @throws WatchFailure, TooLargeToCommit, CacheError
+   */
+  async run(steps: readonly AnyStep[], watched?: Watched): Promise<Reply[] | undefined> {
+    if (!(await this.#read(keysToRead(steps, watched)))) return undefined
+    for (const [key, seen] of watched ?? []) {
+      const found = this.#found.get(key)?.entry?.version
+      if (seen && found ? compareVersions(seen, found) !== 0 : seen !== found) throw new WatchFailure()
+    }
+    const draft = new Draft(this.#found, this.#clock.wallMs())
+    const replies: Reply[] = []
+    for (const step of steps) {
+      try {
+        replies.push(await step.run(draft))
+      } catch (error) {
+        replies.push(toReplyError(error))
+      }
+    }
+    return (await this.#commit(draft.changes)) ? replies : undefined
+  }
+
+  /** Returns false if an entry changed while it was read. */
+  async #read(keys: readonly string[]): Promise<boolean> {
+    if (keys.length > ATOMIC_MEMBERS_MAX) throw new TooLargeToCommit()
+    const sentMs = this.#clock.monotonicMs()
+    const reads = keys.map(async (key) => {
+      // The times in an entry depend on the wall clocks of two machines, and `ttl` does not.
+      const [entry, ttlMs] = await Promise.all([this.#cache.getEntry(key), this.#cache.ttl(key)])
+      const isFound = entry !== undefined && ttlMs !== undefined
+      this.#found.set(
+        key,
+        isFound
+          ? { value: entry.value, ttlMs: Math.max(1, Math.round(ttlMs)), isTtlKept: true, entry }
+          : undefined,
+      )
+      return !isFound || (entry.expiresAt === undefined) === (ttlMs === Infinity)
+    })
+    const isConsistent = !(await Promise.all(reads)).includes(false)
+    this.#readMs = Math.max(sentMs, this.#clock.monotonicMs() - ROUND_TRIP_MS_MAX)
+    return isConsistent
+  }
+
+  async #commit(changes: Draft['changes']): Promise<boolean> {
+    const found = this.#found
+    if (changes.size === 0 && found.size <= 1) return true
+    if (changes.size + found.size > ATOMIC_MEMBERS_MAX) throw new TooLargeToCommit()
+    const [key = '', ...others] = new Set([...found.keys(), ...changes.keys()])
+    const item = changes.get(key)
+    if (others.length === 0 && item !== undefined && sizeOf(item.value) > INLINE_VALUE_BYTES_MAX)
+      return this.#commitLarge(key, item)
+    try {
+      const group = this.#cache.atomic()
+      for (const key of found.keys()) group.check(key, this.#condition(key))
+      for (const [key, item] of changes) this.#write(group, key, item)
+      return (await group.execute()).ok
+    } catch (error) {
+      const isTooLarge = error instanceof CacheError && error.code === 'VALUE_TOO_LARGE' && others.length > 0
+      throw isTooLarge ? new TooLargeToCommit() : error
+    }
+  }
+
+  async #commitLarge(key: string, item: Item): Promise<boolean> {
+    const options = this.#optionsFor(item)
+    if (this.#found.has(key))
+      return (await this.#cache.set(key, item.value, { ...options, when: this.#condition(key) })).ok
+    await this.#cache.set(key, item.value, options)
+    return true
+  }
+
+  #write(group: Atomic<Value>, key: string, item: Item | undefined): void {
+    const entry = this.#found.get(key)?.entry
+    if (item === undefined) {
+      group.delete(key)
+      return
+    }
+    if (entry !== undefined && item.entry === entry) {
+      // An increment leaves the expiry exactly as it is. Rounding would add up in the window of a busy rate limiter.
+      const by =
+        typeof item.value === 'number' && typeof entry.value === 'number'
+          ? item.value - entry.value
+          : Number.NaN
+      const isPlain = entry.tags.length === 0 && entry.accessControl === undefined
+      if (item.isTtlKept && isPlain && Number.isSafeInteger(by) && Number.isInteger(entry.value)) {
+        group.increment(key, by)
+        return
+      }
+      if (!item.isTtlKept && item.value === entry.value) {
+        group.getAndTouch(key, { ttl: item.ttlMs })
+        return
+      }
+    }
+    group.set(key, item.value, this.#optionsFor(item))
+  }
+
+  #condition(key: string): 'absent' | { readonly version: Version } {
+    const version = this.#found.get(key)?.entry?.version
+    return version === undefined ? 'absent' : { version }
+  }
+
+  #optionsFor({ ttlMs, isTtlKept, entry }: Item): Pick<SetOptions, 'ttl' | 'tags' | 'accessControl'> {
+    const ttl = isTtlKept ? Math.max(1, ttlMs - (this.#clock.monotonicMs() - this.#readMs)) : ttlMs
+    return entry === undefined ? { ttl } : { ttl, tags: entry.tags, accessControl: entry.accessControl }
+  }
+}
+
+function keysToRead(steps: readonly AnyStep[], watched: Watched | undefined): string[] {
+  const needed = new Set(watched?.keys())
+  const replaced = new Set<string>()
+  for (const { keys, access } of steps)
+    for (const key of keys) {
+      if (access === 'replace') replaced.add(key)
+      else if (!replaced.has(key)) needed.add(key)
+    }
+  return [...needed]
+}
+
+function sizeOf(value: Value): number {
+  if (typeof value === 'number') return 8
+  return typeof value === 'string' ? value.length : value.bytes.length
+}

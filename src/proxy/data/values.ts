@@ -1,0 +1,81 @@
+/**
+ * The codec of the proxy's clients. Valid UTF-8 is stored as text and anything else as bytes, so that a Node.js client reads
+ * a string or a Buffer. Values in other formats are passed on as they are stored, because decoding them could lose
+ * information. Compression works as in any client.
+ */
+
+import { isUtf8 } from 'node:buffer'
+import { asBuffer } from '../../client/codecs/compression.ts'
+import { RawValue } from '../../client/codecs/raw-value.ts'
+import { ValueCodec } from '../../client/codecs/value-codec.ts'
+import { ByteWriter } from '../../kernel/bytes.ts'
+import { Codec } from '../../wire/operations.ts'
+import { Refusal } from '../resp/errors.ts'
+import type { Binary } from '../resp/reply.ts'
+
+/** Text or bytes, a counter, or a value in another format. */
+export type Value = Binary | number | RawValue
+
+export class ProxyCodec extends ValueCodec {
+  override encode(value: Value): void {
+    if (typeof value === 'string') {
+      const bytes = Buffer.from(value, 'latin1')
+      super.encode(bytes)
+      if (isUtf8(bytes)) this.#relabel(Codec.text)
+    } else if (typeof value === 'number') {
+      const w = new ByteWriter(8)
+      w.float64(value)
+      super.encode(w.toBytes())
+      this.#relabel(Codec.counter)
+    } else {
+      super.encode(value.bytes)
+      this.#relabel(value.codec)
+    }
+  }
+
+  protected override decodePlain(codec: number, bytes: Uint8Array, start: number, end: number): unknown {
+    // The base class calls this method again with what it has decompressed.
+    if (codec & Codec.lz4 || codec === Codec.counter)
+      return super.decodePlain(codec, bytes, start, end, false, undefined)
+    const format = codec & Codec.mask
+    if (format === Codec.text || format === Codec.bytes) return asBuffer(bytes).toString('latin1', start, end)
+    if (codec === Codec.msgpack && beginsNumber(bytes[start] ?? 0))
+      return new PackedNumber(
+        new Uint8Array(bytes.subarray(start, end)),
+        String(super.decodePlain(codec, bytes, start, end, false, undefined)),
+      )
+    return new RawValue(codec, new Uint8Array(bytes.subarray(start, end)))
+  }
+
+  #relabel(codec: number): void {
+    this.codec = codec | (this.codec & Codec.lz4)
+  }
+}
+
+/** A number that a Node.js client has stored with `set`. Redis clients expect it in decimal. */
+class PackedNumber extends RawValue {
+  readonly text: Binary
+
+  constructor(bytes: Uint8Array, text: Binary) {
+    super(Codec.msgpack, bytes)
+    this.text = text
+  }
+}
+
+/** The bytes that a Redis client sees. @throws Refusal for an encrypted value */
+export function bytesOf(value: Value): Binary {
+  if (typeof value !== 'object') return String(value)
+  if (value instanceof PackedNumber) return value.text
+  if (value.codec === Codec.encrypted)
+    throw new Refusal('WRONGTYPE the value was encrypted by a ringcache client, and the proxy has no keys')
+  return asBuffer(value.bytes).toString('latin1')
+}
+
+export function bytesOrNull(value: Value | undefined): Binary | null {
+  return value === undefined ? null : bytesOf(value)
+}
+
+/** Whether a MessagePack value with this first byte is an integer or a float. */
+function beginsNumber(byte: number): boolean {
+  return byte <= 0x7f || byte >= 0xe0 || (byte >= 0xca && byte <= 0xd3)
+}

@@ -1,0 +1,44 @@
+/** The bounds of the proxy. docs/reference/redis-proxy.md says what happens beyond each. */
+
+const KIB = 1024
+const MIB = 1024 * KIB
+
+export const CONNECTIONS_MAX = 10_000
+/** Different tokens, each of which has its own client of the cluster. */
+export const ACCOUNTS_MAX = 256
+/** New tokens that the cluster is asked about at the same time. */
+export const LOGINS_MAX = 16
+export const LOGIN_MS = 10_000
+export const ACCOUNT_IDLE_MS = 600_000
+export const DATABASE_COUNT = 16
+
+/** One command, the queued commands of a transaction, or the commands under way on one connection. */
+export const REQUEST_BYTES_MAX: number = 64 * MIB
+/** One command of a connection that has yet to give its password. The longest token has 32 KiB. */
+export const STRANGER_BYTES_MAX: number = 64 * KIB
+/** What an argument counts besides its bytes, for the memory that it takes. */
+export const ARGUMENT_BYTES = 64
+export const INLINE_BYTES_MAX: number = 16 * KIB
+export const NAME_BYTES_MAX: number = 64 * KIB
+/** A value that a command makes longer. */
+export const VALUE_BYTES_MAX: number = 16 * MIB
+/** Commands under way on one connection. One with several keys counts once for each. */
+export const PIPELINE_MAX = 1024
+export const WATCHED_MAX = 128
+export const SUBSCRIPTIONS_MAX = 10_000
+
+/** With so many bytes of unread replies, a connection runs no further commands. */
+export const OUTPUT_PAUSE_BYTES: number = 64 * MIB
+export const OUTPUT_PAUSE_MS = 30_000
+export const OUTPUT_BYTES_MAX: number = 256 * MIB
+export const REPLY_BYTES_MAX: number = 128 * MIB
+/** Requests and replies that all connections hold together. */
+export const BUFFERED_BYTES_MAX: number = 512 * MIB
+
+export const SCRIPT_MS = 1000
+export const SCRIPT_MEMORY_BYTES: number = 64 * MIB
+export const SCRIPT_BYTES_MAX: number = MIB
+export const SCRIPT_CACHE_BYTES: number = 4 * MIB
+export const NESTING_MAX = 64
+
+export const STOP_MS = 10_000

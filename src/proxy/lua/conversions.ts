@@ -1,0 +1,112 @@
+/** Converts between Lua's values and replies, arguments and JSON, by the rules of Redis 7.0. */
+
+import { isInt64 } from '../commands/key-command.ts'
+import { NESTING_MAX } from '../limits.ts'
+import { type Binary, binaryOf, type Reply, ReplyError, status } from '../resp/reply.ts'
+import { type LuaValue, list, record } from './interpreter.ts'
+
+const INT64_MIN = -(2n ** 63n)
+
+export function luaOfReply(reply: Reply): LuaValue {
+  if (typeof reply === 'string') return reply
+  if (typeof reply !== 'object') return Number(reply)
+  if (reply instanceof ReplyError) return record({ err: reply.message })
+  if (Array.isArray(reply)) return list(reply.map(luaOfReply))
+  return reply?.type === 'status' ? record({ ok: reply.text }) : false
+}
+
+export function replyOfLua(value: LuaValue): Reply {
+  if (typeof value === 'string') return value
+  if (typeof value === 'number') return truncated(value)
+  if (!(value instanceof Map)) return value ? 1 : null
+  const [error, ok] = [value.get('err'), value.get('ok')]
+  if (typeof error === 'string') return new ReplyError(error)
+  if (typeof ok === 'string') return status(ok)
+  const items: Reply[] = []
+  while (value.has(items.length + 1)) items.push(replyOfLua(value.get(items.length + 1)))
+  return items
+}
+
+export function argumentOfLua(value: LuaValue): Binary {
+  if (typeof value === 'string') return value
+  if (typeof value === 'number') return numberText(value, 17)
+  throw new ReplyError('ERR Lua redis lib command arguments must be strings or integers')
+}
+
+/** As C's `printf` with a long of 64 bits. @param format what stands between `%` and `kind` */
+export function formatInteger(format: string, kind: string, value: number): Binary {
+  const [, flags, width, precision] = /^([-+ #0]*)(\d{0,2})(?:\.(\d{0,2}))?$/.exec(format) ?? []
+  if (flags === undefined) throw new Error('invalid format (width or precision too long)')
+  const isSigned = 'di'.includes(kind)
+  const whole = isSigned
+    ? truncated(value)
+    : BigInt.asUintN(64, value < 0 ? truncated(value) : BigInt(Math.trunc(value)))
+  const radix = { o: 8, x: 16, X: 16 }[kind] ?? 10
+  const sign = whole < 0n ? '-' : (['+', ' '].find((flag) => isSigned && flags.includes(flag)) ?? '')
+  const prefix = sign + ((flags.includes('#') && { 8: '0', 16: '0x' }[radix]) || '')
+  const filled = flags.includes('0') && !flags.includes('-') ? Number(width) - prefix.length : 0
+  const digits =
+    prefix + (whole < 0n ? -whole : whole).toString(radix).padStart(Number(precision ?? filled), '0')
+  const text = kind === 'X' ? digits.toUpperCase() : digits
+  return flags.includes('-') ? text.padEnd(Number(width)) : text.padStart(Number(width))
+}
+
+/** As `cjson.encode`. */
+export function encodeJson(value: LuaValue): Binary {
+  if (typeof value === 'string')
+    return JSON.stringify(value).replaceAll('/', '\\/').replaceAll('\x7f', '\\u007f')
+  if (typeof value === 'number' && !Number.isFinite(value))
+    throw new Error('Cannot serialise number: must not be NaN or Inf')
+  if (typeof value === 'number') return numberText(value, 14)
+  if (!(value instanceof Map)) return String(value ?? null)
+  const keys = [...value.keys()]
+  if (keys.some((key) => value.get(key) === undefined || !['string', 'number'].includes(typeof key)))
+    throw new Error('Cannot serialise table: type not supported')
+  if (keys.length === 0 || !keys.every((key) => Number.isInteger(key) && Number(key) >= 1))
+    return `{${keys.map((key) => `${encodeJson(String(key))}:${encodeJson(value.get(key))}`).join()}}`
+  const length = keys.reduce((most: number, key) => Math.max(most, Number(key)), 0)
+  if (length > Math.max(10, 2 * keys.length))
+    throw new Error('Cannot serialise table: excessively sparse array')
+  return `[${Array.from({ length }, (_, i) => encodeJson(value.get(i + 1))).join()}]`
+}
+
+/** As `cjson.decode`. Bytes pass unchanged, and escaped characters become UTF-8. */
+export function decodeJson(text: Binary): LuaValue {
+  const bytes = text.replace(/\\\\|(?:\\u(?!00[0-7])[\da-fA-F]{4})+/g, (escapes) =>
+    escapes === '\\\\' ? escapes : binaryOf(JSON.parse(`"${escapes}"`)),
+  )
+  return luaOfJson(JSON.parse(bytes), 0)
+}
+
+type Json = null | boolean | number | string | Json[] | { [name: string]: Json }
+
+function luaOfJson(json: Json, depth: number): LuaValue {
+  if (typeof json !== 'object' || json === null) return json
+  if (depth >= NESTING_MAX) throw new Error('Found too many nested data structures')
+  if (Array.isArray(json)) return list(json.map((item) => luaOfJson(item, depth + 1)))
+  return new Map(Object.entries(json).map(([name, item]) => [name, luaOfJson(item, depth + 1)]))
+}
+
+/** A cast to 64 bits, as on x86. */
+function truncated(value: number): bigint {
+  const whole = Number.isFinite(value) ? BigInt(Math.trunc(value)) : INT64_MIN
+  return isInt64(whole) ? whole : INT64_MIN
+}
+
+/** As C's `%g`. */
+function numberText(value: number, digits: number): Binary {
+  if (Number.isNaN(value)) return 'nan'
+  if (value < 0 || Object.is(value, -0)) return `-${numberText(-value, digits)}`
+  if (value === Infinity) return 'inf'
+  // C rounds an exact half to the even digit, where JavaScript rounds up.
+  const exact = value.toExponential(100)
+  const isHalfAboveEven = /^[02468]50*e/.test(exact.slice(digits))
+  const [mantissa = '', power] = (isHalfAboveEven ? exact : value.toExponential(digits - 1)).split('e')
+  const figures = mantissa.replace('.', '').slice(0, digits)
+  const exponent = Number(power)
+  const pointed = (text: string, at: number): string =>
+    text.slice(0, at) + `.${text.slice(at)}`.replace(/\.?0*$/, '')
+  if (exponent < -4 || exponent >= digits)
+    return `${pointed(figures, 1)}e${exponent < 0 ? '-' : '+'}${String(Math.abs(exponent)).padStart(2, '0')}`
+  return exponent < 0 ? pointed('0'.repeat(-exponent) + figures, 1) : pointed(figures, exponent + 1)
+}

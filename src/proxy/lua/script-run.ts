@@ -1,0 +1,159 @@
+/**
+ * One run of a script: the functions that it can call, and the draft on which its commands work.
+ *
+ * As in Redis, a script that fails keeps the changes that it has made so far. But if it asks for something that only the
+ * proxy refuses, it changes nothing and fails even if it catches the error, because its author did not expect that error.
+ */
+
+import { createHash } from 'node:crypto'
+import { DATA_COMMANDS } from '../commands/data-commands.ts'
+import { combined, fitsArity } from '../commands/key-command.ts'
+import { Draft, type Step } from '../data/draft.ts'
+import { nameOf } from '../data/names.ts'
+import { SCRIPT_MEMORY_BYTES } from '../limits.ts'
+import { quoted, Refusal, toReplyError, unsupported } from '../resp/errors.ts'
+import { type Binary, type Reply, ReplyError } from '../resp/reply.ts'
+import {
+  argumentOfLua,
+  decodeJson,
+  encodeJson,
+  formatInteger,
+  luaOfReply,
+  replyOfLua,
+} from './conversions.ts'
+import { type Interpreter, type LuaValue, list, outOfMemory, record } from './interpreter.ts'
+
+export interface Invocation {
+  readonly source: Binary
+  readonly keys: readonly string[]
+  readonly args: readonly Binary[]
+  readonly isReadOnly: boolean
+}
+
+export class CompileError extends ReplyError {}
+
+/** The members of a result with which Redis makes a type of RESP3. */
+const RESP3_TYPES = ['double', 'map', 'set', 'big_number', 'verbatim_string']
+
+export function sha1(text: Binary): string {
+  return createHash('sha1').update(text, 'latin1').digest('hex')
+}
+
+/** @throws CompileError */
+export function compile(interpreter: Interpreter, source: Binary): void {
+  checkCompiled(interpreter.run([source], () => undefined))
+}
+
+export class ScriptRun {
+  readonly #invocation: Invocation
+  readonly #outer: Draft
+  readonly #draft: Draft
+  #refusal: Refusal | undefined
+
+  constructor(invocation: Invocation, draft: Draft) {
+    this.#invocation = invocation
+    this.#outer = draft
+    this.#draft = new Draft(draft, draft.wallMs)
+  }
+
+  /** @throws CompileError, Refusal */
+  run(interpreter: Interpreter): Reply {
+    const { source, keys, args } = this.#invocation
+    const outcome = interpreter.run([source, list(keys.map(nameOf)), list(args)], (call) => this.#host(call))
+    checkCompiled(outcome)
+    const [value, failure] = [member(outcome, 'value'), member(outcome, 'failure')]
+    const type = RESP3_TYPES.find((name) => member(value, name) !== undefined)
+    if (type !== undefined)
+      throw unsupported(`a ${type} as the result of a script`, 'return an array or a string')
+    if (this.#refusal !== undefined) throw this.#refusal
+    for (const [key, item] of this.#draft.changes) this.#outer.put(key, item)
+    return failure === undefined
+      ? replyOfLua(value)
+      : new ReplyError(`${String(failure)} script: ${sha1(source)}`)
+  }
+
+  #host([name, ...args]: LuaValue[]): LuaValue {
+    try {
+      return record({ value: this.#hostFunction(name, args) })
+    } catch (error) {
+      if (error instanceof Refusal) this.#refusal ??= error
+      if (name === 'call') return record({ value: luaOfReply(toReplyError(error)) })
+      return record({ err: error instanceof Error ? error.message : String(error) })
+    }
+  }
+
+  #hostFunction(name: LuaValue, args: LuaValue[]): LuaValue {
+    const [first, second, third] = args
+    switch (name) {
+      case 'call':
+        return luaOfReply(this.#command(args.map(argumentOfLua)))
+      case 'sha1':
+        return sha1(String(first))
+      case 'encodeJson':
+        return encodeJson(first)
+      case 'decodeJson':
+        if (typeof first !== 'string' && typeof first !== 'number')
+          throw new Error("bad argument #1 to 'decode' (string expected)")
+        // The watchdog cannot interrupt JSON.parse, whose objects take many times the size of the text.
+        if (String(first).length > SCRIPT_MEMORY_BYTES / 16) throw outOfMemory()
+        return decodeJson(String(first))
+      case 'formatInteger':
+        return formatInteger(String(first), String(second), Number(third))
+      case 'parseInteger': {
+        const parsed = Number.parseInt(String(first), Number(second))
+        return Math.min(parsed < 0 ? parsed + 2 ** 64 : parsed, 2 ** 64)
+      }
+      default:
+        throw unsupported(
+          `${String(first)} in scripts`,
+          'they have string, table, math, coroutine, cjson and redis with RESP2',
+        )
+    }
+  }
+
+  #command([name, ...args]: Binary[]): Reply {
+    if (name === undefined)
+      throw new ReplyError('ERR Please specify at least one argument for this redis lib call')
+    const command = DATA_COMMANDS.get(name.toLowerCase())
+    if (command === undefined)
+      throw unsupported(
+        `${quoted(name)} in scripts`,
+        'they can use the commands for strings, counters, keys and expiry',
+      )
+    if (!fitsArity(command.arity, args.length + 1))
+      throw new ReplyError('ERR Wrong number of args calling Redis command from script')
+    const plan = command.plan(args, this.#draft.wallMs)
+    return 'steps' in plan
+      ? combined(
+          plan,
+          plan.steps.map((step) => this.#step(step)),
+        )
+      : this.#step(plan)
+  }
+
+  #step(step: Step): Reply {
+    const { keys, isReadOnly } = this.#invocation
+    if (this.#refusal !== undefined) throw this.#refusal
+    const undeclared = step.keys.find((key) => !keys.includes(key))
+    if (undeclared !== undefined)
+      throw unsupported('undeclared keys in scripts', `pass ${quoted(undeclared)} in KEYS`)
+    if (step.access === 'read') return step.run(this.#draft)
+    if (isReadOnly) throw new ReplyError('ERR Write commands are not allowed from read-only scripts.')
+    const reply = step.run(this.#draft)
+    let bytes = 0
+    for (const item of this.#draft.changes.values())
+      if (typeof item?.value === 'string') bytes += item.value.length
+    if (bytes > SCRIPT_MEMORY_BYTES) throw outOfMemory()
+    return reply
+  }
+}
+
+function member(table: LuaValue, name: string): LuaValue {
+  return table instanceof Map ? table.get(name) : undefined
+}
+
+function checkCompiled(outcome: LuaValue): void {
+  const problem = member(outcome, 'invalid')
+  if (problem !== undefined)
+    throw new CompileError(`ERR Error compiling script (new function): ${String(problem)}`)
+}

@@ -1,0 +1,92 @@
+/** EVAL and SCRIPT, with the scripts that the connections of one token have loaded. */
+
+import type { LRUCache } from 'lru-cache'
+import { lruCache } from '../../client/late-packages.ts'
+import { integerOf } from '../commands/key-command.ts'
+import type { AnyStep } from '../data/draft.ts'
+import { keyOf } from '../data/names.ts'
+import { SCRIPT_BYTES_MAX, SCRIPT_CACHE_BYTES } from '../limits.ts'
+import { quoted, Refusal, unsupported } from '../resp/errors.ts'
+import { type Binary, OK, type Reply, ReplyError } from '../resp/reply.ts'
+import type { Lua } from './lua.ts'
+import { CompileError, compile, ScriptRun, sha1 } from './script-run.ts'
+
+export const EVAL_COMMANDS: readonly string[] = ['eval', 'evalsha', 'eval_ro', 'evalsha_ro']
+
+/** What a script counts besides its text. */
+const ENTRY_BYTES = 256
+/** The first byte of compiled Lua, which could escape from the sandbox. */
+const BYTECODE = '\x1b'
+
+export class Scripts {
+  readonly #lua: Lua
+  /** By SHA-1. */
+  readonly #sources: LRUCache<string, Binary> = new (lruCache().LRUCache)({
+    maxSize: SCRIPT_CACHE_BYTES,
+    sizeCalculation: (source) => source.length + ENTRY_BYTES,
+  })
+
+  constructor(lua: Lua) {
+    this.#lua = lua
+  }
+
+  /** @param command one of EVAL_COMMANDS */
+  plan(command: string, [script = '', count, ...rest]: readonly Binary[]): AnyStep {
+    this.#lua.require()
+    const keyCount = Number(integerOf(count))
+    if (keyCount > rest.length)
+      throw new ReplyError("ERR Number of keys can't be greater than number of args")
+    if (keyCount < 0) throw new ReplyError("ERR Number of keys can't be negative")
+    // The script is kept before it has run, because the next command of a pipeline may name it.
+    const hash = command.startsWith('evalsha') ? script.toLowerCase() : this.#keep(script)
+    const source = this.#sources.get(hash)
+    if (source === undefined) throw new ReplyError('NOSCRIPT No matching script. Please use EVAL.')
+    const keys = rest.slice(0, keyCount).map(keyOf)
+    const invocation = { source, keys, args: rest.slice(keyCount), isReadOnly: command.endsWith('_ro') }
+    const run: AnyStep['run'] = (draft) =>
+      this.#forgetIfInvalid(
+        hash,
+        this.#lua.use((interpreter) => new ScriptRun(invocation, draft).run(interpreter)),
+      )
+    return { keys, access: 'change', run }
+  }
+
+  /** The command SCRIPT. */
+  async manage([word = '', ...args]: readonly Binary[]): Promise<Reply> {
+    const action = word.toLowerCase()
+    const [source] = args
+    if (action === 'load' && source !== undefined && args.length === 1) {
+      this.#lua.require()
+      const hash = this.#keep(source)
+      await this.#forgetIfInvalid(
+        hash,
+        this.#lua.use((interpreter) => compile(interpreter, source)),
+      )
+      return hash
+    }
+    if (action === 'exists' && args.length > 0)
+      return args.map((hash) => Number(this.#sources.has(hash.toLowerCase())))
+    if (action === 'kill') throw new ReplyError('NOTBUSY No scripts in execution right now.')
+    if (action !== 'flush' || !/^(a?sync)?$/i.test(args.join()))
+      throw unsupported(`this form of SCRIPT ${quoted(word)}`, 'it has LOAD, EXISTS, FLUSH and KILL')
+    this.#sources.clear()
+    return OK
+  }
+
+  #keep(source: Binary): string {
+    if (source.length > SCRIPT_BYTES_MAX)
+      throw new Refusal(`ERR a script may have at most ${SCRIPT_BYTES_MAX} bytes`)
+    if (source.startsWith(BYTECODE)) throw unsupported('compiled scripts', 'send the source')
+    if (source.startsWith('#!')) throw unsupported('flags of scripts', 'remove the line that begins with #!')
+    const hash = sha1(source)
+    this.#sources.set(hash, source)
+    return hash
+  }
+
+  #forgetIfInvalid<T>(hash: string, work: Promise<T>): Promise<T> {
+    return work.catch((error: unknown) => {
+      if (error instanceof CompileError) this.#sources.delete(hash)
+      throw error
+    })
+  }
+}

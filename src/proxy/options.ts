@@ -1,0 +1,124 @@
+/** The options of `startProxy`, and their validation. */
+
+import type { ConnectOptions } from '../client/options/client-options.ts'
+import type { EmbeddedOptions } from '../client/options/embedded.ts'
+import { resolveTls, type TlsOptions, type TlsSources } from '../client/options/tls-options.ts'
+import { type Address, isLoopback, parseAddress } from '../kernel/address.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
+import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
+import { checkType, refuseUnknown } from '../kernel/option-checks.ts'
+import type { Duration } from '../kernel/units.ts'
+import { DATABASE_COUNT } from './limits.ts'
+
+/**
+ * `nodes`, `tls` and `connectTimeout` mean the same as for `connect`. The proxy uses `auth` only to create regions:
+ * each connection acts with the token that it gives as its password.
+ */
+export interface ProxyOptions extends Pick<ConnectOptions, 'nodes' | 'tls' | 'auth' | 'connectTimeout'> {
+  /** Keeps the entries in this process instead of in a cluster. They are lost when it ends. */
+  readonly embedded?: boolean | Pick<EmbeddedOptions, 'memory' | 'regions'>
+  /** Starts even if the cluster cannot be reached. Commands fail until it can. Default false. */
+  readonly lazy?: boolean
+  /** Time limit of each call to the cluster, including the wait for a failover. Default 5 s, at most 30 s. */
+  readonly timeout?: Duration
+  /** Where Redis clients connect. Default `127.0.0.1:6379`. With the port 0, the system chooses one. */
+  readonly listen?: string
+  /** The proxy's certificate and its key, with which Redis clients have to use TLS. Default: no TLS. */
+  readonly listenTls?: Required<Pick<TlsOptions, 'cert' | 'key'>>
+  /** Allows a `listen` address beyond this machine without TLS or without passwords. Default false. */
+  readonly insecure?: boolean
+  /** Regions by database number, such as `{ 0: 'default' }`. Default: `redis-0` to `redis-15`. FLUSHDB clears the region. */
+  readonly databases?: Readonly<Record<number, string>>
+  /** An address for `/metrics`, `/healthz` and `/readyz`, which need no credentials. Default: none. */
+  readonly http?: string
+  /** Is told of what an operator should know. Default: it is written to standard error. */
+  readonly onWarning?: (message: string) => void
+}
+
+export interface ProxySettings {
+  readonly listen: Address
+  readonly listenTls: TlsSources | undefined
+  readonly http: Address | undefined
+  /** Whether every connection needs a password, even if the cluster admits clients without one. */
+  readonly isExposed: boolean
+  readonly regions: ReadonlyMap<number, string>
+}
+
+export const LISTEN_DEFAULT = '127.0.0.1:6379'
+
+const OPTIONS: readonly (keyof ProxyOptions)[] = [
+  'nodes',
+  'tls',
+  'auth',
+  'connectTimeout',
+  'embedded',
+  'lazy',
+  'timeout',
+  'listen',
+  'listenTls',
+  'insecure',
+  'databases',
+  'http',
+  'onWarning',
+]
+
+/** @throws CacheError INVALID_ARGUMENT, CONFIGURATION */
+export function resolveProxy(options: ProxyOptions): ProxySettings {
+  if (!options?.embedded === !options?.nodes?.length)
+    throw invalidArgument("startProxy needs either { nodes: ['127.0.0.1:7401'] } or { embedded: true }")
+  refuseUnknown(options, OPTIONS, 'startProxy')
+  const { embedded, lazy = false, insecure = false, listen = LISTEN_DEFAULT, http, onWarning } = options
+  checkType(lazy, 'lazy', 'boolean')
+  checkType(insecure, 'insecure', 'boolean')
+  checkType(listen, 'listen', 'string')
+  if (onWarning !== undefined) checkType(onWarning, 'onWarning', 'function')
+  if (typeof embedded === 'object') refuseUnknown(embedded, ['memory', 'regions'], 'embedded')
+  if (embedded && (options.auth ?? options.tls))
+    throw invalidArgument(
+      'auth and tls are for a cluster: an embedded proxy has none, and checks no passwords',
+    )
+  const listenTls = options.listenTls && resolveTls(options.listenTls, {})
+  if (listenTls && (!listenTls.cert || !listenTls.key || listenTls.ca))
+    throw invalidArgument('listenTls takes a certificate and its key: { cert, key }')
+  const address = listen.endsWith(':0')
+    ? { ...addressOf(`${listen}1`, 'listen'), port: 0 }
+    : addressOf(listen, 'listen')
+  const isExposed = !isLoopback(address.host) && !insecure
+  if (isExposed && (!listenTls || embedded))
+    throw new CacheError(
+      'CONFIGURATION',
+      `other machines could reach the proxy at ${listen}, so it needs TLS (--cert and --key, or listenTls) and a cluster with tokens. Listen on 127.0.0.1 instead, or pass --insecure (insecure: true) if you trust the whole network`,
+    )
+  return {
+    listen: address,
+    listenTls,
+    http: http === undefined ? undefined : addressOf(http, 'http'),
+    isExposed,
+    regions: regionsOf(options.databases),
+  }
+}
+
+export function regionsOf(databases: ProxyOptions['databases'] = {}): Map<number, string> {
+  const regions = new Map(Array.from({ length: DATABASE_COUNT }, (_, index) => [index, `redis-${index}`]))
+  if (typeof databases !== 'object' || databases === null)
+    throw invalidArgument("databases must be an object, such as { 0: 'default' }")
+  for (const [index, region] of Object.entries(databases)) {
+    if (!/^\d{1,4}$/.test(index) || typeof region !== 'string' || !isName(region))
+      throw invalidArgument(
+        `database ${JSON.stringify(index)} needs a number up to 9999, and a region whose name has ${NAME_ALLOWED}`,
+      )
+    regions.set(Number(index), region)
+  }
+  if (new Set(regions.values()).size < regions.size)
+    throw invalidArgument(
+      'two databases would share a region, and FLUSHDB would clear both: give each its own',
+    )
+  return regions
+}
+
+function addressOf(text: string, name: string): Address {
+  const address = parseAddress(text)
+  if (address === undefined)
+    throw invalidArgument(`${name} is ${JSON.stringify(text)}; give host:port, such as ${LISTEN_DEFAULT}`)
+  return address
+}

@@ -1,0 +1,96 @@
+/** What the connections with one token share: a client of the cluster, its databases, and the loaded scripts. */
+
+import type { CacheClient } from '../../client/cache-client.ts'
+import { toCacheError } from '../../kernel/errors.ts'
+import { sleep } from '../../kernel/sleep.ts'
+import { Database } from '../data/database.ts'
+import type { ExecutorPorts } from '../data/executor.ts'
+import type { Value } from '../data/values.ts'
+import type { Lua } from '../lua/lua.ts'
+import { Scripts } from '../lua/scripts.ts'
+import { binaryOf, ReplyError } from '../resp/reply.ts'
+
+export interface AccountPorts extends ExecutorPorts {
+  readonly lua: Lua
+  /** By database number. */
+  readonly regions: ReadonlyMap<number, string>
+  /** Resolves once the region exists. It may use the proxy's own credentials, or the token. */
+  createRegion(name: string, token: string): Promise<void>
+  warn(message: string): void
+}
+
+const POLL_MS = 20
+/** After a region could not be created, commands get the same error for so long. */
+const RETRY_MS = 1000
+
+export class Account {
+  readonly client: CacheClient<Value>
+  readonly scripts: Scripts
+  /** Connections that use it. */
+  users = 0
+  /** Monotonic time at which a connection last took or left it. */
+  usedMs: number
+  readonly #token: string
+  readonly #ports: AccountPorts
+  /** By region. */
+  readonly #databases = new Map<string, Database>()
+  readonly #creations = new Map<string, { readonly sinceMs: number; readonly done: Promise<void> }>()
+
+  constructor(client: CacheClient<Value>, token: string, ports: AccountPorts) {
+    this.client = client
+    this.scripts = new Scripts(ports.lua)
+    this.usedMs = ports.clock.monotonicMs()
+    this.#token = token
+    this.#ports = ports
+  }
+
+  /** The databases whose regions exist. */
+  existing(): Database[] {
+    return [...this.#ports.regions.keys()].flatMap((index) => this.find(index) ?? [])
+  }
+
+  /** Undefined while its region does not exist. That can happen at any time, as when the cluster is created anew. */
+  find(index: number): Database | undefined {
+    const region = this.#ports.regions.get(index)
+    if (region === undefined) return undefined
+    let database = this.#databases.get(region)
+    if (database === undefined) {
+      database = new Database(this.client, region, this.#ports)
+      this.#databases.set(region, database)
+    }
+    return database.exists ? database : undefined
+  }
+
+  /** Creates the region if it is missing. @throws ReplyError that says what to do */
+  async open(index: number): Promise<Database> {
+    const { regions, clock, scheduler, warn } = this.#ports
+    const region = regions.get(index)
+    if (region === undefined) throw new ReplyError('ERR DB index is out of range')
+    let reason = 'the nodes have not announced it'
+    try {
+      if (this.find(index) === undefined) await this.#create(region)
+      const untilMs = clock.monotonicMs() + this.client.core.settings.timeoutMs
+      while (this.find(index) === undefined && clock.monotonicMs() < untilMs) await sleep(scheduler, POLL_MS)
+    } catch (error) {
+      reason = toCacheError(error).message
+    }
+    const database = this.find(index)
+    if (database !== undefined) return database
+    const advice = regionAdvice(index, region, reason)
+    warn(advice)
+    throw new ReplyError(`ERR ${binaryOf(advice)}`)
+  }
+
+  #create(region: string): Promise<void> {
+    const nowMs = this.#ports.clock.monotonicMs()
+    const last = this.#creations.get(region)
+    if (last !== undefined && nowMs - last.sinceMs < RETRY_MS) return last.done
+    const done = this.#ports.createRegion(region, this.#token)
+    this.#creations.set(region, { sinceMs: nowMs, done })
+    return done
+  }
+}
+
+export function regionAdvice(index: number, region: string, reason: string): string {
+  return `database ${index} needs the region ${region}, which the proxy could not find or create (${reason}). If it is missing, an administrator has to run: ringcache region create ${region}`
+}

@@ -1,0 +1,265 @@
+/**
+ * The pipeline of one connection: it reads commands, runs as many at once as their order and the limits allow, and writes
+ * the replies.
+ *
+ * Invariants:
+ * - Commands begin in the order in which they arrive, and replies leave in that order.
+ * - Everything that it holds is counted in `heldBytes`, apart from the values that reads have yet to return. To bound those,
+ *   the window of commands under way starts small, grows with each reply, and shrinks when replies are large.
+ * - It goes on while replies are unread, up to a limit, because many clients send a whole pipeline before they read.
+ */
+
+import type { Duplex } from 'node:stream'
+import type { Scheduler } from '../../kernel/scheduler.ts'
+import {
+  LOGIN_MS,
+  OUTPUT_BYTES_MAX,
+  OUTPUT_PAUSE_BYTES,
+  OUTPUT_PAUSE_MS,
+  PIPELINE_MAX,
+  REQUEST_BYTES_MAX,
+  STRANGER_BYTES_MAX,
+} from '../limits.ts'
+import { toReplyError } from '../resp/errors.ts'
+import { type Binary, encodeReply, type Reply, ReplyError } from '../resp/reply.ts'
+import { RequestParser } from '../resp/request-parser.ts'
+import { type Action, Dispatcher } from './dispatcher.ts'
+import { Session, type SessionPorts } from './session.ts'
+
+export type DropReason = 'protocol' | 'password' | 'output' | 'memory' | 'cluster' | 'connections' | 'stop'
+
+export interface ConnectionPorts
+  extends Pick<SessionPorts, 'id' | 'clock' | 'accounts' | 'metrics' | 'missed'> {
+  readonly scheduler: Scheduler
+  /** `heldBytes` has changed by so much. */
+  held(bytes: number): void
+  dropped(reason: DropReason): void
+}
+
+/** The place of a reply in the output. */
+interface Slot {
+  text: Binary | undefined
+}
+
+const WINDOW_FIRST = 8
+const WINDOW_BYTES = 16 * 1024 * 1024
+/** While no command can begin, the socket is read until so many bytes wait. */
+const READ_AHEAD_BYTES = 64 * 1024
+/** Replies, such as those to PING, that may wait behind a slow one. */
+const SLOTS_MAX = 8 * PIPELINE_MAX
+/** How long a client has to close its side after the last reply. */
+const LINGER_MS = 1000
+
+export class Connection {
+  readonly #socket: Duplex
+  readonly #ports: ConnectionPorts
+  readonly #parser = new RequestParser()
+  readonly #session: Session
+  readonly #dispatcher: Dispatcher
+  readonly #slots: Slot[] = []
+  /** `draining` runs the commands that have arrived, and `ending` only waits for those under way. */
+  #state: 'open' | 'draining' | 'ending' | 'closed' = 'open'
+  /** The command that waits for earlier ones, and its size. */
+  #next: Action | undefined
+  #nextBytes = 0
+  /** The weights of the commands under way. */
+  readonly #running = { keys: 0, message: 0, alone: 0 }
+  #window = WINDOW_FIRST
+  #requestBytes = 0
+  #replyBytes = 0
+  #isTurnDue = false
+  /** When it last had what it needs of the client: a password, and room for replies. */
+  #admittedMs: number
+  #flowingMs: number
+  heldBytes = 0
+
+  constructor(socket: Duplex, ports: ConnectionPorts) {
+    this.#socket = socket
+    this.#ports = ports
+    this.#admittedMs = ports.clock.monotonicMs()
+    this.#flowingMs = this.#admittedMs
+    this.#session = new Session({
+      ...ports,
+      push: (message) => this.#fill(this.#newSlot(), message),
+      quit: () => this.#end(),
+      disconnected: () => this.drop('cluster'),
+    })
+    this.#dispatcher = new Dispatcher(this.#session)
+    socket.on('data', (chunk: Buffer) => {
+      if (this.#state !== 'open') return
+      this.#parser.push(chunk)
+      this.#pump()
+    })
+    socket.on('drain', () => this.#turnSoon())
+    socket.on('end', () => this.drain())
+    socket.on('error', () => this.#close())
+    socket.on('close', () => this.#close())
+  }
+
+  /** Answers the commands that have arrived, and then ends. */
+  drain(): void {
+    if (this.#state === 'open') this.#state = 'draining'
+    this.#turnSoon()
+  }
+
+  drop(reason: DropReason): void {
+    if (this.#state !== 'closed') this.#ports.dropped(reason)
+    this.#close()
+  }
+
+  /** Enforces the time limits. To be called about once a second. */
+  check(nowMs: number): void {
+    if (!this.#session.isStranger) this.#admittedMs = nowMs
+    const isWaitingForReader =
+      this.#state === 'open' ? this.#unreadBytes >= OUTPUT_PAUSE_BYTES : this.#socket.writableLength > 0
+    if (!isWaitingForReader) this.#flowingMs = nowMs
+    if (nowMs - this.#admittedMs > LOGIN_MS) this.drop('password')
+    else if (nowMs - this.#flowingMs > OUTPUT_PAUSE_MS) this.drop('output')
+  }
+
+  get #unreadBytes(): number {
+    return this.#replyBytes + this.#socket.writableLength
+  }
+
+  #pump(): void {
+    let isStarved = false
+    while ((this.#state === 'open' || this.#state === 'draining') && this.#hasRoom()) {
+      this.#next ??= this.#read()
+      const action = this.#next
+      isStarved = action === undefined
+      if (action === undefined) break
+      const { keys, message } = this.#running
+      if (action.order !== 'keys' && keys + (action.order === 'alone' ? message : 0) > 0) break
+      this.#next = undefined
+      this.#begin(action, this.#nextBytes)
+    }
+    if (isStarved && this.#state === 'draining') this.#end()
+    if (this.#state === 'open' && !isStarved && this.#parser.heldBytes > READ_AHEAD_BYTES)
+      this.#socket.pause()
+    else if (this.#socket.isPaused()) this.#socket.resume()
+    this.#account()
+  }
+
+  #hasRoom(): boolean {
+    const { keys, message, alone } = this.#running
+    if (alone > 0 || keys + message >= this.#window || this.#slots.length >= SLOTS_MAX) return false
+    const unreadMax = this.#session.isStranger ? STRANGER_BYTES_MAX : OUTPUT_PAUSE_BYTES
+    return (this.#requestBytes < WINDOW_BYTES || this.#next !== undefined) && this.#unreadBytes < unreadMax
+  }
+
+  #read(): Action | undefined {
+    try {
+      const words = this.#parser.next(this.#session.isStranger ? STRANGER_BYTES_MAX : REQUEST_BYTES_MAX)
+      if (words === undefined) return undefined
+      const { requestBytes } = this.#parser
+      const { queuedBytes } = this.#dispatcher
+      const action = this.#dispatcher.prepare(words, requestBytes)
+      // EXEC takes over the bytes of the queued commands.
+      this.#nextBytes = requestBytes + queuedBytes - this.#dispatcher.queuedBytes
+      this.#requestBytes += this.#nextBytes
+      return action
+    } catch (error) {
+      this.#ports.dropped('protocol')
+      this.#fill(this.#newSlot(), toReplyError(error))
+      this.#end()
+      return undefined
+    }
+  }
+
+  #begin({ order, weight, run }: Action, bytes: number): void {
+    const slot = this.#newSlot()
+    this.#running[order] += weight
+    const finish = (reply: Reply): void => {
+      this.#running[order] -= weight
+      this.#requestBytes -= bytes
+      this.#fill(slot, reply)
+      const fitting = Math.ceil((WINDOW_BYTES * weight) / (slot.text?.length ?? 1))
+      this.#window = Math.min(this.#window + weight, fitting, PIPELINE_MAX)
+    }
+    let reply: Reply | Promise<Reply>
+    try {
+      reply = run()
+    } catch (error) {
+      reply = toReplyError(error)
+    }
+    if (reply instanceof Promise) reply.then(finish, (error: unknown) => finish(toReplyError(error)))
+    else finish(reply)
+  }
+
+  #newSlot(): Slot {
+    const slot = { text: undefined }
+    this.#slots.push(slot)
+    return slot
+  }
+
+  #fill(slot: Slot, reply: Reply): void {
+    if (this.#state === 'closed') return
+    if (reply instanceof ReplyError) this.#ports.metrics.error(reply)
+    try {
+      slot.text = encodeReply(reply, this.#session.protocol)
+    } catch {
+      // The reply is longer than a string can be.
+      this.drop('output')
+      return
+    }
+    this.#replyBytes += slot.text.length
+    if (this.#unreadBytes > OUTPUT_BYTES_MAX) this.drop('output')
+    this.#turnSoon()
+  }
+
+  #turnSoon(): void {
+    if (this.#isTurnDue) return
+    this.#isTurnDue = true
+    this.#ports.scheduler.endOfTurn(this.#turn)
+  }
+
+  /** Writes the replies of this turn of the event loop at once, and begins the commands for which they make room. */
+  readonly #turn = (): void => {
+    this.#isTurnDue = false
+    const socket = this.#socket
+    if (this.#state === 'closed' || socket.writableEnded) return
+    let output = ''
+    let count = 0
+    for (const { text } of this.#slots) {
+      if (text === undefined) break
+      output += text
+      count++
+    }
+    this.#slots.splice(0, count)
+    this.#replyBytes -= output.length
+    if (count > 0) socket.write(output, 'latin1')
+    this.#pump()
+    if (this.#state === 'ending' && this.#slots.length === 0) socket.end(() => this.#linger())
+  }
+
+  /** Closing a socket with unread input would reset it, and the client could lose the last replies. */
+  #linger(): void {
+    if (this.#socket.destroyed) return
+    const timer = this.#ports.scheduler.after(LINGER_MS, () => this.#close())
+    this.#socket.once('close', () => timer.cancel())
+  }
+
+  #account(): void {
+    const held =
+      this.#parser.heldBytes + this.#dispatcher.queuedBytes + this.#requestBytes + this.#unreadBytes
+    const change = (this.#state === 'closed' ? 0 : held) - this.heldBytes
+    this.heldBytes += change
+    this.#ports.held(change)
+  }
+
+  #end(): void {
+    if (this.#state === 'closed') return
+    this.#state = 'ending'
+    void this.#session.subscriptions.close()
+    this.#turnSoon()
+  }
+
+  #close(): void {
+    if (this.#state === 'closed') return
+    this.#state = 'closed'
+    this.#slots.length = 0
+    this.#socket.destroy()
+    this.#session.close()
+    this.#account()
+  }
+}

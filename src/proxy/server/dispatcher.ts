@@ -1,0 +1,193 @@
+/** Decides what each command of a connection means in the connection's state, and collects those between MULTI and EXEC. */
+
+import { constant, DATA_COMMANDS, unknownCommand } from '../commands/data-commands.ts'
+import { combined, fitsArity, type Plan } from '../commands/key-command.ts'
+import type { Database } from '../data/database.ts'
+import { WatchFailure } from '../data/transaction.ts'
+import { PIPELINE_MAX, REQUEST_BYTES_MAX } from '../limits.ts'
+import { EVAL_COMMANDS } from '../lua/scripts.ts'
+import { Refusal, toReplyError, unsupported, wrongArity } from '../resp/errors.ts'
+import { type Binary, OK, type Reply, ReplyError, status } from '../resp/reply.ts'
+import type { Account } from './account.ts'
+import type { Session, Watch } from './session.ts'
+import { MESSAGE_DATABASE, SESSION_COMMANDS } from './session-commands.ts'
+
+/** A command that is ready to run. */
+export interface Action {
+  /**
+   * - `keys`: it takes its place in the order of its keys at once, so it need not wait.
+   * - `message`: it waits for earlier commands on keys, since a message often announces their changes.
+   * - `alone`: it waits for all earlier commands, and later ones wait for it.
+   */
+  readonly order: 'keys' | 'message' | 'alone'
+  /** What it counts towards the limit of the pipeline. */
+  readonly weight: number
+  run(): Reply | Promise<Reply>
+}
+
+interface Multi {
+  readonly commands: { readonly name: string; readonly args: readonly Binary[] }[]
+  bytes: number
+  hasFailed: boolean
+}
+
+export const ARITIES: ReadonlyMap<string, number> = new Map([
+  ...[...DATA_COMMANDS, ...SESSION_COMMANDS].map(([name, { arity }]) => [name, arity] as const),
+  ...EVAL_COMMANDS.map((name) => [name, -3] as const),
+  ...['multi', 'exec', 'discard'].map((name) => [name, 1] as const),
+])
+
+const WITHOUT_PASSWORD = ['auth', 'hello', 'quit', 'reset']
+const WHILE_SUBSCRIBED = /^(p?(un)?subscribe|ping|quit|reset)$/
+const QUEUED = status('QUEUED')
+
+export class Dispatcher {
+  readonly #session: Session
+  #multi: Multi | undefined
+
+  constructor(session: Session) {
+    this.#session = session
+  }
+
+  get queuedBytes(): number {
+    return this.#multi?.bytes ?? 0
+  }
+
+  /** To be called in the order of the commands, and not while one that runs alone is under way. */
+  prepare(words: readonly Binary[], bytes: number): Action {
+    const session = this.#session
+    const name = words[0]?.toLowerCase() ?? ''
+    const arity = ARITIES.get(name)
+    session.ports.metrics.command(arity === undefined ? 'unknown' : name)
+    try {
+      if (arity === undefined) throw unknownCommand(words[0] ?? '')
+      if (!fitsArity(arity, words.length)) throw wrongArity(name)
+      const args = words.slice(1)
+      if (session.account !== undefined) return this.#admitted(session.account, name, args, bytes)
+      if (WITHOUT_PASSWORD.includes(name)) return this.#onSession(name, args)
+      return alone(async () => this.#admitted(await session.login(), name, args, bytes).run())
+    } catch (error) {
+      if (this.#multi !== undefined) this.#multi.hasFailed = true
+      return answer(toReplyError(error))
+    }
+  }
+
+  #admitted(account: Account, name: string, args: readonly Binary[], bytes: number): Action {
+    const session = this.#session
+    if (session.protocol === 2 && session.subscriptions.count > 0) {
+      if (name === 'ping') return answer(['pong', args[0] ?? ''])
+      if (!WHILE_SUBSCRIBED.test(name))
+        throw new ReplyError(
+          `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`,
+        )
+    }
+    if (name === 'reset' || name === 'quit') this.#multi = undefined
+    if (this.#multi !== undefined) return this.#inMulti(account, this.#multi, name, args, bytes)
+    if (name === 'exec' || name === 'discard') throw new ReplyError(`ERR ${name.toUpperCase()} without MULTI`)
+    if (name === 'multi') {
+      this.#multi = { commands: [], bytes: 0, hasFailed: false }
+      return answer(OK)
+    }
+    if (SESSION_COMMANDS.has(name)) return this.#onSession(name, args)
+    const plan = this.#plan(account, name, args)
+    if (!('steps' in plan)) return this.#onKeys(1, (database) => database.run(plan))
+    const { steps, isAtomic } = plan
+    if (steps.length === 0) return answer(plan.combine([]))
+    return this.#onKeys(steps.length, async (database) =>
+      combined(plan, await (isAtomic ? database.runTogether(steps) : database.runEach(steps))),
+    )
+  }
+
+  #inMulti(account: Account, multi: Multi, name: string, args: readonly Binary[], bytes: number): Action {
+    if (name === 'multi') return answer(new ReplyError('ERR MULTI calls can not be nested'))
+    if (name === 'watch') return answer(new ReplyError('ERR WATCH inside MULTI is not allowed'))
+    if (name === 'exec' || name === 'discard') {
+      const { watch } = this.#session
+      this.#multi = undefined
+      this.#session.watch = undefined
+      return name === 'exec' ? this.#exec(account, multi, watch) : answer(OK)
+    }
+    if (SESSION_COMMANDS.has(name) && !SESSION_COMMANDS.get(name)?.isQueued)
+      throw unsupported(`${name.toUpperCase()} within MULTI`, 'send it before or after the transaction')
+    if (multi.bytes + bytes > REQUEST_BYTES_MAX)
+      throw new Refusal(`ERR a transaction may take at most ${REQUEST_BYTES_MAX} bytes: split it`)
+    multi.bytes += bytes
+    multi.commands.push({ name, args })
+    return answer(QUEUED)
+  }
+
+  #exec(account: Account, { commands, hasFailed }: Multi, watch: Watch | undefined): Action {
+    if (hasFailed) throw new ReplyError('EXECABORT Transaction discarded because of previous errors.')
+    if (
+      watch !== undefined &&
+      (watch.database === undefined || watch.database !== account.find(this.#session.index))
+    )
+      throw new Refusal(
+        'EXECABORT Transaction discarded because WATCH has failed, or was for another database.',
+      )
+    const parts = commands.map(({ name, args }): Plan | Action => {
+      try {
+        return SESSION_COMMANDS.has(name) ? this.#onSession(name, args) : this.#plan(account, name, args)
+      } catch (error) {
+        if (error instanceof Refusal) throw error
+        return constant(toReplyError(error))
+      }
+    })
+    const steps = parts.flatMap((part) => ('order' in part ? [] : 'steps' in part ? part.steps : part))
+    const action = this.#onKeys(steps.length, async (database) => {
+      try {
+        return await assemble(parts, await database.runTogether(steps, watch?.versions))
+      } catch (error) {
+        if (error instanceof WatchFailure) return { type: 'nullArray' }
+        throw error
+      }
+    })
+    return watch !== undefined || parts.some((part) => 'order' in part) ? alone(action.run) : action
+  }
+
+  #plan(account: Account, name: string, args: readonly Binary[]): Plan {
+    return (
+      DATA_COMMANDS.get(name)?.plan(args, this.#session.ports.clock.wallMs()) ??
+      account.scripts.plan(name, args)
+    )
+  }
+
+  #onKeys(stepCount: number, run: (database: Database) => Promise<Reply>): Action {
+    const session = this.#session
+    const database = session.account?.find(session.index)
+    if (database === undefined || stepCount > PIPELINE_MAX) return alone(() => session.database().then(run))
+    return { order: 'keys', weight: Math.max(1, stepCount), run: () => run(database) }
+  }
+
+  #onSession(name: string, args: readonly Binary[]): Action {
+    const session = this.#session
+    const isMessage = name === 'publish' && session.account?.find(MESSAGE_DATABASE) !== undefined
+    return {
+      order: isMessage ? 'message' : 'alone',
+      weight: 1,
+      run: () => SESSION_COMMANDS.get(name)?.run(session, args) ?? null,
+    }
+  }
+}
+
+/** Gives each command of a committed transaction the replies of its steps, and runs the commands that have none. */
+async function assemble(parts: readonly (Plan | Action)[], stepReplies: readonly Reply[]): Promise<Reply[]> {
+  const replies: Reply[] = []
+  let at = 0
+  for (const part of parts) {
+    if ('order' in part) replies.push(await Promise.resolve().then(part.run).catch(toReplyError))
+    else if ('steps' in part) {
+      replies.push(combined(part, stepReplies.slice(at, at + part.steps.length)))
+      at += part.steps.length
+    } else replies.push(stepReplies[at++] ?? null)
+  }
+  return replies
+}
+
+function answer(reply: Reply): Action {
+  return { order: 'keys', weight: 1, run: () => reply }
+}
+
+function alone(run: Action['run']): Action {
+  return { order: 'alone', weight: 1, run }
+}

@@ -1,0 +1,154 @@
+/** A proxy without its sockets, so that it also runs on virtual time: its connections, and the limits that they share. */
+
+import type { Duplex } from 'node:stream'
+import { toCacheError } from '../../kernel/errors.ts'
+import { every, type Timer } from '../../kernel/scheduler.ts'
+import type { MetricFamily } from '../../observability/metric-families.ts'
+import { BUFFERED_BYTES_MAX, CONNECTIONS_MAX, STOP_MS } from '../limits.ts'
+import { LUA_MISSING, Lua, type LuaPorts } from '../lua/lua.ts'
+import { regionAdvice } from './account.ts'
+import { Accounts, type AccountsPorts } from './accounts.ts'
+import { Connection, type DropReason } from './connection.ts'
+import { ProxyMetrics } from './proxy-metrics.ts'
+
+export type ProxyPorts = Omit<AccountsPorts, 'lua' | 'conflicted'> & LuaPorts
+
+const CHECK_MS = 1000
+/** The same warning is given once in this time. */
+const REPEAT_MS = 60_000
+const WARNINGS_MAX = 100
+
+const DROP_TEXTS: Readonly<Record<DropReason, string>> = {
+  protocol: 'it sent something other than a Redis command, or too large a one',
+  password: 'it gave no valid password in time',
+  output: 'too many of its replies or messages were unread',
+  memory: 'all connections together held too much data, and this one the most',
+  cluster: 'it had subscriptions, and the cluster is unreachable or refuses its token',
+  connections: `the proxy has ${CONNECTIONS_MAX} already`,
+  stop: 'its commands did not end in time when the proxy stopped',
+}
+
+export class ProxyCore {
+  readonly #ports: ProxyPorts
+  readonly #metrics = new ProxyMetrics()
+  readonly #lua: Lua
+  readonly #accounts: Accounts
+  readonly #connections = new Map<Connection, Promise<void>>()
+  readonly #warned = new Set<string>()
+  readonly #timers: readonly Timer[]
+  #lastId = 0
+  #isStopping = false
+
+  constructor(ports: ProxyPorts) {
+    this.#ports = ports
+    this.#lua = new Lua(ports)
+    this.#accounts = new Accounts({
+      ...ports,
+      lua: this.#lua,
+      warn: (message) => this.warn(message),
+      conflicted: () => this.#metrics.conflicts++,
+    })
+    this.#timers = [
+      every(ports.scheduler, CHECK_MS, () => this.#check()),
+      every(ports.scheduler, REPEAT_MS, () => this.#warned.clear()),
+    ]
+  }
+
+  async loadLua(): Promise<void> {
+    await this.#lua.load().catch((error: unknown) => {
+      this.warn(
+        /MODULE_NOT_FOUND/.test(Object(error).code) ? LUA_MISSING : `${LUA_MISSING} (${String(error)})`,
+      )
+    })
+  }
+
+  /** Contacts the cluster, and creates the region of database 0 if it may. @throws CacheError */
+  async contact(): Promise<void> {
+    await this.#accounts.contact()
+    const { anonymous } = this.#accounts
+    const region = this.#ports.regions.get(0) ?? ''
+    // An account gives the warning itself.
+    if (anonymous !== undefined) await anonymous.open(0).catch(() => {})
+    else
+      await this.#ports
+        .createRegion(region, '')
+        .catch((error: unknown) => this.warn(regionAdvice(0, region, toCacheError(error).message)))
+  }
+
+  accept(socket: Duplex): void {
+    if (this.#isStopping) {
+      socket.destroy()
+      return
+    }
+    if (this.#connections.size >= CONNECTIONS_MAX) {
+      this.#dropped('connections')
+      socket.end('-ERR max number of clients reached\r\n', () => socket.destroy())
+      return
+    }
+    const metrics = this.#metrics
+    const connection = new Connection(socket, {
+      id: ++this.#lastId,
+      clock: this.#ports.clock,
+      scheduler: this.#ports.scheduler,
+      accounts: this.#accounts,
+      metrics,
+      held: (bytes) => this.#held(bytes),
+      dropped: (reason) => this.#dropped(reason),
+      missed: () => {
+        metrics.messageGaps++
+        this.warn('subscribers may have missed messages, for example because a node has failed')
+      },
+    })
+    const closed = new Promise((resolve) => socket.once('close', resolve)).then(() => {
+      this.#connections.delete(connection)
+      metrics.connections--
+    })
+    this.#connections.set(connection, closed)
+    metrics.connections++
+  }
+
+  metrics(): MetricFamily[] {
+    return this.#metrics.families(this.#lua.isInstalled)
+  }
+
+  async isReady(): Promise<boolean> {
+    return !this.#isStopping && (await this.#accounts.isReady())
+  }
+
+  warn(message: string): void {
+    if (this.#warned.has(message) || this.#warned.size >= WARNINGS_MAX) return
+    this.#warned.add(message)
+    this.#ports.warn(message)
+  }
+
+  /** Answers the commands that have arrived, and then closes the connections and the clients. */
+  async close(): Promise<void> {
+    this.#isStopping = true
+    for (const timer of this.#timers) timer.cancel()
+    for (const connection of this.#connections.keys()) connection.drain()
+    const deadline = this.#ports.scheduler.after(STOP_MS, () => {
+      for (const connection of this.#connections.keys()) connection.drop('stop')
+    })
+    await Promise.all(this.#connections.values())
+    deadline.cancel()
+    await this.#accounts.close()
+  }
+
+  #check(): void {
+    const nowMs = this.#ports.clock.monotonicMs()
+    for (const connection of this.#connections.keys()) connection.check(nowMs)
+    this.#accounts.sweep()
+  }
+
+  #held(bytes: number): void {
+    this.#metrics.bufferedBytes += bytes
+    if (this.#metrics.bufferedBytes <= BUFFERED_BYTES_MAX) return
+    const all = [...this.#connections.keys()]
+    all.reduce((most, one) => (one.heldBytes > most.heldBytes ? one : most)).drop('memory')
+  }
+
+  #dropped(reason: DropReason): void {
+    this.#metrics.dropped(reason)
+    this.warn(`a connection was closed, because ${DROP_TEXTS[reason]}`)
+  }
+}
