@@ -30,6 +30,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   overhead: () => import('./overhead.ts'),
   pages: () => import('./pages.ts'),
   peers: () => import('./peers.ts'),
+  proxy: () => import('./proxy.ts'),
   rebalance: () => import('./rebalance.ts'),
   restart: () => import('./restart.ts'),
   scale: () => import('./scale.ts'),

@@ -46,7 +46,7 @@ export function clusterPorts(
     const { connectAdmin } = await import('../admin/connect.ts')
     const admin = await connectAdmin({ nodes, tls, timeout, connectTimeout, ...credentials })
     try {
-      checkCluster((await admin.cluster.status()).clusterName)
+      checkCluster((await admin.getStatus()).clusterName)
       if ((await admin.regions.get(name)) !== undefined) return
       await admin.regions.create(name).catch(async (error: unknown) => {
         // Another proxy may have been first.

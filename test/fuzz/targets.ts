@@ -4,6 +4,7 @@ import type { Target } from './target.ts'
 import { clientFrames } from './targets/client-frames.ts'
 import { directTargets } from './targets/direct.ts'
 import { peerFrames } from './targets/peer-frames.ts'
+import { redisRequests } from './targets/redis-requests.ts'
 import { requests } from './targets/requests.ts'
 import { siteTargets } from './targets/sites.ts'
 import { storageTargets } from './targets/storage.ts'
@@ -21,4 +22,5 @@ export const TARGETS: readonly Target[] = [
   ...siteTargets,
   ...valueTargets,
   ...textTargets,
+  redisRequests,
 ]

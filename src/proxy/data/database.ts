@@ -113,7 +113,7 @@ export class Database {
         if (page.nextBucket < SCAN_BUCKETS) break
         partition++
       }
-      if (bucket > 0 || this.#ports.clock.monotonicMs() > untilMs) break
+      if (this.#ports.clock.monotonicMs() > untilMs) break
     }
     return { cursor: partition < partitionCount ? partition * SCAN_BUCKETS + bucket : 0, keys }
   }

@@ -36,6 +36,8 @@ export interface AnyStep extends Omit<Step, 'run'> {
 export class Draft {
   /** By key. Undefined stands for a deletion. */
   readonly changes: Map<string, Item | undefined> = new Map()
+  /** The keys that were deleted at some point. That needs a permission, even if they are written again. */
+  readonly deleted: Set<string> = new Set()
   readonly wallMs: number
   readonly #base: Pick<Draft, 'get'>
 
@@ -50,7 +52,9 @@ export class Draft {
 
   /** An item whose time is up deletes the key. */
   put(key: string, item: Item | undefined): void {
-    this.changes.set(key, item !== undefined && item.ttlMs > 0 ? item : undefined)
+    const isGone = item === undefined || item.ttlMs <= 0
+    if (isGone) this.deleted.add(key)
+    this.changes.set(key, isGone ? undefined : item)
   }
 
   /** Changes the value, and keeps the expiry. */

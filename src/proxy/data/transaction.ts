@@ -67,7 +67,7 @@ export class Transaction {
         replies.push(toReplyError(error))
       }
     }
-    return (await this.#commit(draft.changes)) ? replies : undefined
+    return (await this.#commit(draft)) ? replies : undefined
   }
 
   /** Returns false if an entry changed while it was read. */
@@ -91,10 +91,11 @@ export class Transaction {
     return isConsistent
   }
 
-  async #commit(changes: Draft['changes']): Promise<boolean> {
+  async #commit({ changes, deleted }: Draft): Promise<boolean> {
     const found = this.#found
     if (changes.size === 0 && found.size <= 1) return true
-    if (changes.size + found.size > ATOMIC_MEMBERS_MAX) throw new TooLargeToCommit()
+    const written = [...changes.values()].filter((item) => item !== undefined)
+    if (found.size + deleted.size + written.length > ATOMIC_MEMBERS_MAX) throw new TooLargeToCommit()
     const [key = '', ...others] = new Set([...found.keys(), ...changes.keys()])
     const item = changes.get(key)
     if (others.length === 0 && item !== undefined && sizeOf(item.value) > INLINE_VALUE_BYTES_MAX)
@@ -102,7 +103,10 @@ export class Transaction {
     try {
       const group = this.#cache.atomic()
       for (const key of found.keys()) group.check(key, this.#condition(key))
-      for (const [key, item] of changes) this.#write(group, key, item)
+      for (const key of deleted) group.delete(key)
+      for (const [key, item] of changes)
+        if (item !== undefined)
+          this.#write(group, key, item, deleted.has(key) ? undefined : found.get(key)?.entry)
       return (await group.execute()).ok
     } catch (error) {
       const isTooLarge = error instanceof CacheError && error.code === 'VALUE_TOO_LARGE' && others.length > 0
@@ -118,12 +122,8 @@ export class Transaction {
     return true
   }
 
-  #write(group: Atomic<Value>, key: string, item: Item | undefined): void {
-    const entry = this.#found.get(key)?.entry
-    if (item === undefined) {
-      group.delete(key)
-      return
-    }
+  /** @param entry what the key holds before this write */
+  #write(group: Atomic<Value>, key: string, item: Item, entry: Item['entry']): void {
     if (entry !== undefined && item.entry === entry) {
       // An increment leaves the expiry exactly as it is. Rounding would add up in the window of a busy rate limiter.
       const by =

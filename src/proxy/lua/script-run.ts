@@ -66,6 +66,7 @@ export class ScriptRun {
     if (type !== undefined)
       throw unsupported(`a ${type} as the result of a script`, 'return an array or a string')
     if (this.#refusal !== undefined) throw this.#refusal
+    for (const key of this.#draft.deleted) this.#outer.put(key, undefined)
     for (const [key, item] of this.#draft.changes) this.#outer.put(key, item)
     return failure === undefined
       ? replyOfLua(value)

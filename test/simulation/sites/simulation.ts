@@ -94,6 +94,7 @@ class SitesRun {
     await lasting.check()
     for (const { site } of this.#all) await site.checkData()
     await rest.checkAgreement()
+    for (const { site } of [first, ...others]) await site.whenBalanced()
     await rest.checkQuiet()
     await rest.checkUse()
   }

@@ -222,6 +222,22 @@ export class Site {
     for (const problem of (await this.#data?.check(mayLose)) ?? []) this.#world.log.violation(problem)
   }
 
+  /**
+   * Resolves once no primary has to move any more. A value that a new primary writes before the synchronizer has asked it for
+   * changes may be dropped by another site (X12), so a site is not at rest until then.
+   */
+  whenBalanced(): Promise<void> {
+    return this.#until(() => {
+      const topology = this.#nodes[0]?.core?.control.topology
+      if (topology === undefined) return 'it has no topology'
+      const { nodes, placement } = topology.ring
+      const moving = topology.partitions.findIndex(
+        ({ primary }, i) => topology.nodes[primary]?.nodeId !== nodes[placement[i]?.[0] ?? -1]?.nodeId,
+      )
+      return moving < 0 ? undefined : `the primary of partition ${moving} has yet to move`
+    })
+  }
+
   async #inTrouble(fault: () => Promise<void>, mayLose = true): Promise<void> {
     this.isTroubled = true
     this.#world.witness.troubled(this.name, false)

@@ -1,0 +1,167 @@
+/**
+ * `npm run bench -- proxy`: what the extra hop through `ringcache proxy` costs. redis-benchmark drives the proxy and one Redis,
+ * and ringcache's own client has as many calls in flight on the same cluster. They take turns, so that all meet the same machine.
+ */
+
+import { execFile } from 'node:child_process'
+import { parseArgs, promisify } from 'node:util'
+import { findProgram } from '../scripts/harness/databases/server-process.ts'
+import { connectOf } from '../scripts/harness/dist.ts'
+import { MAIN } from '../scripts/harness/launch.ts'
+import { launchScript, Recorded, THIS_BUILD } from '../scripts/harness/processes.ts'
+import { median } from '../scripts/harness/statistics.ts'
+import { table } from '../scripts/harness/table.ts'
+import type { Cache } from '../src/index.ts'
+import { startRingcache } from './peers/servers/ringcache.ts'
+
+const HELP = `npm run bench -- proxy [options]
+
+  --millis N     about how long each turn takes (700)
+  --rounds N     (3)
+  --port-base N  first of the loopback ports used (8400)
+
+Needs redis-server and redis-benchmark: scripts/install-services.sh redis
+`
+const KEYS = 10_000
+const VALUE = 'x'.repeat(200)
+const LIMITER =
+  "local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('expire', KEYS[1], 60) end return n"
+
+interface Workload {
+  /** redis-benchmark replaces `__rand_int__` by a random number of twelve digits. */
+  readonly words: readonly string[]
+  /** Connections, and the length of their pipelines. */
+  readonly shapes: readonly (readonly [number, number])[]
+  own(cache: Cache, id: string): Promise<unknown>
+}
+
+const SHAPES = [
+  [50, 16],
+  [50, 1],
+  [1, 16],
+  [1, 1],
+] as const
+const WORKLOADS: readonly Workload[] = [
+  {
+    words: ['SET', 'k:__rand_int__', VALUE],
+    shapes: SHAPES,
+    own: (cache, id) => cache.set(`k:${id}`, VALUE),
+  },
+  { words: ['GET', 'k:__rand_int__'], shapes: SHAPES, own: (cache, id) => cache.get(`k:${id}`) },
+  { words: ['INCR', 'n:__rand_int__'], shapes: [[50, 1]], own: (cache, id) => cache.increment(`n:${id}`) },
+  {
+    words: ['EVAL', LIMITER, '1', 'r:__rand_int__'],
+    shapes: [[50, 1]],
+    own: (cache, id) => cache.increment(`r:${id}`, 1, { ttl: '60s' }),
+  },
+]
+
+/** Makes so many calls, and returns the calls per second. */
+type Contender = (calls: number) => Promise<number>
+
+/** @returns the exit code: 0; 2 for invalid arguments or without Redis. */
+export async function run(args: readonly string[]): Promise<number> {
+  const text = { type: 'string' } as const
+  const { values } = parseArgs({
+    args: [...args],
+    options: { millis: text, rounds: text, 'port-base': text, help: { type: 'boolean' } },
+  })
+  const [turnMs, rounds, firstPort] = [
+    Number(values.millis ?? 700),
+    Number(values.rounds ?? 3),
+    Number(values['port-base'] ?? 8400),
+  ]
+  if (values.help || !findProgram('redis-benchmark') || ![turnMs, rounds, firstPort].every((n) => n >= 1)) {
+    console.error(HELP)
+    return values.help ? 0 : 2
+  }
+  const [proxyPort, redisPort] = [firstPort + 10, firstPort + 11]
+  const servers = await startRingcache(firstPort, {})
+  const proxy = launchScript([
+    MAIN,
+    'proxy',
+    '--address',
+    servers.addresses.join(),
+    '--listen',
+    `127.0.0.1:${proxyPort}`,
+  ])
+  const redis = new Recorded('redis-server', [
+    '--bind',
+    '127.0.0.1',
+    '--port',
+    String(redisPort),
+    '--save',
+    '',
+  ])
+  const rows = [
+    ['command', 'connections', 'pipeline', 'proxy/s', 'own client/s', 'Redis/s', 'of own client', 'of Redis'],
+  ]
+  try {
+    await Promise.all([proxy.printed(/ready/), redis.printed(/Ready to accept/)])
+    await using cache = await (await connectOf(THIS_BUILD))({
+      nodes: servers.addresses,
+      region: 'redis-0',
+      timeout: '10s',
+    })
+    const cells = WORKLOADS.flatMap((workload) => workload.shapes.map((shape) => ({ ...workload, shape })))
+    for (const [i, { words, own, shape }] of cells.entries()) {
+      console.error(
+        `${i + 1} of ${cells.length}, about ${Math.ceil(((cells.length - i) * (rounds + 2) * 3 * turnMs) / 1000)} s left`,
+      )
+      const contenders = [
+        overRedisProtocol(proxyPort, words, shape),
+        ownClient((id) => own(cache, id), shape[0] * shape[1]),
+        overRedisProtocol(redisPort, words, shape),
+      ]
+      const [ours = 0, ...others] = await inTurns(contenders, rounds, turnMs)
+      rows.push(
+        [
+          words[0],
+          ...shape,
+          ...[ours, ...others].map(Math.round),
+          ...others.map((rate) => (ours / rate).toFixed(2)),
+        ].map(String),
+      )
+    }
+  } finally {
+    await Promise.all([proxy.end('SIGTERM'), redis.end('SIGKILL')])
+    await servers.stop()
+  }
+  console.log(table(rows).join('\n'))
+  return 0
+}
+
+/** Returns the median rate of each. Three more rounds come first, which warm up and find the number of calls for a turn. */
+async function inTurns(contenders: readonly Contender[], rounds: number, turnMs: number): Promise<number[]> {
+  const rates = contenders.map((): number[] => [])
+  for (let round = -3; round < rounds; round++)
+    for (const [i, contender] of contenders.entries())
+      rates[i]?.push(await contender(Math.ceil(((rates[i].at(-1) ?? 5000) * turnMs) / 1000)))
+  return rates.map((all) => median(all.slice(-rounds)))
+}
+
+/** redis-benchmark fails at the first error reply. */
+function overRedisProtocol(
+  port: number,
+  words: readonly string[],
+  [connections, pipeline]: readonly [number, number],
+): Contender {
+  return async (calls) => {
+    const flags = `-h 127.0.0.1 -p ${port} -c ${connections} -P ${pipeline} -n ${Math.max(calls, 5 * connections * pipeline)} -r ${KEYS} -q`
+    const { stdout } = await promisify(execFile)('redis-benchmark', [...flags.split(' '), ...words])
+    return Number(/([\d.]+) requests per second/.exec(stdout)?.[1])
+  }
+}
+
+function ownClient(call: (id: string) => Promise<unknown>, inFlight: number): Contender {
+  const ids = Array.from({ length: KEYS }, (_, i) => String(i).padStart(12, '0'))
+  return async (calls) => {
+    const startMs = performance.now()
+    let left = calls
+    const work = async (): Promise<void> => {
+      while (left-- > 0) await call(ids[Math.floor(Math.random() * KEYS)] ?? '')
+    }
+    await Promise.all(Array.from({ length: inFlight }, work))
+    return (1000 * calls) / (performance.now() - startMs)
+  }
+}

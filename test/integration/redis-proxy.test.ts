@@ -1,0 +1,122 @@
+/** The proxy in front of a secured cluster, and as a command. */
+
+import { connect as connectPlain } from 'node:net'
+import { connect as connectTls } from 'node:tls'
+import { expect, it, onTestFinished } from 'vitest'
+import { CertificateFolder, TestAuthority } from '../../scripts/harness/certificates.ts'
+import { launchCommand, MAIN } from '../../scripts/harness/launch.ts'
+import { launchScript } from '../../scripts/harness/processes.ts'
+import { systemRandom } from '../../src/adapters/system/random.ts'
+import { connect } from '../../src/client/connect.ts'
+import { startProxy } from '../../src/proxy/index.ts'
+import { hashOfToken, newToken } from '../../src/security/tokens.ts'
+import { startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
+import { RespClient } from '../support/redis/resp-client.ts'
+
+const PORT = 24_110
+const matching = (pattern: RegExp) => expect.stringMatching(pattern)
+
+async function securedCluster(port: number, more: object, clients: string) {
+  const authority = await TestAuthority.create()
+  const folder = new CertificateFolder()
+  const listenTls = await authority.node()
+  folder.write({ ca: authority.ca, ...listenTls })
+  const cluster = await startNodeCluster(port, 1, { tls: { ...folder.sources, clients }, ...more })
+  onTestFinished(() => cluster.close().then(() => folder.remove()))
+  const tls = { ca: authority.ca, ...(await authority.client('admin', ['admin'])) }
+  return { ...PATIENT, nodes: cluster.addresses, tls, listenTls, listen: '127.0.0.1:0' }
+}
+
+it('a connection has the rights of its token, and never those of the proxy', async () => {
+  const [web, ops] = [newToken(systemRandom), newToken(systemRandom)]
+  const tokens = [
+    { name: 'web', hash: hashOfToken(web), roles: ['web'] },
+    { name: 'ops', hash: hashOfToken(ops), roles: ['admin'] },
+  ]
+  const options = await securedCluster(PORT, { auth: { tokens } }, 'certificate-or-token')
+  const { ca } = options.tls
+  const administer = async (line: string) => {
+    const words = [...line.split(' '), '--address', options.nodes.join(), ...PATIENT_COMMAND]
+    expect(
+      await launchCommand(words, { env: { RINGCACHE_CA: ca, RINGCACHE_TOKEN: ops } }).ended,
+    ).toMatchObject({ code: 0 })
+  }
+  const warnings: string[] = []
+  await (await startProxy({ ...options, tls: { ca }, onWarning: (text) => warnings.push(text) })).close()
+  expect(warnings).toEqual([matching(/ringcache region create redis-0$/)])
+
+  await using proxy = await startProxy(options)
+  const open = () => new RespClient(connectTls(proxy.port, '127.0.0.1', { ca }))
+  await administer('access allow cart:* --region redis-0 --role web --may read,write')
+  await administer('access allow log:* --region redis-0 --role web --may write')
+  expect(await new RespClient(connectPlain(proxy.port, '127.0.0.1')).send('PING')).toMatch(/only TLS/)
+  expect(await open().all(`AUTH ${ops}`, 'SET secret 1')).toEqual(['+OK', '+OK'])
+
+  const redis = open()
+  const [noAuth, wrong, denied] = [/^-NOAUTH/, /^-WRONGPASS/, /^-NOPERM/].map(matching)
+  expect(await redis.all('GET secret', 'HELLO 3', 'EVAL return 0', 'AUTH ', 'AUTH wrong', 'PING')).toEqual([
+    noAuth,
+    noAuth,
+    noAuth,
+    wrong,
+    wrong,
+    noAuth,
+  ])
+  expect(await redis.send('HELLO', 3, 'AUTH', 'default', web)).toContain(':3')
+  expect(await redis.all('SET cart:1 1', 'INCR cart:1', 'MSET log:{a}1 x log:{a}2 y', 'KEYS *')).toEqual([
+    '+OK',
+    ':2',
+    '+OK',
+    ['*', '$cart:1'],
+  ])
+  expect(await redis.all('GET secret', 'EVAL return 1 secret', 'FLUSHDB')).toEqual([denied, denied, denied])
+  // These share one batch, in which the refused command must not hide behind the others.
+  expect(
+    await redis.all('INCR cart:1', 'INCR cart:1', 'DEL cart:1', 'INCR cart:1', 'GET cart:1', 'INCR cart:1'),
+  ).toEqual([':3', ':4', denied, ':5', '$5', ':6'])
+
+  await administer('auth revoke web')
+  await expect.poll(() => redis.send('GET', 'cart:1')).toEqual(noAuth)
+  expect(await open().send('AUTH', web)).toEqual(wrong)
+})
+
+it('no password passes if the cluster knows only certificates', async () => {
+  const options = await securedCluster(PORT + 1, {}, 'required')
+  await using proxy = await startProxy({ ...options, lazy: true, onWarning() {} })
+  const redis = new RespClient(connectTls(proxy.port, '127.0.0.1', { ca: options.tls.ca }))
+  expect(await redis.all('AUTH anything', 'GET k')).toEqual(
+    Array(2).fill(matching(/^-(WRONGPASS|NOAUTH|.*checks no tokens)/)),
+  )
+})
+
+it('the proxy does not listen beyond this machine for a cluster that accepts any password', async () => {
+  const cluster = await startNodeCluster(PORT + 2, 1)
+  onTestFinished(() => cluster.close())
+  const options = {
+    ...PATIENT,
+    nodes: cluster.addresses,
+    listenTls: await (await TestAuthority.create()).node(),
+  }
+  await expect(startProxy({ ...options, listen: '0.0.0.0:0' })).rejects.toThrow(/checks no tokens/)
+})
+
+it('the command waits for its cluster, creates regions, reports its state and stops in order', async () => {
+  const [node, http] = [`127.0.0.1:${PORT + 3}`, `127.0.0.1:${PORT + 4}`]
+  const words = `proxy --lazy --listen 127.0.0.1:0 --address ${node} --http ${http} --database 2=default`
+  const command = launchScript([MAIN, ...words.split(' ')])
+  const [, port] = await command.printed(/ready: .*:(\d+)\n/)
+  const status = async (path: string) => (await fetch(`http://${http}${path}`)).status
+  expect([await status('/healthz'), await status('/readyz')]).toEqual([200, 503])
+  const cluster = await startNodeCluster(PORT + 3, 1)
+  onTestFinished(() => cluster.close())
+  await expect.poll(() => status('/readyz')).toBe(200)
+  const redis = new RespClient(connectPlain(Number(port), '127.0.0.1'))
+  expect(await redis.all('SET k zero', 'SELECT 2', 'SET k two')).toEqual(['+OK', '+OK', '+OK'])
+  await using cache = await connect({ ...PATIENT, nodes: [node] })
+  expect([await cache.region('redis-0').get('k'), await cache.get('k')]).toEqual(['zero', 'two'])
+  expect(await (await fetch(`http://${http}/metrics`)).text()).toContain(
+    'ringcache_proxy_commands_total{command="set"} 2',
+  )
+  expect(await command.end('SIGTERM')).toMatchObject({ code: 0 })
+})

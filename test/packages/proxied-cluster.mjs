@@ -1,0 +1,37 @@
+/** Three nodes and a proxy, started with the commands of the guide in the folder of a case. */
+
+import { execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { freePort } from './documented-example.mjs'
+
+const RINGCACHE = 'node_modules/.bin/ringcache'
+
+export async function startProxiedCluster() {
+  const addresses = new Set()
+  while (addresses.size < 4) addresses.add(`127.0.0.1:${await freePort()}`)
+  const [http, ...rest] = addresses
+  const nodes = rest.map((address, i) => ({ id: `node${i + 1}`, address }))
+  writeFileSync(
+    'cluster.yaml',
+    JSON.stringify({ nodes, memory: { limit: '256mb' }, replication: { partitions: 64 } }),
+  )
+  execFileSync(RINGCACHE, ['up', '--detach'])
+  const proxy = spawn(
+    RINGCACHE,
+    ['proxy', '--listen', '127.0.0.1:0', '--http', http, '--timeout', '30s', '--output', 'json'],
+    {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    },
+  )
+  const [line] = await once(proxy.stdout, 'data')
+  return {
+    url: JSON.parse(line).url,
+    metrics: async () => (await fetch(`http://${http}/metrics`)).text(),
+    killNode: () => process.kill(Number(readFileSync('.ringcache/node2.pid', 'utf8')), 'SIGKILL'),
+    stop() {
+      proxy.kill('SIGKILL')
+      execFileSync(RINGCACHE, ['down'])
+    },
+  }
+}

@@ -1,0 +1,161 @@
+/** The same commands go to the proxy and to a real Redis 7.0, and the replies must be the same. */
+
+import { mkdtempSync } from 'node:fs'
+import { connect } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import fc from 'fast-check'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { ServerProcess } from '../../scripts/harness/databases/server-process.ts'
+import { accepts } from '../../scripts/harness/processes.ts'
+import { type RedisProxy, startProxy } from '../../src/proxy/index.ts'
+import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT, PATIENT_REPLICATION } from '../support/patience.ts'
+import { programs, SCRIPTS } from '../support/redis/commands.ts'
+import { type Answer, RespClient } from '../support/redis/resp-client.ts'
+
+const REDIS_PORT = 24_100
+
+const server = new ServerProcess({
+  program: 'redis-server',
+  args: ['--bind', '127.0.0.1', '--port', String(REDIS_PORT), '--save', ''],
+  folder: mkdtempSync(join(tmpdir(), 'ringcache-redis-')),
+  killSignal: 'SIGKILL',
+  probe: async () => expect(await accepts(REDIS_PORT)).toBe(true),
+})
+let cluster: NodeCluster
+let proxy: RedisProxy
+
+beforeAll(async () => {
+  await server.start()
+  cluster = await startNodeCluster(REDIS_PORT + 1, 3, {
+    replication: { ...PATIENT_REPLICATION, partitions: 16 },
+  })
+  proxy = await startProxy({ ...PATIENT, nodes: cluster.addresses, listen: '127.0.0.1:0' })
+})
+afterAll(async () => {
+  await proxy?.close()
+  await Promise.all([cluster?.close(), server.stop()])
+})
+
+/** Leaves out the order of keys, the time that has passed, and the line at which a script has failed. */
+function comparable(answer: Answer, command = ''): Answer {
+  if (command === 'KEYS') return [...answer].sort()
+  if (typeof answer !== 'string') return answer.map((item) => comparable(item))
+  if (command.endsWith('TTL')) return Number(answer.slice(1)).toPrecision(3)
+  return answer.replace(/^(-.*), on @user_script:\d+\.$/, '$1')
+}
+
+describe.each([2, 3])('with RESP%i', (protocol) => {
+  async function compare(run: (redis: RespClient, other: RespClient) => Promise<unknown>): Promise<void> {
+    const results = [proxy.port, REDIS_PORT].map(async (port) => {
+      const [redis, other] = [
+        new RespClient(connect(port, '127.0.0.1')),
+        new RespClient(connect(port, '127.0.0.1')),
+      ]
+      await redis.all(`HELLO ${protocol}`, 'FLUSHALL')
+      const result = await run(redis, other)
+      await Promise.all([redis.send('QUIT'), other.send('QUIT')])
+      return result
+    })
+    const [ours, theirs] = await Promise.all(results)
+    expect(ours, JSON.stringify({ ours, theirs }).slice(0, 1000)).toEqual(theirs)
+  }
+
+  it('random commands, transactions and scripts get the same replies', async () => {
+    await fc.assert(
+      fc.asyncProperty(programs, fc.boolean(), (commands, isPipelined) =>
+        compare(async (redis) => {
+          const answers: Promise<Answer>[] = []
+          for (const words of [
+            ...commands,
+            ['MGET', '{t}a', '{t}b', 'k'],
+            ['TTL', '{t}a'],
+            ['TTL', '{t}b'],
+          ]) {
+            answers.push(redis.send(...words).then((answer) => comparable(answer, words[0])))
+            if (!isPipelined) await answers.at(-1)
+          }
+          return Promise.all(answers)
+        }),
+      ),
+      { numRuns: 500 },
+    )
+  })
+
+  it('loaded scripts get the same replies', () =>
+    compare(async (redis) => {
+      const answers = await redis.all('SCRIPT FLUSH', 'EVAL return 2 a', 'EVAL return -1')
+      for (const script of SCRIPTS) {
+        const hash = String(await redis.send('SCRIPT', 'LOAD', script))
+          .slice(1, 41)
+          .replaceAll(' ', '')
+        answers.push(await redis.all(`SCRIPT EXISTS ${hash} a`, `EVALSHA ${hash} 1 k 5`))
+      }
+      answers.push(await redis.send('EVAL_RO', "return redis.call('del', KEYS[1])", 1, 'k'))
+      return comparable(answers)
+    }))
+
+  it('conditional expiry and the commands of a connection get the same replies', () =>
+    compare((redis) =>
+      redis.all(
+        ...[
+          'SET k v',
+          'EXPIRETIME k',
+          'EXPIRE k 5000 GT',
+          'EXPIRE k 5000 LT',
+          'EXPIRE k 9000 LT',
+          'EXPIRE k 9000 GT',
+        ],
+        ...[
+          'SET k v EXAT 1',
+          'PEXPIRETIME k',
+          'INCRBYFLOAT f 0.1',
+          'INCRBYFLOAT f 0.2',
+          'SCAN x',
+          'SCAN 0 COUNT 0',
+        ],
+        ...[
+          'CLIENT GETNAME',
+          'CLIENT SETNAME a',
+          'CLIENT GETNAME',
+          'HELLO 4',
+          'CONFIG GET databases',
+          'SELECT 16',
+          'SELECT 0',
+        ],
+        ...[
+          'MULTI',
+          'MULTI',
+          'WATCH k',
+          'PUBLISH c m',
+          'UNWATCH',
+          'EXEC',
+          'MULTI',
+          'RESET',
+          'GET k',
+          'CLIENT GETNAME',
+        ],
+      ),
+    ))
+
+  it('subscribers get the same messages', () =>
+    compare(async (redis, other) => {
+      const answers = await redis.all(
+        'UNSUBSCRIBE',
+        'SUBSCRIBE a*\xff',
+        'SUBSCRIBE b',
+        'SUBSCRIBE b',
+        'PSUBSCRIBE a\\**',
+        'PING',
+        'GET k',
+      )
+      answers.push(await other.all('SELECT 1', 'PUBLISH a*\xff \x00\xfe', 'PUBLISH ab x', 'PUBLISH b '))
+      await expect.poll(() => redis.messages.length).toBe(3)
+      answers.push(
+        await redis.all('UNSUBSCRIBE b', 'PUNSUBSCRIBE', 'UNSUBSCRIBE', 'GET k'),
+        await other.all('PUBLISH b x'),
+      )
+      return [answers, redis.messages.sort()]
+    }))
+})

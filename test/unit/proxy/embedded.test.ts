@@ -1,0 +1,131 @@
+/** What the proxy refuses, and the sandbox of its scripts. services/redis-proxy compares everything else with Redis. */
+
+import { randomBytes } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { connect } from 'node:net'
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { type RedisProxy, startProxy } from '../../../src/proxy/index.ts'
+import { ARITIES } from '../../../src/proxy/server/dispatcher.ts'
+import { RespClient } from '../../support/redis/resp-client.ts'
+
+let proxy: RedisProxy
+let redis: RespClient
+const open = () => new RespClient(connect(proxy.port, '127.0.0.1'))
+
+beforeAll(async () => {
+  proxy = await startProxy({ embedded: true, listen: '127.0.0.1:0', timeout: '30s', onWarning() {} })
+})
+beforeEach(async () => {
+  redis = open()
+  await redis.send('FLUSHDB')
+})
+afterAll(() => proxy.close())
+
+it('the reference names every command', () => {
+  const page = readFileSync(new URL('../../../docs/reference/redis-proxy.md', import.meta.url), 'utf8')
+  expect([...ARITIES.keys()].filter((name) => !page.includes(`\`${name.toUpperCase()}\``))).toEqual([])
+})
+
+it.each([
+  'POST / HTTP/1.1\r\nHost: a\r\n\r\n',
+  'GET / HTTP/1.0\r\n\r\n',
+  'SET k HTTP/1.1\r\n',
+  `PUT /${'a'.repeat(20_000)} HTTP/1.1\r\n`,
+  '*1\r\n*1\r\n',
+  '*1\r\n$999999999\r\n',
+  '*99999999\r\n',
+])('HTTP, nesting and excessive sizes end the connection before any command runs (%#)', async (bytes) => {
+  const stranger = open()
+  expect(await stranger.raw(`${bytes}SET k v\r\n`)).toMatch(/^-ERR Protocol error/)
+  await stranger.closed
+  expect(await redis.send('GET', 'k')).toBe('nil')
+})
+
+it('a client that has closed its side gets its replies', async () => {
+  const answers = redis.all('SET k v', 'KEYS *')
+  redis.socket.end()
+  expect(await answers).toEqual(['+OK', ['*', '$k']])
+  await redis.closed
+})
+
+it('FLUSHDB clears one database', async () => {
+  expect((await redis.all('SET k 0', 'SELECT 1', 'FLUSHDB', 'SELECT 0', 'GET k')).at(-1)).toBe('$0')
+})
+
+it.each([
+  [['HSET h a 1'], /has no hashes/],
+  [['PUBSUB NUMSUB c'], /other proxies/],
+  [['PSUBSCRIBE __keyevent@0__:*'], /keyspace notifications/],
+  [['MSETNX k 1 b 2'], /^-CROSSSLOT/],
+  [['EVAL return 2 k b'], /^-CROSSSLOT/],
+  [['MULTI', 'SET k v', 'RENAME k b', 'EXEC'], /^-CROSSSLOT/],
+  [['MULTI', 'SET k v', 'FLUSHDB', 'EXEC'], /^-EXECABORT/],
+  [['WATCH k b', 'MULTI', 'SET k v', 'EXEC'], /^-EXECABORT.*WATCH/],
+  [['SETRANGE k 99999999 v'], /maximum allowed size/],
+])('%j is refused, and changes nothing', async (lines, error) => {
+  expect((await redis.all(...lines)).at(-1)).toMatch(error)
+  expect(await redis.send('GET', 'k')).toBe('nil')
+})
+
+it('what does not fit an atomic group is applied key by key, unless it has to be atomic', async () => {
+  const large = randomBytes(100_000).toString('latin1')
+  const keys = Array.from({ length: 2000 }, (_, i) => `{t}${i}`)
+  expect(await redis.send('MSETNX', '{t}a', large, '{t}b', 1)).toMatch(/nothing was changed/)
+  expect(await redis.send('MSET', '{t}a', large, '{t}b', 1)).toBe('+OK')
+  expect(await redis.all('APPEND {t}a x', 'EXPIRE {t}a 600 NX', 'GET {t}a')).toEqual([
+    ':100001',
+    ':1',
+    `$${large}x`,
+  ])
+  expect(await redis.all(`MSET ${keys.join(' 1 ')} 1`, `DEL ${keys.join(' ')}`)).toEqual(['+OK', ':2000'])
+})
+
+it('an address beyond this machine needs TLS and tokens', async () => {
+  await expect(startProxy({ embedded: true, listen: '0.0.0.0:0' })).rejects.toThrow(/needs TLS/)
+})
+
+it('a port that is in use is named', async () => {
+  await expect(startProxy({ embedded: true, listen: `127.0.0.1:${proxy.port}` })).rejects.toThrow(
+    /another program uses/,
+  )
+})
+
+describe('a script', () => {
+  it.each([
+    ['while true do pcall(function() while true do end end) end', /more than 1000 ms/],
+    ["string.find(string.rep('a', 300), '.-.-.-.-.-.-.-b')", /more than 1000 ms/],
+    ["pcall(function() local s = 'x' while true do s = s .. s end end)", /bytes of memory/],
+    ['local t = {} t[1] = t return t', /nested/],
+    ['local t = {} for i = 1, 50 do t = {t, t} end return t', /was stopped/],
+    ["redis.pcall('get', 'other')", /undeclared keys/],
+    ["redis.pcall('hget', KEYS[1], 'a')", /'hget' in scripts/],
+    ['pcall(function() return loadstring end)', /loadstring in scripts/],
+  ])('that goes on with %s changes nothing, and the next one runs', async (script, error) => {
+    expect(await redis.send('EVAL', `redis.call('set', KEYS[1], 1) ${script}`, 1, 'k')).toMatch(error)
+    expect(await redis.send('EVAL', "return redis.call('exists', KEYS[1])", 1, 'k')).toBe(':0')
+  })
+
+  it.each(['io', 'os', 'package', 'require', 'dofile', 'loadfile', 'debug', 'print', 'newproxy'])(
+    'has no %s',
+    async (name) => {
+      expect(await redis.send('EVAL', `return type(${name})`, 0)).toMatch(/nonexistent global/)
+    },
+  )
+
+  it('cannot be compiled code', async () => {
+    expect(await redis.send('EVAL', '\x1bLuaQ', 0)).toMatch(/compiled scripts/)
+  })
+
+  it('leaves nothing behind for the next one', async () => {
+    expect(
+      await redis.send(
+        'EVAL',
+        "rawset(_G, 'x', 1) string.len = nil redis.call = nil return getmetatable('')",
+        0,
+      ),
+    ).toBe('nil')
+    expect(await redis.send('EVAL', "return {('ab'):len(), redis.call('ping'), rawget(_G, 'x')}", 0)).toEqual(
+      ['*', ':2', '+PONG'],
+    )
+  })
+})

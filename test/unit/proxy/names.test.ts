@@ -1,0 +1,24 @@
+import fc from 'fast-check'
+import { expect, it } from 'vitest'
+import { channelOf, keyOf, nameOf } from '../../../src/proxy/data/names.ts'
+import { binaryOf } from '../../../src/proxy/resp/reply.ts'
+
+const byte = fc.nat(255).map((code) => String.fromCharCode(code))
+const piece = fc
+  .constantFrom('*', '€', '😀', '\ufeff', '\u{10fe2a}', '\u{10feff}', '\u{10ff00}')
+  .map(binaryOf)
+
+it('any bytes become a valid key or channel, and come back', () => {
+  fc.assert(
+    fc.property(fc.string({ unit: fc.oneof(byte, piece, fc.constant('\xed\xa0\x80')) }), (name) => {
+      for (const text of [keyOf(name), channelOf(name)])
+        expect(nameOf(Buffer.from(text).toString())).toBe(name)
+      expect(channelOf(name)).toMatch(/^[^*]+$/)
+    }),
+    { numRuns: 1000 },
+  )
+})
+
+it('text stays as it is', () => {
+  expect(keyOf(binaryOf('é:€*😀'))).toBe('é:€*😀')
+})
