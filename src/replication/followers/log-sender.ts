@@ -30,6 +30,7 @@ import {
 import type { FrameStream } from '../../wire/transport.ts'
 import type { ReplicationLog } from '../log/replication-log.ts'
 import type { SessionOutcomes } from '../state/clients/operation-table.ts'
+import { brokenInvariant } from '../state/invariant.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { NO_RECORD } from '../state/replicas/backlog.ts'
 import type { LogEnd } from '../state/replicas/log-end.ts'
@@ -573,6 +574,8 @@ export class LogSender {
     const { backlog } = this.#parts.log
     const w = this.#w
     const sequence = backlog.sequence(record)
+    if (sequence > replica.lastSequence)
+      throw brokenInvariant(`record ${sequence} of ${replica.lastSequence} was to be sent`, replica.partition)
     w.varint(replica.partition)
     w.varint(replica.partitionEpoch)
     w.uint48(sequence)

@@ -10,6 +10,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import type { LargeValueReceiver } from '../large-values/large-value-receiver.ts'
 import type { StagedValue } from '../large-values/large-value-sender.ts'
+import { brokenInvariant } from '../state/invariant.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { forgetEarlierIds } from '../state/replicas/earlier-ids.ts'
 import type { Replica } from '../state/replicas/replica.ts'
@@ -80,6 +81,9 @@ export class LogFollower {
     clockMs: number,
     carried?: StagedValue,
   ): FollowResult {
+    const { role } = replica
+    if (role === 'primary' || role === 'kept')
+      throw brokenInvariant(`a replica in the role ${role} followed another log`, replica.partition)
     if (sequence <= replica.lastSequence) return 'repeated'
     if (sequence !== replica.lastSequence + 1) return 'gap'
     const { applier, largeValues, clock } = this.#parts
@@ -109,7 +113,7 @@ export class LogFollower {
     replica.appended(versionEpoch)
     const { orderedMs, latestMs } = applier
     // Records fetched for a takeover may have been ordered a while ago.
-    if (replica.role === 'taking-over') replica.clock.reach(Math.max(clockMs, latestMs), nowMs)
+    if (role === 'taking-over') replica.clock.reach(Math.max(clockMs, latestMs), nowMs)
     else if (orderedMs > 0) this.#delayOf(from).setClock(replica, Math.max(clockMs, orderedMs), nowMs)
     else replica.clock.heard(Math.max(clockMs, latestMs), nowMs)
     this.#parts.log.followed(replica, bytes, start, end, versionEpoch, large)

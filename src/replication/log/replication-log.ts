@@ -14,6 +14,7 @@ import type { NodeIndex } from '../../topology/topology.ts'
 import { MEDIUM_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import type { LargeValueSender, StagedValue } from '../large-values/large-value-sender.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
+import { brokenInvariant } from '../state/invariant.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { Backlog, NO_RECORD, type Pinned } from '../state/replicas/backlog.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
@@ -98,6 +99,8 @@ export class ReplicationLog {
     nowMs: number,
     staged: StagedValue | undefined,
   ): boolean {
+    if (replica.role !== 'primary')
+      throw brokenInvariant(`a replica in the role ${replica.role} ordered a record`, replica.partition)
     const w = this.effect
     const sequence = replica.lastSequence + 1
     const monotonicMs = nowMs - replica.clock.offsetMs

@@ -600,3 +600,26 @@ describe('the log to a peer', () => {
     },
   )
 })
+
+it('a record beyond the end of its log is not sent', () => {
+  const bench = new Bench()
+  bench.start()
+  bench.append(0)
+  for (const replica of bench.replicas) replica.lastSequence = 0
+  expect(() => bench.log.flush()).toThrow('record 1 of 0 was to be sent in partition 0')
+  expect(bench.frames()).toEqual([])
+})
+
+it.each(Object.entries(Rejection))(
+  'a refusal (%s) that claims records beyond the log commits nothing',
+  (_, reason) => {
+    const bench = new Bench()
+    bench.start()
+    bench.append(0)
+    bench.log.flush()
+    bench.ack({ frameNumber: 1, rejected: [{ partition: 0, reason, partitionEpoch: 4, lastSequence: 99 }] })
+    bench.replicas[0]?.advance()
+    bench.log.offerAgain()
+    expect(bench.replicas[0]?.commitSequence).toBe(0)
+  },
+)

@@ -16,6 +16,7 @@
 
 import { copyBytes } from '../../../engine/record.ts'
 import type { ByteWriter } from '../../../kernel/bytes.ts'
+import { brokenInvariant } from '../invariant.ts'
 
 /** Memory that a record keeps alive outside the ring: the blocks of a large value. */
 export interface Pinned {
@@ -87,6 +88,8 @@ export class Backlog {
     pinned: Pinned | undefined,
     start = 0,
   ): number {
+    if (previous >= this.first && this.next(previous) !== NO_RECORD)
+      throw brokenInvariant('a record of the backlog got a second successor', partition)
     const bytes = effectBytes + (pinned?.byteLength ?? 0)
     while (this.first < this.end && (this.#heldBytes + bytes > this.bytesMax || this.#full())) this.#drop()
     if (this.end - this.first > this.#mask) this.#growColumns()
@@ -185,6 +188,8 @@ export class Backlog {
     }
     this.#heldBytes -= this.#length[slot] as number
     this.first = record + 1
+    if (this.first === this.end && this.#heldBytes !== 0)
+      throw brokenInvariant(`an empty backlog counts ${this.#heldBytes} bytes`)
     // Chunks before that of the oldest record are free.
     const oldest =
       this.first < this.end ? (this.#chunk[this.first & this.#mask] as number) : this.#newestChunk()

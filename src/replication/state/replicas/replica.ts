@@ -16,9 +16,10 @@ import type { NodeIndex } from '../../../topology/topology.ts'
 import { majorityOf } from '../../../topology/topology.ts'
 import type { Position } from '../../../wire/site-changes.ts'
 import type { Outcome } from '../clients/outcome.ts'
+import { brokenInvariant } from '../invariant.ts'
 import type { Horizon, Resumption } from '../sites/horizon.ts'
 import { NO_RECORD } from './backlog.ts'
-import { BACKUP, changeRole, PRIMARY, type Role, type RoleName } from './role.ts'
+import { BACKUP, changeRole, NO_NODE, PRIMARY, type Role, type RoleName } from './role.ts'
 
 /**
  * Progress of another in-sync replica or a learner, as the primary knows it.
@@ -232,6 +233,15 @@ export class Replica {
     inSync: readonly NodeIndex[],
     keepsAcks = false,
   ): void {
+    const leads = role.kind === 'primary' || role.kind === 'taking-over'
+    // A replica that is dropped has no primary, and may have adopted an epoch that the record has not reached.
+    if (partitionEpoch < this.#partitionEpoch && primary !== NO_NODE)
+      throw brokenInvariant(
+        `the epoch fell from ${this.#partitionEpoch} to ${partitionEpoch}`,
+        this.partition,
+      )
+    if (leads && primary !== this.self)
+      throw brokenInvariant(`this node leads although node ${primary} is the primary`, this.partition)
     const before = this.#members
     this.hadCopies ||= before.length > 0 || this.#role.kind !== 'primary'
     const ledOn = this.#role.kind === 'primary' && role.kind === 'primary'
@@ -239,7 +249,6 @@ export class Replica {
     this.#partitionEpoch = partitionEpoch
     this.#primary = primary
     this.#quorum = majorityOf(Math.max(1, inSync.length))
-    const leads = role.kind === 'primary' || role.kind === 'taking-over'
     this.#members = leads ? othersOf(this, inSync, 'probing') : NO_MEMBERS
     if (!leads) this.#learners = NO_MEMBERS
     this.isDisputed &&= ledOn
@@ -275,6 +284,12 @@ export class Replica {
 
   /** Changes the role within the epoch. */
   become(role: Role): void {
+    if (
+      role.kind === 'primary' &&
+      this.#role.kind === 'taking-over' &&
+      this.#role.takeover.state.kind !== 'over'
+    )
+      throw brokenInvariant('a primary began to serve before its takeover was over', this.partition)
     this.#role = changeRole(this.#role, role)
     this.#changed()
   }
@@ -312,6 +327,8 @@ export class Replica {
 
   /** Sets the learners, at the primary. Those that stay keep their progress. */
   setLearners(learners: readonly { readonly node: NodeIndex; readonly session: number }[]): void {
+    if (this.#role.kind !== 'primary')
+      throw brokenInvariant(`a replica in the role ${this.role} got learners`, this.partition)
     const before = this.#learners
     if (learners.length === 0 && before.length === 0) return
     this.#learners = learners.map(
@@ -351,6 +368,8 @@ export class Replica {
     let all = lastSequence
     for (const member of members) if (member.acked < all) all = member.acked
     const commit = this.quorum === 1 ? lastSequence : this.#heldByQuorum()
+    if (commit > lastSequence)
+      throw brokenInvariant(`a quorum holds ${commit} records of ${lastSequence}`, this.partition)
     this.heldSequence = commit
     if (commit >= this.barrierSequence) {
       if (commit > this.commitSequence) this.commitSequence = commit

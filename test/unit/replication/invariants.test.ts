@@ -1,0 +1,94 @@
+/** Each test calls a part of replication as only a bug would. */
+
+import { describe, expect, it } from 'vitest'
+import { LogFollower, type LogFollowerParts } from '../../../src/replication/log/log-follower.ts'
+import { ReplicationLog, type ReplicationLogParts } from '../../../src/replication/log/replication-log.ts'
+import { Backlog, NO_RECORD } from '../../../src/replication/state/replicas/backlog.ts'
+import { Replica } from '../../../src/replication/state/replicas/replica.ts'
+import { BACKUP, KEPT, NO_NODE, PRIMARY } from '../../../src/replication/state/replicas/role.ts'
+import { Takeover } from '../../../src/replication/state/replicas/takeover.ts'
+
+const NODES = [0, 1, 2]
+const EFFECT = new Uint8Array(10)
+
+/** Replicas of partition 7 in epoch 5, at node 0. */
+const primary = (): Replica => new Replica(7, 5, 0, 0, NODES)
+const follower = (): Replica => new Replica(7, 5, 0, 1, NODES)
+
+describe('a replica', () => {
+  it('enters no earlier epoch, unless it is dropped', () => {
+    const replica = follower()
+    expect(() => replica.enter(4, BACKUP, 2, NODES)).toThrow('the epoch fell from 5 to 4 in partition 7')
+    expect(replica.primary).toBe(1)
+    replica.enter(4, BACKUP, NO_NODE, [])
+    expect(replica.primary).toBe(NO_NODE)
+  })
+
+  it('does not lead an epoch of another primary', () => {
+    expect(() => primary().enter(6, PRIMARY, 1, NODES)).toThrow('although node 1 is the primary')
+  })
+
+  it('serves only once its takeover is over', () => {
+    const replica = follower()
+    const takeover = new Takeover({
+      members: [],
+      former: [1],
+      ownLeaseUntilMs: 100,
+      recoveredUntilMs: undefined,
+    })
+    replica.enter(6, { kind: 'taking-over', takeover }, 0, [0])
+    takeover.step({ epoch: 0, sequence: 0 }, 99, () => false)
+    expect(() => replica.become(PRIMARY)).toThrow('before its takeover was over')
+    takeover.step({ epoch: 0, sequence: 0 }, 100, () => false)
+    replica.become(PRIMARY)
+    expect(replica.role).toBe('primary')
+  })
+
+  it('gets learners only as a primary', () => {
+    expect(() => follower().setLearners([{ node: 3, session: 9 }])).toThrow('got learners')
+  })
+
+  it('commits nothing beyond the end of its log', () => {
+    const replica = primary()
+    replica.appended(5)
+    for (const member of replica.members) member.acked = 2
+    expect(() => replica.advance()).toThrow('a quorum holds 2 records of 1')
+    expect(replica.commitSequence).toBe(0)
+  })
+})
+
+// These checks come before any use of the other parts, so the tests leave those out.
+describe('the log', () => {
+  it('takes new records only at a primary', () => {
+    const log = new ReplicationLog({ backlogBytes: 1000 } as ReplicationLogParts)
+    expect(() => log.append(follower(), undefined, 0, undefined)).toThrow('ordered a record')
+  })
+
+  it('of another node changes neither a primary nor a replica that was set aside', () => {
+    const log = new LogFollower({} as LogFollowerParts)
+    const kept = follower()
+    kept.become(KEPT)
+    for (const replica of [primary(), kept])
+      expect(() => log.apply(replica, 1, EFFECT, 0, EFFECT.length, 5, 1, 0)).toThrow('followed another log')
+  })
+})
+
+describe('the backlog', () => {
+  const ignore = (): void => {}
+
+  it('does not let the log of a partition fork', () => {
+    const backlog = new Backlog(1000, ignore, ignore)
+    const first = backlog.append(7, 5, 1, EFFECT, EFFECT.length, NO_RECORD, undefined)
+    const second = backlog.append(7, 5, 2, EFFECT, EFFECT.length, first, undefined)
+    expect(() => backlog.append(7, 5, 2, EFFECT, EFFECT.length, first, undefined)).toThrow('second successor')
+    expect(backlog.next(first)).toBe(second)
+  })
+
+  it('notices bytes that are still counted when it is empty', () => {
+    const backlog = new Backlog(1000, ignore, ignore)
+    const pinned = { byteLength: 100, release: ignore }
+    backlog.append(7, 5, 1, EFFECT, EFFECT.length, NO_RECORD, pinned)
+    pinned.byteLength = 60
+    expect(() => backlog.close()).toThrow('an empty backlog counts 40 bytes')
+  })
+})
