@@ -194,7 +194,7 @@ const replication = section({
   }),
   read: option(choice(...READ_KINDS), {
     description:
-      'The replica that serves reads. `primary` reads from the primary, which has every write. `replica` reads from a backup, which may lag slightly. `nearest` reads from the replica that responds fastest. `majority` returns a value that no failover can undo, and `linearizable` the newest acknowledged one.',
+      'The replica that serves reads. `primary` reads from the primary, which has every write. `replica` reads from a follower, which may lag slightly. `nearest` reads from the replica that responds fastest. `majority` returns a value that no failover can undo, and `linearizable` the newest acknowledged one.',
     default: 'primary',
   }),
   minInSync: option(replicas, {

@@ -11,7 +11,10 @@ export interface Message<T = unknown> {
   readonly message: T
 }
 
-/** Gets each message in order, but not before `subscribe` has resolved. A promise that it returns is not awaited. */
+/**
+ * Gets the messages of each channel in order, but none before `subscribe` has resolved. A promise that it returns is not
+ * awaited.
+ */
 export type MessageHandler<T = unknown> = (message: T, channel: string) => unknown
 
 /**
