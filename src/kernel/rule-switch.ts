@@ -2,12 +2,12 @@
  * The safety rules of the cluster protocol, by name. A test can disable one and check that the simulation detects it. A
  * rule whose absence goes undetected is either unnecessary or untested.
  *
- * Only tests disable rules, through the ports of a node (`NodePorts.brokenRules`); no option or configuration does. The
- * component that implements a rule checks the switch once, in its constructor:
+ * Only tests disable rules, through the ports of a node (`NodePorts.brokenRules`); no option or configuration does. Most
+ * components read their switches once, in the constructor:
  *
  *     this.#fencesEpoch = keeps(ports.brokenRules, 'backup-epoch-fence')
  *
- * so that the switch costs nothing at run time.
+ * Others call `keeps` where the rule applies. Outside tests, that costs one comparison with `undefined`.
  */
 
 /** The number after each description is the rule's number in docs/internals/replication.md. */

@@ -1,6 +1,5 @@
 /**
- * The image: its own build steps give a folder in which a node runs, healthy by its own health check. In quick size nothing is
- * installed or compiled: the packages and the program of this checkout are taken.
+ * The image: its own build steps give a folder in which a node runs, healthy by its own health check.
  */
 
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'

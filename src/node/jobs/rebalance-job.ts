@@ -1,6 +1,6 @@
 /**
  * Starts a rebalance when nodes hold more than their share, like an operator's `cluster rebalance`. The rebalance then
- * continues by itself (src/rebalance). Drained nodes stay drained; a paused or running rebalance is left alone.
+ * continues by itself (src/control/rebalance). Drained nodes stay drained; a paused or running rebalance is left alone.
  */
 
 import type { ProposalEnd } from '../../consensus/pending-proposals.ts'
