@@ -4,6 +4,7 @@
  */
 
 import { execFile } from 'node:child_process'
+import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { findTests, membershipProblems } from '../ci/membership.ts'
 import { CORE, SUITES } from '../ci/suites.ts'
@@ -11,6 +12,7 @@ import { docProblems } from './docs.ts'
 import { checkLayers, layerProblems } from './layers.ts'
 import { licenceProblems } from './licences.ts'
 import { lockfileProblems } from './lockfile.ts'
+import { releaseProblems } from './release.ts'
 import { askForVulnerabilities } from './vulnerabilities.ts'
 
 interface Step {
@@ -70,6 +72,11 @@ const steps: readonly Step[] = [
     name: 'lockfile',
     what: 'package-lock.json names every package, those of other platforms too',
     run: () => lockfileProblems(root),
+  },
+  {
+    name: 'release',
+    what: 'the protocol, the feature level and the formats are those of this version',
+    run: () => releaseProblems((path) => readFileSync(join(root, path), 'utf8')),
   },
   {
     name: 'licences',

@@ -10,7 +10,6 @@ import type {
   NodeViewMessage,
   RebalanceReply,
   RecoverReply,
-  StatusReply,
 } from '../wire/admin.ts'
 import { AdminAlerts } from './alerts.ts'
 import {
@@ -54,6 +53,7 @@ import { type AdminEvents, NodeWatch } from './node-watch.ts'
 import { Patience } from './patience.ts'
 import { AdminRegions } from './regions.ts'
 import { AdminSites } from './sites/admin-sites.ts'
+import { type ClusterStatus, clusterStatus } from './status.ts'
 import { type VerifiedReplicas, type VerifyOptions, verify } from './verify.ts'
 
 export interface Health extends ClusterCheckReply {
@@ -149,10 +149,9 @@ export class Admin {
     return { status, ...check, nodes, missing }
   }
 
-  /** The overview of `ringcache status`, with the progress of a rebalance. */
-  async getStatus(): Promise<StatusReply & { readonly members: readonly NodeViewMessage[] }> {
-    const status = await this.#link.nodes.any().status({})
-    return { ...status, members: await this.getNodes() }
+  /** The overview of `ringcache status`, with the version of each node and the progress of a rebalance. */
+  getStatus(): Promise<ClusterStatus> {
+    return clusterStatus(this.#link)
   }
 
   /** The problems of the cluster, the most severe first. */

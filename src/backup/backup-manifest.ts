@@ -14,7 +14,7 @@
  * including those to entries and records; optional fields do not. Each object has the lowest format that can hold it, so
  * that older releases read it: format 2 has grace periods, and entries that an invalidated tag hides; format 3 has values
  * older than the version of their entry; format 4 is encrypted; format 5 has stamps, and may be encrypted;
- * format 6 has pending clears, too. FORMAT_MIN follows at least two minor releases later.
+ * format 6 has pending clears, too. FORMAT_MIN never rises: every release reads the backups of all earlier ones.
  */
 
 import { crc32 } from 'node:zlib'

@@ -6,8 +6,8 @@
  * misread (to entries, records, keys or terms) raise FORMAT; optional fields do not. A snapshot without any such change
  * keeps the format that can hold it, so that older releases read it: format 1 has no grace periods and no entries that
  * an invalidated tag hides, format 2 no values older than the version of their entry, format 3 no encrypted records,
- * format 4 no marks of tags and no stamps, format 5 no pending clears. FORMAT_MIN follows at least two minor releases
- * later, so a cluster that is upgraded release by release can always read its snapshots.
+ * format 4 no marks of tags and no stamps, format 5 no pending clears. FORMAT_MIN never rises: every release reads
+ * the snapshots of all earlier ones.
  */
 
 import { CacheError } from '../kernel/errors.ts'

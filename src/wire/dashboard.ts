@@ -80,6 +80,8 @@ export interface NodeRow extends NodeViewMessage {
   readonly silence: Silence | undefined
   /** Undefined: the node is silent, starts, or runs an older release. */
   readonly load: NodeLoad | undefined
+  /** Undefined: the node is silent. */
+  readonly version: string | undefined
   /** Of its dashboard. */
   readonly url: string | undefined
 }

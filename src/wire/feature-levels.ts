@@ -14,7 +14,7 @@ export interface LevelRange {
   readonly max: number
 }
 
-/** Raise `max` with each new level. Raise `min` only in a release that drops what an older one needs. */
+/** Raise `max` with each new level. `min` never rises: every release can join a cluster of any earlier one. */
 export const SUPPORTED_LEVELS: LevelRange = { min: 1, max: 8 }
 /** The range of a node that announces none. */
 export const FIRST_LEVEL: LevelRange = { min: 1, max: 1 }

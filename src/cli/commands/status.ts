@@ -1,41 +1,78 @@
 /** `ringcache status`: an overview of the cluster. */
 
-import { onOneLine } from '../../kernel/one-line.ts'
+import { systemClock } from '../../adapters/system/clock.ts'
+import type { Admin } from '../../admin/admin.ts'
+import type { ClusterStatus } from '../../admin/status.ts'
+import { toCacheError } from '../../kernel/errors.ts'
+import { onItsLines, onOneLine } from '../../kernel/one-line.ts'
 import type { NodeViewMessage } from '../../wire/admin.ts'
 import type { Command } from '../command.ts'
-import { ClusterCommand } from '../connection/connection.ts'
-import { print, progressText } from '../terminal/output.ts'
+import { ClusterCommand, pause, type SharedOptions } from '../connection/connection.ts'
+import { exitWhenPipeCloses, print, progressText, timeText } from '../terminal/output.ts'
+import { shownJson } from '../terminal/shown-text.ts'
 import { namedValues, table } from '../terminal/table.ts'
+
+interface StatusOptions extends SharedOptions {
+  readonly watch?: boolean
+}
+
+const WATCH_MS = 1000
+const CLEAR_SCREEN = '\x1b[H\x1b[J'
 
 export function statusCommand(): Command {
   return new ClusterCommand('status')
     .description('Show an overview of the cluster.')
-    .example('', '--address 127.0.0.1:7401 --output json')
-    .clientAction(async (admin, options) => {
+    .example('', '--watch', '--address 127.0.0.1:7401 --output json')
+    .option('-w, --watch', 'show the overview again whenever it changes, until interrupted')
+    .clientAction(async (admin, options: StatusOptions) => {
+      if (options.watch === true) return watch(admin, options)
       const status = await admin.getStatus()
-      print(options, status, () => {
-        const { partitions, partitionsFull, partitionsBlocked, partitionsUnsettled } = status
-        const overview = namedValues([
-          ['cluster', `${status.clusterName} (${status.clusterId}), epoch ${status.epoch}`],
-          [
-            'nodes',
-            `${status.nodesUp} of ${status.nodes} up; voters ${status.voters.join(', ')}${status.majorityLost ? '; no majority' : ''}`,
-          ],
-          [
-            'partitions',
-            `${partitionsBlocked === 0 ? 'all served; ' : ''}${partitionsFull} of ${partitions} complete, ${partitionsBlocked} blocked, ${partitionsUnsettled} settling`,
-          ],
-          ['regions', status.regions.join(', ')],
-          ['rebalance', progressText(status.progress)],
-          ['safe', status.safe ? 'yes: any one node may stop' : 'no: see `ringcache cluster check`'],
-        ])
-        const problem = status.problem === '' ? [] : [`critical: ${onOneLine(status.problem)}`]
-        return [overview, nodeTable(status.members), ...problem].join('\n\n')
-      })
+      print(options, status, () => statusText(status))
     })
 }
 
-export function nodeTable(nodes: readonly NodeViewMessage[]): string {
+/** Goes on while no node answers. A terminal shows only the newest overview, and JSON has one line for each. */
+async function watch(admin: Admin, { output }: StatusOptions): Promise<never> {
+  exitWhenPipeCloses()
+  const isJson = output === 'json'
+  const start = process.stdout.isTTY ? CLEAR_SCREEN : ''
+  for (let shown = ''; ; await pause(WATCH_MS)) {
+    const text = await admin.getStatus().then(
+      (status) => (isJson ? shownJson(status) : statusText(status)),
+      (error: unknown) => {
+        const { code, message, retryable } = toCacheError(error)
+        if (!retryable && code !== 'CLOSED') throw error
+        return isJson ? shownJson({ error: { code, message } }) : message
+      },
+    )
+    if (text === shown) continue
+    shown = text
+    console.log(isJson ? text : `${start}since ${timeText(systemClock.wallMs())}\n\n${onItsLines(text)}\n`)
+  }
+}
+
+function statusText(status: ClusterStatus): string {
+  const { partitions, partitionsFull, partitionsBlocked, partitionsUnsettled } = status
+  const overview = namedValues([
+    ['cluster', `${status.clusterName} (${status.clusterId}), epoch ${status.epoch}`],
+    [
+      'nodes',
+      `${status.nodesUp} of ${status.nodes} up; voters ${status.voters.join(', ')}${status.majorityLost ? '; no majority' : ''}`,
+    ],
+    [
+      'partitions',
+      `${partitionsBlocked === 0 ? 'all served; ' : ''}${partitionsFull} of ${partitions} complete, ${partitionsBlocked} blocked, ${partitionsUnsettled} settling`,
+    ],
+    ['regions', status.regions.join(', ')],
+    ['rebalance', progressText(status.progress)],
+    ['safe', status.safe ? 'yes: any one node may stop' : 'no: see `ringcache cluster check`'],
+  ])
+  const problem = status.problem === '' ? [] : [`critical: ${onOneLine(status.problem)}`]
+  return [overview, nodeTable(status.members), ...problem].join('\n\n')
+}
+
+export function nodeTable(nodes: ClusterStatus['members']): string {
+  const hasVersions = nodes.some(({ version }) => version !== undefined)
   return table(
     [
       'NODE',
@@ -45,8 +82,9 @@ export function nodeTable(nodes: readonly NodeViewMessage[]): string {
       { title: 'LIVENESS', usual: 'alive' },
       'VOTER',
       'PRIMARIES',
-      'BACKUPS',
+      'FOLLOWERS',
       { title: 'LEARNERS', usual: 0 },
+      ...(hasVersions ? ['VERSION'] : []),
     ],
     nodes.map((node) => [
       node.nodeId,
@@ -58,6 +96,7 @@ export function nodeTable(nodes: readonly NodeViewMessage[]): string {
       node.primaries,
       node.backups,
       node.learners,
+      ...(hasVersions ? [node.version ?? '?'] : []),
     ]),
   )
 }

@@ -25,7 +25,7 @@ export function Nodes({ overview: { nodes, status } }: { overview: Overview }): 
           ['State', stateOf],
           ['Primary', ({ primaries }) => primaries, 'number'],
           [
-            'Backup',
+            'Follower',
             ({ backups, learners }) => (learners > 0 ? `${backups} + ${learners}` : backups),
             'number',
           ],
@@ -41,6 +41,7 @@ export function Nodes({ overview: { nodes, status } }: { overview: Overview }): 
               ),
             'number',
           ],
+          ['Version', ({ version }) => version],
           ['Address', ({ address }) => address],
           ['Zone', ({ zone }) => zone || undefined],
         ]}

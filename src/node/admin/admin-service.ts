@@ -13,6 +13,7 @@ import { isLinked } from '../../topology/sites.ts'
 import type { NodeIndex, NodeRecord, RingNode, Topology } from '../../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
 import type * as api from '../../wire/admin.ts'
+import { RELEASE_VERSION } from '../../wire/release.ts'
 import { Availability } from './availability.ts'
 import { findGroup } from './groups-admin.ts'
 import { alteredRegion, createdRegion, findRegion } from './region-settings.ts'
@@ -79,6 +80,7 @@ export class AdminService implements Partial<api.AdminApi> {
       safe: !findings.some(({ unsafe }) => unsafe),
       majorityLost: !availability.hasMajority,
       problem: problemOf(findings),
+      version: RELEASE_VERSION,
       progress: this.#progress(topology),
     }
   }

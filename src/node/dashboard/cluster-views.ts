@@ -23,6 +23,7 @@ import {
   type Silence,
   STEP_MS,
 } from '../../wire/dashboard.ts'
+import { UNREPORTED_VERSION } from '../../wire/release.ts'
 import { Availability } from '../admin/availability.ts'
 import { requireTopology } from '../admin/topology-changes.ts'
 import type { NodeContext } from '../node-context.ts'
@@ -107,6 +108,7 @@ export class ClusterViews {
           silence: silences.get(view.nodeId),
           load,
           url,
+          version: versionOf(summaries.answers.get(view.nodeId)),
         }
       })
       .sort((a, b) => a.nodeId.localeCompare(b.nodeId, 'en', { numeric: true }))
@@ -261,4 +263,9 @@ export class ClusterViews {
     const isRefused = control.isProvenDead(at) || /refused/i.test(reason)
     return topology.nodes[at]?.state === 'failed' && !isRefused ? 'stalled' : 'unreachable'
   }
+}
+
+function versionOf(answer: Answer<Reports['summary']> | undefined): string | undefined {
+  if (answer?.reply !== undefined) return answer.reply.version ?? UNREPORTED_VERSION
+  return answer?.error?.code === 'UNSUPPORTED' ? UNREPORTED_VERSION : undefined
 }

@@ -10,6 +10,7 @@ import type { MetricName } from '../../observability/metrics.ts'
 import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
 import type * as api from '../../wire/admin.ts'
 import { type NodeLoad, type Problem, type RegionLoad, STEP_MS } from '../../wire/dashboard.ts'
+import { RELEASE_VERSION } from '../../wire/release.ts'
 import type { NodeContext } from '../node-context.ts'
 import { LoadHistory, type PackedHistory, type RegionCounts, summed } from './load-history.ts'
 
@@ -17,6 +18,8 @@ import { LoadHistory, type PackedHistory, type RegionCounts, summed } from './lo
 export const DASHBOARD = 'dashboard'
 
 export interface Summary {
+  /** Missing before 1.0.0. */
+  readonly version?: string
   readonly url: string | undefined
   readonly load: NodeLoad
   readonly regions: readonly { readonly name: string; readonly entries: number; readonly load: RegionLoad }[]
@@ -157,7 +160,7 @@ export class NodeReports {
       snapshot: atMs > 0 ? snapshot : undefined,
     }
     const families = metrics.filter(({ name }) => name.startsWith('ringcache_site_'))
-    return { url: this.#url, load, regions, problems: this.#failures(), families }
+    return { version: RELEASE_VERSION, url: this.#url, load, regions, problems: this.#failures(), families }
   }
 
   #failures(): Problem[] {

@@ -1,0 +1,57 @@
+/** A version stands for one protocol version, one feature level and one set of formats, and all files name the same version. */
+
+/** The file and the constant of each number. Most are private to their modules, so they are read from the source. */
+const SOURCES = {
+  protocol: ['wire/frames.ts', 'PROTOCOL_VERSION_MAX'],
+  featureLevel: ['wire/feature-levels.ts', 'SUPPORTED_LEVELS'],
+  snapshot: ['snapshot/manifest.ts', 'FORMAT'],
+  backup: ['backup/backup-manifest.ts', 'FORMAT'],
+  topology: ['topology/codec.ts', 'LEVELLED_FORMAT'],
+  consensusStore: ['consensus/consensus-store.ts', 'FORMAT'],
+  decidedValue: ['consensus/decided-value.ts', 'FORMAT'],
+  export: ['admin/export/entry-line.ts', 'FORMAT'],
+  encryptedExport: ['admin/export/encrypted-export.ts', 'FORMAT'],
+  encryptedValue: ['client/codecs/encrypted-value.ts', 'FORMAT'],
+  watchCursor: ['client/watching/cursor.ts', 'FORMAT'],
+  siteMessage: ['wire/site-changes.ts', 'MESSAGE_FORMAT'],
+} as const
+
+/** Add an entry for each new version. Never change that of a version which has been released. */
+const RELEASES: Readonly<Record<string, Readonly<Record<string, number>>>> = {
+  '1.0.0': {
+    protocol: 9,
+    featureLevel: 8,
+    snapshot: 6,
+    backup: 6,
+    topology: 3,
+    consensusStore: 1,
+    decidedValue: 1,
+    export: 1,
+    encryptedExport: 2,
+    encryptedValue: 1,
+    watchCursor: 1,
+    siteMessage: 1,
+  },
+}
+
+/** @param read returns the text of a file, given its path in the repository */
+export function releaseProblems(read: (path: string) => string): string[] {
+  const { version } = JSON.parse(read('package.json')) as { version: string }
+  const released = RELEASES[version]
+  if (released === undefined) return [`add version ${version} to RELEASES in scripts/check/release.ts`]
+  const changes = Object.entries(SOURCES).flatMap(([name, [file, constant]]) => {
+    // The last number of the line, which is the upper end of a range.
+    const [, found] = new RegExp(`const ${constant}\\b.* (\\d+)( })?$`, 'm').exec(read(`src/${file}`)) ?? []
+    if (Number(found) === released[name]) return []
+    return `${constant} in src/${file} is ${found ?? 'missing'}, but version ${version} has ${released[name]}: raise the version (see "Releases" in CONTRIBUTING.md)`
+  })
+  const { featureLevel, protocol, snapshot } = released
+  const mentions = [
+    ['package-lock.json', `"name": "ringcache", "version": "${version}"`],
+    ['src/wire/release.ts', `RELEASE_VERSION: string = '${version}'`],
+    ['deploy/helm/Chart.yaml', `version: ${version} appVersion: ${version}`],
+    ['docs/reference/compatibility.md', `| ${version} | ${featureLevel} | ${protocol} | ${snapshot} |`],
+  ] as const
+  const outdated = mentions.filter(([file, text]) => !read(file).replace(/\s+/g, ' ').includes(text))
+  return [...changes, ...outdated.map(([file, text]) => `${file} must contain: ${text}`)]
+}

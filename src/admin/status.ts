@@ -1,0 +1,33 @@
+/** The overview of a cluster. Each node is asked for its own version, because nodes of earlier releases cannot pass it on. */
+
+import type { NodeViewMessage, StatusReply } from '../wire/admin.ts'
+import { UNREPORTED_VERSION } from '../wire/release.ts'
+import type { AdminLink } from './link.ts'
+
+export interface ClusterStatus extends StatusReply {
+  /** A node that did not answer has no `version`. */
+  readonly members: readonly (NodeViewMessage & { readonly version?: string })[]
+}
+
+/** A node that hangs must not hold up the overview for long. */
+const VERSION_TIMEOUT_MS = 1000
+
+export async function clusterStatus({ nodes }: AdminLink): Promise<ClusterStatus> {
+  const status = await nodes.any().status({})
+  const members = await nodes.list()
+  const running = members.filter(({ liveness }) => liveness !== 'dead' && liveness !== 'left')
+  const { answers } = await nodes.gather(
+    'status',
+    ({ nodeId }) =>
+      nodeId !== status.nodeId && running.some((one) => one.nodeId === nodeId) ? {} : undefined,
+    VERSION_TIMEOUT_MS,
+  )
+  const replies = [status, ...answers].filter(({ clusterId }) => clusterId === status.clusterId)
+  return {
+    ...status,
+    members: members.map((member) => {
+      const reply = replies.find(({ nodeId }) => nodeId === member.nodeId)
+      return reply === undefined ? member : { ...member, version: reply.version || UNREPORTED_VERSION }
+    }),
+  }
+}
