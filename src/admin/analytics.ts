@@ -1,6 +1,7 @@
 /** The metrics of all nodes, and what they say of the whole cluster. */
 
 import { invalidArgument } from '../kernel/errors.ts'
+import { applicationHitRatio } from '../kernel/hit-ratio.ts'
 import { refuseUnknown } from '../kernel/option-checks.ts'
 import { mergedMetrics } from '../observability/cluster/merged-metrics.ts'
 import type { MetricName } from '../observability/metrics.ts'
@@ -23,6 +24,8 @@ export interface MetricFamilies {
 export interface Metrics extends MetricFamilies {
   /** The percentage of reads that found an entry; 0 without reads. */
   readonly hitRate: number
+  /** Like `hitRate`, but including the reads that near caches answered. */
+  readonly applicationHitRate: number
   readonly hits: number
   readonly misses: number
   readonly sets: number
@@ -70,11 +73,14 @@ export async function metrics(link: AdminLink, options: MetricOptions): Promise<
     sum(all, name, (one) => (one.suffix ?? '') === suffix)
   const hits = total('ringcache_region_hits_total')
   const misses = total('ringcache_region_misses_total')
+  const nearHits = total('ringcache_region_near_hits_total')
+  const nearAbsent = total('ringcache_region_near_absent_total')
   const duration = 'ringcache_request_duration_seconds'
   const lags = samplesOf(all, 'ringcache_replication_lag_seconds').map(({ value }) => value)
   const trips = await Promise.all(nodesIn(all).map((nodeId) => roundTripMs(link, nodeId)))
   return {
     hitRate: 100 * ratio(hits, hits + misses),
+    applicationHitRate: 100 * (applicationHitRatio({ hits, misses, nearHits, nearAbsent }) ?? 0),
     hits,
     misses,
     sets: total('ringcache_region_sets_total'),

@@ -73,11 +73,14 @@ function addRegions(families: FamilyBuilder, plane: DataPlane | undefined): void
   if (plane === undefined) return
   for (const { regionId, name: region, write, maxPendingBytes = 0 } of plane.topology.regions) {
     const { entries, bytes } = plane.engine.regionStats(regionId)
-    const { hits, misses, sets, deletes, evictions, expirations } = plane.counters.counts(regionId)
+    const { hits, misses, sets, deletes, evictions, expirations, nearHits, nearAbsent } =
+      plane.counters.counts(regionId)
     families.set('ringcache_region_entries', entries, { region })
     families.set('ringcache_region_bytes', bytes, { region })
     families.set('ringcache_region_hits_total', hits, { region })
     families.set('ringcache_region_misses_total', misses, { region })
+    families.set('ringcache_region_near_hits_total', nearHits, { region })
+    families.set('ringcache_region_near_absent_total', nearAbsent, { region })
     families.set('ringcache_region_sets_total', sets, { region })
     families.set('ringcache_region_deletes_total', deletes, { region })
     families.set('ringcache_region_evictions_total', evictions, { region })

@@ -34,7 +34,7 @@ const catalogue = {
   ringcache_partitions: {
     type: 'gauge',
     unit: 'partitions',
-    help: 'Partitions of which the node holds a copy.',
+    help: 'Partitions of which the node holds a copy. The role `backup` is that of a follower.',
     labels: { role: ['primary', 'taking-over', 'backup', 'learner', 'kept'] },
   },
   ringcache_replicas_lagging: {
@@ -144,6 +144,18 @@ const catalogue = {
     type: 'counter',
     unit: 'reads',
     help: 'Reads that found no entry.',
+    labels: { region: [] },
+  },
+  ringcache_region_near_hits_total: {
+    type: 'counter',
+    unit: 'reads',
+    help: 'Reads that the near caches of clients answered in place of this node, estimated from a sample.',
+    labels: { region: [] },
+  },
+  ringcache_region_near_absent_total: {
+    type: 'counter',
+    unit: 'reads',
+    help: 'Near hits whose answer was that the key has no entry.',
     labels: { region: [] },
   },
   ringcache_region_sets_total: {

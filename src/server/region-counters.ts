@@ -10,9 +10,21 @@ export interface RegionCounts {
   /** Entries that this node removed as their primary: over a region's size or for memory, and expired ones. */
   evictions: number
   expirations: number
+  /** As clients report them (wire/near-hits.ts). */
+  nearHits: number
+  nearAbsent: number
 }
 
-const NONE: Readonly<RegionCounts> = { hits: 0, misses: 0, sets: 0, deletes: 0, evictions: 0, expirations: 0 }
+const NONE: Readonly<RegionCounts> = {
+  hits: 0,
+  misses: 0,
+  sets: 0,
+  deletes: 0,
+  evictions: 0,
+  expirations: 0,
+  nearHits: 0,
+  nearAbsent: 0,
+}
 
 export class RegionCounters {
   /** Indexed by region. Only existing regions are counted. */
@@ -24,6 +36,12 @@ export class RegionCounters {
 
   miss(regionId: number): void {
     this.#of(regionId).misses++
+  }
+
+  answeredNear(regionId: number, hits: number, absent: number): void {
+    const counts = this.#of(regionId)
+    counts.nearHits += hits
+    counts.nearAbsent += absent
   }
 
   written(regionId: number, opcode: number): void {
@@ -43,7 +61,7 @@ export class RegionCounters {
   #of(regionId: number): RegionCounts {
     let counts = this.#counts[regionId]
     if (counts === undefined) {
-      counts = { hits: 0, misses: 0, sets: 0, deletes: 0, evictions: 0, expirations: 0 }
+      counts = { ...NONE }
       this.#counts[regionId] = counts
     }
     return counts

@@ -232,7 +232,8 @@ export class RequestRunner {
         return
       case FrameType.used: {
         const plane = this.#ports.dataPlane()
-        if (plane !== undefined) this.near.used(plane, new ByteReader(body, 1), this.#name)
+        if (plane !== undefined)
+          this.near.used(plane, new ByteReader(body, 1), this.#name, this.#requests.op.clientVersion)
         return
       }
       case FrameType.told:

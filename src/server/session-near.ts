@@ -20,7 +20,7 @@ export interface SessionNearPorts {
   readonly calls: CallMonitor
 }
 
-/** More near hits of one key than a client can make between two reports. */
+/** More near hits than a client can make between two reports. */
 const HITS_MAX = 2 ** 26
 
 export class SessionNear {
@@ -55,9 +55,15 @@ export class SessionNear {
   }
 
   /** Hits in the near cache count as requests, so that a key stays hot while clients keep it. */
-  used(plane: DataPlane, r: ByteReader, clientName: string): void {
+  used(plane: DataPlane, r: ByteReader, clientName: string, protocolVersion: number): void {
     if (this.feed?.used(r) !== true) return
-    for (const { regionId, key, hits } of readNearHits(r)) {
+    const { regions, keys } = readNearHits(r, protocolVersion)
+    for (const { regionId, hits, absent } of regions) {
+      if (plane.replicator.region(regionId) === undefined) continue
+      if (((this.#access.keys(regionId)?.somewhere ?? May.read) & May.read) === 0) continue
+      plane.counters.answeredNear(regionId, Math.min(hits, HITS_MAX), Math.min(absent, hits, HITS_MAX))
+    }
+    for (const { regionId, key, hits } of keys) {
       const isKey = key.length <= this.#ports.options.keyBytesMax && plane.replicator.region(regionId)
       if (!isKey || this.#access.keys(regionId)?.allow(May.read, key, 0, key.length) === false) continue
       const place = { regionId, keyStart: 0, keyEnd: key.length }

@@ -59,6 +59,9 @@ export interface RegionLoad {
   readonly bytes: number
   /** Reads and writes that failed. They are in none of the other counts. */
   readonly errors: number
+  /** Reads that near caches answered, and those of them that found no entry. */
+  readonly nearHits: number
+  readonly nearAbsent: number
 }
 
 export interface NodeLoad {

@@ -1,14 +1,20 @@
 /**
- * The keys that a client has read most often from its near cache, at the end of a USED frame. Protocol version 7.
+ * What a client has read from its near cache, at the end of a USED frame: the totals of each region (protocol version 9)
+ * and the keys that it has read most often (version 7).
  *
  * ```
- * USED := type(0x06) record:varint* [0 (region:varint key:blob hits:varint)*]
+ * USED := type(0x06) record:varint* [0 totals (region:varint key:blob hits:varint)*]
+ * totals := count:varint (region:varint hits:varint absent:varint)*
  * ```
  */
 
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
+import { CacheError } from '../kernel/errors.ts'
 
-export const NEAR_HITS_VERSION: number = 7
+const NEAR_HITS_VERSION = 7
+const TOTALS_VERSION = 9
+/** Most regions in one frame. */
+const REGIONS_MAX = 256
 /** Most keys in one frame. */
 export const HIT_KEYS_MAX: number = 64
 /** No record has this number. */
@@ -22,8 +28,31 @@ export interface KeyHits {
   readonly hits: number
 }
 
-export function writeNearHits(w: ByteWriter, keys: readonly KeyHits[]): void {
-  if (keys.length > 0) w.varint(HITS_FOLLOW)
+export interface RegionHits {
+  readonly regionId: number
+  /** Reads that the near cache has answered since the last report. */
+  readonly hits: number
+  /** Those of them whose answer was that the key has no entry. */
+  readonly absent: number
+}
+
+export interface NearHits {
+  readonly regions: readonly RegionHits[]
+  readonly keys: readonly KeyHits[]
+}
+
+/** Leaves out what a node with this protocol version cannot read. */
+export function writeNearHits(w: ByteWriter, { regions, keys }: NearHits, version: number): void {
+  if (keys.length === 0 || version < NEAR_HITS_VERSION) return
+  w.varint(HITS_FOLLOW)
+  if (version >= TOTALS_VERSION) {
+    w.varint(Math.min(regions.length, REGIONS_MAX))
+    for (const { regionId, hits, absent } of regions.slice(0, REGIONS_MAX)) {
+      w.varint(regionId)
+      w.varint(hits)
+      w.varint(absent)
+    }
+  }
   for (const { regionId, key, hits } of keys) {
     w.varint(regionId)
     w.blob(key)
@@ -31,10 +60,17 @@ export function writeNearHits(w: ByteWriter, keys: readonly KeyHits[]): void {
   }
 }
 
-/** @param r positioned after HITS_FOLLOW */
-export function readNearHits(r: ByteReader): KeyHits[] {
+/** @param r positioned after HITS_FOLLOW @throws CacheError PROTOCOL_ERROR */
+export function readNearHits(r: ByteReader, version: number): NearHits {
+  const length = version >= TOTALS_VERSION ? r.varint() : 0
+  if (length > REGIONS_MAX) throw new CacheError('PROTOCOL_ERROR', `near hits of ${length} regions`)
+  const regions = Array.from({ length }, () => ({
+    regionId: r.varint(),
+    hits: r.varint(),
+    absent: r.varint(),
+  }))
   const keys: KeyHits[] = []
   while (r.remaining > 0 && keys.length < HIT_KEYS_MAX)
     keys.push({ regionId: r.varint(), key: r.blob(), hits: r.varint() })
-  return keys
+  return { regions, keys }
 }

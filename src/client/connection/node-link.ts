@@ -9,7 +9,6 @@ import { randomHex } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { MEDIUM_UNDER_WAY_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from '../../wire/frames.ts'
 import { encodeHello, type Welcome } from '../../wire/handshake.ts'
-import { NEAR_HITS_VERSION } from '../../wire/near-hits.ts'
 import { OperationIds } from '../calls/operation-ids.ts'
 import { type Call, type FailureStage, type Moved, reserve } from '../calls/pending.ts'
 import { TELLING_VERSION } from '../calls/protocol-version.ts'
@@ -300,7 +299,7 @@ export class NodeLink implements BulkHost {
         get isReady(): boolean {
           return operations.isReady
         },
-        countsHits: this.protocolVersion >= NEAR_HITS_VERSION,
+        protocolVersion: this.protocolVersion,
         ask: () => operations.batcher.ask(),
         send: (message) => operations.send(message),
       },

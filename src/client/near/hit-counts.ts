@@ -1,7 +1,7 @@
 /** Sampled hits on the answers of one stream, until they are reported to its node (wire/near-hits.ts). */
 
 import type { Topology } from '../../topology/topology.ts'
-import { HIT_KEYS_MAX, type KeyHits } from '../../wire/near-hits.ts'
+import { HIT_KEYS_MAX, type KeyHits, type NearHits } from '../../wire/near-hits.ts'
 import { type RegionHandle, Target } from '../calls/target.ts'
 import type { NearEntry } from './near-entry.ts'
 
@@ -11,16 +11,27 @@ const COUNTS_MAX = 4096
 export class HitCounts {
   /** By key rather than by entry: each change of a key makes a new entry. */
   readonly #counts = new Map<string, { readonly region: RegionHandle; readonly key: string; hits: number }>()
+  readonly #totals = new Map<number, { readonly regionId: number; hits: number; absent: number }>()
 
-  add({ region, key, fence }: NearEntry, weight: number): void {
-    const name = `${fence.regionId} ${key}`
+  add({ region, key, isAbsent, fence: { regionId } }: NearEntry, weight: number): void {
+    const total = this.#totals.get(regionId) ?? { regionId, hits: 0, absent: 0 }
+    this.#totals.set(regionId, total)
+    total.hits += weight
+    if (isAbsent) total.absent += weight
+    const name = `${regionId} ${key}`
     const count = this.#counts.get(name)
     if (count !== undefined) count.hits += weight
     else if (this.#counts.size < COUNTS_MAX) this.#counts.set(name, { region, key, hits: weight })
   }
 
-  /** The keys with the most hits since the last call. */
-  take(topology: Topology): KeyHits[] {
+  /** The hits since the last call. */
+  take(topology: Topology): NearHits {
+    const regions = [...this.#totals.values()]
+    this.#totals.clear()
+    return { regions, keys: this.#takeTopKeys(topology) }
+  }
+
+  #takeTopKeys(topology: Topology): KeyHits[] {
     if (this.#counts.size === 0) return []
     const top = [...this.#counts.values()].sort((a, b) => b.hits - a.hits).slice(0, HIT_KEYS_MAX)
     this.#counts.clear()

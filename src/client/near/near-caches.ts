@@ -34,8 +34,7 @@ export interface Invalidation {
 /** The connection over which a node tells of changes. */
 export interface NearConnection {
   readonly isReady: boolean
-  /** Whether the node takes counts of hits. */
-  readonly countsHits: boolean
+  readonly protocolVersion: number
   /** Sends a request without operations if none waits for its answer. */
   ask(): void
   send(message: Uint8Array): boolean
@@ -178,6 +177,11 @@ export class NearCaches {
     for (const tag of found) listener?.({ kind: 'tag', region: region.name, tag, source: 'client' })
   }
 
+  /** Tells the nodes of the latest hits without waiting for the next heartbeat. */
+  reportHits(): void {
+    for (const [stream, connection] of this.#streams) if (connection.isReady) this.#report(stream, connection)
+  }
+
   /** No answer holds any more. */
   flush(): void {
     for (const cache of this.#caches.values()) cache.wroteMany()
@@ -219,12 +223,15 @@ export class NearCaches {
       stream.isUsed = false
       isUsed = true
       if (!connection.isReady) continue
-      const hits = stream.hits.take(this.#ports.topology())
-      const report = stream.takeReport(connection.countsHits ? hits : [])
-      if (report !== undefined) connection.send(report)
+      this.#report(stream, connection)
       if (nowMs - stream.trustedMs >= everyMs / 2) connection.ask()
     }
     return isUsed
+  }
+
+  #report(stream: NearStream, connection: NearConnection): void {
+    const report = stream.takeReport(stream.hits.take(this.#ports.topology()), connection.protocolVersion)
+    if (report !== undefined) connection.send(report)
   }
 
   #tell(

@@ -11,7 +11,7 @@ import type { ByteReader } from '../../kernel/bytes.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { beginFrame, FrameType, finishFrame } from '../../wire/frames.ts'
-import { type KeyHits, writeNearHits } from '../../wire/near-hits.ts'
+import { type NearHits, writeNearHits } from '../../wire/near-hits.ts'
 import { KEEPS_NOTHING, type Kept, readKept, readTagList, Status } from '../../wire/results.ts'
 import { HitCounts } from './hit-counts.ts'
 import type { AnswerSource, Fence, NearEntry } from './near-entry.ts'
@@ -199,7 +199,7 @@ export class NearStream implements AnswerSource {
   }
 
   /** The frame that tells the node which entries were read, so that it does not evict them, and which most often. */
-  takeReport(hits: readonly KeyHits[] = []): Uint8Array | undefined {
+  takeReport(hits: NearHits, protocolVersion: number): Uint8Array | undefined {
     const used = this.#used.splice(0)
     if (used.length === 0) return undefined
     const w = new ByteWriter(16 + 4 * used.length)
@@ -209,7 +209,7 @@ export class NearStream implements AnswerSource {
         entry.isUsed = false
       w.varint(record)
     }
-    writeNearHits(w, hits)
+    writeNearHits(w, hits, protocolVersion)
     return finishFrame(w)
   }
 

@@ -1,6 +1,7 @@
 /** Statistics of a region, summed over the nodes. */
 
 import { CacheError } from '../../kernel/errors.ts'
+import { applicationHitRatio } from '../../kernel/hit-ratio.ts'
 
 const COUNTERS = [
   'hits',
@@ -11,14 +12,21 @@ const COUNTERS = [
   'expirations',
   'sets',
   'deletes',
+  'nearHits',
+  'nearAbsent',
 ] as const
 type Counter = (typeof COUNTERS)[number]
 
 export type NodeStats = { readonly node: string } & { readonly [name in Counter]: number }
 
 export type Stats = { readonly [name in Counter]: number } & {
-  /** Hits divided by reads, 0..1; 0 without reads. */
+  /** The share of hits among the reads that reached a node, 0..1; 0 without reads. */
   readonly hitRate: number
+  /**
+   * The same for all reads, including the `nearHits` that the near caches of all clients answered. `nearAbsent` of those
+   * found no entry. Both are estimated from a sample.
+   */
+  readonly applicationHitRate: number
   /** Reads of this client that were misses because the value did not fit a schema or version. Nodes count them as hits. */
   readonly mismatches: number
   readonly nodes: readonly NodeStats[]
@@ -47,5 +55,12 @@ export function sumStats(nodes: readonly NodeStats[], missing: readonly string[]
     COUNTERS.map((name) => [name, nodes.reduce((total, node) => total + node[name], 0)]),
   ) as Record<Counter, number>
   const reads = sum.hits + sum.misses
-  return { ...sum, hitRate: reads === 0 ? 0 : sum.hits / reads, mismatches, nodes, missing }
+  return {
+    ...sum,
+    hitRate: reads === 0 ? 0 : sum.hits / reads,
+    applicationHitRate: applicationHitRatio(sum) ?? 0,
+    mismatches,
+    nodes,
+    missing,
+  }
 }

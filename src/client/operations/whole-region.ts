@@ -122,6 +122,7 @@ function replicaOf({ partitions, nodes }: Topology, partition: number, rank: num
 export async function regionStats(calls: RegionCalls, options: CallOptions | undefined): Promise<Stats> {
   const { core, region } = calls
   const links = core.router.nodes
+  core.near?.reportHits()
   const answers = await Promise.allSettled(
     links.map(async (link) =>
       parseNodeStats(

@@ -3,6 +3,7 @@
 import type { JSX } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
 import { countText, durationText, percentText, sizeText } from '../../kernel/figures.ts'
+import { applicationHitRatio } from '../../kernel/hit-ratio.ts'
 import {
   CHARTED_REGIONS_MAX,
   HISTORY_STEPS,
@@ -22,7 +23,8 @@ const OVERLAP_STEPS = 3
 type Figure = (load: RegionLoad) => number | null
 
 const rate = ({ hits, misses, writes }: RegionLoad): number => hits + misses + writes
-const hitRatio: Figure = ({ hits, misses }) => (hits + misses > 0 ? hits / (hits + misses) : null)
+const hitRatio: Figure = (load) => applicationHitRatio(load) ?? null
+const nodeHitRatio: Figure = ({ hits, misses }) => (hits + misses > 0 ? hits / (hits + misses) : null)
 const errorShare: Figure = (load) =>
   rate(load) + load.errors > 0 ? load.errors / (rate(load) + load.errors) : null
 const latency: Figure = ({ p99Ms }) => p99Ms || null
@@ -31,7 +33,7 @@ const shown = (value: number | null, text: (value: number) => string) => (value 
 const CHARTS: readonly (Omit<ChartProps, 'names' | 'data'> & { readonly figure: Figure })[] = [
   { title: 'Operations', aside: 'per second', figure: rate, text: countText },
   { title: 'Errors', aside: 'per second', figure: ({ errors }) => errors, text: countText },
-  { title: 'Hit ratio', aside: 'of reads at nodes', figure: hitRatio, text: percentText, scale: 'share' },
+  { title: 'Hit ratio', aside: 'with near caches', figure: hitRatio, text: percentText, scale: 'share' },
   { title: 'Latency', aside: 'p99, slowest node', figure: latency, text: durationText },
   { title: 'Memory', aside: 'one copy', figure: ({ bytes }) => bytes, text: sizeText, scale: 'bytes' },
 ]
@@ -43,7 +45,11 @@ export function Totals({ overview: { total, nodes, regions } }: { overview: Over
   const totals = [
     ['Operations', `${countText(rate(total))}/s`, `${countText(total.writes)} writes/s`],
     ['Errors', shown(errorShare(total), percentText), `${countText(total.errors)} calls/s`],
-    ['Hit ratio', shown(hitRatio(total), percentText), `${countText(total.misses)} misses/s`],
+    [
+      'Hit ratio',
+      shown(hitRatio(total), percentText),
+      `${shown(nodeHitRatio(total), percentText)} at the nodes`,
+    ],
     ['Latency, p99', shown(latency(total), durationText), 'inside the nodes'],
     ['Entries', countText(sum(regions.map(({ entries }) => entries))), sizeText(total.bytes)],
     ['Memory', sizeText(sum(loads.map(({ memoryBytes }) => memoryBytes))), `of ${limit}`],
@@ -124,6 +130,7 @@ export function Traffic({ overview: { regions } }: { overview: Overview }): JSX.
             ['Op/s', ({ load }) => countText(rate(load)), 'number'],
             ['Errors', ({ load }) => shown(errorShare(load), percentText), 'number'],
             ['Hit ratio', ({ load }) => shown(hitRatio(load), percentText), 'number'],
+            ['At nodes', ({ load }) => shown(nodeHitRatio(load), percentText), 'number'],
             ['p99', ({ load }) => shown(latency(load), durationText), 'number'],
             ['Evictions/s', ({ load }) => countText(load.evictions), 'number'],
             ['Entries', ({ entries }) => countText(entries), 'number'],

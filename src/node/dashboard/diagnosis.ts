@@ -40,7 +40,10 @@ const PROBLEMS_MAX = 6
 const ALERT_ADVICE: Readonly<Record<string, readonly [string, string]>> = {
   memory: ['Raise memory.limit, add a node, or give regions a size.', 'ringcache key big'],
   evictionRate: ['Give the region more room, or shorten its time to live.', 'ringcache region list'],
-  hitRatio: ['Look for evictions, short times to live and frequent invalidations.', 'ringcache region list'],
+  hitRatio: [
+    'This ratio leaves out near caches. Look for evictions, short times to live and frequent invalidations.',
+    'ringcache region list',
+  ],
   replicationLag: ['Look for a slow node or a slow network.', 'ringcache slow'],
   eventLoopLag: ['Look for CPU limits and large values.', 'ringcache slow'],
   siteLag: ['Check the network, and that a synchronizer runs in that site.', 'ringcache site status'],

@@ -1,6 +1,6 @@
 /**
  * The last hour of one node's load, by region, in steps of the wall clock, so that the steps of all nodes line up.
- * Each region has one array of a fixed size (20 kB). Steps that a stalled node missed share what it counted meanwhile.
+ * Each region has one array of a fixed size (26 kB). Steps that a stalled node missed share what it counted meanwhile.
  */
 
 import { HISTORY_STEPS, type RegionLoad, STEP_MS } from '../../wire/dashboard.ts'
@@ -21,7 +21,17 @@ export interface PackedHistory {
   readonly loads: readonly (readonly PackedLoad[])[]
 }
 
-const FIELDS = ['hits', 'misses', 'writes', 'evictions', 'p99Ms', 'bytes', 'errors'] as const
+const FIELDS = [
+  'hits',
+  'misses',
+  'writes',
+  'evictions',
+  'p99Ms',
+  'bytes',
+  'errors',
+  'nearHits',
+  'nearAbsent',
+] as const
 const NOTHING: RegionCounts = {
   hits: 0,
   misses: 0,
@@ -29,6 +39,8 @@ const NOTHING: RegionCounts = {
   evictions: 0,
   bytes: 0,
   errors: 0,
+  nearHits: 0,
+  nearAbsent: 0,
   latencies: [],
 }
 
@@ -90,8 +102,10 @@ export function unpacked([
   p99Ms = 0,
   bytes = 0,
   errors = 0,
+  nearHits = 0,
+  nearAbsent = 0,
 ]: PackedLoad): RegionLoad {
-  return { hits, misses, writes, evictions, p99Ms, bytes, errors }
+  return { hits, misses, writes, evictions, p99Ms, bytes, errors, nearHits, nearAbsent }
 }
 
 /** @param loads those of older releases lack fields */
@@ -119,6 +133,8 @@ function loadBetween(before: RegionCounts, now: RegionCounts, seconds: number): 
     p99Of(latencies),
     now.bytes,
     rate('errors'),
+    rate('nearHits'),
+    rate('nearAbsent'),
   ])
 }
 

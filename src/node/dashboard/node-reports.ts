@@ -225,6 +225,8 @@ function countsOf(metrics: readonly MetricFamily[]): Map<string, RegionCounts> {
       writes: sumOf([...own('ringcache_region_sets_total'), ...own('ringcache_region_deletes_total')]),
       evictions: sumOf(own('ringcache_region_evictions_total')),
       errors: sumOf(own('ringcache_region_errors_total')),
+      nearHits: sumOf(own('ringcache_region_near_hits_total')),
+      nearAbsent: sumOf(own('ringcache_region_near_absent_total')),
       bytes,
       latencies: [...latencies],
     })

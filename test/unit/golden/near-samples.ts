@@ -103,6 +103,6 @@ function clientSamples(told: readonly Sample[]): Sample[] {
   const body = (message: Uint8Array | undefined): Uint8Array => openFrame(message ?? new Uint8Array(0))
   return [
     { name: 'TOLD', bytes: body(stream.takeAcknowledgement()) },
-    { name: 'USED', bytes: body(stream.takeReport()) },
+    { name: 'USED', bytes: body(stream.takeReport({ regions: [], keys: [] }, 4)) },
   ]
 }

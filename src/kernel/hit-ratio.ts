@@ -1,0 +1,16 @@
+/** The hit ratio as applications see it. Near caches take the easy hits, so the ratio at the nodes alone can be far lower. */
+
+export interface ReadCounts {
+  /** Of the reads that reached a node. */
+  readonly hits: number
+  readonly misses: number
+  /** Reads that near caches answered, and those of them whose answer was that the key has no entry. */
+  readonly nearHits: number
+  readonly nearAbsent: number
+}
+
+/** The share of all reads that found an entry, from 0 to 1. Undefined if there were no reads. */
+export function applicationHitRatio({ hits, misses, nearHits, nearAbsent }: ReadCounts): number | undefined {
+  const reads = hits + misses + nearHits
+  return reads > 0 ? (hits + nearHits - nearAbsent) / reads : undefined
+}
