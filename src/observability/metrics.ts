@@ -173,7 +173,7 @@ const catalogue = {
   ringcache_region_errors_total: {
     type: 'counter',
     unit: 'operations',
-    help: 'Reads and writes that were answered with an error, except those that were sent to another node. The attempts of one write count once, even if a later one succeeds.',
+    help: 'Reads and writes that were answered with an error, except those that the client then tried again, here or at another node.',
     labels: { region: [] },
   },
   ringcache_region_evictions_total: {

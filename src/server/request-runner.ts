@@ -300,6 +300,7 @@ export class RequestRunner {
   close(): void {
     this.#isClosed = true
     this.#results.close()
+    this.calls.close()
     this.#requests.clear()
     this.#uploaded.close()
     this.#messages.close()

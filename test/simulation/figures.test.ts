@@ -71,8 +71,62 @@ describe('the counts of a region', () => {
     const results = await run(Promise.allSettled(times(100, (i) => cache.set(`k${i}`, i))))
     expect(results.filter(({ status }) => status === 'rejected')).toHaveLength(100)
     expect(total(cluster, 'ringcache_refusals_total', { code: 'NOT_ENOUGH_REPLICAS' })).toBeGreaterThan(200)
+    await time.advance(5000)
     expect(countsOf(cluster)).toEqual({ errors: 100 })
     expect(timedCalls(cluster, 'write')).toBe(0)
+  })
+
+  it('have no error for a refused write whose retry succeeds', async () => {
+    const { cluster, cache, run, time } = await openOwnCluster(
+      { timeout: '30s' },
+      { regions: [{ minInSync: 3 }] },
+    )
+    const node = cluster.nodes[2] as TestNode
+    cluster.killNode(node)
+    await time.advance(5000)
+    const writes = Promise.all(times(30, (i) => cache.set(`k${i}`, i)))
+    await time.advance(3000)
+    expect(total(cluster, 'ringcache_refusals_total', { code: 'NOT_ENOUGH_REPLICAS' })).toBeGreaterThan(30)
+    cluster.startNode(node)
+    await run(writes)
+    await time.advance(5000)
+    expect(countsOf(cluster)).toEqual({ sets: 30 })
+  })
+
+  it('have the error of a client that gives up and closes at once', async () => {
+    const { cluster, cache, run, time, failure } = await openOwnCluster({}, { regions: [{ minInSync: 3 }] })
+    cluster.killNode(cluster.nodes[2] as TestNode)
+    await time.advance(5000)
+    await failure(cache.set('k', 1))
+    await run(cache.close())
+    await time.advance(5000)
+    expect(countsOf(cluster)).toEqual({ errors: 1 })
+  })
+
+  it("give the application's hit ratio, in which a remembered absence is a miss", async () => {
+    const { cluster, cache, run } = await openOwnCluster({ nearCache: true })
+    await run(cache.set('k', 1))
+    for (const key of [...times(15, () => 'k'), ...times(5, () => 'absent')]) await run(cache.get(key))
+    expect(await run(cache.stats())).toMatchObject({
+      hitRate: 0.5,
+      nearHits: 18,
+      nearAbsent: 4,
+      applicationHitRate: 0.75,
+    })
+    expect(total(cluster, 'ringcache_region_near_hits_total')).toBe(18)
+  })
+
+  it('include the near hits of other clients, on more keys than a report names', async () => {
+    const { cache, run, time, connect } = await openOwnCluster({ nearCache: true }, { nodes: 1 })
+    const keys = times(1000, (i) => `k${i}`)
+    for (let round = 0; round < 20; round++) {
+      await run(Promise.all(keys.map((key) => cache.getOrSet(key, () => 1))))
+      await time.advance(200)
+    }
+    await time.advance(2000)
+    const { hitRate, applicationHitRate } = await run((await connect()).stats())
+    expect(hitRate).toBe(0.5)
+    expect(applicationHitRate).toBeCloseTo(0.95, 2)
   })
 
   it('have no error for calls that a failover sends to another node', async () => {

@@ -32,7 +32,7 @@ export interface TimedCall {
 export class CallMonitor {
   /** Operations that were answered with an error. All are counted. */
   readonly refusals: Map<ErrorCode, number> = new Map()
-  /** By the ids of regions: reads and writes that failed here. The attempts of one write count once. */
+  /** By the ids of regions: reads and writes that failed here. Attempts that the client repeats do not count. */
   readonly errors: Map<number, number> = new Map()
   readonly clock: Clock
   readonly sampler: Sampler

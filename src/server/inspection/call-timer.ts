@@ -17,6 +17,7 @@ import { hasInlineValue, Opcode, type Operation } from '../../wire/operations.ts
 import type { DataPlane } from '../data-plane.ts'
 import type { CallKind, CallMonitor } from './call-monitor.ts'
 import { entryOf } from './key-lookup.ts'
+import { RefusedWrites } from './refused-writes.ts'
 import { SLOW_MS, type SlowEntry } from './slow-log.ts'
 
 export interface CallTimerPorts {
@@ -43,9 +44,10 @@ const REDIRECTS: ReadonlySet<ErrorCode> = new Set([
   'STALE_EPOCH',
   'NOT_READY',
   'UNAVAILABLE',
+  'CLOSED',
 ])
-/** So many failed writes of a stream are told from their retries. */
-const FAILED_WRITES_MAX = 4096
+/** After these a client tries again, as long as its call has time. */
+const RETRIED: ReadonlySet<ErrorCode> = new Set(['OVERLOADED', 'NOT_ENOUGH_REPLICAS', 'OUTCOME_UNKNOWN'])
 
 const NAMES = new Map<number, string>(
   Object.entries(Opcode).map(([name, opcode]) => [opcode, name.replace('Uploaded', '')]),
@@ -88,8 +90,7 @@ export class CallTimer {
   #largeBytes = 0
   #largeSinceMs = 0
   readonly #lastSlow: Partial<Record<SlowCause, SlowEntry>> = {}
-  /** The counters of the writes that failed last, the oldest first. */
-  readonly #failedWrites = new Set<number>()
+  readonly #refused = new RefusedWrites()
   #operations = 0
   #older: { readonly operations: number; readonly atMs: number }
   #newer: { readonly operations: number; readonly atMs: number }
@@ -132,6 +133,7 @@ export class CallTimer {
     isLast: boolean,
   ): void {
     this.#operations++
+    if (!this.#refused.isEmpty && KINDS[op.opcode] === 'write') this.#refused.retried(op.counter)
     const weight = this.#monitor.sampler.next()
     const isPlain = weight === 0 && !waits && !isLast && error === undefined
     if (isPlain && !specOf(op.opcode).isSlow && this.#largeBytes === 0) return
@@ -173,7 +175,13 @@ export class CallTimer {
     return ((this.#operations - this.#older.operations) * 1000) / Math.max(1000, nowMs - this.#older.atMs)
   }
 
+  /** The stream has ended, so no further attempts arrive. */
+  close(): void {
+    this.#countAbandoned(Number.POSITIVE_INFINITY)
+  }
+
   sweep(nowMs: number): void {
+    this.#countAbandoned(nowMs)
     if (nowMs - this.#newer.atMs < RATE_MS) return
     this.#older = this.#newer
     this.#newer = { operations: this.#operations, atMs: nowMs }
@@ -246,16 +254,28 @@ export class CallTimer {
         nowMs,
       )
     if (durationMs >= SLOW_MS) this.#logSlow(call, nowMs, error)
-    if (error !== undefined && !REDIRECTS.has(error)) this.#countError(call)
+    if (error !== undefined && !REDIRECTS.has(error)) this.#countError(call, nowMs, error)
   }
 
-  #countError({ opcode, regionId, counter }: Call): void {
-    const failed = this.#failedWrites
-    if (KINDS[opcode] === 'other' || failed.has(counter)) return
-    if (this.#ports.dataPlane()?.replicator.region(regionId) === undefined) return
-    this.#monitor.failed(regionId)
-    if (counter > 0) failed.add(counter)
-    if (failed.size > FAILED_WRITES_MAX) failed.delete(failed.values().next().value ?? 0)
+  #countError(call: Call, nowMs: number, error: ErrorCode): void {
+    const { opcode, regionId, counter, key, keyBytes } = call
+    const plane = this.#ports.dataPlane()
+    if (KINDS[opcode] === 'other' || plane?.replicator.region(regionId) === undefined) return
+    // Reads have no id, so their retries cannot be followed.
+    if (RETRIED.has(error) && KINDS[opcode] === 'read') return
+    if (RETRIED.has(error) && counter > 0) {
+      const partition = keyBytes > 0 ? plane.replicator.locate(regionId, key, 0, keyBytes) : -1
+      this.#refused.add(counter, { regionId, partition, refusedMs: nowMs })
+    } else this.#monitor.failed(regionId)
+  }
+
+  #countAbandoned(nowMs: number): void {
+    if (this.#refused.isEmpty) return
+    const engine = this.#ports.dataPlane()?.engine
+    // If the partition has another primary now, the client has turned to that one.
+    for (const { regionId, partition } of this.#refused.takeAbandoned(nowMs))
+      if (partition < 0 || (engine?.hasPartition(partition) && engine.isPrimary(partition)))
+        this.#monitor.failed(regionId)
   }
 
   #logSlow(call: Call, nowMs: number, error: ErrorCode | undefined): void {
