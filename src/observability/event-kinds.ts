@@ -32,6 +32,7 @@ export type EventKind =
   | 'snapshot.recovered'
   | 'snapshot.unusable'
   | 'snapshot.unfinished'
+  | 'backup.created'
   | 'backup.failed'
   | 'backup.damaged'
   | 'job.failed'
@@ -196,6 +197,11 @@ export const EVENT_KINDS: Readonly<Record<EventKind, EventKindFacts>> = {
     meaning:
       'at its start the node found an incomplete snapshot and removed it. The previous process ended while it wrote the snapshot, or the end of the snapshot is damaged. The node loads the snapshot before it',
     advice: 'nothing after a crash. If the previous process had stopped in an orderly way, check the disk',
+  },
+  'backup.created': {
+    severity: 'info',
+    meaning: 'a backup of the cluster is complete',
+    advice: 'nothing',
   },
   'backup.failed': {
     severity: 'error',

@@ -122,6 +122,8 @@ export interface StatusReply {
   readonly majorityLost: boolean
   /** Why calls fail, and what to do. Empty: nothing critical is known. */
   readonly problem: string
+  /** The version of ringcache on the node that answered. Empty before 1.0.0. */
+  readonly version: string
 }
 
 /** How far a rebalance is. */

@@ -6,10 +6,11 @@ import path from 'node:path'
 import { expect, it, vi } from 'vitest'
 import { stringify } from 'yaml'
 import { launchNode, type Printed } from '../../scripts/harness/launch.ts'
-import { asking } from '../../scripts/harness/run-command.ts'
+import { asking, startCommand } from '../../scripts/harness/run-command.ts'
 import { connect } from '../../src/client/connect.ts'
 import { Engine } from '../../src/engine/engine.ts'
 import type { NodeViewMessage } from '../../src/wire/admin.ts'
+import { RELEASE_VERSION } from '../../src/wire/release.ts'
 import { ask, runInTerminal } from '../support/commands.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { ObservedNode } from '../support/observed-node.ts'
@@ -110,14 +111,32 @@ it('commands say what is wrong, by words and by exit code', async () => {
   })
   expect(await json('region', 'alter', 'sessions', '--read', 'nearest')).toMatchObject({ read: 'nearest' })
   expect((await ringcache('region', 'drop', 'sessions')).code).toBe(1)
-  expect((await ringcache('region', 'drop', 'sessions', '--accept-loss')).stdout).toBe(
-    'sessions was dropped\n',
-  )
+  expect((await ringcache('region', 'drop', 'sessions', '--yes')).stdout).toBe('sessions was dropped\n')
   await cluster.nodes[2]?.close(500)
   await expect.poll(async () => (await ringcache('cluster', 'safe')).code, { interval: 500 }).toBe(4)
   expect((await ringcache('cluster', 'check')).stdout).toMatch(/warning {3}failed: node3/)
   await cluster.close()
   expect(await ringcache('status')).toMatchObject({ code: 2, stdout: '' })
+})
+
+it('status --watch shows the versions and each change, and goes on while no node answers', async () => {
+  await using cluster = await startNodeCluster(PORT, 3, { replication: { partitions: 8 } })
+  const { child, ended } = startCommand(ASKED, 'status', '--watch')
+  try {
+    let shown = ''
+    child.stdout?.on('data', (chunk: Buffer) => {
+      shown += chunk.toString()
+    })
+    await expect.poll(() => shown).toMatch(new RegExp(`VERSION(\nnode.* ${RELEASE_VERSION}){3}`))
+    await cluster.nodes[2]?.close(500)
+    await expect.poll(() => shown).toMatch(/^node3 .*failed.* \?$/m)
+    await cluster.close()
+    await expect.poll(() => shown).toContain('no answer from')
+    expect(child.exitCode).toBeNull()
+  } finally {
+    child.kill('SIGINT')
+    await ended
+  }
 })
 
 it('cluster verify names the node that reads a value differently, and exits with 4', async () => {

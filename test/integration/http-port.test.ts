@@ -14,6 +14,7 @@ import { resolveClusterConfig } from '../../src/config/load.ts'
 import { silentLog } from '../../src/kernel/log.ts'
 import { CacheNode } from '../../src/node/cache-node.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
+import { ask, resultOf } from '../support/commands.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { WAIT_MS_MAX } from '../support/patience.ts'
 import { folderForTest } from '../support/temporary-folder.ts'
@@ -116,4 +117,17 @@ it('closes a connection that never completes its request', async () => {
     .resume()
   socket.write('GET / HTTP/1.1\r\n')
   await expect.poll(() => socket.destroyed).toBe(true)
+})
+
+it('the dashboard shows a failed backup only until any node has made a good one', async () => {
+  const other = { id: 'node2', address: `127.0.0.1:${PORT + 2}`, dataDir: 'none' }
+  await using _cluster = await startNodeCluster(PORT, 2, {
+    nodes: [node, other],
+    replication: { factor: 2, partitions: 8 },
+  })
+  const overview = async (): Promise<string> => (await fetch(`http://${HTTP.text}/dashboard/overview`)).text()
+  await ask([node.address], 'snapshot', 'create', 'monday', '--to', import.meta.filename)
+  await expect.poll(overview).toContain('node1 reports backup.failed')
+  await resultOf([other.address], 'snapshot', 'create', 'monday', '--to', folderForTest())
+  await expect.poll(overview).not.toContain('backup.failed')
 })

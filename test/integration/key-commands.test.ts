@@ -216,7 +216,16 @@ it('tag invalidate removes the entries of its tags, or keeps them as stale ones'
   await cache.mset(['a', 'b', 'c'].map((key) => [key, key, { ttl: '1h', grace: '1h', tags: key }] as const))
   expect(await json('tag', 'invalidate', 'a')).toEqual({ region: 'default', tags: ['a'], mode: 'delete' })
   const stale = await ringcache(['tag', 'invalidate', 'b', 'none', '--stale', '--expire-after', '10m'])
-  expect(stale).toEqual({ code: 0, stdout: '2 tags invalidated in the region default\n', stderr: '' })
+  expect(stale).toEqual({
+    code: 0,
+    stdout: '2 tags invalidated in the region default\n',
+    stderr: 'entries in other regions were not invalidated: name one with --region (sessions)\n',
+  })
+  expect(await ringcache(['tag', 'invalidate', 'c', '--region', 'sessions'])).toEqual({
+    code: 0,
+    stdout: '1 tag invalidated in the region sessions\n',
+    stderr: '',
+  })
   expect(await cache.mget(['a', 'b', 'c'])).toEqual([undefined, undefined, 'c'])
   expect(await cache.mget(['a', 'b'], { allowStale: true })).toEqual([undefined, 'b'])
 })

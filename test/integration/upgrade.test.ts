@@ -9,9 +9,11 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
 import { describe, expect, it } from 'vitest'
 import { THIS_BUILD } from '../../scripts/harness/launch.ts'
+import { connectAdmin } from '../../src/admin/index.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import type { Version } from '../../src/kernel/ids.ts'
+import { RELEASE_VERSION } from '../../src/wire/release.ts'
 import { buildRelease, hasCommit, RELEASES } from '../support/earlier-release.ts'
 import { MixedLoad } from '../support/mixed-load.ts'
 import { MixedProcesses } from '../support/mixed-processes.ts'
@@ -89,7 +91,12 @@ describe('a cluster of an earlier release', () => {
             expect([await cache.get(key), await cache.get(key, { tags: key })]).toEqual([1, undefined])
         }
       }
-      for (const id of processes.ids) {
+      await using admin = await connectAdmin({ nodes: processes.addresses })
+      const versions = async () => (await admin.getStatus()).members.map(({ version }) => version).sort()
+      for (const [upgraded, id] of processes.ids.entries()) {
+        await expect
+          .poll(versions)
+          .toEqual(processes.ids.map((_, i) => (i < upgraded ? RELEASE_VERSION : '0.1.0')).sort())
         await invalidate()
         await load.progress()
         expect(await processes.stop(id)).toBe(0)

@@ -12,6 +12,7 @@ import { type Cache, connect } from '../../src/index.ts'
 import { CacheNode } from '../../src/node/index.ts'
 import { hashOfToken } from '../../src/security/tokens.ts'
 import { type History, STEP_MS } from '../../src/wire/dashboard.ts'
+import { RELEASE_VERSION } from '../../src/wire/release.ts'
 import { untilBalanced } from '../support/balance.ts'
 import { resultOf } from '../support/commands.ts'
 import { startPasswordProxy } from '../support/password-proxy.ts'
@@ -71,6 +72,9 @@ async function expectAccessible(page: Page, name: string): Promise<void> {
     await page.emulateMedia({ colorScheme })
     await page.locator(`html[data-theme=${colorScheme}]`).waitFor()
     await expect.poll(() => page.evaluate('document.documentElement.scrollWidth')).toBe(width)
+    const cutTables =
+      "[...document.querySelectorAll('.scrolls')].filter((one) => one.scrollWidth > one.clientWidth)"
+    if (width === 390) expect(await page.evaluate(`${cutTables}.map((one) => one.ariaLabel)`)).toEqual([])
     if (SHOTS)
       await page.screenshot({ path: join(SHOTS, `${name}-${width}-${colorScheme}.png`), fullPage: true })
     const { violations } = await page.evaluate<axe.AxeResults>("axe.run({ resultTypes: ['violations'] })")
@@ -126,6 +130,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     it('opens with the ring, the nodes and the load from before it was opened', async () => {
       await shows(page, 'Ring', /All 1024\s+partitions served/)
       await shows(page, 'Nodes', /node1\s+Up.*node2\s+Up.*node3\s+Up.*MiB/s)
+      await shows(page, 'Nodes', RELEASE_VERSION)
       await shows(page, 'Regions', /pages\s+[1-9]/)
       for (const chart of ['Operations', 'Hit ratio', 'Latency', 'Memory'])
         await shows(page, chart, /pages\s*(0\.\d*)?[1-9]/)
@@ -141,14 +146,14 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       await panel(page, 'Big keys').getByRole('button', { name: MARKUP }).press('Enter')
       await shows(page, 'Key inspector', `note: '${MARKUP}'`)
       await shows(page, 'Key inspector', /node\d \(primary\), node\d, node\d.*<i>/s)
-      await panel(page, 'Keys by prefix').getByLabel('Region').selectOption('pages')
-      await page.getByLabel('Prefix', { exact: true }).fill('<img')
+      await panel(page, 'Find keys').getByLabel('Region').selectOption('pages')
+      await page.getByLabel('Prefix or pattern', { exact: true }).fill('<img')
       await page.keyboard.press('Enter')
-      await shows(page, 'Keys by prefix', `${MARKUP}\n\n1 key on this page`)
+      await shows(page, 'Find keys', `${MARKUP}\n\n1 key on this page`)
       expect(await page.locator('main img').count()).toBe(0)
-      await page.getByLabel('Prefix', { exact: true }).fill('')
+      await page.getByLabel('Prefix or pattern', { exact: true }).fill('page:*')
       await page.keyboard.press('Enter')
-      await shows(page, 'Keys by prefix', /page:\d+/)
+      await shows(page, 'Find keys', /page:\d+/)
       await expectAccessible(page, 'prefix')
       await go(page, 'Clients')
       await shows(page, 'Clients', /<b>feed<\/b>.*?\s\d+ (s|min) ago/)
@@ -194,6 +199,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
         signal(2, 'SIGCONT')
       }
       await shows(page, 'Health', /node2 stalled for [\d.]+ s/)
+      expect(await panel(page, 'Health').textContent()).not.toContain('node drain')
     })
 
     it('has data in each view, fits a phone, and has no serious fault of accessibility', async () => {
@@ -284,7 +290,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       counts.map((count) => expect.closeTo(count, -Math.log10(count / 2 || 1)))
     await expect.poll(() => counted('counted')).toEqual(about(400, 100, 400, 0))
     await expect.poll(() => counted('strict')).toEqual(about(0, 0, 0, 100))
-    await shows(page, 'Regions', /counted\s(\S+\s+){5,7}400\s/)
+    await shows(page, 'Regions', /counted\s(\S+\s+){6,8}400\s/)
 
     const refusals = setInterval(() => void strict.set('k', 1, { timeout: '1s' }).catch(() => {}), 100)
     try {
@@ -359,7 +365,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       await expect.poll(() => bigKeys('admin')).toContain('secret:5')
       expect(await bigKeys('support')).not.toContain('secret:')
       await page.getByRole('button', { name: 'List' }).click()
-      await shows(page, 'Keys by prefix', /(public:\d\s+){6}6 keys on this page/)
+      await shows(page, 'Find keys', /(public:\d\s+){6}6 keys on this page/)
       const inspect = async (key: string): Promise<void> => {
         await page.getByLabel('Key', { exact: true }).fill(key)
         await page.keyboard.press('Enter')

@@ -5,6 +5,7 @@ import type { Admin } from '../../admin/admin.ts'
 import type { SilentNode } from '../../admin/every-node.ts'
 import { typedDuration } from '../../kernel/unit-text.ts'
 import { HOT_WINDOW_MS_MAX, type KeyMessage, type SlowCause } from '../../wire/admin-inspection.ts'
+import { callText } from '../../wire/operation-names.ts'
 import { duration } from '../arguments/quantities.ts'
 import { wholeNumber } from '../arguments/whole-number.ts'
 import { Command } from '../command.ts'
@@ -133,7 +134,7 @@ async function slowCalls(admin: Admin, { region, limit }: ListOptions): Promise<
   const rows = calls.map((one) => [
     timeText(one.timeMs),
     one.nodeId,
-    one.error === '' ? one.operation : `${one.operation} (${one.error})`,
+    callText(one),
     one.region,
     keyText(one),
     sizeText(one.bytes),

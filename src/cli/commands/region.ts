@@ -33,6 +33,12 @@ const CLEAR_MS = 30_000
 /** The nodes check the values. */
 type SettingOptions = SharedOptions & Readonly<Record<string, unknown>>
 
+interface DropOptions extends SharedOptions {
+  readonly yes?: boolean
+  readonly acceptLoss?: boolean
+  readonly force?: boolean
+}
+
 interface ClearOptions extends SharedOptions {
   readonly dryRun?: boolean
   readonly yes?: boolean
@@ -137,12 +143,19 @@ function clearCommand(): Command {
 
 function dropCommand(): Command {
   return new ClusterCommand('drop')
-    .description('Drop a region and all its entries.')
-    .example('sessions --accept-loss')
+    .description(
+      'Drop a region and all its entries. The command asks for confirmation, and needs --yes if there is no terminal.',
+    )
+    .example('sessions --yes')
     .argument('<name>', 'name of the region')
-    .requiredOption('--accept-loss', 'confirm that all entries of the region are lost')
+    .option('--yes', 'do not ask for confirmation')
+    .option('--accept-loss', 'the same as --yes')
     .option('--force', 'drop it even if its database lacks some of its writes')
-    .clientAction(async (admin, options: SharedOptions & { readonly force?: boolean }, name: string) => {
+    .clientAction(async (admin, options: DropOptions, name: string) => {
+      if (options.yes !== true && options.acceptLoss !== true) {
+        const { clusterName } = await admin.getStatus()
+        await confirm(`drop the region ${name} of the cluster ${clusterName} with all its entries`, false)
+      }
       const hasStore = (await admin.regions.get(name))?.write !== undefined
       if (hasStore && options.force !== true) await requireFlushed(options, name)
       await admin.regions.drop(name, { force: hasStore })

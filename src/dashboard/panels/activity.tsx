@@ -6,6 +6,7 @@ import { countText, durationText, sizeText } from '../../kernel/figures.ts'
 import { onOneLine } from '../../kernel/one-line.ts'
 import type { SlowCause } from '../../wire/admin-inspection.ts'
 import type { Overview } from '../../wire/dashboard.ts'
+import { callText } from '../../wire/operation-names.ts'
 import { request, usePoll } from '../api.ts'
 import { Badge, Gaps, Name, Panel, Table, Time, type Tone } from '../parts/elements.tsx'
 
@@ -34,7 +35,7 @@ export function SlowCalls({ overview: { nowMs } }: { overview: Overview }): JSX.
           ['Took', ({ durationMs }) => <b>{durationText(durationMs)}</b>, 'number'],
           ['Cause', ({ cause }) => CAUSES[cause]],
           ['Node', ({ nodeId }) => nodeId],
-          ['Operation', ({ operation, error }) => (error ? `${operation} (${error})` : operation)],
+          ['Operation', callText],
           ['Region', ({ region }) => region],
           ['Key', ({ key, hidden }) => <Name text={hidden ? undefined : key} />, 'prose'],
           ['Size', ({ bytes }) => (bytes > 0 ? sizeText(bytes) : undefined), 'number'],

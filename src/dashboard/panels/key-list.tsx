@@ -1,4 +1,4 @@
-/** Lists the keys of a region that begin with a prefix, page by page. */
+/** Lists the keys of a region that begin with a prefix or match a pattern, page by page. */
 
 import type { JSX } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
@@ -41,10 +41,10 @@ export function KeyList(props: {
   }
   const list = (search: TypedKey, cursor = ''): void => void fill(search, cursor)
   return (
-    <Panel title="Keys by prefix" aside="Those that you may read">
+    <Panel title="Find keys" aside="Those that you may read">
       <KeyForm
         regions={regions}
-        label="Prefix"
+        label="Prefix or pattern"
         action="List"
         value={typed}
         onChange={setTyped}

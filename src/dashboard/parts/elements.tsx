@@ -109,7 +109,7 @@ export function Table<Row>(props: {
           {rows.map((row, at) => (
             <tr key={at}>
               {columns.map(([title, cell, kind]) => (
-                <td key={title} class={kind}>
+                <td key={title} class={kind} data-title={title}>
                   {cell(row) ?? <span class="muted">–</span>}
                 </td>
               ))}

@@ -207,6 +207,11 @@ export class BackupControl implements ClusterBackups {
       const result = await work()
       observer.count('ringcache_backup_runs_total', { action, result: 'done' })
       observer.settle('backup.failed', subject)
+      if (action === 'create')
+        observer.raise('backup.created', {
+          message: `backup ${name} is complete`,
+          details: { backup: name, place },
+        })
       return result
     } catch (error) {
       const { code, message } = toCacheError(error)

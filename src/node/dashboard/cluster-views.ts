@@ -11,6 +11,7 @@ import {
 import { regionAdvice } from '../../observability/cluster/region-advice.ts'
 import { siteLinks } from '../../observability/cluster/site-links.ts'
 import type { Caller } from '../../security/audited-admin.ts'
+import { starvedGroup } from '../../topology/placement/groups.ts'
 import type { Topology } from '../../topology/topology.ts'
 import type { AdminApi, AlertMessage } from '../../wire/admin.ts'
 import {
@@ -28,6 +29,7 @@ import { Availability } from '../admin/availability.ts'
 import { requireTopology } from '../admin/topology-changes.ts'
 import type { NodeContext } from '../node-context.ts'
 import { diagnose } from './diagnosis.ts'
+import { openProblems } from './failures.ts'
 import { summed, unpacked } from './load-history.ts'
 import { DASHBOARD, KEYS_MAX, type ReportRequest, type Reports, ROWS_MAX } from './node-reports.ts'
 import { movesOf, partitionsOf } from './ring-view.ts'
@@ -132,6 +134,11 @@ export class ClusterViews {
       stopped: topology.ring.nodes.flatMap(({ nodeId, weight }) =>
         weight > 0 && !silences.has(nodeId) ? nodeId : [],
       ),
+      canDrain: (nodeId) =>
+        starvedGroup(
+          topology,
+          topology.ring.nodes.filter((node) => node.nodeId !== nodeId),
+        ) === undefined,
       findings: [
         ...new Availability(control, topology, status.nodeId, silent).findings,
         ...(surveyed.reply ?? []),
@@ -139,7 +146,7 @@ export class ClusterViews {
       hot: hot.rows,
       big: big.rows,
       alerts: alerts.reply ?? [],
-      reported: summaries.replies.flatMap((summary) => summary.problems),
+      reported: openProblems(summaries.replies),
     })
     const total = summed(rows.map(({ load }) => load))
     return {

@@ -16,6 +16,8 @@ export interface Symptoms {
   readonly regions: readonly { readonly name: string; readonly load: RegionLoad }[]
   /** Nodes that have stopped in order and are still on the ring. */
   readonly stopped: readonly string[]
+  /** Whether the other nodes could hold all copies of this one. Otherwise a drain is refused. */
+  readonly canDrain: (nodeId: string) => boolean
   readonly findings: readonly Finding[]
   /** Both with the greatest first. */
   readonly hot: readonly OnNode<HotKeyMessage>[]
@@ -120,15 +122,15 @@ function absentNodes({ nodes, isAllServed, stopped, findings }: Symptoms): Probl
   ]
 }
 
-function pausedNodes({ nodes }: Symptoms): Problem[] {
-  return nodes.flatMap(({ nodeId, load }) => {
+function pausedNodes({ nodes, canDrain }: Symptoms): Problem[] {
+  return nodes.flatMap(({ nodeId, load, drained }) => {
     if (load === undefined || load.pauseMs < PAUSE_MS) return []
+    const mayDrain = !drained && nodes.every(({ silence }) => silence === undefined) && canDrain(nodeId)
     return {
       severity: 'warning',
       title: `${nodeId} stalled for ${durationText(load.pauseMs)} within the last minute`,
-      advice:
-        'Its event loop stood still, and calls waited. Look for CPU limits, swapping or other processes on its machine. If it recurs, move its work to the other nodes.',
-      commands: ['ringcache slow', `ringcache node drain ${shellWord(nodeId)}`],
+      advice: `Its event loop stood still, and calls waited. Look for CPU limits, swapping or other processes on its machine.${mayDrain ? ' If it recurs, move its work to the other nodes.' : ''}`,
+      commands: ['ringcache slow', ...(mayDrain ? [`ringcache node drain ${shellWord(nodeId)}`] : [])],
     }
   })
 }

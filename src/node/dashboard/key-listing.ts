@@ -1,24 +1,26 @@
-/** Lists the keys with a prefix, page by page. A page ends after about KEYS_PER_PAGE keys, or after SEARCH_MS. */
+/** Lists the keys with a prefix or a pattern. A page ends after about KEYS_PER_PAGE keys, or after SEARCH_MS. */
 
 import type { Cache } from '../../client/cache.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { KEYS_PER_PAGE, type ListedKeys } from '../../wire/dashboard.ts'
 
-/** A rare prefix would otherwise make one request search the whole region. */
+/** A rare match would otherwise make one request search the whole region. */
 const SEARCH_MS = 3_000
 
 /**
  * @param cache speaks for the caller, so each node leaves out the keys that the caller may not read
+ * @param typed a pattern of `scan` if it contains `*`, and otherwise a literal prefix
  * @param cursor of the page before; empty for the first
  */
 export async function listKeys(
   cache: Pick<Cache, 'scan'>,
   scheduler: Scheduler,
-  prefix: string,
+  typed: string,
   cursor: string,
 ): Promise<ListedKeys> {
   const search = new AbortController()
-  const scan = cache.scan(`${prefix.replace(/[*?[\]\\]/g, '\\$&')}*`, {
+  const pattern = typed.includes('*') ? typed : `${typed.replace(/[?[\]\\]/g, '\\$&')}*`
+  const scan = cache.scan(pattern, {
     batchSize: KEYS_PER_PAGE,
     signal: search.signal,
     ...(cursor !== '' && { cursor }),

@@ -4,26 +4,25 @@
  */
 
 import type { Timer } from '../../kernel/scheduler.ts'
-import { EVENT_KINDS } from '../../observability/event-kinds.ts'
 import type { MetricFamily, MetricSample } from '../../observability/metric-families.ts'
 import type { MetricName } from '../../observability/metrics.ts'
 import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
 import type * as api from '../../wire/admin.ts'
-import { type NodeLoad, type Problem, type RegionLoad, STEP_MS } from '../../wire/dashboard.ts'
+import { type NodeLoad, type RegionLoad, STEP_MS } from '../../wire/dashboard.ts'
 import { RELEASE_VERSION } from '../../wire/release.ts'
 import type { NodeContext } from '../node-context.ts'
+import { type Failures, failuresIn } from './failures.ts'
 import { LoadHistory, type PackedHistory, type RegionCounts, summed } from './load-history.ts'
 
 /** The topic of the calls between nodes. */
 export const DASHBOARD = 'dashboard'
 
-export interface Summary {
+export interface Summary extends Failures {
   /** Missing before 1.0.0. */
   readonly version?: string
   readonly url: string | undefined
   readonly load: NodeLoad
   readonly regions: readonly { readonly name: string; readonly entries: number; readonly load: RegionLoad }[]
-  readonly problems: readonly Problem[]
   /** The metrics of sites. */
   readonly families?: readonly Pick<MetricFamily, 'name' | 'samples'>[]
 }
@@ -55,19 +54,6 @@ export const ROWS_MAX = 60
 const HOT_WINDOW_MS = 10_000
 /** The metric holds a pause for 15 s, and these steps extend that to a minute. */
 const PAUSE_STEPS = 9
-/** Failures of these kinds are problems for some time, unless a later event of the kind reports the recovery. */
-const FAILURES = [
-  'snapshot',
-  'backup',
-  'job',
-  'certificate',
-  'audit',
-  'webhook',
-  'cluster.reset',
-  'replicas.differed',
-  'node.disbelieved',
-]
-const FAILURE_MS = 15 * 60_000
 
 export class NodeReports {
   readonly #node: NodeContext
@@ -159,27 +145,16 @@ export class NodeReports {
       pauseMs: Math.max(pauseMsOf(metrics), ...this.#pausesMs),
       snapshot: atMs > 0 ? snapshot : undefined,
     }
-    const families = metrics.filter(({ name }) => name.startsWith('ringcache_site_'))
-    return { version: RELEASE_VERSION, url: this.#url, load, regions, problems: this.#failures(), families }
-  }
-
-  #failures(): Problem[] {
     const { clock, observer } = this.#node.ports
-    return FAILURES.flatMap((kind) => {
-      const events = observer.events.list({ sinceMs: clock.wallMs() - FAILURE_MS, kinds: [kind] })
-      const last = events.toSorted((a, b) => a.lastMs - b.lastMs).at(-1)
-      if (last === undefined || last.severity === 'info') return []
-      const advice = EVENT_KINDS[last.kind].advice.replace(/`|: see \[.*/g, '')
-      return {
-        severity: last.kind === 'snapshot.unfinished' ? 'info' : 'warning',
-        title:
-          last.cause === undefined
-            ? `${last.nodeId} reports ${last.kind}`
-            : `The cluster reports ${last.kind}`,
-        advice: `${last.message}. What to do: ${advice}.`,
-        commands: ['ringcache cluster events'],
-      }
-    })
+    const families = metrics.filter(({ name }) => name.startsWith('ringcache_site_'))
+    return {
+      version: RELEASE_VERSION,
+      url: this.#url,
+      load,
+      regions,
+      ...failuresIn(observer.events, clock.wallMs()),
+      families,
+    }
   }
 }
 

@@ -13,12 +13,13 @@ import { ANYONE } from '../../../src/security/identity.ts'
 import type { TestNode } from '../../../src/testing/test-cluster.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { HISTORY_STEPS, type NodeRow, STEP_MS } from '../../../src/wire/dashboard.ts'
+import { callText } from '../../../src/wire/operation-names.ts'
 import { apiOf } from '../../support/admin-on-cluster.ts'
 import { openOwnCluster } from '../../support/client-on-cluster.ts'
 
 describe('the history of a node', () => {
   const counts = (hits: number, latencies: RegionCounts['latencies'] = []) =>
-    new Map([['pages', { hits, misses: 0, writes: 0, evictions: 0, bytes: 1, errors: 0, latencies }]])
+    new Map([['pages', { ...unpacked([hits]), latencies }]])
   const hitsOf = (history: LoadHistory, afterMs = 0) =>
     history.after(afterMs, ['pages']).loads[0]?.map(([hits]) => hits)
 
@@ -94,13 +95,20 @@ describe('shared answers', () => {
 describe('the list of keys', () => {
   it('has each key with the prefix on exactly one page, and takes the prefix as it is', async () => {
     const { cache, run, time } = await openOwnCluster({}, { nodes: 1 })
-    const wanted = Array.from({ length: 350 }, (_, i) => `a*[\\:${i}`)
+    const wanted = Array.from({ length: 350 }, (_, i) => `a?[\\:${i}`)
     await run(cache.mset([...wanted, 'ab[\\:1', 'b'].map((key) => [key, 1] as const)))
-    const pages = [await run(listKeys(cache, time, 'a*[\\', ''))]
+    const pages = [await run(listKeys(cache, time, 'a?[\\', ''))]
     for (let next = pages[0]?.next; next !== undefined; next = pages.at(-1)?.next)
-      pages.push(await run(listKeys(cache, time, 'a*[\\', next.cursor)))
+      pages.push(await run(listKeys(cache, time, 'a?[\\', next.cursor)))
     expect(pages.length).toBeGreaterThan(2)
     expect(pages.flatMap(({ keys }) => keys).sort()).toEqual(wanted.sort())
+  })
+
+  it('takes a text with an asterisk as a pattern', async () => {
+    const { cache, run, time } = await openOwnCluster({}, { nodes: 1 })
+    await run(cache.mset(['category:1', 'product:2', 'product:23'].map((key) => [key, 1] as const)))
+    expect((await run(listKeys(cache, time, 'category:*', ''))).keys).toEqual(['category:1'])
+    expect((await run(listKeys(cache, time, '*:2', ''))).keys).toEqual(['product:2'])
   })
 
   it('ends a long search with a cursor, from which the rest is found', async () => {
@@ -139,6 +147,7 @@ describe('the diagnosis', () => {
       blocked: 0,
       silence: undefined,
       url: undefined,
+      version: undefined,
     },
     load: { perSecond: 1000, memoryBytes: 1, limitBytes: 2, pauseMs: 3, snapshot: undefined },
     ...more,
@@ -149,6 +158,7 @@ describe('the diagnosis', () => {
       isAllServed: true,
       regions: [],
       stopped: [],
+      canDrain: () => true,
       findings: [],
       hot: [],
       big: [],
@@ -236,6 +246,14 @@ describe('the diagnosis', () => {
     expect(problemsOf({ nodes, isAllServed: false })[0]?.advice).toMatch(/^Start the process/)
   })
 
+  it('suggests a drain only if the other nodes can take the copies', () => {
+    const load = { perSecond: 0, memoryBytes: 1, limitBytes: 2, pauseMs: 900, snapshot: undefined }
+    const commands = (canDrain: boolean) =>
+      problemsOf({ nodes: [node('a', { load })], canDrain: () => canDrain })[0]?.commands
+    expect(commands(true)).toEqual(['ringcache slow', 'ringcache node drain a'])
+    expect(commands(false)).toEqual(['ringcache slow'])
+  })
+
   it('names a region in which more than a few calls fail', () => {
     const titles = (hits: number, errors: number) =>
       problemsOf({ regions: [{ name: 'pages', load: { ...unpacked([hits]), errors } }] }).map(
@@ -263,4 +281,10 @@ describe('the diagnosis', () => {
     for (const more of [{ key: 'a\nb' }, { key: '--match=*' }, { key: '', hidden: true }])
       expect(commandOf(more)).toBeUndefined()
   })
+})
+
+it('a slow call has the name of the method that the application called', () => {
+  expect(callText({ operation: 'fetch', error: '' })).toBe('getOrSet: read')
+  expect(callText({ operation: 'fill', error: 'TIMEOUT' })).toBe('getOrSet: write (TIMEOUT)')
+  expect(callText({ operation: 'get', error: '' })).toBe('get')
 })
