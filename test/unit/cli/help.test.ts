@@ -36,7 +36,7 @@ it.each([
   ['ringcache region create a b', 'too many arguments'],
   ['ringcache region create a --colour red', 'unknown option'],
   ['ringcache region create a --ttl soon', 'is invalid'],
-  ['ringcache region drop a', 'required option'],
+  ['ringcache start', 'required option'],
   ['ringcache key list user:*', 'needs quotes'],
 ])('the check of examples rejects %s', async (example, reason) => {
   await expect(commandRunBy(example)).rejects.toThrow(reason)

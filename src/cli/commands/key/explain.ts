@@ -153,7 +153,7 @@ function textOf({ key, placement, entry, problem, copies, stats }: Explanation):
       ['COPY', 'ROLE', 'ADDRESS', 'VERSION'],
       copies.map((copy) => [
         copy.nodeId,
-        copy.role,
+        copy.role === 'backup' ? 'follower' : copy.role,
         copy.address,
         copy.version ?? copy.problem ?? 'no entry',
       ]),
