@@ -7,7 +7,7 @@ import { type Address, isLoopback, parseAddress } from '../kernel/address.ts'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
 import { checkType, refuseUnknown } from '../kernel/option-checks.ts'
-import type { Duration } from '../kernel/units.ts'
+import { type Duration, parseBytes } from '../kernel/units.ts'
 import { DATABASE_COUNT } from './limits.ts'
 
 /**
@@ -15,7 +15,7 @@ import { DATABASE_COUNT } from './limits.ts'
  * each connection acts with the token that it gives as its password.
  */
 export interface ProxyOptions extends Pick<ConnectOptions, 'nodes' | 'tls' | 'auth' | 'connectTimeout'> {
-  /** Keeps the entries in this process instead of in a cluster. They are lost when it ends. */
+  /** Keeps the entries in this process instead of in a cluster. They are lost when it ends. `memory` is at least 64 MiB. */
   readonly embedded?: boolean | Pick<EmbeddedOptions, 'memory' | 'regions'>
   /** Starts even if the cluster cannot be reached. Commands fail until it can. Default false. */
   readonly lazy?: boolean
@@ -45,6 +45,8 @@ export interface ProxySettings {
 }
 
 export const LISTEN_DEFAULT = '127.0.0.1:6379'
+/** With less, a full node lacks the free memory that an atomic group needs. */
+const MEMORY_BYTES_MIN = 64 * 1024 * 1024
 
 const OPTIONS: readonly (keyof ProxyOptions)[] = [
   'nodes',
@@ -72,7 +74,11 @@ export function resolveProxy(options: ProxyOptions): ProxySettings {
   checkType(insecure, 'insecure', 'boolean')
   checkType(listen, 'listen', 'string')
   if (onWarning !== undefined) checkType(onWarning, 'onWarning', 'function')
-  if (typeof embedded === 'object') refuseUnknown(embedded, ['memory', 'regions'], 'embedded')
+  if (typeof embedded === 'object') {
+    refuseUnknown(embedded, ['memory', 'regions'], 'embedded')
+    if (parseBytes(embedded.memory ?? MEMORY_BYTES_MIN, 'memory') < MEMORY_BYTES_MIN)
+      throw invalidArgument('an embedded proxy needs at least 64mb of memory')
+  }
   if (embedded && (options.auth ?? options.tls))
     throw invalidArgument(
       'auth and tls are for a cluster: an embedded proxy has none, and checks no passwords',

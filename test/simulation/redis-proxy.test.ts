@@ -219,6 +219,15 @@ it('a connection without a password can send little, and not for long', async ()
   await cluster.run(proxy.connect().closed, 12_000)
 })
 
+it('the commands of a client that leaves without reading still run', async () => {
+  const { cluster, proxy, ask } = await start()
+  const hasty = proxy.connect()
+  void hasty.all(...Array(200).fill('INCR n'))
+  hasty.socket.destroy()
+  await cluster.time.advance(1000)
+  expect(await ask('GET n', 'INFO clients')).toEqual(['$200', expect.stringContaining('clients:1\r')])
+})
+
 it('a proxy that stops answers the commands that have arrived', async () => {
   const { cluster, proxy, redis } = await start()
   const answers = redis.all(...Array(200).fill('INCR n'))

@@ -68,6 +68,7 @@ local shared = {
     setresp = function(version) if version ~= 2 then host('refuse', 'redis.setresp(3)') end end,
     replicate_commands = function() return true end,
     log = function() end,
+    REDIS_VERSION = '7.0.0', REDIS_VERSION_NUM = 0x070000,
     LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
   },
 }

@@ -34,6 +34,7 @@ export interface ConnectionPorts
   /** `heldBytes` has changed by so much. */
   held(bytes: number): void
   dropped(reason: DropReason): void
+  closed(): void
 }
 
 /** The place of a reply in the output. */
@@ -42,6 +43,8 @@ interface Slot {
 }
 
 const WINDOW_FIRST = 8
+/** The replies of one pipeline say little about those of the next. */
+const WINDOW_IDLE_MAX = 128
 const WINDOW_BYTES = 16 * 1024 * 1024
 /** While no command can begin, the socket is read until so many bytes wait. */
 const READ_AHEAD_BYTES = 64 * 1024
@@ -92,8 +95,11 @@ export class Connection {
     })
     socket.on('drain', () => this.#turnSoon())
     socket.on('end', () => this.drain())
-    socket.on('error', () => this.#close())
-    socket.on('close', () => this.#close())
+    socket.on('error', () => {})
+    // A process may send its last invalidations and exit without reading the replies.
+    socket.on('close', () =>
+      socket.writableEnded || this.#session.isStranger ? this.#close() : this.drain(),
+    )
   }
 
   /** Answers the commands that have arrived, and then ends. */
@@ -118,7 +124,7 @@ export class Connection {
   }
 
   get #unreadBytes(): number {
-    return this.#replyBytes + this.#socket.writableLength
+    return this.#replyBytes + (this.#socket.destroyed ? 0 : this.#socket.writableLength)
   }
 
   #pump(): void {
@@ -227,9 +233,13 @@ export class Connection {
     }
     this.#slots.splice(0, count)
     this.#replyBytes -= output.length
-    if (count > 0) socket.write(output, 'latin1')
+    if (count > 0 && !socket.destroyed) socket.write(output, 'latin1')
     this.#pump()
-    if (this.#state === 'ending' && this.#slots.length === 0) socket.end(() => this.#linger())
+    if (this.#slots.length > 0) return
+    this.#window = Math.min(this.#window, WINDOW_IDLE_MAX)
+    if (this.#state !== 'ending') return
+    if (socket.destroyed) this.#close()
+    else socket.end(() => this.#linger())
   }
 
   /** Closing a socket with unread input would reset it, and the client could lose the last replies. */
@@ -261,5 +271,6 @@ export class Connection {
     this.#socket.destroy()
     this.#session.close()
     this.#account()
+    this.#ports.closed()
   }
 }

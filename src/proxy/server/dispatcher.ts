@@ -61,6 +61,13 @@ export class Dispatcher {
     session.ports.metrics.command(arity === undefined ? 'unknown' : name)
     try {
       if (arity === undefined) throw unknownCommand(words[0] ?? '')
+      if (name === 'exec' && words.length > 1) {
+        this.#multi = undefined
+        session.watch = undefined
+        throw new ReplyError(
+          wrongArity(name).message.replace('ERR', 'EXECABORT Transaction discarded because of:'),
+        )
+      }
       if (!fitsArity(arity, words.length)) throw wrongArity(name)
       const args = words.slice(1)
       if (session.account !== undefined) return this.#admitted(session.account, name, args, bytes)

@@ -33,11 +33,12 @@ export class ProxyCore {
   readonly #metrics = new ProxyMetrics()
   readonly #lua: Lua
   readonly #accounts: Accounts
-  readonly #connections = new Map<Connection, Promise<void>>()
+  readonly #connections = new Set<Connection>()
   readonly #warned = new Set<string>()
   readonly #timers: readonly Timer[]
   #lastId = 0
   #isStopping = false
+  #lastClosed: (() => void) | undefined
 
   constructor(ports: ProxyPorts) {
     this.#ports = ports
@@ -94,16 +95,16 @@ export class ProxyCore {
       metrics,
       held: (bytes) => this.#held(bytes),
       dropped: (reason) => this.#dropped(reason),
+      closed: () => {
+        this.#connections.delete(connection)
+        if (--metrics.connections === 0) this.#lastClosed?.()
+      },
       missed: () => {
         metrics.messageGaps++
         this.warn('subscribers may have missed messages, for example because a node has failed')
       },
     })
-    const closed = new Promise((resolve) => socket.once('close', resolve)).then(() => {
-      this.#connections.delete(connection)
-      metrics.connections--
-    })
-    this.#connections.set(connection, closed)
+    this.#connections.add(connection)
     metrics.connections++
   }
 
@@ -125,25 +126,28 @@ export class ProxyCore {
   async close(): Promise<void> {
     this.#isStopping = true
     for (const timer of this.#timers) timer.cancel()
-    for (const connection of this.#connections.keys()) connection.drain()
+    for (const connection of this.#connections) connection.drain()
     const deadline = this.#ports.scheduler.after(STOP_MS, () => {
-      for (const connection of this.#connections.keys()) connection.drop('stop')
+      for (const connection of this.#connections) connection.drop('stop')
     })
-    await Promise.all(this.#connections.values())
+    if (this.#connections.size > 0)
+      await new Promise<void>((resolve) => {
+        this.#lastClosed = resolve
+      })
     deadline.cancel()
     await this.#accounts.close()
   }
 
   #check(): void {
     const nowMs = this.#ports.clock.monotonicMs()
-    for (const connection of this.#connections.keys()) connection.check(nowMs)
+    for (const connection of this.#connections) connection.check(nowMs)
     this.#accounts.sweep()
   }
 
   #held(bytes: number): void {
     this.#metrics.bufferedBytes += bytes
     if (this.#metrics.bufferedBytes <= BUFFERED_BYTES_MAX) return
-    const all = [...this.#connections.keys()]
+    const all = [...this.#connections]
     all.reduce((most, one) => (one.heldBytes > most.heldBytes ? one : most)).drop('memory')
   }
 

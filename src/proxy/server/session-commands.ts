@@ -181,11 +181,16 @@ async function scan(session: Session, [from = '', ...args]: readonly Binary[]): 
 async function keys(session: Session, [pattern = '']: readonly Binary[]): Promise<Reply> {
   const names: Binary[] = []
   let bytes = 0
-  for await (const key of (await session.database()).cache.scan(keyOf(pattern))) {
-    bytes += key.length + ARGUMENT_BYTES
+  let cursor = 0
+  do {
+    const page = await (await session.database()).scan(cursor, keyOf(pattern), SCAN_COUNT_MAX)
+    for (const key of page.keys) {
+      bytes += key.length + ARGUMENT_BYTES
+      names.push(nameOf(key))
+    }
     if (bytes > REPLY_BYTES_MAX) throw replyTooLarge()
-    names.push(nameOf(key))
-  }
+    cursor = page.cursor
+  } while (cursor !== 0)
   return names
 }
 

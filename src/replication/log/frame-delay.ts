@@ -6,7 +6,7 @@
  * Each frame has the sender's time. The fastest frame so far gives the offset between the two clocks, and the delay of
  * another frame is by how much it falls short of that offset. One frame cannot tell a delay from a sender whose clock
  * stood still, but the following ones can: frames that were held up arrive in a burst, whereas a clock that has lost time
- * stays behind by the same amount. In that case the corrections are undone.
+ * stays behind by the same amount. In that case the corrected clocks are set back by that amount.
  */
 
 import type { NodeIndex } from '../../topology/topology.ts'
@@ -28,7 +28,7 @@ export class FrameDelay {
   /** The delay that all frames have had since `#steadySinceMs`. */
   #steadyDelayMs = 0
   #steadySinceMs = 0
-  /** The replicas whose clocks were corrected since the last punctual frame, with their offsets without the correction. */
+  /** The replicas whose clocks were corrected since the last punctual frame, with their corrected offsets. */
   readonly #corrected: Map<Replica, number> = new Map()
 
   constructor(sender: NodeIndex) {
@@ -54,8 +54,9 @@ export class FrameDelay {
       this.#steadyDelayMs = this.#delayMs
       this.#steadySinceMs = monotonicMs
     } else if (monotonicMs - this.#steadySinceMs >= STEADY_MS) {
-      for (const [replica, plainMs] of this.#corrected)
-        if (replica.primary === this.#sender) replica.clock.follow(monotonicMs + plainMs, monotonicMs)
+      for (const [replica, correctedMs] of this.#corrected)
+        if (replica.primary === this.#sender)
+          replica.clock.follow(monotonicMs + correctedMs - this.#delayMs, monotonicMs)
       this.#offsetMs = offsetMs
       this.#endDelay()
     }
@@ -64,7 +65,7 @@ export class FrameDelay {
   /** Sets the clock of a replica by the time of a write in the latest frame. */
   setClock(replica: Replica, timeMs: number, monotonicMs: number): void {
     replica.clock.follow(timeMs + this.#delayMs, monotonicMs)
-    if (this.isLate) this.#corrected.set(replica, timeMs - monotonicMs)
+    if (this.isLate) this.#corrected.set(replica, replica.clock.offsetMs)
   }
 
   #endDelay(): void {

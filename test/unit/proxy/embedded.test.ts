@@ -84,6 +84,19 @@ it('an address beyond this machine needs TLS and tokens', async () => {
   await expect(startProxy({ embedded: true, listen: '0.0.0.0:0' })).rejects.toThrow(/needs TLS/)
 })
 
+it('the smallest cache has room for atomic changes when it is full', async () => {
+  await expect(startProxy({ embedded: { memory: '32mb' } })).rejects.toThrow(/at least 64mb/)
+  await using small = await startProxy({
+    embedded: { memory: '64mb' },
+    listen: '127.0.0.1:0',
+    timeout: '30s',
+  })
+  const client = new RespClient(connect(small.port, '127.0.0.1'))
+  const value = randomBytes(200_000).toString('latin1')
+  for (let i = 0; i < 400; i++) await client.send('SET', i, value)
+  expect(await client.all('APPEND a x', 'EXISTS 0')).toEqual([':1', ':0'])
+})
+
 it('a port that is in use is named', async () => {
   await expect(startProxy({ embedded: true, listen: `127.0.0.1:${proxy.port}` })).rejects.toThrow(
     /another program uses/,

@@ -164,6 +164,12 @@ describe('a backup', () => {
       expect([last(), behindMs()]).toEqual([2, 1900])
     })
 
+    it('keeps the correction of a long delay if a short one remains', async () => {
+      replicate([{ sequence: 1 }], stream, node.time.wallMs() - 1900)
+      await heartbeats(60)
+      expect(behindMs()).toBe(60)
+    })
+
     it('sets its clock back at once if no delay explains the time', () => {
       replicate([{ sequence: 1 }], stream, node.time.wallMs() - 60_000)
       expect(behindMs()).toBe(60_000)
