@@ -87,7 +87,8 @@ test('django-redis', () => {
   const settings = `${djangoRedis}/tests/settings/sqlite.py`
   writeFileSync(settings, readFileSync(settings, 'utf8').replaceAll('redis://127.0.0.1:6379', cluster.url))
   const files = ['backend', 'session', 'cache_options'].map((name) => `tests/test_${name}.py`)
-  pytest(djangoRedis, '\\bsqlite\\b', files, 108)
+  // The other settings are variants, such as sqlite_sharding.
+  pytest(djangoRedis, '^(?!.*sqlite_)', files, 108)
 })
 
 test('redis-py', () => {
@@ -101,6 +102,6 @@ test('redis-py', () => {
     redisPy,
     selected,
     [...files, ...urls, '--protocol', '3', '-m', 'not onlycluster and not redismod'],
-    228,
+    231,
   )
 })
