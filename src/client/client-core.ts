@@ -27,7 +27,7 @@ import { PendingCount } from './connection/pending-count.ts'
 import { PendingPlaces } from './connection/pending-places.ts'
 import { Router } from './connection/router.ts'
 import { TurnClock } from './connection/turn-clock.ts'
-import { OwnWaits } from './deadlocks/own-waits.ts'
+import { OwnWaits, type WorkWatcher } from './deadlocks/own-waits.ts'
 import type { WaitGraph } from './deadlocks/wait-graph.ts'
 import { Features } from './features.ts'
 import { NearCaches } from './near/near-caches.ts'
@@ -59,6 +59,8 @@ export interface ClientPorts {
   readonly keysFrom?: KeysFrom
   /** Finds calls that would wait for themselves. */
   readonly waitGraph?: WaitGraph
+  /** For a client on virtual time, which has no `waitGraph`. */
+  readonly workWatcher?: WorkWatcher
   /** Shows calls, loads and stores to tracers. */
   readonly callObserver?: CallObserver
   /** Replaces the codec of a client without encryption. */
@@ -103,7 +105,7 @@ export class ClientCore implements CallServices {
     this.settings = settings
     this.clock = new TurnClock(ports.clock, ports.scheduler)
     this.turns = new LoopTurns(ports.scheduler)
-    this.ownWaits = new OwnWaits(ports.waitGraph, () => this.router.topology.clusterId)
+    this.ownWaits = new OwnWaits(ports.waitGraph, () => this.router.topology.clusterId, ports.workWatcher)
     this.meter = new ClientMeter(ports.clock, ports.callObserver)
     this.status = new ConnectionStatus(ports.scheduler)
     const { localNode } = ports

@@ -1,8 +1,9 @@
 /** Warns of unknown members in the options of a test cluster, at any depth. The compiler checks that the lists are complete. */
 
-import type { BootstrapRegion, NodeOptions } from '../control/node-options.ts'
+import type { NodeOptions } from '../control/node-options.ts'
 import { warnOfUnknown } from '../kernel/option-checks.ts'
 import { REGION_SETTINGS } from '../topology/region-settings.ts'
+import type { TestRegion } from './test-regions.ts'
 
 // biome-ignore format: lists of names
 export const NAMES = {
@@ -47,9 +48,16 @@ export function checkNodeOptions(node: Partial<NodeOptions> | undefined): void {
   checkRegions(node.regions)
 }
 
-export function checkRegions(regions: readonly Partial<BootstrapRegion>[] | undefined): void {
+export function checkRegions(
+  regions: readonly TestRegion[] | undefined,
+  moreNames: readonly string[] = [],
+): void {
   for (const region of regions ?? []) {
-    warnOfUnknown(region, ['name', 'group', 'sites', ...REGION_SETTINGS], 'a region of a test cluster')
+    warnOfUnknown(
+      region,
+      ['name', 'group', 'sites', ...moreNames, ...REGION_SETTINGS],
+      'a region of a test cluster',
+    )
     warnOfUnknown(region.sites, ['mode', 'source', 'onGap'], 'sites')
   }
 }

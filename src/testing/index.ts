@@ -16,4 +16,5 @@ export { checkLinearizability, describeViolation, type LinearizabilityReport } f
 export { type MemoryDataStore, memoryStore } from './memory-data-store.ts'
 export type { NetworkOptions } from './simulated-network.ts'
 export { createTestCluster, TestCluster, type TestClusterOptions, type TestNode } from './test-cluster.ts'
+export type { TestRegion } from './test-regions.ts'
 export { VirtualTime } from './virtual-time.ts'

@@ -87,6 +87,10 @@ export class SimulatedHost implements Clock, Scheduler {
     })
   }
 
+  owns(task: Runnable): boolean {
+    return task instanceof HostTask && task.host === this
+  }
+
   get paused(): boolean {
     return this.#paused
   }
@@ -197,7 +201,7 @@ export class SimulatedHost implements Clock, Scheduler {
 
 /** A task of a process. It is dropped when the process ends. */
 class HostTask implements Timer, Runnable {
-  readonly #host: SimulatedHost
+  readonly host: SimulatedHost
   readonly phase: Phase
   readonly task: () => void
   readonly life: number
@@ -209,7 +213,7 @@ class HostTask implements Timer, Runnable {
   dueMs = 0
 
   constructor(host: SimulatedHost, phase: Phase, task: () => void) {
-    this.#host = host
+    this.host = host
     this.phase = phase
     this.task = task
     this.life = host.life
@@ -217,7 +221,7 @@ class HostTask implements Timer, Runnable {
   }
 
   run(): void {
-    this.#host.perform(this)
+    this.host.perform(this)
   }
 
   cancel(): void {

@@ -172,6 +172,11 @@ export class SimulatedNetwork {
     for (const pipe of [...this.#streams]) if (pipe.from === host || pipe.to === host) pipe.reset()
   }
 
+  /** Whether a link is cut or slow, or frames are held back. */
+  get hasFaults(): boolean {
+    return this.#cuts.size + this.#delays.size + this.#holds.size + this.openingMs > 0
+  }
+
   get receiveBytes(): number {
     return this.#options.receiveBytes
   }

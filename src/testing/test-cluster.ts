@@ -7,12 +7,7 @@ import type { Cache } from '../client/cache.ts'
 import { openClient } from '../client/cache-client.ts'
 import { decompress } from '../client/codecs/compression.ts'
 import { type ConnectOptions, resolveSettings } from '../client/options/client-options.ts'
-import {
-  type BootstrapRegion,
-  DEFAULT_REGION,
-  type NodeOptions,
-  SINGLE_NODE,
-} from '../control/node-options.ts'
+import { type BootstrapRegion, type NodeOptions, SINGLE_NODE } from '../control/node-options.ts'
 import { ByteReader } from '../kernel/bytes.ts'
 import type { DurableStore } from '../kernel/durable-store.ts'
 import { type CacheError, invalidArgument } from '../kernel/errors.ts'
@@ -27,13 +22,14 @@ import { NodeCore } from '../node/node-core.ts'
 import { stopInOrder } from '../node/orderly-stop.ts'
 import type { Authenticator } from '../security/authenticator.ts'
 import { immediateCompression } from '../snapshot/compression.ts'
-import { storeDefaults } from '../topology/region-settings.ts'
 import { checkNodeOptions, checkRegions, NAMES } from './cluster-options.ts'
+import { advanceSkippingIdleTime } from './idle-time.ts'
 import { SimulatedDisk } from './simulated-disk.ts'
 import { SimulatedHost } from './simulated-host.ts'
 import { type NetworkOptions, SimulatedNetwork } from './simulated-network.ts'
 import { simulatedSnapshotStore } from './simulated-snapshot-store.ts'
 import { simulatedStore } from './simulated-store.ts'
+import { resolveTestRegions, type TestRegion } from './test-regions.ts'
 import { TraceHash } from './trace-hash.ts'
 import { VirtualTime } from './virtual-time.ts'
 
@@ -46,7 +42,8 @@ export interface TestClusterOptions {
   readonly site?: string
   /** The cluster of another site, whose virtual time and network this one shares. Needs `site`. */
   readonly beside?: TestCluster
-  readonly regions?: readonly Partial<BootstrapRegion>[]
+  /** Regions in addition to `default`, such as `{ name: 'sessions', size: '64mb', ttl: '30m' }`. One named `default` replaces it. */
+  readonly regions?: readonly TestRegion[]
   /** Overrides for every node. */
   readonly node?: Partial<NodeOptions>
   /** Overrides for single nodes, in addition. */
@@ -122,6 +119,8 @@ export class TestCluster {
   readonly #nodes: TestNode[] = []
   readonly #bootstrapCount: number
   readonly #options: TestClusterOptions
+  readonly #replicationFactor: number
+  readonly #regions: readonly BootstrapRegion[]
   readonly #prefix: string
   readonly #hosts = new Map<string, SimulatedHost>()
 
@@ -133,11 +132,14 @@ export class TestCluster {
     integerIn(nodes, 'nodes', 1, NODES_MAX)
     warnOfUnknown(options, NAMES.cluster, 'a test cluster')
     warnOfUnknown(options.network, NAMES.network, 'network')
-    checkRegions(options.regions)
+    checkRegions(options.regions, ['size', 'ttl'])
     checkNodeOptions(options.node)
     this.#options = options
+    this.#replicationFactor = options.node?.replicationFactor ?? Math.min(3, nodes)
+    this.#regions = resolveTestRegions(options.regions ?? [], this.#replicationFactor)
     this.#prefix = site === undefined ? '' : `${site}-`
     this.time = beside?.time ?? new VirtualTime()
+    this.time.longAdvance ??= (durationMs) => advanceSkippingIdleTime(this, this.#hosts, durationMs)
     this.trace = beside?.trace ?? new TraceHash()
     this.random = new SeededRandom(options.seed ?? beside?.random.uint32() ?? 1)
     this.network =
@@ -269,6 +271,7 @@ export class TestCluster {
       random: new SeededRandom(this.random.uint32()),
       dialer: this.network.dialer(machine),
       brokenRules: this.#options.brokenRules,
+      workWatcher: this.time.realIo,
     }
     return this.run(openClient<V>(ports, resolveSettings({ ...options, nodes })))
   }
@@ -297,8 +300,6 @@ export class TestCluster {
   }
 
   #nodeOptions(node: TestNode): NodeOptions {
-    const regions = this.#options.regions ?? [{}]
-    const replicationFactor = this.#options.node?.replicationFactor ?? Math.min(3, this.#bootstrapCount)
     const founders = this.#nodes.slice(0, this.#bootstrapCount)
     const own = this.#options.eachNode?.(node.nodeId)
     checkNodeOptions(own)
@@ -309,13 +310,9 @@ export class TestCluster {
       address: node.address,
       nodes: founders.map(({ nodeId, address }) => ({ nodeId, address, zone: '' })),
       ...(founders.includes(node) ? {} : { join: founders.map(({ address }) => address) }),
-      regions: regions.map((region) => ({
-        ...DEFAULT_REGION,
-        ...(region.write && storeDefaults(region.write, replicationFactor)),
-        ...region,
-      })),
+      regions: this.#regions,
       partitionCount: 8,
-      replicationFactor,
+      replicationFactor: this.#replicationFactor,
       ...this.#options.node,
       ...own,
     }

@@ -9,12 +9,17 @@
 
 import type { Clock } from '../kernel/clock.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
+import { RealIo } from './real-io.ts'
 
 /** Wall-clock time at which every run starts: 2024-01-01T00:00:00Z. */
 const VIRTUAL_EPOCH_MS = 1_704_067_200_000
 
 /** Events between two real turns of the event loop. */
 const EVENTS_PER_TURN = 2000
+/** A shorter advance runs every event. */
+const LONG_ADVANCE_MS = 600_000
+/** How much virtual time passes at once while a loader waits for real I/O. */
+const REAL_STEP_MS = 5
 
 export interface VirtualTimer extends Timer {
   readonly cancelled: boolean
@@ -54,6 +59,10 @@ export class VirtualTime implements Clock, Scheduler {
   events = 0
   /** Called after each task and its consequences, to check invariants. */
   afterEvent: (() => void) | undefined
+  /** Takes over long advances, unless `afterEvent` is set. */
+  longAdvance: ((durationMs: number) => Promise<void>) | undefined
+  /** Observes the loaders of clients. */
+  readonly realIo: RealIo = new RealIo()
 
   monotonicMs(): number {
     return this.#nowMs
@@ -91,9 +100,27 @@ export class VirtualTime implements Clock, Scheduler {
     return this.#heap.reduce((count, task) => count + (task.cancelled ? 0 : 1), 0)
   }
 
-  /** Runs everything that is due within the next `durationMs`, then sets the clock to exactly that time. */
-  async advance(durationMs: number): Promise<void> {
-    const untilMs = this.#nowMs + durationMs
+  /** When the first matching task is due, or infinity. */
+  nextDueMs(matches: (what: Runnable) => boolean): number {
+    return this.#heap.reduce(
+      (firstMs, task) =>
+        task.dueMs < firstMs && !task.cancelled && matches(task.what) ? task.dueMs : firstMs,
+      Number.POSITIVE_INFINITY,
+    )
+  }
+
+  /**
+   * Runs everything that is due within the next `durationMs`, then sets the clock to exactly that time. In an advance of
+   * ten minutes or more, a test cluster skips the heartbeats of idle nodes.
+   */
+  advance(durationMs: number): Promise<void> {
+    if (durationMs >= LONG_ADVANCE_MS && this.longAdvance && !this.afterEvent)
+      return this.longAdvance(durationMs)
+    return this.runTo(this.#nowMs + durationMs)
+  }
+
+  /** Runs every task up to that moment. */
+  async runTo(untilMs: number): Promise<void> {
     await this.#settle()
     for (;;) {
       const task = this.#heap[0]
@@ -106,7 +133,7 @@ export class VirtualTime implements Clock, Scheduler {
   }
 
   /**
-   * Runs until `promise` settles and returns its value.
+   * Runs until `promise` settles and returns its value. While a loader waits for real I/O, time passes no faster than real time.
    * @throws Error when `limitMs` of virtual time pass first, or no task is left that could settle it.
    */
   async until<T>(promise: Promise<T>, limitMs = 60_000): Promise<T> {
@@ -116,6 +143,7 @@ export class VirtualTime implements Clock, Scheduler {
     })
     watched.catch(() => {})
     const untilMs = this.#nowMs + limitMs
+    let waitedUntilMs = this.#nowMs
     await this.#settle()
     while (!settled) {
       const task = this.#heap[0]
@@ -123,6 +151,12 @@ export class VirtualTime implements Clock, Scheduler {
         throw new Error('virtual time: nothing is left to run and the promise has not settled')
       if (task.dueMs > untilMs)
         throw new Error(`virtual time: the promise has not settled within ${limitMs} ms`)
+      if (this.realIo.isAwaited() && task.dueMs > waitedUntilMs) {
+        waitedUntilMs = Math.max(waitedUntilMs, this.#nowMs) + REAL_STEP_MS
+        await new Promise((resolve) => setTimeout(resolve, REAL_STEP_MS))
+        await this.#settle()
+        continue
+      }
       if (!this.#runNext()) continue
       await this.#settle()
       this.afterEvent?.()

@@ -5,10 +5,16 @@ import type { WaitGraph } from './wait-graph.ts'
 
 type Held = 'load' | 'lock'
 
+/** Runs the loaders, stores and functions of `withLock` of a client, to learn when they begin and end. */
+export interface WorkWatcher {
+  watch<T>(task: () => Promise<T>): Promise<T>
+}
+
 let clients = 0
 
 export class OwnWaits {
   readonly #graph: WaitGraph | undefined
+  readonly #watcher: WorkWatcher | undefined
   readonly #clusterId: () => string
   /** Stands for the cluster until that is known. */
   readonly #number = ++clients
@@ -18,7 +24,8 @@ export class OwnWaits {
   readonly #ended = (): void => void this.#running--
 
   /** @param graph undefined: nothing is found */
-  constructor(graph: WaitGraph | undefined, clusterId: () => string) {
+  constructor(graph: WaitGraph | undefined, clusterId: () => string, watcher?: WorkWatcher) {
+    this.#watcher = watcher
     this.#graph = graph
     this.#clusterId = clusterId
   }
@@ -26,7 +33,7 @@ export class OwnWaits {
   /** Runs a function of the application that others wait for. */
   run<T>(held: Held, region: RegionHandle, keys: readonly string[], task: () => Promise<T>): Promise<T> {
     const names = [String(this.#number), ...keys.map((key) => this.#nameOf(held, region, key))]
-    const end = this.#graph === undefined ? task() : this.#graph.run(names, task)
+    const end = this.#graph?.run(names, task) ?? this.#watcher?.watch(task) ?? task()
     this.#running++
     end.then(this.#ended, this.#ended)
     return end
@@ -56,7 +63,7 @@ export class OwnWaits {
   runStore<T>(task: () => Promise<T>): Promise<T> {
     if (this.#graph !== undefined) return this.#graph.run([`store ${this.#number}`], task)
     this.#unseenStores++
-    return task().finally(() => this.#unseenStores--)
+    return (this.#watcher?.watch(task) ?? task()).finally(() => this.#unseenStores--)
   }
 
   /** Whether the caller is such a function. Writes wait for it, so it must not wait for them. */

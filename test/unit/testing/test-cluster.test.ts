@@ -1,5 +1,16 @@
-import { describe, expect, it } from 'vitest'
-import { createTestCluster, type TestNode } from '../../../src/testing/index.ts'
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer } from 'node:net'
+import { setTimeout as realSleep } from 'node:timers/promises'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { createTestCluster, type TestClusterOptions, type TestNode } from '../../../src/testing/index.ts'
+
+const HOUR_MS = 3_600_000
+
+async function connected(options: TestClusterOptions = {}) {
+  const cluster = await createTestCluster(options)
+  onTestFinished(() => cluster.close())
+  return { cluster, cache: await cluster.connect() }
+}
 
 describe('a test cluster', () => {
   it('serves through the death and return of a node', async () => {
@@ -13,6 +24,23 @@ describe('a test cluster', () => {
     await cluster.time.advance(5000)
     expect(victim.core?.status().state).toBe('serving')
     cluster.close()
+  })
+
+  it('takes regions as an embedded cache does, and keeps the default region', async () => {
+    const { cluster } = await connected({
+      regions: [{ name: 'sessions', size: '64mb', ttl: '30m', maxEntryBytes: '8kb' }],
+    })
+    expect(cluster.nodes[0]?.core?.control.topology?.regions).toEqual(
+      expect.arrayContaining([
+        expect.objectContaining({
+          name: 'sessions',
+          sizeBytes: 2 ** 26,
+          ttlMs: HOUR_MS / 2,
+          maxEntryBytes: 8192,
+        }),
+        expect.objectContaining({ name: 'default', ttlMs: 0 }),
+      ]),
+    )
   })
 
   it('takes a further node in', async () => {
@@ -35,5 +63,75 @@ describe('a test cluster', () => {
     }
     expect(await digest(1)).toBe(await digest(1))
     expect(await digest(1)).not.toBe(await digest(2))
+  })
+})
+
+describe('a loader', () => {
+  it('may wait for a real timer between calls of the cache', async () => {
+    const { cluster, cache } = await connected({ nodes: 1 })
+    const load = async (): Promise<unknown> => {
+      await cache.set('other', 1)
+      await realSleep(300)
+      return cache.get('other')
+    }
+    expect(await cluster.run(cache.getOrSet('a', load, { hardTimeout: '2s' }))).toBe(1)
+    expect(await cluster.run(cache.get('a'))).toBe(1)
+  })
+
+  it('may wait for a connection that is open already', async () => {
+    const { cluster, cache } = await connected({ nodes: 1 })
+    const server = createServer((peer) =>
+      peer.once('data', () => setTimeout(() => peer.end('row'), 300).unref()),
+    )
+    onTestFinished(() => void server.close())
+    await once(server.listen(0, '127.0.0.1'), 'listening')
+    const socket = connect((server.address() as AddressInfo).port, '127.0.0.1')
+    await Promise.all([once(socket, 'connect'), once(server, 'connection')])
+    const load = async (): Promise<string> => {
+      socket.write('query')
+      return String(await once(socket, 'data'))
+    }
+    expect(await cluster.run(cache.getOrSet('a', load, { hardTimeout: '2s' }))).toBe('row')
+  })
+
+  it('that waits too long for real I/O times out', async () => {
+    const { cluster, cache } = await connected({ nodes: 1 })
+    const loading = cache.getOrSet('a', ({ signal }) => realSleep(HOUR_MS, 1, { signal }), {
+      hardTimeout: 50,
+    })
+    await expect(cluster.run(loading)).rejects.toMatchObject({ code: 'TIMEOUT' })
+    expect(cluster.time.realIo.isAwaited()).toBe(false)
+  })
+})
+
+describe('a long advance', () => {
+  it.each([1, 3, 5])(
+    'of %i idle nodes runs few events, replaces no node, and expires entries on time',
+    async (nodes) => {
+      const { cluster, cache } = await connected({ nodes })
+      await cluster.run(cache.set('a', 1, { ttl: HOUR_MS - 1000 }))
+      await cluster.run(cache.set('b', 2, { ttl: HOUR_MS + 1000 }))
+      const epoch = cluster.nodes[0]?.core?.control.epoch
+      await cluster.time.advance(HOUR_MS)
+      expect(cluster.time.events).toBeLessThan(2000 * nodes ** 2)
+      expect(await cluster.run(cache.mget(['a', 'b']))).toEqual([undefined, 2])
+      expect(cluster.nodes[0]?.core?.control.epoch).toBe(epoch)
+    },
+  )
+
+  it('serves the calls that timers make meanwhile', async () => {
+    const { cluster, cache } = await connected()
+    const counts: Promise<number>[] = []
+    cluster.time.after(HOUR_MS / 3, () => counts.push(cache.increment('n')))
+    cluster.clientHost('app').after(HOUR_MS / 2, () => counts.push(cache.increment('n')))
+    await cluster.time.advance(HOUR_MS)
+    expect(await Promise.all(counts)).toEqual([1, 2])
+  })
+
+  it('does not resume a node that the test has paused', async () => {
+    const { cluster } = await connected({ nodes: 1 })
+    cluster.nodes[0]?.host.pause()
+    await cluster.time.advance(HOUR_MS)
+    expect(cluster.nodes[0]?.host.paused).toBe(true)
   })
 })

@@ -1,0 +1,64 @@
+/**
+ * Passes long stretches of virtual time without the heartbeats of an idle cluster, which are 370,000 events an hour.
+ *
+ * All nodes are paused together while their clocks run on. They tolerate that as they do in production: none is
+ * replaced, and entries and locks expire on time. A pause ends some seconds before the next timer of a client or of the
+ * test, so these only meet nodes that are connected again. Pauses start short and grow, so that work which a node has
+ * planned for the near future is not put off for long.
+ */
+
+import type { NodeCore } from '../node/node-core.ts'
+import type { SimulatedHost } from './simulated-host.ts'
+import type { SimulatedNetwork } from './simulated-network.ts'
+import type { VirtualTime } from './virtual-time.ts'
+
+interface Cluster {
+  readonly time: VirtualTime
+  readonly network: SimulatedNetwork
+  readonly nodes: readonly { readonly host: SimulatedHost; readonly core: NodeCore | undefined }[]
+  isServing(): boolean
+}
+
+/** How long the cluster is watched before a pause. It is no multiple of the heartbeat, whose frames prevent a pause. */
+const AWAKE_MS = 2030
+/** How long nodes and clients take to settle after a pause. */
+const RECOVERY_MS = 6000
+/** A pause lasts at most this many times as long as the cluster has been idle. */
+const GROWTH = 50
+
+export async function advanceSkippingIdleTime(
+  cluster: Cluster,
+  clients: ReadonlyMap<string, SimulatedHost>,
+  durationMs: number,
+): Promise<void> {
+  const { time, nodes } = cluster
+  const untilMs = time.monotonicMs() + durationMs
+  const epochs = (): string => nodes.map(({ core }) => core?.control.epoch).join()
+  let idleSinceMs = time.monotonicMs()
+  while (time.monotonicMs() < untilMs) {
+    const epochsBefore = epochs()
+    for (const host of clients.values()) host.active = false
+    await time.runTo(Math.min(untilMs, time.monotonicMs() + AWAKE_MS))
+    const nowMs = time.monotonicMs()
+    if (epochs() !== epochsBefore || [...clients.values()].some((host) => host.active) || !mayPause(cluster))
+      idleSinceMs = nowMs
+    const neededMs = time.nextDueMs((task) => !nodes.some(({ host }) => host.owns(task)))
+    const wakeMs = Math.min(Math.min(untilMs, neededMs) - RECOVERY_MS, nowMs + GROWTH * (nowMs - idleSinceMs))
+    if (wakeMs < nowMs + AWAKE_MS) continue
+    for (const { host } of nodes) host.pause()
+    await time.runTo(wakeMs)
+    for (const { host } of nodes) host.resume()
+    await time.runTo(wakeMs + RECOVERY_MS)
+  }
+}
+
+/** Faults, snapshots and jobs have to take their course. */
+function mayPause(cluster: Cluster): boolean {
+  return (
+    !cluster.network.hasFaults &&
+    cluster.isServing() &&
+    cluster.nodes.every(
+      ({ host, core }) => !host.paused && !core?.options.snapshots && !core?.control.topology?.jobs?.length,
+    )
+  )
+}

@@ -1,0 +1,26 @@
+/** The regions of a test cluster, from the options of an embedded cache or from settings as nodes hold them. */
+
+import { type BootstrapRegion, DEFAULT_REGION } from '../control/node-options.ts'
+import { mistakesIn, mistakeText, settingsFrom, warnOfMistake } from '../topology/region-checks.ts'
+import { type NewRegion, storeDefaults } from '../topology/region-settings.ts'
+
+/** A region as in `embedded.regions` of `connect`. Its name defaults to `default`. `sizeBytes` and `ttlMs` override `size` and `ttl`. */
+export interface TestRegion
+  extends NewRegion,
+    Partial<Pick<BootstrapRegion, 'name' | 'sites' | 'sizeBytes' | 'ttlMs'>> {}
+
+/** Returns all regions, including `default`. @throws CacheError INVALID_ARGUMENT for a malformed size or duration. */
+export function resolveTestRegions(
+  given: readonly TestRegion[],
+  replicationFactor: number,
+): BootstrapRegion[] {
+  const regions = given.map((region): BootstrapRegion => {
+    const { name = DEFAULT_REGION.name, size, ttl, maxEntryBytes, maxPendingBytes, ...others } = region
+    const converted = settingsFrom({ size, ttl, maxEntryBytes, maxPendingBytes }, name)
+    for (const mistake of mistakesIn(converted, region.write, replicationFactor))
+      warnOfMistake(mistakeText(mistake, name))
+    const defaults = region.write && storeDefaults(region.write, replicationFactor)
+    return { ...DEFAULT_REGION, ...defaults, name, ...converted, ...others }
+  })
+  return regions.some(({ name }) => name === DEFAULT_REGION.name) ? regions : [...regions, DEFAULT_REGION]
+}
