@@ -6,7 +6,7 @@
  */
 
 import type { IncrementalEntry, IncrementalValue } from './entries.ts'
-import { digest, pathOf } from './names.ts'
+import { digest, pathOf, routeOf } from './names.ts'
 import type { FileSystem, HandlerContext } from './ports.ts'
 import { RecentBytes } from './recent.ts'
 
@@ -34,7 +34,12 @@ interface Meta {
 interface Manifest {
   readonly notFoundRoutes: readonly string[]
   readonly dynamicRoutes: Readonly<Record<string, { readonly fallbackRevalidate?: number | false }>>
-  readonly preview?: { readonly previewModeId: string } | undefined
+  /** Deprecated in the releases of Next.js that write preview-props.json. */
+  readonly preview?: PreviewProps | undefined
+}
+
+interface PreviewProps {
+  readonly previewModeId: string
 }
 
 export class BuildFiles {
@@ -43,6 +48,7 @@ export class BuildFiles {
   readonly #mayWrite: boolean
   readonly #pages = new RecentBytes<BuiltPage>()
   #manifest: Promise<Manifest> | undefined
+  #preview: PreviewProps | undefined
 
   constructor(fs: FileSystem, { serverDistDir, flushToDisk, maxMemoryCacheSize }: HandlerContext) {
     this.#fs = fs
@@ -60,7 +66,12 @@ export class BuildFiles {
 
   /** What `res.revalidate` sends in its header. Undefined if it cannot be read. */
   async secret(): Promise<string | undefined> {
-    return (await this.#readManifest().catch(() => undefined))?.preview?.previewModeId
+    this.#preview ??= await this.#fs
+      .readFile(`${this.#folder}/preview-props.json`, 'utf8')
+      .then((text): PreviewProps => JSON.parse(text))
+      .catch(async () => (await this.#readManifest()).preview)
+      .catch(() => undefined)
+    return this.#preview?.previewModeId
   }
 
   /** Does nothing on a disk that cannot be written. */
@@ -74,7 +85,7 @@ export class BuildFiles {
     const isByKey = await this.#isBuiltAt(key).catch(() => false)
     const file = this.#folder + (isByKey ? key : `/${kind === 'PAGES' ? 'pages' : 'app'}${path}`)
     const { notFoundRoutes, dynamicRoutes } = await this.#readManifest()
-    const isNotFound = kind === 'PAGES' && notFoundRoutes.includes(path)
+    const isNotFound = kind === 'PAGES' && notFoundRoutes.includes(routeOf(path))
     const meta: Meta = isNotFound ? {} : JSON.parse(await this.#fs.readFile(`${file}.meta`, 'utf8'))
     // Another route has made a page with this path.
     if ((meta.routeCache?.key ?? key) !== key) return undefined

@@ -29,12 +29,12 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
     return knownBuild
   }
 
-  /** Any visitor can send the header. If the secret is unknown, any value counts, so that no invalidation is lost. */
+  /** Any visitor can send the header, so no value counts while the secret is unknown. */
   async function isOnDemand(context: HandlerContext): Promise<boolean> {
     const given = context._requestHeaders['x-prerender-revalidate']
     if (given === undefined) return false
     await buildOf(context)
-    return given === ((await buildPages?.secret()) ?? given)
+    return given === (await buildPages?.secret())
   }
 
   function keepCopies({ maxMemoryCacheSize }: HandlerContext): void {

@@ -30,6 +30,11 @@ export function pathOf(key: string): string {
   return key.replace(/^\/route-cache\/.*?\/\$(?=\/)/, '')
 }
 
+/** Keys and files have `/index` for the route `/`, and `/index/index` for the route `/index`. The manifest has the routes. */
+export function routeOf(path: string): string {
+  return path.replace(/^\/index(\/|$)/, '/')
+}
+
 /** The tag that a page has in all builds. */
 export function pageTagOf(path: string): string {
   return PAGE_TAG + path

@@ -33,10 +33,11 @@ function builtFiles(): Map<string, string> {
     segmentPaths: ['/_tree', '/_full'],
     routeCache: { key: keyOf('/[id]'), isFallback: true },
   }
-  const manifest = { notFoundRoutes: ['/draft'], dynamicRoutes: {}, preview: { previewModeId: 'secret' } }
+  const manifest = { notFoundRoutes: ['/draft', '/', '/index/a'], dynamicRoutes: {} }
   return new Map([
     ['server/../BUILD_ID', ''],
     ['server/../prerender-manifest.json', JSON.stringify(manifest)],
+    ['server/preview-props.json', JSON.stringify({ previewModeId: 'secret' })],
     ['server/app/[id].html', ''],
     ['server/app/[id].meta', JSON.stringify(shell)],
     ['server/app/[id].segments/_tree.segment.rsc', 'tree'],
@@ -269,14 +270,33 @@ it('a visitor who sends the header of res.revalidate without its secret invalida
   expect(await next.built()).toBe('/about,/terms,/shop')
 })
 
-it('a page that the build has not found is rendered once it has been replaced and evicted', async () => {
-  const [key, context] = [keyOf('/draft'), { kind: 'PAGES' }]
-  const handler = a.request()
-  expect(await run(handler.get(key, context))).toMatchObject({ value: null, lastModified: 7 })
-  await run(handler.set(key, { ...context, html: 'new' }, LIFE))
-  await evict('next:page:*')
-  expect(await b.get('/draft', context)).toMatchObject({ lastModified: -1 })
+it.each([
+  ['counts if only the manifest has the secret', { previewModeId: 'secret' }, '/terms,/shop'],
+  ['invalidates nothing if no file has the secret', undefined, '/about,/terms,/shop'],
+])('the header of res.revalidate %s', async (_, preview, left) => {
+  const files = builtFiles()
+  files.delete('server/preview-props.json')
+  files.set(
+    'server/../prerender-manifest.json',
+    JSON.stringify({ notFoundRoutes: [], dynamicRoutes: {}, preview }),
+  )
+  const next = await instance({ build: 'two' })
+  await next.built()
+  await render((await instance({ files })).request(ON_DEMAND), '/about')
+  expect(await next.built()).toBe(left)
 })
+
+it.each(['/draft', '/index', '/index/index/a'])(
+  'a page that the build has not found is rendered once it has been replaced and evicted: %s',
+  async (path) => {
+    const [key, context] = [keyOf(path), { kind: 'PAGES' }]
+    const handler = a.request()
+    expect(await run(handler.get(key, context))).toMatchObject({ value: null, lastModified: 7 })
+    await run(handler.set(key, { ...context, html: 'new' }, LIFE))
+    await evict('next:page:*')
+    expect(await b.get(path, context)).toMatchObject({ lastModified: -1 })
+  },
+)
 
 it('an empty shell outlives an invalidation, but the data in it does not', async () => {
   const shell = async () => {

@@ -575,7 +575,13 @@ describe('on a cluster', () => {
 
   it('res.revalidate removes the old page if it cannot store the new one', async () => {
     await a.render('/', page('old', []))
-    const handler = new a.Handler({ _requestHeaders: { 'x-prerender-revalidate': 'secret' } })
+    a = await instance('with-build', 1)
+    const missing = () => Promise.reject(new Error('ENOENT'))
+    const readFile = async (path: string) =>
+      path.endsWith('preview-props.json') ? ('{"previewModeId":"secret"}' as never) : missing()
+    const fs = { readFile, writeFile: missing, stat: missing }
+    const handler = new a.Handler({ fs, _requestHeaders: { 'x-prerender-revalidate': 'secret' } })
+    await cluster.time.advance(100)
     await run(handler.get('/', PAGE))
     const failures = (['set', 'delete', 'invalidateTags'] as const).map((call) => vi.spyOn(a.cache, call))
     for (const failure of failures) failure.mockRejectedValueOnce(new Error('away'))
