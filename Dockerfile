@@ -30,7 +30,8 @@ RUN mkdir bin && ln -s ../dist/cli/main.js bin/ringcache && chmod +x dist/cli/ma
 RUN mkdir data && chmod 1777 data
 # A node's default data directory is beside its configuration.
 RUN mkdir -p ../etc/ringcache && ln -s ../../app/data ../etc/ringcache/data
-USER node
+# The user `node`. Kubernetes can verify `runAsNonRoot` only for a number.
+USER 1000:1000
 EXPOSE 7401 7501
 VOLUME /app/data
 # A node listens at its own name; set RINGCACHE_ADDRESS where that is not the name of the container.

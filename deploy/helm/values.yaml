@@ -85,6 +85,10 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
 
+# Whether Istio or Linkerd may add its proxy to the job that runs before an upgrade. Set it to false if your mesh or
+# your Kubernetes has no native sidecars, because the job would never end.
+jobSidecar: true
+
 priorityClassName: ''
 podLabels: {}
 podAnnotations: {}

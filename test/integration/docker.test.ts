@@ -43,7 +43,7 @@ describe('Dockerfile', () => {
 
   it('starts from a pinned release of Node.js and does not run as root', () => {
     expect(image.base).toMatch(/^node:2\d-/)
-    expect(image.user).toBe('node')
+    expect(image.user).toBe('1000:1000')
   })
 
   it('holds what a node needs and nothing else', () => {

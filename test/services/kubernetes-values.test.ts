@@ -126,6 +126,21 @@ describe.skipIf(!existsSync(HELM))('the values of the Helm chart', () => {
     expect([pod.volumes.at(-1).name, node.volumeMounts.at(-1).mountPath]).toEqual(['backups', '/backups'])
   })
 
+  it('lets a mesh give the job a native sidecar, unless that is switched off', () => {
+    const values = 'podAnnotations: { linkerd.io/inject: enabled, other.example/inject: enabled }'
+    const { labels, annotations } = render(values).job.metadata
+    expect(Object.keys(labels)).not.toContain('sidecar.istio.io/inject')
+    expect(annotations).toEqual({
+      'linkerd.io/inject': 'enabled',
+      'sidecar.istio.io/nativeSidecar': 'true',
+      'config.alpha.linkerd.io/proxy-enable-native-sidecar': 'true',
+    })
+    expect(render(`${values}\njobSidecar: false`).job.metadata).toMatchObject({
+      labels: { 'sidecar.istio.io/inject': 'false' },
+      annotations: { 'linkerd.io/inject': 'disabled' },
+    })
+  })
+
   it('lets an existing account read the zones', () => {
     const { find, pod } = render('{ zones: { enabled: true }, serviceAccount: { name: mine } }')
     expect(find('ServiceAccount')).toBeUndefined()

@@ -31,10 +31,19 @@ spec:
   backoffLimit: 1
   template:
     metadata:
-      # The Service must not select this pod, and a sidecar would keep it from ending.
-      {{- $labels := dict "app.kubernetes.io/name" "ringcache-apply" "app.kubernetes.io/instance" .Release.Name "sidecar.istio.io/inject" "false" }}
+      # The Service must not select this pod.
+      {{- $labels := dict "app.kubernetes.io/name" "ringcache-apply" "app.kubernetes.io/instance" .Release.Name }}
+      {{- /* Strict mTLS needs the proxy of the mesh. Only a native sidecar starts before the job and ends with it. */}}
+      {{- $annotations := dict "sidecar.istio.io/nativeSidecar" "true" "config.alpha.linkerd.io/proxy-enable-native-sidecar" "true" }}
+      {{- range $key, $value := .Values.podAnnotations }}
+        {{- if regexMatch "(istio|linkerd)[.]io/" $key }}{{ $_ := merge $annotations (dict $key $value) }}{{ end }}
+      {{- end }}
+      {{- if eq (toString .Values.jobSidecar) "false" }}
+        {{- $_ := set $labels "sidecar.istio.io/inject" "false" }}
+        {{- $annotations = dict "linkerd.io/inject" "disabled" }}
+      {{- end }}
       labels: {{ merge $labels (.Values.podLabels | default dict) | toJson }}
-      annotations: { linkerd.io/inject: disabled }
+      annotations: {{ toJson $annotations }}
     spec:
       restartPolicy: Never
       {{- /* An account that the chart creates may not exist yet. */}}
