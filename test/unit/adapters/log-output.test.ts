@@ -119,7 +119,8 @@ describe('a log on a file', () => {
   })
 })
 
-describe('a log whose writes really block', () => {
+// Windows has no FIFOs.
+describe.skipIf(process.platform === 'win32')('a log whose writes really block', () => {
   let folder: string
   beforeEach(() => {
     folder = folderForTest()
