@@ -140,7 +140,7 @@ export const SUITES: readonly Suite[] = [
     name: 'frameworks',
     minutes: 5,
     packages: words(
-      'next nitro nestjs keyv-suite keyv bentocache cache-manager cacheable express-rate-limit express-session',
+      'next nitro nestjs keyv-suite keyv bentocache cache-manager cacheable express-rate-limit express-session fastify',
     ),
     covers: below('src/integrations', 'bentocache express- keyv next session- unstorage'),
   },

@@ -1,5 +1,5 @@
 /**
- * A session store for express-session.
+ * A session store for express-session and @fastify/session.
  *
  * 1. A destroyed session never comes back. A request saves a session that it loaded only on top of a stored one, never in
  *    place of a missing one. `destroy` leaves a mark for an hour, on which new sessions are not stored either: that holds up
@@ -9,6 +9,8 @@
  * 3. Saves of one request take effect in their order.
  *
  * A save that comes too late is no error: the request was slow, and the session is gone.
+ *
+ * @fastify/session saves with `compareAndSet` instead, whose contract is to replace the whole session, and to report a late save.
  */
 
 import { Session, type SessionData, Store } from 'express-session'
@@ -67,6 +69,11 @@ interface Loaded {
   saving: Promise<void>
 }
 
+/** @fastify/session keeps the key of a session when it regenerates it, and changes its generation. */
+interface FastifySession extends SessionData {
+  readonly __fastifySessionMetadata?: { readonly generation?: string }
+}
+
 type Request = Parameters<Store['createSession']>[0]
 type Callback<T = void> = (error?: unknown, result?: T) => void
 
@@ -93,6 +100,9 @@ export class RingcacheStore extends Store {
     })
   }
 
+  /** `S` is the type of sessions that the application has declared for its framework. */
+  override get<S = SessionData>(sid: string, callback: (error: unknown, session?: S | null) => void): void
+  override get(sid: string, callback: (error: unknown, session?: SessionData | null) => void): void
   override get(sid: string, callback: (error: unknown, session?: SessionData | null) => void): void {
     report(this.#get(sid), callback)
   }
@@ -100,6 +110,14 @@ export class RingcacheStore extends Store {
   /** Saves what this request has changed. Does nothing if the session was destroyed or has expired. */
   override set(sid: string, session: SessionData, callback?: Callback): void {
     report(this.#save(sid, session), callback)
+  }
+
+  /**
+   * For @fastify/session: replaces the stored session if it is still of that generation. Fails with the code `ENOENT` if it was
+   * destroyed or regenerated, or has expired.
+   */
+  compareAndSet(sid: string, expectedGeneration: string, session: object, callback?: Callback): void {
+    report(this.#replace(sid, expectedGeneration, session), callback)
   }
 
   /** Restarts the session's time to live. Does nothing if the session was destroyed or has expired. */
@@ -197,13 +215,27 @@ export class RingcacheStore extends Store {
       stored = data === undefined ? NO_MEMBERS : membersOf(data)
       version = current?.valueVersion
     }
-    throw new CacheError(
-      'OVERLOADED',
-      `other requests have saved this session ${SAVES_MAX} times meanwhile`,
-      {
-        key,
-      },
-    )
+    throw tooManySaves(key)
+  }
+
+  async #replace(sid: string, generation: string, session: object): Promise<void> {
+    const now = membersOf(session)
+    const cache = await this.#source.cache()
+    const key = this.#prefix + sid
+    let entry = await cache.getEntry(key, { read: 'primary', maxStaleness: 0 })
+    for (let attempt = 0; attempt < SAVES_MAX; attempt++) {
+      const data: FastifySession | undefined = parseSession(entry?.value, key)
+      if (!entry || !data || (data.__fastifySessionMetadata?.generation ?? sid) !== generation)
+        throw Object.assign(new Error('the session has ended or was regenerated'), { code: 'ENOENT' })
+      const ttl = this.#remaining(now)
+      const when = { valueVersion: entry.valueVersion }
+      const result = await (ttl === 'passed'
+        ? cache.set(key, DESTROYED, { ttl: DESTROYED_TTL, when })
+        : cache.set(key, textOf(now), { ttl, when }))
+      if (result.ok) return
+      entry = result.current
+    }
+    throw tooManySaves(key)
   }
 
   async #touch(sid: string, session: SessionData): Promise<void> {
@@ -298,6 +330,11 @@ function parseSession(stored: unknown, key: string): SessionData | undefined {
     `${JSON.stringify(key)} does not hold a session: give the sessions a prefix or a region of their own`,
     { key },
   )
+}
+
+function tooManySaves(key: string): CacheError {
+  const message = `other requests have saved this session ${SAVES_MAX} times meanwhile`
+  return new CacheError('OVERLOADED', message, { key })
 }
 
 function report<T>(work: Promise<T>, callback: (error: unknown, result?: T) => void = () => {}): void {

@@ -1,0 +1,75 @@
+/** The example of the guide, compiled with strict types, and with further routes for logins and logouts. */
+
+import assert from 'node:assert/strict'
+import { EventEmitter, once } from 'node:events'
+import { after, test } from 'node:test'
+
+const { runExample } = await import(`${process.env.RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`)
+
+process.env.SESSION_SECRET = 'a secret of at least thirty-two characters'
+const { example, close } = await runExample('Fastify', { exports: ['app', 'cache'] })
+const { app, cache } = example
+after(() => app.close().finally(close))
+
+const slow = new EventEmitter()
+app.get('/login', (request) => request.session.regenerate(['visits']).then(() => 'in'))
+app.get('/logout', (request) => request.session.destroy().then(() => 'out'))
+app.get('/slow', async (request) => {
+  request.session.visits = 50
+  await new Promise((resolve) => slow.emit('loaded', resolve))
+  return 'late'
+})
+
+/** Sends the cookie of an earlier response. */
+const get = (url, earlier) => app.inject({ url, cookies: earlier && { sessionId: earlier.cookies[0].value } })
+
+/** Ends a request after `url` has been answered, although it began before. */
+async function overtake(url, first) {
+  const loaded = once(slow, 'loaded')
+  const late = get('/slow', first).then((response) => response.body)
+  const [finish] = await loaded
+  const response = await get(url, first)
+  finish()
+  assert.equal(await late, 'late')
+  return response
+}
+
+test('a session is kept between requests, and expires with its cookie', async () => {
+  const first = await get('/')
+  assert.equal((await get('/', first)).body, 'Visits: 2')
+  assert.equal((await get('/', first)).body, 'Visits: 3')
+  const [key] = await cache.keys('sess:*')
+  const ttl = await cache.ttl(key)
+  assert.ok(ttl > 0 && ttl < 31 * 60_000, `the time to live is ${ttl}`)
+})
+
+test('concurrent requests of one session all keep their cookie', async () => {
+  const first = await get('/')
+  for (const { cookies } of await Promise.all(Array.from({ length: 10 }, () => get('/', first))))
+    assert.equal(cookies[0].value, first.cookies[0].value)
+})
+
+test('a slow request does not undo a logout', async () => {
+  const first = await get('/')
+  await overtake('/logout', first)
+  assert.equal((await get('/', first)).body, 'Visits: 1')
+})
+
+test('a slow request does not overwrite a regenerated session', async () => {
+  const first = await get('/')
+  const login = await overtake('/login', first)
+  assert.equal((await get('/', login)).body, 'Visits: 2')
+  assert.equal((await get('/', first)).body, 'Visits: 1')
+})
+
+test('requests above the limit are refused, for that address only', async () => {
+  const flood = Array.from({ length: 300 }, () => app.inject({ url: '/', remoteAddress: '127.0.0.2' }))
+  const refused = (await Promise.all(flood)).filter(({ statusCode }) => statusCode !== 200)
+  // More than 100 pass if the window moves on meanwhile.
+  assert.ok(refused.length > 0 && refused.length <= 200, `${refused.length} were refused`)
+  for (const { statusCode, headers } of refused) {
+    assert.equal(statusCode, 429)
+    assert.ok(Number(headers['retry-after']) >= 1)
+  }
+  assert.equal((await get('/')).statusCode, 200)
+})
