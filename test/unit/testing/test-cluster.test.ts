@@ -128,6 +128,15 @@ describe('a long advance', () => {
     expect(await Promise.all(counts)).toEqual([1, 2])
   })
 
+  it('gives a lock to a waiting client when it expires', async () => {
+    const { cluster, cache } = await connected({ nodes: 1 })
+    await cluster.run(cache.lock('job', { ttl: '30s' }))
+    const other = await cluster.connect({}, 'other')
+    const takenMs = other.lock('job', { waitTimeout: '5m' }).then(() => cluster.time.monotonicMs())
+    await cluster.time.advance(HOUR_MS)
+    expect(await takenMs).toBeLessThan(32_000)
+  })
+
   it('does not resume a node that the test has paused', async () => {
     const { cluster } = await connected({ nodes: 1 })
     cluster.nodes[0]?.host.pause()
