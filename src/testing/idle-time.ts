@@ -58,7 +58,8 @@ function mayPause(cluster: Cluster): boolean {
     !cluster.network.hasFaults &&
     cluster.isServing() &&
     cluster.nodes.every(
-      ({ host, core }) => !host.paused && !core?.options.snapshots && !core?.control.topology?.jobs?.length,
+      ({ host, core }) =>
+        !host.paused && !core?.options.snapshots && !core?.control.topology?.jobs?.jobs.length,
     )
   )
 }
