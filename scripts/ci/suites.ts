@@ -137,6 +137,17 @@ export const SUITES: readonly Suite[] = [
     covers: ['docs/reference/deployment.md', 'src/adapters/grpc/'],
   },
   {
+    name: 'redis',
+    minutes: 2,
+    files: [
+      'test/unit/proxy/',
+      ...below('test', 'simulation/redis-proxy integration/redis-proxy services/redis-proxy'),
+    ],
+    packages: ['redis-clients'],
+    servers: ['redis'],
+    covers: below('src', 'proxy/ cli/commands/proxy.ts'),
+  },
+  {
     name: 'frameworks',
     minutes: 5,
     packages: words(
@@ -211,4 +222,11 @@ export const SUITES: readonly Suite[] = [
     byName: true,
   },
   { name: 'vendure', minutes: 5, packages: ['vendure'], servers: ['postgres'], byName: true },
+  {
+    name: 'redis-applications',
+    minutes: 6,
+    packages: ['redis-suites', 'directus'],
+    servers: ['postgres'],
+    byName: true,
+  },
 ]

@@ -27,12 +27,26 @@ test('Directus works with only its configuration changed', async (t) => {
   })
   const env = {
     REDIS: cluster.url,
-    CACHE_ENABLED: 'true', CACHE_STORE: 'redis', CACHE_AUTO_PURGE: 'true', CACHE_STATUS_HEADER: 'x-cache',
-    RATE_LIMITER_ENABLED: 'true', RATE_LIMITER_STORE: 'redis', RATE_LIMITER_POINTS: POINTS, RATE_LIMITER_DURATION: 3600,
+    CACHE_ENABLED: 'true',
+    CACHE_STORE: 'redis',
+    CACHE_AUTO_PURGE: 'true',
+    CACHE_STATUS_HEADER: 'x-cache',
+    RATE_LIMITER_ENABLED: 'true',
+    RATE_LIMITER_STORE: 'redis',
+    RATE_LIMITER_POINTS: POINTS,
+    RATE_LIMITER_DURATION: 3600,
     SYNCHRONIZATION_STORE: 'redis',
-    DB_CLIENT: 'pg', DB_CONNECTION_STRING: postgres.url,
-    HOST: '127.0.0.1', SECRET: TOKEN.repeat(3), ADMIN_EMAIL: 'admin@example.com', ADMIN_PASSWORD: TOKEN, ADMIN_TOKEN: TOKEN,
-    TELEMETRY: 'false', SERVE_APP: 'false', PRESSURE_LIMITER_ENABLED: 'false', EMAIL_VERIFY_SETUP: 'false',
+    DB_CLIENT: 'pg',
+    DB_CONNECTION_STRING: postgres.url,
+    HOST: '127.0.0.1',
+    SECRET: TOKEN.repeat(3),
+    ADMIN_EMAIL: 'admin@example.com',
+    ADMIN_PASSWORD: TOKEN,
+    ADMIN_TOKEN: TOKEN,
+    TELEMETRY: 'false',
+    SERVE_APP: 'false',
+    PRESSURE_LIMITER_ENABLED: 'false',
+    EMAIL_VERIFY_SETUP: 'false',
   }
   function directus(command, port) {
     processes.push(new Recorded(process.execPath, [DIRECTUS, command], { env: { ...env, PORT: port } }))
@@ -46,13 +60,20 @@ test('Directus works with only its configuration changed', async (t) => {
   let admitted = 0
   async function ask(server, method, path, body) {
     const headers = { authorization: `Bearer ${TOKEN}`, 'content-type': 'application/json' }
-    const response = await fetch(`http://127.0.0.1:${PORT + server}${path}`, { method, headers, body: JSON.stringify(body) })
+    const response = await fetch(`http://127.0.0.1:${PORT + server}${path}`, {
+      method,
+      headers,
+      body: JSON.stringify(body),
+    })
     const { data, errors } = await response.json()
     assert.ok(response.status < 500, JSON.stringify(errors))
     if (response.status !== 429) admitted++
     return { status: response.status, cache: response.headers.get('x-cache'), data }
   }
-  const fields = [{ field: 'id', type: 'integer', schema: { is_primary_key: true } }, { field: 'price', type: 'integer' }]
+  const fields = [
+    { field: 'id', type: 'integer', schema: { is_primary_key: true } },
+    { field: 'price', type: 'integer' },
+  ]
   // The second server then holds the old schema, until a message tells it of the change.
   assert.equal((await ask(2, 'GET', '/items/products')).status, 403)
   await ask(1, 'POST', '/collections', { collection: 'products', schema: {}, fields })
@@ -61,10 +82,22 @@ test('Directus works with only its configuration changed', async (t) => {
   for (let price = 1; price <= 20; price++) {
     if (price === 10) cluster.killNode()
     assert.equal((await ask(1, 'PATCH', '/items/products/1', { price })).status, 200)
-    assert.deepEqual(await ask(2, 'GET', '/items/products/1'), { status: 200, cache: 'MISS', data: { id: 1, price } })
-    assert.deepEqual(await ask(1, 'GET', '/items/products/1'), { status: 200, cache: 'HIT', data: { id: 1, price } })
+    assert.deepEqual(await ask(2, 'GET', '/items/products/1'), {
+      status: 200,
+      cache: 'MISS',
+      data: { id: 1, price },
+    })
+    assert.deepEqual(await ask(1, 'GET', '/items/products/1'), {
+      status: 200,
+      cache: 'HIT',
+      data: { id: 1, price },
+    })
   }
-  await Promise.all([1, 2, 1, 2].map((server) => until(async () => (await ask(server, 'GET', '/items/products/1')).status === 429)))
+  await Promise.all(
+    [1, 2, 1, 2].map((server) =>
+      until(async () => (await ask(server, 'GET', '/items/products/1')).status === 429),
+    ),
+  )
   assert.equal(admitted, POINTS)
   assert.doesNotMatch(await cluster.metrics(), /command="unknown"|code="(cluster|CROSSSLOT|TRYAGAIN)"/)
   for (const { output } of processes) assert.doesNotMatch(output, /ERROR|ringcache proxy/)
