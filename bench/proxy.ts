@@ -1,6 +1,7 @@
 /**
  * `npm run bench -- proxy`: what the extra hop through `ringcache proxy` costs. redis-benchmark drives the proxy and one Redis,
- * and ringcache's own client has as many calls in flight on the same cluster. They take turns, so that all meet the same machine.
+ * and ringcache's own client has as many calls in flight on the same cluster: once as one client, and once as a client for each
+ * connection. They take turns, so that all meet the same machine.
  */
 
 import { execFile } from 'node:child_process'
@@ -22,6 +23,7 @@ const HELP = `npm run bench -- proxy [options]
 
 Needs redis-server and redis-benchmark: scripts/install-services.sh redis
 `
+const CONNECTIONS = 50
 const KEYS = 10_000
 const VALUE = 'x'.repeat(200)
 const LIMITER =
@@ -36,8 +38,8 @@ interface Workload {
 }
 
 const SHAPES = [
-  [50, 16],
-  [50, 1],
+  [CONNECTIONS, 16],
+  [CONNECTIONS, 1],
   [1, 16],
   [1, 1],
 ] as const
@@ -48,10 +50,14 @@ const WORKLOADS: readonly Workload[] = [
     own: (cache, id) => cache.set(`k:${id}`, VALUE),
   },
   { words: ['GET', 'k:__rand_int__'], shapes: SHAPES, own: (cache, id) => cache.get(`k:${id}`) },
-  { words: ['INCR', 'n:__rand_int__'], shapes: [[50, 1]], own: (cache, id) => cache.increment(`n:${id}`) },
+  {
+    words: ['INCR', 'n:__rand_int__'],
+    shapes: [[CONNECTIONS, 1]],
+    own: (cache, id) => cache.increment(`n:${id}`),
+  },
   {
     words: ['EVAL', LIMITER, '1', 'r:__rand_int__'],
-    shapes: [[50, 1]],
+    shapes: [[CONNECTIONS, 1]],
     own: (cache, id) => cache.increment(`r:${id}`, 1, { ttl: '60s' }),
   },
 ]
@@ -93,24 +99,35 @@ export async function run(args: readonly string[]): Promise<number> {
     '--save',
     '',
   ])
+  const clients: Cache[] = []
   const rows = [
-    ['command', 'connections', 'pipeline', 'proxy/s', 'own client/s', 'Redis/s', 'of own client', 'of Redis'],
+    [
+      'command',
+      'connections',
+      'pipeline',
+      'proxy/s',
+      '1 client/s',
+      'N clients/s',
+      'Redis/s',
+      'of 1 client',
+      'of N clients',
+      'of Redis',
+    ],
   ]
   try {
     await Promise.all([proxy.printed(/ready/), redis.printed(/Ready to accept/)])
-    await using cache = await (await connectOf(THIS_BUILD))({
-      nodes: servers.addresses,
-      region: 'redis-0',
-      timeout: '10s',
-    })
+    const connect = await connectOf(THIS_BUILD)
+    while (clients.length < CONNECTIONS)
+      clients.push(await connect({ nodes: servers.addresses, region: 'redis-0', timeout: '10s' }))
     const cells = WORKLOADS.flatMap((workload) => workload.shapes.map((shape) => ({ ...workload, shape })))
     for (const [i, { words, own, shape }] of cells.entries()) {
       console.error(
-        `${i + 1} of ${cells.length}, about ${Math.ceil(((cells.length - i) * (rounds + 2) * 3 * turnMs) / 1000)} s left`,
+        `${i + 1} of ${cells.length}, about ${Math.ceil(((cells.length - i) * (rounds + 3) * 4 * turnMs) / 1000)} s left`,
       )
       const contenders = [
         overRedisProtocol(proxyPort, words, shape),
-        ownClient((id) => own(cache, id), shape[0] * shape[1]),
+        ownClients(clients.slice(0, 1), own, shape[0] * shape[1]),
+        ownClients(clients.slice(0, shape[0]), own, shape[1]),
         overRedisProtocol(redisPort, words, shape),
       ]
       const [ours = 0, ...others] = await inTurns(contenders, rounds, turnMs)
@@ -124,8 +141,13 @@ export async function run(args: readonly string[]): Promise<number> {
       )
     }
   } finally {
-    await Promise.all([proxy.end('SIGTERM'), redis.end('SIGKILL')])
+    await Promise.all([
+      proxy.end('SIGTERM'),
+      redis.end('SIGKILL'),
+      ...clients.map((client) => client.close()),
+    ])
     await servers.stop()
+    if (proxy.output.includes('WARNING')) console.error(proxy.output)
   }
   console.log(table(rows).join('\n'))
   return 0
@@ -147,21 +169,24 @@ function overRedisProtocol(
   [connections, pipeline]: readonly [number, number],
 ): Contender {
   return async (calls) => {
-    const flags = `-h 127.0.0.1 -p ${port} -c ${connections} -P ${pipeline} -n ${Math.max(calls, 5 * connections * pipeline)} -r ${KEYS} -q`
+    // redis-benchmark can abort at the end of a last pipeline that is not full.
+    const count = pipeline * Math.max(Math.ceil(calls / pipeline), 5 * connections)
+    const flags = `-h 127.0.0.1 -p ${port} -c ${connections} -P ${pipeline} -n ${count} -r ${KEYS} -q`
     const { stdout } = await promisify(execFile)('redis-benchmark', [...flags.split(' '), ...words])
     return Number(/([\d.]+) requests per second/.exec(stdout)?.[1])
   }
 }
 
-function ownClient(call: (id: string) => Promise<unknown>, inFlight: number): Contender {
+/** @param inFlight for each client */
+function ownClients(clients: readonly Cache[], call: Workload['own'], inFlight: number): Contender {
   const ids = Array.from({ length: KEYS }, (_, i) => String(i).padStart(12, '0'))
   return async (calls) => {
     const startMs = performance.now()
     let left = calls
-    const work = async (): Promise<void> => {
-      while (left-- > 0) await call(ids[Math.floor(Math.random() * KEYS)] ?? '')
+    const work = async (client: Cache): Promise<void> => {
+      while (left-- > 0) await call(client, ids[Math.floor(Math.random() * KEYS)] ?? '')
     }
-    await Promise.all(Array.from({ length: inFlight }, work))
+    await Promise.all(clients.flatMap((client) => Array.from({ length: inFlight }, () => work(client))))
     return (1000 * calls) / (performance.now() - startMs)
   }
 }

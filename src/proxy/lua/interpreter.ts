@@ -87,22 +87,29 @@ export class Interpreter {
     this.#call(1)
   }
 
-  /** Calls the sandbox's function. @throws Refusal beyond a limit */
+  /** Calls the sandbox's function. To be used within `guard`. */
   run(args: readonly LuaValue[], host: Host): LuaValue {
     const c = this.#c
     this.#host = host
-    this.#context['task'] = (): LuaValue => {
-      if (this.#usedBytes > GARBAGE_BYTES_MAX) c._lua_gc(this.#state, GC_COLLECT, 0)
-      c._lua_pushvalue(this.#state, 1)
-      for (const arg of args) this.#push(this.#state, arg)
-      this.#call(args.length)
-      this.#readBytes = 0
-      const result = this.#read(this.#state, 2, 0)
-      c._lua_settop(this.#state, 1)
-      return result
-    }
+    if (this.#usedBytes > GARBAGE_BYTES_MAX) c._lua_gc(this.#state, GC_COLLECT, 0)
+    c._lua_pushvalue(this.#state, 1)
+    for (const arg of args) this.#push(this.#state, arg)
+    this.#call(args.length)
+    this.#readBytes = 0
+    const result = this.#read(this.#state, 2, 0)
+    c._lua_settop(this.#state, 1)
+    return result
+  }
+
+  /**
+   * Runs the task under the watchdog, which may end it at any instruction.
+   * @param extraMs is added to the time limit of a script
+   * @throws Refusal beyond a limit
+   */
+  guard(extraMs: number, task: () => void): void {
+    this.#context['task'] = task
     try {
-      return this.#runTask.runInContext(this.#context, { timeout: SCRIPT_MS, displayErrors: false })
+      this.#runTask.runInContext(this.#context, { timeout: SCRIPT_MS + extraMs, displayErrors: false })
     } catch (error) {
       this.isBroken = true
       if (error instanceof Refusal) throw error

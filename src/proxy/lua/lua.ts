@@ -1,10 +1,13 @@
-/** The one interpreter of a proxy. It is replaced after a script has broken it, and scripts take turns with other work. */
+/**
+ * The one interpreter of a proxy, which is replaced after a script has broken it. The scripts of one turn of the event loop share a
+ * watchdog, because starting its thread takes longer than most scripts do.
+ */
 
 import type { Clock } from '../../kernel/clock.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { nextTurn } from '../../kernel/sleep.ts'
 import { Refusal } from '../resp/errors.ts'
-import type { Interpreter } from './interpreter.ts'
+import type { Host, Interpreter, LuaValue } from './interpreter.ts'
 
 export const LUA_MISSING =
   'scripts cannot run, because the package wasmoon-lua5.1 is missing. Locks and rate limiters fail without it, and django-redis and Laravel go wrong silently. Run `npm install wasmoon-lua5.1`, and restart the proxy'
@@ -18,11 +21,17 @@ export interface LuaPorts {
   loadLua(): Promise<Interpreter>
 }
 
+interface Run {
+  readonly args: readonly LuaValue[]
+  readonly host: Host
+  resolve(result: LuaValue): void
+  reject(error: unknown): void
+}
+
 export class Lua {
   readonly #ports: LuaPorts
   #interpreter: Interpreter | undefined
-  #pause: Promise<void> | undefined
-  #spentMs = 0
+  readonly #waiting: Run[] = []
 
   constructor(ports: LuaPorts) {
     this.#ports = ports
@@ -42,20 +51,32 @@ export class Lua {
     return this.#interpreter
   }
 
-  async use<T>(task: (interpreter: Interpreter) => T): Promise<T> {
+  /** Calls the sandbox's function in a later turn of the event loop. @throws Refusal beyond a limit */
+  run(args: readonly LuaValue[], host: Host): Promise<LuaValue> {
+    return new Promise((resolve, reject) => {
+      if (this.#waiting.push({ args, host, resolve, reject }) === 1) void this.#work()
+    })
+  }
+
+  async #work(): Promise<void> {
     const { clock, scheduler } = this.#ports
-    while (this.require().isBroken || this.#spentMs > SLICE_MS) {
-      this.#pause ??= (this.require().isBroken ? this.load() : nextTurn(scheduler)).finally(() => {
-        this.#pause = undefined
-        this.#spentMs = 0
-      })
-      await this.#pause
-    }
-    const startMs = clock.monotonicMs()
-    try {
-      return task(this.require())
-    } finally {
-      this.#spentMs += clock.monotonicMs() - startMs
+    while (this.#waiting.length > 0) {
+      await nextTurn(scheduler)
+      const results: LuaValue[] = []
+      try {
+        if (this.require().isBroken) await this.load()
+        const interpreter = this.require()
+        const untilMs = clock.monotonicMs() + SLICE_MS
+        interpreter.guard(SLICE_MS, () => {
+          for (const { args, host } of this.#waiting) {
+            results.push(interpreter.run(args, host))
+            if (clock.monotonicMs() > untilMs) break
+          }
+        })
+      } catch (error) {
+        this.#waiting.splice(results.length, 1)[0]?.reject(error)
+      }
+      for (const [i, { resolve }] of this.#waiting.splice(0, results.length).entries()) resolve(results[i])
     }
   }
 }

@@ -21,7 +21,8 @@ import {
   luaOfReply,
   replyOfLua,
 } from './conversions.ts'
-import { type Interpreter, type LuaValue, list, outOfMemory, record } from './interpreter.ts'
+import { type LuaValue, list, outOfMemory, record } from './interpreter.ts'
+import type { Lua } from './lua.ts'
 
 export interface Invocation {
   readonly source: Binary
@@ -40,8 +41,8 @@ export function sha1(text: Binary): string {
 }
 
 /** @throws CompileError */
-export function compile(interpreter: Interpreter, source: Binary): void {
-  checkCompiled(interpreter.run([source], () => undefined))
+export async function compile(lua: Lua, source: Binary): Promise<void> {
+  checkCompiled(await lua.run([source], () => undefined))
 }
 
 export class ScriptRun {
@@ -57,9 +58,9 @@ export class ScriptRun {
   }
 
   /** @throws CompileError, Refusal */
-  run(interpreter: Interpreter): Reply {
+  async run(lua: Lua): Promise<Reply> {
     const { source, keys, args } = this.#invocation
-    const outcome = interpreter.run([source, list(keys.map(nameOf)), list(args)], (call) => this.#host(call))
+    const outcome = await lua.run([source, list(keys.map(nameOf)), list(args)], (call) => this.#host(call))
     checkCompiled(outcome)
     const [value, failure] = [member(outcome, 'value'), member(outcome, 'failure')]
     const type = RESP3_TYPES.find((name) => member(value, name) !== undefined)

@@ -44,10 +44,7 @@ export class Scripts {
     const keys = rest.slice(0, keyCount).map(keyOf)
     const invocation = { source, keys, args: rest.slice(keyCount), isReadOnly: command.endsWith('_ro') }
     const run: AnyStep['run'] = (draft) =>
-      this.#forgetIfInvalid(
-        hash,
-        this.#lua.use((interpreter) => new ScriptRun(invocation, draft).run(interpreter)),
-      )
+      this.#forgetIfInvalid(hash, new ScriptRun(invocation, draft).run(this.#lua))
     return { keys, access: 'change', run }
   }
 
@@ -58,10 +55,7 @@ export class Scripts {
     if (action === 'load' && source !== undefined && args.length === 1) {
       this.#lua.require()
       const hash = this.#keep(source)
-      await this.#forgetIfInvalid(
-        hash,
-        this.#lua.use((interpreter) => compile(interpreter, source)),
-      )
+      await this.#forgetIfInvalid(hash, compile(this.#lua, source))
       return hash
     }
     if (action === 'exists' && args.length > 0)

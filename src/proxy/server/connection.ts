@@ -25,12 +25,14 @@ import { type Binary, encodeReply, type Reply, ReplyError } from '../resp/reply.
 import { RequestParser } from '../resp/request-parser.ts'
 import { type Action, Dispatcher } from './dispatcher.ts'
 import { Session, type SessionPorts } from './session.ts'
+import type { SharedTurn } from './shared-turn.ts'
 
 export type DropReason = 'protocol' | 'password' | 'output' | 'memory' | 'cluster' | 'connections' | 'stop'
 
 export interface ConnectionPorts
   extends Pick<SessionPorts, 'id' | 'clock' | 'accounts' | 'metrics' | 'missed'> {
   readonly scheduler: Scheduler
+  readonly turn: SharedTurn
   /** `heldBytes` has changed by so much. */
   held(bytes: number): void
   dropped(reason: DropReason): void
@@ -91,7 +93,8 @@ export class Connection {
     socket.on('data', (chunk: Buffer) => {
       if (this.#state !== 'open') return
       this.#parser.push(chunk)
-      this.#pump()
+      this.#account()
+      this.#turnSoon()
     })
     socket.on('drain', () => this.#turnSoon())
     socket.on('end', () => this.drain())
@@ -216,10 +219,10 @@ export class Connection {
   #turnSoon(): void {
     if (this.#isTurnDue) return
     this.#isTurnDue = true
-    this.#ports.scheduler.endOfTurn(this.#turn)
+    this.#ports.turn.add(this.#turn)
   }
 
-  /** Writes the replies of this turn of the event loop at once, and begins the commands for which they make room. */
+  /** Writes all replies that are ready at once, and begins the commands for which there is room. */
   readonly #turn = (): void => {
     this.#isTurnDue = false
     const socket = this.#socket

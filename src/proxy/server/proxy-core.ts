@@ -10,6 +10,7 @@ import { regionAdvice } from './account.ts'
 import { Accounts, type AccountsPorts } from './accounts.ts'
 import { Connection, type DropReason } from './connection.ts'
 import { ProxyMetrics } from './proxy-metrics.ts'
+import { SharedTurn } from './shared-turn.ts'
 
 export type ProxyPorts = Omit<AccountsPorts, 'lua' | 'conflicted'> & LuaPorts
 
@@ -32,6 +33,7 @@ export class ProxyCore {
   readonly #ports: ProxyPorts
   readonly #metrics = new ProxyMetrics()
   readonly #lua: Lua
+  readonly #turn: SharedTurn
   readonly #accounts: Accounts
   readonly #connections = new Set<Connection>()
   readonly #warned = new Set<string>()
@@ -42,6 +44,7 @@ export class ProxyCore {
 
   constructor(ports: ProxyPorts) {
     this.#ports = ports
+    this.#turn = new SharedTurn(ports.scheduler)
     this.#lua = new Lua(ports)
     this.#accounts = new Accounts({
       ...ports,
@@ -93,6 +96,7 @@ export class ProxyCore {
       scheduler: this.#ports.scheduler,
       accounts: this.#accounts,
       metrics,
+      turn: this.#turn,
       held: (bytes) => this.#held(bytes),
       dropped: (reason) => this.#dropped(reason),
       closed: () => {

@@ -70,7 +70,7 @@ function pytest(folder, selected, args, passedMin) {
 }
 
 test('Keyv', () => {
-  assert.match(run('node_modules/.bin/vitest', ['run', 'keyv.spec.js']), /Tests +42 passed \(42\)/)
+  assert.match(run('node_modules/.bin/vitest', ['run']), /Tests +42 passed \(42\)/)
 })
 
 test('Django', () => {

@@ -1,0 +1,29 @@
+/**
+ * Lets the connections begin their commands together, so that these share their frames to the nodes. Writes to sockets take
+ * about half of a proxy's time. No timer is involved: the tasks run as soon as a turn of the event loop has added none.
+ */
+
+import type { Scheduler } from '../../kernel/scheduler.ts'
+
+const TURNS_MAX = 5
+
+export class SharedTurn {
+  readonly #scheduler: Scheduler
+  readonly #tasks: (() => void)[] = []
+
+  constructor(scheduler: Scheduler) {
+    this.#scheduler = scheduler
+  }
+
+  add(task: () => void): void {
+    if (this.#tasks.push(task) === 1) this.#wait(TURNS_MAX, 0)
+  }
+
+  #wait(turnsLeft: number, knownCount: number): void {
+    this.#scheduler.nextTurn(() => {
+      const count = this.#tasks.length
+      if (turnsLeft > 1 && count > knownCount) this.#wait(turnsLeft - 1, count)
+      else for (const task of this.#tasks.splice(0)) task()
+    })
+  }
+}
