@@ -153,7 +153,7 @@ export class VirtualTime implements Clock, Scheduler {
         throw new Error(`virtual time: the promise has not settled within ${limitMs} ms`)
       if (this.realIo.isAwaited() && task.dueMs > waitedUntilMs) {
         waitedUntilMs = Math.max(waitedUntilMs, this.#nowMs) + REAL_STEP_MS
-        await new Promise((resolve) => setTimeout(resolve, REAL_STEP_MS))
+        await this.realIo.wait(REAL_STEP_MS)
         await this.#settle()
         continue
       }

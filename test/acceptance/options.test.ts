@@ -18,6 +18,7 @@ import { createCacheHandler } from 'ringcache/next'
 import { CacheNode } from 'ringcache/node'
 import { startTracing } from 'ringcache/otel'
 import { invalidatorSql, postgresInvalidator, postgresStore } from 'ringcache/postgres'
+import { startProxy } from 'ringcache/proxy'
 import { type Bus, direct, type Synchronizer, synchronizer } from 'ringcache/sites'
 import {
   checkLinearizability,
@@ -339,6 +340,13 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
       'AdminRegions.drop': (more) => admin.regions.drop('none', more),
       'AdminJobs.apply jobs': (more) => admin.jobs.apply([{ ...JOB, ...more }], { dryRun: true }),
       'removeSite sites': (more) => removeSite('us', [site(more)], { dryRun: true }),
+    },
+  },
+  './proxy': {
+    refused: {
+      startProxy: (more) => startProxy({ nodes, ...more }),
+      'startProxy embedded': (embedded) => startProxy({ embedded }),
+      'startProxy listenTls': (more) => startProxy({ nodes, listenTls: { cert: 'a', key: 'b', ...more } }),
     },
   },
   './kafka': {

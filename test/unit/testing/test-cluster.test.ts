@@ -94,6 +94,13 @@ describe('a loader', () => {
     expect(await cluster.run(cache.getOrSet('a', load, { hardTimeout: '2s' }))).toBe('row')
   })
 
+  it('that hangs is not waited for because of a timer that has long ended', async () => {
+    const { cluster, cache } = await connected({ nodes: 1 })
+    cache.getOrSet('a', () => realSleep(50).then(() => new Promise(() => {}))).catch(() => {})
+    await cluster.run(new Promise<void>((resolve) => cluster.time.after(20_000, resolve)))
+    expect(cluster.time.realIo.isAwaited()).toBe(false)
+  })
+
   it('that waits too long for real I/O times out', async () => {
     const { cluster, cache } = await connected({ nodes: 1 })
     const loading = cache.getOrSet('a', ({ signal }) => realSleep(HOUR_MS, 1, { signal }), {
