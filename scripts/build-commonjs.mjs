@@ -107,8 +107,16 @@ function copyDeclarations() {
         names.add(imported)
         return specifier(placeOf(name), `${placeOf(imported)}.js`)
       })
-    fs.writeFileSync(path.join(target, `${placeOf(name)}.d.ts`), text)
+    fs.writeFileSync(path.join(target, `${placeOf(name)}.d.ts`), shortened(name, text))
   }
+}
+
+/** Leaves out the comments that editors do not show to users: that of each module, and those of a node's inner layers. */
+function shortened(name, text) {
+  const unseen = /^(engine|replication|server)\//.test(name)
+    ? /^ *\/\*\*.*?\*\/\n/gms
+    : /^\/\*\*(?:(?!\*\/).)*\*\/\n(?=import )/s
+  return text.replace(unseen, '').replace(/^( {4})+/gm, (indent) => '\t'.repeat(indent.length / 4))
 }
 
 fs.rmSync(target, { recursive: true, force: true })

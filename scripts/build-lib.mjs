@@ -10,7 +10,7 @@
 import fs from 'node:fs'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { build } from 'esbuild'
+import { build, transform } from 'esbuild'
 import { groupModules } from './build-chunks.mjs'
 
 const root = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '..')
@@ -134,6 +134,12 @@ const { metafile } = await build({
   splitting: true,
   plugins: [grouped, places],
 })
+// The library that creates certificates has a file of its own, and is not on a hot path. Its functions and classes keep their names.
+for (const [file, { entryPoint }] of Object.entries(metafile.outputs)) {
+  if (!entryPoint?.includes('@peculiar/x509')) continue
+  const options = { format: 'esm', target: settings.target, minify: true, keepNames: true }
+  fs.writeFileSync(file, (await transform(fs.readFileSync(file, 'utf8'), options)).code)
+}
 // Each is one file: parts that it shared would divide those of all other uses.
 await build({ ...settings, entryPoints: programs })
 await build({

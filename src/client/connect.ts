@@ -67,7 +67,10 @@ export async function connect<V = unknown>(options: ConnectOptions & PlaceOption
   return await connectWith(options, process.env)
 }
 
-/** As `connect`, for the proxy, whose clients pass on stored bytes and must not take the credentials of its process. */
+/**
+ * As `connect`, for the proxy, whose clients pass on stored bytes and must not take the credentials of its process.
+ * @internal
+ */
 export async function connectWith<V>(
   options: ConnectOptions & PlaceOptions,
   variables: NodeJS.ProcessEnv,
