@@ -113,6 +113,7 @@ export class RequestRunner {
       )
       if (effect === 'undone') this.#sendBack(requestId)
       else if (effect === 'unchanged') this.#followed.note(requestId, effect)
+      else if (effect === 'postponed') this.#followed.note(requestId, 'undone')
     },
     widen: () => this.#stream.widen?.('far'),
     uploadedWrite: (plane) => {

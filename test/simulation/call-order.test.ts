@@ -96,6 +96,13 @@ describe.each([
     expect([has, deleted, found]).toEqual([true, true, undefined])
   })
 
+  it('is taken before a later write tests whether the key is absent', async () => {
+    const { cache, all, read } = await start()
+    await all(cache.set('k', value))
+    const [, added] = await all(cache.getAndDelete('k'), cache.set('k', 'later', { when: 'absent' }))
+    expect([(added as { ok: boolean }).ok, await read()]).toEqual([true, 'later'])
+  })
+
   it('is read, and taken, before a later write replaces it', async () => {
     const { cache, all, read } = await start()
     for (const first of [

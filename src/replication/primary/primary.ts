@@ -95,8 +95,12 @@ export interface WriteRequest {
   readonly mayChange?: boolean
 }
 
-/** `unchanged`: it was answered, but not logged. `undone`: it would have changed something, and gets no outcome. */
-export type WriteEffect = 'logged' | 'unchanged' | 'undone'
+/**
+ * - `unchanged`: it was answered, but not logged.
+ * - `postponed`: it was answered with LARGE, and the client makes its change in further steps.
+ * - `undone`: it would have changed something, and gets no outcome.
+ */
+export type WriteEffect = 'logged' | 'unchanged' | 'postponed' | 'undone'
 
 /** Result of a delete that removed a stale entry only: to its caller there was none. */
 const ONLY_STALE = 1
@@ -173,7 +177,8 @@ export class Primary {
     // The answer shows the state of the entry, so it must be current.
     else if (!outcome.applied) this.#parts.reads.admit(replica, outcome)
     else this.#parts.outcomes.add(replica, outcome, durability === 'all' ? 'all' : 'quorum')
-    return outcome.applied ? 'logged' : 'unchanged'
+    if (outcome.applied) return 'logged'
+    return outcome.status === Status.large ? 'postponed' : 'unchanged'
   }
 
   /** Nobody sees a change in a coherent region before all know of it. */
