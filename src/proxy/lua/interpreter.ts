@@ -212,5 +212,6 @@ export function outOfMemory(): Refusal {
 }
 
 function stopped(why: string): Refusal {
-  return new Refusal(`ERR the script was stopped and has changed nothing, because ${why}`)
+  const advice = 'Give it less to do, or send it again if the proxy was stalled'
+  return new Refusal(`ERR the script was stopped and has changed nothing, because ${why}. ${advice}`)
 }
