@@ -40,6 +40,9 @@ const GC_COLLECT = 2
 /** More garbage than this is collected before a run, so that it does not count against the next script. */
 const GARBAGE_BYTES_MAX = SCRIPT_MEMORY_BYTES / 16
 
+/** The time limit has passed, but the process was paused or throttled for most of it. */
+export class Stalled extends Refusal {}
+
 export class Interpreter {
   readonly #c: LuaModule
   /** Its stack holds the function that the sandbox has returned. */
@@ -108,15 +111,17 @@ export class Interpreter {
    */
   guard(extraMs: number, task: () => void): void {
     this.#context['task'] = task
+    const cpuBefore = process.cpuUsage()
     try {
       this.#runTask.runInContext(this.#context, { timeout: SCRIPT_MS + extraMs, displayErrors: false })
     } catch (error) {
       this.isBroken = true
       if (error instanceof Refusal) throw error
-      const isLate = Object(error).code === 'ERR_SCRIPT_EXECUTION_TIMEOUT'
-      throw stopped(
-        isLate ? `it ran for more than ${SCRIPT_MS} ms` : `the interpreter failed (${String(error)})`,
-      )
+      if (Object(error).code !== 'ERR_SCRIPT_EXECUTION_TIMEOUT')
+        throw stopped(`the interpreter failed (${String(error)})`)
+      const late = stopped(`it ran for more than ${SCRIPT_MS} ms`)
+      const { user, system } = process.cpuUsage(cpuBefore)
+      throw (user + system) / 1000 < SCRIPT_MS / 2 ? new Stalled(late.message) : late
     }
   }
 

@@ -8,6 +8,7 @@ import { keyOf } from '../data/names.ts'
 import { SCRIPT_BYTES_MAX, SCRIPT_CACHE_BYTES } from '../limits.ts'
 import { quoted, Refusal, unsupported } from '../resp/errors.ts'
 import { type Binary, OK, type Reply, ReplyError } from '../resp/reply.ts'
+import { Stalled } from './interpreter.ts'
 import type { Lua } from './lua.ts'
 import { CompileError, compile, ScriptRun, sha1 } from './script-run.ts'
 
@@ -44,7 +45,7 @@ export class Scripts {
     const keys = rest.slice(0, keyCount).map(keyOf)
     const invocation = { source, keys, args: rest.slice(keyCount), isReadOnly: command.endsWith('_ro') }
     const run: AnyStep['run'] = (draft) =>
-      this.#forgetIfInvalid(hash, new ScriptRun(invocation, draft).run(this.#lua))
+      this.#execute(hash, () => new ScriptRun(invocation, draft).run(this.#lua))
     return { keys, access: 'change', run }
   }
 
@@ -55,7 +56,7 @@ export class Scripts {
     if (action === 'load' && source !== undefined && args.length === 1) {
       this.#lua.require()
       const hash = this.#keep(source)
-      await this.#forgetIfInvalid(hash, compile(this.#lua, source))
+      await this.#execute(hash, () => compile(this.#lua, source))
       return hash
     }
     if (action === 'exists' && args.length > 0)
@@ -77,8 +78,10 @@ export class Scripts {
     return hash
   }
 
-  #forgetIfInvalid<T>(hash: string, work: Promise<T>): Promise<T> {
-    return work.catch((error: unknown) => {
+  /** Repeats a run once after a stall of the process, and forgets a script that does not compile. */
+  #execute<T>(hash: string, run: () => Promise<T>, mayRepeat = true): Promise<T> {
+    return run().catch((error: unknown) => {
+      if (error instanceof Stalled && mayRepeat) return this.#execute(hash, run, false)
       if (error instanceof CompileError) this.#sources.delete(hash)
       throw error
     })

@@ -3,8 +3,9 @@
 import { randomBytes } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { connect } from 'node:net'
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
 import { type RedisProxy, startProxy } from '../../../src/proxy/index.ts'
+import { Interpreter } from '../../../src/proxy/lua/interpreter.ts'
 import { ARITIES } from '../../../src/proxy/server/dispatcher.ts'
 import { RespClient } from '../../support/redis/resp-client.ts'
 
@@ -116,6 +117,17 @@ describe('a script', () => {
   ])('that goes on with %s changes nothing, and the next one runs', async (script, error) => {
     expect(await redis.send('EVAL', `redis.call('set', KEYS[1], 1) ${script}`, 1, 'k')).toMatch(error)
     expect(await redis.send('EVAL', "return redis.call('exists', KEYS[1])", 1, 'k')).toBe(':0')
+  })
+
+  it('that a pause of the process interrupts runs again, and takes effect once', async () => {
+    const { run } = Interpreter.prototype
+    using paused = vi.spyOn(Interpreter.prototype, 'run')
+    paused.mockImplementationOnce(function (this: Interpreter, args, host) {
+      run.call(this, args, host)
+      return Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)
+    })
+    expect(await redis.send('EVAL', "return redis.call('incr', KEYS[1])", 1, 'k')).toBe(':1')
+    expect(await redis.send('GET', 'k')).toBe('$1')
   })
 
   it.each(['io', 'os', 'package', 'require', 'dofile', 'loadfile', 'debug', 'print', 'newproxy'])(
