@@ -62,7 +62,7 @@ export class VirtualTime implements Clock, Scheduler {
   /** Takes over long advances, unless `afterEvent` is set. */
   longAdvance: ((durationMs: number) => Promise<void>) | undefined
   /** Observes the loaders of clients. */
-  readonly realIo: RealIo = new RealIo()
+  readonly realIo: RealIo = new RealIo(this)
 
   monotonicMs(): number {
     return this.#nowMs
@@ -73,6 +73,7 @@ export class VirtualTime implements Clock, Scheduler {
   }
 
   after(delayMs: number, run: () => void): VirtualTimer {
+    this.realIo.lastDueMs = this.#nowMs + delayMs
     return this.arm(delayMs, { run })
   }
 

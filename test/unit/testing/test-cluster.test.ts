@@ -1,7 +1,8 @@
 import { once } from 'node:events'
+import { stat } from 'node:fs/promises'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { setTimeout as realSleep } from 'node:timers/promises'
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { createTestCluster, type TestClusterOptions, type TestNode } from '../../../src/testing/index.ts'
 
 const HOUR_MS = 3_600_000
@@ -10,6 +11,21 @@ async function connected(options: TestClusterOptions = {}) {
   const cluster = await createTestCluster(options)
   onTestFinished(() => cluster.close())
   return { cluster, cache: await cluster.connect() }
+}
+
+/** @returns a query over a connection that is open already. */
+async function openDatabase() {
+  const server = createServer((peer) =>
+    peer.once('data', () => setTimeout(() => peer.end('row'), 300).unref()),
+  )
+  onTestFinished(() => void server.close())
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const socket = connect((server.address() as AddressInfo).port, '127.0.0.1')
+  await Promise.all([once(socket, 'connect'), once(server, 'connection')])
+  return async () => {
+    socket.write('query')
+    return String(await once(socket, 'data'))
+  }
 }
 
 describe('a test cluster', () => {
@@ -80,18 +96,26 @@ describe('a loader', () => {
 
   it('may wait for a connection that is open already', async () => {
     const { cluster, cache } = await connected({ nodes: 1 })
-    const server = createServer((peer) =>
-      peer.once('data', () => setTimeout(() => peer.end('row'), 300).unref()),
-    )
-    onTestFinished(() => void server.close())
-    await once(server.listen(0, '127.0.0.1'), 'listening')
-    const socket = connect((server.address() as AddressInfo).port, '127.0.0.1')
-    await Promise.all([once(socket, 'connect'), once(server, 'connection')])
-    const load = async (): Promise<string> => {
-      socket.write('query')
-      return String(await once(socket, 'data'))
+    const query = await openDatabase()
+    expect(await cluster.run(cache.getOrSet('a', query, { hardTimeout: '2s' }))).toBe('row')
+  })
+
+  it('spends no real time on a virtual timer while a connection is open', async () => {
+    const { cluster, cache } = await connected({ nodes: 1 })
+    const query = await openDatabase()
+    const wait = vi.spyOn(cluster.time.realIo, 'wait')
+    const load = async (): Promise<unknown> => {
+      await new Promise<void>((resolve) => cluster.time.after(1000, resolve))
+      return [wait.mock.calls.length, await query()]
     }
-    expect(await cluster.run(cache.getOrSet('a', load, { hardTimeout: '2s' }))).toBe('row')
+    expect(await cluster.run(cache.getOrSet('a', load))).toEqual([0, 'row'])
+  })
+
+  it('may wait for real I/O while the test has fake timers', async () => {
+    const { cluster, cache } = await connected({ nodes: 1 })
+    vi.useFakeTimers({ toFake: ['setTimeout'] })
+    onTestFinished(() => void vi.useRealTimers())
+    expect(await cluster.run(cache.getOrSet('a', async () => (await stat('.')).isDirectory()))).toBe(true)
   })
 
   it('that hangs is not waited for because of a timer that has long ended', async () => {
