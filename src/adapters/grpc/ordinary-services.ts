@@ -68,6 +68,7 @@ const reflection = (protos: () => Promise<Protos>, ports: CallPorts): LateServic
       protos(),
     ])
     const service = new ReflectionService({ ...onceEach(all), ...onceEach(loadSync(protoPath)) })
+    // The service calls only `addService`, which the wrapper has.
     return (server) => service.addToServer(forCallers(server, ports) as never)
   },
 })

@@ -33,6 +33,7 @@ export function remoteTls(socket: Pick<TLSSocket, TlsFacts>, nowMs: number): Rem
 type TlsFacts = 'getPeerX509Certificate' | 'authorized' | 'authorizationError'
 
 export function remoteCertificate(certificate: X509Certificate): RemoteCertificate {
+  // An attribute that occurs several times is an array, and any attribute may be missing.
   const subject: Record<string, string | string[] | undefined> = (certificate.toLegacyObject().subject ??
     {}) as never
   return {

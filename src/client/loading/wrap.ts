@@ -17,6 +17,7 @@ export function wrap<A extends readonly unknown[], T>(
   const keyOf = typeof key === 'string' ? fixedKey<A>(key, load.length) : key
   return function (this: unknown, ...args: A): Promise<T> {
     try {
+      // Both casts are safe: the copy of `args` has the parameters of the key function.
       const made = checked(keyOf.apply(this, [...args] as never))
       const loadLater = (): T | Promise<T> => {
         // The caller may have changed an argument since.
