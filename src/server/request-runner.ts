@@ -179,6 +179,7 @@ export class RequestRunner {
       clock,
       scheduler,
       valueBytesMax: options.valueBytesMax,
+      dataPlane: () => ports.dataPlane(),
       timeoutMs: (op) => this.#timeoutMs(op),
       write: (dispatcher, op, body, requestId, staged) => {
         // The rules may have changed while the value was copied.
@@ -370,7 +371,7 @@ export class RequestRunner {
         continue
       }
       if (requests.takeCancellation()) {
-        if (specOf(op.opcode).kind === 'uploaded-write') this.#uploaded.drop(op.uploadId)
+        this.#dropUploadOf(op)
         writeErrorResult(this.#out, requestId, 'ABORTED', 'cancelled before it was carried out')
         this.#followed.note(requestId, 'undone')
         continue
@@ -447,6 +448,7 @@ export class RequestRunner {
       }
       writeErrorResult(this.#out, requestId, cacheError.code, cacheError.message)
       refusal = cacheError.code
+      this.#dropUploadOf(op)
     }
     if (refusal !== undefined || this.#results.tooLarge > tooLarge) this.#followed.note(requestId, 'undone')
     // A write that waits may have added notices for the client's near cache.
@@ -456,6 +458,11 @@ export class RequestRunner {
     this.calls.ran(op, body, requestId, refusal, waits, !this.#requests.hasNext)
   }
 
+  /** A write that does not run must not leave its value in the node. */
+  #dropUploadOf(op: Operation): void {
+    if (specOf(op.opcode).kind === 'uploaded-write') this.#uploaded.drop(op.uploadId)
+  }
+
   #timeoutMs(op: Operation): number {
     const asked = op.timeoutMs > 0 ? op.timeoutMs : this.#defaultTimeoutMs
     const { timeoutMaxMs } = this.#ports.options
@@ -463,9 +470,7 @@ export class RequestRunner {
   }
 
   #upload(r: ByteReader): void {
-    const plane = this.#ports.dataPlane()
-    if (plane === undefined) return
-    this.#uploaded.chunk(plane, r, this.#isBulk)
+    this.#uploaded.chunk(r, this.#isBulk)
     if (this.#uploaded.isResting) this.#throttle()
   }
 

@@ -24,6 +24,8 @@ export interface UploadedWritesPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
   readonly valueBytesMax: number
+  /** Undefined until a topology is committed. */
+  dataPlane(): DataPlane | undefined
   timeoutMs(op: Operation): number
   /** Runs the write, now that its value is complete. @throws CacheError when it is refused */
   write(
@@ -72,12 +74,12 @@ export class UploadedWrites {
    * Handles an UPLOAD frame; `r` is positioned after the type byte.
    * @throws CacheError PROTOCOL_ERROR when the chunk is out of order
    */
-  chunk(plane: DataPlane, r: ByteReader, isBulk: boolean): void {
-    this.#uploads ??= new Uploads(plane.engine, this.#ports.valueBytesMax, plane.uploadRoom)
-    this.#steps ??= plane.replicator.pace.steps(() => this.#ports.rested())
+  chunk(r: ByteReader, isBulk: boolean): void {
+    this.#uploads ??= new Uploads(this.#ports.valueBytesMax, () => this.#ports.dataPlane())
+    this.#steps ??= this.#ports.dataPlane()?.replicator.pace.steps(() => this.#ports.rested())
     const bytes = r.remaining
     this.#uploads.chunk(r, this.#ports.clock.monotonicMs())
-    if (isBulk) this.#steps.spend(bytes)
+    if (isBulk) this.#steps?.spend(bytes)
   }
 
   /** The client no longer needs the upload. */

@@ -32,17 +32,23 @@ export class UploadRoom {
   }
 }
 
+/** Where a node keeps uploads. It has no such place before its first topology. */
+export interface UploadPlace {
+  readonly engine: Engine
+  readonly uploadRoom: UploadRoom
+}
+
 export class Uploads {
-  readonly #engine: Engine
   readonly #valueBytesMax: number
-  readonly #room: UploadRoom
+  readonly #place: () => UploadPlace | undefined
+  /** Known once an upload has been accepted. */
+  #room: UploadRoom | undefined
   readonly #uploads = new Map<number, Upload>()
   #heldBytes = 0
 
-  constructor(engine: Engine, valueBytesMax: number, room: UploadRoom) {
-    this.#engine = engine
+  constructor(valueBytesMax: number, place: () => UploadPlace | undefined) {
     this.#valueBytesMax = valueBytesMax
-    this.#room = room
+    this.#place = place
   }
 
   /**
@@ -122,7 +128,10 @@ export class Uploads {
   #begin(uploadId: number, totalBytes: number, firstMs: number): void {
     let target: LargeValue | Uint8Array | undefined
     let refusal: CacheError | undefined
-    if (totalBytes > this.#valueBytesMax) {
+    const place = this.#place()
+    if (place === undefined) {
+      refusal = new CacheError('NOT_READY', 'the node was still starting when the upload began: try again')
+    } else if (totalBytes > this.#valueBytesMax) {
       refusal = new CacheError(
         'VALUE_TOO_LARGE',
         `the value has ${totalBytes} bytes encoded; at most ${this.#valueBytesMax} are allowed (limits.value)`,
@@ -132,7 +141,7 @@ export class Uploads {
         'OVERLOADED',
         'too many large values are being written on this stream: try again',
       )
-    } else if (this.#room.heldBytes + totalBytes > this.#room.bytesMax) {
+    } else if (place.uploadRoom.heldBytes + totalBytes > place.uploadRoom.bytesMax) {
       refusal = new CacheError(
         'OVERLOADED',
         'too many large values are being written to this node: try again',
@@ -141,8 +150,9 @@ export class Uploads {
       try {
         target =
           totalBytes > INLINE_VALUE_BYTES_MAX
-            ? this.#engine.newLargeValue(totalBytes)
+            ? place.engine.newLargeValue(totalBytes)
             : new Uint8Array(totalBytes)
+        this.#room = place.uploadRoom
         this.#hold(totalBytes)
       } catch (error) {
         refusal = toCacheError(error)
@@ -161,6 +171,6 @@ export class Uploads {
 
   #hold(bytes: number): void {
     this.#heldBytes += bytes
-    this.#room.heldBytes += bytes
+    if (this.#room !== undefined) this.#room.heldBytes += bytes
   }
 }

@@ -32,10 +32,14 @@ function chunk(
   return codeOf(() => uploads.chunk(new ByteReader(w.bytes, 0, w.length), nowMs))
 }
 
+function uploadsIn(engine: Engine, valueBytesMax: number, uploadRoom: UploadRoom): Uploads {
+  return new Uploads(valueBytesMax, () => ({ engine, uploadRoom }))
+}
+
 describe('uploads', () => {
   it('are handed over whole, large and small', () => {
     const engine = newEngine()
-    const uploads = new Uploads(engine, 4 * MIB, new UploadRoom(64 * MIB))
+    const uploads = uploadsIn(engine, 4 * MIB, new UploadRoom(64 * MIB))
     chunk(uploads, 1, 100_000, 0, 60_000)
     chunk(uploads, 2, 10, 0, 10)
     chunk(uploads, 1, 100_000, 60_000, 40_000)
@@ -54,7 +58,7 @@ describe('uploads', () => {
 
   it('that are incomplete, unknown or out of place are refused', () => {
     const engine = newEngine()
-    const uploads = new Uploads(engine, 4 * MIB, new UploadRoom(64 * MIB))
+    const uploads = uploadsIn(engine, 4 * MIB, new UploadRoom(64 * MIB))
     expect(chunk(uploads, 1, 100_000, 0, 60_000)).toBe('ok')
     expect(codeOf(() => uploads.take(1))).toBe('INVALID_ARGUMENT')
     expect(engine.stats.largeBytes).toBe(0)
@@ -69,7 +73,7 @@ describe('uploads', () => {
 
   it('beyond what is allowed are told so when they are to be stored, and take no memory before', () => {
     const engine = newEngine()
-    const uploads = new Uploads(engine, 1 * MIB, new UploadRoom(64 * MIB))
+    const uploads = uploadsIn(engine, 1 * MIB, new UploadRoom(64 * MIB))
     expect(chunk(uploads, 1, 2 ** 50, 0, 10)).toBe('ok')
     expect(codeOf(() => uploads.take(1))).toBe('VALUE_TOO_LARGE')
     for (let id = 2; id <= 5; id++) chunk(uploads, id, 1 * MIB, 0, 10)
@@ -85,7 +89,7 @@ describe('uploads', () => {
 
   it('for which the node has no memory are told so', () => {
     const engine = newEngine(2)
-    const uploads = new Uploads(engine, 16 * MIB, new UploadRoom(64 * MIB))
+    const uploads = uploadsIn(engine, 16 * MIB, new UploadRoom(64 * MIB))
     expect(chunk(uploads, 1, 16 * MIB, 0, 10)).toBe('ok')
     expect(codeOf(() => uploads.take(1))).toBe('OVERLOADED')
     expect(engine.stats.largeBytes).toBe(0)
@@ -94,7 +98,7 @@ describe('uploads', () => {
   it('share one room with those of all other streams of the node', () => {
     const engine = newEngine()
     const room = new UploadRoom(300_000)
-    const [one, two] = [new Uploads(engine, 4 * MIB, room), new Uploads(engine, 4 * MIB, room)]
+    const [one, two] = [uploadsIn(engine, 4 * MIB, room), uploadsIn(engine, 4 * MIB, room)]
     chunk(one, 1, 200_000, 0, 10)
     chunk(two, 1, 200_000, 0, 10)
     chunk(two, 2, 50, 0, 10)
@@ -110,7 +114,7 @@ describe('uploads', () => {
   it('that stand still give up their room, and say so when they are to be stored', () => {
     const engine = newEngine()
     const room = new UploadRoom(64 * MIB)
-    const uploads = new Uploads(engine, 4 * MIB, room)
+    const uploads = uploadsIn(engine, 4 * MIB, room)
     chunk(uploads, 1, 200_000, 0, 10, 1000)
     chunk(uploads, 2, 200_000, 0, 10, 2000)
     chunk(uploads, 3, 100, 0, 10, 1000)
@@ -125,7 +129,7 @@ describe('uploads', () => {
   })
 
   it('are so many at most', () => {
-    const uploads = new Uploads(newEngine(), 4 * MIB, new UploadRoom(64 * MIB))
+    const uploads = uploadsIn(newEngine(), 4 * MIB, new UploadRoom(64 * MIB))
     for (let id = 0; id < 256; id++) expect(chunk(uploads, id, 10, 0, 1)).toBe('ok')
     expect(chunk(uploads, 256, 10, 0, 1)).toBe('PROTOCOL_ERROR')
     uploads.close()
