@@ -283,7 +283,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   }
 
   batch(): Batch<V> {
-    return new Batch<V>(this, (options) => this.#core.options.check('batch.execute', options))
+    return new Batch<V>(this, { calls: this.#calls, spelt: this.#stored?.spelt })
   }
 
   atomic(): Atomic<V> {

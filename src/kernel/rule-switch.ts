@@ -310,6 +310,12 @@ export const RULES = [
   'calls-keep-order',
   /** A node carries an operation out only if those that it follows were logged (R155). */
   'follows-logged',
+  /** The retry of an operation whose answer was recorded gets that answer (R157). */
+  'retry-gets-recorded-answer',
+  /** A write that an invalidation of its client has overtaken counts as older than that invalidation (R158). */
+  'overtaken-write-is-older',
+  /** A loaded value is passed only to callers that waited before its lease was granted (R159). */
+  'passed-value-is-newer',
 ] as const
 
 export type Rule = (typeof RULES)[number]

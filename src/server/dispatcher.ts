@@ -7,6 +7,7 @@ import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../engine/eng
 import type { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
+import { Glob } from '../kernel/glob.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import { writeCurrent, writeEntryHead } from '../replication/primary/entry-result.ts'
 import type { Assurance } from '../replication/primary/linearizable-reads.ts'
@@ -14,6 +15,7 @@ import type { WriteEffect, WriteRequest } from '../replication/primary/primary.t
 import { ToldSink } from '../replication/primary/told-sink.ts'
 import { checkKey, checkWrite, type WriteLimits } from '../replication/primary/write-limits.ts'
 import type { Replicator } from '../replication/replicator.ts'
+import type { SessionOutcomes } from '../replication/state/clients/operation-table.ts'
 import { Outcome } from '../replication/state/clients/outcome.ts'
 import { findRecord } from '../replication/state/regions/pending-records.ts'
 import { isReservedForOthers, reservedForOthers } from '../replication/state/regions/reserved-entries.ts'
@@ -29,13 +31,13 @@ import {
   NameKind,
   Opcode,
   type Operation,
+  RECORD_VERSION,
   ReadCode,
   STORES_VERSION,
   tagRanges,
   tagViews,
 } from '../wire/operations.ts'
 import { Status, writeResult } from '../wire/results.ts'
-import { Glob } from './glob.ts'
 import type { NearFeed } from './near-feed.ts'
 import type { LargeResults, OperationContext } from './operation-context.ts'
 import type { RegionCounters } from './region-counters.ts'
@@ -112,6 +114,31 @@ export class Dispatcher {
   }
 
   /**
+   * As `read`, for a read with the prefix RECORD: a retry gets the answer of the first attempt (R157).
+   * @param session that of its operation id; undefined if the node has no room for one
+   * @returns whether the answer is in the log, so that a write may follow
+   */
+  readAndRecord(context: OperationContext, session: SessionOutcomes | undefined): boolean {
+    const { op, body } = context
+    const { engine, limits, replicator } = this.#ports
+    const { recorded } = replicator.primary
+    checkKey(op, limits.keyBytesMax)
+    const replica = this.#access.readable(op, body)
+    const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
+    const outcome = this.#newRead(replica, hash, context)
+    let isRecorded = session !== undefined && recorded.repeat(replica, session, op.counter, outcome)
+    // The first attempt may have depended on a mark.
+    if (isRecorded) op.isMarked = op.tagCount > 0
+    else {
+      const entry = this.#readInto(outcome, replica, hash, context)
+      if (entry === NO_ENTRY && this.#isCoherent(op)) replicator.kept.ended(replica.partition, hash)
+      isRecorded = session !== undefined && recorded.record(replica, session, op.counter, outcome)
+    }
+    this.#sendWhenCurrent(replica, op, outcome)
+    return isRecorded
+  }
+
+  /**
    * As `read`, for a client in this process. @returns false, and writes nothing, if the read is refused or has to wait:
    * the client sends it then
    */
@@ -154,7 +181,7 @@ export class Dispatcher {
    * @throws CacheError when it is refused
    */
   fetch(context: OperationContext, near: NearFeed | undefined): void {
-    const { op, body, requestId, results: w, sink, timeoutMs, canWait } = context
+    const { op, body, requestId, results: w, sink, timeoutMs } = context
     const { engine, clock, limits, replicator } = this.#ports
     checkKey(op, limits.keyBytesMax)
     const replica = this.#access.primaryOf(this.#access.partitionOf(op, body), op)
@@ -170,10 +197,9 @@ export class Dispatcher {
     const isHeld = isCoherent && replicator.unacknowledged.isShownWhenTold
     const shown = isHeld ? new ToldSink(sink, replicator.unacknowledged, replica.partition, hash) : sink
     const waiting = (): Outcome => new Outcome(shown, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
+    if (status === Status.passed) return
     if (status === Status.again) {
-      if (canWait && timeoutMs >= FETCH_WAIT_MS_MIN && op.mode !== FetchMode.refresh)
-        replicator.fillLeases.await(replica.partition, hash, waiting())
-      else writeResult(w, requestId, status)
+      this.#awaitLoad(replica, hash, context, waiting())
       return
     }
     // A primary that was cut off must not answer for its successor.
@@ -204,6 +230,41 @@ export class Dispatcher {
     replicator.reads.admit(replica, outcome, assurance ?? 'lease')
   }
 
+  /** Tells the caller to ask again: when the present load ends, or at once if it cannot wait here. */
+  #awaitLoad({ partition }: Replica, hash: number, context: OperationContext, outcome: Outcome): void {
+    const { op, requestId, results, timeoutMs, canWait } = context
+    const { fillLeases } = this.#ports.replicator
+    const isRefresh = op.mode === FetchMode.refresh
+    const hasTicket = op.clientVersion >= RECORD_VERSION
+    const ticket =
+      hasTicket && !isRefresh ? fillLeases.ticketFor(partition, hash, op.ticket, outcome.deadlineMs) : 0
+    const payload = this.#scan
+    payload.clear()
+    if (hasTicket) payload.varint(ticket)
+    if (canWait && timeoutMs >= FETCH_WAIT_MS_MIN && !isRefresh) {
+      outcome.payload = payload.toBytes()
+      fillLeases.await(partition, hash, outcome, ticket)
+    } else {
+      writeResult(results, requestId, Status.again)
+      results.raw(payload.bytes, 0, payload.length)
+    }
+  }
+
+  /** Answers with a value that another client has loaded, if there is one that is new enough (R159). */
+  #pass({ partition }: Replica, hash: number, context: OperationContext): boolean {
+    const { op, body, requestId, results: w, large } = context
+    const passed = this.#ports.replicator.fillLeases.passed.find(partition, hash, op, body)
+    if (passed === undefined) return false
+    const { codec, value, bytes } = passed
+    if (!(value instanceof Uint8Array) && large.statusFor(bytes) !== Status.ok) return false
+    writeResult(w, requestId, Status.passed)
+    w.uint8(codec)
+    w.varint(bytes)
+    if (value instanceof Uint8Array) w.raw(value)
+    else large.send(requestId, value)
+    return true
+  }
+
   /** @throws CacheError PERMISSION_DENIED if the caller could not store what it loads */
   #requireOpen(replica: Replica, op: Operation, body: Uint8Array, hash: number): void {
     const { engine, clock } = this.#ports
@@ -218,7 +279,10 @@ export class Dispatcher {
     return this.#visible(replica, op, body, hash, nowMs, false)
   }
 
-  /** Writes the payload of a FETCH to `w`. @returns its status; `again` if another client loads the entry */
+  /**
+   * Writes the payload of a FETCH to `w`.
+   * @returns its status: `again` if another client loads the entry, and `passed` if the whole result is written already
+   */
   #fetched(replica: Replica, hash: number, context: OperationContext, w: ByteWriter): number {
     const { op, body } = context
     const { engine, clock, counters, replicator } = this.#ports
@@ -257,6 +321,7 @@ export class Dispatcher {
       if (op.clientVersion >= STORES_VERSION) return Status.absent
       throw new CacheError('UNSUPPORTED', 'the key was deleted by a write-behind: upgrade this client')
     }
+    if (this.#pass(replica, hash, context)) return Status.passed
     const token = replicator.fillLeases.grant(
       replica.partition,
       replica.partitionEpoch,
@@ -496,37 +561,56 @@ export class Dispatcher {
 
   /** Reads the value now, and sends it once it is proven current. */
   #readLater(replica: Replica, context: OperationContext): void {
-    const { op, body, requestId, sink, timeoutMs, large } = context
+    const { op, body } = context
+    const hash = this.#ports.engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
+    const outcome = this.#newRead(replica, hash, context)
+    this.#readInto(outcome, replica, hash, context)
+    this.#sendWhenCurrent(replica, op, outcome)
+  }
+
+  /** The outcome of a read whose answer may have to wait. @throws CacheError unless this node is the primary */
+  #newRead(replica: Replica, hash: number, { op, requestId, sink, timeoutMs }: OperationContext): Outcome {
     // With `allowStale` other replicas get here. One that takes over would confirm a value from before its log was whole.
     this.#access.requirePrimary(replica)
-    const { engine, clock, counters, replicator } = this.#ports
-    const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-    const isCoherent = this.#isCoherent(op)
-    const isHeld = isCoherent && replicator.unacknowledged.isShownWhenTold
+    const { clock, replicator } = this.#ports
+    const isHeld = this.#isCoherent(op) && replicator.unacknowledged.isShownWhenTold
     const shown = isHeld ? new ToldSink(sink, replicator.unacknowledged, replica.partition, hash) : sink
     const outcome = new Outcome(shown, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
     outcome.shows(replica.lastSequence)
-    const w = this.#scan
-    w.clear()
+    return outcome
+  }
+
+  /** Puts the answer of a read into its outcome. @returns the entry that it found */
+  #readInto(outcome: Outcome, replica: Replica, hash: number, context: OperationContext): EntryIndex {
+    const { op, body, requestId, large } = context
+    const { engine, clock, counters, replicator } = this.#ports
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
     const entry = this.#visible(replica, op, body, hash, nowMs)
     replicator.curves.read(replica, op.regionId, hash, entry)
     if (entry === NO_ENTRY) {
       counters.miss(op.regionId)
       outcome.status = Status.absent
-    } else {
-      engine.touch(entry)
-      this.#entry(op, entry, nowMs, requestId, w, {
-        statusFor: (bytes) => large.statusFor(bytes),
-        send: (_, value) => {
-          outcome.large = value.retain()
-        },
-      })
-      outcome.status = w.bytes[4] as number
-      outcome.payload = w.bytes.slice(5, w.length)
+      return entry
     }
-    const assurance = this.#showsMark(op) ? 'round' : this.#assurance(op)
-    replicator.reads.admit(replica, outcome, assurance ?? (isCoherent ? 'lease' : undefined))
+    const w = this.#scan
+    w.clear()
+    engine.touch(entry)
+    this.#entry(op, entry, nowMs, requestId, w, {
+      statusFor: (bytes) => large.statusFor(bytes),
+      send: (_, value) => {
+        outcome.large = value.retain()
+      },
+    })
+    outcome.status = w.bytes[4] as number
+    outcome.payload = w.bytes.slice(5, w.length)
+    return entry
+  }
+
+  #sendWhenCurrent(replica: Replica, op: Operation, outcome: Outcome): void {
+    const asked = this.#showsMark(op) ? 'round' : this.#assurance(op)
+    const assurance = asked ?? (this.#isCoherent(op) ? 'lease' : undefined)
+    if (assurance === undefined) outcome.complete()
+    else this.#ports.replicator.reads.admit(replica, outcome, assurance)
   }
 
   /** The replica that a write goes to. @throws CacheError when this node is not its primary */

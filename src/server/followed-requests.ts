@@ -6,10 +6,11 @@
 /** `unchanged`: a write that had nothing to do. `undone`: it was refused, cancelled, or has to be asked again. */
 export type Unlogged = 'unchanged' | 'undone'
 
-/** With more, all requests so far count as undone. That only costs those that follow them a round trip. */
-const REMEMBERED_MAX = 4096
+/** With more, the older half counts as undone. That only costs the operations that follow them a round trip. */
+const REMEMBERED_MAX = 16_384
 
 export class FollowedRequests {
+  /** In the order of their arrival. */
   readonly #unlogged = new Map<number, Unlogged>()
   #nextId = -1
   /** How many requests just before the present one arrived on this stream, and are remembered. */
@@ -17,12 +18,13 @@ export class FollowedRequests {
 
   /** The next operation of the stream has this id. */
   begin(requestId: number): void {
-    if (requestId === this.#nextId && this.#unlogged.size < REMEMBERED_MAX) this.#known++
+    if (requestId === this.#nextId) this.#known++
     else {
       this.#known = 0
       if (this.#unlogged.size > 0) this.#unlogged.clear()
     }
     this.#nextId = (requestId + 1) >>> 0
+    if (this.#unlogged.size >= REMEMBERED_MAX) this.#forgetOlderHalf(requestId)
   }
 
   note(requestId: number, what: Unlogged): void {
@@ -38,5 +40,13 @@ export class FollowedRequests {
       worst ??= what
     }
     return worst
+  }
+
+  #forgetOlderHalf(presentId: number): void {
+    for (const requestId of this.#unlogged.keys()) {
+      if (this.#unlogged.size <= REMEMBERED_MAX / 2) return
+      this.#unlogged.delete(requestId)
+      this.#known = ((presentId - requestId) >>> 0) - 1
+    }
   }
 }

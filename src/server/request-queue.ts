@@ -14,7 +14,17 @@
 import { ByteReader } from '../kernel/bytes.ts'
 import { readAtomicMember } from '../wire/atomic.ts'
 import { FrameType } from '../wire/frames.ts'
-import { FOLLOWS, Opcode, Operation, readOperation, TIMED } from '../wire/operations.ts'
+import {
+  BEFORE,
+  FOLLOWS,
+  Opcode,
+  Operation,
+  RECORD,
+  readOperation,
+  readRecord,
+  TICKET,
+  TIMED,
+} from '../wire/operations.ts'
 
 interface Queued {
   bytes: Uint8Array
@@ -116,13 +126,7 @@ export class RequestQueue {
     const { op, reader } = this
     this.requestId = this.#nextRequestId
     this.#nextRequestId = (this.requestId + 1) >>> 0
-    if (this.follows.length > 0) this.follows.length = 0
-    while (reader.remaining > 0 && reader.bytes[reader.at] === FOLLOWS) {
-      reader.skip(1)
-      this.follows.push(reader.varint())
-    }
-    this.isTimed = reader.bytes[reader.at] === TIMED
-    if (this.isTimed) reader.skip(1)
+    this.#readPrefixes()
     readOperation(reader, op)
     if (op.opcode === Opcode.atomic) this.#skipMembers(op)
     return op.opcode !== Opcode.none
@@ -150,6 +154,25 @@ export class RequestQueue {
     this.#frames.length = 0
     this.#lent = undefined
     this.#body = undefined
+  }
+
+  #readPrefixes(): void {
+    const { op, reader } = this
+    if (this.follows.length > 0) this.follows.length = 0
+    this.isTimed = false
+    op.isRecorded = false
+    op.beforeMark = -1
+    op.ticket = 0
+    while (reader.remaining > 0) {
+      const prefix = reader.bytes[reader.at] as number
+      if (prefix < TICKET || prefix > TIMED) return
+      reader.skip(1)
+      if (prefix === FOLLOWS) this.follows.push(reader.varint())
+      else if (prefix === RECORD) readRecord(reader, op)
+      else if (prefix === BEFORE) op.beforeMark = reader.varint()
+      else if (prefix === TICKET) op.ticket = reader.varint()
+      else this.isTimed = true
+    }
   }
 
   #skipMembers(op: Operation): void {

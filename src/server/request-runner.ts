@@ -100,6 +100,11 @@ export class RequestRunner {
   readonly #parts: SessionParts = {
     nearFeed: (plane) =>
       this.#isBulk ? undefined : this.near.feedFor(this.#context.op, this.#context.body, plane),
+    readAndRecord: (plane) => {
+      const { op, requestId } = this.#context
+      const isRecorded = plane.dispatcher.readAndRecord(this.#context, this.#writes.sessionOfRead(plane, op))
+      if (!isRecorded) this.#followed.note(requestId, 'undone')
+    },
     write: ({ dispatcher }) => {
       const { op, body, requestId, timeoutMs } = this.#context
       const effect = this.#writes.write(

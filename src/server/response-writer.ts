@@ -72,6 +72,7 @@ export class ResponseWriter {
       (result === 'bytes' && status === Status.ok)
     ) {
       if (payload !== undefined) w.raw(payload)
+      if (outcome.mark !== undefined) w.varint(outcome.mark)
       return
     }
     if (status !== Status.ok) return

@@ -11,6 +11,7 @@ import type { OperationContext } from './operation-context.ts'
 export interface SessionParts {
   /** @returns undefined unless the client wants the answer for its near cache */
   nearFeed(plane: DataPlane): NearFeed | undefined
+  readAndRecord(plane: DataPlane): void
   write(plane: DataPlane): void
   /** Lets more bytes be on their way, for a client that is far away. */
   widen(): void
@@ -20,7 +21,10 @@ export interface SessionParts {
 type Route = (plane: DataPlane, context: OperationContext, session: SessionParts) => void
 
 const ROUTES: Readonly<Record<OperationKind, Route>> = {
-  read: (plane, context, session) => plane.dispatcher.read(context, session.nearFeed(plane)),
+  read: (plane, context, session) => {
+    if (context.op.isRecorded) session.readAndRecord(plane)
+    else plane.dispatcher.read(context, session.nearFeed(plane))
+  },
   fetch: (plane, context, session) => plane.dispatcher.fetch(context, session.nearFeed(plane)),
   lease: (plane, context) => plane.dispatcher.lease(context),
   write: (plane, _, session) => session.write(plane),

@@ -7,6 +7,7 @@ import { type Engine, type EntryIndex, Freshness } from '../engine/engine.ts'
 import { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
+import { Glob } from '../kernel/glob.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import type { SearchRequest } from '../replication/primary/coverage.ts'
 import type { Visit } from '../replication/primary/searches.ts'
@@ -16,11 +17,10 @@ import { Outcome } from '../replication/state/clients/outcome.ts'
 import { reservedForOthers } from '../replication/state/regions/reserved-entries.ts'
 import { May } from '../security/access.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
-import { Opcode, type Operation, TTL_MS_MAX, tagViews } from '../wire/operations.ts'
+import { Opcode, type Operation, RECORD_VERSION, TTL_MS_MAX, tagViews } from '../wire/operations.ts'
 import { AskedLists } from '../wire/searches.ts'
 import { ANNOUNCEMENT, type Announcement, decode } from '../wire/site-requests.ts'
 import type { CallerAccess } from './caller-access.ts'
-import { Glob } from './glob.ts'
 import type { OperationContext } from './operation-context.ts'
 import { unknownRegion } from './replica-access.ts'
 
@@ -71,6 +71,7 @@ export class SearchRequests {
       )
       return
     }
+    if (op.clientVersion >= RECORD_VERSION) request.outcome.mark = 0
     const announcement =
       op.opcode === Opcode.invalidateAnnounced
         ? decode(ANNOUNCEMENT, body.subarray(op.patternStart, op.patternEnd))

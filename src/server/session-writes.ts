@@ -4,6 +4,7 @@ import type { Clock } from '../kernel/clock.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import type { StagedValue } from '../replication/large-values/large-value-sender.ts'
 import type { WriteEffect, WriteRequest } from '../replication/primary/primary.ts'
+import type { SessionOutcomes } from '../replication/state/clients/operation-table.ts'
 import type { Operation } from '../wire/operations.ts'
 import type { DataPlane } from './data-plane.ts'
 import type { Dispatcher } from './dispatcher.ts'
@@ -62,6 +63,14 @@ export class SessionWrites {
       this.#results.waiting--
       throw error
     }
+  }
+
+  /** The session that holds the answer of a recorded read. Undefined if the read has no id, or the table is full. */
+  sessionOfRead({ replicator }: DataPlane, { counter, session }: Operation): SessionOutcomes | undefined {
+    if (counter === 0) return undefined
+    const [low, high] = [sessionWord(session, 0), sessionWord(session, 1)]
+    if (low !== this.#sessionLow || high !== this.#sessionHigh) this.#checkForeign(session)
+    return replicator.operations.open(low, high, this.#host)
   }
 
   /** The client has the results of all its operations below `firstIncomplete`. */

@@ -15,7 +15,7 @@ export interface LevelRange {
 }
 
 /** Raise `max` with each new level. `min` never rises: every release can join a cluster of any earlier one. */
-export const SUPPORTED_LEVELS: LevelRange = { min: 1, max: 8 }
+export const SUPPORTED_LEVELS: LevelRange = { min: 1, max: 9 }
 /** The range of a node that announces none. */
 export const FIRST_LEVEL: LevelRange = { min: 1, max: 1 }
 

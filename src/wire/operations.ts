@@ -3,7 +3,8 @@
  *
  * ```
  * REQUEST := type(0x02) frameNumber:u32 firstRequestId:u32 firstIncomplete:varint operation*
- * operation := (FOLLOWS distance:varint)* [TIMED] opcode:u8 flags:u8 [timeoutMs:varint] body
+ * operation := prefix* opcode:u8 flags:u8 [timeoutMs:varint] body
+ * prefix := TIMED | FOLLOWS distance:varint | RECORD counter:varint [session] | BEFORE mark:varint | TICKET token:varint
  * ```
  * The n-th operation of a frame has request id `firstRequestId + n` (mod 2^32). `firstIncomplete` is the session's
  * watermark: every write with a smaller counter is finished at the client.
@@ -121,6 +122,14 @@ export const TIMED = 0x7e
 /** Before an operation: it must not overtake the one so many request ids earlier (`Status.early`). */
 export const FOLLOWS = 0x7d
 export const FOLLOWS_VERSION = 9
+/** Before an operation: the node logs its answer even if it changes nothing, so that others may follow it. */
+export const RECORD = 0x7c
+/** Before a write: its client made it before the invalidation with this mark. */
+export const BEFORE = 0x7b
+/** Before a FETCH: the ticket that its caller got when it had to wait. */
+export const TICKET = 0x7a
+/** The protocol version that has RECORD, BEFORE and TICKET, and their parts of results. */
+export const RECORD_VERSION = 10
 
 /** Whether the operation stores a value that it contains. */
 export function hasInlineValue(opcode: number): boolean {
@@ -272,6 +281,12 @@ export class Operation {
   isStaleByTag = false
   /** Reads: the mark of a tag that it names has made the entry stale or absent. Set likewise. */
   isMarked = false
+  /** Whether it has the prefix RECORD. A read then has a `counter` and a `session`, like a write. */
+  isRecorded = false
+  /** The mark of its prefix BEFORE; −1: none. */
+  beforeMark = -1
+  /** Fetch: its prefix TICKET; 0: none. */
+  ticket = 0
   opcode = 0
   flags = 0
   /** Milliseconds; 0: the stream's timeout. */
@@ -378,6 +393,23 @@ export function unnumberRequest(message: Uint8Array): void {
 export function writeFollows(w: ByteWriter, requestId: number, earlierId: number): void {
   w.uint8(FOLLOWS)
   w.varint((requestId - earlierId) >>> 0)
+}
+
+/** @param id of a read. A write has its own. */
+export function writeRecord(
+  w: ByteWriter,
+  id?: { readonly counter: number; readonly session: string },
+): void {
+  w.uint8(RECORD)
+  w.varint(id?.counter ?? 0)
+  if (id !== undefined) SESSION.write(w, id.session)
+}
+
+/** Reads what follows the byte RECORD. */
+export function readRecord(r: ByteReader, op: Operation): void {
+  op.isRecorded = true
+  op.counter = r.varint()
+  op.session = op.counter > 0 ? SESSION.read(r) : ''
 }
 
 /** Writes opcode, flags and timeout. Call it before the body. `timeoutMs` 0: the stream's timeout. */

@@ -61,7 +61,10 @@ export const Status = {
   granted: 5,
   /** Fetch: another client loads the entry. Payload: the stale entry, as in `conditionFailed`. */
   stale: 6,
-  /** Fetch: the wait is over, ask again. Store: another write of the key is under way. No payload. */
+  /**
+   * Fetch: the wait is over, ask again. Payload from version 10 on: varint of the caller's ticket. Store: another write of the
+   * key is under way. No payload.
+   */
   again: 7,
   /**
    * No result, but a note about the next one, which has the same request id: the client is told when that answer changes.
@@ -83,6 +86,8 @@ export const Status = {
   timed: 13,
   /** Not carried out, because it could have overtaken an operation that it follows: send it again. No payload. Version 9. */
   early: 14,
+  /** Fetch: a value that another client has loaded, and that may not be stored. Payload: as for GET. Version 10. */
+  passed: 15,
   /** Lowest error status: 0x80 + the error's wire number. Payload: a string. */
   error: 0x80,
 } as const

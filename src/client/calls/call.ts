@@ -7,8 +7,7 @@ import type { ValueCodec } from '../codecs/value-codec.ts'
 import type { Router } from '../connection/router.ts'
 import type { TurnClock } from '../connection/turn-clock.ts'
 import type { CallOrder } from '../order/call-order.ts'
-import type { Claim } from '../order/claim.ts'
-import type { Turn } from '../order/lines.ts'
+import type { PendingOperation } from '../order/pending-operation.ts'
 import { errorOfCall, rejectWithCallers, withStackAbove } from './call-error.ts'
 import type { Call, Link } from './pending.ts'
 import type { Signals } from './signals.ts'
@@ -45,9 +44,8 @@ export abstract class OneCall<T> {
   protected isLate = false
   /** Whether the application has the promise, so that it may await it. */
   isAwaited = false
-  claim: Claim | undefined
   /** Its place among the calls of its key. */
-  protected turn: Turn | undefined
+  protected pending: PendingOperation | undefined
 
   constructor(deadlineMs: number, link: Link | undefined) {
     this.deadlineMs = deadlineMs
@@ -66,13 +64,13 @@ export abstract class OneCall<T> {
     return undefined
   }
 
-  turnOf(_slot: number): Turn | undefined {
-    return this.turn
+  pendingOf(_slot: number): PendingOperation | undefined {
+    return this.pending
   }
 
   /** Later calls on the key need not wait for the operation any more. */
   leaveOrder(_slot: number, outcome: unknown): void {
-    this.turn?.leave(outcome)
+    this.pending?.end(outcome)
   }
 
   get settled(): boolean {
@@ -136,10 +134,10 @@ export abstract class OneRead<T> extends OneCall<T> {
   protected ticket = 0
   protected abstract get order(): CallOrder
 
-  lineUp(_slot: number, make: () => Turn): Turn {
+  promote(_slot: number, make: () => PendingOperation): PendingOperation {
     this.ticket = 0
-    this.turn ??= make()
-    return this.turn
+    this.pending ??= make()
+    return this.pending
   }
 
   override leaveOrder(slot: number, outcome: unknown): void {

@@ -10,7 +10,7 @@ import { Status } from '../../wire/results.ts'
 import { MISS, type NearCache } from '../near/near-cache.ts'
 import { NearRead } from '../near/near-read.ts'
 import type { CallOrder } from '../order/call-order.ts'
-import type { Reader, Turn } from '../order/lines.ts'
+import type { PendingOperation, Reader } from '../order/pending-operation.ts'
 import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Link } from './pending.ts'
 import { expectStatus, LargeRead, readValue, writeRead, writeTaggedRead } from './read-call.ts'
@@ -31,8 +31,8 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
   readonly #stalenessMs: number | undefined
   /** By slot. */
   readonly #nearReads: (NearRead | undefined)[] | undefined
-  /** By slot: the turn, or the ticket of a read that is alone. */
-  readonly #turns: (Turn | number | undefined)[]
+  /** By slot: the operation, or the ticket of a read that is alone with its key. */
+  readonly #places: (PendingOperation | number | undefined)[]
   #missing: number
   /** Bytes of all results. */
   bytes = 0
@@ -61,7 +61,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
     this.#tags = tags
     // Every hole is filled before the promise resolves.
     this.#values = new Array<unknown>(keys.length)
-    this.#turns = new Array<Turn | number | undefined>(keys.length)
+    this.#places = new Array<PendingOperation | number | undefined>(keys.length)
     this.#missing = keys.length
     if (near !== undefined) {
       this.#near = near
@@ -88,7 +88,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
 
   submit(): void {
     const { router } = this.#services
-    // A call that was aborted before takes no turns.
+    // A call that was aborted before joins no queue.
     for (let slot = 0; slot < this.#keys.length && !this.settled; slot++) {
       if (this.#isNear(slot)) continue
       router.submit(this, slot)
@@ -120,32 +120,32 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
     this.#services.router.abandon(this, new CacheError('ABORTED', 'another key of the same call failed'))
   }
 
-  takeTurn(order: CallOrder, slot: number): void {
+  enqueue(order: CallOrder, slot: number): void {
     const ticket = order.enterRead(this, slot, this.#region, this.#keys[slot] as string)
-    if (ticket > 0) this.#turns[slot] = ticket
+    if (ticket > 0) this.#places[slot] = ticket
   }
 
-  lineUp(slot: number, make: () => Turn): Turn {
-    const turn = make()
-    this.#turns[slot] = turn
-    return turn
+  promote(slot: number, make: () => PendingOperation): PendingOperation {
+    const place = make()
+    this.#places[slot] = place
+    return place
   }
 
   override leaveOrder(slot: number, outcome: unknown): void {
-    const turn = this.#turns[slot]
-    if (typeof turn === 'number') {
-      this.#services.router.order.leave(turn)
-      this.#turns[slot] = undefined
-    } else turn?.leave(outcome)
+    const place = this.#places[slot]
+    if (typeof place === 'number') {
+      this.#services.router.order.leave(place)
+      this.#places[slot] = undefined
+    } else place?.end(outcome)
   }
 
-  override turnOf(slot: number): Turn | undefined {
-    const turn = this.#turns[slot]
-    return typeof turn === 'number' ? undefined : turn
+  override pendingOf(slot: number): PendingOperation | undefined {
+    const place = this.#places[slot]
+    return typeof place === 'number' ? undefined : place
   }
 
   override reject(slot: number, error: CacheError): void {
-    if (!this.settled) for (let each = 0; each < this.#turns.length; each++) this.leaveOrder(each, error)
+    if (!this.settled) for (let each = 0; each < this.#places.length; each++) this.leaveOrder(each, error)
     super.reject(slot, error)
   }
 

@@ -6,7 +6,8 @@ import { LateValue } from '../codecs/late-value.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
 import type { CallOrder } from '../order/call-order.ts'
-import type { Turn } from '../order/lines.ts'
+import type { PendingOperation } from '../order/pending-operation.ts'
+import type { StoredEntry } from '../order/pending-writes.ts'
 import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Mutation, WriteOutcome } from './mutation.ts'
 import type { OperationIds } from './operation-ids.ts'
@@ -20,7 +21,7 @@ export class ManyWritesItem {
   outcome: WriteOutcome | CacheError | undefined
   counter = 0
   ids: OperationIds | undefined
-  turn: Turn | undefined
+  pending: PendingOperation | undefined
   attempts = 0
   lost = false
 
@@ -69,14 +70,22 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
     if (this.#items.length === 0) this.resolve(this.#items)
   }
 
-  takeTurn(order: CallOrder, slot: number): void {
+  enqueue(order: CallOrder, slot: number): void {
     const item = this.#item(slot)
-    item.turn = order.enterWrite(this, slot, this.#region, item.key, item.mutation.valueBytes)
-    item.turn.mutation = item.mutation
+    item.pending = order.enterWrite(this, slot, this.#region, item.key, item.mutation.valueBytes)
   }
 
-  override turnOf(slot: number): Turn | undefined {
-    return this.#item(slot).turn
+  override pendingOf(slot: number): PendingOperation | undefined {
+    return this.#item(slot).pending
+  }
+
+  mutationOf(slot: number): Mutation {
+    return this.#item(slot).mutation
+  }
+
+  entriesOf(slot: number): readonly StoredEntry[] {
+    const { key, mutation } = this.#item(slot)
+    return mutation.entriesOf(this.#region, key)
   }
 
   locate(slot: number, target: Target): void {
@@ -136,7 +145,7 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
     item.ids?.finish(item.counter)
     if (item.outcome !== undefined) return
     item.outcome = outcome
-    item.turn?.leave(outcome)
+    item.pending?.end(outcome)
     item.mutation.copy?.release()
     if (--this.#missing === 0) this.resolve(this.#items)
   }

@@ -1,71 +1,142 @@
-/** Takes the members of a list that the application passed, some at a time. */
+/** Takes the members of a list that the application passed, some at a time. `R` is what sending one of them returns. */
 
 import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { nextTurn } from '../../kernel/sleep.ts'
-import type { Claim } from '../order/claim.ts'
+import type { KeyReservation, ReservedList } from '../order/key-reservation.ts'
+import type { StoredEntry } from '../order/pending-writes.ts'
+import { overloaded } from './pending.ts'
+import { PORTION_MAX } from './portions.ts'
 import type { RegionCalls } from './region-calls.ts'
 
 /** Members checked in one event-loop turn. */
 const CHECKED_MAX = 8192
 
-export class Members<T> {
-  /** Holds the keys that are not taken yet. The steps of the call name it. */
-  claim: Claim | undefined
-  readonly #list: Iterable<T> | AsyncIterable<T>
-  readonly #check: (member: T) => void
-  #isChecked = false
-  #taken = 0
-  #isTaken = false
-  #iterator: Iterator<T> | AsyncIterator<T> | undefined
+/** What a call does with the members of its list. */
+export interface MemberHandling<T, R> {
+  readonly isWrite: boolean
+  /** Is also called for members that are not checked yet. */
+  keyOf(member: T): unknown
+  /** Throws if a member is invalid. */
+  check?(member: T): void
+  /** Submits one member ahead of its portion. `take` passes the result on when it comes to that member. */
+  sendEarly(member: T): R
+  /** The tags of the entry that the member stores, if an invalidation cannot drop it. Otherwise undefined. */
+  undroppableTags?(member: T): unknown
+}
 
-  /** @param check throws if a member is invalid */
-  constructor(list: Iterable<T> | AsyncIterable<T>, check: (member: T) => void) {
-    // Later changes of the array have no effect.
-    if (Array.isArray(list)) this.#list = list.slice()
-    else this.#list = list instanceof Set && list.size <= CHECKED_MAX ? [...list] : list
-    this.#check = check
+export class Members<T, R> implements ReservedList {
+  readonly length: number
+  readonly isWrite: boolean
+  readonly prefix: string
+  taken = 0
+  readonly #calls: RegionCalls
+  readonly #list: Iterable<T> | AsyncIterable<T>
+  /** The members, if they are known in advance. */
+  readonly #known: readonly T[]
+  readonly #handling: MemberHandling<T, R>
+  /** So many of the known members have passed the check. */
+  #checked = 0
+  #state: 'open' | 'taken' | 'stopped' = 'open'
+  #iterator: Iterator<T> | AsyncIterator<T> | undefined
+  #reservation: KeyReservation | undefined
+  #end: Promise<unknown> | undefined
+  /** By position, until `take` comes to it. */
+  readonly #early = new Map<number, R>()
+  #undroppable: (StoredEntry & { readonly position: number })[] | undefined
+
+  constructor(calls: RegionCalls, list: Iterable<T> | AsyncIterable<T>, handling: MemberHandling<T, R>) {
+    this.#calls = calls
+    this.#handling = handling
+    this.isWrite = handling.isWrite
+    this.prefix = calls.region.prefix
+    // Later changes of an array, a set or a map have no effect.
+    const isKnown = Array.isArray(list) || list instanceof Set || list instanceof Map
+    this.#known = isKnown ? [...(list as Iterable<T>)] : []
+    this.#list = isKnown ? this.#known : list
+    this.length = this.#known.length
   }
 
-  /** Whether every member was taken. */
-  get isTaken(): boolean {
-    return this.#isTaken || this.#taken === sizeOf(this.#list)
+  /** What was returned for the members that were sent early, and that `take` has not come to. */
+  get early(): Iterable<R> {
+    return this.#early.values()
   }
 
   /**
-   * Keeps later calls behind the members that the call could not send at once, until it has settled. The keys of other
+   * Keeps later calls behind the members that the call could not send at once, until `end` has settled. The keys of other
    * iterables than arrays, sets and maps are not known in advance: each gets its place when it is taken.
    */
-  keepPlace({ core, region, near }: RegionCalls, isWrite: boolean, call: Promise<unknown>): void {
-    const size = sizeOf(this.#list)
-    if (size === undefined || this.isTaken) return
-    const list = this.#list
-    const claim = core.order.claim(region, () => (Array.isArray(list) ? list : [...keysOf(list)]), isWrite)
-    claim.advance(this.#taken)
-    this.claim = claim
-    const end = (): void => claim.end()
-    call.then(end, end)
+  reserve(end: Promise<unknown>): void {
+    const { core, region, near } = this.#calls
+    if (this.#state !== 'open' || (this.#list === this.#known && this.taken === this.length)) return
+    this.#reservation = core.order.reserve(region, this, end)
+    this.#end = end.catch(() => {})
     // Otherwise the near cache would answer later reads with what the call replaces.
-    if (!isWrite || near === undefined) return
-    if (size > CHECKED_MAX) core.near?.wroteMany(region)
-    else for (const key of keysOf(this.#list)) if (typeof key === 'string') core.near?.wrote(region, key)
+    if (!this.isWrite || near === undefined) return
+    if (this.length > CHECKED_MAX) core.near?.wroteMany(region)
+    else
+      for (let position = this.taken; position < this.length; position++) {
+        const key = this.keyAt(position)
+        if (typeof key === 'string') core.near?.wrote(region, key)
+      }
+  }
+
+  /** Runs code that submits members, so that they get the place of this call in the order. */
+  submit<S>(run: () => S): S {
+    const reservation = this.#reservation
+    return reservation === undefined ? run() : this.#calls.core.order.asOf(reservation.number, run)
+  }
+
+  /** After a failure, no member is sent early any more. */
+  stop(): void {
+    this.#state = 'stopped'
+  }
+
+  keyAt(position: number): unknown {
+    return this.#handling.keyOf(this.#known[position] as T)
+  }
+
+  sendEarly(position: number): void {
+    if (position < this.taken || this.#early.has(position) || !this.#isValid()) return
+    const { pending } = this.#calls.core
+    // The later call is refused, instead of this one.
+    if (pending.count >= pending.max) throw overloaded(pending)
+    this.#early.set(
+      position,
+      this.submit(() => this.#handling.sendEarly(this.#known[position] as T)),
+    )
+  }
+
+  /** Resolves once the members that an invalidation concerns, and cannot drop, are submitted. A few of them are sent early. */
+  async submitUndroppable(isConcerned: (entry: StoredEntry) => boolean): Promise<void> {
+    if (this.#handling.undroppableTags === undefined || !this.#isValid()) return
+    const { core, region } = this.#calls
+    this.#undroppable ??= this.#known.flatMap((member, position) => {
+      const [key, tags] = [this.keyAt(position), this.#handling.undroppableTags?.(member)]
+      if (tags === undefined || typeof key !== 'string') return []
+      return { region, key, tags: [tags].flat() as string[], position }
+    })
+    const unsent = this.#undroppable.filter((entry) => entry.position >= this.taken && isConcerned(entry))
+    if (unsent.length > Math.min(PORTION_MAX, (core.pending.max - core.pending.count) / 2)) await this.#end
+    else for (const { key } of unsent) this.#reservation?.send(this.prefix + key)
   }
 
   /**
-   * Checks all members of an array. Those of other lists are checked as they are taken.
-   * @returns undefined when that is done, as for every short array: the caller then sends the first portion at once, so
-   * that no later call overtakes it.
+   * Checks all members that are known. Those of other lists are checked as they are taken.
+   * @returns undefined when that is done, as for every short list: the caller then sends the first portion at once
    */
   checkAll(scheduler: Scheduler): Promise<void> | undefined {
-    return Array.isArray(this.#list) ? this.#checkFrom(this.#list, 0, scheduler) : undefined
+    this.#checkUpTo(Math.min(this.length, this.#checked + CHECKED_MAX))
+    return this.#checked < this.length ? nextTurn(scheduler).then(() => this.checkAll(scheduler)) : undefined
   }
 
   /**
    * Passes members to `add` until it returns false, or none is left.
+   * @param add also gets what `sendEarly` has returned, if the member was sent early
    * @returns undefined when that is done; a promise only for lists that are read asynchronously
    * @throws CacheError of the check or the list; INVALID_ARGUMENT with any other error of the list as its cause.
    */
-  take(add: (member: T) => boolean): Promise<void> | undefined {
+  take(add: (member: T, early: R | undefined) => boolean): Promise<void> | undefined {
     const list = this.#list
     if (Symbol.asyncIterator in list) return this.#takeAsync(list, add)
     this.#iterator ??= list[Symbol.iterator]()
@@ -77,14 +148,13 @@ export class Members<T> {
       } catch (cause) {
         throw failureOfList(cause)
       }
-      if (this.#add(step, add)) continue
-      this.claim?.advance(this.#taken)
-      return undefined
+      if (!this.#add(step, add)) return undefined
     }
   }
 
   /** Tells the list that nothing more is taken. */
   async close(): Promise<void> {
+    this.stop()
     try {
       await this.#iterator?.return?.()
     } catch {
@@ -92,15 +162,21 @@ export class Members<T> {
     }
   }
 
-  #checkFrom(list: readonly T[], start: number, scheduler: Scheduler): Promise<void> | undefined {
-    const end = Math.min(list.length, start + CHECKED_MAX)
-    for (let i = start; i < end; i++) this.#check(list[i] as T)
-    if (end < list.length) return nextTurn(scheduler).then(() => this.#checkFrom(list, end, scheduler))
-    this.#isChecked = true
-    return undefined
+  #checkUpTo(end: number): void {
+    for (; this.#checked < end; this.#checked++) this.#handling.check?.(this.#known[this.#checked] as T)
   }
 
-  async #takeAsync(list: AsyncIterable<T>, add: (member: T) => boolean): Promise<void> {
+  /** Whether members may be sent. A list with an invalid member sends none, and fails when `checkAll` comes to it. */
+  #isValid(): boolean {
+    try {
+      if (this.#state === 'open') this.#checkUpTo(this.length)
+    } catch {
+      this.stop()
+    }
+    return this.#state === 'open'
+  }
+
+  async #takeAsync(list: AsyncIterable<T>, add: (member: T, early: undefined) => boolean): Promise<void> {
     this.#iterator ??= list[Symbol.asyncIterator]()
     for (;;) {
       let step: IteratorResult<T>
@@ -109,31 +185,22 @@ export class Members<T> {
       } catch (cause) {
         throw failureOfList(cause)
       }
-      if (!this.#add(step, add)) return
+      if (!this.#add(step, add as (member: T, early: R | undefined) => boolean)) return
     }
   }
 
   /** Returns whether to go on. */
-  #add(step: IteratorResult<T>, add: (member: T) => boolean): boolean {
-    this.#isTaken = step.done === true
-    if (step.done === true) return false
-    this.#taken++
-    if (!this.#isChecked) this.#check(step.value)
-    return add(step.value)
+  #add(step: IteratorResult<T>, add: (member: T, early: R | undefined) => boolean): boolean {
+    if (step.done === true) {
+      this.#state = 'taken'
+      return false
+    }
+    const position = this.taken++
+    if (position >= this.#checked) this.#handling.check?.(step.value)
+    const early = this.#early.size === 0 ? undefined : this.#early.get(position)
+    if (early !== undefined) this.#early.delete(position)
+    return add(step.value, early)
   }
-}
-
-/** Undefined unless the members are known in advance. */
-export function sizeOf(list: object): number | undefined {
-  if (Array.isArray(list)) return list.length
-  return list instanceof Set || list instanceof Map ? list.size : undefined
-}
-
-/** The keys of a list of keys or of entries, if it has a size. */
-export function* keysOf(list: object): Generator<unknown> {
-  if (list instanceof Map) yield* list.keys()
-  else if (Array.isArray(list) || list instanceof Set)
-    for (const member of list) yield Array.isArray(member) ? member[0] : member
 }
 
 function failureOfList(cause: unknown): CacheError {

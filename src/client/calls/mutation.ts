@@ -24,7 +24,7 @@ import { Status } from '../../wire/results.ts'
 import type { PooledCopy } from '../connection/copy-pool.ts'
 import { clusterOf } from '../operations/version-origin.ts'
 import { durabilityCode, type SetOptions, type WriteOptions } from '../options/client-options.ts'
-import type { StoredValue, Written } from '../order/written.ts'
+import type { StoredEntry } from '../order/pending-writes.ts'
 import type { CallServices } from './call.ts'
 import type { Link } from './pending.ts'
 import { expectStatus } from './read-call.ts'
@@ -49,8 +49,8 @@ export interface WriteDefaults {
   readonly durability: number
 }
 
-export class Mutation implements Written {
-  readonly opcode: Opcode
+export class Mutation {
+  opcode: Opcode
   flags = 0
   /** Copies that must hold it; 0: the durability in `flags` decides. */
   replication: number
@@ -82,17 +82,21 @@ export class Mutation implements Written {
     return this.copy?.bytes.length ?? 0
   }
 
-  /** Whether it stores what a loader has returned. Its lease refuses it after any other write, so it needs no turn. */
+  /** Whether it stores what a loader has returned. Its lease refuses it after any other write, so it needs no place in the order. */
   get isLoad(): boolean {
     return false
   }
 
-  get isPredictable(): boolean {
+  /** Whether an invalidation that overtakes it may have it sent as a deletion. */
+  get isDroppable(): boolean {
     return false
   }
 
-  stored(_outcome: unknown): StoredValue | undefined {
-    return undefined
+  drop(): void {}
+
+  /** The entry that it may create, if any. */
+  entriesOf(region: RegionHandle, key: string): StoredEntry[] {
+    return specOf(this.opcode).creates ? [{ region, key, tags: [] }] : []
   }
 
   /** The protocol version that a node needs for this write. */

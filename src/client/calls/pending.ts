@@ -31,6 +31,8 @@ export interface Link {
   readonly ids: OperationIds
   /** The protocol version of the last stream; 0 before the first WELCOME. */
   readonly protocolVersion: number
+  /** The same, but 0 while no stream of operations is open, because the next one may lead to another release. */
+  readonly streamVersion: number
   /** What the node tells about answers that this client keeps, on the present stream. */
   readonly near?: NearStream | undefined
   /** @throws CacheError when the operation cannot be sent now. */

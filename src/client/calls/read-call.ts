@@ -15,7 +15,7 @@ import type { BulkCall } from '../connection/bulk.ts'
 import type { NearRead } from '../near/near-read.ts'
 import { type EntryHead, makeEntry, readEntryHead } from '../operations/entry.ts'
 import type { CallOrder } from '../order/call-order.ts'
-import type { Reader, Turn } from '../order/lines.ts'
+import type { Reader } from '../order/pending-operation.ts'
 import { type CallServices, type Deadline, OneRead } from './call.ts'
 import type { Link } from './pending.ts'
 import { LOADING_VERSION, needVersion } from './protocol-version.ts'
@@ -95,37 +95,8 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
     return this.#key
   }
 
-  takeTurn(order: CallOrder): void {
-    if (this.link !== undefined) return
-    this.ticket = order.enterRead(this, 0, this.#region, this.#key)
-    if (this.turn !== undefined && this.#opcode === Opcode.get && this.#tags === undefined)
-      order.findSource(this.turn)
-  }
-
-  answerFrom({ call, slot, mutation, outcome }: Turn): boolean {
-    if (outcome instanceof CacheError) {
-      if (!call.wasLost(slot)) return false
-      const text = 'the answer was lost, and the key may show a later write of this client: read it again'
-      this.reject(0, new CacheError('UNAVAILABLE', text, { cause: outcome }))
-      return true
-    }
-    const stored = mutation?.stored(outcome)
-    if (stored === undefined) return false
-    const bytes = Buffer.from(stored.bytes)
-    deliver(
-      this,
-      0,
-      this.#services,
-      this.#region,
-      this.#key,
-      undefined,
-      stored.codec,
-      bytes,
-      0,
-      bytes.length,
-      true,
-    )
-    return true
+  enqueue(order: CallOrder): void {
+    if (this.link === undefined) this.ticket = order.enterRead(this, 0, this.#region, this.#key)
   }
 
   locate(_slot: number, target: Target): void {
@@ -250,6 +221,10 @@ export class LargeRead implements BulkCall {
 
   get origin(): unknown {
     return this.#receiver
+  }
+
+  keyOf(): string {
+    return this.#key
   }
 
   locate(_slot: number, target: Target): void {

@@ -13,7 +13,6 @@ import type { NearCache } from '../near/near-cache.ts'
 import type { RegionMeter } from '../observing/region-meter.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { COUNTS_PROGRESS, type Method, NEEDS_TOPOLOGY } from '../options/methods.ts'
-import type { Claim } from '../order/claim.ts'
 import { type OneCall, PrimaryCall, watchSignal } from './call.ts'
 import { errorOfCall, rejectWithCallers, withStackAbove } from './call-error.ts'
 import type { WriteDefaults } from './mutation.ts'
@@ -85,15 +84,11 @@ export class RegionCalls {
     })
   }
 
-  /**
-   * Submits one step of a call, and aborts it when the call's signal fires.
-   * @param claim keeps the place of the call for its later steps
-   */
-  send<T>(step: OneCall<T> & Step, options: CallOptions | undefined, claim?: Claim): Promise<T> {
+  /** Submits one step of a call, and aborts it when the call's signal fires. */
+  send<T>(step: OneCall<T> & Step, options: CallOptions | undefined): Promise<T> {
     const { core } = this
     if (options?.signal !== undefined) watchSignal(step, options.signal, core)
     core.meter.sends(step)
-    step.claim = claim
     if (step.submit !== undefined) step.submit()
     else if (!step.isSettled(0)) core.router.submit(step, 0)
     step.isAwaited = true

@@ -2,7 +2,7 @@
 
 import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import type { Topology } from '../../topology/topology.ts'
-import { type Opcode, writeOperationStart } from '../../wire/operations.ts'
+import { type Opcode, RECORD_VERSION, writeOperationStart } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { readCovered, type SearchAnswer, writeAsked } from '../../wire/searches.ts'
 import { type Deadline, PrimaryCall } from './call.ts'
@@ -17,6 +17,8 @@ export interface SearchOperation {
   readonly flags: number
   /** What follows the list of partitions. */
   readonly rest: Uint8Array
+  /** For an invalidation: gets the mark that a node gave the tags, or 0 if the node does not say. */
+  readonly marked?: ((mark: number) => void) | undefined
 }
 
 /** The partitions of a request. Requests that share it encode it once for each topology. */
@@ -74,8 +76,11 @@ export class SearchCall extends PrimaryCall<SearchAnswer> implements Call {
     w.raw(this.#search.rest)
   }
 
-  result(_slot: number, status: number, r: ByteReader): void {
+  result(_slot: number, status: number, r: ByteReader, link: Link): void {
     expectStatus(status, Status.ok)
-    this.resolve(readCovered(r, this.#list.partitions))
+    const answer = readCovered(r, this.#list.partitions)
+    const mark = this.isWrite && link.protocolVersion >= RECORD_VERSION ? r.varint() : 0
+    if (!this.settled) this.#search.marked?.(mark)
+    this.resolve(answer)
   }
 }

@@ -14,6 +14,8 @@ import type { Entry } from '../operations/entry.ts'
 import type { WriteOptions } from '../options/client-options.ts'
 import type { Method } from '../options/methods.ts'
 import type { CallOrder } from '../order/call-order.ts'
+import type { PendingOperation } from '../order/pending-operation.ts'
+import type { StoredEntry } from '../order/pending-writes.ts'
 import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Mutation, WriteOutcome } from './mutation.ts'
 import type { OperationIds } from './operation-ids.ts'
@@ -48,7 +50,6 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
   readonly readKind: number = ReadCode.primary
   readonly slots = 1
   readonly operation: string
-  readonly lane: 'operations' | 'bulk'
   uploadId = -1
   readonly downloadBytes = 0
   readonly #services: CallServices
@@ -78,7 +79,10 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
     this.#mutation = mutation
     this.#timeoutMs = deadline.timeoutMs
     this.#showsCurrent = showsCurrent
-    this.lane = mutation.upload === undefined ? 'operations' : 'bulk'
+  }
+
+  get lane(): 'operations' | 'bulk' {
+    return this.#mutation.upload === undefined ? 'operations' : 'bulk'
   }
 
   get origin(): unknown {
@@ -93,10 +97,27 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
     return this.#mutation.upload
   }
 
-  takeTurn(order: CallOrder): void {
+  enqueue(order: CallOrder): void {
     if (this.#mutation.isLoad) return
-    this.turn = order.enterWrite(this, 0, this.#region, this.#key, this.#mutation.valueBytes)
-    this.turn.mutation = this.#mutation
+    this.pending ??= order.enterWrite(this, 0, this.#region, this.#key, this.#mutation.valueBytes)
+  }
+
+  /** Makes this a further step of a write that has kept its place in the order. Call it before it is submitted. */
+  continues(write: PendingOperation): void {
+    this.pending = write
+    write.call = this
+  }
+
+  override leaveOrder(slot: number, outcome: unknown): void {
+    if (this.pending?.hasSteps !== true) super.leaveOrder(slot, outcome)
+  }
+
+  mutationOf(): Mutation {
+    return this.#mutation
+  }
+
+  entriesOf(): readonly StoredEntry[] {
+    return this.#mutation.entriesOf(this.#region, this.#key)
   }
 
   locate(_slot: number, target: Target): void {

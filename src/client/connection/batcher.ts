@@ -35,7 +35,7 @@ import {
 } from '../calls/pending.ts'
 import { TIMED_VERSION, UNNUMBERED_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
-import type { OrderedCall } from '../order/lines.ts'
+import type { OrderedCall } from '../order/pending-operation.ts'
 import { blank, cancelFrames } from './cancelling.ts'
 import { type CopyPool, POOLED_FROM_BYTES } from './copy-pool.ts'
 import { FramesInFlight } from './frames-in-flight.ts'
@@ -124,9 +124,9 @@ export class Batcher {
     const w = this.#writer
     const start = w.length
     const id = this.#nextId
-    const turn = call.turnOf?.(slot)
+    const pending = call.pendingOf?.(slot)
     try {
-      turn?.encode(w, id)
+      pending?.encode(w, id, link)
       if (call.timed !== undefined && this.#isToTime(call, frame)) w.uint8(TIMED)
       call.encode(slot, w, target, link)
       if (w.length - FRAME_HEADROOM > FRAME_BODY_BYTES_MAX && frame.count > 0)
@@ -137,7 +137,7 @@ export class Batcher {
       if (frame === this.#open) w.length = start
       throw error
     }
-    turn?.queued(link, this.ring, this.#open, id, target)
+    pending?.queued(link, this.ring, id, target)
     if (this.#flushScheduled || this.#stream === undefined) return
     if (this.#queue.length > 0 || !this.inFlight.isBusy) this.#schedule()
   }

@@ -8,7 +8,7 @@
  */
 
 import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { beginFrame, FrameType, finishFrame, UPLOAD_CHUNK_BYTES } from '../../wire/frames.ts'
 import { Status } from '../../wire/results.ts'
@@ -16,7 +16,7 @@ import type { Call, FailureStage, Link, Moved } from '../calls/pending.ts'
 import type { Target } from '../calls/target.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
-import type { OrderedCall, Turn } from '../order/lines.ts'
+import type { OrderedCall, PendingOperation } from '../order/pending-operation.ts'
 import type { Connection } from './connection.ts'
 import type { PooledCopy } from './copy-pool.ts'
 import type { TurnClock } from './turn-clock.ts'
@@ -34,6 +34,7 @@ export interface BulkCall extends OrderedCall {
   uploadId: number
   /** After a result of status `chunked`: the number of bytes that follow. */
   readonly downloadBytes: number
+  keyOf(slot: number): string
   /** All bytes have arrived. */
   downloaded(bytes: Uint8Array): void
 }
@@ -64,6 +65,8 @@ export class BulkTransfers {
   #uploading: Transfer[] = []
   readonly #downloads = new Map<number, Transfer>()
   #uploadIds = 0
+  /** When the node last answered or sent a part of a value, in monotonic milliseconds. */
+  #heardMs = Number.NEGATIVE_INFINITY
   #blocked = false
 
   /** @param activeMax concurrent transfers */
@@ -79,16 +82,11 @@ export class BulkTransfers {
     const transfer = new Transfer(call as BulkCall, slot, target, this.#link)
     transfer.onAnswer = (status, requestId) => this.#answered(transfer, status, requestId)
     this.#link.reserve(transfer.partition)
+    if (this.#active.size >= this.#activeMax) transfer.queuedMs = this.#link.clock.nowMs()
     this.uploadBytes += transfer.uploadBytes
     this.#queue.push(transfer)
-    transfer.timer = this.#link.scheduler.after(
-      Math.max(0, call.deadlineMs - this.#link.clock.nowMs()),
-      () => {
-        const error = new CacheError('TIMEOUT', `node ${this.#link.name} did not answer in time`, {
-          node: this.#link.name,
-        })
-        this.#giveUp(transfer, error)
-      },
+    transfer.timer = this.#link.scheduler.after(Math.max(0, call.deadlineMs - this.#link.clock.nowMs()), () =>
+      this.#giveUp(transfer, this.#timeoutOf(transfer)),
     )
     if (connection.isReady) this.#pump()
   }
@@ -159,6 +157,7 @@ export class BulkTransfers {
 
   /** Bytes of a value arrived. Those of an abandoned transfer are dropped. */
   value(requestId: number, bytes: Uint8Array): void {
+    this.#heardMs = this.#link.clock.nowMs()
     const transfer = this.#downloads.get(requestId)
     if (transfer === undefined) return
     const { buffer } = transfer
@@ -174,7 +173,10 @@ export class BulkTransfers {
 
   /** An operation of one of these transfers failed. */
   failed(call: Call, error: CacheError, stage: FailureStage): void {
-    if (call instanceof Transfer) this.#fail(call, error, stage)
+    if (!(call instanceof Transfer)) return
+    // The deadline of the batcher may pass just before that of the transfer.
+    const isOwnTimeout = error.code === 'TIMEOUT' && stage !== 'answered' && call.queuedMs !== undefined
+    this.#fail(call, isOwnTimeout ? this.#timeoutOf(call) : error, stage)
   }
 
   #connect(): Connection {
@@ -236,7 +238,17 @@ export class BulkTransfers {
     }
   }
 
+  /** A transfer that has waited for others, while the node kept answering, timed out because of the load. */
+  #timeoutOf({ call, slot, queuedMs }: Transfer): CacheError {
+    const node = this.#link.name
+    if (queuedMs === undefined || this.#heardMs < (queuedMs + call.deadlineMs) / 2)
+      return new CacheError('TIMEOUT', `node ${node} did not answer in time`, { node })
+    const text = `the value of ${quoteKey(call.keyOf(slot))} waited behind other large values, of which ${this.#activeMax} travel to or from a node at a time: transfer them less often, make them smaller, or raise timeout`
+    return new CacheError('TIMEOUT', text, { node })
+  }
+
   #answered(transfer: Transfer, status: number, requestId: number): void {
+    this.#heardMs = this.#link.clock.nowMs()
     if (status !== Status.chunked) {
       this.#finish(transfer)
       return
@@ -306,6 +318,8 @@ class Transfer implements Call {
   readonly uploadBytes: number
   stage: 'queued' | 'uploading' | 'asked' | 'downloading' | 'finished' = 'queued'
   timer: Timer | undefined
+  /** When it began to wait for other transfers, if it had to. */
+  queuedMs: number | undefined
   sent = 0
   requestId = -1
   received = 0
@@ -335,8 +349,8 @@ class Transfer implements Call {
     return this.call.readKind
   }
 
-  turnOf(slot: number): Turn | undefined {
-    return this.call.turnOf?.(slot)
+  pendingOf(slot: number): PendingOperation | undefined {
+    return this.call.pendingOf?.(slot)
   }
 
   locate(slot: number, target: Target): void {

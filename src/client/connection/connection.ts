@@ -31,7 +31,7 @@ import type { Call, Link } from '../calls/pending.ts'
 import { SECURITY_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { NearStream } from '../near/near-stream.ts'
-import type { OrderedCall } from '../order/lines.ts'
+import type { OrderedCall } from '../order/pending-operation.ts'
 import { Batcher } from './batcher.ts'
 import type { ConnectionEvents, ConnectionPorts } from './connection-ports.ts'
 
@@ -301,11 +301,11 @@ export class Connection {
       const abandoned = ring.start(at) < 0
       if (abandoned) this.#events.answeredLate(ring, requestId)
       if (status === Status.early) {
-        const turn = call.turnOf?.(slot)
-        if (turn === undefined)
+        const pending = call.pendingOf?.(slot)
+        if (pending === undefined)
           throw new CacheError('PROTOCOL_ERROR', `node ${link.name} sent request ${requestId} back`)
         this.batcher.finish(at)
-        if (!abandoned) turn.sentBack()
+        if (!abandoned) pending.sentBack()
         continue
       }
       if (call.timed !== undefined)

@@ -105,6 +105,10 @@ export class NodeLink implements BulkHost {
     return this.operations.near
   }
 
+  get streamVersion(): number {
+    return this.operations.isReady ? this.protocolVersion : 0
+  }
+
   get clock(): TurnClock {
     return this.#options.ports.clock
   }

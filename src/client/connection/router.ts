@@ -21,9 +21,9 @@ import { finalError } from '../calls/final-error.ts'
 import { type Call, type FailureStage, reserve } from '../calls/pending.ts'
 import { defaultRetryPolicy, isTransient, type RetryPolicy, RetryQueue } from '../calls/retry.ts'
 import { type RegionHandle, Target } from '../calls/target.ts'
-import { CallOrder, type TurnTaker } from '../order/call-order.ts'
-import type { OrderedCall, Turn } from '../order/lines.ts'
-import type { Stray } from '../order/strays.ts'
+import { CallOrder, type QueuedCall } from '../order/call-order.ts'
+import type { OrderedCall, PendingOperation } from '../order/pending-operation.ts'
+import type { UnconfirmedWrite } from '../order/unconfirmed-writes.ts'
 import type { ConnectionStatus } from './connection-status.ts'
 import type { DirectReads } from './direct-reads.ts'
 import { LinkTable } from './link-table.ts'
@@ -181,28 +181,32 @@ export class Router {
   /** What a node in this process answers to a `get` without options. @returns undefined if the call must be submitted */
   getNow(region: RegionHandle, key: string, readKind: number): Promise<unknown> | undefined {
     const { direct } = this.#options
-    if (direct === undefined || this.#reachability.isAlert || this.order.writeClaims > 0) return undefined
+    if (direct === undefined || this.#reachability.isAlert || this.order.reservingWrites > 0) return undefined
     return direct.get(region, key, readKind, this.#target)
   }
 
-  #send(call: TurnTaker, slot: number, isNew: boolean): void {
+  #send(call: QueuedCall, slot: number, isNew: boolean): void {
     const target = this.#target
     try {
-      if (isNew) call.takeTurn?.(this.order, slot)
+      if (isNew) call.enqueue?.(this.order, slot)
       call.locate(slot, target)
       if (call.located !== undefined) {
         call.located()
         return
       }
       const { order } = this
-      if (isNew && order.writeClaims === 0 && this.#options.direct?.answer(call, slot, target) === true)
+      if (isNew && order.reservingWrites === 0 && this.#options.direct?.answer(call, slot, target) === true)
         return
       const readKind = readKindOf(call.readKind, target.regionRead)
       const link = call.link ?? this.#choose(target, readKind)
       if (this.#reachability.isAlert) this.#reachability.require(link, call.deadlineMs, isNew)
-      const turn = call.turnOf?.(slot)
+      const pending = call.pendingOf?.(slot)
       // A link that is down refuses the operation.
-      if (turn === undefined || link.isDown || order.admits(turn, readKind, link, target.partitionEpoch))
+      if (
+        pending === undefined ||
+        link.isDown ||
+        order.admits(pending, readKind, link, target.partitionEpoch)
+      )
         link.submit(call, slot, target)
     } catch (error) {
       const reason = toCacheError(error)
@@ -233,9 +237,12 @@ export class Router {
   failed(call: OrderedCall, slot: number, error: CacheError, stage: FailureStage): void {
     if (call.isSettled(slot)) return
     if (stage === 'lost' || error.code === 'OUTCOME_UNKNOWN') call.lost(slot)
-    if (stage === 'lost') this.#strayed(call.turnOf?.(slot))
+    const pending = call.pendingOf?.(slot)
+    if (stage === 'lost') this.#leftUnconfirmed(pending)
     if (isTransient(error) && !this.#closed && this.#retryLater(call, slot, error, stage)) return
-    this.#reject(call, slot, finalError(call, slot, error, stage))
+    const explained =
+      error.code === 'TIMEOUT' && pending !== undefined ? this.order.explainTimeout(pending) : undefined
+    this.#reject(call, slot, finalError(call, slot, explained ?? error, stage))
   }
 
   /** The client has another token, or none any more. */
@@ -263,12 +270,16 @@ export class Router {
   }
 
   /** The last attempt of the operation gets no answer. */
-  #strayed(turn: Turn | undefined): void {
-    if (turn?.access === 'write' && !this.#isRuledOut(turn)) this.order.strays.add(turn)
+  #leftUnconfirmed(operation: PendingOperation | undefined): void {
+    if (operation?.access === 'write' && !this.#isRuledOut(operation)) this.order.unconfirmed.add(operation)
   }
 
   /** Whether the present topology keeps this attempt of a write from taking effect later. */
-  readonly #isRuledOut = ({ link, partition, partitionEpoch }: Turn | Stray): boolean =>
+  readonly #isRuledOut = ({
+    link,
+    partition,
+    partitionEpoch,
+  }: PendingOperation | UnconfirmedWrite): boolean =>
     this.#primaries[partition] !== link ||
     this.topology.partitions[partition]?.partitionEpoch !== partitionEpoch
 
@@ -376,8 +387,8 @@ export class Router {
         this.#heard(from, from.name, readPartitionChanges(r, this.topology, 'client')),
       refusing: (from) => (from.isPresent ? this.#reachability.answered() : undefined),
       failed: (call, slot, error, stage) => this.failed(call, slot, error, stage),
-      answeredLate: (ring, requestId) => this.order.strays.end(ring, requestId),
-      replaced: (ring) => this.order.strays.endAll(ring),
+      answeredLate: (ring, requestId) => this.order.unconfirmed.end(ring, requestId, true),
+      replaced: (ring) => this.order.unconfirmed.endAll(ring),
       messages: (r) => this.listener?.messages(r),
       lost: (from, error) => {
         this.listener?.streamLost(from)
@@ -442,7 +453,7 @@ export class Router {
     if (this.#links.assign(topology.nodes)) {
       const replaced = new Set<NodeLink>()
       this.#followLinks(topology, replaced)
-      this.order.strays.endWhere(this.#isRuledOut)
+      this.order.unconfirmed.endWhere(this.#isRuledOut)
       for (const link of replaced) this.#moveUnanswered(link)
       for (const link of this.nodes) link.operations.connect()
       this.#retries.topologyChanged()
@@ -492,7 +503,7 @@ export class Router {
           this.#lead(p, this.#links.ofNodes[partition.primary], replaced)
       })
     } else this.#adoptNodes(topology, former.nodes, replaced)
-    this.order.strays.endWhere(this.#isRuledOut)
+    this.order.unconfirmed.endWhere(this.#isRuledOut)
     if (keeps(this.#options.brokenRules, 'unanswered-calls-move'))
       for (const link of replaced) this.#moveUnanswered(link)
   }

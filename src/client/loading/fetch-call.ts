@@ -11,7 +11,9 @@ import {
   type FetchMode,
   Flag,
   Opcode,
+  RECORD_VERSION,
   ReadCode,
+  TICKET,
   writeOperationStart,
   writeTarget,
 } from '../../wire/operations.ts'
@@ -25,11 +27,18 @@ import type { RegionHandle, Target } from '../calls/target.ts'
 import type { NearRead } from '../near/near-read.ts'
 import type { Entry } from '../operations/entry.ts'
 import type { CallOrder } from '../order/call-order.ts'
-import type { Reader } from '../order/lines.ts'
+import type { Reader } from '../order/pending-operation.ts'
 
 export interface Fetched {
-  /** `again`: whoever loaded the entry has finished or given up, or still loads it. */
-  readonly kind: 'fresh' | 'granted' | 'stale' | 'again'
+  /**
+   * - `again`: whoever loaded the entry has finished or given up, or still loads it.
+   * - `passed`: another process has loaded a value that is new enough for this call, but may not have stored it.
+   */
+  readonly kind: 'fresh' | 'granted' | 'stale' | 'again' | 'passed'
+  /** With `passed`. */
+  readonly value?: unknown
+  /** With `again`: what to ask with next. 0: nothing. */
+  readonly ticket?: number
   /** The fresh entry, or a stale one that may be used meanwhile. */
   readonly entry: Entry<unknown> | undefined
   /** The lease to load the entry. 0: none. */
@@ -45,11 +54,12 @@ export interface FetchRequest {
   readonly acceptsStale: boolean
   /** Longest time that the load may take. */
   readonly loadMs: number
+  /** From the last `again` of the call; 0: none. */
+  readonly ticket: number
   readonly deadlineMs: number
   readonly timeoutMs: number
 }
 
-const AGAIN: Fetched = { kind: 'again', entry: undefined, token: 0 }
 /** The deletion of the key waits for its flush. */
 const DELETED: Fetched = { kind: 'fresh', entry: undefined, token: 0 }
 
@@ -86,9 +96,11 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
     return this.#request.key
   }
 
-  takeTurn(order: CallOrder): void {
-    // A write that passes it has to know its attempt, so it has a turn even while it is alone.
-    this.turn = order.turnFor(this, 0, 'fetch', this.#region, this.#request.key)
+  enqueue(order: CallOrder): void {
+    // Before the operation gets its number: the members of long calls that this sends are earlier ones.
+    if (order.reservingWrites > 0) order.sendReserved(this.#region, this.#request.key, false)
+    // A write that passes it has to know its attempt, so it has an operation even while it is alone.
+    this.pending = order.newOperation(this, 0, 'fetch', this.#region, this.#request.key)
     this.ticket = order.enterRead(this, 0, this.#region, this.#request.key)
   }
 
@@ -98,7 +110,11 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     needOperation(Opcode.fetch, link)
-    const { mode, acceptsStale, loadMs, timeoutMs } = this.#request
+    const { mode, acceptsStale, loadMs, timeoutMs, ticket } = this.#request
+    if (ticket > 0 && link.streamVersion >= RECORD_VERSION) {
+      w.uint8(TICKET)
+      w.varint(ticket)
+    }
     const flags =
       (this.readKind << 2) |
       (acceptsStale ? Flag.allowStale : 0) |
@@ -113,7 +129,11 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
     this.#near?.answered(link, requestId)
     switch (status) {
       case Status.again:
-        this.#again()
+        this.#again(link.protocolVersion >= RECORD_VERSION ? r.varint() : 0)
+        return
+      case Status.passed:
+        if (!this.isLate) this.#found = { kind: 'passed', token: 0 }
+        readValue(this, slot, r, Opcode.get, this.#services, this.#region, this.#request.key)
         return
       case Status.absent:
         this.resolve(DELETED)
@@ -137,9 +157,10 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
   /** Receives the entry, whose value was perhaps read separately. */
   receive(_slot: number, entry: unknown): void {
     const { kind, token } = this.#found
-    const isSuperseded = this.turn?.isOvertaken === true && this.turn.attempts > 1
+    const isSuperseded = this.pending?.isOvertaken === true && this.pending.attempts > 1
+    if (kind === 'passed') this.resolve({ kind, token, entry: undefined, value: entry })
     // What was fresh may have been deleted in between.
-    if (entry === undefined && kind !== 'granted') this.#again()
+    else if (entry === undefined && kind !== 'granted') this.#again(this.#request.ticket)
     else this.resolve({ kind, token, entry: entry as Entry<unknown> | undefined, isSuperseded })
   }
 
@@ -152,11 +173,19 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
     // The lease to load is worth more than the stale entry.
     const { kind, token } = this.#found
     if (kind === 'granted') this.resolve({ kind, token, entry: undefined })
+    // A passed value that this client cannot decode is of no use. Without a ticket it gets the lease instead.
+    else if (kind === 'passed' && error.code === 'SERIALIZATION') this.#again(0)
     else super.reject(slot, error)
   }
 
-  #again(): void {
-    this.resolve(this.turn?.isOvertaken === true ? { ...AGAIN, isSuperseded: true } : AGAIN)
+  #again(ticket: number): void {
+    this.resolve({
+      kind: 'again',
+      entry: undefined,
+      token: 0,
+      ticket,
+      isSuperseded: this.pending?.isOvertaken === true,
+    })
   }
 
   #shown(kind: 'granted' | 'stale', token: number, r: ByteReader): void {

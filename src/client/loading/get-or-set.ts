@@ -2,9 +2,11 @@
  * `getOrSet` of one key. The key's primary gives one client of the whole cluster the lease to load a missing entry; the
  * others wait for its value, or get the stale one (docs/internals/replication.md, "Loading").
  *
- * - Nobody joins a load of another caller without asking the primary, because the entry may have been deleted since that
- *   load began. Only the outcome of a load that stored nothing is shared, among the callers of this process that waited
- *   for it. Each gets a copy. An abort is never shared.
+ * - A load is *new enough* for the calls that began before its lease was requested. They take its outcome, whether or not it
+ *   can be stored, so no caller waits for more than two loads of its process (R159).
+ * - A later call must ask the primary, because the entry may have been deleted since that load began. It takes the outcome
+ *   only if the load stored nothing, and the primary has confirmed that nothing changed meanwhile.
+ * - Each caller gets a copy. An abort is never shared.
  * - A call takes at most `timeout` plus `hardTimeout`, also if it waited for others before it may load itself.
  * - While the cluster is away, each process loads once per key for all who ask at the same time, and stores nothing. In a
  *   write-behind region it fails instead.
@@ -20,7 +22,7 @@ import { NearRead } from '../near/near-read.ts'
 import { type Entry, makeEntry } from '../operations/entry.ts'
 import { parseGraceMs } from '../options/client-options.ts'
 import type { WriteWatch } from '../order/call-order.ts'
-import { BusyKeys } from './busy-keys.ts'
+import { type BusyKey, BusyKeys } from './busy-keys.ts'
 import { FetchCall, type Fetched } from './fetch-call.ts'
 import { LeaseCall } from './lease-call.ts'
 import { copierOf, failed, forOther, type LoadEnd } from './load-end.ts'
@@ -52,16 +54,35 @@ interface Joinable {
   endMs: number
 }
 
+/** A load of this process that has the lease. */
+interface LeasedLoad extends Joinable {
+  /** The number of the request that got the lease. */
+  readonly request: number
+}
+
+/** A call that needs more than one answer. */
+interface Miss {
+  readonly call: LoadCall
+  readonly startMs: number
+  /** The number of its first request. */
+  readonly firstRequest: number
+  /** Entered for the call. */
+  readonly busy: BusyKey<LeasedLoad>
+}
+
 export class GetOrSet {
   readonly #services: LoadServices
-  /** Loads of this process with the lease to store, and those that stored nothing while a call may wait for them. */
-  readonly #busy = new BusyKeys<Joinable>()
+  /** The last load with a lease of each key, while a call may wait for it. */
+  readonly #busy = new BusyKeys<LeasedLoad>()
   /** Loads without the cluster. */
   readonly #alone = new KeyMap<Joinable>()
   /** Until when the stale entry is used after a failed load. */
   readonly #backoffMs = new KeyMap<number>()
   /** Until when the lease to refresh an entry is not asked for again. */
   readonly #refreshMs = new KeyMap<number>()
+
+  /** Requests so far. Their numbers tell which came first, also within one millisecond. */
+  #requests = 0
 
   constructor(services: LoadServices) {
     this.#services = services
@@ -71,10 +92,8 @@ export class GetOrSet {
   run(call: LoadCall): Promise<unknown> {
     const { settings } = call
     const startMs = this.#services.core.clock.nowMs()
-    if (settings.acceptsStale && (this.#backoffMs.get(call.region, call.key) ?? 0) > startMs) {
-      const busy = this.#busy.enter(call.key)
-      return this.#inBackoff(call, startMs).finally(() => this.#busy.leave(busy))
-    }
+    if (settings.acceptsStale && (this.#backoffMs.get(call.region, call.key) ?? 0) > startMs)
+      return this.#inBackoff(call, startMs)
     const { fresh, refreshAhead, earlyExpiration } = settings.options
     const isRefreshed = refreshAhead !== undefined || earlyExpiration !== undefined
     const { near } = this.#services.core
@@ -84,20 +103,16 @@ export class GetOrSet {
       if (value !== MISS) return this.#services.core.turns.answer(value, cache.hitMs)
     }
     const asked = this.#fetch(call, fresh === true ? FetchMode.reload : FetchMode.load, settings.cacheMs)
+    const firstRequest = this.#requests
     const busy = this.#busy.enter(call.key)
     return asked.then(
       (fetched) => {
-        const isHit = fetched.kind === 'fresh' && !isRefreshed
-        // `#goOn` enters before this leaves.
-        const value = isHit ? fetched.entry?.value : this.#goOn(call, startMs, fetched)
+        if (fetched.kind !== 'fresh' || isRefreshed)
+          return this.#goOn({ call, startMs, firstRequest, busy }, fetched)
         this.#busy.leave(busy)
-        return value
+        return fetched.entry?.value
       },
-      (error: unknown) => {
-        const value = this.#goOn(call, startMs, toCacheError(error))
-        this.#busy.leave(busy)
-        return value
-      },
+      (error: unknown) => this.#goOn({ call, startMs, firstRequest, busy }, toCacheError(error)),
     )
   }
 
@@ -115,9 +130,12 @@ export class GetOrSet {
   async #inBackoff(call: LoadCall, startMs: number): Promise<unknown> {
     const { region, key, settings } = call
     const { core } = this.#services
-    const answer = await this.#ask(call, FetchMode.load, settings.cacheMs)
+    const asked = this.#ask(call, FetchMode.load, settings.cacheMs)
+    const miss = { call, startMs, firstRequest: this.#requests, busy: this.#busy.enter(key) }
+    const answer = await asked
     if (answer instanceof CacheError || answer.kind !== 'granted' || answer.entry === undefined)
-      return this.#goOn(call, startMs, answer)
+      return this.#goOn(miss, answer)
+    this.#busy.leave(miss.busy)
     const release = new LeaseCall(region, key, answer.token, true, core.clock.nowMs() + settings.cacheMs)
     core.router.submit(release, 0)
     // Without it the lease ends by itself.
@@ -125,14 +143,14 @@ export class GetOrSet {
     return this.#stale(call, answer.entry)
   }
 
-  async #goOn(call: LoadCall, startMs: number, first: Fetched | CacheError): Promise<unknown> {
+  async #goOn(miss: Miss, first: Fetched | CacheError): Promise<unknown> {
+    const { call, busy } = miss
     const { processHold, core } = this.#services
     processHold.hold()
     const waited = core.ownWaits.wait('load', call.region, call.key)
-    const busy = this.#busy.enter(call.key)
     const writes = core.router.order.watch(call.region, call.key)
     try {
-      return await this.#find(call, startMs, first, writes)
+      return await this.#find(miss, first, writes)
     } finally {
       writes.end()
       this.#busy.leave(busy)
@@ -141,19 +159,17 @@ export class GetOrSet {
     }
   }
 
-  async #find(
-    call: LoadCall,
-    startMs: number,
-    first: Fetched | CacheError,
-    writes: WriteWatch,
-  ): Promise<unknown> {
-    const { region, key, settings } = call
+  async #find(miss: Miss, first: Fetched | CacheError, writes: WriteWatch): Promise<unknown> {
+    const { call, startMs } = miss
+    const { key, settings } = call
     const { clock, scheduler, random } = this.#services
     const limitMs = startMs + settings.timeoutMs + settings.hardMs
     const waitLimitMs = startMs + settings.timeoutMs + settings.leaseMs
     let mode = settings.options.fresh === true ? FetchMode.reload : FetchMode.load
     let answer = first
     let isSuperseded = false
+    let request = miss.firstRequest
+    let ticket = 0
     for (let askedMs = startMs; ; ) {
       if (answer instanceof CacheError) {
         if (CALLERS_FAULT.has(answer.code)) throw answer
@@ -164,7 +180,15 @@ export class GetOrSet {
       } else if (answer.kind === 'granted') {
         // From here on, a write ends the lease by itself.
         writes.end()
-        return this.#loadWithLease(call, answer, limitMs, isSuperseded || answer.isSuperseded === true)
+        return this.#loadWithLease(
+          miss,
+          answer,
+          request,
+          limitMs,
+          isSuperseded || answer.isSuperseded === true,
+        )
+      } else if (answer.kind === 'passed') {
+        return answer.value
       } else if (answer.entry !== undefined) {
         if (answer.kind === 'fresh') {
           this.#refreshIfDue(call, answer.entry)
@@ -179,12 +203,9 @@ export class GetOrSet {
         this.#refuseOwn(call)
         // Another caller may have replaced a value that could not be read.
         if (settings.options.fresh !== true) mode = FetchMode.load
-        const ended = this.#busy.runsOf(key)?.get(region, key)
-        if (ended !== undefined && ended.endMs >= startMs) {
-          const end = await this.#endBefore(ended.end, Math.min(waitLimitMs, ended.untilMs))
-          if (end?.isShared === true)
-            return this.#answer(call, forOther(end) ?? (await this.#loadOwn(call, limitMs)), undefined)
-        }
+        ticket = answer.ticket ?? 0
+        const end = await this.#join(miss, waitLimitMs, limitMs)
+        if (end !== undefined) return this.#answer(call, end, undefined)
         const nowMs = clock.monotonicMs()
         // Another wait would take too long.
         if (waitLimitMs - nowMs < settings.cacheMs / 2) return this.#answer(call, tooLate(key), undefined)
@@ -194,7 +215,25 @@ export class GetOrSet {
       askedMs = clock.monotonicMs()
       isSuperseded ||=
         writes.wasWritten() || (!(answer instanceof CacheError) && answer.isSuperseded === true)
-      answer = await this.#ask(call, mode, Math.min(settings.cacheMs, waitLimitMs - askedMs))
+      const asked = this.#ask(call, mode, Math.min(settings.cacheMs, waitLimitMs - askedMs), ticket)
+      request = this.#requests
+      answer = await asked
+    }
+  }
+
+  /** Waits for the loads of this process. @returns the outcome of one that serves the call, if there is one */
+  async #join(miss: Miss, waitLimitMs: number, limitMs: number): Promise<LoadEnd | undefined> {
+    const { call, startMs, firstRequest } = miss
+    const { region, key } = call
+    for (let awaited: LeasedLoad | undefined; ; ) {
+      const load = this.#busy.runsOf(key)?.get(region, key)
+      if (load === undefined || load === awaited || load.endMs < startMs) return undefined
+      const end = await this.#endBefore(load.end, Math.min(waitLimitMs, load.untilMs))
+      if (end === undefined) return undefined
+      if (end.isShared) return forOther(end) ?? (await this.#loadOwn(call, limitMs))
+      const own = load.request > firstRequest ? forOther(end) : undefined
+      if (own !== undefined) return own
+      awaited = load
     }
   }
 
@@ -214,11 +253,11 @@ export class GetOrSet {
     return (await this.#endBefore(end, limitMs)) ?? tooLate(call.key)
   }
 
-  #ask(call: LoadCall, mode: number, timeoutMs: number): Promise<Fetched | CacheError> {
-    return this.#fetch(call, mode, timeoutMs).catch(toCacheError)
+  #ask(call: LoadCall, mode: number, timeoutMs: number, ticket = 0): Promise<Fetched | CacheError> {
+    return this.#fetch(call, mode, timeoutMs, ticket).catch(toCacheError)
   }
 
-  #fetch({ region, key, settings }: LoadCall, mode: number, timeoutMs: number): Promise<Fetched> {
+  #fetch({ region, key, settings }: LoadCall, mode: number, timeoutMs: number, ticket = 0): Promise<Fetched> {
     const { core } = this.#services
     const { leaseMs, acceptsStale } = settings
     const request = {
@@ -226,6 +265,7 @@ export class GetOrSet {
       mode: mode as typeof FetchMode.load,
       acceptsStale,
       loadMs: leaseMs,
+      ticket,
       deadlineMs: core.clock.nowMs() + timeoutMs,
       timeoutMs,
     }
@@ -235,12 +275,14 @@ export class GetOrSet {
     const call = new FetchCall(core, region, request, near)
     core.meter.sends(call)
     core.router.submit(call, 0)
+    this.#requests++
     return call.promise
   }
 
   async #loadWithLease(
-    call: LoadCall,
+    { call, busy }: Miss,
     { token, entry }: Fetched,
+    request: number,
     limitMs: number,
     isSuperseded: boolean,
   ): Promise<unknown> {
@@ -250,8 +292,9 @@ export class GetOrSet {
       settings.acceptsStale && entry !== undefined
         ? { value: (copierOf(this.#services.core.values, call.region, entry.value) ?? (() => entry.value))() }
         : undefined
-    const run = this.#start(call, {
+    const run = this.#start(call, request, {
       token,
+      hasOtherCallers: busy.users > 1,
       previous: entry,
       returnsEarly: settings.options.returnEarly === true,
       isSuperseded,
@@ -279,21 +322,18 @@ export class GetOrSet {
     )
   }
 
-  #start(call: LoadCall, lease: Omit<LoadRequest, keyof LoadCall>): LoadRun {
+  #start(call: LoadCall, request: number, lease: Omit<LoadRequest, keyof LoadCall>): LoadRun {
     const { region, key } = call
     const run = new LoadRun(this.#services, { ...call, ...lease })
-    const unstored = this.#joinable(call, run)
+    const load = { ...this.#joinable(call, run), request }
     const busy = this.#busy.enter(key)
     busy.runs ??= new KeyMap()
-    busy.runs.set(region, key, unstored)
+    busy.runs.set(region, key, load)
     // A call that begins after an early return does not share the outcome: the node may have confirmed it before.
     void run.answer.then(() => {
-      unstored.endMs = this.#services.clock.monotonicMs()
+      load.endMs = this.#services.clock.monotonicMs()
     })
-    void run.end.then((end) => {
-      if (!end.isShared) busy.runs?.delete(region, key, unstored)
-      this.#busy.leave(busy)
-    })
+    void run.end.then(() => this.#busy.leave(busy))
     return run
   }
 
@@ -406,10 +446,12 @@ export class GetOrSet {
     // Hits of a near cache are many, and their node need not hear of each.
     if ((this.#refreshMs.get(region, key) ?? 0) > nowMs) return
     this.#refreshMs.set(region, key, nowMs + REFRESH_PAUSE_MS)
-    void this.#fetch(call, FetchMode.refresh, settings.cacheMs)
+    const asked = this.#fetch(call, FetchMode.refresh, settings.cacheMs)
+    const request = this.#requests
+    void asked
       .then(async ({ kind, token, entry: previous }) => {
         if (kind !== 'granted') return
-        const end = await this.#start(call, { token, previous }).end
+        const end = await this.#start(call, request, { token, previous, hasOtherCallers: true }).end
         if (!isReported(end, settings)) return
         this.#refreshMs.set(region, key, this.#services.clock.monotonicMs() + settings.backoffMs)
         report(key, end.error)

@@ -33,6 +33,8 @@ import type { LoadServices } from './load-services.ts'
 const RENEW_MS = 500
 /** Returned by a loader that wants nothing stored. */
 const SKIPPED = Symbol('skipped')
+/** No entry has this version. */
+const NEVER: SetOptions['when'] = { version: { partitionEpoch: 0, sequence: 0 } }
 
 /** One call of `getOrSet`. */
 export interface LoadCall {
@@ -54,8 +56,10 @@ export interface LoadRequest extends LoadCall {
   readonly token: number
   /** Whether a caller waits that has the option `returnEarly`. */
   readonly returnsEarly?: boolean
-  /** Whether the client has written the key since the call began. Then nothing is stored. */
+  /** Whether the client has written the key since the call began. Then the value is passed on, but not stored. */
   readonly isSuperseded?: boolean
+  /** Whether other calls of this process may take its outcome even if it is stored or superseded. */
+  readonly hasOtherCallers?: boolean
 }
 
 export class LoadRun {
@@ -71,7 +75,7 @@ export class LoadRun {
   /** What the loader asked for. */
   readonly #stored: LoadedOptions = {}
   readonly #addedTags: string[] = []
-  #isSkipped: boolean
+  #isSkipped = false
   /** The outcome, while it is being stored. */
   #loaded: LoadEnd | undefined
   /** Whether the caller has the value already, and may have changed it. */
@@ -88,7 +92,6 @@ export class LoadRun {
     this.#request = request
     this.#clusterId = services.core.router.topology.clusterId
     this.#hasLease = request.token > 0
-    this.#isSkipped = request.isSuperseded === true
     this.end = this.#run()
     this.answer =
       request.returnsEarly === true
@@ -108,7 +111,7 @@ export class LoadRun {
 
   async #run(): Promise<LoadEnd> {
     const { clock, core, durations, notStored } = this.#services
-    const { region, key, settings, breaker, previous, token } = this.#request
+    const { region, key, settings, breaker, previous, token, isSuperseded, hasOtherCallers } = this.#request
     if (this.#hasLease) this.#renewLater()
     const startMs = clock.monotonicMs()
     let isAsked = false
@@ -124,13 +127,17 @@ export class LoadRun {
       durations.add(region, key, loadMs)
       const found = value === SKIPPED ? undefined : value
       // The caller gets what a hit would return.
-      const end = loaded(
-        found === undefined || region.format === undefined ? found : region.format.check(found),
-      )
+      const checked = found === undefined || region.format === undefined ? found : region.format.check(found)
+      const end = {
+        ...loaded(checked),
+        copy: hasOtherCallers === true ? copierOf(core.values, region, checked) : undefined,
+      }
       this.#loaded = end
       const isStorable =
         !this.#isSkipped && (value !== undefined || settings.options.negativeTtl !== undefined)
-      if (isStorable && token > 0) {
+      if (isSuperseded === true) {
+        if (isStorable) this.#passOn(value)
+      } else if (isStorable && token > 0) {
         const reason = await this.#store(value, loadMs)
         if (reason === undefined) return end
         notStored({ region: region.name, key, ...reason })
@@ -139,7 +146,7 @@ export class LoadRun {
         if (previous !== undefined && token > 0 && (await this.#remove()))
           return { ...end, copy: () => undefined, isShared: true }
       }
-      const copy = this.#copier(end.value)
+      const copy = end.copy ?? this.#copier(end.value)
       const released = this.#release(this.#tags())
       this.#leave(released, 0)
       // Otherwise each caller that waits would load in turn, and store nothing either.
@@ -217,36 +224,10 @@ export class LoadRun {
 
   /** Stores the value. The caller gets it in any case. @returns why it is not stored, if so */
   async #store(value: unknown, loadMs: number): Promise<Omit<NotStored, 'region' | 'key'> | undefined> {
-    const { core, defaults, random, report } = this.#services
-    const { region, key, settings, token } = this.#request
-    const { options } = settings
+    const { report } = this.#services
+    const { key, settings } = this.#request
     try {
-      const { ttl = options.ttl, grace = options.grace } = this.#stored
-      const { accessControl = options.accessControl, encryption = options.encryption } = this.#stored
-      const givenTtl = value === undefined ? options.negativeTtl : ttl
-      const ttlMs = givenTtl === undefined ? this.#defaultTtlMs() : parseTtlMs(givenTtl)
-      const shortened = ttlMs * (1 - (options.ttlJitter ?? 0) * uniform(random))
-      const own: SetOptions = {
-        ttl: ttlMs === 0 ? 'never' : Math.max(1, Math.round(shortened)),
-        ...(grace === undefined ? {} : { grace }),
-        tags: this.#allTags(),
-        accessControl,
-        ...(options.durability === undefined ? {} : { durability: options.durability }),
-        ...(options.replication === undefined ? {} : { replication: options.replication }),
-        ...(encryption === undefined ? {} : { encryption }),
-      }
-      const mutation = setMutation(
-        core.values,
-        region,
-        key,
-        value,
-        own,
-        defaults,
-        core.valueBytesMax,
-        core.copies,
-        token,
-      )
-      if (await this.#write(mutation)) return undefined
+      if (await this.#write(this.#fill(value))) return undefined
       return { reason: loadMs >= settings.leaseMs ? 'late' : 'superseded' }
     } catch (error) {
       // While the cluster is away nothing can be stored, which is no fault of the value.
@@ -254,6 +235,38 @@ export class LoadRun {
       report(key, error)
       return { reason: 'refused', error }
     }
+  }
+
+  /** Shows the value to the primary, which passes it on to the callers of other processes. The condition keeps it from being stored. */
+  #passOn(value: unknown): void {
+    try {
+      this.#submit(this.#fill(value, NEVER))?.promise.catch(() => {})
+    } catch {
+      // Those callers load the value themselves.
+    }
+  }
+
+  /** @throws CacheError if the value or an option is invalid */
+  #fill(value: unknown, when?: SetOptions['when']): SetMutation {
+    const { core, defaults, random } = this.#services
+    const { region, key, settings, token } = this.#request
+    const { options } = settings
+    const { ttl = options.ttl, grace = options.grace } = this.#stored
+    const { accessControl = options.accessControl, encryption = options.encryption } = this.#stored
+    const givenTtl = value === undefined ? options.negativeTtl : ttl
+    const ttlMs = givenTtl === undefined ? this.#defaultTtlMs() : parseTtlMs(givenTtl)
+    const shortened = ttlMs * (1 - (options.ttlJitter ?? 0) * uniform(random))
+    const own: SetOptions = {
+      ttl: ttlMs === 0 ? 'never' : Math.max(1, Math.round(shortened)),
+      ...(grace === undefined ? {} : { grace }),
+      tags: this.#allTags(),
+      accessControl,
+      ...(options.durability === undefined ? {} : { durability: options.durability }),
+      ...(options.replication === undefined ? {} : { replication: options.replication }),
+      ...(encryption === undefined ? {} : { encryption }),
+      ...(when === undefined ? {} : { when }),
+    }
+    return setMutation(core.values, region, key, value, own, defaults, core.valueBytesMax, core.copies, token)
   }
 
   /** Removes the entry, since the loader found nothing. Nodes of earlier releases can't. @returns whether it is done */
@@ -270,21 +283,28 @@ export class LoadRun {
 
   /** Resolves to false if this client no longer has the lease. */
   async #write(mutation: SetMutation): Promise<boolean> {
-    const { core, clock } = this.#services
-    const { region, key, settings } = this.#request
-    if (core.router.topology.clusterId !== this.#clusterId) {
-      mutation.copy?.release()
-      return false
-    }
-    const budget = { deadlineMs: clock.monotonicMs() + settings.cacheMs, timeoutMs: settings.cacheMs }
-    const call = new WriteCall(core, region, key, mutation, budget, 'getOrSet')
-    core.meter.sends(call)
-    core.router.submit(call, 0)
+    const call = this.#submit(mutation)
+    if (call === undefined) return false
     if (!call.settled && this.#leave(call.promise, mutation.value?.length ?? 0)) {
       mutation.copy?.retain()
       this.#left = mutation
     }
     return (await call.promise) !== false
+  }
+
+  /** @returns undefined if another cluster has replaced the one that gave the lease */
+  #submit(mutation: SetMutation): WriteCall | undefined {
+    const { core, clock } = this.#services
+    const { region, key, settings } = this.#request
+    if (core.router.topology.clusterId !== this.#clusterId) {
+      mutation.copy?.release()
+      return undefined
+    }
+    const budget = { deadlineMs: clock.monotonicMs() + settings.cacheMs, timeoutMs: settings.cacheMs }
+    const call = new WriteCall(core, region, key, mutation, budget, 'getOrSet', false)
+    core.meter.sends(call)
+    core.router.submit(call, 0)
+    return call
   }
 
   /** Those of the call, and all that the loader has added. */

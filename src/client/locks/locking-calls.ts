@@ -127,7 +127,7 @@ async function acquire(
     if (held !== undefined) return held
     const text = isOwn()
       ? `${method} of ${quoteKey(key)} would wait for itself: it is called inside withLock of this key, or of one that its holder waits for. Locks are not reentrant: pass the lock on, and take several in one order`
-      : `${locks.holds(place) ? 'this client itself had' : 'others had'} the lock ${quoteKey(key)} for ${settings.waitMs} ms (waitTimeout): try again later`
+      : `${locks.holds(place) ? 'this client itself had' : 'others had'} the lock ${quoteKey(key)} for ${settings.waitMs} ms (waitTimeout): hold it for a shorter time, split it into several locks, or raise waitTimeout`
     throw new CacheError('LOCK_TIMEOUT', text)
   } catch (error) {
     return rejectWithCallers(calls.failure(error, method, key))

@@ -35,6 +35,7 @@ import {
 } from '../options/client-options.ts'
 import type { Method, RateLimitOptions } from '../options/methods.ts'
 import type { CallOrder } from '../order/call-order.ts'
+import type { StoredEntry } from '../order/pending-writes.ts'
 import { type Count, CountMutation, IncrementMutation } from './counters.ts'
 import { DeleteMutation } from './delete.ts'
 import { LimitMutation, type RateLimitResult } from './rate-limit.ts'
@@ -266,11 +267,17 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
     this.#member = new Target(services.router.topology)
   }
 
-  takeTurn(order: CallOrder): void {
+  enqueue(order: CallOrder): void {
     const [first = '', ...others] = new Set([...this.#checks, ...this.#writes].map(({ key }) => key))
     const bytes = this.#writes.reduce((sum, { mutation }) => sum + mutation.valueBytes, 0)
-    this.turn = order.enterWrite(this, 0, this.#region, first, bytes)
-    for (const key of others) order.addKey(this.turn, this.#region, key)
+    const valid = others.filter((key) => typeof key === 'string')
+    this.pending = order.enterWrite(this, 0, this.#region, first, bytes, valid)
+  }
+
+  entriesOf(): readonly StoredEntry[] {
+    return this.#writes.flatMap(({ key, mutation }, member) =>
+      mutation.entriesOf(this.#region, key).map((entry) => ({ ...entry, member })),
+    )
   }
 
   locate(_slot: number, target: Target): void {

@@ -6,6 +6,9 @@
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import type { Duration } from '../../kernel/units.ts'
+import { Members } from '../calls/members.ts'
+import { PORTION_MAX, type Portion, sendInPortions } from '../calls/portions.ts'
+import type { RegionCalls } from '../calls/region-calls.ts'
 import type { SetResult } from '../calls/shown-entry.ts'
 import { mergeOptions } from '../options/call-options.ts'
 import type {
@@ -42,9 +45,26 @@ export interface BatchOperations<V> {
   rateLimit(key: string, options: RateLimitOptions): Promise<RateLimitResult>
 }
 
-type Step<V> = (
+type Send<V> = (
   shared: CallOptions | undefined,
 ) => Promise<V | Count | RateLimitResult | Version | SetResult<V> | boolean | number | undefined>
+
+interface Step<V> {
+  readonly method: Method
+  readonly key: string
+  readonly options: SetOptions | undefined
+  readonly send: Send<V>
+}
+
+/** What a batch needs to know of its region. */
+export interface BatchRegion {
+  readonly calls: RegionCalls
+  /** Set if the region has a store: the key under which a row is cached. */
+  readonly spelt: ((key: unknown) => unknown) | undefined
+}
+
+const READS: ReadonlySet<Method> = new Set(['get', 'has'])
+const COUNTS: ReadonlySet<Method> = new Set(['increment', 'count', 'rateLimit'])
 
 /**
  * Operations run concurrently. Two operations on the same key are sent in the order in which they were added. `R` is the type
@@ -52,16 +72,12 @@ type Step<V> = (
  */
 export class Batch<V = unknown, R = never> {
   readonly #cache: BatchOperations<V>
-  readonly #check: (options: CallOptions | undefined) => CallOptions | undefined
+  readonly #region: BatchRegion
   #steps: Step<V>[] = []
 
-  /** @param check returns the options to use for all operations, or throws */
-  constructor(
-    cache: BatchOperations<V>,
-    check: (options: CallOptions | undefined) => CallOptions | undefined,
-  ) {
+  constructor(cache: BatchOperations<V>, region: BatchRegion) {
     this.#cache = cache
-    this.#check = check
+    this.#region = region
   }
 
   get size(): number {
@@ -69,73 +85,111 @@ export class Batch<V = unknown, R = never> {
   }
 
   get(key: string, options?: ReadOptions): this {
-    return this.#add('get', options, (own) => this.#cache.get(key, own))
+    return this.#add('get', key, options, (own) => this.#cache.get(key, own))
   }
 
   has(key: string, options?: ReadOptions): this {
-    return this.#add('has', options, (own) => this.#cache.has(key, own))
+    return this.#add('has', key, options, (own) => this.#cache.has(key, own))
   }
 
   set(key: string, value: V, options?: SetOptions): this {
-    return this.#add('set', options, (own) => this.#cache.set(key, value, own))
+    return this.#add('set', key, options, (own) => this.#cache.set(key, value, own))
   }
 
   delete(key: string, options?: DeleteOptions): this {
-    return this.#add('delete', options, (own) => this.#cache.delete(key, own))
+    return this.#add('delete', key, options, (own) => this.#cache.delete(key, own))
   }
 
   expire(key: string, ttl: Duration, options?: WriteOptions): this {
-    return this.#add('expire', options, (own) => this.#cache.expire(key, ttl, own))
+    return this.#add('expire', key, options, (own) => this.#cache.expire(key, ttl, own))
   }
 
   touch(key: string, options?: WriteOptions): this {
-    return this.#add('touch', options, (own) => this.#cache.touch(key, own))
+    return this.#add('touch', key, options, (own) => this.#cache.touch(key, own))
   }
 
   getAndDelete(key: string, options?: WriteOptions): this {
-    return this.#add('getAndDelete', options, (own) => this.#cache.getAndDelete(key, own))
+    return this.#add('getAndDelete', key, options, (own) => this.#cache.getAndDelete(key, own))
   }
 
   getAndTouch(key: string, options?: GetAndTouchOptions): this {
-    return this.#add('getAndTouch', options, (own) => this.#cache.getAndTouch(key, own))
+    return this.#add('getAndTouch', key, options, (own) => this.#cache.getAndTouch(key, own))
   }
 
   increment(key: string, by = 1, options?: IncrementOptions): this {
-    return this.#add('increment', options, (own) => this.#cache.increment(key, by, own))
+    return this.#add('increment', key, options, (own) => this.#cache.increment(key, by, own))
   }
 
   count(key: string, by = 1, options: CountOptions = {}): Batch<V, R | Count> {
-    return this.#add('count', options, (own) => this.#cache.count(key, by, own ?? {})) as Batch<V, R | Count>
+    return this.#add('count', key, options, (own) => this.#cache.count(key, by, own ?? {})) as Batch<
+      V,
+      R | Count
+    >
   }
 
   rateLimit(key: string, options: RateLimitOptions): Batch<V, R | RateLimitResult> {
-    return this.#add('rateLimit', options, (own) => this.#cache.rateLimit(key, own ?? options)) as Batch<
+    return this.#add('rateLimit', key, options, (own) => this.#cache.rateLimit(key, own ?? options)) as Batch<
       V,
       R | RateLimitResult
     >
   }
 
-  /** Sends all operations added since the last `execute`. Results are in the order of the operations. Never rejects. */
+  /**
+   * Sends all operations added since the last `execute`. Results are in the order of the operations. Never rejects. More than
+   * 1,024 operations are sent in portions, and `timeout` applies to each portion: do not change their values before the call ends.
+   */
   async execute(options?: CallOptions): Promise<BatchResult<V | R>[]> {
     const steps = this.#steps
     this.#steps = []
-    return Promise.all(
-      steps.map(async (step): Promise<BatchResult<V | R>> => {
-        try {
-          return { ok: true, value: (await step(this.#check(options))) as V | R }
-        } catch (error) {
-          return { ok: false, error: toCacheError(error) }
-        }
-      }),
-    )
+    const { core } = this.#region.calls
+    const send = async (step: Step<V>): Promise<BatchResult<V | R>> => {
+      try {
+        return { ok: true, value: (await step.send(core.options.check('batch.execute', options))) as V | R }
+      } catch (error) {
+        return { ok: false, error: toCacheError(error) }
+      }
+    }
+    return steps.length <= PORTION_MAX ? Promise.all(steps.map(send)) : sendLong(this.#region, steps, send)
   }
 
   #add<O extends CallOptions>(
     method: Method,
+    key: string,
     options: O | undefined,
-    step: (options: O | undefined) => ReturnType<Step<V>>,
+    send: (options: O | undefined) => ReturnType<Send<V>>,
   ): this {
-    this.#steps.push((shared) => step(mergeOptions(method, shared, options)))
+    this.#steps.push({ method, key, options, send: (shared) => send(mergeOptions(method, shared, options)) })
     return this
   }
+}
+
+/** Sends the steps in portions, so that other calls do not wait behind all of them. @param send never rejects */
+async function sendLong<V, T>(
+  { calls, spelt }: BatchRegion,
+  steps: readonly Step<V>[],
+  send: (step: Step<V>) => Promise<T>,
+): Promise<T[]> {
+  const members = new Members(calls, steps, {
+    isWrite: steps.some(({ method }) => !READS.has(method)),
+    keyOf: ({ key }) => spelt?.(key) ?? key,
+    sendEarly: send,
+    undroppableTags: ({ method, options }) => {
+      if (method !== 'set') return COUNTS.has(method) ? [] : undefined
+      return options?.when === undefined && spelt === undefined ? undefined : (options?.tags ?? [])
+    },
+  })
+  const results: Promise<T>[] = []
+  const next = async (countMax: number): Promise<Portion> => {
+    const start = results.length
+    void members.take(
+      (step, early) => results.push(early ?? members.submit(() => send(step))) < start + countMax,
+    )
+    const end = Promise.all(results.slice(start)).then(() => 0)
+    return { count: results.length - start, isLast: results.length === steps.length, end }
+  }
+  // If there is no room for a portion, each remaining operation gets its own result.
+  const running = sendInPortions(calls.pace(undefined), next, false).catch(() => next(steps.length))
+  members.reserve(running)
+  await running
+  return Promise.all(results)
 }

@@ -1,8 +1,8 @@
 /** INCREMENT and COUNT. */
 
-import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
-import { Codec, Opcode } from '../../wire/operations.ts'
+import { Opcode } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { Answer, Mutation, type WriteDefaults } from '../calls/mutation.ts'
 import { expectStatus } from '../calls/read-call.ts'
@@ -12,7 +12,6 @@ import {
   type IncrementOptions,
   parseTtlMs,
 } from '../options/client-options.ts'
-import type { StoredValue } from '../order/written.ts'
 
 /** The result of `count`. */
 export interface Count {
@@ -33,16 +32,6 @@ export class IncrementMutation extends Mutation {
     this.#by = checkCounterStep(by)
     this.#initial = checkCounterStep(options?.initial ?? 0)
     this.setTtl(options?.ttl === undefined ? defaults.ttlMs : parseTtlMs(options.ttl))
-  }
-
-  override get isPredictable(): boolean {
-    return true
-  }
-
-  override stored(sum: unknown): StoredValue {
-    const w = new ByteWriter(8)
-    w.float64(Number(sum))
-    return { codec: Codec.counter, bytes: w.toBytes() }
   }
 
   override readResult(status: number, r: ByteReader): number {

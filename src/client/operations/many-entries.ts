@@ -18,7 +18,8 @@ import { type SetMutation, setMutation } from './set.ts'
 /** `[key, value, options]` */
 export type Pair = readonly [string, unknown, SetOptions?]
 
-type Written = Pick<ManyWritesItem, 'key' | 'outcome'>
+/** The outcomes of some entries. It never rejects. */
+type Step = Promise<readonly Pick<ManyWritesItem, 'key' | 'outcome'>[]>
 
 /** Encoded values in a portion, in bytes. */
 const PORTION_BYTES = 256 * 1024
@@ -41,16 +42,10 @@ export async function setMany(
   entries: Readonly<Record<string, unknown>> | Iterable<Pair>,
   options: SetOptions | undefined,
 ): Promise<Map<string, Version | CacheError>> {
-  const pairs = new Members(listOf(entries), checkPair)
-  const call = new EntriesCall(calls, pairs, options)
+  const call = new EntriesCall(calls, listOf(entries), options)
   const running = call.run()
-  pairs.keepPlace(calls, true, running)
-  const ended = pairs.isTaken ? undefined : calls.core.order.of(calls.region).writes.addSteps()
-  try {
-    await running
-  } finally {
-    ended?.()
-  }
+  call.pairs.reserve(running)
+  await running
   for (let from = 0; from < call.failures.length; from += FAILURES_MAX) {
     if (from > 0) await nextTurn(calls.core.scheduler)
     await addCallers(call.failures.slice(from, from + FAILURES_MAX))
@@ -61,29 +56,36 @@ export async function setMany(
 class EntriesCall {
   readonly outcomes = new Map<string, Version | CacheError>()
   readonly failures: CacheError[] = []
+  readonly pairs: Members<Pair, Step>
   readonly #calls: RegionCalls
-  readonly #pairs: Members<Pair>
   readonly #options: SetOptions | undefined
   /** Why nothing more is sent. */
   #stop: CacheError | undefined
   /** The end of the portion before. Outcomes are noted in order, because the last one of a key counts. */
   #before: Promise<unknown> = Promise.resolve()
 
-  constructor(calls: RegionCalls, pairs: Members<Pair>, options: SetOptions | undefined) {
+  constructor(calls: RegionCalls, list: Iterable<Pair>, options: SetOptions | undefined) {
     this.#calls = calls
-    this.#pairs = pairs
     this.#options = options
+    this.pairs = new Members<Pair, Step>(calls, list, {
+      isWrite: true,
+      keyOf: keyOfPair,
+      check: checkPair,
+      sendEarly: (pair) => this.#writeOne(pair),
+      undroppableTags: ([, , own]) =>
+        own?.when === undefined ? undefined : (own.tags ?? options?.tags ?? []),
+    })
   }
 
   async run(): Promise<void> {
     try {
-      const checking = this.#pairs.checkAll(this.#calls.core.scheduler)
+      const checking = this.pairs.checkAll(this.#calls.core.scheduler)
       if (checking !== undefined) await checking
       await sendInPortions(this.#calls.pace(this.#options), (countMax) => this.#next(countMax), false)
     } catch (error) {
       const reason = this.#stop === undefined ? toCacheError(error) : notSent(this.#stop)
       if (this.#stop === undefined && reason.code !== 'OVERLOADED') {
-        await this.#pairs.close()
+        await this.pairs.close()
         throw error
       }
       await this.#refuseRest(reason)
@@ -92,21 +94,21 @@ class EntriesCall {
 
   async #next(countMax: number): Promise<Portion | undefined> {
     // In the order of the entries, because a key may be named twice.
-    const steps: Promise<readonly Written[]>[] = []
-    let items: ManyWritesItem[] = []
+    const steps: Step[] = []
+    const items: ManyWritesItem[] = []
     let count = 0
     let bytes = 0
-    const taking = this.#pairs.take(([key, value, own]) => {
+    const taking = this.pairs.take(([key, value, own], early) => {
       // Reserves the key's place: the result keeps the order of the entries.
       this.outcomes.set(key, NO_OUTCOME)
       count++
       try {
-        const mutation = this.#mutationOf(key, value, own)
-        bytes += mutation.value?.length ?? 0
-        if (mutation.upload === undefined) items.push(new ManyWritesItem(key, mutation))
+        const mutation = early ?? this.#mutationOf(key, value, own)
+        if (mutation instanceof Promise) steps.push(this.#writeSmall(items.splice(0)), mutation)
         else {
-          steps.push(this.#writeSmall(items), this.#writeLarge(key, mutation))
-          items = []
+          bytes += mutation.value?.length ?? 0
+          if (mutation.upload === undefined) items.push(new ManyWritesItem(key, mutation))
+          else steps.push(this.#writeSmall(items.splice(0)), this.#writeLarge(key, mutation))
         }
       } catch (error) {
         this.#note(key, toCacheError(error))
@@ -128,22 +130,32 @@ class EntriesCall {
     return setMutation(values, region, key, value, options, defaults, valueBytesMax, copies)
   }
 
-  async #writeSmall(items: readonly ManyWritesItem[]): Promise<readonly Written[]> {
-    if (items.length > 0) await writeItems(this.#calls, items, this.#options, this.#pairs.claim)
-    return items
-  }
-
-  async #writeLarge(key: string, mutation: Mutation): Promise<readonly Written[]> {
-    const { core, region } = this.#calls
+  async #writeOne([key, value, own]: Pair): Step {
     try {
-      const call = new WriteCall(core, region, key, mutation, core.deadline(this.#options), 'mset', false)
-      return [{ key, outcome: await this.#calls.send(call, this.#options, this.#pairs.claim) }]
+      const mutation = this.#mutationOf(key, value, own)
+      if (mutation.upload !== undefined) return await this.#writeLarge(key, mutation)
+      return await this.#writeSmall([new ManyWritesItem(key, mutation)])
     } catch (error) {
       return [{ key, outcome: toCacheError(error) }]
     }
   }
 
-  async #finish(steps: readonly Promise<readonly Written[]>[], before: Promise<unknown>): Promise<number> {
+  async #writeSmall(items: readonly ManyWritesItem[]): Step {
+    if (items.length > 0) await this.pairs.submit(() => writeItems(this.#calls, items, this.#options))
+    return items
+  }
+
+  async #writeLarge(key: string, mutation: Mutation): Step {
+    const { core, region } = this.#calls
+    try {
+      const call = new WriteCall(core, region, key, mutation, core.deadline(this.#options), 'mset', false)
+      return [{ key, outcome: await this.pairs.submit(() => this.#calls.send(call, this.#options)) }]
+    } catch (error) {
+      return [{ key, outcome: toCacheError(error) }]
+    }
+  }
+
+  async #finish(steps: readonly Step[], before: Promise<unknown>): Promise<number> {
     const written = await Promise.all(steps)
     await before
     for (const { key, outcome } of written.flat())
@@ -160,19 +172,28 @@ class EntriesCall {
     const error = errorOfCall(outcome, { operation: 'mset', key })
     this.outcomes.set(key, error)
     this.failures.push(error)
-    if (!OF_ONE_ENTRY.has(error.code)) this.#stop ??= error
+    if (OF_ONE_ENTRY.has(error.code)) return
+    this.#stop ??= error
+    this.pairs.stop()
   }
 
-  /** Gives this outcome to the entries that were not taken yet. */
+  /** Gives this outcome to the entries that were not sent. */
   async #refuseRest(reason: CacheError): Promise<void> {
+    this.pairs.stop()
+    const sentEarly: Step[] = []
     for (let count = PORTION_MAX; count === PORTION_MAX; ) {
       count = 0
-      await this.#pairs.take(([key]) => {
-        this.#note(key, reason)
+      await this.pairs.take(([key], early) => {
+        if (early === undefined) this.#note(key, reason)
+        else {
+          this.outcomes.set(key, NO_OUTCOME)
+          sentEarly.push(early)
+        }
         return ++count < PORTION_MAX
       })
       if (count === PORTION_MAX) await nextTurn(this.#calls.core.scheduler)
     }
+    await this.#finish(sentEarly, this.#before).catch(() => {})
   }
 }
 
@@ -191,6 +212,10 @@ function listOf(entries: Readonly<Record<string, unknown>> | Iterable<Pair>): It
   return Symbol.iterator in entries
     ? (entries as Iterable<Pair>)
     : Object.keys(entries).map((key) => [key, entries[key]])
+}
+
+export function keyOfPair(pair: unknown): unknown {
+  return Array.isArray(pair) ? pair[0] : undefined
 }
 
 function checkPair(pair: Pair): void {

@@ -7,12 +7,12 @@ import { ManyReads } from '../calls/many-reads.ts'
 import { ManyWrites, ManyWritesItem } from '../calls/many-writes.ts'
 import { Members } from '../calls/members.ts'
 import { encodeTags } from '../calls/mutation.ts'
-import { PORTION_MAX, sendInPortions } from '../calls/portions.ts'
+import { PORTION_MAX, type Portion, sendInPortions } from '../calls/portions.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { checkKey } from '../calls/target.ts'
 import { stalenessOf, usesNear } from '../near/near-read.ts'
 import { type CallOptions, type ReadOptions, readCode, type WriteOptions } from '../options/client-options.ts'
-import type { Claim } from '../order/claim.ts'
+import { allAnswers } from '../searches/search.ts'
 import { DeleteMutation } from './delete.ts'
 
 export function getMany(
@@ -33,16 +33,11 @@ async function getInPortions(
 ): Promise<unknown[]> {
   const values: unknown[] = []
   const running = new Set<ManyReads>()
-  const read = async (portion: readonly string[], claim: Claim | undefined): Promise<number> => {
-    const start = values.length
-    // Keeps the places: a later portion may be answered first.
-    for (let i = 0; i < portion.length; i++) values.push(undefined)
+  const read = async (portion: readonly string[]): Promise<KeyResults<unknown>> => {
     const call = manyReads(calls, portion, options)
     running.add(call)
     try {
-      const found = await calls.send(call, options, claim)
-      for (let i = 0; i < found.length; i++) values[start + i] = found[i]
-      return call.bytes
+      return { results: await calls.send(call, options), bytes: call.bytes }
     } catch (error) {
       for (const other of running) other.abandon()
       throw error
@@ -50,7 +45,7 @@ async function getInPortions(
       running.delete(call)
     }
   }
-  await sendKeys(calls, 'mget', keys, options, read)
+  await sendKeys(calls, 'mget', keys, options, read, values)
   return values
 }
 
@@ -61,9 +56,9 @@ export async function deleteMany(
   options: WriteOptions | undefined,
 ): Promise<number> {
   let deleted = 0
-  const send = async (portion: readonly string[], claim: Claim | undefined): Promise<number> => {
+  const send = async (portion: readonly string[]): Promise<KeyResults<never>> => {
     const items = portion.map((key) => new ManyWritesItem(key, new DeleteMutation(options, calls.defaults)))
-    await writeItems(calls, items, options, claim)
+    await writeItems(calls, items, options)
     let failed: CacheError | undefined
     for (const { key, outcome } of items) {
       if (outcome === true) deleted++
@@ -72,7 +67,7 @@ export async function deleteMany(
         failed = errorOfCall(outcome, { operation: 'mdelete', key })
     }
     if (failed !== undefined) throw failed
-    return 0
+    return { results: [], bytes: 0 }
   }
   try {
     await sendKeys(calls, 'mdelete', keys, options, send)
@@ -87,10 +82,9 @@ export async function writeItems(
   calls: RegionCalls,
   items: readonly ManyWritesItem[],
   options: CallOptions | undefined,
-  claim: Claim | undefined,
 ): Promise<void> {
   const { core, region } = calls
-  await calls.send(new ManyWrites(core, region, items, core.deadline(options)), options, claim)
+  await calls.send(new ManyWrites(core, region, items, core.deadline(options)), options)
 }
 
 function manyReads(
@@ -116,40 +110,72 @@ function manyReads(
   )
 }
 
-/** @param send sends some of the keys and resolves with the bytes received */
-function sendKeys(
+/** What some keys were answered with, in their order, and how many bytes that took. */
+interface KeyResults<T> {
+  readonly results: readonly T[]
+  readonly bytes: number
+}
+
+/** @param results gets the result of each key, if they are wanted */
+function sendKeys<T>(
   calls: RegionCalls,
   method: 'mget' | 'mdelete',
   list: Iterable<string> | AsyncIterable<string>,
   options: CallOptions | undefined,
-  send: (keys: readonly string[], claim: Claim | undefined) => Promise<number>,
+  send: (keys: readonly string[]) => Promise<KeyResults<T>>,
+  results?: (T | undefined)[],
 ): Promise<void> {
-  const keys = new Members(listOf(list, method), (key) => checkKey(calls.region, key))
-  const sent = sendMembers(calls, keys, options, send)
-  keys.keepPlace(calls, method === 'mdelete', sent)
-  return sent
-}
-
-async function sendMembers(
-  calls: RegionCalls,
-  keys: Members<string>,
-  options: CallOptions | undefined,
-  send: (keys: readonly string[], claim: Claim | undefined) => Promise<number>,
-): Promise<void> {
-  try {
-    const checking = keys.checkAll(calls.core.scheduler)
-    if (checking !== undefined) await checking
-    await sendInPortions(calls.pace(options), async (countMax) => {
-      const portion: string[] = []
-      const taking = keys.take((key) => portion.push(key) < countMax)
-      if (taking !== undefined) await taking
-      const count = portion.length
-      return count === 0 ? undefined : { count, isLast: count < countMax, end: send(portion, keys.claim) }
-    })
-  } catch (error) {
-    await keys.close()
-    throw error
+  const keys = new Members(calls, listOf(list, method), {
+    isWrite: method === 'mdelete',
+    keyOf: (key) => key,
+    check: (key) => checkKey(calls.region, key),
+    sendEarly: (key) => {
+      const sent = send([key])
+      // A failure is reported with the portion of the key.
+      sent.catch(() => {})
+      return sent
+    },
+  })
+  const place = async (sent: Promise<KeyResults<T>>, positions: readonly number[]): Promise<number> => {
+    const answer = await sent
+    if (results !== undefined)
+      for (const [i, position] of positions.entries()) results[position] = answer.results[i]
+    return answer.bytes
   }
+  const next = async (countMax: number): Promise<Portion | undefined> => {
+    const portion: string[] = []
+    const positions: number[] = []
+    const ends: Promise<number>[] = []
+    const taking = keys.take((key, early) => {
+      // Keeps the array dense, since a later portion may be answered first.
+      results?.push(undefined)
+      if (early !== undefined) ends.push(place(early, [keys.taken - 1]))
+      else {
+        portion.push(key)
+        positions.push(keys.taken - 1)
+      }
+      return portion.length + ends.length < countMax
+    })
+    if (taking !== undefined) await taking
+    const count = portion.length + ends.length
+    if (portion.length > 0) ends.push(keys.submit(() => place(send(portion), positions)))
+    const end = allAnswers(ends).then((bytes) => bytes.reduce((sum, one) => sum + one, 0))
+    return count === 0 ? undefined : { count, isLast: count < countMax, end }
+  }
+  const run = async (): Promise<void> => {
+    try {
+      const checking = keys.checkAll(calls.core.scheduler)
+      if (checking !== undefined) await checking
+      await sendInPortions(calls.pace(options), next)
+    } catch (error) {
+      await keys.close()
+      await Promise.allSettled(keys.early)
+      throw error
+    }
+  }
+  const running = run()
+  keys.reserve(running)
+  return running
 }
 
 /** Refuses a string, which is iterable but is not a list of keys. */

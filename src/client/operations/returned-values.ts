@@ -17,7 +17,7 @@ import type { RegionHandle } from '../calls/target.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import { LateValue } from '../codecs/late-value.ts'
 import { type GetAndTouchOptions, parseTtlMs } from '../options/client-options.ts'
-import type { Claim } from '../order/claim.ts'
+import type { PendingOperation } from '../order/pending-operation.ts'
 import { type Entry, type EntryHead, makeEntry } from './entry.ts'
 
 type ReturningMethod = 'getAndDelete' | 'getAndTouch'
@@ -36,16 +36,18 @@ export function changeAndReturn(
     const endMs = core.deadline(options).deadlineMs
     const left = (): Deadline =>
       core.deadline({ timeout: Math.max(1, Math.min(core.timeoutMs(options), endMs - core.clock.nowMs())) })
-    let claim: Claim | undefined
+    /** The place of the call in the order, once it needs further steps. Later calls on the key wait for them. */
+    let kept: PendingOperation | undefined
     const change = (deadline: Deadline, entry?: Entry<unknown>): Promise<WriteOutcome> => {
       const mutation = new ReturningMutation(method, options, defaults)
       if (entry !== undefined) mutation.setCondition({ valueVersion: entry.valueVersion })
       const call = new WriteCall(core, region, key, mutation, deadline, method)
-      // Later calls on the key wait for the further steps.
+      if (kept !== undefined) call.continues(kept)
       mutation.onLarge = () => {
-        if (!call.settled) claim ??= core.order.claim(region, () => [key], true, call.turnOf(0)?.rank)
+        if (!call.settled) kept ??= call.pendingOf(0)
+        if (kept !== undefined) kept.hasSteps = true
       }
-      return calls.send(call, options, claim)
+      return calls.send(call, options)
     }
     try {
       for (;;) {
@@ -61,17 +63,20 @@ export function changeAndReturn(
           left(),
           undefined,
         )
-        const entry = (await calls.send(read, options, claim)) as Entry<unknown> | undefined
+        const entry = (await calls.send(read, options)) as Entry<unknown> | undefined
         if (entry !== undefined && (await change(left(), entry)) === true) return entry.value
       }
     } finally {
-      claim?.end()
+      kept?.end(undefined)
     }
   })
 }
 
 /** An entry whose value does not fit its region is changed all the same, so its version is needed. */
 class LargeValueRead extends ReadCall {
+  /** The write that it belongs to has the place in the order. */
+  override enqueue(): void {}
+
   mismatch(_slot: number, _error: CacheError, head: EntryHead | undefined): void {
     this.resolve(head && makeEntry(head, undefined, 0))
   }

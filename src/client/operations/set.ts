@@ -1,11 +1,11 @@
 /** SET, FILL and REWRITE: the writes that store a value. */
 
-import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import { ByteReader, type ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { warnOfUnknown } from '../../kernel/option-checks.ts'
 import { roleTag } from '../../kernel/role-tags.ts'
 import { Codec, Flag, Opcode, TAG_BYTES_MAX } from '../../wire/operations.ts'
-import { Status } from '../../wire/results.ts'
+import { readRoleList, readTagList, Status } from '../../wire/results.ts'
 import type { CallServices } from '../calls/call.ts'
 import { encodeTags, Mutation, type WriteDefaults, type WriteOutcome } from '../calls/mutation.ts'
 import { NOT_FOUND_VERSION, SECURITY_VERSION } from '../calls/protocol-version.ts'
@@ -15,7 +15,7 @@ import type { RegionHandle } from '../calls/target.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
 import { type CopyPool, POOLED_FROM_BYTES } from '../connection/copy-pool.ts'
 import { parseGraceMs, parseTtlMs, type SetOptions, type WriteOptions } from '../options/client-options.ts'
-import type { StoredValue } from '../order/written.ts'
+import type { StoredEntry } from '../order/pending-writes.ts'
 import { type AccessControl, readVersion } from './entry.ts'
 
 /** In bytes. Larger values are uploaded on the bulk stream, so that a frame can hold several operations. */
@@ -50,13 +50,22 @@ export class SetMutation extends Mutation {
     return this.token > 0
   }
 
-  override get isPredictable(): boolean {
-    const isSet = this.opcode === Opcode.set || this.opcode === Opcode.fill
-    return isSet && this.isInline && !this.isReserved && (this.flags & Flag.condition) === 0
+  override get isDroppable(): boolean {
+    return (this.opcode === Opcode.set || this.opcode === Opcode.fill) && (this.flags & Flag.condition) === 0
   }
 
-  override stored(): StoredValue | undefined {
-    return this.value && { codec: this.codec, bytes: this.value }
+  override drop(): void {
+    this.opcode = Opcode.delete
+    this.flags &= Flag.durability
+    this.isInline = true
+  }
+
+  override entriesOf(region: RegionHandle, key: string): StoredEntry[] {
+    if (this.opcode === Opcode.rewrite || this.opcode === Opcode.storeDeletion) return []
+    if (this.tags === undefined) return [{ region, key, tags: [] }]
+    const r = new ByteReader(this.tags)
+    const count = r.varint()
+    return [{ region, key, tags: readTagList(r, count - readRoleList(r, count).length) }]
   }
 
   /** Copies the value that was just encoded. The copy ends with the next call. @throws CacheError VALUE_TOO_LARGE */
@@ -81,6 +90,11 @@ export class SetMutation extends Mutation {
     key: string,
   ): WriteOutcome | CacheError {
     if (this.opcode === Opcode.rewrite) return super.readResult(status, r, services, region, key)
+    if (this.opcode === Opcode.delete) {
+      // It was dropped. No entry has this version, just as none has the version of a value that was invalidated.
+      super.readResult(status, r, services, region, key)
+      return { partitionEpoch: 0, sequence: 0 }
+    }
     // The lease had ended, so the loaded value was not stored.
     if (status === Status.absent && this.token > 0) return false
     const isConditional = (this.flags & Flag.condition) !== 0
@@ -96,6 +110,7 @@ export class SetMutation extends Mutation {
   }
 
   protected override writeFields(w: ByteWriter, uploadId: number): void {
+    if (this.opcode === Opcode.delete) return
     if (this.tags !== undefined) w.raw(this.tags)
     if (this.opcode === Opcode.fill) {
       w.varint(this.graceMs)

@@ -9,7 +9,7 @@ import type { RegionCalls } from '../calls/region-calls.ts'
 import { replicationOf } from '../calls/replication.ts'
 import { RegionHandle } from '../calls/target.ts'
 import { type CallOptions, durabilityCode, type WriteOptions } from '../options/client-options.ts'
-import { removeAfterWrites } from '../order/after-writes.ts'
+import { invalidateAfterWrites } from '../searches/earlier-writes.ts'
 import { allAnswers, partitionsOf, partitionsWithKeys } from '../searches/search.ts'
 import { type NodeStats, parseNodeStats, type Stats, sumStats } from './stats.ts'
 
@@ -38,7 +38,7 @@ export async function clearRegion(calls: RegionCalls, options: WriteOptions | un
     const durability =
       options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
     const replication = replicationOf(options)
-    await removeAfterWrites(calls, options, async () => {
+    const overtaken = await invalidateAfterWrites(calls, { prefix: region.prefix }, options, async () => {
       core.near?.wroteMany(region)
       const all = partitionsOf(calls)
       // One step costs less than a search, and keeps its place among the calls of this client. A search counts no copies.
@@ -54,8 +54,9 @@ export async function clearRegion(calls: RegionCalls, options: WriteOptions | un
         removed += count
       })
       core.near?.wroteMany(region)
+      return undefined
     })
-    return removed
+    return removed + overtaken
   } catch (error) {
     throw errorOfCall(toCacheError(error), { operation: 'clear', done: removed })
   }

@@ -1,39 +1,33 @@
 /**
  * Keeps the calls of one client on one key in the order in which they were made.
  *
- * Each operation on a key takes a turn when it is submitted, and the router asks before every attempt whether it may be
- * sent (overtaking.ts). One that may not is held here. It keeps its deadline and its signal, and counts towards `maxPending`.
- * Held operations are looked at again at the end of the turn of the event loop in which their line has changed.
+ * Each operation on a key joins the queue of that key when it is submitted, and the router asks before every attempt whether
+ * it may be sent (pipelining.ts). One that may not is held here. It keeps its deadline and its signal, and counts towards
+ * `maxPending`. Held operations are looked at again at the end of the event-loop turn in which their queue has changed.
  */
 
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import { slotOf } from '../../kernel/key-table.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
-import { type Call, type Link, type PendingBudget, reserve, reserveBytes } from '../calls/pending.ts'
+import { type Call, type Link, type PendingBudget, reserveBytes } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { TurnClock } from '../connection/turn-clock.ts'
-import { Claim } from './claim.ts'
-import {
-  type Access,
-  type Line,
-  type OrderedCall,
-  type Place,
-  type Reader,
-  RegionOrder,
-  Turn,
-  type TurnEvents,
-} from './lines.ts'
-import { LoneReads } from './lone-reads.ts'
-import { mayBeSent } from './overtaking.ts'
-import { Strays } from './strays.ts'
+import { type KeyQueue, type QueueEntry, type QueueEvents, RegionQueues } from './key-queue.ts'
+import { KeyReservation, type ReservedList } from './key-reservation.ts'
+import { type Access, type OrderedCall, PendingOperation, type Reader } from './pending-operation.ts'
+import { type PendingWrite, StepwiseWrite, type StoredEntry } from './pending-writes.ts'
+import { mayBeSent, needsRecord } from './pipelining.ts'
+import { UnconfirmedWrites } from './unconfirmed-writes.ts'
+import { UncontendedReads } from './uncontended-reads.ts'
 
 /** Deadlines closer together than this, in milliseconds, are handled together. */
 const DEADLINE_GRAIN_MS = 10
+const PRESENT = Number.POSITIVE_INFINITY
 
-export interface TurnTaker extends OrderedCall {
+export interface QueuedCall extends OrderedCall {
   /** Puts an operation behind the earlier ones of its key. Called once, when it is submitted. @throws CacheError OVERLOADED */
-  takeTurn?(order: CallOrder, slot: number): void
+  enqueue?(order: CallOrder, slot: number): void
 }
 
 export interface WriteWatch {
@@ -53,31 +47,29 @@ export interface CallOrderParts {
   fail(call: Call, slot: number, error: CacheError): void
 }
 
-/** The router refuses what is no key. */
-function withPrefix({ prefix }: RegionHandle, key: string | undefined): string {
-  return typeof key === 'string' ? prefix + key : ''
-}
-
-export class CallOrder implements TurnEvents {
-  readonly strays: Strays = new Strays((line) => this.#changed(line))
-  /** Claims of writes, in all regions. */
-  writeClaims = 0
+export class CallOrder implements QueueEvents {
+  readonly unconfirmed: UnconfirmedWrites = new UnconfirmedWrites((queue, isAnswered) =>
+    this.#changed(queue, isAnswered),
+  )
+  /** Long calls that write, in all regions. */
+  reservingWrites = 0
   readonly #parts: CallOrderParts
-  readonly #regions = new Map<string, RegionOrder>()
-  readonly #loneReads = new LoneReads<Reader>((call, slot, number) => {
-    const turn = this.#lineUp(call, slot, number)
-    turn.readKind = this.#parts.readKindOf(call)
+  readonly #regions = new Map<string, RegionQueues>()
+  readonly #uncontendedReads = new UncontendedReads<Reader>((call, slot, number) => {
+    this.#promote(call, slot, number).readKind = this.#parts.readKindOf(call)
   })
   /**
    * In any order. Not a `Set`: each table that a busy one outgrows points to the next, so once one has reached the old
    * generation, all later ones do, with their operations and values.
    */
-  readonly #held: Turn[] = []
-  /** Lines whose first held operation may be free. */
-  #due: Line[] = []
+  readonly #held: PendingOperation[] = []
+  /** Queues whose first held operation may be free. */
+  #due: KeyQueue[] = []
   readonly #keepsOrder: boolean
-  #lastRegion: RegionOrder | undefined
+  #lastRegion: RegionQueues | undefined
   #count = 0
+  /** The number of the earlier call for which operations are being submitted (`asOf`). */
+  #submitter = PRESENT
   #timer: Timer | undefined
   #timerMs = Number.POSITIVE_INFINITY
 
@@ -86,227 +78,276 @@ export class CallOrder implements TurnEvents {
     this.#keepsOrder = keeps(parts.brokenRules, 'calls-keep-order')
   }
 
-  of({ name }: RegionHandle): RegionOrder {
+  of({ name }: RegionHandle): RegionQueues {
     if (this.#lastRegion?.name === name) return this.#lastRegion
-    const region = this.#regions.get(name) ?? new RegionOrder(name, this)
+    const region = this.#regions.get(name) ?? new RegionQueues(name, this)
     this.#regions.set(name, region)
     this.#lastRegion = region
     return region
   }
 
-  /** @param bytes of its values. @throws CacheError OVERLOADED */
-  enterWrite(call: OrderedCall, slot: number, region: RegionHandle, key: string, bytes = 0): Turn {
+  /**
+   * @param bytes of its values
+   * @param otherKeys of an atomic group, without duplicates
+   * @throws CacheError OVERLOADED
+   */
+  enterWrite(
+    call: OrderedCall,
+    slot: number,
+    handle: RegionHandle,
+    key: string,
+    bytes: number,
+    otherKeys: readonly string[] = NO_KEYS,
+  ): PendingOperation {
+    this.sendReserved(handle, key, true)
+    for (const other of otherKeys) this.sendReserved(handle, other, true)
     if (bytes > 0) reserveBytes(this.#parts.budget, bytes)
-    const turn = this.turnFor(call, slot, 'write', region, key)
-    turn.bytes = bytes
-    turn.generation = turn.region.writes.add()
-    turn.region.addWrite(turn)
-    return turn
+    const write = this.newOperation(call, slot, 'write', handle, key)
+    const { region } = write
+    write.bytes = bytes
+    region.addWrite(write)
+    if (otherKeys.length > 0) region.queueOf(write.key)
+    for (const other of otherKeys) region.queueOf(withPrefix(handle, other)).add(write)
+    this.#track(write, region)
+    return write
   }
 
-  /** @returns the ticket for `leave`, or 0 if the read was lined up */
-  enterRead(call: Reader, slot: number, region: RegionHandle, key: string): number {
+  /** Lets invalidations find a write that is not one operation, until it is ended. @param entry undefined for a deletion */
+  enterSteps(handle: RegionHandle, entry: StoredEntry | undefined): PendingWrite {
+    const region = this.of(handle)
+    const write = new StepwiseWrite(region.writes, entry)
+    this.#track(write, region)
+    return write
+  }
+
+  /** @returns the ticket for `leave`, or 0 if the read has joined a queue. @throws CacheError OVERLOADED */
+  enterRead(call: Reader, slot: number, handle: RegionHandle, key: string): number {
+    if (this.reservingWrites > 0) this.sendReserved(handle, key, false)
     const number = ++this.#count
-    const prefixed = withPrefix(region, key)
+    const prefixed = withPrefix(handle, key)
     const keySlot = slotOf(prefixed)
-    if (this.of(region).isFree(prefixed, keySlot)) return this.#loneReads.add(call, slot, number, keySlot)
-    this.#lineUp(call, slot, number)
+    if (this.of(handle).isFree(prefixed, keySlot))
+      return this.#uncontendedReads.add(call, slot, number, keySlot)
+    this.#promote(call, slot, number)
     return 0
   }
 
-  /** A read that is still alone has its outcome. */
+  /** A read that is still alone with its key has its outcome. */
   leave(ticket: number): void {
-    this.#loneReads.remove(ticket)
+    this.#uncontendedReads.remove(ticket)
   }
 
-  /** A turn that has no place yet. */
-  turnFor(
+  /** An operation that is in no queue yet. */
+  newOperation(
     call: OrderedCall,
     slot: number,
     access: Access,
-    region: RegionHandle,
+    handle: RegionHandle,
     key: string | undefined,
     number: number = ++this.#count,
-  ): Turn {
-    const rank = call.claim?.rank ?? number
-    return new Turn(this.of(region), withPrefix(region, key), call, slot, access, rank, number)
+  ): PendingOperation {
+    return new PendingOperation(this.of(handle), withPrefix(handle, key), call, slot, access, number)
   }
 
-  lineUp(keySlot: number): void {
-    this.#loneReads.take(keySlot)
+  promoteReads(keySlot: number): void {
+    this.#uncontendedReads.take(keySlot)
   }
 
-  #lineUp(call: Reader, slot: number, number: number): Turn {
-    const turn = call.lineUp(slot, () =>
-      this.turnFor(call, slot, 'read', call.region, call.keyOf(slot), number),
-    )
-    turn.region.lineOf(turn.key, turn.keySlot).add(turn)
-    return turn
+  /** Reserves the keys of a long call that is being made, until `end` has settled. */
+  reserve<L extends ReservedList>(handle: RegionHandle, list: L, end: Promise<unknown>): KeyReservation<L> {
+    const { reservations } = this.of(handle)
+    const reservation = new KeyReservation(++this.#count, list)
+    const change = list.isWrite && list.length > 0 ? 1 : 0
+    const release = (): void => {
+      reservations.splice(reservations.indexOf(reservation), 1)
+      this.reservingWrites -= change
+    }
+    reservations.push(reservation)
+    this.reservingWrites += change
+    end.then(release, release)
+    return reservation
   }
 
-  /** The operation concerns this key, too. Each key is given once. */
-  addKey(turn: Turn, region: RegionHandle, key: string): void {
-    turn.region.lineOf(turn.key)
-    if (typeof key === 'string') turn.region.lineOf(region.prefix + key).add(turn)
+  /** Has earlier long calls submit their members with this key. @throws CacheError OVERLOADED */
+  sendReserved(handle: RegionHandle, key: string, isWrite: boolean): void {
+    const { reservations } = this.of(handle)
+    for (let i = 0; i < reservations.length; i++) {
+      const reservation = reservations[i] as KeyReservation
+      if (reservation.number >= this.#submitter) return
+      if (isWrite || reservation.list.isWrite) reservation.send(withPrefix(handle, key))
+    }
   }
 
-  /** Lets later writes pass a `get` that can take its answer from the write before it, should its own answer be lost. */
-  findSource(read: Turn): void {
-    const write = read.place?.earlierWrite?.turn
-    if (write?.mutation?.isPredictable !== true || !write.isUnsent || this.writeClaims > 0) return
-    read.source = write
-    write.mutation.copy?.retain()
+  /** The number of the call that is being made, for `asOf`. */
+  present(): number {
+    return this.#submitter === PRESENT ? ++this.#count : this.#submitter
   }
 
-  /** @returns false if the operation is held, or needs no node. @throws CacheError OVERLOADED */
-  admits(turn: Turn, readKind: number, link: Link, partitionEpoch: number): boolean {
-    turn.readKind = readKind
-    if (turn.place === undefined) return true
-    if (this.#keepsOrder && !mayBeSent(turn, { link, partitionEpoch })) {
-      reserve(this.#parts.budget)
-      this.#hold(turn)
+  /** Submits operations for an earlier call. They go ahead of the unsent members of the long calls that were made since. */
+  asOf<T>(number: number, submit: () => T): T {
+    const before = this.#submitter
+    this.#submitter = number
+    try {
+      return submit()
+    } finally {
+      this.#submitter = before
+    }
+  }
+
+  /** @returns false if the operation is held. @throws CacheError OVERLOADED */
+  admits(operation: PendingOperation, readKind: number, link: Link, partitionEpoch: number): boolean {
+    operation.readKind = readKind
+    if (operation.concernedBy !== undefined) operation.dropIfInvalidated()
+    if (operation.entry === undefined) return true
+    if (this.#keepsOrder && !mayBeSent(operation, { link, partitionEpoch })) {
+      const { budget } = this.#parts
+      if (budget.count >= budget.max)
+        throw tooBusy('OVERLOADED', operation, `${budget.max} operations are pending (maxPending)`)
+      this.#hold(operation)
       return false
     }
-    if (turn.isOvertaken && turn.source !== undefined && turn.call.answerFrom?.(turn.source) === true)
-      return false
-    if (turn.follows !== undefined)
-      for (const earlier of turn.follows) if (earlier.access !== 'write') earlier.isOvertaken = true
-    for (let place: Place | undefined = turn.place; place !== undefined; place = place.sibling)
-      this.#changed(place.line)
+    for (let entry: QueueEntry | undefined = operation.entry; entry !== undefined; entry = entry.sibling) {
+      entry.round = entry.queue.round
+      operation.isRecorded ||= needsRecord(entry, link)
+      this.#changed(entry.queue)
+    }
     return true
   }
 
-  sentBack(turn: Turn): void {
-    this.#parts.budget.count++
-    this.#hold(turn)
-    for (let place = turn.place; place !== undefined; place = place.sibling) {
-      if (turn.access === 'write') place.line.narrow()
-      this.#changed(place.line)
+  /** The better reason for a timeout, if the operation has spent its time behind others that the node did answer. */
+  explainTimeout(operation: PendingOperation): CacheError | undefined {
+    const { heldSinceMs, call } = operation
+    for (let entry = operation.entry; entry !== undefined && heldSinceMs >= 0; entry = entry.sibling)
+      if (entry.queue.advancedMs > (heldSinceMs + call.deadlineMs) / 2)
+        return tooBusy('TIMEOUT', entry.queue, 'the call timed out behind earlier calls of this client')
+    return undefined
+  }
+
+  sentBack(operation: PendingOperation): void {
+    this.#hold(operation)
+    for (let entry = operation.entry; entry !== undefined; entry = entry.sibling) {
+      entry.queue.sentBack(entry)
+      this.#changed(entry.queue)
     }
   }
 
-  left(turn: Turn): void {
-    if (turn.isHeld) {
-      this.#release(turn)
+  ended(operation: PendingOperation): void {
+    if (operation.isHeld) {
+      this.#release(operation)
       this.#parts.budget.count--
     }
-    this.#parts.budget.bytes -= turn.bytes
-    // Operations that are sent after an upload has begun can pass it.
-    if (turn.call.lane === 'bulk') turn.generation?.late()
-    turn.generation?.remove()
-    turn.source?.mutation?.copy?.release()
-    if (turn.place === undefined && turn.access === 'write') turn.region.removeLone(turn)
-    for (let place = turn.place; place !== undefined; place = place.sibling) {
-      place.line.remove(place)
-      this.#changed(place.line)
+    this.#parts.budget.bytes -= operation.bytes
+    if (operation.entry === undefined && operation.access === 'write')
+      operation.region.removeUncontended(operation)
+    for (let entry = operation.entry; entry !== undefined; entry = entry.sibling) {
+      entry.queue.remove(entry)
+      this.#changed(entry.queue, !(operation.outcome instanceof CacheError))
     }
-    turn.place = undefined
-    turn.follows = undefined
+    operation.entry = undefined
+    operation.follows = undefined
   }
 
   /** All operations on the key wait for `end`, which must not reject. */
   holdUntil(handle: RegionHandle, key: string, end: Promise<unknown>): void {
     const region = this.of(handle)
-    const line = region.lineOf(handle.prefix + key)
-    line.stores++
-    region.stores.add(end)
+    const queue = region.queueOf(handle.prefix + key)
+    queue.backgroundStores++
+    region.backgroundStores.add(end)
     void end.then(() => {
-      line.stores--
-      region.stores.delete(end)
-      this.#changed(line)
+      queue.backgroundStores--
+      region.backgroundStores.delete(end)
+      this.#changed(queue)
     })
   }
 
   /** Tells whether the client has issued a write of the key from now on, until `end`. */
   watch(handle: RegionHandle, key: string): WriteWatch {
-    const line = this.of(handle).lineOf(handle.prefix + key)
-    const { writesEntered } = line
+    const queue = this.of(handle).queueOf(handle.prefix + key)
+    const { writesEntered } = queue
     let isOver = false
-    line.watchers++
+    queue.watchers++
     return {
-      wasWritten: () => line.writesEntered > writesEntered,
+      wasWritten: () => queue.writesEntered > writesEntered,
       end: () => {
         if (isOver) return
         isOver = true
-        line.watchers--
-        this.#changed(line)
+        queue.watchers--
+        this.#changed(queue)
       },
     }
   }
 
-  /** @param rank of the call; by default it is made now */
-  claim(
-    handle: RegionHandle,
-    members: () => readonly unknown[],
-    isWrite: boolean,
-    rank: number = ++this.#count,
-  ): Claim {
-    const { claims } = this.of(handle)
-    const claim = new Claim({
-      rank,
-      isWrite,
-      members,
-      prefix: handle.prefix,
-      scheduler: this.#parts.scheduler,
-      ended: () => {
-        claims.splice(claims.indexOf(claim), 1)
-        if (isWrite) this.writeClaims--
-      },
-    })
-    claims.push(claim)
-    if (isWrite) this.writeClaims++
-    return claim
-  }
-
   /** Takes all held operations, in the order of their calls. They are still counted in the budget. */
-  takeAll(): readonly Turn[] {
+  takeAll(): readonly PendingOperation[] {
     const held = this.#heldInOrder()
-    for (const turn of held) this.#release(turn)
+    for (const operation of held) this.#release(operation)
     return held
   }
 
-  #heldInOrder(): Turn[] {
-    return this.#held.toSorted((a, b) => (a.isBefore(b) ? -1 : 1))
+  #track(write: PendingWrite, { writes, reservations }: RegionQueues): void {
+    writes.add(write)
+    if (this.#submitter !== PRESENT)
+      reservations.find(({ number }) => number === this.#submitter)?.submitted?.(write)
   }
 
-  #changed(line: Line): void {
-    if (line.firstHeld === undefined) line.region.drop(line)
-    else this.wake(line)
+  #promote(call: Reader, slot: number, number: number): PendingOperation {
+    const read = call.promote(slot, () =>
+      this.newOperation(call, slot, 'read', call.region, call.keyOf(slot), number),
+    )
+    read.region.queueOf(read.key, read.keySlot).add(read)
+    return read
   }
 
-  wake(line: Line): void {
-    if (line.isDue) return
-    line.isDue = true
-    if (this.#due.push(line) === 1) this.#parts.scheduler.endOfTurn(this.#proceed)
+  #heldInOrder(): PendingOperation[] {
+    return this.#held.toSorted((a, b) => a.number - b.number)
+  }
+
+  /** @param isAnswered whether a node has answered one of its operations */
+  #changed(queue: KeyQueue, isAnswered = false): void {
+    if (queue.firstHeld === undefined) {
+      queue.region.drop(queue)
+      return
+    }
+    if (isAnswered) queue.advancedMs = this.#parts.clock.nowMs()
+    if (queue.isDue) return
+    queue.isDue = true
+    if (this.#due.push(queue) === 1) this.#parts.scheduler.endOfTurn(this.#proceed)
   }
 
   readonly #proceed = (): void => {
-    for (const line of this.#due) {
-      for (let turn = line.firstHeld?.turn; turn !== undefined; turn = line.firstHeld?.turn) {
-        if (!mayBeSent(turn, undefined)) break
-        this.#release(turn)
-        this.#parts.resume(turn.call, turn.slot)
-        if (turn.isHeld) break
+    for (const queue of this.#due) {
+      for (let first = queue.firstHeld; first !== undefined; first = queue.firstHeld) {
+        const { operation } = first
+        if (!mayBeSent(operation, undefined)) break
+        this.#resume(operation)
+        if (operation.isHeld) break
       }
-      line.isDue = false
+      queue.isDue = false
     }
     this.#due = []
   }
 
-  #hold(turn: Turn): void {
-    turn.heldAt = this.#held.push(turn) - 1
-    for (let place = turn.place; place !== undefined; place = place.sibling) place.line.held(place)
-    if (turn.call.deadlineMs < this.#timerMs) this.#arm(turn.call.deadlineMs)
+  #resume(operation: PendingOperation): void {
+    this.#release(operation)
+    this.#parts.resume(operation.call, operation.slot)
   }
 
-  #release(turn: Turn): void {
+  #hold(operation: PendingOperation): void {
+    this.#parts.budget.count++
+    operation.heldAt = this.#held.push(operation) - 1
+    if (operation.heldSinceMs < 0) operation.heldSinceMs = this.#parts.clock.nowMs()
+    for (let entry = operation.entry; entry !== undefined; entry = entry.sibling) entry.queue.held(entry)
+    if (operation.call.deadlineMs < this.#timerMs) this.#arm(operation.call.deadlineMs)
+  }
+
+  #release(operation: PendingOperation): void {
     const last = this.#held.pop()
-    if (last !== undefined && last !== turn) {
-      this.#held[turn.heldAt] = last
-      last.heldAt = turn.heldAt
+    if (last !== undefined && last !== operation) {
+      this.#held[operation.heldAt] = last
+      last.heldAt = operation.heldAt
     }
-    turn.heldAt = -1
-    for (let place = turn.place; place !== undefined; place = place.sibling) place.line.released(place)
+    operation.heldAt = -1
+    for (let entry = operation.entry; entry !== undefined; entry = entry.sibling) entry.queue.released(entry)
     if (this.#held.length > 0) return
     this.#timer?.cancel()
     this.#timerMs = Number.POSITIVE_INFINITY
@@ -320,21 +361,37 @@ export class CallOrder implements TurnEvents {
       this.#timerMs = Number.POSITIVE_INFINITY
       const nowMs = clock.nowMs()
       let nextMs = Number.POSITIVE_INFINITY
-      for (const turn of this.#heldInOrder()) {
-        if (turn.call.deadlineMs > nowMs) nextMs = Math.min(nextMs, turn.call.deadlineMs)
-        else if (turn.isHeld) this.#expire(turn)
+      for (const operation of this.#heldInOrder()) {
+        if (operation.call.deadlineMs > nowMs) nextMs = Math.min(nextMs, operation.call.deadlineMs)
+        else if (operation.isHeld) this.#expire(operation)
       }
       if (this.#held.length > 0 && nextMs < this.#timerMs) this.#arm(nextMs)
     })
   }
 
   /** If the node cannot be reached, routing the operation fails with a better reason than the wait. */
-  #expire(turn: Turn): void {
-    this.#release(turn)
-    this.#parts.resume(turn.call, turn.slot)
-    if (!turn.isHeld) return
-    const text =
-      'the call waited for an earlier call of this client on the same key, which no node has answered: check the cluster, or raise timeout'
-    this.#parts.fail(turn.call, turn.slot, new CacheError('TIMEOUT', text))
+  #expire(operation: PendingOperation): void {
+    this.#resume(operation)
+    if (!operation.isHeld) return
+    const text = `the call waited for an earlier call of this client on the key ${quoteKey(operation.key)}, which its node has not answered: raise timeout, or run \`ringcache status\` if other keys are slow too`
+    this.#parts.fail(operation.call, operation.slot, new CacheError('TIMEOUT', text))
   }
+}
+
+const NO_KEYS: readonly string[] = []
+
+/** The router refuses what is no key. */
+function withPrefix({ prefix }: RegionHandle, key: string | undefined): string {
+  return typeof key === 'string' ? prefix + key : ''
+}
+
+function tooBusy(
+  code: 'TIMEOUT' | 'OVERLOADED',
+  { key }: { readonly key: string },
+  what: string,
+): CacheError {
+  return new CacheError(
+    code,
+    `the key ${quoteKey(key)} is too busy, and ${what}. Calls on it take a round trip each if its value is over 32 KiB or its node is older than 1.1: write it less often, make the value smaller, or spread it over several keys`,
+  )
 }

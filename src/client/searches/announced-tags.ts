@@ -11,6 +11,7 @@ import {
   readAnswer,
 } from '../../wire/site-requests.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
+import type { SearchOperation } from '../calls/search-call.ts'
 import { SiteCall } from '../calls/site-call.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { search } from './search.ts'
@@ -21,6 +22,7 @@ export async function announceAndInvalidate(
   names: readonly string[],
   staleMs: number,
   options: CallOptions | undefined,
+  marked: SearchOperation['marked'],
 ): Promise<boolean> {
   const tags = names.map((name) => Buffer.from(name))
   const request = (): Uint8Array => encode(ANNOUNCE_REQUEST, { tags, staleMs })
@@ -32,7 +34,7 @@ export async function announceAndInvalidate(
     if (toCacheError(error).code === 'UNSUPPORTED') return false
     throw error
   }
-  await invalidateAnnounced(calls, announcement, tags, staleMs, options)
+  await invalidateAnnounced(calls, announcement, tags, staleMs, options, marked)
   return true
 }
 
@@ -43,6 +45,7 @@ export async function invalidateAnnounced(
   tags: readonly Uint8Array[],
   staleMs: number,
   options: CallOptions | undefined,
+  marked?: SearchOperation['marked'],
 ): Promise<void> {
   const w = new ByteWriter(64)
   w.varint(staleMs)
@@ -54,6 +57,6 @@ export async function invalidateAnnounced(
     opcode: Opcode.invalidateAnnounced,
     flags: Flag.tags,
   } as const
-  if ((await search(calls, { ...operation, rest: w.toBytes() }, options)) === undefined)
+  if ((await search(calls, { ...operation, rest: w.toBytes(), marked }, options)) === undefined)
     throw new CacheError('UNSUPPORTED', 'a node does not know of sites: finish the upgrade')
 }

@@ -8,8 +8,9 @@ import { DeleteMutation } from '../operations/delete.ts'
 import { deleteMany } from '../operations/many-keys.ts'
 import { clearElsewhere } from '../operations/whole-region.ts'
 import type { CallOptions } from '../options/client-options.ts'
-import { removeAfterWrites } from '../order/after-writes.ts'
+import { invalidateAfterWrites } from './earlier-writes.ts'
 import { literalStart } from './literal-start.ts'
+import { encodePattern } from './scan.ts'
 import { invalidateTags } from './tag-invalidation.ts'
 import { keysToDelete } from './thorough-scan.ts'
 
@@ -54,10 +55,12 @@ export async function deleteMatching(
     if (isWhole) deleted = await deleteMany(calls, [prefix], options)
     else await clearElsewhere(calls, prefix, options)
   }
-  await removeAfterWrites(calls, options, async () => {
+  const pattern = encodePattern(calls.region.prefix, glob)
+  const overtaken = await invalidateAfterWrites(calls, { pattern }, options, async () => {
     deleted += await deleteMany(calls, keysToDelete(calls, glob), options)
+    return undefined
   })
-  return deleted
+  return deleted + overtaken
 }
 
 async function byTag(calls: RegionCalls, tags: readonly unknown[]): Promise<void> {

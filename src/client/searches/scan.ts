@@ -79,7 +79,7 @@ export function pages(
     )
   }
   // The keys of earlier loads with `returnEarly` belong to the result. A thorough scan finds them by their leases.
-  const { stores } = core.order.of(region)
+  const { backgroundStores: stores } = core.order.of(region)
   if (thorough !== undefined || stores.size === 0) return fetch
   const stored = Promise.all(stores)
   return (...page) => stored.then(() => fetch(...page))

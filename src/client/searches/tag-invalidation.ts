@@ -12,8 +12,8 @@ import { travels } from '../calls/site-call.ts'
 import { onPartitions, type Steps } from '../operations/whole-region.ts'
 import { type CallOptions, parseTtlMs } from '../options/client-options.ts'
 import type { InvalidateTagsOptions } from '../options/methods.ts'
-import { removeAfterWrites } from '../order/after-writes.ts'
 import { announceAndInvalidate } from './announced-tags.ts'
+import { invalidateAfterWrites, type Marks } from './earlier-writes.ts'
 import { partitionsOf, search } from './search.ts'
 
 /** A request with more bytes of tags would not fit into one frame. */
@@ -28,7 +28,8 @@ export async function invalidateTags(
   options: InvalidateTagsOptions | undefined,
 ): Promise<void> {
   const { core, region } = calls
-  const list = [...new Set(listOfTags(tags))]
+  const unique = new Set(listOfTags(tags))
+  const list = [...unique]
   if (list.length === 0) return
   for (const tag of list) checkTag(tag)
   const staleMs = staleMsOf(options)
@@ -37,15 +38,24 @@ export async function invalidateTags(
     options?.signal !== undefined ||
     list.length > TAGS_MAX ||
     region.group(core.router.topology).partitionCount <= INVALIDATION_STEPS.partitions
-  await removeAfterWrites(calls, options, async () => {
-    core.near?.invalidated(region, list)
-    await (isAlone ? send : share)(calls, list, staleMs, options)
-    core.near?.invalidated(region, list)
-  })
+  await invalidateAfterWrites(
+    calls,
+    { tags: unique, leavesStale: staleMs === TTL_MS_MAX },
+    options,
+    async () => {
+      core.near?.invalidated(region, list)
+      const marks = await (isAlone ? send : share)(calls, list, staleMs, options)
+      core.near?.invalidated(region, list)
+      return marks
+    },
+  )
 }
 
 /** The calls that are sent at the end of this event-loop turn: the tags of those that differ in nothing else. */
-function sharedCalls(): Map<string, { readonly tags: Set<string>; readonly done: Promise<void> }> {
+function sharedCalls(): Map<
+  string,
+  { readonly tags: Set<string>; readonly done: Promise<Marks | undefined> }
+> {
   return new Map()
 }
 
@@ -55,7 +65,7 @@ async function share(
   tags: readonly string[],
   staleMs: number,
   options: CallOptions | undefined,
-): Promise<void> {
+): Promise<Marks | undefined> {
   const { core } = calls
   const name = `${staleMs} ${core.deadline(options).timeoutMs} ${calls.region.name}`
   const waiting = core.features.get(sharedCalls)
@@ -71,29 +81,43 @@ async function share(
   }
   for (const tag of tags) shared.tags.add(tag)
   try {
-    await shared.done
+    return await shared.done
   } catch (error) {
     // The tag that was refused may be that of another call.
     if (toCacheError(error).code !== 'PERMISSION_DENIED' || shared.tags.size === tags.length) throw error
-    await send(calls, tags, staleMs, options)
+    return send(calls, tags, staleMs, options)
   }
 }
 
+/** @returns undefined unless every node has said which mark it gave the tags */
 async function send(
   calls: RegionCalls,
   tags: readonly string[],
   staleMs: number,
   options: CallOptions | undefined,
-): Promise<void> {
-  const operation = { method: 'invalidateTags', opcode: Opcode.invalidateTags, flags: Flag.tags } as const
+): Promise<Marks | undefined> {
+  const marks = { lowest: Number.POSITIVE_INFINITY, highest: 0 }
+  const marked = (mark: number): void => {
+    marks.lowest = Math.min(marks.lowest, mark)
+    marks.highest = Math.max(marks.highest, mark)
+  }
+  const operation = {
+    method: 'invalidateTags',
+    opcode: Opcode.invalidateTags,
+    flags: Flag.tags,
+    marked,
+  } as const
   for (const portion of portionsOf(tags, INVALIDATED_TAGS_MAX)) {
-    if (travels(calls) && (await announceAndInvalidate(calls, portion, staleMs, options))) continue
+    if (travels(calls) && (await announceAndInvalidate(calls, portion, staleMs, options, marked))) continue
     const w = new ByteWriter(64)
     w.varint(staleMs)
     writeTags(w, portion)
     const found = await search(calls, { ...operation, rest: w.toBytes() }, options)
-    if (found === undefined) await sendToEachPartition(calls, portion, staleMs, options)
+    if (found !== undefined) continue
+    marked(0)
+    await sendToEachPartition(calls, portion, staleMs, options)
   }
+  return marks.lowest > 0 && marks.highest > 0 ? marks : undefined
 }
 
 /** For clusters before feature level 7, and for a region whose other sites this client has not heard of yet. */

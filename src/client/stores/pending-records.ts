@@ -175,7 +175,7 @@ export class PendingRecords {
       const named = of === 'write' ? { valueVersion } : { version }
       return new ManyWritesItem(key, new SettleMutation(owner, mode, named, entry))
     })
-    await writeItems(this.#calls, items, undefined, undefined)
+    await writeItems(this.#calls, items, undefined)
     // See SettleMutation.
     return items.map(({ outcome }) => outcome as Version | false | CacheError)
   }

@@ -130,13 +130,16 @@ export class StoredReads {
     read: (key: string, options: ReadOptions | undefined) => Promise<T>,
   ): Promise<T> {
     const { calls, store } = this.#parts
+    const { order } = calls.core
     const { table } = store.link
     const opening = table?.opening()
     if (opening !== undefined) {
-      const value = opening.then(() => this.#inTurn(given, options, read))
+      const number = order.present()
+      const value = opening.then(() => order.asOf(number, () => this.#inTurn(given, options, read)))
       return options?.signal === undefined ? value : untilAborted(value, options.signal, calls.core.signals)
     }
     const key = table?.spelt(given) ?? given
+    if (order.reservingWrites > 0) order.sendReserved(calls.region, key, false)
     if (store.queue.endOf(key) === undefined || calls.core.ownWaits.isWithinStore)
       return read.call(this, key, options)
     return this.#afterWrites(key, options, () => read.call(this, key, options))

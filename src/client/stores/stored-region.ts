@@ -16,9 +16,11 @@ import { WriteCall } from '../calls/write-call.ts'
 import type { ClientCore } from '../client-core.ts'
 import { RawValue } from '../codecs/raw-value.ts'
 import { DeleteMutation } from '../operations/delete.ts'
+import { keyOfPair } from '../operations/many-entries.ts'
 import { listOf } from '../operations/many-keys.ts'
 import type { CallOptions, DeleteOptions, SetOptions, WriteOptions } from '../options/client-options.ts'
 import type { RegionOptions } from '../options/region-options.ts'
+import type { StoredEntry } from '../order/pending-writes.ts'
 import type { Flusher } from './flusher.ts'
 import { type RegionStore, regionStores } from './region-stores.ts'
 import { isRow, membersOf, RowFormat } from './row-format.ts'
@@ -28,7 +30,7 @@ import type { StoreSettings } from './store-options.ts'
 import { StoredReads } from './stored-reads.ts'
 import { writeToTable } from './table-write.ts'
 import { writeList } from './write-list.ts'
-import { type WriteQueue, waitForTurn } from './write-queue.ts'
+import { waitForTurn } from './write-queue.ts'
 import { writeThrough } from './write-through.ts'
 
 type Entries = Readonly<Record<string, unknown>> | Iterable<readonly [string, unknown, SetOptions?]>
@@ -41,7 +43,6 @@ interface Write {
   /** Of a row of a table. */
   readonly members: readonly string[]
   readonly options: SetOptions | undefined
-  readonly queue: WriteQueue
   /** Of a delete: what is sent if it concerns only the copy. */
   readonly ofCopy?: DeleteMutation
 }
@@ -91,6 +92,10 @@ export class StoredRegion {
     return this.#calls.region
   }
 
+  /** The key under which a row is cached. */
+  readonly spelt = <K>(key: K): K | string =>
+    typeof key === 'string' ? (this.#store.link.table?.spelt(key) ?? key) : key
+
   set(key: string, value: unknown, given: SetOptions | undefined): Promise<WriteOutcome> {
     return this.#calls.enter('set', key, given, (options) => this.#set('set', key, value, options))
   }
@@ -109,14 +114,11 @@ export class StoredRegion {
         throw invalidArgument('entries must be an object, or an iterable of [key, value]')
       const outcomes = new Map<string, Version | CacheError>()
       const addsUp = this.#store.link.table !== undefined
-      const one = async (
-        [key, value, own]: readonly [string, unknown, SetOptions?],
-        queue: WriteQueue,
-      ): Promise<void> => {
+      const one = async ([key, value, own]: readonly [string, unknown, SetOptions?]): Promise<void> => {
         try {
           const checked = this.#calls.core.options.check('an entry of mset', own)
           // See StoreMutation.
-          const outcome = (await this.#set('mset', key, value, { ...options, ...checked }, queue)) as
+          const outcome = (await this.#set('mset', key, value, { ...options, ...checked })) as
             | Version
             | SetResult<unknown>
           if ('ok' in outcome && !outcome.ok)
@@ -127,7 +129,12 @@ export class StoredRegion {
           outcomes.set(key, this.#calls.failure(error, 'mset', key))
         }
       }
-      await writeList(this.#store, Symbol.iterator in entries ? entries : Object.entries(entries), one)
+      await writeList(this.#calls, Symbol.iterator in entries ? entries : Object.entries(entries), {
+        isWrite: true,
+        keyOf: (pair) => this.spelt(keyOfPair(pair)),
+        sendEarly: one,
+        undroppableTags: (pair) => pair?.[2]?.tags ?? options?.tags ?? [],
+      })
       return outcomes
     })
   }
@@ -136,16 +143,17 @@ export class StoredRegion {
     return this.#calls.enterSteps('mdelete', undefined, given, async (options) => {
       let done = 0
       let failure: CacheError | undefined
-      const one = async (key: string, queue: WriteQueue): Promise<void> => {
+      const one = async (key: string): Promise<void> => {
         try {
-          if (await this.#delete('mdelete', key, options, queue)) done++
+          if (await this.#delete('mdelete', key, options)) done++
         } catch (error) {
           // An unknown outcome says more than a known one.
           if (failure === undefined || toCacheError(error).outcome === 'unknown')
             failure = toCacheError(error)
         }
       }
-      await writeList(this.#store, listOf(keys, 'mdelete'), one, () => {
+      const handling = { isWrite: true, keyOf: this.spelt, sendEarly: one }
+      await writeList(this.#calls, listOf(keys, 'mdelete'), handling, () => {
         if (failure !== undefined) throw errorOfCall(failure, { operation: 'mdelete', done })
       })
       return done
@@ -161,20 +169,27 @@ export class StoredRegion {
     key: string,
     value: unknown,
     given: SetOptions | undefined,
-    queue: WriteQueue = this.#store.queue,
   ): Promise<WriteOutcome> {
     const { table } = this.#store.link
     if (value === undefined) throw invalidArgument('a row cannot hold undefined: use delete, or store null')
     if (table !== undefined && !isRow(value))
       throw invalidArgument('the value of a row must be an object with columns as its members')
     const options = this.#entry === undefined ? given : { ...this.#entry, ...given }
-    if (table?.opening() === undefined) return this.#setValue(this.#calls, method, key, value, options, queue)
+    if (table?.opening() === undefined) return this.#setValue(this.#calls, method, key, value, options)
     // The caller may change the value meanwhile.
     const encoded = encodedRow(this.#calls, key, value, options?.encryption)
     const copy = rowValue(this.#store.calls, key, encoded)
-    const run = (): Promise<WriteOutcome> =>
-      this.#setValue(this.#store.calls, method, key, copy, options, queue)
-    return this.#named(method, key, this.#afterOpening(run, encoded.bytes.length) ?? run())
+    const run = (): Promise<WriteOutcome> => this.#setValue(this.#store.calls, method, key, copy, options)
+    const { spelt, handle: region } = this
+    const entry = {
+      region,
+      tags: [options?.tags ?? []].flat(),
+      // The spelling is known by the time that an invalidation has to remove the entry.
+      get key(): string {
+        return spelt(key)
+      },
+    }
+    return this.#named(method, key, this.#afterOpening(run, encoded.bytes.length, entry) ?? run())
   }
 
   /** @param encoding the calls whose format encodes the value */
@@ -184,16 +199,15 @@ export class StoredRegion {
     given: string,
     value: unknown,
     options: SetOptions | undefined,
-    queue: WriteQueue,
   ): Promise<WriteOutcome> {
     const { core, defaults } = this.#calls
     const { table } = this.#store.link
-    const key = table?.spelt(given) ?? given
+    const key = this.spelt(given)
     const mutation = new StoreMutation(false, options, defaults)
     core.values.encodeFor(encoding.region, key, toCached(encoding, value), options?.encryption)
     mutation.setValue(core.values, core.valueBytesMax, core.copies)
     const members = table !== undefined && isRow(value) ? membersOf(value).map(([name]) => name) : NO_MEMBERS
-    return this.#write({ method, key, mutation, members, options, queue })
+    return this.#write({ method, key, mutation, members, options })
   }
 
   /** The cache cannot tell whether there was a row: for a row, the result is false only if a condition did not hold. */
@@ -201,14 +215,13 @@ export class StoredRegion {
     method: 'delete' | 'mdelete' | 'evict',
     given: string,
     options: DeleteOptions | undefined,
-    queue: WriteQueue = this.#store.queue,
   ): Promise<boolean> {
     const run = async (): Promise<boolean> => {
       const { defaults } = this.#calls
       const ofCopy = new DeleteMutation(options, defaults)
       ofCopy.setCondition(options?.when)
       ofCopy.setMode(options?.mode)
-      const key = this.#store.link.table?.spelt(given) ?? given
+      const key = this.spelt(given)
       const mutation = new StoreMutation(true, options, defaults)
       const outcome = await this.#write({
         method,
@@ -216,7 +229,6 @@ export class StoredRegion {
         mutation,
         members: NO_MEMBERS,
         options,
-        queue,
         ofCopy,
       })
       return outcome !== false && !(typeof outcome === 'object' && 'ok' in outcome && !outcome.ok)
@@ -224,32 +236,45 @@ export class StoredRegion {
     return this.#afterOpening(run, 0) ?? run()
   }
 
-  /** Undefined if the layout of a table need not be awaited. Invalidations wait for the write meanwhile. */
-  #afterOpening<T>(run: () => Promise<T>, bytes: number): Promise<T> | undefined {
+  /** Undefined if the layout of a table need not be awaited. @param entry what the write stores, for invalidations */
+  #afterOpening<T>(run: () => Promise<T>, bytes: number, entry?: StoredEntry): Promise<T> | undefined {
     const opening = this.#store.link.table?.opening()
     if (opening === undefined) return undefined
-    const ended = this.#count(bytes)
-    return opening.then(run).finally(ended)
+    const { order } = this.#calls.core
+    const number = order.present()
+    return this.#counted(bytes, entry, () => opening.then(() => order.asOf(number, run)))
   }
 
-  /** Counts a write that waits outside of the router. @returns what ends that. @throws CacheError OVERLOADED */
-  #count(bytes: number): () => void {
+  /** Counts a write that waits outside of the router, and lets invalidations find it. @throws CacheError OVERLOADED */
+  #counted<T>(bytes: number, entry: StoredEntry | undefined, run: () => Promise<T>): Promise<T> {
     const { core, region } = this.#calls
     reserveBytes(core.pending, bytes + WRITE_BYTES)
-    const ended = core.order.of(region).writes.addSteps()
+    const write = core.order.enterSteps(region, entry)
     core.pending.hold()
-    return () => {
+    const end = (outcome: unknown): void => {
       core.pending.bytes -= bytes + WRITE_BYTES
-      ended()
+      write.end(outcome)
       core.pending.release()
     }
+    const running = run()
+    running.then(end, end)
+    return running
   }
 
   #write(write: Write): Promise<WriteOutcome> {
-    if (!this.#calls.core.router.hasTopology) return this.#writeInTurn(write, undefined)
-    const way = this.#wayOf(write)
-    const isAlone = write.queue.endOf(write.key) === undefined
-    return isAlone && this.#isOneStep(way) ? this.#sendStep(write, way) : this.#writeInTurn(write, { way })
+    const { core, region } = this.#calls
+    const { method, key, mutation } = write
+    core.order.sendReserved(region, key, true)
+    const known = core.router.hasTopology ? { way: this.#wayOf(write) } : undefined
+    if (known !== undefined && this.#isOneStep(known.way) && this.#store.queue.endOf(key) === undefined)
+      return this.#sendStep(write, known.way)
+    try {
+      const [entry] = mutation.entriesOf(region, key)
+      return this.#counted(mutation.valueBytes, entry, () => this.#writeInTurn(write, known))
+    } catch (error) {
+      mutation.copy?.release()
+      return rejectWithCallers(this.#calls.failure(error, method, key))
+    }
   }
 
   /** @throws CacheError if the write cannot be made */
@@ -280,17 +305,15 @@ export class StoredRegion {
   /** A write that waits for this client's earlier calls on the key. @param known undefined until the cluster is */
   async #writeInTurn(write: Write, known: { readonly way: Way } | undefined): Promise<WriteOutcome> {
     const { core } = this.#calls
-    const { link } = this.#store
-    const { method, key, mutation, options, queue } = write
+    const { link, queue } = this.#store
+    const { method, key, mutation, options } = write
     // The mutation's own copy would end with its first call.
     let value = mutation.value && new RawValue(mutation.codec, Buffer.from(mutation.value))
     mutation.copy?.release()
     mutation.value = mutation.copy = undefined
     const begunMs = core.clock.nowMs()
     const { turn, leave } = queue.join(key)
-    let ended: (() => void) | undefined
     try {
-      ended = this.#count(value?.bytes.length ?? 0)
       if (known === undefined) await this.#calls.locate(method, options)
       const way = known === undefined ? this.#wayOf(write) : known.way
       if (way !== undefined) {
@@ -324,7 +347,6 @@ export class StoredRegion {
       return rejectWithCallers(this.#calls.failure(error, method, key))
     } finally {
       leave()
-      ended?.()
     }
   }
 

@@ -15,39 +15,18 @@ export interface Place {
   leave(): void
 }
 
-/** A call that writes a list of keys in several portions. */
-interface List {
-  readonly keys: ReadonlySet<string>
-  readonly end: Promise<unknown>
-}
-
 export class WriteQueue {
-  readonly #lists = new Set<List>()
   /** By key: resolves when its last write has left, and all before it. */
   readonly #ends = new Map<string, Promise<unknown>>()
 
   /** Resolves when the writes of the key that have begun have left. Undefined if there are none. */
   endOf(key: string): Promise<unknown> | undefined {
-    const end = this.#ends.get(key)
-    if (this.#lists.size === 0) return end
-    const lists = [...this.#lists].filter(({ keys }) => keys.has(key))
-    const ends = [...(end === undefined ? [] : [end]), ...lists.map((list) => list.end)]
-    return ends.length <= 1 ? ends[0] : Promise.all(ends)
+    return this.#ends.get(key)
   }
 
   /** As `endOf`, for all keys. */
   end(): Promise<unknown> {
-    return Promise.all([...this.#ends.values(), ...[...this.#lists].map((list) => list.end)])
-  }
-
-  /** Takes a place for all these keys. */
-  joinList(keys: ReadonlySet<string>): Place {
-    const turn = Promise.all(new Set(Array.from(keys, (key) => this.endOf(key))))
-    const { left, leave } = leaving()
-    const list = { keys, end: Promise.all([turn, left]) }
-    this.#lists.add(list)
-    void list.end.then(() => this.#lists.delete(list))
-    return { turn, leave }
+    return Promise.all(this.#ends.values())
   }
 
   join(key: string): Place {
@@ -89,6 +68,6 @@ export async function waitForTurn(
 }
 
 export function noTurn(key: string, limitMs: number): CacheError {
-  const text = `other writes of ${quoteKey(key)} have not ended within ${limitMs} ms: check the database`
+  const text = `other writes of ${quoteKey(key)} have not ended within ${limitMs} ms. They reach the database one at a time: write the key less often, use write-behind, or check the database if it is slow`
   return new CacheError('TIMEOUT', text)
 }

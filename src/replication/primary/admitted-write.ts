@@ -1,5 +1,6 @@
 /** A write that was admitted and is being decided. */
 
+import type { Engine } from '../../engine/engine.ts'
 import type { RegionRecord } from '../../topology/topology.ts'
 import type { Operation } from '../../wire/operations.ts'
 import type { StagedValue } from '../large-values/large-value-sender.ts'
@@ -25,6 +26,12 @@ export const BATCH_SLACK_BYTES: number = 4 * 1024 * 1024
 /** The time to live of the entry that a write stores. In a region with `write` it is finite (R144). */
 export function ttlOf({ op, region }: Write): number {
   return op.ttlMs < 0 || (op.ttlMs === 0 && region.write !== undefined) ? region.ttlMs : op.ttlMs
+}
+
+/** The stamp of the entry that a write stores. It is below the mark of an invalidation that its client made later (R158). */
+export function stampOf(engine: Engine, { beforeMark }: Operation): number {
+  const { highest } = engine.marks
+  return beforeMark < 0 ? highest : Math.min(highest, Math.max(0, beforeMark - 1))
 }
 
 export function expiryOf(ttlMs: number, graceMs: number, nowMs: number): number {

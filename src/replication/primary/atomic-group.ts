@@ -21,6 +21,7 @@ import { EffectKind, type SetFields, writeEffectStart, writeKey, writeSetStart }
 import type { SiteNotes } from '../log/site-notes.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
+import { stampOf } from './admitted-write.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { decideLimitedCall } from './limited-call.ts'
 import { notWithStore } from './write-admission.ts'
@@ -109,6 +110,7 @@ export class AtomicGroup {
     const reader = this.#reader.reset(body, start, end)
     const member = this.#member
     member.roles = group.roles
+    member.beforeMark = group.beforeMark
     let checksDone = false
     let mutations = 0
     const results = new ByteWriter(64)
@@ -319,7 +321,7 @@ export class AtomicGroup {
     const fields: SetFields = {
       codec: isSet ? op.codec : Codec.counter,
       createdAtMs: keep ? before.createdAtMs : nowMs,
-      stamp: keep ? (before.stamp ?? 0) : this.#parts.engine.marks.highest,
+      stamp: keep ? (before.stamp ?? 0) : stampOf(this.#parts.engine, op),
       expiresAtMs: keep ? keptMs : ttlExpiryMs,
       graceMs: keep ? before.graceMs : 0,
       tagCount: isSet ? op.tagCount : 0,

@@ -32,7 +32,7 @@ import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { pendingRegionOf } from '../state/regions/hidden-regions.ts'
 import { findRecord, STATE_TAGS } from '../state/regions/pending-records.ts'
-import { BATCH_SLACK_BYTES, expiryOf, ttlOf, type Write } from './admitted-write.ts'
+import { BATCH_SLACK_BYTES, expiryOf, stampOf, ttlOf, type Write } from './admitted-write.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { writeCurrent } from './entry-result.ts'
 import type { ExpiryAndEviction } from './expiry-and-eviction.ts'
@@ -316,7 +316,7 @@ export class PendingWrites {
     return {
       codec,
       createdAtMs: nowMs,
-      stamp: this.#parts.engine.marks.highest,
+      stamp: stampOf(this.#parts.engine, op),
       expiresAtMs: expiryOf(ttlOf(write), op.graceMs, nowMs),
       graceMs: op.graceMs,
       tagCount: op.tagCount,

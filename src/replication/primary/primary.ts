@@ -47,7 +47,7 @@ import type { NodeState } from '../state/node-state.ts'
 import { findRecord } from '../state/regions/pending-records.ts'
 import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
 import type { Replica } from '../state/replicas/replica.ts'
-import { BATCH_SLACK_BYTES, expiryOf, ttlOf, type Write } from './admitted-write.ts'
+import { BATCH_SLACK_BYTES, expiryOf, stampOf, ttlOf, type Write } from './admitted-write.ts'
 import type { AtomicGroup } from './atomic-group.ts'
 import type { ClearSteps } from './clear-steps.ts'
 import { changesNothing, conditionHolds } from './entry-condition.ts'
@@ -56,6 +56,7 @@ import { EVICTIONS_PER_WRITE, type ExpiryAndEviction } from './expiry-and-evicti
 import type { LinearizableReads } from './linearizable-reads.ts'
 import type { PendingOutcomes } from './pending-outcomes.ts'
 import type { PendingWrites } from './pending-writes.ts'
+import { RecordedAnswers } from './recorded-answers.ts'
 import { rewrittenFields } from './rewritten-entry.ts'
 import type { Imports } from './sites/imports.ts'
 import type { TagSweeps } from './tag-sweeps.ts'
@@ -96,6 +97,7 @@ export interface WriteRequest {
 }
 
 /**
+ * - `logged`: its retry gets the same outcome.
  * - `unchanged`: it was answered, but not logged.
  * - `postponed`: it was answered with LARGE, and the client makes its change in further steps.
  * - `undone`: it would have changed something, and gets no outcome.
@@ -110,6 +112,7 @@ const NO_RESULTS = new Uint8Array(0)
 export class Primary {
   /** Retries answered with the outcome of their first attempt. */
   answeredFromTable = 0
+  readonly recorded: RecordedAnswers
   readonly #parts: PrimaryParts
   readonly #log: ReplicationLog
   /** Test switch: retries are answered at once. */
@@ -133,6 +136,7 @@ export class Primary {
   constructor(parts: PrimaryParts) {
     this.#parts = parts
     this.#log = parts.log
+    this.recorded = new RecordedAnswers(parts)
     this.#answersRetriesEarly = !keeps(parts.brokenRules, 'retry-waits-for-commit')
     this.#rewriteKeepsStamp = keeps(parts.brokenRules, 'rewrite-keeps-stamp')
     this.#recordBarsLoads = keeps(parts.brokenRules, 'record-bars-loads')
@@ -161,8 +165,14 @@ export class Primary {
     let session: SessionOutcomes | undefined
     if (op.counter > 0) {
       session = this.#parts.operations.admit(request.sessionLow, request.sessionHigh, request.host)
-      if (session.find(op.counter)) {
+      const isRetry = session.find(op.counter)
+      if (isRetry && !this.recorded.isFound(session)) {
         this.#repeat(replica, session, outcome, durability)
+        return 'logged'
+      }
+      if (isRetry && this.recorded.repeat(replica, session, op.counter, outcome)) {
+        this.answeredFromTable++
+        this.#deliver(replica, outcome, durability)
         return 'logged'
       }
       session.admit(op.counter)
@@ -172,13 +182,25 @@ export class Primary {
         ? undefined
         : { sessionLow: session.low, sessionHigh: session.high, counter: op.counter }
     this.#decide({ replica, region, op, body, staged, id, outcome, nowMs })
+    // Behind a write that was not logged, a record would let the next operation overtake that write.
+    const isRecorded =
+      op.isRecorded &&
+      mayChange &&
+      !outcome.applied &&
+      session !== undefined &&
+      this.recorded.record(replica, session, op.counter, outcome)
+    this.#deliver(replica, outcome, durability)
+    if (outcome.applied || isRecorded) return 'logged'
+    return outcome.status === Status.large ? 'postponed' : 'unchanged'
+  }
+
+  /** Completes the outcome once it is as durable as was asked. */
+  #deliver(replica: Replica, outcome: Outcome, durability: Durability): void {
     outcome.partitionEpoch = replica.partitionEpoch
     if (durability === 'one' && outcome.status !== Status.conditionFailed) outcome.complete()
     // The answer shows the state of the entry, so it must be current.
     else if (!outcome.applied) this.#parts.reads.admit(replica, outcome)
     else this.#parts.outcomes.add(replica, outcome, durability === 'all' ? 'all' : 'quorum')
-    if (outcome.applied) return 'logged'
-    return outcome.status === Status.large ? 'postponed' : 'unchanged'
   }
 
   /** Nobody sees a change in a coherent region before all know of it. */
@@ -259,6 +281,8 @@ export class Primary {
     switch (op.opcode) {
       case Opcode.fill:
       case Opcode.fillUploaded:
+        if (op.token > 0 && op.codec !== Codec.none)
+          this.#parts.fillLeases.loaded(replica.partition, hash, op, body, write.staged?.value)
         if (op.token > 0 && !this.#mayFill(write, hash)) this.#nothing(replica, outcome)
         else if (op.token > 0 && op.opcode === Opcode.fill && op.codec === Codec.none) this.#notFound(write)
         else if (!this.#holds(op, entry)) this.#showFailed(replica, op, entry, outcome)
@@ -275,6 +299,11 @@ export class Primary {
         else this.#store(write, this.#rewritten(found, op.codec), undefined)
         return
       case Opcode.delete:
+        // It stands for a set that an invalidation has overtaken, so it spares what was written after that (R158).
+        if (op.beforeMark >= 0 && freshness !== Freshness.gone && engine.stamp(found) >= op.beforeMark) {
+          this.#nothing(replica, outcome)
+          return
+        }
         if (!this.#holds(op, entry)) {
           this.#showFailed(replica, op, entry, outcome)
           return
@@ -364,7 +393,7 @@ export class Primary {
     const load = isLoad ? fillLeases.begun(replica.partition, hash, op.token) : undefined
     fields.codec = op.codec
     fields.createdAtMs = Math.max(0, nowMs - (load?.ageMs ?? 0))
-    fields.stamp = load?.stamp ?? engine.marks.highest
+    fields.stamp = load?.stamp ?? stampOf(engine, op)
     fields.graceMs = isFill(op) && this.#knowsGrace() ? op.graceMs : 0
     fields.expiresAtMs = expiryOf(ttlOf(write), fields.graceMs, nowMs)
     fields.tagCount = op.tagCount
@@ -488,7 +517,7 @@ export class Primary {
     const fields = this.#fields
     fields.codec = Codec.counter
     fields.createdAtMs = nowMs
-    fields.stamp = engine.marks.highest
+    fields.stamp = stampOf(engine, op)
     fields.expiresAtMs = expiryOf(op.ttlMs < 0 ? region.ttlMs : op.ttlMs, 0, nowMs)
     fields.graceMs = 0
     fields.tagCount = 0

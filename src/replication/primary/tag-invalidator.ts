@@ -74,6 +74,7 @@ export class TagInvalidator {
     engine.marks.mark(hashes, request.staleMs, clock.monotonicMs(), request.scopes)
     for (const hash of hashes) curves.invalidated(request.region.regionId, hash)
     request.outcome.applied = true
+    if (request.outcome.mark !== undefined) request.outcome.mark = engine.marks.highest
     if (request.announcement !== undefined || hashes.length > FILTERED_TAGS_MAX) return all
     return engine.tags.select(numbers, hashes).map((at) => all[at] as ServedPartition)
   }

@@ -75,6 +75,8 @@ const LEVEL_OF = {
   clearSteps: 8,
   /** A medium value travels with its record (frame RECORD_VALUE). */
   recordValues: 8,
+  /** The log may hold the answer of an operation that changed nothing (replication/primary/recorded-answers.ts). */
+  recordedAnswers: 9,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF

@@ -9,7 +9,7 @@ function order(
   what: string,
   rules: Schedule['rules'],
   expected: unknown,
-  act: (cluster: TestCluster, cache: Cache) => Promise<unknown>,
+  act: (cluster: TestCluster, cache: Cache, other: Cache) => Promise<unknown>,
 ): Schedule {
   return {
     what,
@@ -23,7 +23,7 @@ function order(
       try {
         const cache = await cluster.connect({ timeout: '30s', compression: false })
         await cluster.run(cache.has('k'))
-        await cluster.run(act(cluster, cache))
+        await cluster.run(act(cluster, cache, await cluster.connect({}, 'other')))
         const found = await cluster.run(cache.get('k'))
         return found === expected ? undefined : `the key holds ${String(found).slice(0, 20)}`
       } finally {
@@ -31,6 +31,15 @@ function order(
       }
     },
   }
+}
+
+/** The node carries out what it gets in the next 100 ms, and the answers are lost with the stream. */
+function loseAnswers(cluster: TestCluster): void {
+  const release = cluster.network.hold(({ to }) => to === 'app')
+  cluster.time.after(100, () => {
+    for (const { nodeId } of cluster.nodes) cluster.network.reset('app', nodeId)
+    release()
+  })
 }
 
 export const ORDER_SCHEDULES: readonly Schedule[] = [
@@ -42,13 +51,47 @@ export const ORDER_SCHEDULES: readonly Schedule[] = [
     ['follows-logged'],
     'new',
     (cluster, cache) => {
-      // The answers are lost with the stream.
-      const release = cluster.network.hold(({ to }) => to === 'app')
-      cluster.time.after(100, () => {
-        for (const { nodeId } of cluster.nodes) cluster.network.reset('app', nodeId)
-        release()
-      })
+      loseAnswers(cluster)
       return Promise.all([cache.delete('k'), cache.set('k', 'new')])
+    },
+  ),
+  order(
+    'the retry of a read does not show the write behind it',
+    ['retry-gets-recorded-answer'],
+    1,
+    async (cluster, cache) => {
+      const first = cache.get('n')
+      const calls = Promise.all([cache.increment('n'), cache.get('n'), cache.increment('n')])
+      // The other calls are sent together once the first is answered.
+      await first
+      loseAnswers(cluster)
+      await cache.set('k', (await calls)[1])
+    },
+  ),
+  order(
+    'a read that names a tag misses a write that its invalidation overtook',
+    ['overtaken-write-is-older'],
+    false,
+    async (cluster, cache) => {
+      const release = cluster.network.hold(({ from, lane }) => from === 'app' && lane === 'bulk')
+      const writing = cache.set('page', 'x'.repeat(1_100_000))
+      await cache.invalidateTags('t')
+      release()
+      await writing
+      await cache.set('k', await cache.has('page', { tags: 't' }))
+    },
+  ),
+  order(
+    'a caller that comes after an invalidation is not passed an older load',
+    ['passed-value-is-newer'],
+    'new',
+    async (cluster, cache, other) => {
+      const pause = (ms: number) => new Promise<void>((resolve) => cluster.time.after(ms, resolve))
+      const loading = other.getOrSet('page', () => pause(200).then(() => 'old'), { tags: 't' })
+      await pause(50)
+      await cache.invalidateTags('t')
+      await cache.set('k', await cache.getOrSet('page', () => 'new'))
+      await loading
     },
   ),
 ]

@@ -18,13 +18,15 @@
  * invalidations end a lease.
  */
 
-import { type Engine, Freshness } from '../../../engine/engine.ts'
+import { type Engine, Freshness, type LargeValue } from '../../../engine/engine.ts'
 import type { Clock } from '../../../kernel/clock.ts'
 import { CacheError } from '../../../kernel/errors.ts'
 import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
+import type { Operation } from '../../../wire/operations.ts'
 import { Status } from '../../../wire/results.ts'
 import type { Cursor } from '../../../wire/site-changes.ts'
 import type { Outcome } from './outcome.ts'
+import { isGrantedAfter, PassedValues, TOKEN_NUMBERS } from './passed-values.ts'
 
 /** The holder renews the lease more often than that. */
 const SILENCE_MS = 2_000
@@ -33,8 +35,6 @@ const TAGS_MAX = 1_024
 const TAG_BYTES_MAX = 16 * 1024 * 1024
 /** What a noted tag takes besides its bytes. */
 const TAG_OVERHEAD_BYTES = 32
-/** A token is the epoch in which it was given, and a number below this. So no two primaries give the same one. */
-const NUMBERS = 2 ** 28
 const EPOCHS = 2 ** 24
 
 interface FillLease {
@@ -52,11 +52,12 @@ interface FillLease {
   silentMs: number
   /** Tags of INVALIDATE since it was granted, each byte as one character. */
   readonly tags: string[]
-  /** Answered once it ends. */
-  readonly waiting: Set<Outcome>
+  /** The callers that are answered once it ends, with their tickets (passed-values.ts). */
+  readonly waiting: Map<Outcome, number>
 }
 
 export class FillLeases {
+  readonly passed: PassedValues = new PassedValues()
   readonly #engine: Engine
   readonly #clock: Clock
   /** By partition, then by the hash of the key. */
@@ -70,6 +71,7 @@ export class FillLeases {
   readonly #isExclusive: boolean
   readonly #datesLoads: boolean
   readonly #stampsAtGrant: boolean
+  readonly #passesOnlyNewer: boolean
 
   readonly #expireSoon: () => void
 
@@ -84,6 +86,7 @@ export class FillLeases {
     this.#isExclusive = keeps(brokenRules, 'one-load-at-a-time')
     this.#datesLoads = keeps(brokenRules, 'load-dated-by-grant')
     this.#stampsAtGrant = keeps(brokenRules, 'load-stamped-at-grant')
+    this.#passesOnlyNewer = keeps(brokenRules, 'passed-value-is-newer')
   }
 
   /**
@@ -113,9 +116,9 @@ export class FillLeases {
         `clients load ${LEASES_MAX} entries of this node at the same time: try again, or add nodes`,
       )
     }
-    this.#number = (this.#number % (NUMBERS - 1)) + 1
+    this.#number = (this.#number % (TOKEN_NUMBERS - 1)) + 1
     const lease: FillLease = {
-      token: (partitionEpoch % EPOCHS) * NUMBERS + this.#number,
+      token: (partitionEpoch % EPOCHS) * TOKEN_NUMBERS + this.#number,
       regionId,
       // Not a view of the whole frame.
       key: new Uint8Array(key),
@@ -126,7 +129,7 @@ export class FillLeases {
       endMs: nowMs + longestMs,
       silentMs: nowMs + SILENCE_MS,
       tags: [],
-      waiting: new Set(),
+      waiting: new Map(),
     }
     const ofPartition = this.#leases.get(partition)
     if (ofPartition === undefined) this.#leases.set(partition, new Map([[hash, lease]]))
@@ -136,8 +139,33 @@ export class FillLeases {
     return lease.token
   }
 
+  /**
+   * Notes that a caller waits for the present lease, at most until the monotonic time `deadlineMs`.
+   * @param ticket the one that the caller has; 0: none
+   * @returns the ticket with which it asks again
+   */
+  ticketFor(partition: number, hash: number, ticket: number, deadlineMs: number): number {
+    const token = this.#leases.get(partition)?.get(hash)?.token
+    if (token === undefined) return ticket
+    const issued = this.#passesOnlyNewer ? token : token - 1
+    const valid = isGrantedAfter(token, ticket) ? ticket : issued
+    this.passed.awaited(partition, hash, valid, deadlineMs)
+    return valid
+  }
+
+  /** A FILL has arrived. The callers for which its value is new enough ask again, and get it (R159). */
+  loaded(partition: number, hash: number, op: Operation, body: Uint8Array, large?: LargeValue): void {
+    if (!this.passed.offer(partition, hash, op, body, large)) return
+    const waiting = this.#leases.get(partition)?.get(hash)?.waiting
+    for (const [outcome, ticket] of waiting ?? []) {
+      if (!isGrantedAfter(op.token, ticket)) continue
+      waiting?.delete(outcome)
+      outcome.complete()
+    }
+  }
+
   /** Answers `outcome` with `again` once the lease to load this entry ends, or at the outcome's deadline. */
-  await(partition: number, hash: number, outcome: Outcome): void {
+  await(partition: number, hash: number, outcome: Outcome, ticket: number): void {
     outcome.applied = false
     outcome.status = Status.again
     const lease = this.#leases.get(partition)?.get(hash)
@@ -146,7 +174,7 @@ export class FillLeases {
       return
     }
     outcome.wait()
-    lease.waiting.add(outcome)
+    lease.waiting.set(outcome, ticket)
   }
 
   /** Whether the holder of this token may store a value now. @param tags those of the value */
@@ -258,7 +286,7 @@ export class FillLeases {
       for (const { waiting } of leases.values()) answerLate(waiting, Number.POSITIVE_INFINITY)
   }
 
-  /** Ends what is over, and answers those who have waited long enough. @returns whether any lease is left */
+  /** Ends what is over, and answers those who have waited long enough. @returns whether anything is left */
   expire(): boolean {
     const nowMs = this.#clock.monotonicMs()
     for (const [partition, leases] of this.#leases) {
@@ -267,11 +295,12 @@ export class FillLeases {
         else answerLate(lease.waiting, nowMs < lease.silentMs ? nowMs : Number.POSITIVE_INFINITY)
       }
     }
-    return this.#count > 0
+    return this.passed.expire(nowMs) || this.#count > 0
   }
 
   close(): void {
     for (const partition of [...this.#leases.keys()]) this.left(partition)
+    this.passed.expire(Number.POSITIVE_INFINITY)
   }
 
   #end(partition: number, hash: number, lease: FillLease): void {
@@ -281,7 +310,7 @@ export class FillLeases {
     if (leases.size === 0) this.#leases.delete(partition)
     this.#count--
     for (const tag of lease.tags) this.#tagBytes -= tag.length + TAG_OVERHEAD_BYTES
-    for (const outcome of lease.waiting) outcome.complete()
+    for (const outcome of lease.waiting.keys()) outcome.complete()
   }
 }
 
@@ -293,8 +322,8 @@ function isOver(lease: FillLease, nowMs: number): boolean {
   return lease.endMs <= nowMs
 }
 
-function answerLate(waiting: Set<Outcome>, nowMs: number): void {
-  for (const outcome of waiting) {
+function answerLate(waiting: Map<Outcome, number>, nowMs: number): void {
+  for (const outcome of waiting.keys()) {
     if (outcome.deadlineMs > nowMs) continue
     waiting.delete(outcome)
     outcome.complete()

@@ -42,6 +42,8 @@ interface Room {
   readonly foundMax: number
   /** Bytes, by who opened the session. */
   readonly bytes: Shares
+  /** While more bytes are used, no answer of an operation without effect is recorded. */
+  readonly answerBytesMax: number
   /** By partition: how often it was forgotten. */
   readonly forgotten: number[]
 }
@@ -153,6 +155,17 @@ export class SessionOutcomes {
       )
     }
     if (span > slots) this.#resize(span)
+  }
+
+  /** As `admit`, for an answer that need not be recorded. Such answers leave most of the table to writes. */
+  admitAnswer(counter: number): boolean {
+    if (this.#room.bytes.used > this.#room.answerBytesMax) return false
+    try {
+      this.admit(counter)
+      return true
+    } catch {
+      return false
+    }
   }
 
   /** Makes room for an outcome that a primary logged. @throws CacheError PROTOCOL_ERROR if no primary would admit it */
@@ -274,11 +287,13 @@ export class OperationTable {
   #last: SessionOutcomes | undefined
 
   constructor(options: OperationTableOptions = {}) {
+    const { bytesMax = 128 * 1024 * 1024 } = options
     this.#room = {
       windowMax: options.windowMax ?? 131_072,
       foundMax: options.foundMax ?? Number.POSITIVE_INFINITY,
       forgotten: [],
-      bytes: new Shares(options.bytesMax ?? 128 * 1024 * 1024),
+      bytes: new Shares(bytesMax),
+      answerBytesMax: bytesMax / 2,
     }
     this.#shares = new Shares(options.sessionsMax ?? 10_000)
     this.#idleMs = options.idleMs ?? 60_000

@@ -18,7 +18,7 @@ function zeros(length: number): number[] {
   return new Array<number>(length).fill(0)
 }
 
-export class LoneReads<C> {
+export class UncontendedReads<C> {
   readonly #receive: Receiver<C>
   /** By the slot of a key: the ticket of the last read. */
   readonly #newest = zeros(SLOTS)

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { LoneReads } from '../../../src/client/order/lone-reads.ts'
+import { UncontendedReads } from '../../../src/client/order/uncontended-reads.ts'
 
 interface Read {
   readonly number: number
@@ -19,7 +19,7 @@ test('every pending read of a slot is taken out once and in order, however the r
       const pending = new Set<Read>()
       let taken: Read[] = []
       let count = 0
-      const reads = new LoneReads<Read>((read, slot, number) => {
+      const reads = new UncontendedReads<Read>((read, slot, number) => {
         if (!pending.delete(read) || slot !== read.number % 7 || number !== read.number)
           throw new Error(`read ${read.number} was taken out with ${slot} and ${number}, or twice`)
         taken.push(read)

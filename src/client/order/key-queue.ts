@@ -1,0 +1,202 @@
+/**
+ * The pending operations of a region, by key and in the order of their calls. An operation has an entry in the queue of each
+ * of its keys. Most operations are alone with their key, and need no queue.
+ */
+
+import { KeyTable, SLOTS, slotOf } from '../../kernel/key-table.ts'
+import type { KeyReservation } from './key-reservation.ts'
+import type { PendingOperation } from './pending-operation.ts'
+import { PendingWrites } from './pending-writes.ts'
+
+/** What operations and queues report to the order of their client. */
+export interface QueueEvents {
+  /** Moves the uncontended reads of all keys with this slot into their queues. */
+  promoteReads(keySlot: number): void
+  ended(operation: PendingOperation): void
+  sentBack(operation: PendingOperation): void
+}
+
+/** An operation in the queue of one of its keys. */
+export class QueueEntry {
+  readonly operation: PendingOperation
+  readonly queue: KeyQueue
+  /** How many writes entered the queue before it. */
+  readonly writesBefore: number
+  /** The round of the queue in which it was last sent. */
+  round: number
+  /** The entry of the operation's next key. */
+  sibling: QueueEntry | undefined
+  previous: QueueEntry | undefined
+  next: QueueEntry | undefined
+  /** The last write before it. */
+  earlierWrite: QueueEntry | undefined
+
+  constructor(operation: PendingOperation, queue: KeyQueue) {
+    this.operation = operation
+    this.queue = queue
+    this.writesBefore = queue.writesEntered
+    this.round = queue.round
+  }
+}
+
+export class KeyQueue {
+  readonly region: RegionQueues
+  /** With its prefix. */
+  readonly key: string
+  readonly slot: number
+  /** The first operation that is held. None behind it is sent. */
+  firstHeld: QueueEntry | undefined
+  /** Whether that one is about to be looked at again. */
+  isDue = false
+  /** Attempts of writes that a node may still receive (unconfirmed-writes.ts). */
+  unconfirmed = 0
+  /** Calls of `getOrSet` that want to know whether the key is written. */
+  watchers = 0
+  /** Requests of loads whose callers have returned early. */
+  backgroundStores = 0
+  writesEntered = 0
+  /**
+   * Rises when the node sends an operation back. Those that were sent behind it will come back too, so nothing is sent
+   * behind an attempt of an earlier round. From round 1 on, the answers of writes are recorded.
+   */
+  round = 0
+  /** When a node last answered an operation while others were held, in monotonic milliseconds. */
+  advancedMs = -1
+  #last: QueueEntry | undefined
+  #heldCount = 0
+  #writesLeft = 0
+  /** How many writes may be under way; 0: any number. */
+  #window = 0
+
+  constructor(region: RegionQueues, key: string, slot: number) {
+    this.slot = slot
+    this.region = region
+    this.key = key
+  }
+
+  get isIdle(): boolean {
+    return this.#last === undefined && this.unconfirmed + this.backgroundStores + this.watchers === 0
+  }
+
+  add(operation: PendingOperation): void {
+    const entry = new QueueEntry(operation, this)
+    entry.sibling = operation.entry
+    operation.entry = entry
+    const previous = this.#last
+    entry.previous = previous
+    entry.earlierWrite = previous?.operation.access === 'write' ? previous : previous?.earlierWrite
+    if (previous !== undefined) previous.next = entry
+    this.#last = entry
+    if (operation.access !== 'write') return
+    this.writesEntered++
+    for (
+      let read = previous;
+      read !== entry.earlierWrite && read?.operation.isOvertaken === false;
+      read = read.previous
+    )
+      read.operation.isOvertaken = true
+  }
+
+  remove(entry: QueueEntry): void {
+    const { operation, previous, next, earlierWrite } = entry
+    // Otherwise one that has reached the old generation keeps all later entries of a busy key from being collected young.
+    entry.previous = entry.next = entry.earlierWrite = undefined
+    if (previous !== undefined) previous.next = next
+    if (next === undefined) this.#last = previous
+    else next.previous = previous
+    if (operation.access !== 'write') return
+    for (let later = next; later?.earlierWrite === entry; later = later.next)
+      later.earlierWrite = earlierWrite
+    this.#writesLeft++
+    if (this.#window > 0) this.#window++
+  }
+
+  held(entry: QueueEntry): void {
+    this.#heldCount++
+    if (this.firstHeld === undefined || entry.operation.number < this.firstHeld.operation.number)
+      this.firstHeld = entry
+  }
+
+  released(entry: QueueEntry): void {
+    this.#heldCount--
+    if (entry !== this.firstHeld) return
+    let first = this.#heldCount === 0 ? undefined : entry.next
+    while (first !== undefined && !first.operation.isHeld) first = first.next
+    this.firstHeld = first
+  }
+
+  /**
+   * The first time, recording usually helps. If it does not, the number of writes under way starts at one and doubles with
+   * each round trip. A thousand writes of which each comes back would otherwise be sent half a million times.
+   */
+  sentBack(entry: QueueEntry): void {
+    if (entry.round === this.round && this.round++ > 0) this.#window = 1
+  }
+
+  hasRoomFor({ writesBefore }: QueueEntry): boolean {
+    return this.#window === 0 || writesBefore - this.#writesLeft < this.#window
+  }
+}
+
+/** All handles of a region share it, whatever their format or prefix. */
+export class RegionQueues {
+  readonly name: string
+  readonly events: QueueEvents
+  readonly writes: PendingWrites = new PendingWrites()
+  /** In the order of their calls. */
+  readonly reservations: KeyReservation[] = []
+  /** The ends of the requests of loads whose callers have returned early. */
+  readonly backgroundStores: Set<Promise<unknown>> = new Set()
+  /** By the slot of its key: a write that is alone with that key. */
+  readonly #uncontendedWrites = new Array<PendingOperation | undefined>(SLOTS).fill(undefined)
+  #uncontendedCount = 0
+  readonly #queues = new KeyTable<KeyQueue>()
+
+  constructor(name: string, events: QueueEvents) {
+    this.events = events
+    this.name = name
+  }
+
+  /** Whether a read of the key would be alone, or only with other such reads. */
+  isFree(key: string, slot: number): boolean {
+    if (this.#uncontendedCount > 0 && this.#uncontendedWrites[slot]?.key === key) return false
+    return this.#queues.size === 0 || this.#queues.get(key, slot) === undefined
+  }
+
+  addWrite(write: PendingOperation): void {
+    const { key, keySlot } = write
+    this.events.promoteReads(keySlot)
+    if (this.#uncontendedWrites[keySlot] !== undefined || !this.isFree(key, keySlot)) {
+      this.queueOf(key, keySlot).add(write)
+      return
+    }
+    this.#uncontendedWrites[keySlot] = write
+    this.#uncontendedCount++
+  }
+
+  /** The write is no longer alone, or has ended. */
+  removeUncontended({ keySlot }: PendingOperation): void {
+    this.#uncontendedWrites[keySlot] = undefined
+    this.#uncontendedCount--
+  }
+
+  /** @param key with its prefix */
+  queueOf(key: string, slot: number = slotOf(key)): KeyQueue {
+    const known = this.#queues.get(key, slot)
+    if (known !== undefined) return known
+    const queue = new KeyQueue(this, key, slot)
+    this.#queues.add(queue)
+    const write = this.#uncontendedWrites[slot]
+    if (write?.key === key) {
+      this.removeUncontended(write)
+      queue.add(write)
+    }
+    this.events.promoteReads(slot)
+    return queue
+  }
+
+  /** Forgets the queue if nothing is pending for its key. */
+  drop(queue: KeyQueue): void {
+    if (queue.isIdle) this.#queues.delete(queue)
+  }
+}

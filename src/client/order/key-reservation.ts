@@ -1,0 +1,83 @@
+/**
+ * The keys that a long `mget`, `mset`, `mdelete` or batch has not sent yet. When a later call comes for one of them, the
+ * long call sends its members with that key at once, ahead of their portion. So the order holds, and the later call does not
+ * wait for the other keys.
+ *
+ * The keys are indexed when another call of the region first asks for one. The index is a chained hash table in two typed
+ * arrays, because a `Map` of a million keys would hold the event loop several times as long.
+ */
+
+import type { PendingWrite } from './pending-writes.ts'
+
+/** The list of a long call. Its members are named by their positions. */
+export interface ReservedList {
+  /** 0 if the members are not known in advance. */
+  readonly length: number
+  /** So many members from its start have been sent in their portions. */
+  readonly taken: number
+  readonly isWrite: boolean
+  readonly prefix: string
+  keyAt(position: number): unknown
+  /** Submits the member, unless that has been done. @throws CacheError OVERLOADED */
+  sendEarly(position: number): void
+}
+
+export class KeyReservation<L extends ReservedList = ReservedList> {
+  /** The number of its call among the operations of the client. */
+  readonly number: number
+  readonly list: L
+  /** Is told of each write that the call submits. */
+  submitted: ((write: PendingWrite) => void) | undefined
+  /** By hash: the first position of its chain, plus 1. */
+  #heads: Int32Array | undefined
+  /** By position: the next one of its chain, plus 1. Chains ascend. */
+  #next: Int32Array = new Int32Array(0)
+
+  constructor(number: number, list: L) {
+    this.number = number
+    this.list = list
+  }
+
+  /** Sends the unsent members that have the key, in their order. @param prefixed the key with its prefix */
+  send(prefixed: string): void {
+    const { list } = this
+    if (list.length === 0 || !prefixed.startsWith(list.prefix)) return
+    const key = prefixed.slice(list.prefix.length)
+    this.#heads ??= this.#index()
+    const [heads, next] = [this.#heads, this.#next]
+    const bucket = hashOf(key) & (heads.length - 1)
+    let before = -1
+    for (let position = (heads[bucket] ?? 0) - 1; position >= 0; position = (next[position] ?? 0) - 1) {
+      if (position >= list.taken && list.keyAt(position) !== key) {
+        before = position
+        continue
+      }
+      if (position >= list.taken) list.sendEarly(position)
+      // A member that was sent leaves the chain, so that a key which is listed often is not slow to look up.
+      if (before < 0) heads[bucket] = next[position] ?? 0
+      else next[before] = next[position] ?? 0
+    }
+  }
+
+  #index(): Int32Array {
+    const { list } = this
+    const heads = new Int32Array(2 ** Math.ceil(Math.log2(list.length)))
+    const next = new Int32Array(list.length)
+    for (let position = list.length - 1, first = list.taken; position >= first; position--) {
+      const key = list.keyAt(position)
+      if (typeof key !== 'string') continue
+      const bucket = hashOf(key) & (heads.length - 1)
+      next[position] = heads[bucket] ?? 0
+      heads[bucket] = position + 1
+    }
+    this.#next = next
+    return heads
+  }
+}
+
+/** FNV-1a over the UTF-16 code units. */
+function hashOf(key: string): number {
+  let hash = 0x811c_9dc5 | 0
+  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x0100_0193)
+  return hash ^ (hash >>> 15)
+}

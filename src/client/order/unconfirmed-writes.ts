@@ -1,0 +1,72 @@
+/**
+ * Attempts of writes that were sent, and whose answer the client no longer awaits: after a timeout, an abort or the loss of
+ * the stream. The node may still receive one, so no further write of its key is sent until that is impossible:
+ *
+ * - its answer has arrived after all,
+ * - the node has welcomed a newer stream of the same lane, for which it closes the older one, or
+ * - its partition has another epoch, in which the node refuses it.
+ *
+ * There are at most as many as operations can be pending on the streams.
+ */
+
+import type { Link, PendingRing } from '../calls/pending.ts'
+import type { KeyQueue } from './key-queue.ts'
+import type { PendingOperation } from './pending-operation.ts'
+
+export interface UnconfirmedWrite {
+  readonly write: PendingOperation
+  readonly link: Link | undefined
+  readonly partition: number
+  readonly partitionEpoch: number
+  readonly queues: readonly KeyQueue[]
+}
+
+export class UnconfirmedWrites {
+  /** By the ring of the connection, then by request id. */
+  readonly #all = new Map<PendingRing, Map<number, UnconfirmedWrite>>()
+  readonly #ended: (queue: KeyQueue, isAnswered: boolean) => void
+
+  /** @param ended the queue has one fewer */
+  constructor(ended: (queue: KeyQueue, isAnswered: boolean) => void) {
+    this.#ended = ended
+  }
+
+  /** The last attempt of the write gets no answer. */
+  add(write: PendingOperation): void {
+    const { ring, requestId, link, partition, partitionEpoch } = write
+    if (ring === undefined || write.hasEnded) return
+    const ofRing = this.#all.get(ring) ?? new Map<number, UnconfirmedWrite>()
+    if (ofRing.has(requestId)) return
+    // A write that was alone with its key gets its queue now.
+    write.region.queueOf(write.key)
+    const queues: KeyQueue[] = []
+    for (let entry = write.entry; entry !== undefined; entry = entry.sibling) queues.push(entry.queue)
+    for (const queue of queues) queue.unconfirmed++
+    write.countUnconfirmed(1)
+    this.#all.set(ring, ofRing.set(requestId, { write, link, partition, partitionEpoch, queues }))
+  }
+
+  end(ring: PendingRing, requestId: number, isAnswered: boolean): void {
+    const ofRing = this.#all.get(ring)
+    const attempt = ofRing?.get(requestId)
+    if (ofRing === undefined || attempt === undefined) return
+    ofRing.delete(requestId)
+    if (ofRing.size === 0) this.#all.delete(ring)
+    attempt.write.countUnconfirmed(-1)
+    for (const queue of attempt.queues) {
+      queue.unconfirmed--
+      this.#ended(queue, isAnswered)
+    }
+  }
+
+  /** The earlier streams of the connection are closed. */
+  endAll(ring: PendingRing): void {
+    for (const requestId of this.#all.get(ring)?.keys() ?? []) this.end(ring, requestId, false)
+  }
+
+  /** Ends those that the present topology rules out. */
+  endWhere(isOver: (attempt: UnconfirmedWrite) => boolean): void {
+    for (const [ring, ofRing] of this.#all)
+      for (const [requestId, attempt] of ofRing) if (isOver(attempt)) this.end(ring, requestId, false)
+  }
+}

@@ -1,0 +1,275 @@
+/**
+ * Makes an invalidation or a `clear` apply to the writes that its client made before it, even if nobody has awaited them (R158).
+ *
+ * The invalidation runs once, and at once. The order on the streams puts it behind most earlier writes. One that is held,
+ * retried or uploaded, or that belongs to a long list, may be overtaken:
+ *
+ * - If the invalidation does not concern it, nothing waits. It is stored as older than the invalidation, for reads that name tags.
+ * - If it is a plain `set` that is still unsent when the invalidation has taken effect, it is dropped. A deletion is sent in
+ *   its place, which removes the value that the `set` would have replaced, and spares a newer one.
+ * - Otherwise the invalidation waits for it, and then removes its entry by its version.
+ */
+
+import { CacheError, throwIfAborted } from '../../kernel/errors.ts'
+import { Glob } from '../../kernel/glob.ts'
+import type { Version } from '../../kernel/ids.ts'
+import { keeps } from '../../kernel/rule-switch.ts'
+import { within } from '../../kernel/sleep.ts'
+import { Members } from '../calls/members.ts'
+import { PORTION_MAX } from '../calls/portions.ts'
+import { RegionCalls } from '../calls/region-calls.ts'
+import { untilAborted } from '../calls/signals.ts'
+import { KEY_BYTES_ROOM, type RegionHandle, storedKey } from '../calls/target.ts'
+import { WriteCall } from '../calls/write-call.ts'
+import { DeleteMutation } from '../operations/delete.ts'
+import type { Entry } from '../operations/entry.ts'
+import { readChecked } from '../operations/reads.ts'
+import type { CallOptions } from '../options/client-options.ts'
+import type { KeyReservation } from '../order/key-reservation.ts'
+import type { LaterInvalidation, PendingWrite, StoredEntry } from '../order/pending-writes.ts'
+
+/** What is invalidated: entries with one of the tags, those whose stored key matches the pattern, or those with the prefix. */
+export type Scope =
+  | { readonly tags: ReadonlySet<string>; readonly leavesStale: boolean }
+  | { readonly pattern: Uint8Array }
+  | { readonly prefix: string }
+
+/** The lowest and the highest mark that the nodes gave the tags. */
+export interface Marks {
+  lowest: number
+  highest: number
+}
+
+/** An earlier write that the invalidation concerns. */
+interface Concerned {
+  readonly write: PendingWrite
+  readonly entries: readonly StoredEntry[]
+  readonly attemptsBefore: number
+}
+
+/** What the invalidations of a client share. */
+function shared(): {
+  /** The lowest mark of the last invalidation in that cluster. Later ones get higher marks. */
+  last: { readonly clusterId: string; readonly mark: number } | undefined
+  readonly ofLists: WeakMap<KeyReservation, ListInvalidations>
+} {
+  return { last: undefined, ofLists: new WeakMap() }
+}
+
+/**
+ * @param invalidate sends the invalidation itself
+ * @returns how many entries of overtaken writes were removed afterwards
+ */
+export async function invalidateAfterWrites(
+  calls: RegionCalls,
+  scope: Scope,
+  options: CallOptions | undefined,
+  invalidate: () => Promise<Marks | undefined>,
+): Promise<number> {
+  const { core } = calls
+  const { writes, reservations } = core.order.of(calls.region)
+  const known = core.features.get(shared)
+  const { clusterId } = core.router.topology
+  const isAlone = writes.all.length === 0 && reservations.length === 0
+  const lastMark = known.last?.clusterId === clusterId ? known.last.mark : 0
+  const invalidation = isAlone ? undefined : new Invalidation(calls, scope, lastMark + 1)
+  // The earlier writes may wait for the function of a store that is making this call.
+  const mayWait = !core.ownWaits.mayBeWithinStore
+  const lists = invalidation?.begin(known.ofLists) ?? []
+  try {
+    const marks = await invalidate()
+    if (marks !== undefined) known.last = { clusterId, mark: marks.lowest }
+    invalidation?.tookEffect(marks)
+    return invalidation === undefined || !mayWait ? 0 : await invalidation.removeOvertaken(lists, options)
+  } finally {
+    invalidation?.end()
+  }
+}
+
+class Invalidation implements LaterInvalidation {
+  readonly scope: Scope
+  hasTakenEffect = false
+  lowestMark: number | undefined
+  sparesFromMark: number | undefined
+  readonly #calls: RegionCalls
+  /** Undefined once the invalidation waits for no further write. */
+  #concerned: Concerned[] | undefined = []
+  #matcher: { readonly glob: Glob; readonly key: Uint8Array } | undefined
+
+  /** @param markMin no node gives the tags a lower mark */
+  constructor(calls: RegionCalls, scope: Scope, markMin: number) {
+    this.#calls = calls
+    this.scope = scope
+    if ('tags' in scope && keeps(calls.core.brokenRules, 'overtaken-write-is-older'))
+      this.lowestMark = markMin
+  }
+
+  /** Looks at the pending writes, and at those that long calls submit from now on. @returns the lists of these calls */
+  begin(ofLists: WeakMap<KeyReservation, ListInvalidations>): Members<unknown, unknown>[] {
+    const { writes, reservations } = this.#calls.core.order.of(this.#calls.region)
+    for (const write of writes.all) this.follows(write)
+    return reservations.flatMap((reservation) => {
+      if (!reservation.list.isWrite || !(reservation.list instanceof Members)) return []
+      const later = ofLists.get(reservation) ?? new ListInvalidations()
+      ofLists.set(reservation, later)
+      later.add(this)
+      reservation.submitted ??= (write) => later.follow(write)
+      return [reservation.list]
+    })
+  }
+
+  /** The write was made before this invalidation. */
+  follows(write: PendingWrite): void {
+    if (write.entries.length === 0) return
+    if (this.lowestMark !== undefined) write.overtakenBy ??= this
+    const entries = write.entries.filter((entry) => this.#concerns(entry))
+    if (entries.length === 0) return
+    write.concernedBy ??= []
+    write.concernedBy.push(this)
+    // A member of a list that is dropped need not be waited for.
+    if (this.hasTakenEffect && write.isDroppable) return
+    this.#concerned?.push({ write, entries, attemptsBefore: write.attempts })
+  }
+
+  tookEffect(marks: Marks | undefined): void {
+    this.hasTakenEffect = true
+    if (marks !== undefined && this.lowestMark !== undefined) this.lowestMark = marks.lowest
+    // A pattern or a prefix has removed the old value of the key by itself, so every entry is spared.
+    this.sparesFromMark = 'tags' in this.scope ? marks?.highest : 0
+  }
+
+  async removeOvertaken(
+    lists: readonly Members<unknown, unknown>[],
+    options: CallOptions | undefined,
+  ): Promise<number> {
+    const { core } = this.#calls
+    const signal = options?.signal
+    const wait = <T>(end: Promise<T>): Promise<T> => {
+      throwIfAborted(signal)
+      return signal === undefined ? end : untilAborted(end, signal, core.signals)
+    }
+    let removed = 0
+    for (const list of lists) await wait(list.submitUndroppable((entry) => this.#concerns(entry)))
+    const concerned = this.#concerned ?? []
+    this.end()
+    for (let from = 0; from < concerned.length; from += PORTION_MAX) {
+      const removals = concerned.slice(from, from + PORTION_MAX).map((one) => this.#remove(one, options))
+      for (const count of await wait(Promise.all(removals))) removed += count
+    }
+    return removed
+  }
+
+  end(): void {
+    this.#concerned = undefined
+  }
+
+  #concerns({ region, key, tags }: StoredEntry): boolean {
+    const { scope } = this
+    if ('tags' in scope) return tags.some((tag) => scope.tags.has(tag))
+    if ('prefix' in scope) return (region.prefix + key).startsWith(scope.prefix)
+    this.#matcher ??= { glob: new Glob(scope.pattern), key: new Uint8Array(KEY_BYTES_ROOM) }
+    try {
+      return this.#matcher.glob.matches(this.#matcher.key, 0, storedKey(region, key, this.#matcher.key, 0))
+    } catch {
+      // A write with an invalid key stores nothing.
+      return false
+    }
+  }
+
+  async #remove({ write, entries, attemptsBefore }: Concerned, options?: CallOptions): Promise<number> {
+    await write.until('hasEnded')
+    const { outcome } = write
+    const isUnknown = outcome instanceof CacheError && outcome.outcome === 'unknown'
+    if (isUnknown) await this.#awaitAttempts(write, options)
+    else if (outcome instanceof Error || write.droppedBy !== undefined || !write.isLate(attemptsBefore))
+      return 0
+    let removed = 0
+    for (const entry of entries) {
+      const version = isUnknown ? 'unknown' : storedVersion(outcome, entry)
+      if (version !== undefined && (await this.#removeEntry(entry, version, options))) removed++
+    }
+    return removed
+  }
+
+  /** @throws CacheError OUTCOME_UNKNOWN if a node may still receive the write after the timeout of the invalidation */
+  async #awaitAttempts(write: PendingWrite, options: CallOptions | undefined): Promise<void> {
+    const { core } = this.#calls
+    const text =
+      'the entries were removed, but a write of this client that was not confirmed may still arrive: repeat the call'
+    core.pending.hold()
+    await within(core.scheduler, core.timeoutMs(options), write.until('isOver'), () =>
+      Promise.reject(new CacheError('OUTCOME_UNKNOWN', text)),
+    ).finally(() => core.pending.release())
+  }
+
+  /** A counter and a write with an unknown outcome have no version. Then the entry is removed if the invalidation concerns it. */
+  async #removeEntry(
+    { region, key }: StoredEntry,
+    stored: Version | 'unknown',
+    options: CallOptions | undefined,
+  ): Promise<boolean> {
+    const { scope } = this
+    const calls = this.#callsOf(region)
+    const { core, defaults } = calls
+    const own = { timeout: core.timeoutMs(options), ...(options?.signal && { signal: options.signal }) }
+    const deletion = new DeleteMutation(undefined, defaults)
+    if ('tags' in scope && scope.leavesStale) deletion.setMode('stale')
+    if (stored !== 'unknown') deletion.setCondition({ valueVersion: stored })
+    else if ('tags' in scope) {
+      const read = readChecked(calls, 'getEntry', key, { ...own, read: 'linearizable' })
+      const entry = (await read) as Entry<unknown> | undefined
+      if (entry === undefined || !this.#concerns({ region, key, tags: entry.tags })) return false
+      deletion.setCondition({ valueVersion: entry.valueVersion })
+    }
+    const call = new WriteCall(core, region, key, deletion, core.deadline(own), 'delete')
+    return (await calls.send(call, own)) === true
+  }
+
+  #callsOf(region: RegionHandle): RegionCalls {
+    return region === this.#calls.region ? this.#calls : new RegionCalls(this.#calls.core, region)
+  }
+}
+
+/** The invalidations that were made while a long call was running. They are indexed, because there may be thousands. */
+class ListInvalidations {
+  #firstOfTags: Invalidation | undefined
+  readonly #byTag = new Map<string, Invalidation[]>()
+  readonly #ofPatterns: Invalidation[] = []
+
+  add(invalidation: Invalidation): void {
+    const { scope } = invalidation
+    if (!('tags' in scope)) {
+      this.#ofPatterns.push(invalidation)
+      return
+    }
+    this.#firstOfTags ??= invalidation
+    for (const tag of scope.tags) {
+      const ofTag = this.#byTag.get(tag)
+      if (ofTag === undefined) this.#byTag.set(tag, [invalidation])
+      else ofTag.push(invalidation)
+    }
+  }
+
+  /** The call has submitted this write, which was made before all of them. */
+  follow(write: PendingWrite): void {
+    const tags = write.entries.flatMap((entry) => entry.tags)
+    if (write.entries.length > 0 && this.#firstOfTags?.lowestMark !== undefined)
+      write.overtakenBy = this.#firstOfTags
+    for (const candidates of [this.#ofPatterns, ...tags.map((tag) => this.#byTag.get(tag) ?? [])])
+      for (const invalidation of candidates) {
+        invalidation.follows(write)
+        if (write.isDroppable && write.concernedBy?.at(-1)?.hasTakenEffect === true) return
+      }
+  }
+}
+
+/** The version under which a successful write has stored the entry. Undefined if it has stored nothing. */
+function storedVersion(outcome: unknown, { member }: StoredEntry): Version | 'unknown' | undefined {
+  if (outcome === undefined || outcome === false) return undefined
+  const told = outcome as { ok?: boolean; version?: Version; results?: readonly unknown[] }
+  if (told.ok === false) return undefined
+  const result = member === undefined ? (told.version ?? outcome) : told.results?.[member]
+  return typeof result === 'object' && result !== null && 'sequence' in result
+    ? (result as Version)
+    : 'unknown'
+}

@@ -1,0 +1,128 @@
+/**
+ * Loaded values that the primary passes on to callers of other processes, whether or not it could store them (R159).
+ *
+ * A caller that has to wait gets a *ticket*: the token of the lease that it waits for. A lease with a higher token was
+ * granted after the call began, so its value is new enough for that caller, even if the key has been invalidated since.
+ * Without this, each load of a key that is invalidated often would serve only the process that made it.
+ *
+ * A caller asks again whenever a lease ends, so it may be on its way when the value arrives. The value is therefore kept
+ * for a moment. Nothing is copied for an ordinary miss, because its callers wait for the very lease that stores the value.
+ *
+ * Bounds: `KEYS_MAX` keys, `BYTES_MAX` bytes of values, and no value above the medium size. Beyond them, callers load in turn.
+ */
+
+import type { LargeValue } from '../../../engine/engine.ts'
+import type { RoleTags } from '../../../kernel/role-tags.ts'
+import { MEDIUM_VALUE_BYTES_MAX } from '../../../wire/frames.ts'
+import { type Operation, tagViews } from '../../../wire/operations.ts'
+
+/** A token is the epoch in which it was given, and a number below this. So no two primaries give the same one. */
+export const TOKEN_NUMBERS: number = 2 ** 28
+
+/** A caller asks again within this time after its wait has ended. */
+const RETURN_MS = 1000
+const KEYS_MAX = 65_536
+const BYTES_MAX = 16 * 1024 * 1024
+const HASHES = 2 ** 32
+
+export interface PassedValue {
+  readonly token: number
+  readonly key: Buffer
+  /** The roles that it is reserved for. */
+  readonly roles: readonly Buffer[]
+  readonly codec: number
+  readonly value: Uint8Array | LargeValue
+  readonly bytes: number
+}
+
+/** A key for which callers wait. */
+interface AwaitedKey {
+  /** The lowest of their tickets. */
+  ticket: number
+  untilMs: number
+  passed: PassedValue | undefined
+}
+
+/** Whether the lease with the token was granted after the ticket was issued. Tokens of different epochs tell nothing. */
+export function isGrantedAfter(token: number, ticket: number): boolean {
+  const isSameEpoch = Math.floor(token / TOKEN_NUMBERS) === Math.floor(ticket / TOKEN_NUMBERS)
+  // The numbers wrap around, so one that is far ahead is really behind.
+  return isSameEpoch && ticket > 0 && token > ticket && token - ticket < TOKEN_NUMBERS / 2
+}
+
+export class PassedValues {
+  readonly #keys = new Map<number, AwaitedKey>()
+  #bytes = 0
+
+  /** A caller with this ticket waits, at most until the monotonic time `deadlineMs`. */
+  awaited(partition: number, hash: number, ticket: number, deadlineMs: number): void {
+    const known = this.#keys.get(idOf(partition, hash))
+    const untilMs = deadlineMs + RETURN_MS
+    if (known !== undefined) {
+      if (!isGrantedAfter(ticket, known.ticket)) known.ticket = ticket
+      known.untilMs = Math.max(known.untilMs, untilMs)
+    } else if (this.#keys.size < KEYS_MAX) {
+      this.#keys.set(idOf(partition, hash), { ticket, untilMs, passed: undefined })
+    }
+  }
+
+  /**
+   * Keeps the value of a FILL if it is new enough for a caller that waits.
+   * @param large the value, if it is not in `body`
+   * @returns whether it was kept
+   */
+  offer(partition: number, hash: number, op: Operation, body: Uint8Array, large?: LargeValue): boolean {
+    const awaited = this.#keys.get(idOf(partition, hash))
+    if (awaited === undefined || !isGrantedAfter(op.token, awaited.ticket)) return false
+    if (awaited.passed !== undefined && isGrantedAfter(awaited.passed.token, op.token)) return false
+    const bytes = large?.totalBytes ?? op.valueEnd - op.valueStart
+    this.#release(awaited)
+    if (bytes > MEDIUM_VALUE_BYTES_MAX || this.#bytes + bytes > BYTES_MAX) return false
+    this.#bytes += bytes
+    awaited.passed = {
+      token: op.token,
+      key: Buffer.from(body.subarray(op.keyStart, op.keyEnd)),
+      roles: [...tagViews(op, body)].slice(0, op.roleCount).map((role) => Buffer.from(role)),
+      codec: op.codec,
+      value: large?.retain() ?? new Uint8Array(body.subarray(op.valueStart, op.valueEnd)),
+      bytes,
+    }
+    return true
+  }
+
+  /** The value that is new enough for the ticket of a FETCH, if its caller may see it. */
+  find(partition: number, hash: number, op: Operation, body: Uint8Array): PassedValue | undefined {
+    const passed = op.ticket === 0 ? undefined : this.#keys.get(idOf(partition, hash))?.passed
+    if (passed === undefined || !isGrantedAfter(passed.token, op.ticket)) return undefined
+    const isOfKey = passed.key.equals(body.subarray(op.keyStart, op.keyEnd))
+    return isOfKey && admits(passed, op.roles) ? passed : undefined
+  }
+
+  /** Forgets the keys for which nobody waits any more. @returns whether any is left */
+  expire(nowMs: number): boolean {
+    for (const [id, awaited] of this.#keys) {
+      if (awaited.untilMs > nowMs) continue
+      this.#release(awaited)
+      this.#keys.delete(id)
+    }
+    return this.#keys.size > 0
+  }
+
+  #release(awaited: AwaitedKey): void {
+    const { passed } = awaited
+    if (passed === undefined) return
+    awaited.passed = undefined
+    this.#bytes -= passed.bytes
+    if (!(passed.value instanceof Uint8Array)) passed.value.release()
+  }
+}
+
+/** The hash covers the region, too. */
+function idOf(partition: number, hash: number): number {
+  return partition * HASHES + (hash >>> 0)
+}
+
+function admits({ roles }: PassedValue, callerRoles: RoleTags): boolean {
+  if (roles.length === 0 || callerRoles === undefined) return true
+  return roles.some((role) => callerRoles.some((own) => role.equals(own)))
+}

@@ -1,0 +1,97 @@
+/** The round trip does not limit the calls on one key. Where the work does, the error says so. */
+
+import { describe, expect, it } from 'vitest'
+import type { Cache } from '../../src/client/cache.ts'
+import { memoryStore } from '../../src/testing/index.ts'
+import { ROUND_TRIP_MS, timedCluster } from './harness/timed-calls.ts'
+
+type Call = (cache: Cache, i: number) => Promise<unknown>
+
+describe('twenty calls for each round trip on one key', () => {
+  it.each<[string, ...Call[]]>([
+    ['get and touch', (cache) => cache.get('k'), (cache) => cache.touch('k')],
+    ['ttl and increment', (cache) => cache.ttl('k'), (cache) => cache.increment('k')],
+    ['mget and set', (cache) => cache.mget(['k', 'j']), (cache) => cache.set('k', 1)],
+    ['get and a delete of nothing', (cache) => cache.get('k'), (cache) => cache.delete('k')],
+    [
+      'a linearizable getEntry and a set whose condition fails',
+      (cache) => cache.getEntry('k', { read: 'linearizable' }),
+      (cache) => cache.set('k', 1, { when: 'absent' }),
+    ],
+    [
+      'a set and two deletes',
+      (cache) => cache.set('k', 1),
+      (cache) => cache.delete('k'),
+      (cache) => cache.getAndDelete('k'),
+    ],
+    [
+      'has and an atomic group whose check fails',
+      (cache) => cache.has('k'),
+      (cache) => cache.atomic().check('k', 'absent').delete('k').execute(),
+    ],
+  ])('wait a few round trips: %s', async (_, ...calls) => {
+    const { cluster, cache, steadily } = await timedCluster()
+    await cluster.run(cache.increment('k', 1, { ttl: '1h' }))
+    const { errors, slowestMs } = await steadily(600, 1, (i) => (calls[i % calls.length] as Call)(cache, i))
+    expect(errors).toEqual([])
+    expect(slowestMs).toBeLessThanOrEqual(4 * ROUND_TRIP_MS)
+  })
+
+  it('keep their order below the feature level that records answers', async () => {
+    const { cluster, cache } = await timedCluster({ node: { featureLevels: { min: 1, max: 8 } } })
+    const calls = Array.from({ length: 40 }, (_, i) => (i % 2 === 0 ? cache.increment('k') : cache.get('k')))
+    expect(await cluster.run(Promise.all(calls))).toEqual(calls.map((_, i) => 1 + Math.floor(i / 2)))
+  })
+})
+
+describe('where the work is the limit, the error names the key and does not blame the cluster', () => {
+  const expectBusy = (errors: readonly Error[], remedy: RegExp) => {
+    expect(errors.length).toBeGreaterThan(10)
+    for (const { message } of errors) {
+      expect(message).toMatch(/"hot"/)
+      expect(message).toMatch(remedy)
+      expect(message).not.toMatch(/cluster|did not answer/)
+    }
+  }
+
+  it('writes of a large value', async () => {
+    const { cache, steadily } = await timedCluster({}, { timeout: 400 })
+    const value = Buffer.alloc(40_000)
+    const { errors } = await steadily(200, 4, (i) =>
+      i % 2 === 0 ? cache.set('hot', value) : cache.get('hot'),
+    )
+    expectBusy(errors, /make the value smaller/)
+  })
+
+  it('writes of a large value that fill maxPending', async () => {
+    const { cache, steadily } = await timedCluster({}, { maxPending: 20 })
+    const { errors } = await steadily(100, 1, () => cache.set('hot', Buffer.alloc(40_000)))
+    expectBusy(errors, /make the value smaller/)
+  })
+
+  it('reads of a very large value', async () => {
+    const { cluster, cache, steadily } = await timedCluster({}, { timeout: 200 })
+    await cluster.run(cache.set('hot', Buffer.alloc(1_100_000)))
+    const { errors } = await steadily(250, 1, () => cache.get('hot').then(() => {}))
+    expectBusy(errors, /smaller/)
+  })
+
+  it('write-throughs to a slow database', async () => {
+    const { cluster, cache, steadily } = await timedCluster({ regions: [{ name: 'rows', write: 'through' }] })
+    const store = memoryStore()
+    const write: typeof store.write = async (...given) => {
+      await new Promise<void>((resolve) => cluster.time.after(200, resolve))
+      return store.write(...given)
+    }
+    const rows = cache.region('rows', { store: { ...store, write }, storeTimeout: 1000 })
+    const { errors } = await steadily(60, 10, (i) => rows.set('hot', i, { timeout: 500 }))
+    expectBusy(errors, /less often/)
+  })
+
+  it('a contended lock', async () => {
+    const { cluster, cache, steadily } = await timedCluster()
+    const work = () => new Promise<void>((resolve) => cluster.time.after(100, resolve))
+    const { errors } = await steadily(40, 10, () => cache.withLock('hot', work, { waitTimeout: 500 }))
+    expectBusy(errors, /hold it for a shorter time/)
+  })
+})

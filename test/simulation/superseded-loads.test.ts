@@ -1,0 +1,99 @@
+/** A caller of `getOrSet` waits for a bounded number of loads, however often they are superseded, and gets no outdated value. */
+
+import { describe, expect, it } from 'vitest'
+import type { Cache } from '../../src/client/cache.ts'
+import type { GetOrSetOptions } from '../../src/client/loading/load-options.ts'
+import { ROUND_TRIP_MS, timedCluster } from './harness/timed-calls.ts'
+
+const LOAD_MS = 300
+
+interface Traffic {
+  /** Made every 100 ms, by the first client or by another one. */
+  readonly supersede?: (own: Cache, other: Cache) => Promise<unknown>
+  readonly options?: GetOrSetOptions
+  readonly padding?: number
+}
+
+async function run(processes: number, { supersede, options, padding = 0 }: Traffic) {
+  const { cluster, cache, connect, steadily } = await timedCluster()
+  const other = await connect('other')
+  const clients = [cache]
+  while (clients.length < processes) clients.push(await connect(`client-${clients.length}`))
+  const now = () => cluster.time.monotonicMs()
+  let loads = 0
+  const load = async () => {
+    const value = { begunMs: now(), padding: Buffer.alloc(padding) }
+    loads++
+    await new Promise<void>((resolve) => cluster.time.after(LOAD_MS, resolve))
+    return value
+  }
+  /** When the last change began that has been acknowledged. A load that began before it is outdated. */
+  let changedMs = 0
+  const values = new Set<unknown>()
+  const { errors, slowestMs, ends } = await steadily(300, 10, async (i) => {
+    const startMs = now()
+    if (i % 10 === 0) void supersede?.(cache, other).then(() => (changedMs = startMs))
+    const oldestMs = options?.fresh === true ? startMs : changedMs
+    const value = await (clients[i % processes] as Cache).getOrSet('k', load, {
+      tags: 't',
+      ...options,
+    } as object)
+    expect((value as { begunMs: number }).begunMs).toBeGreaterThanOrEqual(oldestMs)
+    values.add(value)
+  })
+  expect(errors).toEqual([])
+  // No two callers get the same object.
+  expect(values.size).toBe(ends.length)
+  return { slowestMs, loads }
+}
+
+describe.each<[string, Traffic]>([
+  ['its tag is invalidated', { supersede: (_, other) => other.invalidateTags('t') }],
+  ['another client deletes it', { supersede: (_, other) => other.delete('k') }],
+  ['the client itself deletes it', { supersede: (own) => own.delete('k') }],
+  ['the region is cleared', { supersede: (_, other) => other.clear() }],
+  ['every call asks for a fresh value', { options: { fresh: true } }],
+  [
+    'its callers return early',
+    { supersede: (_, other) => other.invalidateTags('t'), options: { returnEarly: true } },
+  ],
+  ['its value has 100 kB', { supersede: (_, other) => other.invalidateTags('t'), padding: 100_000 }],
+])('a key that is asked for all the time, while %s', (_, traffic) => {
+  it.each([
+    [1, 2],
+    [6, 3],
+  ])('keeps the callers of %d processes waiting for at most %d loads', async (processes, loadsMax) => {
+    const { slowestMs, loads } = await run(processes, traffic)
+    expect(slowestMs).toBeLessThan(loadsMax * (LOAD_MS + 5 * ROUND_TRIP_MS))
+    // One for each of the 30 changes, and those for the callers that are left at the end.
+    expect(loads).toBeLessThanOrEqual(33)
+  })
+})
+
+it('an ordinary miss takes one load for all processes', async () => {
+  expect((await run(6, {})).loads).toBe(1)
+})
+
+it('callers share the failure of a load that is new enough, even if it was superseded', async () => {
+  const { cluster, cache, connect, steadily } = await timedCluster()
+  const other = await connect('other')
+  const load = () => new Promise((_, reject) => cluster.time.after(LOAD_MS, () => reject(new Error('down'))))
+  const { errors, slowestMs } = await steadily(200, 10, (i) => {
+    if (i % 10 === 0) void other.delete('k')
+    return cache.getOrSet('k', load)
+  })
+  expect(new Set(errors.map(({ message }) => message))).toEqual(new Set(['down']))
+  expect(slowestMs).toBeLessThan(2 * (LOAD_MS + 5 * ROUND_TRIP_MS))
+})
+
+it('a caller that cannot decode a passed value loads its own', async () => {
+  const { cluster, cache, connect, steadily } = await timedCluster()
+  const other = await connect('other')
+  const regions = [cache.region('default', { version: 'v1' }), other.region('default', { version: 'v2' })]
+  const { ends } = await steadily(60, 10, (i) => {
+    if (i % 5 === 0) void cache.invalidateTags('t')
+    const load = () => new Promise((resolve) => cluster.time.after(50, () => resolve(i % 2)))
+    return (regions[i % 2] as Cache).getOrSet('k', load, { tags: 't' })
+  })
+  expect(ends.map(({ value }) => value)).toEqual(ends.map((_, i) => i % 2))
+})
