@@ -15,6 +15,8 @@ import {
 import { ANY_SIZE, type ScenarioLimits } from '../test/simulation/harness/scenario.ts'
 import { schedulesOf } from '../test/simulation/rules/schedules.ts'
 import { missingEvents } from '../test/simulation/sites/simulation.ts'
+import { drawWorkload } from '../test/simulation/steady/draw.ts'
+import { describeWorkload } from '../test/simulation/steady/workload.ts'
 import { scriptArguments } from './script-arguments.ts'
 import { type RunKind, SIMULATIONS } from './simulate-kinds.ts'
 import { WorkerPool } from './simulate-pool.ts'
@@ -36,6 +38,7 @@ Runs clusters under random faults on virtual time. Each seed is one run.
   --copies         simulates restarts, crashes and joins, with faults aimed at their frames
   --stores         simulates a region with a database, whose applications and database fail, too
   --sites          simulates two or three linked clusters, whose links and synchronizers fail, too
+  --steady         simulates steady traffic on busy keys, without faults, and checks how long calls wait
 
   --seed N         replays one seed
   --trace          with --seed: prints the events of the run
@@ -61,11 +64,14 @@ const { values } = scriptArguments(USAGE, {
     copies: { type: 'boolean', default: false },
     stores: { type: 'boolean', default: false },
     sites: { type: 'boolean', default: false },
+    steady: { type: 'boolean', default: false },
   },
 })
 
-const chosen = (['copies', 'stores', 'sites'] as const).filter((name) => values[name])
-if (chosen.length > 1) throw new Error('give only one of --copies, --stores and --sites')
+const chosen = (['copies', 'stores', 'sites', 'steady'] as const).filter((name) => values[name])
+if (chosen.length > 1) throw new Error('give only one of --copies, --stores, --sites and --steady')
+if (values.steady && (values.mutations || values.rule !== undefined || values.nodes !== undefined))
+  throw new Error('--steady runs three healthy nodes: leave out --mutations, --rule and --nodes')
 const kind: RunKind = chosen[0] ?? 'cache'
 const simulate = SIMULATIONS[kind]
 const COUNTED = {
@@ -73,6 +79,7 @@ const COUNTED = {
   copies: 'operations',
   stores: 'applications and database',
   sites: 'events and errors',
+  steady: 'traffic',
 }
 
 function limitsOf(nodes: string | undefined): ScenarioLimits {
@@ -112,6 +119,7 @@ function ruleOf(name: string | undefined): Rule | undefined {
 async function one(seed: number): Promise<boolean> {
   const startedMs = performance.now()
   const rule = ruleOf(values.rule)
+  if (kind === 'steady') console.log(`seed ${seed} draws ${describeWorkload(drawWorkload(seed))}`)
   const report = await simulate(seed, {
     limits: limitsOf(values.nodes),
     ...(rule === undefined ? {} : { brokenRules: new Set([rule]) }),
@@ -159,6 +167,7 @@ async function many(first: number, count: number): Promise<boolean> {
     copies: [],
     stores: [],
     sites: missingEvents(errors),
+    steady: [],
   }
   const missing = count >= BATCH_MIN ? neverMet[kind] : []
   console.log(coverageLine(sum))

@@ -1,0 +1,94 @@
+/**
+ * How long a call may take in a healthy cluster, whatever other calls are under way. Bounds are counted in round trips
+ * (`roundTripMs`) and in loads. None depends on the rate of calls or on the length of the run, so a queue that keeps
+ * growing exceeds every one of them.
+ */
+
+import { BUSY_TAG, type Call, type LongCall, roundTripMs, type Workload } from './workload.ts'
+
+/** For timers that do not scale with the network, such as the 4 ms by which a primary may delay shipping its log. */
+const TIMERS_MS = 10
+/** A call on keys waits about three round trips for earlier calls, and needs up to two itself. One is to spare. */
+const KEY_ROUND_TRIPS = 6
+/** A caller may find a load under way that is too old for it. The next one is new enough. */
+const LOADS_IN_ONE_PROCESS = 2
+/** The load of its process may in addition wait for the lease of another process. */
+const LOADS_ACROSS_PROCESSES = 3
+/** Each load asks for a lease, stores its value, and has the waiting processes told. */
+const ROUND_TRIPS_PER_LOAD = 3
+/** A lock, a subscription or a watch is opened and closed, which are two calls. */
+const SESSION_ROUND_TRIPS = 2 * KEY_ROUND_TRIPS
+/** An invalidation of tags marks all partitions. Then it waits for the client's earlier writes, and removes them. */
+const TAGS_ROUND_TRIPS = 2 * KEY_ROUND_TRIPS
+/** A search reads all partitions and deletes what it has found. Then it removes the client's earlier writes. */
+const SEARCH_ROUND_TRIPS = 3 * KEY_ROUND_TRIPS
+/** After its search, a sweep reads and rewrites a busy key up to five times, at two round trips for each step. */
+const SWEEP_ROUND_TRIPS = SEARCH_ROUND_TRIPS + 5 * 2 * 2
+/** A pass of a flush takes a lock, lists and reads the pending writes, calls the store, settles them, and unlocks. */
+const FLUSH_PASS_ROUND_TRIPS = 8
+/** The proxy runs the commands of a key in batches. A command waits for one batch, and then for its own. */
+const PROXY_ROUND_TRIPS = 2 * KEY_ROUND_TRIPS
+/** A long call sends so many keys at a time. Each portion has the bound of a short call. */
+const PORTION_KEYS = 1024
+/** In a region with a store, a long call works on fewer keys at a time. */
+const STORE_PORTION_KEYS = 128
+
+/** A write or an invalidation may end a load that is under way, and may also remove or expire the value of the next. */
+export const LOADS_PER_CHANGE = 2
+
+/** Whether a loader, or the store, may have no value for a busy key. */
+function mayFindNothing({ calls, store, longCall }: Workload): boolean {
+  const deletesRows = calls.some(({ call }) => call.effect === 'delete') || longCall?.method === 'mdelete'
+  const writesRows = store === 'write-behind' || store === 'write-through'
+  return calls.some(({ call }) => call.findsNothing) || (writesRows && deletesRows)
+}
+
+function loadsMax(workload: Workload): number {
+  if (workload.clients === 1) return LOADS_IN_ONE_PROCESS
+  // Without a value to share, the processes load one after the other.
+  if (mayFindNothing(workload)) return Math.max(LOADS_ACROSS_PROCESSES, workload.clients + 1)
+  return LOADS_ACROSS_PROCESSES
+}
+
+function stepsMs(steps: Call['steps'], workload: Workload): number {
+  const tripMs = roundTripMs(workload)
+  switch (steps) {
+    case 'key':
+      return KEY_ROUND_TRIPS * tripMs
+    case 'read':
+      return stepsMs(workload.store === undefined ? 'key' : 'load', workload)
+    case 'load':
+      return KEY_ROUND_TRIPS * tripMs + loadsMax(workload) * (workload.loadMs + ROUND_TRIPS_PER_LOAD * tripMs)
+    case 'session':
+      return SESSION_ROUND_TRIPS * tripMs
+    case 'tags':
+      return TAGS_ROUND_TRIPS * tripMs
+    case 'search':
+      return SEARCH_ROUND_TRIPS * tripMs
+    case 'sweep':
+      return SWEEP_ROUND_TRIPS * tripMs
+    case 'flush':
+      // It waits for a pass of its own process that is too old, and before each of the two for one of every other process.
+      return 2 * workload.clients * (FLUSH_PASS_ROUND_TRIPS * tripMs + 2 * workload.loadMs)
+    case 'proxy':
+      return PROXY_ROUND_TRIPS * tripMs
+  }
+}
+
+/** The bound of a call that has no bottleneck, while there is no long call. */
+export function callBoundMs(call: Call, workload: Workload): number {
+  return stepsMs(call.steps, workload) + TIMERS_MS
+}
+
+export function longCallBoundMs({ keyCount }: LongCall, workload: Workload): number {
+  const portions = Math.ceil(keyCount / (workload.store === undefined ? PORTION_KEYS : STORE_PORTION_KEYS))
+  return portions * stepsMs('read', workload) + TIMERS_MS
+}
+
+/** A call may wait for a long call only if it has to remove, or to go through, what that writes. */
+export function longCallAllowanceMs(call: Call, workload: Workload): number {
+  const { longCall } = workload
+  if (longCall === undefined || longCall.method === 'mget') return 0
+  const removesItsTag = call.steps === 'tags' && call.effect === 'invalidate' && longCall.tag === BUSY_TAG
+  return removesItsTag || call.concernsLongCall ? longCallBoundMs(longCall, workload) : 0
+}

@@ -1,0 +1,88 @@
+/** Judges the calls of one kind: how long each took, and how it ended. */
+
+import { CacheError } from '../../../src/kernel/errors.ts'
+
+export interface CallLimits {
+  readonly name: string
+  readonly boundMs: number
+  /** The unit in which times are reported. */
+  readonly roundTripMs: number
+  /** The keys that are overloaded on purpose. If there are any, a call may be slow, or fail with an error that names one. */
+  readonly overloadedKeys: readonly string[]
+}
+
+/** This advice misleads when the nodes are healthy and a key is busy. */
+const BLAMES_CLUSTER = /check the cluster/i
+
+export class CallRecord {
+  /** Calls that have begun. */
+  count = 0
+  /** Calls that have failed as an overloaded run allows. */
+  refused = 0
+  readonly #limits: CallLimits
+  #ended = 0
+  #slow = 0
+  #failed = 0
+  #slowest = { key: '', tookMs: 0 }
+  #firstFailure = ''
+
+  constructor(limits: CallLimits) {
+    this.#limits = limits
+  }
+
+  get pending(): number {
+    return this.count - this.#ended
+  }
+
+  /** Calls that were too slow, or have failed when they must not. */
+  get wrong(): number {
+    return this.#slow + this.#failed
+  }
+
+  begin(): void {
+    this.count++
+  }
+
+  succeed(key: string, tookMs: number): void {
+    this.#ended++
+    if (tookMs > this.#slowest.tookMs) this.#slowest = { key, tookMs }
+    if (tookMs > this.#limits.boundMs && this.#limits.overloadedKeys.length === 0) this.#slow++
+  }
+
+  fail(key: string, tookMs: number, error: unknown): void {
+    this.#ended++
+    const message = error instanceof Error ? error.message : String(error)
+    if (this.#limits.overloadedKeys.some((busy) => message.includes(busy)) && !BLAMES_CLUSTER.test(message)) {
+      this.refused++
+      return
+    }
+    if (this.#failed++ > 0) return
+    const code = error instanceof CacheError ? `${error.code}: ` : ''
+    this.#firstFailure = `on ${key} after ${this.#inRoundTrips(tookMs)} round trips with ${code}${message}`
+  }
+
+  violations(): string[] {
+    const { name, overloadedKeys } = this.#limits
+    const of = `of ${this.count} calls of ${name}`
+    const how = overloadedKeys.length > 0 ? ' without naming the busy key, or blamed the cluster' : ''
+    return [
+      ...(this.#failed > 0 ? [`${this.#failed} ${of} failed${how}, the first ${this.#firstFailure}`] : []),
+      ...(this.#slow > 0 ? [`${this.#slow} ${of} were too slow: ${this.#slowestText()}`] : []),
+      ...(this.pending > 0 ? [`${this.pending} ${of} never ended`] : []),
+    ]
+  }
+
+  summary(): string {
+    return `${this.count} calls of ${this.#limits.name}, ${this.#failed + this.refused} failed: ${this.#slowestText()}`
+  }
+
+  #slowestText(): string {
+    const { key, tookMs } = this.#slowest
+    const bound = this.#inRoundTrips(this.#limits.boundMs)
+    return `the slowest took ${this.#inRoundTrips(tookMs)} round trips on ${key}, and the bound is ${bound}`
+  }
+
+  #inRoundTrips(ms: number): string {
+    return (ms / this.#limits.roundTripMs).toFixed(1)
+  }
+}

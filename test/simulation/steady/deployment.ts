@@ -1,0 +1,151 @@
+/** The cluster of a workload, and the clients or proxies that make its calls. */
+
+import type { StoredCache } from '../../../src/client/cache.ts'
+import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
+import type { Log } from '../../../src/kernel/log.ts'
+import type { Random } from '../../../src/kernel/random.ts'
+import { TestCluster } from '../../../src/testing/test-cluster.ts'
+import type { TestRegion } from '../../../src/testing/test-regions.ts'
+import { keysText } from '../../support/encryption-keys.ts'
+import { simulatedProxy } from '../../support/redis/simulated-proxy.ts'
+import { throwFailures } from './client-calls.ts'
+import type { Database } from './database.ts'
+import { pick } from './draw.ts'
+import { BUSY_TAG, busyKeys, type Call, type LongCall, uses, type Workload } from './workload.ts'
+
+const REGION = 'default'
+/** The network is fast for its latency, so that its bandwidth limits no call. */
+const BUFFER_BYTES = 16 * 1024 * 1024
+/** The fastest frame between nodes takes this share of the time of the slowest. */
+const LATENCY_SPREAD = 0.7
+const CONNECTIONS_PER_PROXY = 4
+const FLUSH_INTERVAL_MS = 100
+const OTHER_KEYS = Array.from({ length: 32 }, (_, i) => `other:${i}`)
+
+/** One process of the application. */
+export interface Caller {
+  /** Rejects if the call fails for any of its keys. */
+  call(call: Call, key: string, keys: readonly string[]): Promise<unknown>
+  callLong(call: LongCall): Promise<unknown>
+  close(): Promise<unknown>
+}
+
+export interface CallerParts {
+  readonly cluster: TestCluster
+  readonly workload: Workload
+  readonly database: Database
+  readonly random: Random
+  readonly value: Uint8Array
+}
+
+export function clusterFor(seed: number, workload: Workload, log: (nodeId: string) => Log): TestCluster {
+  const { store, peerPingMs, isCoherent } = workload
+  const region: TestRegion = {
+    name: REGION,
+    ...(isCoherent && { coherent: true }),
+    ...(store === 'write-behind' && { write: 'behind' }),
+    ...(store === 'write-through' && { write: 'through' }),
+  }
+  const network = {
+    latencyMinMs: (LATENCY_SPREAD * peerPingMs) / 2,
+    latencyMaxMs: peerPingMs / 2,
+    slowShare: 0,
+    bufferBytes: BUFFER_BYTES,
+    receiveBytes: BUFFER_BYTES,
+  }
+  return new TestCluster({ seed, regions: [region], network, log })
+}
+
+export async function startClient(parts: CallerParts, host: string): Promise<Caller> {
+  const { cluster, workload, database, value } = parts
+  placeHost(parts, host)
+  const client = await cluster.connect(connectOptions(workload), host)
+  const version = uses(workload, 'removeOldVersions') ? ({ version: 'v1' } as const) : {}
+  const stored = workload.store && { store: database.store, ttl: '1h', flushInterval: FLUSH_INTERVAL_MS }
+  // Every region has the methods of StoredCache, although its type has them only with a store.
+  const cache = client.region(REGION, { ...version, ...stored }) as StoredCache
+  const nextVersion = stored ? cache : (client.region(REGION, { version: 'v2' }) as StoredCache)
+  // This opens the streams to all nodes, which the bounds do not include.
+  await cluster.run(client.mget(OTHER_KEYS))
+  if (uses(workload, 'publish'))
+    await cluster.run(Promise.all(busyKeys(workload, 'any').map((key) => cache.subscribe(key, () => {}))))
+  // Otherwise a run without writes would read only misses.
+  if (!stored)
+    for (const key of busyKeys(workload, 'value'))
+      await cluster.run(cache.set(key, value, { tags: BUSY_TAG, ttl: '1h', grace: '1h' }))
+  const load = (keys: readonly string[]): Promise<Uint8Array[]> => database.load(keys)
+  const work = (): Promise<undefined> => database.work()
+  return {
+    call(call, key, keys) {
+      if (!('run' in call)) throw new Error(`${call.name} needs a proxy`)
+      return call.run({ cache, nextVersion, key, keys, value, load, work })
+    },
+    callLong: (call) => callLong(cache, call, workload),
+    close: () => client.close(),
+  }
+}
+
+export async function startProxy(parts: CallerParts, host: string): Promise<Caller> {
+  const { cluster, random, value } = parts
+  placeHost(parts, host)
+  const proxy = await simulatedProxy(cluster, host)
+  const connections = Array.from({ length: CONNECTIONS_PER_PROXY }, () => proxy.connect())
+  await cluster.run(Promise.all(connections.map((connection) => connection.send('MGET', ...OTHER_KEYS))))
+  const text = Buffer.from(value).toString('latin1')
+  return {
+    async call(call, key, keys) {
+      if (!('words' in call)) throw new Error(`${call.name} is no Redis command`)
+      const reply = await pick(random, connections).send(...call.words({ key, keys, text }))
+      if (reply === 'closed') throw new Error('the proxy has closed the connection')
+      if (typeof reply === 'string' && reply.startsWith('-')) throw new Error(reply.slice(1))
+    },
+    callLong: () => Promise.reject(new Error('a proxy makes no long call')),
+    async close() {
+      for (const { socket } of connections) socket.destroy()
+    },
+  }
+}
+
+/** Clients may be farther from the nodes than these are from each other. */
+function placeHost({ cluster, workload }: CallerParts, host: string): void {
+  const extraMs = (workload.clientPingMs - workload.peerPingMs) / 2
+  for (const { nodeId } of cluster.nodes) {
+    cluster.network.delay(host, nodeId, extraMs)
+    cluster.network.delay(nodeId, host, extraMs)
+  }
+}
+
+function connectOptions(workload: Workload): ConnectOptions {
+  const { nearCache } = workload
+  return {
+    ...(nearCache && { nearCache: nearCache === 'hot' ? nearCache : { mode: nearCache } }),
+    // Values are written in clear, so that each sweep finds some to encrypt.
+    ...(uses(workload, 'reencrypt') && { encryption: { keys: keysText('first'), enabled: false } }),
+  }
+}
+
+async function callLong(cache: StoredCache, call: LongCall, workload: Workload): Promise<unknown> {
+  const keys = Array.from({ length: call.keyCount }, (_, i) => `listed:${i}`)
+  const storesValues = call.method === 'mset' || call.method === 'batch'
+  keys.splice(
+    Math.round(call.position * keys.length),
+    0,
+    ...busyKeys(workload, storesValues ? 'value' : 'any'),
+  )
+  const options = call.tag === undefined ? {} : { tags: call.tag }
+  switch (call.method) {
+    case 'mget':
+      return cache.mget(keys)
+    case 'mdelete':
+      return cache.mdelete(keys)
+    case 'mset': {
+      const entries = keys.map((key) => [key, 'listed'] as const)
+      return throwFailures(await cache.mset(entries, options))
+    }
+    case 'batch': {
+      const batch = cache.batch()
+      for (const key of keys) batch.set(key, 'listed', options)
+      return throwFailures(await batch.execute())
+    }
+  }
+}

@@ -1,0 +1,194 @@
+/** Draws the workload of a seed. It combines only calls and features that are valid together. */
+
+import { integerBetween, type Random, SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { type BottleneckName, LARGE_VALUE_BYTES, turnsAllowanceMs } from './bottlenecks.ts'
+import { callBoundMs } from './bounds.ts'
+import { CLIENT_CALLS } from './client-calls.ts'
+import { PROXY_CALLS } from './proxy-calls.ts'
+import {
+  BUSY_TAG,
+  type Call,
+  type LongCall,
+  roundTripMs,
+  type StoreMode,
+  type WeightedCall,
+  type Workload,
+} from './workload.ts'
+
+/** A run lasts so many times as long as its largest bound. A queue that grows by a twentieth of the calls then exceeds it. */
+const BOUNDS_PER_RUN = 24
+/** An overloaded run outlasts the longest time limit, which is the 10 s of a lock. */
+const OVERLOAD_MS = 16_000
+/** Limits the CPU time of a run. A small call on one key counts 1. */
+const WORK_MAX = 12_000
+
+type Candidate = Omit<WeightedCall, 'share'>
+type Wish = (candidate: Candidate) => boolean
+
+const isRead: Wish = ({ call }) => call.effect === 'none' && ['read', 'key', 'proxy'].includes(call.steps)
+const isWrite: Wish = ({ call }) => call.effect !== 'none' && call.steps !== 'load'
+const isLoad: Wish = ({ call }) => call.steps === 'load'
+const removes: Wish = ({ call }) => call.effect === 'invalidate' || call.effect === 'delete'
+const stores: Wish = ({ call }) => call.effect === 'store'
+const isAny: Wish = () => true
+
+/** The call that overloads each bottleneck. */
+const OVERLOADS: Readonly<Record<BottleneckName, Wish>> = {
+  lock: ({ call }) => call.locks === true,
+  'write-through': stores,
+  'large values': stores,
+  'optimistic retries': ({ call }) => call.isOptimistic === true,
+}
+
+export function drawWorkload(seed: number): Workload {
+  const random = new SeededRandom(seed ^ 0x57ea_d1e5)
+  const overload = chance(random, 0.06) ? pick(random, Object.keys(OVERLOADS) as BottleneckName[]) : undefined
+  const hasProxy = overload === undefined ? chance(random, 0.12) : overload === 'optimistic retries'
+  const store = overload === 'write-through' ? overload : hasProxy ? undefined : drawStore(random)
+  const hasNearCache = !hasProxy && chance(random, 0.25)
+  // With a long round trip, few calls are enough to reach a time limit.
+  const clientPingMs = logUniform(random, overload === undefined ? 0.2 : 30, 40)
+  const network = {
+    clientPingMs,
+    peerPingMs: chance(random, 0.7) ? clientPingMs : Math.min(clientPingMs, 0.5),
+    isCoherent: hasNearCache && chance(random, 0.4),
+  }
+  const hasLongCall = !hasProxy && overload === undefined && chance(random, 0.15)
+  const isLarge = overload === 'large values' || (overload === undefined && chance(random, 0.07))
+  const workload: Workload = {
+    ...network,
+    calls: drawCalls(random, hasProxy ? proxyCandidates() : clientCandidates(store), overload),
+    longCall: hasLongCall ? drawLongCall(random, store) : undefined,
+    keysPerType: overload === undefined ? pick(random, [1, 1, 1, 2, 4]) : 1,
+    callsPerRoundTrip: overload === undefined ? drawRate(random) : 4,
+    isEven: chance(random, 0.5),
+    loadMs: Math.min(250, logUniform(random, 0.5, 30) * roundTripMs(network)),
+    valueBytes: isLarge
+      ? integerBetween(random, LARGE_VALUE_BYTES + 1, overload === undefined ? 100_000 : 40_000)
+      : pick(random, [8, 8, 100, 100, 1000, 1000, 4000, 20_000]),
+    clients: overload === 'optimistic retries' ? 4 : pick(random, [1, 1, 1, 2, 3, 5]),
+    nearCache: hasNearCache
+      ? pick(random, ['invalidate', 'invalidate', 'update', 'hot'] as const)
+      : undefined,
+    store,
+    isOverloaded: overload !== undefined,
+  }
+  return overload === undefined ? withinBudget(workload) : workload
+}
+
+/** For how long calls arrive. */
+export function durationMs(workload: Workload): number {
+  if (workload.isOverloaded) return OVERLOAD_MS
+  const boundsMs = workload.calls.map(
+    ({ call }) => callBoundMs(call, workload) + turnsAllowanceMs(call, workload),
+  )
+  return BOUNDS_PER_RUN * Math.max(...boundsMs)
+}
+
+export function pick<T>(random: Random, choices: readonly T[]): T {
+  const choice = choices[integerBetween(random, 0, choices.length - 1)]
+  if (choice === undefined) throw new Error('there is nothing to choose from')
+  return choice
+}
+
+function chance(random: Random, probability: number): boolean {
+  return uniform(random) < probability
+}
+
+function logUniform(random: Random, min: number, max: number): number {
+  return min * (max / min) ** uniform(random)
+}
+
+/** Most runs are busy, because queues grow only then. */
+function drawRate(random: Random): number {
+  return chance(random, 0.25) ? logUniform(random, 0.2, 4) : logUniform(random, 4, 24)
+}
+
+function drawStore(random: Random): StoreMode | undefined {
+  return chance(random, 0.25)
+    ? pick(random, ['read-through', 'write-behind', 'write-through'] as const)
+    : undefined
+}
+
+function drawLongCall(random: Random, store: StoreMode | undefined): LongCall {
+  const method = pick(random, ['mset', 'mset', 'mget', 'mdelete', 'batch'] as const)
+  const writes = method === 'mset' || method === 'batch'
+  return {
+    method,
+    keyCount: store === undefined ? integerBetween(random, 5000, 25_000) : integerBetween(random, 1500, 4000),
+    position: pick(random, [0, 0.5, 1, 1]),
+    tag: writes && chance(random, 0.6) ? pick(random, [BUSY_TAG, 'import']) : undefined,
+  }
+}
+
+/** The valid calls, in one list for each method. */
+function clientCandidates(store: StoreMode | undefined): Candidate[][] {
+  const isValid = (call: Call): boolean => {
+    if (store === undefined) return call.store !== 'needed'
+    // Rows are values, and a sweep needs options that a store does not allow.
+    if (call.keyType === 'counter' || call.keyType === 'limit' || call.steps === 'sweep') return false
+    return store === 'read-through' || call.store !== 'refused'
+  }
+  return Object.entries(CLIENT_CALLS).map(([method, calls]) =>
+    calls.filter(isValid).map((call) => ({ method, call })),
+  )
+}
+
+function proxyCandidates(): Candidate[][] {
+  return PROXY_CALLS.map((call) => [{ method: call.name, call }])
+}
+
+/** Calls hold each other up mostly in pairs of a read and a write, or of a load and what outdates it. */
+function drawWishes(random: Random, overload: BottleneckName | undefined): Wish[] {
+  if (overload !== undefined) return [OVERLOADS[overload], isRead]
+  const pair = pick(random, [
+    [isRead, isWrite],
+    [isRead, isWrite],
+    [isRead, stores],
+    [isLoad, isWrite],
+    [isLoad, removes],
+    [isAny, isAny],
+    [isAny, isWrite],
+  ])
+  return [...pair, ...Array.from({ length: pick(random, [0, 0, 1, 1, 2, 3]) }, () => isAny)]
+}
+
+function drawCalls(
+  random: Random,
+  methods: Candidate[][],
+  overload: BottleneckName | undefined,
+): WeightedCall[] {
+  const drawn = new Map<string, Candidate>()
+  for (const wish of drawWishes(random, overload)) {
+    const fitting = methods.map((calls) => calls.filter(wish)).filter((calls) => calls.length > 0)
+    const calls = pick(random, fitting.length > 0 ? fitting : methods)
+    const candidate = pick(random, chance(random, 0.3) ? calls.slice(0, 1) : calls)
+    // Each method is drawn once, so that a rate limit keeps its algorithm.
+    if (!drawn.has(candidate.method)) drawn.set(candidate.method, candidate)
+  }
+  const mix = overload === undefined ? pick(random, ['equal', 'equal', 'random', 'skewed']) : 'equal'
+  const weighted = [...drawn.values()].map((candidate, i) => {
+    if (mix === 'skewed') return { ...candidate, share: i === 0 ? 19 * Math.max(1, drawn.size - 1) : 1 }
+    return { ...candidate, share: mix === 'equal' ? 1 : logUniform(random, 1, 10) }
+  })
+  const sum = weighted.reduce((total, { share }) => total + share, 0)
+  return weighted.map((one) => ({ ...one, share: one.share / sum }))
+}
+
+/** A rough estimate of the CPU time of a call. */
+function workOf(call: Call, { valueBytes }: Workload): number {
+  const asksAllPartitions = ['tags', 'search', 'sweep', 'flush', 'session'].includes(call.steps)
+  return asksAllPartitions ? 6 : 1 + valueBytes / 8000
+}
+
+/** Uses fewer keys, and then a lower rate, if the run would take too much CPU time. */
+function withinBudget(workload: Workload): Workload {
+  const workPerCall = workload.calls.reduce((sum, { call, share }) => sum + share * workOf(call, workload), 0)
+  const rateMax = WORK_MAX / workPerCall / (durationMs(workload) / roundTripMs(workload))
+  const keysMax = Math.max(1, Math.floor(rateMax / workload.callsPerRoundTrip))
+  return {
+    ...workload,
+    keysPerType: Math.min(workload.keysPerType, keysMax),
+    callsPerRoundTrip: Math.min(workload.callsPerRoundTrip, rateMax),
+  }
+}

@@ -1,0 +1,229 @@
+/**
+ * One run under steady traffic, without faults. Calls arrive whether or not earlier ones have ended (an open loop), so a
+ * queue that is served too slowly keeps growing.
+ *
+ * - No call fails, and none takes longer than its bound (bounds.ts). bottlenecks.ts has the exceptions.
+ * - A key is loaded no more often than its writes and invalidations explain.
+ */
+
+import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import type { TestCluster } from '../../../src/testing/test-cluster.ts'
+import { noCoverage } from '../harness/coverage.ts'
+import { RunLog } from '../harness/run-log.ts'
+import type { RunOptions } from '../harness/scenario.ts'
+import type { SimulationReport } from '../harness/simulation.ts'
+import { Admission, turnsAllowanceMs } from './bottlenecks.ts'
+import { callBoundMs, LOADS_PER_CHANGE, longCallAllowanceMs, longCallBoundMs } from './bounds.ts'
+import { CallRecord } from './call-record.ts'
+import { Database } from './database.ts'
+import { type Caller, clusterFor, startClient, startProxy } from './deployment.ts'
+import { drawWorkload, durationMs, pick } from './draw.ts'
+import {
+  busyKeys,
+  type Call,
+  describeWorkload,
+  type LongCall,
+  roundTripMs,
+  usesProxy,
+  type Workload,
+} from './workload.ts'
+
+/** After so many wrong calls the run has failed clearly, and no more calls arrive. */
+const WRONG_CALLS_MAX = 200
+/** Longer than any time limit of a call. */
+const DRAIN_MS_MAX = 60_000
+/** The long call begins after this share of the run. */
+const LONG_CALL_START = 0.2
+
+/** The calls of one kind. */
+interface Source {
+  readonly call: Call
+  readonly share: number
+  readonly keys: readonly string[]
+  readonly record: CallRecord
+}
+
+export function simulateSteady(
+  seed: number,
+  options: Pick<RunOptions, 'trace'> = {},
+): Promise<SimulationReport> {
+  return runWorkload(seed, drawWorkload(seed), options)
+}
+
+export function runWorkload(
+  seed: number,
+  workload: Workload,
+  options: Pick<RunOptions, 'trace'> = {},
+): Promise<SimulationReport> {
+  return new SteadyRun(seed, workload, options.trace).run()
+}
+
+class SteadyRun {
+  readonly #seed: number
+  readonly #workload: Workload
+  readonly #random: SeededRandom
+  readonly #log: RunLog
+  readonly #cluster: TestCluster
+  readonly #value: Uint8Array
+  readonly #database: Database
+  readonly #admission: Admission
+  readonly #sources: readonly Source[]
+  readonly #records: CallRecord[]
+  readonly #callers: Caller[] = []
+  /** For each key, the calls that may have caused a load of it. */
+  readonly #changes = new Map<string, number>()
+
+  constructor(seed: number, workload: Workload, trace: RunOptions['trace']) {
+    this.#seed = seed
+    this.#workload = workload
+    this.#random = new SeededRandom(seed ^ 0x0a11_1e5d)
+    this.#log = new RunLog(() => this.#cluster?.time.monotonicMs() ?? 0, trace)
+    this.#cluster = clusterFor(seed, workload, (nodeId) => this.#log.of(nodeId))
+    // Random bytes keep their size when they are compressed.
+    this.#value = Uint8Array.from({ length: workload.valueBytes }, () => this.#random.uint32())
+    this.#database = new Database(this.#cluster.time, workload, this.#value)
+    this.#admission = new Admission(workload)
+    this.#sources = workload.calls.map(({ call, share }) => ({
+      call,
+      share,
+      keys: busyKeys(workload, call.keyType),
+      record: recordOf(call, workload),
+    }))
+    this.#records = this.#sources.map(({ record }) => record)
+  }
+
+  async run(): Promise<SimulationReport> {
+    const cluster = this.#cluster
+    try {
+      await this.#start()
+      await this.#sendCalls()
+      await this.#drain()
+      await cluster.run(Promise.all(this.#callers.map((caller) => caller.close())))
+    } catch (error) {
+      this.#log.violation(error instanceof Error ? (error.stack ?? error.message) : String(error))
+    }
+    cluster.close()
+    return this.#report()
+  }
+
+  async #start(): Promise<void> {
+    const [cluster, workload] = [this.#cluster, this.#workload]
+    await cluster.start()
+    const parts = { cluster, workload, database: this.#database, random: this.#random, value: this.#value }
+    const start = usesProxy(workload) ? startProxy : startClient
+    for (let i = 0; i < workload.clients; i++) this.#callers.push(await start(parts, `app-${i}`))
+  }
+
+  async #sendCalls(): Promise<void> {
+    const { time } = this.#cluster
+    const workload = this.#workload
+    const { longCall, isEven } = workload
+    const intervalMs = roundTripMs(workload) / (workload.callsPerRoundTrip * workload.keysPerType)
+    const endMs = time.monotonicMs() + durationMs(workload)
+    if (longCall !== undefined)
+      time.after(LONG_CALL_START * durationMs(workload), () => this.#beginLong(longCall))
+    while (time.monotonicMs() < endMs && this.#sum(({ wrong }) => wrong) < WRONG_CALLS_MAX) {
+      this.#begin(this.#drawSource())
+      // Exponential intervals are those of independent users.
+      await time.advance(isEven ? intervalMs : -intervalMs * Math.log(1 - uniform(this.#random)))
+    }
+  }
+
+  async #drain(): Promise<void> {
+    const { time } = this.#cluster
+    const endMs = time.monotonicMs() + DRAIN_MS_MAX
+    while (this.#sum(({ pending }) => pending) > 0 && time.monotonicMs() < endMs) await time.advance(10)
+  }
+
+  #drawSource(): Source {
+    let rest = uniform(this.#random)
+    for (const source of this.#sources) {
+      rest -= source.share
+      if (rest < 0) return source
+    }
+    return pick(this.#random, this.#sources)
+  }
+
+  #begin({ call, keys, record }: Source): void {
+    if (!this.#admission.admits(call, this.#cluster.time.monotonicMs())) return
+    const key = pick(this.#random, keys)
+    const several = [...new Set([key, pick(this.#random, keys), `rare:${record.count % 1000}`])]
+    const caller = pick(this.#random, this.#callers)
+    if (call.effect === 'invalidate') this.#countChange(busyKeys(this.#workload, 'any'))
+    else if (call.effect !== 'none') this.#countChange(several)
+    this.#measure(record, key, () => caller.call(call, key, several))
+  }
+
+  #beginLong(call: LongCall): void {
+    const workload = this.#workload
+    const record = new CallRecord({
+      name: `the long ${call.method}`,
+      boundMs:
+        longCallBoundMs(call, workload) +
+        Math.max(...workload.calls.map((one) => turnsAllowanceMs(one.call, workload))),
+      roundTripMs: roundTripMs(workload),
+      overloadedKeys: [],
+    })
+    this.#records.push(record)
+    this.#countChange(busyKeys(workload, 'any'))
+    for (const caller of this.#callers.slice(0, 1))
+      this.#measure(record, 'its keys', () => caller.callLong(call))
+  }
+
+  #measure(record: CallRecord, key: string, run: () => Promise<unknown>): void {
+    const { time } = this.#cluster
+    const begunMs = time.monotonicMs()
+    record.begin()
+    run().then(
+      () => record.succeed(key, time.monotonicMs() - begunMs),
+      (error: unknown) => record.fail(key, time.monotonicMs() - begunMs, error),
+    )
+  }
+
+  #countChange(keys: readonly string[]): void {
+    for (const key of keys) this.#changes.set(key, (this.#changes.get(key) ?? 0) + 1)
+  }
+
+  #surplusLoads(): string[] {
+    return busyKeys(this.#workload, 'value').flatMap((key) => {
+      const [loads, changes] = [this.#database.loads.get(key) ?? 0, this.#changes.get(key) ?? 0]
+      if (loads <= 1 + LOADS_PER_CHANGE * changes) return []
+      return [`${key} was loaded ${loads} times, although only ${changes} calls could have outdated it`]
+    })
+  }
+
+  #sum(count: (record: CallRecord) => number): number {
+    return this.#records.reduce((sum, record) => sum + count(record), 0)
+  }
+
+  #report(): SimulationReport {
+    for (const record of this.#records) this.#log.say(record.summary())
+    const found = [
+      ...this.#records.flatMap((record) => record.violations()),
+      ...this.#surplusLoads(),
+      ...this.#log.violations,
+    ]
+    return {
+      seed: this.#seed,
+      violations: found.length === 0 ? [] : [`with ${describeWorkload(this.#workload)}:`, ...found],
+      coverage: noCoverage(),
+      errors: new Map([
+        ['calls', this.#sum(({ count }) => count)],
+        ['loads', [...this.#database.loads.values()].reduce((sum, loads) => sum + loads, 0)],
+        ['calls refused under overload', this.#sum(({ refused }) => refused)],
+      ]),
+      history: [],
+      traceHash: this.#cluster.trace.digest,
+    }
+  }
+}
+
+function recordOf(call: Call, workload: Workload): CallRecord {
+  const turnsMs = turnsAllowanceMs(call, workload)
+  return new CallRecord({
+    name: call.name,
+    boundMs: callBoundMs(call, workload) + turnsMs + longCallAllowanceMs(call, workload),
+    roundTripMs: roundTripMs(workload),
+    overloadedKeys: workload.isOverloaded && turnsMs > 0 ? busyKeys(workload, 'any') : [],
+  })
+}
