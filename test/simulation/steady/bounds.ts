@@ -28,10 +28,10 @@ const SWEEP_ROUND_TRIPS = SEARCH_ROUND_TRIPS + 5 * 2 * 2
 const FLUSH_PASS_ROUND_TRIPS = 8
 /** The proxy runs the commands of a key in batches. A command waits for one batch, and then for its own. */
 const PROXY_ROUND_TRIPS = 2 * KEY_ROUND_TRIPS
-/** A long call sends so many keys at a time. Each portion has the bound of a short call. */
+/** A long call sends at least so many keys at a time. */
 const PORTION_KEYS = 1024
-/** In a region with a store, a long call works on fewer keys at a time. */
-const STORE_PORTION_KEYS = 128
+/** Without a store, a portion takes one round trip. One is to spare. */
+const ROUND_TRIPS_PER_PORTION = 2
 
 /** A write or an invalidation may end a load that is under way, and may also remove or expire the value of the next. */
 export const LOADS_PER_CHANGE = 2
@@ -54,6 +54,7 @@ function stepsMs(steps: Call['steps'], workload: Workload): number {
   const tripMs = roundTripMs(workload)
   switch (steps) {
     case 'key':
+    case 'request':
       return KEY_ROUND_TRIPS * tripMs
     case 'read':
       return stepsMs(workload.store === undefined ? 'key' : 'load', workload)
@@ -81,8 +82,9 @@ export function callBoundMs(call: Call, workload: Workload): number {
 }
 
 export function longCallBoundMs({ keyCount }: LongCall, workload: Workload): number {
-  const portions = Math.ceil(keyCount / (workload.store === undefined ? PORTION_KEYS : STORE_PORTION_KEYS))
-  return portions * stepsMs('read', workload) + TIMERS_MS
+  const portionMs =
+    workload.store === undefined ? ROUND_TRIPS_PER_PORTION * roundTripMs(workload) : stepsMs('load', workload)
+  return stepsMs('key', workload) + Math.ceil(keyCount / PORTION_KEYS) * portionMs + TIMERS_MS
 }
 
 /** A call may wait for a long call only if it has to remove, or to go through, what that writes. */

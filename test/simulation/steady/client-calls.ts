@@ -31,6 +31,7 @@ const DELETE: Traits = { keyType: 'any', steps: 'key', effect: 'delete' }
 const CHANGE: Traits = { keyType: 'any', steps: 'key', effect: 'change', store: 'refused' }
 const COUNT: Traits = { ...CHANGE, keyType: 'counter' }
 const LOAD: Traits = { keyType: 'value', steps: 'load', effect: 'none' }
+const REQUEST: Traits = { keyType: 'any', steps: 'request', effect: 'none' }
 const SESSION: Traits = { keyType: 'any', steps: 'session', effect: 'none' }
 const TAGS: Traits = { keyType: 'any', steps: 'tags', effect: 'invalidate' }
 const SEARCH: Traits = { keyType: 'any', steps: 'search', effect: 'none', concernsLongCall: true }
@@ -188,15 +189,13 @@ export const CLIENT_CALLS: Readonly<Record<DrawnMethod, readonly ClientCall[]>> 
   invalidateTags: [
     call('invalidateTags', TAGS, (c) => c.cache.invalidateTags(BUSY_TAG)),
     call('invalidateTags(stale)', TAGS, (c) => c.cache.invalidateTags(BUSY_TAG, { mode: 'stale' })),
-    call('invalidateTags(unused tag)', { ...TAGS, effect: 'none' }, (c) => c.cache.invalidateTags('unused')),
+    call('invalidateTags(unused tag)', REQUEST, (c) => c.cache.invalidateTags('unused')),
   ],
   invalidate: [
     call('invalidate(pattern)', REMOVAL, (c) => c.cache.invalidate('pattern', BUSY_PATTERN)),
     call('invalidate(cascade)', REMOVAL, (c) => c.cache.invalidate('cascade', c.key)),
     call('invalidate(tag)', TAGS, (c) => c.cache.invalidate('tag', BUSY_TAG)),
-    call('invalidate(unused pattern)', { keyType: 'any', steps: 'search', effect: 'none' }, (c) =>
-      c.cache.invalidate('pattern', 'unused:*'),
-    ),
+    call('invalidate(unused pattern)', REQUEST, (c) => c.cache.invalidate('pattern', 'unused:*')),
   ],
   clear: [call('clear', REMOVAL, (c) => c.cache.clear())],
   scan: [
@@ -207,7 +206,7 @@ export const CLIENT_CALLS: Readonly<Record<DrawnMethod, readonly ClientCall[]>> 
     }),
   ],
   keys: [call('keys', SEARCH, (c) => c.cache.keys(BUSY_PATTERN))],
-  stats: [call('stats', { ...READ, steps: 'key' }, (c) => c.cache.stats())],
+  stats: [call('stats', REQUEST, (c) => c.cache.stats())],
   reencrypt: [
     call('reencrypt', SWEEP, (c) => c.cache.reencrypt({ pattern: BUSY_PATTERN, encryptPlain: true })),
   ],
@@ -216,7 +215,7 @@ export const CLIENT_CALLS: Readonly<Record<DrawnMethod, readonly ClientCall[]>> 
   ],
   flush: [call('flush', { ...SEARCH, steps: 'flush', store: 'needed' }, (c) => c.cache.flush())],
 
-  publish: [call('publish', { ...READ, steps: 'key' }, (c) => c.cache.publish(c.key, 'changed'))],
+  publish: [call('publish', REQUEST, (c) => c.cache.publish(c.key, 'changed'))],
   subscribe: [
     call('subscribe', SESSION, async (c) => (await c.cache.subscribe(c.key, () => {})).close()),
     call('subscribe(pattern)', SESSION, async (c) =>

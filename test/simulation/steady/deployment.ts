@@ -20,6 +20,8 @@ const BUFFER_BYTES = 16 * 1024 * 1024
 const LATENCY_SPREAD = 0.7
 const CONNECTIONS_PER_PROXY = 4
 const FLUSH_INTERVAL_MS = 100
+/** A long call writes this. It is too short to be compressed. */
+const LISTED_VALUE = 'x'.repeat(1000)
 const OTHER_KEYS = Array.from({ length: 32 }, (_, i) => `other:${i}`)
 
 /** One process of the application. */
@@ -139,12 +141,12 @@ async function callLong(cache: StoredCache, call: LongCall, workload: Workload):
     case 'mdelete':
       return cache.mdelete(keys)
     case 'mset': {
-      const entries = keys.map((key) => [key, 'listed'] as const)
+      const entries = keys.map((key) => [key, LISTED_VALUE] as const)
       return throwFailures(await cache.mset(entries, options))
     }
     case 'batch': {
       const batch = cache.batch()
-      for (const key of keys) batch.set(key, 'listed', options)
+      for (const key of keys) batch.set(key, LISTED_VALUE, options)
       return throwFailures(await batch.execute())
     }
   }

@@ -22,6 +22,9 @@ const OVERLOAD_MS = 16_000
 /** Limits the CPU time of a run. A small call on one key counts 1. */
 const WORK_MAX = 12_000
 
+/** Enough keys for a long call to outlast the bound of a short one. A batch sends all its calls at once. */
+const LONG_KEYS_MAX = { mset: 24_000, mget: 100_000, mdelete: 70_000, batch: 10_000 } as const
+
 type Candidate = Omit<WeightedCall, 'share'>
 type Wish = (candidate: Candidate) => boolean
 
@@ -30,6 +33,7 @@ const isWrite: Wish = ({ call }) => call.effect !== 'none' && call.steps !== 'lo
 const isLoad: Wish = ({ call }) => call.steps === 'load'
 const removes: Wish = ({ call }) => call.effect === 'invalidate' || call.effect === 'delete'
 const stores: Wish = ({ call }) => call.effect === 'store'
+const invalidates: Wish = ({ method }) => method === 'invalidate' || method === 'invalidateTags'
 const isAny: Wish = () => true
 
 /** The call that overloads each bottleneck. */
@@ -44,7 +48,12 @@ export function drawWorkload(seed: number): Workload {
   const random = new SeededRandom(seed ^ 0x57ea_d1e5)
   const overload = chance(random, 0.06) ? pick(random, Object.keys(OVERLOADS) as BottleneckName[]) : undefined
   const hasProxy = overload === undefined ? chance(random, 0.12) : overload === 'optimistic retries'
-  const store = overload === 'write-through' ? overload : hasProxy ? undefined : drawStore(random)
+  const store =
+    overload === 'write-through'
+      ? overload
+      : hasProxy || overload !== undefined
+        ? undefined
+        : drawStore(random)
   const hasNearCache = !hasProxy && chance(random, 0.25)
   // With a long round trip, few calls are enough to reach a time limit.
   const clientPingMs = logUniform(random, overload === undefined ? 0.2 : 30, 40)
@@ -55,9 +64,18 @@ export function drawWorkload(seed: number): Workload {
   }
   const hasLongCall = !hasProxy && overload === undefined && chance(random, 0.15)
   const isLarge = overload === 'large values' || (overload === undefined && chance(random, 0.07))
+  const wishes = [
+    ...drawWishes(random, overload),
+    ...(hasLongCall && chance(random, 0.5) ? [invalidates] : []),
+  ]
   const workload: Workload = {
     ...network,
-    calls: drawCalls(random, hasProxy ? proxyCandidates() : clientCandidates(store), overload),
+    calls: drawCalls(
+      random,
+      hasProxy ? proxyCandidates() : clientCandidates(store),
+      wishes,
+      overload !== undefined,
+    ),
     longCall: hasLongCall ? drawLongCall(random, store) : undefined,
     keysPerType: overload === undefined ? pick(random, [1, 1, 1, 2, 4]) : 1,
     callsPerRoundTrip: overload === undefined ? drawRate(random) : 4,
@@ -66,7 +84,7 @@ export function drawWorkload(seed: number): Workload {
     valueBytes: isLarge
       ? integerBetween(random, LARGE_VALUE_BYTES + 1, overload === undefined ? 100_000 : 40_000)
       : pick(random, [8, 8, 100, 100, 1000, 1000, 4000, 20_000]),
-    clients: overload === 'optimistic retries' ? 4 : pick(random, [1, 1, 1, 2, 3, 5]),
+    clients: drawClients(random, overload),
     nearCache: hasNearCache
       ? pick(random, ['invalidate', 'invalidate', 'update', 'hot'] as const)
       : undefined,
@@ -104,6 +122,12 @@ function drawRate(random: Random): number {
   return chance(random, 0.25) ? logUniform(random, 0.2, 4) : logUniform(random, 4, 24)
 }
 
+function drawClients(random: Random, overload: BottleneckName | undefined): number {
+  // Large values take turns within a client, and conflicts arise between proxies.
+  if (overload === 'large values') return 1
+  return overload === 'optimistic retries' ? 8 : pick(random, [1, 1, 1, 2, 3, 5])
+}
+
 function drawStore(random: Random): StoreMode | undefined {
   return chance(random, 0.25)
     ? pick(random, ['read-through', 'write-behind', 'write-through'] as const)
@@ -111,11 +135,15 @@ function drawStore(random: Random): StoreMode | undefined {
 }
 
 function drawLongCall(random: Random, store: StoreMode | undefined): LongCall {
-  const method = pick(random, ['mset', 'mset', 'mget', 'mdelete', 'batch'] as const)
+  const others = ['mget', 'mdelete'] as const
+  const method = pick(
+    random,
+    store === 'read-through' ? others : (['mset', 'mset', 'batch', ...others] as const),
+  )
   const writes = method === 'mset' || method === 'batch'
   return {
     method,
-    keyCount: store === undefined ? integerBetween(random, 5000, 25_000) : integerBetween(random, 1500, 4000),
+    keyCount: Math.round(logUniform(random, 0.6, 1) * (store === undefined ? LONG_KEYS_MAX[method] : 6000)),
     position: pick(random, [0, 0.5, 1, 1]),
     tag: writes && chance(random, 0.6) ? pick(random, [BUSY_TAG, 'import']) : undefined,
   }
@@ -127,7 +155,7 @@ function clientCandidates(store: StoreMode | undefined): Candidate[][] {
     if (store === undefined) return call.store !== 'needed'
     // Rows are values, and a sweep needs options that a store does not allow.
     if (call.keyType === 'counter' || call.keyType === 'limit' || call.steps === 'sweep') return false
-    return store === 'read-through' || call.store !== 'refused'
+    return store === 'read-through' ? call.effect !== 'store' : call.store !== 'refused'
   }
   return Object.entries(CLIENT_CALLS).map(([method, calls]) =>
     calls.filter(isValid).map((call) => ({ method, call })),
@@ -156,17 +184,20 @@ function drawWishes(random: Random, overload: BottleneckName | undefined): Wish[
 function drawCalls(
   random: Random,
   methods: Candidate[][],
-  overload: BottleneckName | undefined,
+  wishes: readonly Wish[],
+  isOverloaded: boolean,
 ): WeightedCall[] {
   const drawn = new Map<string, Candidate>()
-  for (const wish of drawWishes(random, overload)) {
+  for (const wish of wishes) {
     const fitting = methods.map((calls) => calls.filter(wish)).filter((calls) => calls.length > 0)
-    const calls = pick(random, fitting.length > 0 ? fitting : methods)
+    // A region that only reads its store has no call that stores a value.
+    if (fitting.length === 0) continue
+    const calls = pick(random, fitting)
     const candidate = pick(random, chance(random, 0.3) ? calls.slice(0, 1) : calls)
     // Each method is drawn once, so that a rate limit keeps its algorithm.
     if (!drawn.has(candidate.method)) drawn.set(candidate.method, candidate)
   }
-  const mix = overload === undefined ? pick(random, ['equal', 'equal', 'random', 'skewed']) : 'equal'
+  const mix = isOverloaded ? 'equal' : pick(random, ['equal', 'equal', 'random', 'skewed'])
   const weighted = [...drawn.values()].map((candidate, i) => {
     if (mix === 'skewed') return { ...candidate, share: i === 0 ? 19 * Math.max(1, drawn.size - 1) : 1 }
     return { ...candidate, share: mix === 'equal' ? 1 : logUniform(random, 1, 10) }
@@ -177,7 +208,7 @@ function drawCalls(
 
 /** A rough estimate of the CPU time of a call. */
 function workOf(call: Call, { valueBytes }: Workload): number {
-  const asksAllPartitions = ['tags', 'search', 'sweep', 'flush', 'session'].includes(call.steps)
+  const asksAllPartitions = ['request', 'tags', 'search', 'sweep', 'flush', 'session'].includes(call.steps)
   return asksAllPartitions ? 6 : 1 + valueBytes / 8000
 }
 

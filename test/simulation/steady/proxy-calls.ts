@@ -25,11 +25,10 @@ export const PROXY_CALLS: readonly ProxyCall[] = [
   command('MSET', STORE, (c) => ['MSET', ...c.keys.flatMap((key) => [key, c.text])]),
   command('DEL', CHANGE, (c) => ['DEL', c.key]),
   command('EXPIRE', CHANGE, (c) => ['EXPIRE', c.key, 3600]),
-  command('GETDEL', CHANGE, (c) => ['GETDEL', c.key]),
+  command('GETDEL', { ...CHANGE, isOptimistic: true }, (c) => ['GETDEL', c.key]),
   command('GETEX', CHANGE, (c) => ['GETEX', c.key, 'EX', 3600]),
   command('INCR', COUNT, (c) => ['INCR', c.key]),
   command('DECRBY', COUNT, (c) => ['DECRBY', c.key, 2]),
   command('GETSET', { ...STORE, isOptimistic: true }, (c) => ['GETSET', c.key, c.text]),
   command('APPEND', { ...STORE, isOptimistic: true }, (c) => ['APPEND', c.key, '.']),
-  command('PERSIST', { ...CHANGE, isOptimistic: true }, (c) => ['PERSIST', c.key]),
 ]

@@ -12,7 +12,7 @@ import { noCoverage } from '../harness/coverage.ts'
 import { RunLog } from '../harness/run-log.ts'
 import type { RunOptions } from '../harness/scenario.ts'
 import type { SimulationReport } from '../harness/simulation.ts'
-import { Admission, turnsAllowanceMs } from './bottlenecks.ts'
+import { Admission, bottlenecksOf, turnsAllowanceMs } from './bottlenecks.ts'
 import { callBoundMs, LOADS_PER_CHANGE, longCallAllowanceMs, longCallBoundMs } from './bounds.ts'
 import { CallRecord } from './call-record.ts'
 import { Database } from './database.ts'
@@ -185,6 +185,8 @@ class SteadyRun {
   }
 
   #surplusLoads(): string[] {
+    // While a row is written through, no loaded value can be stored, so one write explains any number of loads.
+    if (bottlenecksOf(this.#workload).some(({ name }) => name === 'write-through')) return []
     return busyKeys(this.#workload, 'value').flatMap((key) => {
       const [loads, changes] = [this.#database.loads.get(key) ?? 0, this.#changes.get(key) ?? 0]
       if (loads <= 1 + LOADS_PER_CHANGE * changes) return []

@@ -6,8 +6,21 @@ export type KeyType = 'value' | 'counter' | 'limit'
 export type StoreMode = 'read-through' | 'write-behind' | 'write-through'
 export type NearCacheMode = 'invalidate' | 'update' | 'hot'
 
-/** Selects the bound of a call (bounds.ts). A `read` counts as a `load` in a region with a store. */
-export type Steps = 'key' | 'read' | 'load' | 'session' | 'tags' | 'search' | 'sweep' | 'flush' | 'proxy'
+/**
+ * Selects the bound of a call (bounds.ts). A `read` counts as a `load` in a region with a store. A `request` concerns no
+ * entry, and has the bound of a call on a key.
+ */
+export type Steps =
+  | 'key'
+  | 'request'
+  | 'read'
+  | 'load'
+  | 'session'
+  | 'tags'
+  | 'search'
+  | 'sweep'
+  | 'flush'
+  | 'proxy'
 
 /** What a call does to entries. `store` sends a value, `change` does not, and `invalidate` may concern all keys. */
 export type Effect = 'none' | 'store' | 'delete' | 'change' | 'invalidate'
