@@ -238,10 +238,14 @@ export class Dispatcher {
     const hasTicket = op.clientVersion >= RECORD_VERSION
     const ticket =
       hasTicket && !isRefresh ? fillLeases.ticketFor(partition, hash, op.ticket, outcome.deadlineMs) : 0
+    const waits = canWait && timeoutMs >= FETCH_WAIT_MS_MIN && !isRefresh
     const payload = this.#scan
     payload.clear()
-    if (hasTicket) payload.varint(ticket)
-    if (canWait && timeoutMs >= FETCH_WAIT_MS_MIN && !isRefresh) {
+    if (hasTicket) {
+      payload.varint(ticket)
+      payload.uint8(waits ? 1 : 0)
+    }
+    if (waits) {
       outcome.payload = payload.toBytes()
       fillLeases.await(partition, hash, outcome, ticket)
     } else {

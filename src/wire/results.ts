@@ -62,8 +62,8 @@ export const Status = {
   /** Fetch: another client loads the entry. Payload: the stale entry, as in `conditionFailed`. */
   stale: 6,
   /**
-   * Fetch: the wait is over, ask again. Payload from version 10 on: varint of the caller's ticket. Store: another write of the
-   * key is under way. No payload.
+   * Fetch: the wait is over, ask again. Payload from version 10 on: varint of the caller's ticket, and a byte 1 if the node
+   * let it wait. Store: another write of the key is under way. No payload.
    */
   again: 7,
   /**

@@ -15,7 +15,7 @@ import { PATIENT } from '../support/patience.ts'
 const PORT = 22_680
 const NODES = ['node1', 'node2', 'node3']
 
-it.runIf(hasCommit(RELEASES.atLevel7)).each([RELEASES.atLevel7, RELEASES.last])(
+it.runIf(hasCommit(RELEASES.atLevel7)).each([RELEASES.atLevel7, RELEASES.withoutDirectPath, RELEASES.last])(
   'from %s loses no cart and no cold entry, serves the clients of both releases, and leaves all replicas equal',
   async (release) => {
     const earlier = buildRelease(release)

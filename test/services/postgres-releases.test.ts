@@ -36,7 +36,7 @@ describe.skipIf(!postgresInstalled || !hasCommit(RELEASES.atLevel7))('with Postg
   it.each(['public', 'own'])(
     'old and new invalidators share an outbox in the schema %s, and the new migration takes its triggers over',
     async (schema) => {
-      const last = await load(buildRelease(RELEASES.last))
+      const last = await load(buildRelease(RELEASES.withoutDirectPath))
       const table = `products_${schema}`
       const triggers = [{ table, region: 'default', tags: ['product:{id}'] }]
       const qualified = (one: (typeof triggers)[number]) => ({ ...one, table: `public.${table}` })

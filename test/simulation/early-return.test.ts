@@ -174,7 +174,9 @@ describe('while the store is under way', () => {
     await start({ nearCache: true })
     await run(cache.get('j'))
     const calls = () => [cache.mset({ k: 1, j: 1 }), cache.get('j'), cache.delete('j'), cache.clear()]
-    expect((await duringStore(() => Promise.all(calls()))).slice(1)).toEqual([1, true, 1])
+    const [, found, wasDeleted, cleared] = await duringStore(() => Promise.all(calls()))
+    // The clear is not ordered with the delete, so either may remove `j`.
+    expect([found, Number(wasDeleted) + Number(cleared), await run(cache.keys())]).toEqual([1, 2, []])
   })
 
   it('a read that waited for one store hides no later one in the near cache', async () => {

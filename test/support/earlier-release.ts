@@ -16,8 +16,10 @@ export const RELEASES = {
   withoutMarks: '4118814',
   /** It has sites and stores for existing tables, at feature level 7. */
   atLevel7: '69b17bb',
-  /** Users upgrade from this one. It has no direct path. */
-  last: '1e9fb64',
+  /** It has no direct path. */
+  withoutDirectPath: '1e9fb64',
+  /** Version 1.0.0, from which users upgrade. */
+  last: '1b9b76b',
 } as const
 
 export type Release = (typeof RELEASES)[keyof typeof RELEASES]

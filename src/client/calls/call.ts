@@ -134,6 +134,19 @@ export abstract class OneRead<T> extends OneCall<T> {
   protected ticket = 0
   protected abstract get order(): CallOrder
 
+  // Getters instead of fields keep the object of each `get` small.
+  get isWrite(): false {
+    return false
+  }
+
+  get lane(): 'operations' {
+    return 'operations'
+  }
+
+  get slots(): number {
+    return 1
+  }
+
   promote(_slot: number, make: () => PendingOperation): PendingOperation {
     this.ticket = 0
     this.pending ??= make()

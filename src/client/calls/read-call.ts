@@ -41,9 +41,6 @@ export interface ValueReceiver {
 }
 
 export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver {
-  readonly isWrite = false
-  readonly lane = 'operations'
-  readonly slots = 1
   readonly readKind: number
   readonly #services: CallServices
   readonly #region: RegionHandle

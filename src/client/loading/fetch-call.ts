@@ -39,6 +39,8 @@ export interface Fetched {
   readonly value?: unknown
   /** With `again`: what to ask with next. 0: nothing. */
   readonly ticket?: number
+  /** With `again`: whether the node has said that it let the call wait. */
+  readonly hasWaited?: boolean
   /** The fresh entry, or a stale one that may be used meanwhile. */
   readonly entry: Entry<unknown> | undefined
   /** The lease to load the entry. 0: none. */
@@ -56,6 +58,8 @@ export interface FetchRequest {
   readonly loadMs: number
   /** From the last `again` of the call; 0: none. */
   readonly ticket: number
+  /** Encoded. An entry that is older than an invalidation of one of them counts as missing. */
+  readonly tags: Uint8Array | undefined
   readonly deadlineMs: number
   readonly timeoutMs: number
 }
@@ -64,10 +68,7 @@ export interface FetchRequest {
 const DELETED: Fetched = { kind: 'fresh', entry: undefined, token: 0 }
 
 export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver {
-  readonly lane = 'operations'
-  readonly slots = 1
   readonly readKind: number = ReadCode.primary
-  readonly isWrite = false
   readonly operation = 'getOrSet'
   readonly #services: CallServices
   readonly #region: RegionHandle
@@ -110,7 +111,7 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     needOperation(Opcode.fetch, link)
-    const { mode, acceptsStale, loadMs, timeoutMs, ticket } = this.#request
+    const { mode, acceptsStale, loadMs, timeoutMs, ticket, tags } = this.#request
     if (ticket > 0 && link.streamVersion >= RECORD_VERSION) {
       w.uint8(TICKET)
       w.varint(ticket)
@@ -118,9 +119,11 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
     const flags =
       (this.readKind << 2) |
       (acceptsStale ? Flag.allowStale : 0) |
+      (tags === undefined ? 0 : Flag.tags) |
       (this.#near?.flags(link, target.regionId) ?? 0)
     writeOperationStart(w, Opcode.fetch, flags, timeoutMs / 2)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
+    if (tags !== undefined) w.raw(tags)
     w.uint8(mode)
     w.varint(loadMs)
   }
@@ -129,7 +132,8 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
     this.#near?.answered(link, requestId)
     switch (status) {
       case Status.again:
-        this.#again(link.protocolVersion >= RECORD_VERSION ? r.varint() : 0)
+        if (link.protocolVersion >= RECORD_VERSION) this.#again(r.varint(), r.uint8() === 1)
+        else this.#again(0)
         return
       case Status.passed:
         if (!this.isLate) this.#found = { kind: 'passed', token: 0 }
@@ -178,12 +182,13 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
     else super.reject(slot, error)
   }
 
-  #again(ticket: number): void {
+  #again(ticket: number, hasWaited = false): void {
     this.resolve({
       kind: 'again',
       entry: undefined,
       token: 0,
       ticket,
+      hasWaited,
       isSuperseded: this.pending?.isOvertaken === true,
     })
   }

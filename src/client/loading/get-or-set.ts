@@ -102,7 +102,7 @@ export class GetOrSet {
       const value = this.#near(cache, call, isRefreshed)
       if (value !== MISS) return this.#services.core.turns.answer(value, cache.hitMs)
     }
-    const asked = this.#fetch(call, fresh === true ? FetchMode.reload : FetchMode.load, settings.cacheMs)
+    const asked = this.#fetch(call, modeOf(call), settings.cacheMs)
     const firstRequest = this.#requests
     const busy = this.#busy.enter(call.key)
     return asked.then(
@@ -165,7 +165,7 @@ export class GetOrSet {
     const { clock, scheduler, random } = this.#services
     const limitMs = startMs + settings.timeoutMs + settings.hardMs
     const waitLimitMs = startMs + settings.timeoutMs + settings.leaseMs
-    let mode = settings.options.fresh === true ? FetchMode.reload : FetchMode.load
+    let mode = modeOf(call)
     let answer = first
     let isSuperseded = false
     let request = miss.firstRequest
@@ -202,14 +202,14 @@ export class GetOrSet {
       } else {
         this.#refuseOwn(call)
         // Another caller may have replaced a value that could not be read.
-        if (settings.options.fresh !== true) mode = FetchMode.load
+        mode = modeOf(call)
         ticket = answer.ticket ?? 0
         const end = await this.#join(miss, waitLimitMs, limitMs)
         if (end !== undefined) return this.#answer(call, end, undefined)
         const nowMs = clock.monotonicMs()
         // Another wait would take too long.
         if (waitLimitMs - nowMs < settings.cacheMs / 2) return this.#answer(call, tooLate(key), undefined)
-        if (nowMs - askedMs < PAUSE_MS && nowMs - startMs > PAUSE_MS)
+        if (answer.hasWaited !== true && nowMs - askedMs < PAUSE_MS && nowMs - startMs > PAUSE_MS)
           await sleep(scheduler, PAUSE_MS * (1 + uniform(random)))
       }
       askedMs = clock.monotonicMs()
@@ -257,7 +257,12 @@ export class GetOrSet {
     return this.#fetch(call, mode, timeoutMs, ticket).catch(toCacheError)
   }
 
-  #fetch({ region, key, settings }: LoadCall, mode: number, timeoutMs: number, ticket = 0): Promise<Fetched> {
+  #fetch(
+    { region, key, settings, missed }: LoadCall,
+    mode: number,
+    timeoutMs: number,
+    ticket = 0,
+  ): Promise<Fetched> {
     const { core } = this.#services
     const { leaseMs, acceptsStale } = settings
     const request = {
@@ -266,6 +271,7 @@ export class GetOrSet {
       acceptsStale,
       loadMs: leaseMs,
       ticket,
+      tags: missed?.tags,
       deadlineMs: core.clock.nowMs() + timeoutMs,
       timeoutMs,
     }
@@ -459,6 +465,11 @@ export class GetOrSet {
       // The entry is fresh: the next call tries again.
       .catch(() => {})
   }
+}
+
+/** After a miss, an entry that has been stored since is as good as a new load. */
+function modeOf({ settings, missed }: LoadCall): number {
+  return settings.options.fresh === true && missed === undefined ? FetchMode.reload : FetchMode.load
 }
 
 /** Whether a load in the background counts as failed. An `AbortError` alone may come from a time limit of the loader. */

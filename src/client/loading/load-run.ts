@@ -46,6 +46,8 @@ export interface LoadCall {
   readonly breaker: Breaker | undefined
   /** Whether the region is write-behind, for a client that may not know the cluster yet. */
   readonly isBehind?: boolean
+  /** Set if a read of the key has just missed: the tags that it named, encoded. */
+  readonly missed?: { readonly tags: Uint8Array | undefined } | undefined
   /** Checks what the loader gives to `context.set`. @throws CacheError INVALID_ARGUMENT */
   readonly check: (options: LoadedOptions) => LoadedOptions | undefined
 }

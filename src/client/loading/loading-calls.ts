@@ -113,10 +113,11 @@ export function loadFromStore(
   load: Loader<unknown>,
   settings: LoadSettings,
   isBehind: boolean,
+  missed: LoadCall['missed'],
 ): Promise<unknown> {
   const { signal } = settings.options
   throwIfAborted(signal)
   const { loads, check } = core.features.get(loading)
-  const value = loads.run({ region, key, load, settings, breaker: undefined, check, isBehind })
+  const value = loads.run({ region, key, load, settings, breaker: undefined, check, isBehind, missed })
   return signal === undefined ? value : untilAborted(value, signal, core.signals)
 }

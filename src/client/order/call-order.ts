@@ -107,7 +107,7 @@ export class CallOrder implements QueueEvents {
     write.bytes = bytes
     region.addWrite(write)
     if (otherKeys.length > 0) region.queueOf(write.key)
-    for (const other of otherKeys) region.queueOf(withPrefix(handle, other)).add(write)
+    for (const other of otherKeys) region.join(write, withPrefix(handle, other))
     this.#track(write, region)
     return write
   }
@@ -208,7 +208,7 @@ export class CallOrder implements QueueEvents {
     }
     for (let entry: QueueEntry | undefined = operation.entry; entry !== undefined; entry = entry.sibling) {
       entry.round = entry.queue.round
-      operation.isRecorded ||= needsRecord(entry, link)
+      operation.isRecorded ||= needsRecord(entry)
       this.#changed(entry.queue)
     }
     return true
@@ -251,6 +251,7 @@ export class CallOrder implements QueueEvents {
   holdUntil(handle: RegionHandle, key: string, end: Promise<unknown>): void {
     const region = this.of(handle)
     const queue = region.queueOf(handle.prefix + key)
+    this.promoteReads(queue.slot)
     queue.backgroundStores++
     region.backgroundStores.add(end)
     void end.then(() => {

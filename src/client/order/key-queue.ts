@@ -78,6 +78,11 @@ export class KeyQueue {
     return this.#last === undefined && this.unconfirmed + this.backgroundStores + this.watchers === 0
   }
 
+  /** Whether a new read has anything to wait for. */
+  get blocksReads(): boolean {
+    return this.writesEntered > this.#writesLeft || this.backgroundStores > 0 || this.firstHeld !== undefined
+  }
+
   add(operation: PendingOperation): void {
     const entry = new QueueEntry(operation, this)
     entry.sibling = operation.entry
@@ -149,7 +154,8 @@ export class RegionQueues {
   readonly backgroundStores: Set<Promise<unknown>> = new Set()
   /** By the slot of its key: a write that is alone with that key. */
   readonly #uncontendedWrites = new Array<PendingOperation | undefined>(SLOTS).fill(undefined)
-  #uncontendedCount = 0
+  /** By slot: how many keys have such a write, or a queue. Most reads look no further. */
+  readonly #busyKeys = new Int32Array(SLOTS)
   readonly #queues = new KeyTable<KeyQueue>()
 
   constructor(name: string, events: QueueEvents) {
@@ -157,27 +163,34 @@ export class RegionQueues {
     this.name = name
   }
 
-  /** Whether a read of the key would be alone, or only with other such reads. */
+  /** Whether a read of the key has nothing to wait for. It then joins the queue only if a write follows. */
   isFree(key: string, slot: number): boolean {
-    if (this.#uncontendedCount > 0 && this.#uncontendedWrites[slot]?.key === key) return false
-    return this.#queues.size === 0 || this.#queues.get(key, slot) === undefined
+    if (this.#busyKeys[slot] === 0) return true
+    return this.#uncontendedWrites[slot]?.key !== key && this.#queues.get(key, slot)?.blocksReads !== true
   }
 
   addWrite(write: PendingOperation): void {
     const { key, keySlot } = write
     this.events.promoteReads(keySlot)
-    if (this.#uncontendedWrites[keySlot] !== undefined || !this.isFree(key, keySlot)) {
+    if (this.#uncontendedWrites[keySlot] !== undefined || this.#queues.get(key, keySlot) !== undefined) {
       this.queueOf(key, keySlot).add(write)
       return
     }
     this.#uncontendedWrites[keySlot] = write
-    this.#uncontendedCount++
+    this.#count(keySlot, 1)
+  }
+
+  /** Adds an atomic group to the queue of a further key. */
+  join(write: PendingOperation, key: string): void {
+    const queue = this.queueOf(key)
+    this.events.promoteReads(queue.slot)
+    queue.add(write)
   }
 
   /** The write is no longer alone, or has ended. */
   removeUncontended({ keySlot }: PendingOperation): void {
     this.#uncontendedWrites[keySlot] = undefined
-    this.#uncontendedCount--
+    this.#count(keySlot, -1)
   }
 
   /** @param key with its prefix */
@@ -186,6 +199,7 @@ export class RegionQueues {
     if (known !== undefined) return known
     const queue = new KeyQueue(this, key, slot)
     this.#queues.add(queue)
+    this.#count(slot, 1)
     const write = this.#uncontendedWrites[slot]
     if (write?.key === key) {
       this.removeUncontended(write)
@@ -197,6 +211,12 @@ export class RegionQueues {
 
   /** Forgets the queue if nothing is pending for its key. */
   drop(queue: KeyQueue): void {
-    if (queue.isIdle) this.#queues.delete(queue)
+    if (!queue.isIdle || this.#queues.get(queue.key, queue.slot) !== queue) return
+    this.#queues.delete(queue)
+    this.#count(queue.slot, -1)
+  }
+
+  #count(slot: number, change: number): void {
+    this.#busyKeys[slot] = (this.#busyKeys[slot] ?? 0) + change
   }
 }

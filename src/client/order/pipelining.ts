@@ -6,16 +6,19 @@
  * only if it has logged their outcomes, so that their retries cannot come out differently. Otherwise it sends the operation back.
  *
  * The outcome of a write that changes something is always logged. Other answers are logged only on request, because that costs
- * as much as a write: a read asks for it if a write waits behind it, and a write once its queue has had an operation sent back.
+ * as much as a write: a read asks for it if several writes wait behind it, and a write once its queue has had an operation sent back.
  */
 
-import { FOLLOWS_VERSION, isOfPrimary, RECORD_VERSION } from '../../wire/operations.ts'
+import { FOLLOWS_VERSION, isOfPrimary } from '../../wire/operations.ts'
 import type { Link } from '../calls/pending.ts'
 import type { QueueEntry } from './key-queue.ts'
 import type { PendingOperation } from './pending-operation.ts'
 
 /** Most reads that one write names. Each takes up to four bytes of its frame. */
 const FOLLOWED_READS_MAX = 2048
+
+/** A single write waits for the reads before it. That delays it by a round trip, but costs less than recording them. */
+const WAITING_WRITES_MIN = 2
 
 /** Where an operation is about to be sent. */
 export interface Route {
@@ -35,10 +38,10 @@ export function mayBeSent(operation: PendingOperation, route: Route | undefined)
 }
 
 /** Whether later operations of its key need the answer in the log, to be sent behind it. */
-export function needsRecord({ operation, queue }: QueueEntry, link: Link): boolean {
-  if (link.streamVersion < RECORD_VERSION) return false
+export function needsRecord({ operation, queue, writesBefore }: QueueEntry): boolean {
   if (operation.access === 'write') return queue.round > 0 && operation.call.lane === 'operations'
-  return operation.access === 'read' && operation.isOvertaken && isOfPrimary(operation.readKind)
+  const waitingWrites = queue.writesEntered - writesBefore
+  return waitingWrites >= WAITING_WRITES_MIN && operation.access === 'read' && isOfPrimary(operation.readKind)
 }
 
 function isFree(entry: QueueEntry, route: Route | undefined): boolean {

@@ -7,6 +7,7 @@ import { toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import type { WriteMode } from '../../topology/region-settings.ts'
 import { ReadCode } from '../../wire/operations.ts'
+import { encodeTags } from '../calls/mutation.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { untilAborted } from '../calls/signals.ts'
 import {
@@ -168,12 +169,14 @@ export class StoredReads {
     return mode === undefined ? this.#parts.calls : this.#parts.wholeRows
   }
 
-  #load(key: string, options: ReadOptions | undefined, isFresh: boolean): Promise<unknown> {
+  #load(key: string, options: ReadOptions | undefined, hasMissed: boolean): Promise<unknown> {
     const mode = this.#mode()
     if (this.#usual.mode !== mode) this.#usual = { mode, settings: this.#loadSettings(mode, undefined) }
-    const settings = options === undefined ? this.#usual.settings : this.#loadSettings(mode, options, isFresh)
+    const settings =
+      options === undefined ? this.#usual.settings : this.#loadSettings(mode, options, hasMissed)
+    const missed = hasMissed ? { tags: encodeTags(options?.tags ?? []) } : undefined
     const load = (): Promise<unknown> =>
-      loadFromStore(this.#callsFor(mode), key, this.#loader, settings, mode === 'behind')
+      loadFromStore(this.#callsFor(mode), key, this.#loader, settings, mode === 'behind', missed)
     if (mode !== 'behind' || this.#parts.store.link.table === undefined) return load()
     return load().catch((error: unknown) => this.#afterMismatch(error, key, options, load))
   }

@@ -1,5 +1,5 @@
 /**
- * Carries out a batch of jobs on the same keys, in order and with few round trips.
+ * Carries out a batch of jobs on keys of one partition, in order and with few round trips.
  *
  * A job is a direct call of the client, an increment, or a transaction. Neighbours of one kind go together: direct calls
  * are sent at once, increments form one atomic group, and transactions share one read and one commit. So the throughput of a
@@ -9,7 +9,7 @@
 import type { Cache } from '../../client/cache.ts'
 import { backoffMs } from '../../kernel/backoff.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { sleep } from '../../kernel/sleep.ts'
@@ -58,7 +58,9 @@ export class Executor {
     const runs: { kind: Kind; jobs: Job[] }[] = []
     for (const job of jobs) {
       const kind = kindOf(job)
-      if (runs.at(-1)?.kind !== kind) runs.push({ kind, jobs: [] })
+      const last = runs.at(-1)
+      const isOtherCounter = kind === 'increment' && keyOf(job) !== keyOf(last?.jobs[0])
+      if (last?.kind !== kind || isOtherCounter) runs.push({ kind, jobs: [] })
       runs.at(-1)?.jobs.push(job)
     }
     if (runs.length > RUNS_MAX && (await this.#attempt(this.#inTime(jobs)))) return
@@ -73,7 +75,7 @@ export class Executor {
   }
 
   async #increment(jobs: readonly Job[]): Promise<void> {
-    const key = jobs[0]?.steps[0]?.keys[0]
+    const key = keyOf(jobs[0])
     if (key === undefined) return
     const amounts = jobs.map(({ steps }) => steps[0]?.by ?? 0)
     try {
@@ -147,11 +149,9 @@ export class Executor {
     const nowMs = this.#ports.clock.monotonicMs()
     return jobs.filter((job) => {
       if (nowMs < job.deadlineMs) return true
-      job.reject(
-        new ReplyError(
-          'TRYAGAIN the command did not run in time: other clients keep changing its keys, or the cluster is slow',
-        ),
-      )
+      const key = quoteKey(keyOf(job) ?? '')
+      const text = `TRYAGAIN the command did not run in time, because other commands on the key ${key} came first: change it less often, or through one proxy`
+      job.reject(new ReplyError(text))
       return false
     })
   }
@@ -164,6 +164,10 @@ export function groupBy<T, K>(items: readonly T[], keyOf: (item: T) => K): Map<K
     if (groups.get(key)?.push(item) === undefined) groups.set(key, [item])
   }
   return groups
+}
+
+function keyOf(job: Job | undefined): string | undefined {
+  return job?.steps[0]?.keys[0]
 }
 
 function kindOf({ steps, watched }: Job): Kind {

@@ -5,20 +5,23 @@
  *
  * Invariants:
  * - A job begins only after every earlier job that shares a key with it has made its last call.
- * - Jobs on other keys never wait for it.
- * - A job joins a batch only if that has not begun, has the same keys, and is the last one for all of them.
+ * - Jobs wait for each other only through the keys that they share.
+ * - A job joins a batch only if that has not begun, and no other batch waits for one of its keys.
  */
 
 import { ATOMIC_MEMBERS_MAX } from '../../wire/atomic.ts'
 import type { Executor, Job } from './executor.ts'
 
 interface Batch {
-  readonly keys: readonly string[]
+  readonly keys: string[]
   readonly jobs: Job[]
   readonly successors: Batch[]
   /** Earlier batches that have not ended, counted once for each shared key. 0: it has begun. */
   awaited: number
 }
+
+/** A transaction checks and writes each key, and one commit has to hold that. */
+const KEYS_MAX = ATOMIC_MEMBERS_MAX / 2
 
 export class KeyQueue {
   readonly #executor: Executor
@@ -35,23 +38,32 @@ export class KeyQueue {
 
   /** @param keys those of the job, each once */
   add(keys: readonly string[], job: Job): void {
-    const tail = this.#tails.get(keys[0] ?? '')
-    if (tail !== undefined && this.#mayJoin(tail, keys, job)) {
-      tail.jobs.push(job)
-      return
-    }
-    const batch: Batch = { keys, jobs: [job], successors: [], awaited: 0 }
+    const joined = this.#batchToJoin(keys, job)
+    const batch = joined ?? { keys: [], jobs: [], successors: [], awaited: 0 }
+    batch.jobs.push(job)
     for (const key of keys) {
-      if (this.#tails.get(key)?.successors.push(batch) !== undefined) batch.awaited++
+      const tail = this.#tails.get(key)
+      if (tail === batch) continue
+      if (tail?.successors.push(batch) !== undefined) batch.awaited++
+      batch.keys.push(key)
       this.#tails.set(key, batch)
     }
     if (batch.awaited === 0) void this.#run(batch)
   }
 
-  #mayJoin(batch: Batch, keys: readonly string[], job: Job): boolean {
-    if (batch.awaited === 0 || batch.jobs.length >= ATOMIC_MEMBERS_MAX) return false
-    if ((job.watched ?? batch.jobs[0]?.watched) !== undefined) return false
-    return keys.length === batch.keys.length && keys.every((key) => this.#tails.get(key) === batch)
+  /** Without joining, commands whose keys only overlap would take a round trip each. */
+  #batchToJoin(keys: readonly string[], job: Job): Batch | undefined {
+    let batch: Batch | undefined
+    let newKeys = 0
+    for (const key of keys) {
+      const tail = this.#tails.get(key)
+      if (tail === undefined || tail.awaited === 0) newKeys++
+      else if (batch !== undefined && batch !== tail) return undefined
+      else batch = tail
+    }
+    if (batch === undefined || batch.jobs.length >= ATOMIC_MEMBERS_MAX) return undefined
+    if (newKeys > 0 && batch.keys.length + newKeys > KEYS_MAX) return undefined
+    return (job.watched ?? batch.jobs[0]?.watched) === undefined ? batch : undefined
   }
 
   async #run(batch: Batch): Promise<void> {

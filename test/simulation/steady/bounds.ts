@@ -16,6 +16,8 @@ const LOADS_IN_ONE_PROCESS = 2
 const LOADS_ACROSS_PROCESSES = 3
 /** Each load asks for a lease, stores its value, and has the waiting processes told. */
 const ROUND_TRIPS_PER_LOAD = 3
+/** `getOrSetMany` waits so long to learn which of its other keys are missing, before it calls the loader. */
+const GATHERING_MS = 20
 /** A lock, a subscription or a watch is opened and closed, which are two calls. */
 const SESSION_ROUND_TRIPS = 2 * KEY_ROUND_TRIPS
 /** An invalidation of tags marks all partitions. Then it waits for the client's earlier writes, and removes them. */
@@ -50,6 +52,11 @@ function loadsMax(workload: Workload): number {
   return LOADS_ACROSS_PROCESSES
 }
 
+function loadMs(workload: Workload): number {
+  const gathers = workload.calls.some(({ call }) => call.name.startsWith('getOrSetMany'))
+  return workload.loadMs + (gathers ? GATHERING_MS : 0)
+}
+
 function stepsMs(steps: Call['steps'], workload: Workload): number {
   const tripMs = roundTripMs(workload)
   switch (steps) {
@@ -59,7 +66,9 @@ function stepsMs(steps: Call['steps'], workload: Workload): number {
     case 'read':
       return stepsMs(workload.store === undefined ? 'key' : 'load', workload)
     case 'load':
-      return KEY_ROUND_TRIPS * tripMs + loadsMax(workload) * (workload.loadMs + ROUND_TRIPS_PER_LOAD * tripMs)
+      return (
+        KEY_ROUND_TRIPS * tripMs + loadsMax(workload) * (loadMs(workload) + ROUND_TRIPS_PER_LOAD * tripMs)
+      )
     case 'session':
       return SESSION_ROUND_TRIPS * tripMs
     case 'tags':

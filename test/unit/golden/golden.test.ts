@@ -26,6 +26,7 @@ import { nearSamples } from './near-samples.ts'
 import { orderSamples } from './order-samples.ts'
 import { partitionChangeSamples } from './partition-change-samples.ts'
 import { limitedGroupSamples, primitivesSamples } from './primitives-samples.ts'
+import { recordSamples } from './record-samples.ts'
 import { rewriteSamples } from './rewrite-samples.ts'
 import { searchSamples } from './search-samples.ts'
 import { siteSamples } from './site-samples.ts'
@@ -58,6 +59,7 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
   'stores.txt': storeSamples,
   'tables.txt': tableSamples,
   'order.txt': orderSamples,
+  'records.txt': recordSamples,
   'clears.txt': clearSamples,
   'sites.txt': siteSamples,
   'snapshots-5.txt': () => snapshotSamples(5),
@@ -112,6 +114,7 @@ describe('nothing is missing', () => {
     ...bodies('stores.txt'),
     ...bodies('tables.txt'),
     ...bodies('order.txt'),
+    ...bodies('records.txt').filter(([name]) => !name.startsWith('REQUEST')),
     ...bodies('clears.txt'),
     ...bodies('sites.txt').filter(([name]) => /^(REQUEST|log) /.test(name)),
   ]
