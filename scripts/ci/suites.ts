@@ -92,7 +92,7 @@ export const SUITES: readonly Suite[] = [
     name: 'releases',
     minutes: 6,
     files: [
-      ...testsIn('test/integration', 'change-over drill-upgrade site-releases upgrade'),
+      ...testsIn('test/integration', 'change-over drill-upgrade order-releases site-releases upgrade'),
       ...testsIn('test/services', 'postgres-releases'),
     ],
     servers: ['postgres'],
