@@ -3,6 +3,7 @@
 import type { Socket } from 'node:net'
 import { Duplex } from 'node:stream'
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { TLSSocket } from 'node:tls'
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest'
 import { TestAuthority, validity } from '../../scripts/harness/certificates.ts'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
@@ -78,6 +79,16 @@ describe('TLS', () => {
 
   const trusting = async (own?: { cert: string; key: string }): Promise<TlsConnector> =>
     new TlsConnector(await authority.files(own))
+
+  it('switches off the algorithm of Nagle itself, since tls.connect of Node.js 20 ignores that option', async () => {
+    await listen({})
+    const setNoDelay = vi.spyOn(TLSSocket.prototype, 'setNoDelay')
+    const connector = new TlsConnector(await authority.files(await authority.node()))
+    const socket = await connector.connect({ host: '127.0.0.1', port: 7560 }, new AbortController().signal)
+    expect(setNoDelay.mock.contexts).toContain(socket)
+    setNoDelay.mockRestore()
+    socket.destroy()
+  })
 
   it('tells the node whose certificate a client has, also when its session is resumed', async () => {
     await listen({})

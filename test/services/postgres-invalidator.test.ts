@@ -23,7 +23,7 @@ import { SeededRandom } from '../../src/kernel/random.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, until } from '../support/patience.ts'
-import { sharePostgres } from '../support/shared-postgres.ts'
+import { PRINT_SETTINGS, sharePostgres } from '../support/shared-postgres.ts'
 import { examples, run } from '../unit/house/guide-examples.ts'
 
 const PORT = 21430
@@ -422,6 +422,22 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       const insert = `insert into "Shop"."it's $$ ""odd""" values ('''); drop table x; --', '2026-01-02', 'Ada', 'ab')`
       expect(await dropped(`begin; set local datestyle = 'German'; ${insert}; commit`)).toEqual(names)
     })
+
+    it.each(PRINT_SETTINGS)(
+      'see each change, and give the same names, in a session with %s',
+      async (setting) => {
+        await install(
+          `drop table if exists scores; create table scores (score real, at timestamptz, span interval, b bytea, f float8);
+        insert into scores values (1234567, '2026-01-02 03:04Z', '1 day', 'a', 0.30000000000000004)`,
+          { table: 'scores', region: 'pages', tags: ['{at}', '{span}', '{b}', '{f}'], columns: ['score'] },
+        )
+        const names = ['2026-01-02 03:04:00+00', '1 day', '\\x61', '0.30000000000000004']
+        const dropped = await droppedBy(names)
+        expect(
+          await dropped(`begin; set local ${setting}; update scores set score = score + 1; commit`),
+        ).toEqual(names)
+      },
+    )
 
     it('can be installed again beside a transaction that has invalidated something', async () => {
       await products()

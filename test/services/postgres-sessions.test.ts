@@ -16,7 +16,7 @@ import { createAuthority, issueCertificate } from '../../src/adapters/tls/author
 import { TableLocked } from '../../src/client/stores/table-store.ts'
 import type { PostgresPool, PostgresStore } from '../../src/integrations/postgres.ts'
 import { never } from '../contract/data-store.contract.ts'
-import { type Row, sharePostgres } from '../support/shared-postgres.ts'
+import { PRINT_SETTINGS, type Row, sharePostgres } from '../support/shared-postgres.ts'
 
 const PORT = 21450
 const BOUNCER_PORT = 21451
@@ -201,12 +201,54 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     )
   })
 
-  it('loads dates whatever the DateStyle', async () => {
-    await sql(
-      `create table days (id integer primary key, day date); insert into days values (1, '2026-01-31')`,
-    )
-    const opened = store('days', { url: urlWith('datestyle=German') })
-    expect(await get(opened)).toEqual({ day: new Date(2026, 0, 31) })
+  describe.each(PRINT_SETTINGS)('in a session with %s', (setting) => {
+    const opened = async (table: string, key: string | undefined) => {
+      const pool = poolOf({ connectionString: postgresUrl(PORT), max: 1 })
+      await pool.query(`set ${setting}`)
+      const one = store(table, { url: undefined, pool, key })
+      await one.generation('a', never)
+      return one
+    }
+
+    it('writes and loads each type as in an ordinary one', async () => {
+      const table = `rows_${++tableCount}`
+      const id = '123e4567-e89b-12d3-a456-426614174000'
+      await sql(`create table ${table} (id uuid primary key, r real, d float8, ds float8[], p point, n numeric, day date, at timestamp,
+        old timestamptz, olds timestamptz[], b bytea, bs bytea[], words text[], j jsonb, x xml, span interval)`)
+      const old = new Date('1890-01-02T03:04:05.678Z')
+      const b = Buffer.from([0, 92, 120, 34, 255])
+      const row = {
+        ...{
+          r: 7654321,
+          d: 0.1 + 0.2,
+          ds: [1 / 3],
+          p: `(${1 / 3},1)`,
+          n: '1.50',
+          j: { a: 1 / 3 },
+          x: 'a<b/>',
+        },
+        ...{ day: new Date(2026, 0, 31), at: new Date(2026, 1, 3, 4), old, olds: [old] },
+        ...{ b, bs: [b], words: ['é\\€', null, 'NULL'], span: '-1 days +02:03:04' },
+      }
+      const [unusual, ordinary] = [await opened(table, 'id'), store(table)]
+      await put(unusual, row, id)
+      expect(await get(ordinary, id)).toEqual(row)
+      // The text of an interval follows the session.
+      const loaded = await get(unusual, id)
+      expect({ ...loaded, span: row.span }).toEqual(row)
+      await put(unusual, { ...loaded, r: 7654320 }, id)
+      expect(await get(ordinary, id)).toEqual({ ...row, r: 7654320 })
+    })
+
+    it('writes, loads and deletes keys and values', async () => {
+      const table = `rows_${++tableCount}`
+      const unusual = await opened(table, undefined)
+      await put(unusual, { n: 1 / 3, text: 'é\\€' }, 'é\\')
+      for (const one of [unusual, store(table, { key: undefined })])
+        expect(await get(one, 'é\\')).toEqual({ n: 1 / 3, text: 'é\\€' })
+      await unusual.write([{ key: 'é\\', value: undefined, stamp: ++stamp }], never)
+      expect(await get(unusual, 'é\\')).toBeUndefined()
+    })
   })
 
   it('finds types and operators outside the search_path, and leaves that to triggers', async () => {

@@ -15,6 +15,24 @@ import { PATIENT } from './patience.ts'
 
 export type Row = Record<string, unknown>
 
+/** The settings of a session that change how values are printed or read, from "Client Connection Defaults" in PostgreSQL's manual. */
+export const PRINT_SETTINGS: readonly string[] = [
+  `datestyle = 'German'`,
+  `datestyle = 'SQL, DMY'`,
+  'intervalstyle = sql_standard',
+  'intervalstyle = iso_8601',
+  `timezone = 'Europe/Amsterdam'`,
+  'extra_float_digits = 0',
+  'extra_float_digits = -15',
+  'bytea_output = escape',
+  'xmlbinary = hex',
+  'xmloption = document',
+  'array_nulls = off',
+  'standard_conforming_strings = off',
+  'quote_all_identifiers = on',
+  'client_encoding = LATIN1',
+]
+
 export interface SharedPostgres {
   /** Of the role `app`, which may create tables, and has no other privilege. */
   readonly appUrl: string

@@ -55,8 +55,11 @@ export interface AcceptedCarrier extends Carrier {
 export interface DialledCarrier extends Carrier {
   /** Called once, when the node has accepted the stream, or with the error if something else has answered. */
   onAnswer: (refusal?: CacheError) => void
-  /** Sends a ping of HTTP/2, which a proxy answers itself. */
-  ping(answered: () => void): void
+  /**
+   * Sends a ping of HTTP/2, which a proxy answers itself. On the direct path, anything that arrives counts as its answer.
+   * @param mustReturn only the ping's own answer counts, because other bytes may have waited to be read for a long time
+   */
+  ping(answered: () => void, mustReturn?: boolean): void
   /** Why the stream has ended. Undefined if the node has ended it in an orderly way. */
   failure(): CacheError | undefined
   /** Closes the connection. */

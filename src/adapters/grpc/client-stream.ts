@@ -79,7 +79,7 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     if (!this.#isOfClient) return
     clearTimeout(this.#pingDeadline)
     this.#pingDeadline = undefined
-    this.#ping(this.#carrier, THAWED_PING_MS)
+    this.#ping(this.#carrier, THAWED_PING_MS, true)
   }
 
   ping(timeoutMs: number = KEEPALIVE_TIMEOUT_MS): void {
@@ -87,7 +87,7 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     this.#ping(pings?.isAgreed === true ? pings : this.#carrier, timeoutMs)
   }
 
-  #ping(way: Pick<DialledCarrier, 'ping'> | undefined, timeoutMs: number): void {
+  #ping(way: Pick<DialledCarrier, 'ping'> | undefined, timeoutMs: number, mustReturn = false): void {
     if (way === undefined || this.#pingDeadline !== undefined) return
     const giveUp = (): void => {
       if (this.#pingDeadline !== deadline) return
@@ -103,7 +103,7 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
       this.#isPingAnswered = true
       this.#idlePings++
       this.isUnanswered = false
-    })
+    }, mustReturn)
   }
 
   protected override remoteEnded(): void {

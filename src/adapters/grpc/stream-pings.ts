@@ -1,6 +1,7 @@
 /**
  * Pings inside an Exchange stream (docs/internals/wire-format.md, "Pings"). A proxy answers the pings of HTTP/2 itself, and
- * node:http2 sends none after a GOAWAY, so only these show that the other end is there. The direct path has no such proxy.
+ * node:http2 sends none after a GOAWAY, so only these show that the other end is there. The direct path has no such proxy
+ * (direct/direct-pings.ts).
  *
  * A PING can wait behind data on a slow link, or at an end that is paused. So anything that arrives counts as its answer, and
  * an end that receives or is paused sends a PONG unasked when it has nothing else to send.

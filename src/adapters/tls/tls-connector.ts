@@ -66,7 +66,7 @@ export class TlsConnector {
     const name = nameOf(address)
     const former = this.#sessions.get(name)
     const isUsable = former !== undefined && former.number === number && former.endsMs > Date.now()
-    const target = opened === undefined ? { host, port, noDelay: true } : { socket: opened, host }
+    const target = opened === undefined ? { host, port } : { socket: opened, host }
     const socket = connect({
       ...target,
       secureContext: context,
@@ -75,6 +75,8 @@ export class TlsConnector {
       ...(isIP(host) === 0 ? { servername: host } : {}),
       ...(isUsable ? { session: former.ticket } : {}),
     })
+    // On Node.js 20, `connect` ignores the option `noDelay`.
+    socket.setNoDelay()
     socket.on('session', (ticket: Buffer) => {
       if (socket.destroyed) return
       const endsMs = Date.parse(socket.getPeerCertificate().valid_to)

@@ -7,10 +7,17 @@ import { localTime } from '../../kernel/local-time.ts'
 import type { Column } from './catalog.ts'
 
 const OFFSET = /Z|[+-]\d\d:\d\d(:\d\d)?/
+const WITHOUT_FLOATS =
+  /^(smallint|integer|bigint|numeric|boolean|text|character|uuid|date|time|timestamp|interval|bytea|jsonb?)($|[ ([])/
 
 /** Whether the driver reads the column as Dates in the time zone of the process. */
 export function isLocalTime({ baseType }: Column): boolean {
   return /^(date|timestamp(\(\d\))? without time zone)(\[\])?$/.test(baseType)
+}
+
+/** Also true of a type that is not known here, such as a composite one. */
+export function mayHaveFloats({ baseType, labels }: Column): boolean {
+  return labels === null && !WITHOUT_FLOATS.test(baseType)
 }
 
 /**

@@ -1,11 +1,12 @@
 /**
  * Keeps the statements of a store independent of the defaults of their session.
  *
- * Each runs in a transaction with its own isolation, time limits and format of dates. Only a load is first tried without
+ * Each runs in a transaction with its own isolation, time limits and formats of values. Only a load is first tried without
  * one, which saves two round trips. It reads no row unless the session is an ordinary one.
  *
  * A read-only session stays so. `search_path` stays too, since the triggers and policies of the application depend on it.
- * Our statements name their tables and types with the schema.
+ * Our statements name their tables and types with the schema. `TimeZone`, `IntervalStyle` and `lc_monetary` stay as well: they
+ * lose nothing, and they decide what the texts and defaults of the application mean.
  */
 
 import { misconfigured } from '../stores/store-calls.ts'
@@ -17,8 +18,18 @@ class UnusualSession extends Error {}
 /** It ends the transaction of a process that is paused or dead, so that others get its locks. */
 export const IDLE_MS = 5000
 
-/** The condition for a load to read rows. A serializable read can abort other transactions, and `pg` parses only ISO dates. */
-export const IS_ORDINARY = `(current_setting('transaction_isolation') = 'read committed' and current_setting('datestyle') like 'ISO%')`
+/**
+ * The condition for a load to read rows. A serializable read can abort other transactions, and `pg` parses only ISO dates
+ * and UTF-8.
+ */
+export const IS_ORDINARY = `current_setting('transaction_isolation') = 'read committed' and current_setting('datestyle') like 'ISO%'
+  and current_setting('client_encoding') = 'UTF8'`
+/** A further condition for a load of floating-point numbers, which are otherwise rounded. */
+export const HAS_EXACT_FLOATS = `current_setting('extra_float_digits')::integer > 0`
+
+/** With other values, PostgreSQL rounds numbers, refuses valid input, or prints values and types as we can't read them. */
+const FORMATS = `set local datestyle = 'ISO'; set local extra_float_digits = 1; set local client_encoding = 'UTF8';
+  set local array_nulls = on; set local xmloption = content; set local quote_all_identifiers = off`
 
 /** The session's `lock_timeout` and `statement_timeout`. */
 const TIME_LIMITS = /^(55P03|57014)$/
@@ -34,7 +45,7 @@ const IS_HIDDEN = `
 /** SQL that begins a transaction. 0 is no limit: the statement is then cancelled when its caller gives up. */
 export function beginOf(lockMs: number, statementMs: number, idleMs: number): string {
   return `begin isolation level read committed; set local statement_timeout = ${statementMs}; set local lock_timeout = ${lockMs};
-    set local idle_in_transaction_session_timeout = ${idleMs}; set local datestyle = 'ISO'`
+    set local idle_in_transaction_session_timeout = ${idleMs}; ${FORMATS}`
 }
 
 /** Gives each statement a transaction of its own. After an error that stays open, and `Connections` closes the connection. */
@@ -55,8 +66,8 @@ export function needOfTransaction(error: unknown): 'once' | 'always' | undefined
 }
 
 /** SQL for a column of a load, whose value is for `checkLoad`. @param oid SQL for that of the table */
-export function stateOf(oid: string): string {
-  return `case when not ${IS_ORDINARY} then 'unusual' when row_security_active(${oid}) then 'secured' end`
+export function stateOf(oid: string, isOrdinary: string = IS_ORDINARY): string {
+  return `case when not (${isOrdinary}) then 'unusual' when row_security_active(${oid}) then 'secured' end`
 }
 
 /** @param table quoted @throws UnusualSession, and as `checkVisible` */

@@ -9,6 +9,7 @@
 import type { Socket } from 'node:net'
 import { type CacheError, toCacheError } from '../../../kernel/errors.ts'
 import type { Carrier, CarrierEvents } from '../carrier.ts'
+import { DirectPings } from './direct-pings.ts'
 import { FrameParser, unexpected, violation } from './frame-parser.ts'
 import {
   CONNECTION,
@@ -25,7 +26,7 @@ import { Inflow } from './inflow.ts'
 import { Outflow } from './outflow.ts'
 import { copyOfRead, readInto } from './socket-reads.ts'
 
-/** Our ends wait for the answer to a ping, and for room in the window, so only a few such frames are ever under way. */
+/** Our ends bound their unanswered pings, and wait for room in the window, so fewer such frames are ever under way. */
 const UNSENT_CONTROL_MAX = 64
 
 export abstract class DirectCarrier implements Carrier {
@@ -40,8 +41,7 @@ export abstract class DirectCarrier implements Carrier {
   readonly #outflow: Outflow
   readonly #parser: FrameParser
   readonly #lastFrame: Buffer
-  /** Those who wait for the answers to pings, in order. */
-  readonly #pings: (() => void)[] = []
+  readonly #pings: DirectPings
   #events: CarrierEvents | undefined
   #unsentControlCount = 0
   #hasEnded = false
@@ -51,6 +51,7 @@ export abstract class DirectCarrier implements Carrier {
   protected constructor(socket: Socket, lastFrame: Buffer) {
     this.socket = socket
     this.#lastFrame = lastFrame
+    this.#pings = new DirectPings(socket, () => this.sendControl(PING))
     this.#outflow = new Outflow(socket, () => this.#events?.drained())
     this.inflow = new Inflow(
       {
@@ -119,9 +120,9 @@ export abstract class DirectCarrier implements Carrier {
     this.inflow.resume()
   }
 
-  ping(answered: () => void): void {
-    this.#pings.push(answered)
-    this.sendControl(PING)
+  ping(answered: () => void, mustReturn = false): void {
+    if (mustReturn) this.#pings.ping(answered)
+    else this.#pings.listen(answered)
   }
 
   /** Whether anything has arrived since the last call. */
@@ -170,6 +171,7 @@ export abstract class DirectCarrier implements Carrier {
     this.#isHeard = true
     try {
       this.#parser.push(bytes, end)
+      this.#pings.arrived()
     } catch (error) {
       this.#fail(toCacheError(error))
     }
@@ -184,8 +186,8 @@ export abstract class DirectCarrier implements Carrier {
       this.broken ??= new Error(frame.toString('utf8', HEADER_BYTES + 8))
       this.destroy()
     } else if (frame.equals(PING)) this.sendControl(PING_ACK)
-    else if (frame.equals(PING_ACK) && this.#pings.length > 0) this.#pings.shift()?.()
-    else if (!this.receiveFrame(frame)) throw unexpected(frame)
+    else if (!(frame.equals(PING_ACK) ? this.#pings.takeAnswer() : this.receiveFrame(frame)))
+      throw unexpected(frame)
   }
 
   #fail(error: CacheError): void {

@@ -33,6 +33,9 @@ export interface InvalidatorSqlOptions {
 
 /** Migrations take turns, so that two do not choose the same name. The number is "ring" in ASCII. */
 const LOCK = '  perform pg_catalog.pg_advisory_xact_lock(1919512167, 1);'
+/** With them, a value has one text, whoever writes it, and different numbers have different texts. */
+const FORMATS = `set datestyle = ''ISO'' set timezone = ''UTC'' set intervalstyle = postgres
+      set extra_float_digits = 1 set bytea_output = hex`
 /** A condition: the role may replace or drop the function `p`, and no trigger has it. */
 const IS_SPARE = `pg_has_role(p.proowner, 'usage')
       and not exists (select from pg_depend where refclassid = 'pg_proc'::regclass and refobjid = p.oid)`
@@ -95,7 +98,7 @@ function migrationOf(schema: string, description: Description): { up: string; do
     end loop;
     run := ${literal(`${quoted(schema)}.${run}`)} || ending || '()';
     execute format('create or replace function %s returns trigger language plpgsql security definer
-      set search_path = ${OWN_PATH} set datestyle = ''ISO'' as %L', run, ${dollarQuoted(body)});
+      set search_path = ${OWN_PATH} ${FORMATS} as %L', run, ${dollarQuoted(body)});
     execute format('create trigger %I after insert or update or delete on %s for each row execute function %s', '${trigger}' || ending, target, run);
     execute format('create trigger %I before truncate on %s for each statement execute function %s', '${trigger}' || ending || '_truncate', target, run);
     execute format('revoke all on function %s from public', run);
