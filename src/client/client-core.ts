@@ -138,6 +138,7 @@ export class ClientCore implements CallServices {
         keyPrefix: settings.keyPrefix,
         topology: () => this.router.topology,
         listener: () => this.status.invalidationListener,
+        isReserved: (region, key) => this.order.isReserved(region, key),
         brokenRules: ports.brokenRules,
       })
     }

@@ -133,6 +133,16 @@ export class TagMarks {
     return worst
   }
 
+  /** The last mark of a tag for the key `key[start..end)`. 0: none. */
+  last(tagHash: number, key: Uint8Array, start: number, end: number): number {
+    if (this.#hashes.length === 0) return 0
+    const scopeHashes = [...this.#scopeLengths].map((length) => this.#scopeHash(length, key, start, end))
+    return [0, ...scopeHashes].reduce((last, scopeHash) => {
+      const hash = (tagHash ^ scopeHash) >>> 0
+      return Math.max(last, this.#floor(hash), this.#column(this.#find(hash), LAST))
+    }, 0)
+  }
+
   /**
    * Encodes the rows that changed after position `since`, in sections that `merge` reads. Each is valid until the next
    * is asked for. The table may change between the sections of WHOLE_TABLE.

@@ -108,7 +108,9 @@ export class CallerAccess {
     switch (spec.subject) {
       case 'key': {
         // A failed condition returns the present entry.
-        const all = op.condition !== ConditionCode.none && spec.isConditional ? needs | May.read : needs
+        const asked = op.condition !== ConditionCode.none && spec.isConditional ? needs | May.read : needs
+        // Such a deletion completes a write of the caller, and returns nothing (R158).
+        const all = op.opcode === Opcode.delete && op.beforeMark >= 0 ? May.write : asked
         if (!access.keys(regionId).allow(all, body, keyStart, keyEnd)) this.#refuse(op, all, 'key', body)
         return
       }

@@ -20,6 +20,7 @@ import {
   Opcode,
   Operation,
   RECORD,
+  readBefore,
   readOperation,
   readRecord,
   TICKET,
@@ -162,6 +163,7 @@ export class RequestQueue {
     this.isTimed = false
     op.isRecorded = false
     op.beforeMark = -1
+    op.beforeTag = undefined
     op.ticket = 0
     while (reader.remaining > 0) {
       const prefix = reader.bytes[reader.at] as number
@@ -169,7 +171,7 @@ export class RequestQueue {
       reader.skip(1)
       if (prefix === FOLLOWS) this.follows.push(reader.varint())
       else if (prefix === RECORD) readRecord(reader, op)
-      else if (prefix === BEFORE) op.beforeMark = reader.varint()
+      else if (prefix === BEFORE) readBefore(reader, op)
       else if (prefix === TICKET) op.ticket = reader.varint()
       else this.isTimed = true
     }

@@ -4,7 +4,7 @@
  * ```
  * REQUEST := type(0x02) frameNumber:u32 firstRequestId:u32 firstIncomplete:varint operation*
  * operation := prefix* opcode:u8 flags:u8 [timeoutMs:varint] body
- * prefix := TIMED | FOLLOWS distance:varint | RECORD counter:varint [session] | BEFORE mark:varint | TICKET token:varint
+ * prefix := TIMED | FOLLOWS distance:varint | RECORD counter:varint [session] | BEFORE mark:varint tag:text | TICKET token:varint
  * ```
  * The n-th operation of a frame has request id `firstRequestId + n` (mod 2^32). `firstIncomplete` is the session's
  * watermark: every write with a smaller counter is finished at the client.
@@ -124,12 +124,28 @@ export const FOLLOWS = 0x7d
 export const FOLLOWS_VERSION = 9
 /** Before an operation: the node logs its answer even if it changes nothing, so that others may follow it. */
 export const RECORD = 0x7c
-/** Before a write: its client made it before the invalidation with this mark. */
+/** Before a write: its client made it before the invalidation with this mark, or else the last one of this tag. */
 export const BEFORE = 0x7b
 /** Before a FETCH: the ticket that its caller got when it had to wait. */
 export const TICKET = 0x7a
 /** The protocol version that has RECORD, BEFORE and TICKET, and their parts of results. */
 export const RECORD_VERSION = 10
+
+/** The mark of BEFORE for a DELETE that spares no entry for its stamp. */
+export const BEFORE_ALL: number = 2 ** 48
+
+export function writeBefore(w: ByteWriter, markOrTag: number | string): void {
+  w.uint8(BEFORE)
+  w.varint(typeof markOrTag === 'number' ? markOrTag : 0)
+  w.text(typeof markOrTag === 'string' ? markOrTag : '')
+}
+
+export function readBefore(r: ByteReader, op: Operation): void {
+  op.beforeMark = r.varint()
+  const tag = r.blob()
+  // A copy, because the frame may be lent.
+  op.beforeTag = tag.length === 0 ? undefined : Uint8Array.from(tag)
+}
 
 /** Whether the operation stores a value that it contains. */
 export function hasInlineValue(opcode: number): boolean {
@@ -285,6 +301,8 @@ export class Operation {
   isRecorded = false
   /** The mark of its prefix BEFORE; −1: none. */
   beforeMark = -1
+  /** The tag of that prefix, which counts in place of the mark. */
+  beforeTag: Uint8Array | undefined = undefined
   /** Fetch: its prefix TICKET; 0: none. */
   ticket = 0
   opcode = 0

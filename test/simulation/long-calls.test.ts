@@ -67,6 +67,17 @@ describe('calls on the last key of a long call', () => {
     },
   )
 
+  it('come after it although an earlier read has answered the near cache meanwhile', async () => {
+    const { cluster, cache } = await timedCluster({}, { nearCache: true })
+    await cluster.run(cache.set(LAST, 'old').then(() => cache.get('other')))
+    await cluster.time.advance(500)
+    const reading = cache.mget([...keysOf(1100, 'read'), LAST])
+    const writing = cache.mset([...keysOf(18_000, 'more'), ...KEYS].map((key) => [key, 'new'] as const))
+    expect((await cluster.run(reading)).at(-1)).toBe('old')
+    expect(await cluster.run(cache.get(LAST))).toBe('new')
+    await cluster.run(writing)
+  })
+
   it('leave the results in the order of the list', async () => {
     const { cache, run } = await start()
     const [outcomes] = await run(Promise.all([mset(cache, 1), cache.has(LAST)]))

@@ -17,8 +17,8 @@ export interface SearchOperation {
   readonly flags: number
   /** What follows the list of partitions. */
   readonly rest: Uint8Array
-  /** For an invalidation: gets the mark that a node gave the tags, or 0 if the node does not say. */
-  readonly marked?: ((mark: number) => void) | undefined
+  /** For an invalidation: gets the mark that a node gave the tags, as `GivenMarks.add` does. */
+  readonly marked?: ((mark: number, asked: readonly number[], left: readonly number[]) => void) | undefined
 }
 
 /** The partitions of a request. Requests that share it encode it once for each topology. */
@@ -80,7 +80,7 @@ export class SearchCall extends PrimaryCall<SearchAnswer> implements Call {
     expectStatus(status, Status.ok)
     const answer = readCovered(r, this.#list.partitions)
     const mark = this.isWrite && link.protocolVersion >= RECORD_VERSION ? r.varint() : 0
-    if (!this.settled) this.#search.marked?.(mark)
+    if (!this.settled) this.#search.marked?.(mark, this.#list.partitions, answer.left)
     this.resolve(answer)
   }
 }

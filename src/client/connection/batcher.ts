@@ -126,7 +126,7 @@ export class Batcher {
     const id = this.#nextId
     const pending = call.pendingOf?.(slot)
     try {
-      pending?.encode(w, id, link)
+      pending?.encode(w, id, link, target.partition)
       if (call.timed !== undefined && this.#isToTime(call, frame)) w.uint8(TIMED)
       call.encode(slot, w, target, link)
       if (w.length - FRAME_HEADROOM > FRAME_BODY_BYTES_MAX && frame.count > 0)

@@ -43,6 +43,8 @@ export interface NearCacheParts {
   readonly sampler: Sampler
   /** An entry was read: heartbeats are needed. */
   readonly wasUsed: (leaseMs: number) => void
+  /** Whether a long call has yet to write the key. A hit would then overtake that write. */
+  readonly isReserved: (region: RegionHandle, key: string) => boolean
 }
 
 export class NearCache implements NearStore {
@@ -183,7 +185,7 @@ export class NearCache implements NearStore {
     stored: EncodedValue | undefined,
     head?: EntryHead,
   ): void {
-    if (this.markOf(entry.key) !== mark) return
+    if (this.markOf(entry.key) !== mark || this.#parts.isReserved(entry.region, entry.key)) return
     const encoded = stored && this.#sourceOfHits(entry, value, stored)
     if (stored !== undefined && encoded === undefined) return
     this.#fill(entry, value, encoded)

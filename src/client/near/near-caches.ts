@@ -10,7 +10,7 @@ import { onDemand, type Scheduler, type SleepingTimer } from '../../kernel/sched
 import type { Topology } from '../../topology/topology.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
-import { NearCache } from './near-cache.ts'
+import { NearCache, type NearCacheParts } from './near-cache.ts'
 import type { NearEntry } from './near-entry.ts'
 import type { NearSettings } from './near-options.ts'
 import { NearStream } from './near-stream.ts'
@@ -49,6 +49,7 @@ export interface NearCachesPorts {
   topology(): Topology
   /** Undefined while nobody listens. */
   listener(): ((event: Invalidation) => void) | undefined
+  readonly isReserved: NearCacheParts['isReserved']
   readonly brokenRules: BrokenRules | undefined
 }
 
@@ -105,6 +106,7 @@ export class NearCaches {
         values,
         settings,
         sampler: this.#sampler,
+        isReserved: this.#ports.isReserved,
         wasUsed: (leaseMs) => (Number.isFinite(leaseMs) ? this.#leaseBeat : this.#beat).wake(),
       })
       this.#caches.set(region.name, cache)

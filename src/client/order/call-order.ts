@@ -23,7 +23,7 @@ import { UncontendedReads } from './uncontended-reads.ts'
 
 /** Deadlines closer together than this, in milliseconds, are handled together. */
 const DEADLINE_GRAIN_MS = 10
-const PRESENT = Number.POSITIVE_INFINITY
+const NO_EARLIER_CALL = Number.POSITIVE_INFINITY
 
 export interface QueuedCall extends OrderedCall {
   /** Puts an operation behind the earlier ones of its key. Called once, when it is submitted. @throws CacheError OVERLOADED */
@@ -69,7 +69,7 @@ export class CallOrder implements QueueEvents {
   #lastRegion: RegionQueues | undefined
   #count = 0
   /** The number of the earlier call for which operations are being submitted (`asOf`). */
-  #submitter = PRESENT
+  #submitter = NO_EARLIER_CALL
   #timer: Timer | undefined
   #timerMs = Number.POSITIVE_INFINITY
 
@@ -178,9 +178,15 @@ export class CallOrder implements QueueEvents {
     }
   }
 
+  /** Whether a long call has yet to send a write of the key. */
+  isReserved(handle: RegionHandle, key: string): boolean {
+    if (this.reservingWrites === 0) return false
+    return this.of(handle).reservations.some((one) => one.list.isWrite && one.has(withPrefix(handle, key)))
+  }
+
   /** The number of the call that is being made, for `asOf`. */
-  present(): number {
-    return this.#submitter === PRESENT ? ++this.#count : this.#submitter
+  callNumber(): number {
+    return this.#submitter === NO_EARLIER_CALL ? ++this.#count : this.#submitter
   }
 
   /** Submits operations for an earlier call. They go ahead of the unsent members of the long calls that were made since. */
@@ -287,7 +293,7 @@ export class CallOrder implements QueueEvents {
 
   #track(write: PendingWrite, { writes, reservations }: RegionQueues): void {
     writes.add(write)
-    if (this.#submitter !== PRESENT)
+    if (this.#submitter !== NO_EARLIER_CALL)
       reservations.find(({ number }) => number === this.#submitter)?.submitted?.(write)
   }
 

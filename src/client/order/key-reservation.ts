@@ -59,6 +59,18 @@ export class KeyReservation<L extends ReservedList = ReservedList> {
     }
   }
 
+  /** Whether a member with the key may still be unsent. @param prefixed the key with its prefix */
+  has(prefixed: string): boolean {
+    const { list } = this
+    if (list.length === 0 || !prefixed.startsWith(list.prefix)) return false
+    const key = prefixed.slice(list.prefix.length)
+    this.#heads ??= this.#index()
+    const first = this.#heads[hashOf(key) & (this.#heads.length - 1)] ?? 0
+    for (let position = first - 1; position >= 0; position = (this.#next[position] ?? 0) - 1)
+      if (position >= list.taken && list.keyAt(position) === key) return true
+    return false
+  }
+
   #index(): Int32Array {
     const { list } = this
     const heads = new Int32Array(2 ** Math.ceil(Math.log2(list.length)))

@@ -3,7 +3,7 @@
 import type { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { slotOf } from '../../kernel/key-table.ts'
-import { BEFORE, RECORD_VERSION, writeFollows, writeRecord } from '../../wire/operations.ts'
+import { RECORD_VERSION, writeBefore, writeFollows, writeRecord } from '../../wire/operations.ts'
 import type { OperationIds } from '../calls/operation-ids.ts'
 import type { Call, Link, PendingRing } from '../calls/pending.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
@@ -122,7 +122,7 @@ export class PendingOperation extends PendingWrite {
   }
 
   /** Writes the prefixes of the attempt that gets this request id. @throws CacheError UNAVAILABLE */
-  encode(w: ByteWriter, requestId: number, link: Link): void {
+  encode(w: ByteWriter, requestId: number, link: Link, partition: number): void {
     for (const earlier of this.follows ?? NO_OPERATIONS) writeFollows(w, requestId, earlier.requestId)
     this.follows = undefined
     if (!this.isRecorded && this.overtakenBy === undefined && this.droppedBy === undefined) return
@@ -138,10 +138,10 @@ export class PendingOperation extends PendingWrite {
         this.#id ??= { ids: link.ids, session: link.ids.session, counter: link.ids.next() }
       writeRecord(w, this.#id)
     }
-    const mark = this.droppedBy === undefined ? this.overtakenBy?.lowestMark : this.droppedBy.sparesFromMark
-    if (mark === undefined) return
-    w.uint8(BEFORE)
-    w.varint(mark)
+    const { droppedBy, overtakenBy } = this
+    const before =
+      droppedBy === undefined ? overtakenBy?.markOrTag(partition) : droppedBy.sparesFrom(partition)
+    if (before !== undefined) writeBefore(w, before)
   }
 
   /** The attempt was written into a frame. */

@@ -14,10 +14,13 @@ export interface StoredEntry {
 /** What an invalidation means for the attempts of earlier writes that are sent after it (R158). */
 export interface LaterInvalidation {
   readonly hasTakenEffect: boolean
-  /** No node gives its tags a lower mark. Undefined if it names keys instead. */
-  readonly lowestMark: number | undefined
+  /**
+   * What makes the entry of a write older than it: its mark, or one of its tags while the mark is not known. Undefined if
+   * it names no tags, or has failed.
+   */
+  markOrTag(partition: number): number | string | undefined
   /** Entries with this stamp or a higher one were written after it. Undefined if the nodes have not said. */
-  readonly sparesFromMark: number | undefined
+  sparesFrom(partition: number): number | undefined
 }
 
 export abstract class PendingWrite {

@@ -10,11 +10,12 @@
  * - Otherwise the invalidation waits for it, and then removes its entry by its version.
  */
 
-import { CacheError, throwIfAborted } from '../../kernel/errors.ts'
+import { CacheError, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
 import { Glob } from '../../kernel/glob.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import { within } from '../../kernel/sleep.ts'
+import { BEFORE_ALL, RECORD_VERSION, writeBefore } from '../../wire/operations.ts'
 import { Members } from '../calls/members.ts'
 import { PORTION_MAX } from '../calls/portions.ts'
 import { RegionCalls } from '../calls/region-calls.ts'
@@ -27,6 +28,7 @@ import { readChecked } from '../operations/reads.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import type { KeyReservation } from '../order/key-reservation.ts'
 import type { LaterInvalidation, PendingWrite, StoredEntry } from '../order/pending-writes.ts'
+import type { GivenMarks } from './given-marks.ts'
 
 /** What is invalidated: entries with one of the tags, those whose stored key matches the pattern, or those with the prefix. */
 export type Scope =
@@ -34,11 +36,8 @@ export type Scope =
   | { readonly pattern: Uint8Array }
   | { readonly prefix: string }
 
-/** The lowest and the highest mark that the nodes gave the tags. */
-export interface Marks {
-  lowest: number
-  highest: number
-}
+/** The version of an entry, or the value of a counter, whose writes return no version. */
+type Stored = Version | number | 'unknown'
 
 /** An earlier write that the invalidation concerns. */
 interface Concerned {
@@ -47,13 +46,9 @@ interface Concerned {
   readonly attemptsBefore: number
 }
 
-/** What the invalidations of a client share. */
-function shared(): {
-  /** The lowest mark of the last invalidation in that cluster. Later ones get higher marks. */
-  last: { readonly clusterId: string; readonly mark: number } | undefined
-  readonly ofLists: WeakMap<KeyReservation, ListInvalidations>
-} {
-  return { last: undefined, ofLists: new WeakMap() }
+/** The invalidations that were made during each long call of a client. */
+function invalidationsOfLists(): WeakMap<KeyReservation, ListInvalidations> {
+  return new WeakMap()
 }
 
 /**
@@ -64,21 +59,17 @@ export async function invalidateAfterWrites(
   calls: RegionCalls,
   scope: Scope,
   options: CallOptions | undefined,
-  invalidate: () => Promise<Marks | undefined>,
+  invalidate: () => Promise<GivenMarks | undefined>,
 ): Promise<number> {
   const { core } = calls
   const { writes, reservations } = core.order.of(calls.region)
-  const known = core.features.get(shared)
-  const { clusterId } = core.router.topology
   const isAlone = writes.all.length === 0 && reservations.length === 0
-  const lastMark = known.last?.clusterId === clusterId ? known.last.mark : 0
-  const invalidation = isAlone ? undefined : new Invalidation(calls, scope, lastMark + 1)
+  const invalidation = isAlone ? undefined : new Invalidation(calls, scope)
   // The earlier writes may wait for the function of a store that is making this call.
   const mayWait = !core.ownWaits.mayBeWithinStore
-  const lists = invalidation?.begin(known.ofLists) ?? []
+  const lists = invalidation?.begin(core.features.get(invalidationsOfLists)) ?? []
   try {
     const marks = await invalidate()
-    if (marks !== undefined) known.last = { clusterId, mark: marks.lowest }
     invalidation?.tookEffect(marks)
     return invalidation === undefined || !mayWait ? 0 : await invalidation.removeOvertaken(lists, options)
   } finally {
@@ -89,53 +80,64 @@ export async function invalidateAfterWrites(
 class Invalidation implements LaterInvalidation {
   readonly scope: Scope
   hasTakenEffect = false
-  lowestMark: number | undefined
-  sparesFromMark: number | undefined
   readonly #calls: RegionCalls
+  /** One of its tags. All get the same mark. */
+  readonly #tag: string | undefined
+  #marks: GivenMarks | undefined
   /** Undefined once the invalidation waits for no further write. */
   #concerned: Concerned[] | undefined = []
   #matcher: { readonly glob: Glob; readonly key: Uint8Array } | undefined
 
-  /** @param markMin no node gives the tags a lower mark */
-  constructor(calls: RegionCalls, scope: Scope, markMin: number) {
+  constructor(calls: RegionCalls, scope: Scope) {
     this.#calls = calls
     this.scope = scope
-    if ('tags' in scope && keeps(calls.core.brokenRules, 'overtaken-write-is-older'))
-      this.lowestMark = markMin
+    if ('tags' in scope && keeps(calls.core.brokenRules, 'overtaken-write-is-older')) [this.#tag] = scope.tags
+  }
+
+  markOrTag(partition: number): number | string | undefined {
+    if (this.#tag === undefined) return undefined
+    if (this.hasTakenEffect) return this.#marks?.of(partition)?.lowest
+    return this.#concerned === undefined ? undefined : this.#tag
+  }
+
+  sparesFrom(partition: number): number | undefined {
+    // A pattern or a prefix has removed the old value of the key by itself, so every entry is spared.
+    return 'tags' in this.scope ? this.#marks?.of(partition)?.highest : 0
   }
 
   /** Looks at the pending writes, and at those that long calls submit from now on. @returns the lists of these calls */
   begin(ofLists: WeakMap<KeyReservation, ListInvalidations>): Members<unknown, unknown>[] {
     const { writes, reservations } = this.#calls.core.order.of(this.#calls.region)
-    for (const write of writes.all) this.follows(write)
+    for (const write of writes.all) this.overtakes(write)
     return reservations.flatMap((reservation) => {
       if (!reservation.list.isWrite || !(reservation.list instanceof Members)) return []
       const later = ofLists.get(reservation) ?? new ListInvalidations()
       ofLists.set(reservation, later)
       later.add(this)
-      reservation.submitted ??= (write) => later.follow(write)
+      reservation.submitted ??= (write) => later.overtake(write)
       return [reservation.list]
     })
   }
 
   /** The write was made before this invalidation. */
-  follows(write: PendingWrite): void {
+  overtakes(write: PendingWrite): void {
     if (write.entries.length === 0) return
-    if (this.lowestMark !== undefined) write.overtakenBy ??= this
+    if ('tags' in this.scope) write.overtakenBy ??= this
     const entries = write.entries.filter((entry) => this.#concerns(entry))
     if (entries.length === 0) return
     write.concernedBy ??= []
     write.concernedBy.push(this)
     // A member of a list that is dropped need not be waited for.
     if (this.hasTakenEffect && write.isDroppable) return
-    this.#concerned?.push({ write, entries, attemptsBefore: write.attempts })
+    const concerned = { write, entries, attemptsBefore: write.attempts }
+    if (this.#concerned !== undefined) this.#concerned.push(concerned)
+    // An iterator has yielded it after the call has ended, so nobody can be told of a failure.
+    else if (this.hasTakenEffect) this.#remove(concerned).catch(() => {})
   }
 
-  tookEffect(marks: Marks | undefined): void {
+  tookEffect(marks: GivenMarks | undefined): void {
     this.hasTakenEffect = true
-    if (marks !== undefined && this.lowestMark !== undefined) this.lowestMark = marks.lowest
-    // A pattern or a prefix has removed the old value of the key by itself, so every entry is spared.
-    this.sparesFromMark = 'tags' in this.scope ? marks?.highest : 0
+    this.#marks = marks
   }
 
   async removeOvertaken(
@@ -185,8 +187,8 @@ class Invalidation implements LaterInvalidation {
       return 0
     let removed = 0
     for (const entry of entries) {
-      const version = isUnknown ? 'unknown' : storedVersion(outcome, entry)
-      if (version !== undefined && (await this.#removeEntry(entry, version, options))) removed++
+      const stored = isUnknown ? 'unknown' : storedBy(outcome, entry)
+      if (stored !== undefined && (await this.#removeEntry(entry, stored, options))) removed++
     }
     return removed
   }
@@ -202,27 +204,31 @@ class Invalidation implements LaterInvalidation {
     ).finally(() => core.pending.release())
   }
 
-  /** A counter and a write with an unknown outcome have no version. Then the entry is removed if the invalidation concerns it. */
-  async #removeEntry(
-    { region, key }: StoredEntry,
-    stored: Version | 'unknown',
-    options: CallOptions | undefined,
-  ): Promise<boolean> {
-    const { scope } = this
+  /** Without a version, it reads the entry first, and spares one that the write can't have stored. */
+  async #removeEntry(entry: StoredEntry, stored: Stored, options: CallOptions | undefined): Promise<boolean> {
+    const { region, key } = entry
     const calls = this.#callsOf(region)
     const { core, defaults } = calls
     const own = { timeout: core.timeoutMs(options), ...(options?.signal && { signal: options.signal }) }
-    const deletion = new DeleteMutation(undefined, defaults)
-    if ('tags' in scope && scope.leavesStale) deletion.setMode('stale')
-    if (stored !== 'unknown') deletion.setCondition({ valueVersion: stored })
-    else if ('tags' in scope) {
-      const read = readChecked(calls, 'getEntry', key, { ...own, read: 'linearizable' })
-      const entry = (await read) as Entry<unknown> | undefined
-      if (entry === undefined || !this.#concerns({ region, key, tags: entry.tags })) return false
-      deletion.setCondition({ valueVersion: entry.valueVersion })
+    const remove = async (valueVersion: Version | undefined): Promise<boolean> => {
+      const deletion = new Removal(undefined, defaults)
+      if ('tags' in this.scope && this.scope.leavesStale) deletion.setMode('stale')
+      if (valueVersion !== undefined) deletion.setCondition({ valueVersion })
+      const call = new WriteCall(core, region, key, deletion, core.deadline(own), 'delete')
+      return (await calls.send(call, own)) === true
     }
-    const call = new WriteCall(core, region, key, deletion, core.deadline(own), 'delete')
-    return (await calls.send(call, own)) === true
+    try {
+      if (typeof stored === 'object') return await remove(stored)
+      if (stored === 'unknown' && !('tags' in this.scope)) return await remove(undefined)
+      const read = readChecked(calls, 'getEntry', key, { ...own, read: 'linearizable' })
+      const found = (await read) as Entry<unknown> | undefined
+      if (found === undefined || !this.#concerns({ region, key, tags: found.tags })) return false
+      return (stored === 'unknown' || found.value === stored) && (await remove(found.valueVersion))
+    } catch (error) {
+      // A caller that may not read can't tell the entries apart.
+      if (toCacheError(error).code === 'PERMISSION_DENIED') return remove(undefined)
+      throw error
+    }
   }
 
   #callsOf(region: RegionHandle): RegionCalls {
@@ -251,25 +257,34 @@ class ListInvalidations {
   }
 
   /** The call has submitted this write, which was made before all of them. */
-  follow(write: PendingWrite): void {
+  overtake(write: PendingWrite): void {
     const tags = write.entries.flatMap((entry) => entry.tags)
-    if (write.entries.length > 0 && this.#firstOfTags?.lowestMark !== undefined)
-      write.overtakenBy = this.#firstOfTags
+    if (write.entries.length > 0 && this.#firstOfTags !== undefined) write.overtakenBy = this.#firstOfTags
     for (const candidates of [this.#ofPatterns, ...tags.map((tag) => this.#byTag.get(tag) ?? [])])
       for (const invalidation of candidates) {
-        invalidation.follows(write)
+        invalidation.overtakes(write)
         if (write.isDroppable && write.concernedBy?.at(-1)?.hasTakenEffect === true) return
       }
   }
 }
 
-/** The version under which a successful write has stored the entry. Undefined if it has stored nothing. */
-function storedVersion(outcome: unknown, { member }: StoredEntry): Version | 'unknown' | undefined {
+/** Removes the entry of an overtaken write. With its prefix, it needs no other permission than that write did. */
+class Removal extends DeleteMutation {
+  override encode(...parts: Parameters<DeleteMutation['encode']>): void {
+    const [w, , , , , , link] = parts
+    if (link.streamVersion >= RECORD_VERSION) writeBefore(w, BEFORE_ALL)
+    super.encode(...parts)
+  }
+}
+
+/** What a successful write has stored. Undefined: nothing. */
+function storedBy(outcome: unknown, { member }: StoredEntry): Stored | undefined {
   if (outcome === undefined || outcome === false) return undefined
   const told = outcome as { ok?: boolean; version?: Version; results?: readonly unknown[] }
   if (told.ok === false) return undefined
   const result = member === undefined ? (told.version ?? outcome) : told.results?.[member]
-  return typeof result === 'object' && result !== null && 'sequence' in result
-    ? (result as Version)
-    : 'unknown'
+  if (typeof result === 'number') return result
+  const { sequence, value, created } = Object(result)
+  if (sequence !== undefined) return result as Version
+  return created !== undefined && typeof value === 'number' ? value : 'unknown'
 }

@@ -13,7 +13,8 @@ import { onPartitions, type Steps } from '../operations/whole-region.ts'
 import { type CallOptions, parseTtlMs } from '../options/client-options.ts'
 import type { InvalidateTagsOptions } from '../options/methods.ts'
 import { announceAndInvalidate } from './announced-tags.ts'
-import { invalidateAfterWrites, type Marks } from './earlier-writes.ts'
+import { invalidateAfterWrites } from './earlier-writes.ts'
+import { GivenMarks } from './given-marks.ts'
 import { partitionsOf, search } from './search.ts'
 
 /** A request with more bytes of tags would not fit into one frame. */
@@ -54,7 +55,7 @@ export async function invalidateTags(
 /** The calls that are sent at the end of this event-loop turn: the tags of those that differ in nothing else. */
 function sharedCalls(): Map<
   string,
-  { readonly tags: Set<string>; readonly done: Promise<Marks | undefined> }
+  { readonly tags: Set<string>; readonly done: Promise<GivenMarks | undefined> }
 > {
   return new Map()
 }
@@ -65,7 +66,7 @@ async function share(
   tags: readonly string[],
   staleMs: number,
   options: CallOptions | undefined,
-): Promise<Marks | undefined> {
+): Promise<GivenMarks | undefined> {
   const { core } = calls
   const name = `${staleMs} ${core.deadline(options).timeoutMs} ${calls.region.name}`
   const waiting = core.features.get(sharedCalls)
@@ -95,12 +96,9 @@ async function send(
   tags: readonly string[],
   staleMs: number,
   options: CallOptions | undefined,
-): Promise<Marks | undefined> {
-  const marks = { lowest: Number.POSITIVE_INFINITY, highest: 0 }
-  const marked = (mark: number): void => {
-    marks.lowest = Math.min(marks.lowest, mark)
-    marks.highest = Math.max(marks.highest, mark)
-  }
+): Promise<GivenMarks | undefined> {
+  const marks = new GivenMarks()
+  const marked = marks.add
   const operation = {
     method: 'invalidateTags',
     opcode: Opcode.invalidateTags,
@@ -114,10 +112,10 @@ async function send(
     writeTags(w, portion)
     const found = await search(calls, { ...operation, rest: w.toBytes() }, options)
     if (found !== undefined) continue
-    marked(0)
+    marked(0, [], [])
     await sendToEachPartition(calls, portion, staleMs, options)
   }
-  return marks.lowest > 0 && marks.highest > 0 ? marks : undefined
+  return marks.areKnown ? marks : undefined
 }
 
 /** For clusters before feature level 7, and for a region whose other sites this client has not heard of yet. */

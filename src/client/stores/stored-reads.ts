@@ -135,7 +135,7 @@ export class StoredReads {
     const { table } = store.link
     const opening = table?.opening()
     if (opening !== undefined) {
-      const number = order.present()
+      const number = order.callNumber()
       const value = opening.then(() => order.asOf(number, () => this.#inTurn(given, options, read)))
       return options?.signal === undefined ? value : untilAborted(value, options.signal, calls.core.signals)
     }

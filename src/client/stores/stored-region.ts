@@ -241,7 +241,7 @@ export class StoredRegion {
     const opening = this.#store.link.table?.opening()
     if (opening === undefined) return undefined
     const { order } = this.#calls.core
-    const number = order.present()
+    const number = order.callNumber()
     return this.#counted(bytes, entry, () => opening.then(() => order.asOf(number, run)))
   }
 

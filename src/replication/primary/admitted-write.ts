@@ -29,9 +29,14 @@ export function ttlOf({ op, region }: Write): number {
 }
 
 /** The stamp of the entry that a write stores. It is below the mark of an invalidation that its client made later (R158). */
-export function stampOf(engine: Engine, { beforeMark }: Operation): number {
-  const { highest } = engine.marks
-  return beforeMark < 0 ? highest : Math.min(highest, Math.max(0, beforeMark - 1))
+export function stampOf(engine: Engine, op: Operation, body: Uint8Array): number {
+  const { marks } = engine
+  const { beforeTag: tag } = op
+  const mark =
+    tag === undefined
+      ? op.beforeMark
+      : marks.last(engine.hashTag(op.regionId, tag, 0, tag.length), body, op.keyStart, op.keyEnd)
+  return mark > 0 ? Math.min(marks.highest, mark - 1) : marks.highest
 }
 
 export function expiryOf(ttlMs: number, graceMs: number, nowMs: number): number {

@@ -111,6 +111,7 @@ export class AtomicGroup {
     const member = this.#member
     member.roles = group.roles
     member.beforeMark = group.beforeMark
+    member.beforeTag = group.beforeTag
     let checksDone = false
     let mutations = 0
     const results = new ByteWriter(64)
@@ -321,7 +322,7 @@ export class AtomicGroup {
     const fields: SetFields = {
       codec: isSet ? op.codec : Codec.counter,
       createdAtMs: keep ? before.createdAtMs : nowMs,
-      stamp: keep ? (before.stamp ?? 0) : stampOf(this.#parts.engine, op),
+      stamp: keep ? (before.stamp ?? 0) : stampOf(this.#parts.engine, op, body),
       expiresAtMs: keep ? keptMs : ttlExpiryMs,
       graceMs: keep ? before.graceMs : 0,
       tagCount: isSet ? op.tagCount : 0,

@@ -316,7 +316,7 @@ export class PendingWrites {
     return {
       codec,
       createdAtMs: nowMs,
-      stamp: stampOf(this.#parts.engine, op),
+      stamp: stampOf(this.#parts.engine, op, body),
       expiresAtMs: expiryOf(ttlOf(write), op.graceMs, nowMs),
       graceMs: op.graceMs,
       tagCount: op.tagCount,

@@ -299,8 +299,7 @@ export class Primary {
         else this.#store(write, this.#rewritten(found, op.codec), undefined)
         return
       case Opcode.delete:
-        // It stands for a set that an invalidation has overtaken, so it spares what was written after that (R158).
-        if (op.beforeMark >= 0 && freshness !== Freshness.gone && engine.stamp(found) >= op.beforeMark) {
+        if (op.beforeMark >= 0 && this.#spares(op, found, freshness)) {
           this.#nothing(replica, outcome)
           return
         }
@@ -378,6 +377,12 @@ export class Primary {
     outcome.shows(replica.lastSequence)
   }
 
+  /** A deletion for a write that an invalidation has overtaken spares what was written later, and shows nothing of it (R158). */
+  #spares(op: Operation, found: EntryIndex, freshness: Freshness): boolean {
+    if (freshness !== Freshness.gone && this.#parts.engine.stamp(found) >= op.beforeMark) return true
+    return !this.#holds(op, freshness === Freshness.fresh ? found : undefined)
+  }
+
   /** There is no such entry. This too is answered only once the state that shows it is committed. */
   #nothing(replica: Replica, outcome: Outcome): void {
     outcome.status = Status.absent
@@ -393,7 +398,7 @@ export class Primary {
     const load = isLoad ? fillLeases.begun(replica.partition, hash, op.token) : undefined
     fields.codec = op.codec
     fields.createdAtMs = Math.max(0, nowMs - (load?.ageMs ?? 0))
-    fields.stamp = load?.stamp ?? stampOf(engine, op)
+    fields.stamp = load?.stamp ?? stampOf(engine, op, body)
     fields.graceMs = isFill(op) && this.#knowsGrace() ? op.graceMs : 0
     fields.expiresAtMs = expiryOf(ttlOf(write), fields.graceMs, nowMs)
     fields.tagCount = op.tagCount
@@ -517,7 +522,7 @@ export class Primary {
     const fields = this.#fields
     fields.codec = Codec.counter
     fields.createdAtMs = nowMs
-    fields.stamp = stampOf(engine, op)
+    fields.stamp = stampOf(engine, op, body)
     fields.expiresAtMs = expiryOf(op.ttlMs < 0 ? region.ttlMs : op.ttlMs, 0, nowMs)
     fields.graceMs = 0
     fields.tagCount = 0

@@ -15,7 +15,23 @@ export interface TimedCall<T = unknown> {
   readonly error?: CacheError
 }
 
-export async function timedCluster(options: TestClusterOptions = {}, client: ConnectOptions = {}) {
+export interface TimedCluster {
+  readonly cluster: ScriptedCluster
+  readonly cache: Cache
+  connect(host: string): Promise<Cache>
+  timed<T>(call: Promise<T>): Promise<TimedCall<T>>
+  /** Makes a call every `everyMs`, whether or not the earlier ones have ended. */
+  steadily<T>(
+    count: number,
+    everyMs: number,
+    call: (i: number) => Promise<T>,
+  ): Promise<{ ends: TimedCall<T>[]; errors: CacheError[]; slowestMs: number }>
+}
+
+export async function timedCluster(
+  options: TestClusterOptions = {},
+  client: ConnectOptions = {},
+): Promise<TimedCluster> {
   const oneWayMs = ROUND_TRIP_MS / 4
   const cluster = await ScriptedCluster.start({
     network: {
@@ -40,7 +56,6 @@ export async function timedCluster(options: TestClusterOptions = {}, client: Con
       (error) => ({ ms: ms(), error }),
     )
   }
-  /** Makes a call every `everyMs`, whether or not the earlier ones have ended. */
   const steadily = async <T>(count: number, everyMs: number, call: (i: number) => Promise<T>) => {
     const calls: Promise<TimedCall<T>>[] = []
     for (let i = 0; i < count; i++) {

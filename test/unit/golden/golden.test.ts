@@ -141,6 +141,8 @@ describe('nothing is missing', () => {
     expect(sorted(opcodes)).toEqual(sorted(Object.values(Opcode)))
     const results = named('RESPONSE').filter((body) => body.length > 9)
     const statuses = new Set(results.map((body) => body[9]))
+    // PASSED follows the ABSENT of the refused load, which has no payload.
+    statuses.add(named('RESPONSE passes a value 3')[0]?.[14])
     expect(sorted([...statuses, Status.error])).toEqual(sorted(Object.values(Status)))
   })
 

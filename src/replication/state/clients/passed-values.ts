@@ -27,6 +27,7 @@ const HASHES = 2 ** 32
 
 export interface PassedValue {
   readonly token: number
+  readonly regionId: number
   readonly key: Buffer
   /** The roles that it is reserved for. */
   readonly roles: readonly Buffer[]
@@ -81,6 +82,7 @@ export class PassedValues {
     this.#bytes += bytes
     awaited.passed = {
       token: op.token,
+      regionId: op.regionId,
       key: Buffer.from(body.subarray(op.keyStart, op.keyEnd)),
       roles: [...tagViews(op, body)].slice(0, op.roleCount).map((role) => Buffer.from(role)),
       codec: op.codec,
@@ -94,7 +96,8 @@ export class PassedValues {
   find(partition: number, hash: number, op: Operation, body: Uint8Array): PassedValue | undefined {
     const passed = op.ticket === 0 ? undefined : this.#keys.get(idOf(partition, hash))?.passed
     if (passed === undefined || !isGrantedAfter(passed.token, op.ticket)) return undefined
-    const isOfKey = passed.key.equals(body.subarray(op.keyStart, op.keyEnd))
+    const isOfKey =
+      passed.regionId === op.regionId && passed.key.equals(body.subarray(op.keyStart, op.keyEnd))
     return isOfKey && admits(passed, op.roles) ? passed : undefined
   }
 
