@@ -47,14 +47,14 @@ export interface CallOrderParts {
   fail(call: Call, slot: number, error: CacheError): void
 }
 
-export class CallOrder implements QueueEvents {
+export class CallOrder implements QueueEvents<PendingOperation> {
   readonly unconfirmed: UnconfirmedWrites = new UnconfirmedWrites((queue, isAnswered) =>
     this.#changed(queue, isAnswered),
   )
   /** Long calls that write, in all regions. */
   reservingWrites = 0
   readonly #parts: CallOrderParts
-  readonly #regions = new Map<string, RegionQueues>()
+  readonly #regions = new Map<string, RegionQueues<PendingOperation>>()
   readonly #uncontendedReads = new UncontendedReads<Reader>((call, slot, number) => {
     this.#promote(call, slot, number).readKind = this.#parts.readKindOf(call)
   })
@@ -64,9 +64,9 @@ export class CallOrder implements QueueEvents {
    */
   readonly #held: PendingOperation[] = []
   /** Queues whose first held operation may be free. */
-  #due: KeyQueue[] = []
+  #due: KeyQueue<PendingOperation>[] = []
   readonly #keepsOrder: boolean
-  #lastRegion: RegionQueues | undefined
+  #lastRegion: RegionQueues<PendingOperation> | undefined
   #count = 0
   /** The number of the earlier call for which operations are being submitted (`asOf`). */
   #submitter = NO_EARLIER_CALL
@@ -78,7 +78,7 @@ export class CallOrder implements QueueEvents {
     this.#keepsOrder = keeps(parts.brokenRules, 'calls-keep-order')
   }
 
-  of({ name }: RegionHandle): RegionQueues {
+  of({ name }: RegionHandle): RegionQueues<PendingOperation> {
     if (this.#lastRegion?.name === name) return this.#lastRegion
     const region = this.#regions.get(name) ?? new RegionQueues(name, this)
     this.#regions.set(name, region)
@@ -212,7 +212,11 @@ export class CallOrder implements QueueEvents {
       this.#hold(operation)
       return false
     }
-    for (let entry: QueueEntry | undefined = operation.entry; entry !== undefined; entry = entry.sibling) {
+    for (
+      let entry: QueueEntry<PendingOperation> | undefined = operation.entry;
+      entry !== undefined;
+      entry = entry.sibling
+    ) {
       entry.round = entry.queue.round
       operation.isRecorded ||= needsRecord(entry)
       this.#changed(entry.queue)
@@ -291,7 +295,7 @@ export class CallOrder implements QueueEvents {
     return held
   }
 
-  #track(write: PendingWrite, { writes, reservations }: RegionQueues): void {
+  #track(write: PendingWrite, { writes, reservations }: RegionQueues<PendingOperation>): void {
     writes.add(write)
     if (this.#submitter !== NO_EARLIER_CALL)
       reservations.find(({ number }) => number === this.#submitter)?.submitted?.(write)
@@ -310,7 +314,7 @@ export class CallOrder implements QueueEvents {
   }
 
   /** @param isAnswered whether a node has answered one of its operations */
-  #changed(queue: KeyQueue, isAnswered = false): void {
+  #changed(queue: KeyQueue<PendingOperation>, isAnswered = false): void {
     if (queue.firstHeld === undefined) {
       queue.region.drop(queue)
       return

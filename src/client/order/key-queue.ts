@@ -5,33 +5,43 @@
 
 import { KeyTable, SLOTS, slotOf } from '../../kernel/key-table.ts'
 import type { KeyReservation } from './key-reservation.ts'
-import type { PendingOperation } from './pending-operation.ts'
 import { PendingWrites } from './pending-writes.ts'
 
+/** An operation, as the queues see it (pending-operation.ts). */
+export interface Queued<O extends Queued<O>> {
+  readonly access: 'read' | 'fetch' | 'write'
+  readonly number: number
+  readonly key: string
+  readonly keySlot: number
+  readonly isHeld: boolean
+  entry: QueueEntry<O> | undefined
+  isOvertaken: boolean
+}
+
 /** What operations and queues report to the order of their client. */
-export interface QueueEvents {
+export interface QueueEvents<O extends Queued<O>> {
   /** Moves the uncontended reads of all keys with this slot into their queues. */
   promoteReads(keySlot: number): void
-  ended(operation: PendingOperation): void
-  sentBack(operation: PendingOperation): void
+  ended(operation: O): void
+  sentBack(operation: O): void
 }
 
 /** An operation in the queue of one of its keys. */
-export class QueueEntry {
-  readonly operation: PendingOperation
-  readonly queue: KeyQueue
+export class QueueEntry<O extends Queued<O>> {
+  readonly operation: O
+  readonly queue: KeyQueue<O>
   /** How many writes entered the queue before it. */
   readonly writesBefore: number
   /** The round of the queue in which it was last sent. */
   round: number
   /** The entry of the operation's next key. */
-  sibling: QueueEntry | undefined
-  previous: QueueEntry | undefined
-  next: QueueEntry | undefined
+  sibling: QueueEntry<O> | undefined
+  previous: QueueEntry<O> | undefined
+  next: QueueEntry<O> | undefined
   /** The last write before it. */
-  earlierWrite: QueueEntry | undefined
+  earlierWrite: QueueEntry<O> | undefined
 
-  constructor(operation: PendingOperation, queue: KeyQueue) {
+  constructor(operation: O, queue: KeyQueue<O>) {
     this.operation = operation
     this.queue = queue
     this.writesBefore = queue.writesEntered
@@ -39,13 +49,13 @@ export class QueueEntry {
   }
 }
 
-export class KeyQueue {
-  readonly region: RegionQueues
+export class KeyQueue<O extends Queued<O>> {
+  readonly region: RegionQueues<O>
   /** With its prefix. */
   readonly key: string
   readonly slot: number
   /** The first operation that is held. None behind it is sent. */
-  firstHeld: QueueEntry | undefined
+  firstHeld: QueueEntry<O> | undefined
   /** Whether that one is about to be looked at again. */
   isDue = false
   /** Attempts of writes that a node may still receive (unconfirmed-writes.ts). */
@@ -62,13 +72,13 @@ export class KeyQueue {
   round = 0
   /** When a node last answered an operation while others were held, in monotonic milliseconds. */
   advancedMs = -1
-  #last: QueueEntry | undefined
+  #last: QueueEntry<O> | undefined
   #heldCount = 0
   #writesLeft = 0
   /** How many writes may be under way; 0: any number. */
   #window = 0
 
-  constructor(region: RegionQueues, key: string, slot: number) {
+  constructor(region: RegionQueues<O>, key: string, slot: number) {
     this.slot = slot
     this.region = region
     this.key = key
@@ -83,7 +93,7 @@ export class KeyQueue {
     return this.writesEntered > this.#writesLeft || this.backgroundStores > 0 || this.firstHeld !== undefined
   }
 
-  add(operation: PendingOperation): void {
+  add(operation: O): void {
     const entry = new QueueEntry(operation, this)
     entry.sibling = operation.entry
     operation.entry = entry
@@ -102,7 +112,7 @@ export class KeyQueue {
       read.operation.isOvertaken = true
   }
 
-  remove(entry: QueueEntry): void {
+  remove(entry: QueueEntry<O>): void {
     const { operation, previous, next, earlierWrite } = entry
     // Otherwise one that has reached the old generation keeps all later entries of a busy key from being collected young.
     entry.previous = entry.next = entry.earlierWrite = undefined
@@ -116,13 +126,13 @@ export class KeyQueue {
     if (this.#window > 0) this.#window++
   }
 
-  held(entry: QueueEntry): void {
+  held(entry: QueueEntry<O>): void {
     this.#heldCount++
     if (this.firstHeld === undefined || entry.operation.number < this.firstHeld.operation.number)
       this.firstHeld = entry
   }
 
-  released(entry: QueueEntry): void {
+  released(entry: QueueEntry<O>): void {
     this.#heldCount--
     if (entry !== this.firstHeld) return
     let first = this.#heldCount === 0 ? undefined : entry.next
@@ -134,31 +144,31 @@ export class KeyQueue {
    * The first time, recording usually helps. If it does not, the number of writes under way starts at one and doubles with
    * each round trip. A thousand writes of which each comes back would otherwise be sent half a million times.
    */
-  sentBack(entry: QueueEntry): void {
+  sentBack(entry: QueueEntry<O>): void {
     if (entry.round === this.round && this.round++ > 0) this.#window = 1
   }
 
-  hasRoomFor({ writesBefore }: QueueEntry): boolean {
+  hasRoomFor({ writesBefore }: QueueEntry<O>): boolean {
     return this.#window === 0 || writesBefore - this.#writesLeft < this.#window
   }
 }
 
 /** All handles of a region share it, whatever their format or prefix. */
-export class RegionQueues {
+export class RegionQueues<O extends Queued<O>> {
   readonly name: string
-  readonly events: QueueEvents
+  readonly events: QueueEvents<O>
   readonly writes: PendingWrites = new PendingWrites()
   /** In the order of their calls. */
   readonly reservations: KeyReservation[] = []
   /** The ends of the requests of loads whose callers have returned early. */
   readonly backgroundStores: Set<Promise<unknown>> = new Set()
   /** By the slot of its key: a write that is alone with that key. */
-  readonly #uncontendedWrites = new Array<PendingOperation | undefined>(SLOTS).fill(undefined)
+  readonly #uncontendedWrites = new Array<O | undefined>(SLOTS).fill(undefined)
   /** By slot: how many keys have such a write, or a queue. Most reads look no further. */
   readonly #busyKeys = new Int32Array(SLOTS)
-  readonly #queues = new KeyTable<KeyQueue>()
+  readonly #queues = new KeyTable<KeyQueue<O>>()
 
-  constructor(name: string, events: QueueEvents) {
+  constructor(name: string, events: QueueEvents<O>) {
     this.events = events
     this.name = name
   }
@@ -169,7 +179,7 @@ export class RegionQueues {
     return this.#uncontendedWrites[slot]?.key !== key && this.#queues.get(key, slot)?.blocksReads !== true
   }
 
-  addWrite(write: PendingOperation): void {
+  addWrite(write: O): void {
     const { key, keySlot } = write
     this.events.promoteReads(keySlot)
     if (this.#uncontendedWrites[keySlot] !== undefined || this.#queues.get(key, keySlot) !== undefined) {
@@ -181,20 +191,20 @@ export class RegionQueues {
   }
 
   /** Adds an atomic group to the queue of a further key. */
-  join(write: PendingOperation, key: string): void {
+  join(write: O, key: string): void {
     const queue = this.queueOf(key)
     this.events.promoteReads(queue.slot)
     queue.add(write)
   }
 
   /** The write is no longer alone, or has ended. */
-  removeUncontended({ keySlot }: PendingOperation): void {
+  removeUncontended({ keySlot }: O): void {
     this.#uncontendedWrites[keySlot] = undefined
     this.#count(keySlot, -1)
   }
 
   /** @param key with its prefix */
-  queueOf(key: string, slot: number = slotOf(key)): KeyQueue {
+  queueOf(key: string, slot: number = slotOf(key)): KeyQueue<O> {
     const known = this.#queues.get(key, slot)
     if (known !== undefined) return known
     const queue = new KeyQueue(this, key, slot)
@@ -210,7 +220,7 @@ export class RegionQueues {
   }
 
   /** Forgets the queue if nothing is pending for its key. */
-  drop(queue: KeyQueue): void {
+  drop(queue: KeyQueue<O>): void {
     if (!queue.isIdle || this.#queues.get(queue.key, queue.slot) !== queue) return
     this.#queues.delete(queue)
     this.#count(queue.slot, -1)

@@ -38,12 +38,12 @@ export class PendingOperation extends PendingWrite {
   readonly access: Access
   /** Rises with each operation of the client. */
   readonly number: number
-  readonly region: RegionQueues
+  readonly region: RegionQueues<PendingOperation>
   /** Its first key, with the prefix. */
   readonly key: string
   readonly keySlot: number
   /** In the queue of a key. An atomic group has several. Undefined while it is alone with its key. */
-  entry: QueueEntry | undefined
+  entry: QueueEntry<PendingOperation> | undefined
   /** What it has reserved in the budget. */
   bytes = 0
   /** Its index among the held operations, or −1. */
@@ -72,7 +72,7 @@ export class PendingOperation extends PendingWrite {
   #id: { readonly ids: OperationIds; readonly session: string; readonly counter: number } | undefined
 
   constructor(
-    region: RegionQueues,
+    region: RegionQueues<PendingOperation>,
     key: string,
     call: OrderedCall,
     slot: number,

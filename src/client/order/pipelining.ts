@@ -38,13 +38,13 @@ export function mayBeSent(operation: PendingOperation, route: Route | undefined)
 }
 
 /** Whether later operations of its key need the answer in the log, to be sent behind it. */
-export function needsRecord({ operation, queue, writesBefore }: QueueEntry): boolean {
+export function needsRecord({ operation, queue, writesBefore }: QueueEntry<PendingOperation>): boolean {
   if (operation.access === 'write') return queue.round > 0 && operation.call.lane === 'operations'
   const waitingWrites = queue.writesEntered - writesBefore
   return waitingWrites >= WAITING_WRITES_MIN && operation.access === 'read' && isOfPrimary(operation.readKind)
 }
 
-function isFree(entry: QueueEntry, route: Route | undefined): boolean {
+function isFree(entry: QueueEntry<PendingOperation>, route: Route | undefined): boolean {
   const { operation, queue, earlierWrite } = entry
   if (queue.backgroundStores > 0) return false
   // A follower may lag, so its reads have no place in the order.
@@ -59,7 +59,11 @@ function isFree(entry: QueueEntry, route: Route | undefined): boolean {
 }
 
 /** Whether the write may be sent before the read is answered. */
-function passes(write: PendingOperation, entry: QueueEntry, route: Route | undefined): boolean {
+function passes(
+  write: PendingOperation,
+  entry: QueueEntry<PendingOperation>,
+  route: Route | undefined,
+): boolean {
   const read = entry.operation
   if (!isOfPrimary(read.readKind)) return true
   const hasRoom = (write.follows?.length ?? 0) < FOLLOWED_READS_MAX
@@ -70,7 +74,11 @@ function passes(write: PendingOperation, entry: QueueEntry, route: Route | undef
 }
 
 /** Has the operation name the earlier one, if the node can keep their order. */
-function follow(operation: PendingOperation, entry: QueueEntry, route: Route | undefined): boolean {
+function follow(
+  operation: PendingOperation,
+  entry: QueueEntry<PendingOperation>,
+  route: Route | undefined,
+): boolean {
   const earlier = entry.operation
   if (operation.call.lane !== 'operations' || earlier.call.lane !== 'operations') return false
   if (earlier.hasSteps || entry.round !== entry.queue.round || !earlier.isUnderWay) return false

@@ -18,16 +18,16 @@ export interface UnconfirmedWrite {
   readonly link: Link | undefined
   readonly partition: number
   readonly partitionEpoch: number
-  readonly queues: readonly KeyQueue[]
+  readonly queues: readonly KeyQueue<PendingOperation>[]
 }
 
 export class UnconfirmedWrites {
   /** By the ring of the connection, then by request id. */
   readonly #all = new Map<PendingRing, Map<number, UnconfirmedWrite>>()
-  readonly #ended: (queue: KeyQueue, isAnswered: boolean) => void
+  readonly #ended: (queue: KeyQueue<PendingOperation>, isAnswered: boolean) => void
 
   /** @param ended the queue has one fewer */
-  constructor(ended: (queue: KeyQueue, isAnswered: boolean) => void) {
+  constructor(ended: (queue: KeyQueue<PendingOperation>, isAnswered: boolean) => void) {
     this.#ended = ended
   }
 
@@ -39,7 +39,7 @@ export class UnconfirmedWrites {
     if (ofRing.has(requestId)) return
     // A write that was alone with its key gets its queue now.
     write.region.queueOf(write.key)
-    const queues: KeyQueue[] = []
+    const queues: KeyQueue<PendingOperation>[] = []
     for (let entry = write.entry; entry !== undefined; entry = entry.sibling) queues.push(entry.queue)
     for (const queue of queues) queue.unconfirmed++
     write.countUnconfirmed(1)
