@@ -61,8 +61,13 @@ export const ORDER_SCHEDULES: readonly Schedule[] = [
     1,
     async (cluster, cache) => {
       const first = cache.get('n')
-      const calls = Promise.all([cache.increment('n'), cache.get('n'), cache.increment('n')])
-      // The other calls are sent together once the first is answered.
+      const calls = Promise.all([
+        cache.increment('n'),
+        cache.get('n'),
+        cache.increment('n'),
+        cache.increment('n'),
+      ])
+      // The second read is recorded, because two writes wait behind it.
       await first
       loseAnswers(cluster)
       await cache.set('k', (await calls)[1])
