@@ -4,6 +4,7 @@
  */
 
 import { simulateCopies } from '../test/simulation/harness/copy-simulation.ts'
+import { withRestarts } from '../test/simulation/harness/restart-simulation.ts'
 import { simulate } from '../test/simulation/harness/simulation.ts'
 import { withOrderlyStops } from '../test/simulation/harness/stop-simulation.ts'
 import { simulateStore } from '../test/simulation/harness/store-simulation.ts'
@@ -13,7 +14,7 @@ import { simulateSteady } from '../test/simulation/steady/simulation.ts'
 export type RunKind = 'cache' | 'copies' | 'stores' | 'sites' | 'steady'
 
 export const SIMULATIONS: Readonly<Record<RunKind, typeof simulate>> = {
-  cache: withOrderlyStops(simulate, { hasSites: false }),
+  cache: withOrderlyStops(withRestarts(simulate), { hasSites: false }),
   copies: simulateCopies,
   stores: simulateStore,
   sites: withOrderlyStops(simulateSites, { hasSites: true }),

@@ -54,6 +54,7 @@ import { NodePhases } from './node-phases.ts'
 import { ProposalForwarder } from './proposal-forwarder.ts'
 import { isSetting } from './recovery/forced-record.ts'
 import { Lineage, lineageOf } from './recovery/lineage.ts'
+import { ReturnWaits } from './return-waits.ts'
 import { TopologyFeed } from './topology-feed.ts'
 import { VoterRounds } from './voter-rounds.ts'
 
@@ -110,6 +111,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   readonly #sessions = new Set<ControlSession>()
   readonly #tasks: CoordinatorTasks
   readonly #phases: NodePhases
+  readonly #returns = new ReturnWaits((nodeId) => this.#links.to(nodeId) !== undefined)
   readonly #failures: FailureReports
   readonly #isAnotherNode: boolean
   /** The identity this process sends on every stream to another node. */
@@ -654,6 +656,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       if (request !== undefined) this.#proposals.propose(request)
     }
     this.#reportDeaths()
+    for (const change of this.#returns.changes(topology, nowMs)) this.#proposals.propose(change)
     if (this.coordinator === this.#options.nodeId) {
       for (const change of this.#tasks.changes(topology)) this.#proposals.propose(change)
     }

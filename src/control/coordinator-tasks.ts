@@ -12,6 +12,7 @@ import type { Clock } from '../kernel/clock.ts'
 import type { Liveness } from '../membership/liveness.ts'
 import type { NodeAt, ProcessName, TopologyChange } from '../topology/changes.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
+import { waitingFor } from '../topology/kept-partitions.ts'
 import { groupOfPartition } from '../topology/placement/groups.ts'
 import { isUp, type NodeIndex, type PartitionRecord, type Topology } from '../topology/topology.ts'
 import { isBlocked, lacksValidSet, setsToHold, validInSync } from '../topology/validity.ts'
@@ -142,6 +143,7 @@ export class CoordinatorTasks {
     const lacking = new Set<number>()
     const primaries = new Array<number>(topology.nodes.length).fill(0)
     for (const { primary } of topology.partitions) primaries[primary] = (primaries[primary] ?? 0) + 1
+    const waiting = new Set(topology.nodes.flatMap((node) => waitingFor(topology, node)))
     let rememberMs: number | undefined
     let needsSurvey = false
     topology.partitions.forEach((partition, p) => {
@@ -153,6 +155,7 @@ export class CoordinatorTasks {
       const mustWait = !isBlocked(topology, partition) || mayReturn(topology, partition, this.#liveness)
       if (mustWait && nowMs - sinceMs < RETURN_MS) return
       if (survivorsOf(topology, partition).length === 0) {
+        if (waiting.has(p)) return
         rememberMs ??=
           this.#options.snapshots === undefined
             ? 0

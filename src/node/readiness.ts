@@ -6,9 +6,10 @@
  * still names the processes from before.
  *
  * - A partition that fails later does not count. Otherwise one failure would make all nodes unready at once.
- * - Nor does a partition that waits for an operator, unless all do. The calls for the others succeed.
+ * - Nor does a partition that waits for an operator or for a stopped node, unless all do. The calls for the others succeed.
  */
 
+import { waitingFor } from '../topology/kept-partitions.ts'
 import { wantedPlacement } from '../topology/placement/placement.ts'
 import { isUp, type NodeIndex, type Topology } from '../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../topology/validity.ts'
@@ -59,12 +60,20 @@ export class Readiness {
   }
 
   #lost(topology: Topology): ReadonlySet<number> {
-    if (this.#node.options.onMajorityLoss !== 'block') return new Set()
+    if (this.#node.options.onMajorityLoss !== 'block') return this.#awaitingStart(topology)
     return new Set(
       topology.partitions.flatMap((record, partition) =>
         isBlocked(topology, record) && lacksValidSet(topology, record) ? partition : [],
       ),
     )
+  }
+
+  /** The partitions that wait for a node which has stopped in order, and has not been started again. */
+  #awaitingStart(topology: Topology): ReadonlySet<number> {
+    const { control } = this.#node
+    if (control.self < 0) return new Set()
+    const absent = topology.nodes.filter(({ nodeId, kept }) => kept && !control.linkTo(nodeId).linked)
+    return new Set(absent.flatMap((node) => waitingFor(topology, node)))
   }
 
   #unserved(topology: Topology): number[] {

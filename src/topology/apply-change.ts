@@ -17,6 +17,7 @@ import { applyToSecurity } from './apply-security.ts'
 import { applyToSites } from './apply-sites.ts'
 import type { TopologyChange } from './changes.ts'
 import { levelOf, levelOfChange } from './feature-levels/features.ts'
+import { applyToKept, withoutStartedOver } from './kept-partitions.ts'
 import { type ChangeOutcome, isRefused, type Refused, refuse } from './outcome.ts'
 import type { SecurityChange } from './security-record.ts'
 import type { Topology } from './topology.ts'
@@ -63,8 +64,14 @@ export function applyChange(
     case 'PrimaryMoved':
     case 'ReplicaRemoved':
     case 'Settled':
-    case 'Recovered':
       return applyToPartitions(topology, transform satisfies SetChange, broken)
+    case 'Recovered': {
+      const outcome = applyToPartitions(topology, transform, broken)
+      return isRefused(outcome) ? outcome : withoutStartedOver(topology, outcome)
+    }
+    case 'PartitionsKept':
+    case 'WaitEnded':
+      return applyToKept(topology, transform)
     case 'JobDefined':
     case 'JobAltered':
     case 'JobDropped':

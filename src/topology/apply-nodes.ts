@@ -6,6 +6,7 @@
 import type { BrokenRules } from '../kernel/rule-switch.ts'
 import type { ProcessName, TopologyChange } from './changes.ts'
 import { levelOf } from './feature-levels/features.ts'
+import { unservedOf, withKept } from './kept-partitions.ts'
 import { type ChangeOutcome, refuse } from './outcome.ts'
 import { withFailover } from './placement/failovers.ts'
 import { placeOnRing } from './placement/placement.ts'
@@ -84,11 +85,13 @@ function restart(
   broken: BrokenRules | undefined,
 ): ChangeOutcome {
   const at = positionOf(topology, old)
-  if (at < 0) return refuse(`${old.nodeId} is not a member under incarnation ${old.incarnation}`)
+  const before = topology.nodes[at]
+  if (before === undefined)
+    return refuse(`${old.nodeId} is not a member under incarnation ${old.incarnation}`)
   if (node.nodeId !== old.nodeId || node.incarnation === old.incarnation)
     return refuse(`${node.nodeId} is not a new incarnation of ${old.nodeId}`)
-  const leaving = topology.nodes[at]?.state === 'leaving'
-  return place(withState(topology, at, 'gone', broken), node, leaving ? 'leaving' : 'active')
+  const left = withState(topology, at, 'gone', broken)
+  return place(left, node, before.state === 'leaving' ? 'leaving' : 'active', unservedOf(left, before))
 }
 
 function fail(topology: Topology, process: ProcessName, broken: BrokenRules | undefined): ChangeOutcome {
@@ -137,17 +140,27 @@ function withState(
   state: NodeState,
   broken: BrokenRules | undefined,
 ): Topology {
-  const nodes = topology.nodes.map((node, i) => (i === at ? { ...node, state } : node))
+  const nodes = topology.nodes.map((node, i) => (i === at ? inState(node, state) : node))
   return { ...topology, nodes, partitions: withoutLost(topology.partitions, nodes, broken) }
 }
 
+/** Nothing waits for a process that is gone. */
+function inState(node: NodeRecord, state: NodeState): NodeRecord {
+  return state === 'gone' ? withKept({ ...node, state }, []) : { ...node, state }
+}
+
 /** Puts a process at the first free index. */
-function place(topology: Topology, node: Omit<NodeRecord, 'state'>, state: NodeState): ChangeOutcome {
+function place(
+  topology: Topology,
+  node: Omit<NodeRecord, 'state'>,
+  state: NodeState,
+  kept: readonly number[] = [],
+): ChangeOutcome {
   const { nodes, partitions } = topology
   if (nodes.some((one) => one.nodeId === node.nodeId && one.incarnation === node.incarnation))
     return refuse(`this process of ${node.nodeId} has left: start it again`)
   if (!isWeight(node.weight)) return refuse(`${node.nodeId} has the weight ${node.weight}`)
-  const record: NodeRecord = { ...node, state }
+  const record = withKept({ ...node, state }, kept)
   const free = nodes.findIndex((one, i) => one.state === 'gone' && !isNamed(partitions, i))
   if (free < 0 && nodes.length >= NODES_MAX)
     return refuse(`there are ${NODES_MAX} nodes, no more are allowed`)

@@ -28,6 +28,7 @@ import {
   check,
   GROUP_NODES,
   hasLaterSettings,
+  KEPT_PARTITIONS,
   LATER_SETTINGS,
   type LaterSettings,
   NODE_FIELDS,
@@ -124,6 +125,8 @@ const STORED_CHANGE = union<StoredChange, 'kind'>('kind', 'kind of topology chan
   FailoverEnded: [44, { from: NODE_ID }],
   SitesChanged: [47, { regionId: REGION_ID, expectedVersion: varint, sites: REGION_SITES }],
   RegionRenumbered: [48, { regionId: REGION_ID, to: REGION_ID }],
+  PartitionsKept: [49, { process: PROCESS, partitions: KEPT_PARTITIONS }],
+  WaitEnded: [50, { process: PROCESS }],
 })
 
 const CHANGE: Layout<TopologyChange> = {

@@ -53,6 +53,10 @@ export type TopologyChange =
   | { readonly kind: 'NodeLeaving'; readonly process: ProcessName; readonly leaving: boolean }
   /** The node has no roles any more (or has failed and is given up), and leaves the record. */
   | { readonly kind: 'NodeRemoved'; readonly process: ProcessName }
+  /** The process stops in order, and no node that stays has these partitions. They are to wait for its node. */
+  | { readonly kind: 'PartitionsKept'; readonly process: ProcessName; readonly partitions: readonly number[] }
+  /** The node of this failed process has not returned in time: the partitions that it has kept may start over. */
+  | { readonly kind: 'WaitEnded'; readonly process: ProcessName }
   | { readonly kind: 'LearnerAdded'; readonly learners: readonly NodeAt[] }
   | { readonly kind: 'LearnerDropped'; readonly learners: readonly (NodeAt & { readonly session: Epoch })[] }
   | { readonly kind: 'LearnerPromoted'; readonly learners: readonly (NodeAt & { readonly session: Epoch })[] }

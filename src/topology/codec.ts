@@ -31,6 +31,7 @@ import {
   forClients,
   GROUP_NODES,
   GROUPS_MAX,
+  KEPT_PARTITIONS,
   LATER_SETTINGS,
   NODE_FIELDS,
   NODES_MAX,
@@ -67,7 +68,25 @@ const LEVELLED_FORMAT = 3
 const START = choice<'client' | 'whole' | 'recovered'>(['client', 'whole', 'recovered'], 'kind of record')
 const RECOVERY_BYTES_MAX = 24
 const STATE = choice<NodeRecord['state']>(['active', 'leaving', 'failed', 'gone'], 'state of a node')
-const NODES = list(struct<NodeRecord>({ state: STATE, ...NODE_FIELDS }), 'nodes', NODES_MAX)
+const NODE = struct<NodeRecord>({ state: STATE, ...NODE_FIELDS })
+/** A node with kept partitions starts with this byte, which is no state, and those partitions. */
+const HAS_KEPT = 0x80
+const NODE_WITH_KEPT: Layout<NodeRecord> = {
+  write(w, node) {
+    if (node.kept !== undefined) {
+      w.uint8(HAS_KEPT)
+      KEPT_PARTITIONS.write(w, node.kept)
+    }
+    NODE.write(w, node)
+  },
+  read(r) {
+    const start = r.at
+    if (r.uint8() === HAS_KEPT) return { kept: KEPT_PARTITIONS.read(r), ...NODE.read(r) }
+    r.at = start
+    return NODE.read(r)
+  },
+}
+const NODES = list(NODE_WITH_KEPT, 'nodes', NODES_MAX)
 const CLIENT_NODE = struct<NodeRecord>({
   state: STATE,
   ...NODE_FIELDS,
@@ -347,6 +366,14 @@ function checkWhole(topology: Topology, whole: boolean): void {
       `region ${region.name} names an unknown group`,
     )
     check(!whole || region.regionId < nextRegionId, `region ${region.name} has an id that was never assigned`)
+  }
+  for (const { nodeId, kept } of nodes) {
+    if (kept === undefined) continue
+    check(isSupported(topology, 'keptPartitions'), `kept partitions at level ${levelOf(topology)}`)
+    check(
+      kept.every((partition) => partition < partitions.length),
+      `${nodeId} keeps an unknown partition`,
+    )
   }
   const present = nodes.filter((node) => node.state !== 'gone').map((node) => node.nodeId)
   check(new Set(present).size === present.length, 'two nodes have the same name')

@@ -51,6 +51,12 @@ export const NODE_FIELDS: Fields<Omit<NodeRecord, 'state'>> = {
   weight: checked(float64, isWeight, (weight) => `a node has the weight ${weight}`),
 }
 
+export const KEPT_PARTITIONS: Layout<readonly number[]> = checked(
+  list(varint, 'kept partitions', PARTITIONS_MAX),
+  (all) => all.length > 0 && all.every((one, i) => one < PARTITIONS_MAX && one > (all[i - 1] ?? -1)),
+  () => 'the list of kept partitions is empty, out of order or out of range',
+)
+
 export const VOTER: Layout<VoterRecord> = struct({ nodeId: NODE_ID, diskId: text(64), address: text(512) })
 
 const RING_NODE = struct<RingNode>({

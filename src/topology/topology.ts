@@ -41,6 +41,8 @@ export interface NodeRecord {
   /** Share of the data, relative to the other nodes. Default 1, range 0.1–100. */
   readonly weight: number
   readonly state: NodeState
+  /** The partitions that it has kept at an orderly stop, ascending (kept-partitions.ts). Undefined: none. Not sent to clients. */
+  readonly kept?: readonly number[]
 }
 
 /** A node that votes on changes of the topology. */

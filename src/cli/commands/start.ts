@@ -3,6 +3,7 @@
 import { inspect } from 'node:util'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
 import { collectYoungOften } from '../../adapters/system/young-collections.ts'
+import { CacheError } from '../../kernel/errors.ts'
 import { Command } from '../command.ts'
 import { NodeRun } from '../node-run.ts'
 import { report } from '../terminal/output.ts'
@@ -23,9 +24,15 @@ export function startCommand(): Command {
         start: () => CacheNode.start({ config, nodeId }),
         scheduler: systemScheduler,
         exit: (code) => process.exit(code),
-        report: (error) => report(typeof error === 'string' ? error : inspect(error)),
+        report: (error) => report(reasonOf(error)),
       })
       process.on('SIGTERM', run.stop).on('SIGINT', run.stop)
       await run.run()
     })
+}
+
+/** Only a bug needs its stack trace. */
+function reasonOf(error: unknown): string {
+  if (typeof error === 'string') return error
+  return error instanceof CacheError && error.code !== 'INTERNAL' ? error.message : inspect(error)
 }

@@ -9,7 +9,7 @@
  */
 
 import { CacheError } from '../../kernel/errors.ts'
-import { isUp, type NodeRecord } from '../../topology/topology.ts'
+import { isUp, type NodeRecord, type Topology } from '../../topology/topology.ts'
 import type { NodeLink } from './node-link.ts'
 
 export class LinkTable {
@@ -72,10 +72,14 @@ export class LinkTable {
     for (const address of wanted) if (!this.#byAddress.has(address)) this.to(address).operations.connect()
   }
 
-  /** Adds advice to an error of a node that has never answered at the address that it advertises. */
-  explain(error: CacheError): CacheError {
+  /** Adds advice to an error of a node that partitions wait for, or that has never answered at the address that it advertises. */
+  explain(error: CacheError, topology: Topology): CacheError {
     const { code, message, node } = error
     if ((code !== 'UNAVAILABLE' && code !== 'TIMEOUT') || node === undefined) return error
+    if (isAwaited(topology, node)) {
+      const advice = `${node} is down, and no other node can serve its partitions: start it again, or run \`ringcache cluster recover --accept-loss\` to go on without the entries that only it has`
+      return new CacheError(code, `${message}. ${advice}`, { node, cause: error })
+    }
     const link = this.ofNodes.find((one) => one?.name === node)
     if (link === undefined || link.incarnation !== '' || this.given.includes(link.address)) return error
     const advice = `This client has never reached ${link.address}, which ${node} advertises (\`address\` in cluster.yaml): if the node runs, add an address that forwards to it to the client's nodes`
@@ -88,4 +92,10 @@ export class LinkTable {
     this.#byAddress.clear()
     for (const link of all) link.close(error)
   }
+}
+
+/** A failed node stays primary only where no other can take over. */
+function isAwaited({ nodes, partitions }: Topology, nodeId: string): boolean {
+  const index = nodes.findIndex((node) => node.nodeId === nodeId && node.state === 'failed')
+  return index >= 0 && partitions.some(({ primary }) => primary === index)
 }

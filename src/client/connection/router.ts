@@ -285,12 +285,12 @@ export class Router {
 
   #refuse(call: Call, slot: number, error: CacheError): void {
     this.#options.countError(error.code)
-    this.#refusals.refuse(call, slot, this.#links.explain(error))
+    this.#refusals.refuse(call, slot, this.#links.explain(error, this.topology))
   }
 
   #reject(call: Call, slot: number, error: CacheError): void {
     this.#options.countError(error.code)
-    call.reject(slot, this.#links.explain(error))
+    call.reject(slot, this.#links.explain(error, this.topology))
   }
 
   #retryLater(call: Call, slot: number, error: CacheError, stage: FailureStage): boolean {

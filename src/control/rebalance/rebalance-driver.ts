@@ -13,12 +13,13 @@
  * - Nodes that join are added to the ring, all that join within `joinSettleMs` at once.
  * - A leaving node is removed from the ring, and from the record once it holds nothing.
  * - A failed node is removed from the ring after `replaceAfterMs` if enough others are left, and added again when it
- *   returns.
+ *   returns. It stays while partitions wait for it: the others had no room for its share.
  * - A restarted node becomes a learner of all partitions that the ring places on it.
  */
 
 import { isNamed } from '../../topology/apply-nodes.ts'
 import type { TopologyChange } from '../../topology/changes.ts'
+import { waitingFor } from '../../topology/kept-partitions.ts'
 import { takersOf } from '../../topology/placement/groups.ts'
 import type { GroupRecord, RingNode, Topology } from '../../topology/topology.ts'
 import { Absence, type AbsenceOptions } from './absence.ts'
@@ -123,7 +124,11 @@ export class RebalanceDriver {
    * group that cannot must not keep the others from being repaired.
    */
   #withoutAbsent(topology: Topology, ring: readonly RingNode[], nowMs: number): readonly RingNode[] {
-    const gone = ring.filter(({ nodeId, weight }) => weight > 0 && this.#absence.isOver(nodeId, nowMs))
+    const isAwaited = (nodeId: string): boolean =>
+      topology.nodes.some((node) => node.nodeId === nodeId && waitingFor(topology, node).length > 0)
+    const gone = ring.filter(
+      ({ nodeId, weight }) => weight > 0 && this.#absence.isOver(nodeId, nowMs) && !isAwaited(nodeId),
+    )
     if (gone.length === 0) return ring
     const stay = ring.filter((node) => !gone.includes(node))
     const isRepairable = (group: GroupRecord): boolean =>

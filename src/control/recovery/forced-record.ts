@@ -86,7 +86,7 @@ export function forcedRecord(known: Topology, { nonce, survivors, heirs, setting
 
 /** A process keeps its index, since its replicas belong to that. Processes that are not in the record take free ones. */
 function nodesOf(topology: Topology, survivors: readonly Survivor[]): NodeRecord[] {
-  const nodes = topology.nodes.map((node): NodeRecord => {
+  const nodes = topology.nodes.map(({ kept: _, ...node }): NodeRecord => {
     const survives = survivors.some((survivor) => isSameProcess(node, survivor))
     return { ...node, state: survives ? 'active' : 'gone' }
   })

@@ -18,7 +18,6 @@
 import type { NodeCalls } from '../../control/node-calls.ts'
 import type { SnapshotOptions } from '../../control/node-options.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
-import type { Log } from '../../kernel/log.ts'
 import type { Random } from '../../kernel/random.ts'
 import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
@@ -53,7 +52,6 @@ export interface SnapshotKeeperPorts extends SuccessionPorts {
   readonly medium: SnapshotMedium
   readonly nodeId: string
   readonly random: Random
-  readonly log: Log
   readonly observer: Observer
   readonly calls: Pick<NodeCalls, 'call' | 'serve'>
   readonly brokenRules?: BrokenRules | undefined
@@ -81,6 +79,8 @@ const OPEN_MS = 8000
 const LOAD_MS = 20_000
 /** Of `snapshots.stopTimeout`, a hand-over leaves this share for saving the last changes. */
 const REST_SHARE = 0.25
+/** Of that, the commit that lists the kept partitions may take this share of `snapshots.stopTimeout`. */
+const RECORD_SHARE = 0.05
 /** From the end of one snapshot to the next, whatever its duration. */
 const PAUSE_MIN_MS = 500
 /** How often the turn is recomputed, because nodes join and leave. Longer than what untilTurnMs skips. */
@@ -184,7 +184,8 @@ export class SnapshotKeeper implements NodeModule {
   /** After `save`, while the node serves. Waits until it may leave. @returns what the cluster loses if it does */
   async handOver(): Promise<CacheError | undefined> {
     const { stopTimeoutMs = STOP_TIMEOUT_MS } = this.#options
-    const reason = await this.#succession?.complete((this.#stopByMs ?? 0) - REST_SHARE * stopTimeoutMs)
+    const handOverByMs = (this.#stopByMs ?? 0) - REST_SHARE * stopTimeoutMs
+    const reason = await this.#succession?.complete(handOverByMs, handOverByMs + RECORD_SHARE * stopTimeoutMs)
     if (reason === undefined) return undefined
     this.#ports.log.error('the node stops although the cluster needs its data', { reason })
     return new CacheError('STORAGE_FAILED', reason)

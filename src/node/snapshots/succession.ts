@@ -4,9 +4,11 @@
  * A partition is *passed on* if its members that stay are a valid set. Otherwise it would start over without this node, and
  * that outdates the node's snapshot. So the node tells all others that it is stopping, and which nodes have agreed to take such
  * partitions (heirs.ts). The coordinator has them copied there (control/rebalance/plan.ts), and their primaries hand over.
- * A partition that no node takes is *kept*: only the snapshot has it, and the stop ends with an error.
+ * A partition that no node takes is *kept*: only the snapshot has it. The node has that recorded, so that the partition waits
+ * for it (topology/kept-partitions.ts). Otherwise the stop ends with an error.
  *
- * If no majority stays, nothing starts over before the nodes are back, and their snapshots are enough.
+ * If no majority stays, nothing is handed over, and nothing starts over before a majority is back. The node still tries to
+ * have the partitions recorded that such a majority could lack.
  */
 
 import type { ControlPlane } from '../../control/control-plane.ts'
@@ -14,20 +16,30 @@ import type { NodeCalls } from '../../control/node-calls.ts'
 import { type Heir, majorityStays, STOPPING } from '../../control/node-phases.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { toCacheError } from '../../kernel/errors.ts'
+import type { Log } from '../../kernel/log.ts'
 import { every, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import type { Liveness } from '../../membership/liveness.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
-import { isUp, type NodeIndex, type NodeRecord, type PartitionRecord } from '../../topology/topology.ts'
+import { isSupported } from '../../topology/feature-levels/features.ts'
+import { KEPT_WAIT_MS } from '../../topology/kept-partitions.ts'
+import {
+  isUp,
+  majorityOf,
+  type NodeIndex,
+  type NodeRecord,
+  type PartitionRecord,
+} from '../../topology/topology.ts'
 import { isBlocked, setsToHold, validInSync } from '../../topology/validity.ts'
 import { Heirs } from './heirs.ts'
 
 export interface SuccessionPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
+  readonly log: Log
   readonly calls: Pick<NodeCalls, 'call'>
-  readonly control: Pick<ControlPlane, 'coordinator' | 'linkTo'>
+  readonly control: Pick<ControlPlane, 'coordinator' | 'linkTo' | 'propose'>
   readonly liveness: Pick<Liveness, 'verdict'>
 }
 
@@ -45,6 +57,8 @@ const CHECK_MS = 10
 const SILENT_MS = 5000
 /** How long the node waits for other sites that receive nothing. */
 const UNDELIVERED_MS = 10_000
+/** How long the node waits for the record if no majority stays. The voters may be gone at any moment. */
+const LAST_COMMIT_MS = 1000
 
 export class Succession {
   readonly #plane: DataPlane
@@ -54,11 +68,12 @@ export class Succession {
   /** By incarnation. */
   readonly #peers = new Map<string, Peer>()
   readonly #heirs: Heirs
-  /** The partitions that no node takes, and why. */
-  #kept: { readonly partitions: ReadonlySet<number>; readonly why: string } = {
-    partitions: new Set(),
-    why: '',
-  }
+  /** The partitions that no node takes. */
+  #kept: ReadonlySet<number> = new Set()
+  /** A coordinator whose release knows no heirs. */
+  #earlierCoordinator: string | undefined
+  /** From then on the node keeps whatever depends on it. */
+  #isHandOverEnded = false
   #isClosed = false
   #undelivered = 0
   /** When the number of partitions last changed for which other sites are waited. */
@@ -83,20 +98,30 @@ export class Succession {
 
   /**
    * Waits until the node may leave.
-   * @param untilMs monotonic time of the limit
+   * @param handOverByMs monotonic time from which it keeps what it has not handed over
+   * @param recordByMs monotonic time until which it waits for the record to show that
    * @returns what is lost if it leaves now
    */
-  async complete(untilMs: number): Promise<string | undefined> {
-    const { clock, scheduler } = this.#ports
-    const isOpen = (): boolean =>
-      this.#left().some((partition) => !this.#kept.partitions.has(partition)) || this.#awaited().length > 0
-    while (this.#goesOn() && isOpen() && clock.monotonicMs() < untilMs) await sleep(scheduler, CHECK_MS)
-    if (!this.#goesOn()) return undefined
+  async complete(handOverByMs: number, recordByMs: number): Promise<string | undefined> {
+    const isLate = (): boolean => this.#left().some((partition) => !this.#kept.has(partition))
+    await this.#waitWhile(() => this.#goesOn() && (isLate() || this.#awaited().length > 0), handOverByMs)
+    this.#isHandOverEnded = true
+    this.#proposeKept()
+    const isPending = (): boolean => this.#unrecorded(this.#plane.replicator.self).length > 0
+    await this.#waitWhile(() => this.#goesOn() && isPending(), recordByMs)
+    if (!this.#goesOn()) {
+      const untilMs = Math.min(recordByMs, this.#ports.clock.monotonicMs() + LAST_COMMIT_MS)
+      await this.#waitWhile(() => this.#majorityRuns() && isPending(), untilMs)
+      return undefined
+    }
     const left = this.#left()
-    if (left.some((partition) => !this.#kept.partitions.has(partition)))
-      return `${left.length} partitions were not handed over in time, and start over if the cluster goes on without this node: raise snapshots.stopTimeout, or drain the node first`
+    const recorded = this.#recorded(this.#plane.replicator.self)
+    if (left.some((partition) => !recorded.has(partition))) return this.#loss(left.length, isLate())
     if (left.length > 0)
-      return `${left.length} partitions were not handed over, because ${this.#kept.why}. They do not serve, and lose their entries unless this node is back within 10 s: start it again at once`
+      this.#ports.log.warn(
+        `only the snapshot of this node has some partitions, and they do not serve: start it again within ${KEPT_WAIT_MS / 60_000} minutes, or run \`ringcache cluster recover --accept-loss\` to go on without their entries`,
+        { partitions: left.length },
+      )
     if (this.#hasGivenUpSites || this.#awaited().length > 0)
       return 'other sites lack changes that the remaining nodes cannot send, and may empty those partitions: keep the synchronizer running while nodes stop'
     return undefined
@@ -105,6 +130,24 @@ export class Succession {
   close(): void {
     this.#isClosed = true
     this.#timer.cancel()
+  }
+
+  async #waitWhile(condition: () => boolean, untilMs: number): Promise<void> {
+    const { clock, scheduler } = this.#ports
+    while (condition() && clock.monotonicMs() < untilMs) await sleep(scheduler, CHECK_MS)
+  }
+
+  #loss(count: number, isLate: boolean): string {
+    if (isLate)
+      return `${count} partitions were not handed over in time, and start over if the cluster goes on without this node: raise snapshots.stopTimeout, or drain the node first`
+    const why = isSupported(this.#plane.topology, 'keptPartitions')
+      ? 'the voters have not recorded that in time'
+      : 'the cluster waits longer only once all nodes are upgraded'
+    const cause =
+      this.#earlierCoordinator === undefined
+        ? 'no other node has room for them, or can take them with its release and settings'
+        : `${this.#earlierCoordinator} coordinates and runs an earlier release`
+    return `${count} partitions were not handed over, because ${cause}. They do not serve, and lose their entries unless this node is back within 10 s, since ${why}: start it again at once`
   }
 
   #step(): void {
@@ -119,6 +162,7 @@ export class Succession {
     }
     for (const { nodeId, incarnation, state } of topology.nodes)
       if (isUp(state)) void this.#tell(nodeId, incarnation, said)
+    if (this.#isHandOverEnded || !goesOn) this.#proposeKept()
     if (!goesOn) return
     const awaited = this.#awaited()
     const nowMs = this.#ports.clock.monotonicMs()
@@ -148,11 +192,43 @@ export class Succession {
       this.#left().filter((partition) => !this.#heirs.goesTo(partition, stays)),
       able,
     )
-    const why = isEarlier
-      ? `${coordinator} coordinates and runs an earlier release`
-      : 'no other node has room for them, or can take them with its release and settings'
-    this.#kept = { partitions: kept, why }
+    this.#kept = kept
+    this.#earlierCoordinator = isEarlier ? coordinator : undefined
     return heirs
+  }
+
+  /** Also for other members that stop: one that has left a partition to this node may still be its primary, and have more. */
+  #proposeKept(): void {
+    const { topology, replicator } = this.#plane
+    topology.nodes.forEach(({ nodeId, incarnation, state }, node) => {
+      const isStopping = node === replicator.self || this.#peers.get(incarnation)?.isStopping === true
+      const partitions = isStopping && isUp(state) ? this.#unrecorded(node) : []
+      if (partitions.length > 0)
+        this.#ports.control.propose({ kind: 'PartitionsKept', process: { nodeId, incarnation }, partitions })
+    })
+  }
+
+  /** The partitions that are to wait for this member, and that the record does not list for it yet. */
+  #unrecorded(node: NodeIndex): number[] {
+    const { topology } = this.#plane
+    if (!isSupported(topology, 'keptPartitions')) return []
+    const recorded = this.#recorded(node)
+    return this.#left().filter((partition) => {
+      const { inSync = [] } = topology.partitions[partition] ?? {}
+      return inSync.includes(node) && !recorded.has(partition) && this.#mayBeLacked(inSync)
+    })
+  }
+
+  #recorded(node: NodeIndex): ReadonlySet<number> {
+    return new Set(this.#plane.topology.nodes[node]?.kept)
+  }
+
+  /** Whether none of these members stays, and the voters can form a majority without them. */
+  #mayBeLacked(members: readonly NodeIndex[]): boolean {
+    const { nodes, voters } = this.#plane.topology
+    if (members.some((node) => this.#stays(node))) return false
+    const others = voters.filter(({ nodeId }) => !members.some((node) => nodes[node]?.nodeId === nodeId))
+    return others.length >= majorityOf(voters.length)
   }
 
   async #tell(nodeId: string, incarnation: string, self: object): Promise<void> {
@@ -204,6 +280,12 @@ export class Succession {
 
   #goesOn(): boolean {
     return majorityStays(this.#plane.topology, (node) => !this.#stays(node, this.#begunMs))
+  }
+
+  #majorityRuns(): boolean {
+    const { topology } = this.#plane
+    const ended = topology.nodes.map((record) => this.#hasEnded(record))
+    return majorityStays(topology, (node) => ended[node] === true)
   }
 
   #isPassedOn(record: PartitionRecord): boolean {

@@ -77,6 +77,8 @@ const LEVEL_OF = {
   recordValues: 8,
   /** The log may hold the answer of an operation that changed nothing (replication/primary/recorded-answers.ts). */
   recordedAnswers: 9,
+  /** The record of a node lists the partitions that wait for it after its orderly stop (kept-partitions.ts). */
+  keptPartitions: 9,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF
@@ -95,6 +97,8 @@ const FEATURE_OF_CHANGE: Partial<Record<TopologyChange['kind'], Feature>> = {
   AlertDropped: 'alerts',
   SitesChanged: 'sites',
   RegionRenumbered: 'sites',
+  PartitionsKept: 'keptPartitions',
+  WaitEnded: 'keptPartitions',
 }
 
 /** Settings of a region that some releases do not know. */

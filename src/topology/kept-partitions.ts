@@ -1,0 +1,62 @@
+/**
+ * The partitions that a node has taken with it at an orderly stop, so that only its snapshot has them
+ * (docs/internals/replication.md, R160).
+ *
+ * The record of the node lists them. While that node is failed, they wait for it instead of starting over. A partition leaves
+ * the list when it starts over, from that snapshot or without it, so no snapshot is waited for that a start-over has outdated.
+ * The next process of the node inherits the list, because it may fail before its partitions serve.
+ */
+
+import type { TopologyChange } from './changes.ts'
+import { type ChangeOutcome, refuse } from './outcome.ts'
+import { isUp, type NodeRecord, type Topology } from './topology.ts'
+import { lacksValidSet } from './validity.ts'
+
+export type KeptChange = Extract<TopologyChange, { kind: 'PartitionsKept' | 'WaitEnded' }>
+
+/** How long kept partitions wait for their node, from the end of its process. */
+export const KEPT_WAIT_MS: number = 300_000
+
+export function applyToKept(topology: Topology, change: KeptChange): ChangeOutcome {
+  const { nodeId, incarnation } = change.process
+  const node = topology.nodes.find((one) => one.nodeId === nodeId && one.incarnation === incarnation)
+  if (node === undefined || node.state === 'gone')
+    return refuse(`${nodeId} is not a member under incarnation ${incarnation}`)
+  const { kept = [] } = node
+  const listing = (partitions: readonly number[]): Topology => ({
+    ...topology,
+    nodes: topology.nodes.map((one) => (one === node ? withKept(node, partitions) : one)),
+  })
+  if (change.kind === 'WaitEnded')
+    return node.state === 'failed' && kept.length > 0 ? listing([]) : refuse(`nothing waits for ${nodeId}`)
+  if (!isUp(node.state)) return refuse(`${nodeId} does not serve`)
+  const all = new Set([...kept, ...change.partitions.filter((one) => one < topology.partitions.length)])
+  if (all.size === kept.length) return refuse(`${nodeId} keeps these partitions already`)
+  return listing([...all].sort((a, b) => a - b))
+}
+
+/** The node with this list. An empty one is left out. */
+export function withKept({ kept: _, ...node }: NodeRecord, kept: readonly number[]): NodeRecord {
+  return kept.length === 0 ? node : { ...node, kept }
+}
+
+/** Takes the partitions that have started over since `before` off the lists. */
+export function withoutStartedOver(before: Topology, after: Topology): Topology {
+  if (after.nodes.every(({ kept }) => kept === undefined)) return after
+  const isLeft = (partition: number): boolean =>
+    after.partitions[partition]?.recoveredAt === before.partitions[partition]?.recoveredAt
+  return { ...after, nodes: after.nodes.map((node) => withKept(node, node.kept?.filter(isLeft) ?? [])) }
+}
+
+/** Those of the node's kept partitions that the nodes which are up cannot serve. */
+export function unservedOf(topology: Topology, { kept = [] }: NodeRecord): number[] {
+  return kept.filter((partition) => {
+    const record = topology.partitions[partition]
+    return record !== undefined && lacksValidSet(topology, record)
+  })
+}
+
+/** The partitions that wait for the return of this node. */
+export function waitingFor(topology: Topology, node: NodeRecord): number[] {
+  return node.state === 'failed' ? unservedOf(topology, node) : []
+}
