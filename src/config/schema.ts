@@ -282,7 +282,7 @@ const snapshots = section({
   }),
   stopTimeout: option(duration('1s', '1h'), {
     description:
-      'How long a graceful shutdown waits at most for its snapshot, and for other nodes to take over its last copies. If either is not finished, the node exits with an error. Let the process manager wait 10 s longer before it kills the node.',
+      'How long a graceful shutdown waits at most for its snapshot, and for other nodes to take over its last copies. If the snapshot is not finished, the node exits with an error. Let the process manager wait 10 s longer before it kills the node.',
     default: '1m',
   }),
   keep: option(wholeNumber(1, 100), {

@@ -188,6 +188,7 @@ it('down fails if a node could not save its last snapshot', async () => {
     code: 3,
     stderr: expect.stringMatching(/^node1 stopped with an error: .*snapshot was not saved/m),
   })
+  expect(readFileSync(join(folder, '.ringcache/node1.log'), 'utf8')).not.toMatch(/^\s+at /m)
 })
 
 /** Starts a program that the launcher takes for node1. It runs `onStop` when it is asked to stop. */

@@ -87,7 +87,7 @@ describe('while the cluster goes on', () => {
   })
 
   it('a node does not wait for a coordinator of an earlier release to hand over', async () => {
-    const { cluster, cache } = await filled(3, { replicationFactor: 1 })
+    const { cluster, cache } = await filled(3, { replicationFactor: 1, featureLevels: { min: 1, max: 8 } })
     const [coordinator, , last] = cluster.nodes as [TestNode, TestNode, TestNode]
     coordinator.core?.control.calls.serve(STOPPING, async () => ({ isStopping: false }))
     const error = await cluster.run(cluster.stopNode(last), 3000)
@@ -126,7 +126,7 @@ describe('with little memory', () => {
     // The others have room for the partitions of either node, but not of both.
     { nodes: 5, stopping: 2, count: 1900 },
   ])(
-    '$stopping of $nodes nodes keep what the others have no room for, say so, and return with it',
+    '$stopping of $nodes nodes keep what the others have no room for, and return with it',
     async ({ nodes, stopping, count }) => {
       const cluster = await withPages(nodes, count)
       const stopped = cluster.nodes.slice(0, stopping)
@@ -135,7 +135,7 @@ describe('with little memory', () => {
       await cluster.waitFor(() => unhealed(cluster).length === 0, 60_000)
       await cluster.time.advance(5000)
       expect(entriesOf(cluster)).toBe(KEYS.length + count)
-      expect(errors.join()).toMatch(/no other node has room.*unless this node is back within 10 s/)
+      expect(errors.filter(Boolean)).toEqual([])
     },
   )
 

@@ -6,6 +6,8 @@
  * - Each partition comes from the newest intact snapshot that has it. Damage costs a partition its newest state, or all
  *   of it.
  * - Loading ends with the signal, even if the disk hangs, and when memory runs short. What is loaded by then is used.
+ * - Partitions that no other node has come first, and may use half of the reserve above the watermark. A full node was at its
+ *   watermark when it stopped, and evicts single entries once it serves.
  */
 
 import type { Engine } from '../../engine/engine.ts'
@@ -29,6 +31,8 @@ const LOADS_AT_ONCE = 6
  * nodes.
  */
 const SLICE_MS = 5
+/** Of the memory between the watermark and the limit. */
+const RESERVE_SHARE = 0.5
 
 export interface WarmStartPorts {
   readonly library: SnapshotLibrary
@@ -62,10 +66,15 @@ export async function warmStart(
   }
   const begunMs = clock.monotonicMs()
   const loader = new Loader(snapshots.toReversed(), ports, signal)
+  const sole = solePartitionsOf(topology, nodeId)
   // The stored record may be older than a partition that the node was handed just before it stopped.
-  const left = new Set([...partitionsOf(topology, nodeId), ...(snapshots.at(-1)?.partitions ?? [])]).values()
+  const left = new Set([
+    ...sole,
+    ...partitionsOf(topology, nodeId),
+    ...(snapshots.at(-1)?.partitions ?? []),
+  ]).values()
   const loadOn = async (): Promise<void> => {
-    for (const partition of left) if (!(await loader.load(partition))) break
+    for (const partition of left) if (!(await loader.load(partition, sole.has(partition)))) break
   }
   await Promise.all(Array.from({ length: LOADS_AT_ONCE }, loadOn))
   loader.reportDamage()
@@ -134,12 +143,16 @@ class Loader {
     }
   }
 
-  /** @returns false when loading must end */
-  async load(partition: number): Promise<boolean> {
+  /**
+   * @param isSole whether no other node has the partition
+   * @returns false when loading must end
+   */
+  async load(partition: number, isSole: boolean): Promise<boolean> {
     const { memory, log } = this.#ports
+    const bytesMax = memory.highBytes + (isSole ? RESERVE_SHARE * (memory.limitBytes - memory.highBytes) : 0)
     const found = this.#snapshots.filter(({ partitions }) => partitions.has(partition))
     for (const { id } of found) {
-      if (this.#signal.aborted || memory.level !== 'normal') {
+      if (this.#signal.aborted || memory.totalBytes >= bytesMax) {
         const why = this.#signal.aborted ? 'loading timed out' : 'the memory is full'
         log.warn('loading from snapshots ended early', { partition, why })
         return false
@@ -198,6 +211,15 @@ class Loader {
       return toCacheError(error)
     }
   }
+}
+
+/** Partitions that the node has kept at its stop, or of which it was the only member. */
+function solePartitionsOf({ nodes, partitions }: Topology, nodeId: string): ReadonlySet<number> {
+  const kept = nodes.flatMap((node) => (node.nodeId === nodeId ? (node.kept ?? []) : []))
+  const alone = partitions.flatMap(({ inSync }, partition) =>
+    inSync.every((node) => nodes[node]?.nodeId === nodeId) ? partition : [],
+  )
+  return new Set([...kept, ...alone])
 }
 
 /** Partitions that the node held when this record was saved, and those that the ring places on it. */

@@ -25,6 +25,7 @@ import { StopLedger } from './stop-ledger.ts'
 export interface RestartPlan {
   readonly nodes: number
   readonly replicationFactor: number
+  readonly partitionCount: number
   readonly isFull: boolean
   readonly hasSnapshots: boolean
   /** How many holders of one partition stop. A majority of the voters stays. */
@@ -44,7 +45,7 @@ const WAIT_MS = 300_000
 /** A start-over that waits for no stopped node may still wait 10 s for the copies of an absent one. */
 const START_OVER_MS = 15_000
 const HEAL_MS = 120_000
-const KEYS = Array.from({ length: 80 }, (_, i) => `fixed:${i}`)
+const KEYS = Array.from({ length: 200 }, (_, i) => `fixed:${i}`)
 
 /** Gives some seeds of a simulation to runs of this kind. */
 export function withRestarts(others: typeof simulate): typeof simulate {
@@ -87,6 +88,7 @@ function drawPlan(seed: number): RestartPlan {
     restartsCoordinator: pick(true, false, false),
     end,
     awayMs: end === 'return' ? pick(1000, 12_000, 45_000, 100_000, WAIT_MS - 2000) : pick(12_000, 45_000),
+    partitionCount: pick(20, 60),
   }
 }
 
@@ -114,7 +116,12 @@ class RestartRun {
       ...SMALL_NODE,
       seed,
       nodes,
-      node: { ...SMALL_NODE.node, replicationFactor, partitionCount: 20, ...(hasSnapshots && { snapshots }) },
+      node: {
+        ...SMALL_NODE.node,
+        replicationFactor,
+        partitionCount: this.#plan.partitionCount,
+        ...(hasSnapshots && { snapshots }),
+      },
       log: (nodeId) => this.#log.of(nodeId),
       ...(brokenRules && { brokenRules }),
     })

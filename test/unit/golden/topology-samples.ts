@@ -202,6 +202,13 @@ const withGroups: Topology = {
   regions: atLevel7.regions.map((region, i) => (i === 0 ? { ...region, group: 'more' } : region)),
 }
 
+/** The first node has kept a partition. */
+const withKept: Topology = {
+  ...atLevel7,
+  featureLevel: 9,
+  nodes: atLevel7.nodes.map((one, i) => (i === 0 ? { ...one, kept: [1] } : one)),
+}
+
 type TransformOf = {
   readonly [Kind in TopologyChange['kind']]: Extract<TopologyChange, { readonly kind: Kind }>
 }
@@ -319,6 +326,8 @@ const TRANSFORMS: TransformOf = {
       isEnabled: true,
     },
   },
+  PartitionsKept: { kind: 'PartitionsKept', process, partitions: [0, 300] },
+  WaitEnded: { kind: 'WaitEnded', process },
   AlertDropped: { kind: 'AlertDropped', name: 'misses' },
   CallerKeyMade: { kind: 'CallerKeyMade', key: '0123456789abcdef'.repeat(4) },
 }
@@ -391,6 +400,12 @@ export async function topologySamples(): Promise<Sample[]> {
       bytes: encodeTopology(withSites, 'client'),
       read: decodeTopology,
       value: { ...forClients(topology), regions: withSites.regions },
+    },
+    {
+      name: 'record with kept partitions',
+      bytes: encodeTopology(withKept, 'node'),
+      read: decodeTopology,
+      value: withKept,
     },
     {
       name: 'record with groups',

@@ -1,0 +1,156 @@
+/** A full node with the only copy of some partitions stops in order. They wait for it, but not for ever. */
+
+import { describe, expect, it, onTestFinished } from 'vitest'
+import type { NodeOptions } from '../../src/control/node-options.ts'
+import { Readiness } from '../../src/node/readiness.ts'
+import { createTestCluster, type TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
+import { adminOf, fill, SMALL_NODE } from '../support/snapshots/full-nodes.ts'
+import { sized } from '../support/test-size.ts'
+import { unhealed } from './harness/healing.ts'
+import { simulateRestart } from './harness/restart-simulation.ts'
+
+const KEYS = Array.from({ length: 100 }, (_, i) => `k${i}`)
+const ALL = KEYS.map(() => 1)
+const snapshots = { intervalMs: 600_000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
+
+type Nodes = readonly [TestNode, TestNode, TestNode, ...TestNode[]]
+
+/** @param options are read at each start of a node */
+async function full(options: Partial<NodeOptions> = {}, count = 3) {
+  const cluster = await createTestCluster({
+    ...SMALL_NODE,
+    nodes: count,
+    node: { ...SMALL_NODE.node, replicationFactor: 1, partitionCount: 60, snapshots },
+    eachNode: () => options,
+  })
+  onTestFinished(() => cluster.close())
+  const cache = await cluster.connect({ timeout: 2000 })
+  await cluster.run(cache.mset(KEYS.map((key) => [key, 1])))
+  await fill(cluster)
+  await cluster.time.advance(1000)
+  const read = () => cluster.run(cache.mget(KEYS))
+  return { cluster, cache, read, nodes: cluster.nodes as Nodes }
+}
+
+async function stop(cluster: TestCluster, node: TestNode): Promise<void> {
+  expect(await cluster.run(cluster.stopNode(node))).toBeUndefined()
+}
+
+async function start(cluster: TestCluster, node: TestNode): Promise<void> {
+  cluster.startNode(node)
+  await cluster.waitFor(() => unhealed(cluster).length === 0, 60_000)
+}
+
+const entriesOf = (nodes: readonly TestNode[]) => nodes.map(({ core }) => core?.status().entries)
+
+describe('the partitions that a node has kept', () => {
+  it('return with it, and no other node evicts for them', async () => {
+    const { cluster, read, nodes } = await full()
+    const before = entriesOf(nodes.slice(1))
+    await stop(cluster, nodes[0])
+    await cluster.time.advance(60_000)
+    expect(nodes[1].core?.control.topology?.ring.nodes).toHaveLength(3)
+    await start(cluster, nodes[0])
+    await cluster.time.advance(3000)
+    expect(await read()).toEqual(ALL)
+    expect(entriesOf(nodes.slice(1))).toEqual(before)
+    const { heldBytes = 0, roomBytes = 1 } = nodes[0].core?.dataPlane?.replicator.room.measure() ?? {}
+    expect(heldBytes / roomBytes).toBeGreaterThan(0.99)
+  })
+
+  it('are all loaded although the next process has a little less room', async () => {
+    const options = { memoryHighShare: 0.65 }
+    const { cluster, read, nodes } = await full(options)
+    await stop(cluster, nodes[0])
+    options.memoryHighShare = 0.55
+    await start(cluster, nodes[0])
+    expect(await read()).toEqual(ALL)
+  })
+
+  it('fail calls with an error that says what to do', async () => {
+    const { cluster, cache, nodes } = await full()
+    await stop(cluster, nodes[0])
+    const advice = /node-1 is down.*start it again, or run `ringcache cluster recover --accept-loss`/
+    for (const call of [(key: string) => cache.get(key), (key: string) => cache.set(key, 2)]) {
+      const results = await cluster.run(Promise.allSettled(KEYS.map(call)))
+      const errors = results.flatMap((result) => (result.status === 'rejected' ? result.reason : []))
+      expect(errors.length).toBeGreaterThan(0)
+      for (const error of errors)
+        expect(error).toMatchObject({ code: 'UNAVAILABLE', message: expect.stringMatching(advice) })
+    }
+  })
+
+  it('wait five minutes whoever coordinates, and no deleted entry returns afterwards', async () => {
+    const { cluster, cache, read, nodes } = await full({}, 5)
+    const [coordinator, , stopped] = nodes
+    await stop(cluster, stopped)
+    await cluster.time.advance(200_000)
+    cluster.killNode(coordinator)
+    await cluster.time.advance(3000)
+    cluster.startNode(coordinator)
+    await cluster.time.advance(92_000)
+    await expect(read()).rejects.toThrow(/node-3 is down/)
+    await cluster.time.advance(10_000)
+    await cluster.run(Promise.all(KEYS.map((key) => cache.delete(key))))
+    await start(cluster, stopped)
+    expect(await read()).toEqual(KEYS.map(() => undefined))
+  })
+
+  it.each(['recover', 'remove'])('start over when an operator says %s', async (command) => {
+    const { cluster, read, nodes } = await full()
+    await stop(cluster, nodes[0])
+    const admin = adminOf(cluster)
+    await cluster.run<unknown>(
+      command === 'recover' ? admin.recover() : admin.removeNode({ nodeId: 'node-1' }),
+    )
+    const values = await read()
+    expect(values).toContain(undefined)
+    expect(nodes[1].core?.control.topology?.nodes.flatMap(({ kept = [] }) => kept)).toEqual([])
+    await start(cluster, nodes[0])
+    expect(await read()).toEqual(values)
+  })
+
+  it('wait even if the majority ended with its stop, and keep no other node from getting ready', async () => {
+    const { cluster, read, nodes } = await full()
+    const [first, second] = nodes
+    await stop(cluster, first)
+    await stop(cluster, second)
+    cluster.startNode(first)
+    await cluster.time.advance(40_000)
+    await expect(read()).rejects.toThrow(/node-2 is down/)
+    expect(first.core && new Readiness(first.core).obstacle).toBeUndefined()
+    await start(cluster, second)
+    expect(await read()).toEqual(ALL)
+  })
+
+  it('wait again if its next process fails as soon as it has joined', async () => {
+    const { cluster, read, nodes } = await full()
+    const [coordinator, , stopped] = nodes
+    await stop(cluster, stopped)
+    cluster.startNode(stopped)
+    const hasJoined = (): boolean =>
+      coordinator.core?.control.topology?.nodes.some(
+        ({ incarnation }) => incarnation === stopped.core?.incarnation,
+      ) === true
+    while (!hasJoined()) await cluster.time.advance(0.1)
+    cluster.killNode(stopped)
+    await cluster.time.advance(20_000)
+    await start(cluster, stopped)
+    expect(await read()).toEqual(ALL)
+  })
+
+  it('cannot wait before all nodes are upgraded, and the node says so', async () => {
+    const { cluster, read, nodes } = await full({ featureLevels: { min: 1, max: 8 } })
+    const error = await cluster.run(cluster.stopNode(nodes[0]))
+    expect(error?.message).toMatch(/no other node has room.*back within 10 s.*all nodes are upgraded/)
+    await start(cluster, nodes[0])
+    expect(await read()).toEqual(ALL)
+  })
+})
+
+it.each(sized([4], [3, 4, 8, 10, 14, 17, 19, 20, 24]))(
+  'a random restart keeps its invariants (seed %i)',
+  async (seed) => {
+    expect((await simulateRestart(seed)).violations).toEqual([])
+  },
+)
