@@ -25,7 +25,7 @@ async function full(options: Partial<NodeOptions> = {}, count = 3) {
   })
   onTestFinished(() => cluster.close())
   const cache = await cluster.connect({ timeout: 2000 })
-  await cluster.run(cache.mset(KEYS.map((key) => [key, 1])))
+  await cluster.run(cache.mset(KEYS.map((key) => [key, 1] as const)))
   await fill(cluster)
   await cluster.time.advance(1000)
   const read = () => cluster.run(cache.mget(KEYS))
@@ -122,6 +122,22 @@ describe('the partitions that a node has kept', () => {
     await start(cluster, second)
     expect(await read()).toEqual(ALL)
   })
+
+  it.each([0, 1])(
+    'wait for both nodes that have stopped with them at once (%i returns first)',
+    async (first) => {
+      const { cluster, read, nodes } = await full({ replicationFactor: 2 }, 5)
+      const inSync = nodes[0].core?.control.topology?.partitions[0]?.inSync ?? []
+      const holders = inSync.flatMap((index) => nodes[index] ?? [])
+      const errors = await cluster.run(Promise.all(holders.map((node) => cluster.stopNode(node))))
+      expect(errors).toEqual([undefined, undefined])
+      cluster.startNode(holders[first] as TestNode)
+      await cluster.time.advance(15_000)
+      await expect(read()).rejects.toThrow(/ringcache cluster recover --accept-loss/)
+      await start(cluster, holders[1 - first] as TestNode)
+      expect(await read()).toEqual(ALL)
+    },
+  )
 
   it('wait again if its next process fails as soon as it has joined', async () => {
     const { cluster, read, nodes } = await full()

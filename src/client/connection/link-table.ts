@@ -12,6 +12,8 @@ import { CacheError } from '../../kernel/errors.ts'
 import { isUp, type NodeRecord, type Topology } from '../../topology/topology.ts'
 import type { NodeLink } from './node-link.ts'
 
+const RECOVER = 'run `ringcache cluster recover --accept-loss` to go on without'
+
 export class LinkTable {
   /** The addresses that the application named. */
   given: readonly string[] = []
@@ -77,7 +79,7 @@ export class LinkTable {
     const { code, message, node } = error
     if ((code !== 'UNAVAILABLE' && code !== 'TIMEOUT') || node === undefined) return error
     if (isAwaited(topology, node)) {
-      const advice = `${node} is down, and no other node can serve its partitions: start it again, or run \`ringcache cluster recover --accept-loss\` to go on without the entries that only it has`
+      const advice = `${node} is down, and no other node can serve its partitions: start it again, or ${RECOVER} the entries that only it has`
       return new CacheError(code, `${message}. ${advice}`, { node, cause: error })
     }
     const link = this.ofNodes.find((one) => one?.name === node)
@@ -92,6 +94,16 @@ export class LinkTable {
     this.#byAddress.clear()
     for (const link of all) link.close(error)
   }
+}
+
+/** The error of a partition whose primary has left the cluster's record. It may still wait for a node that is down. */
+export function noPrimary({ nodes }: Topology, partition: number): CacheError {
+  const down = nodes.flatMap(({ nodeId, state }) => (state === 'failed' ? nodeId : []))
+  const advice = down.length === 0 ? '' : `. Start ${down.join(', ')} again, or ${RECOVER} those copies`
+  return new CacheError(
+    'NO_ROLE',
+    `partition ${partition} has no primary: too many of its copies are lost${advice}`,
+  )
 }
 
 /** A failed node stays primary only where no other can take over. */

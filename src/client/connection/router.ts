@@ -26,7 +26,7 @@ import type { OrderedCall, PendingOperation } from '../order/pending-operation.t
 import type { UnconfirmedWrite } from '../order/unconfirmed-writes.ts'
 import type { ConnectionStatus } from './connection-status.ts'
 import type { DirectReads } from './direct-reads.ts'
-import { LinkTable } from './link-table.ts'
+import { LinkTable, noPrimary } from './link-table.ts'
 import { type LinkOptions, NodeLink } from './node-link.ts'
 import { exceedsTimeout, Reachability, TAKEOVER_MS_MAX } from './reachability.ts'
 import { Refusals } from './refusals.ts'
@@ -334,10 +334,7 @@ export class Router {
     const primary = this.#primaries[target.partition]
     if (primary === undefined) {
       if (this.#closed) throw new CacheError('CLOSED', 'the client was closed')
-      throw new CacheError(
-        'NO_ROLE',
-        `partition ${target.partition} has no primary: too many of its copies are lost`,
-      )
+      throw noPrimary(topology, target.partition)
     }
     if (isOfPrimary(readKind)) return withRole(primary)
     const inSync = topology.partitions[target.partition]?.inSync ?? []

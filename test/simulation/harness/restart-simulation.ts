@@ -32,6 +32,8 @@ export interface RestartPlan {
   readonly stopping: number
   readonly stopsAtOnce: boolean
   readonly restartsCoordinator: boolean
+  /** Of several nodes that return in time. */
+  readonly oneReturnsEarly: boolean
   readonly end: 'return' | 'time' | 'recover' | 'remove'
   /** From the first stop to the return or the command. */
   readonly awayMs: number
@@ -89,6 +91,7 @@ function drawPlan(seed: number): RestartPlan {
     end,
     awayMs: end === 'return' ? pick(1000, 12_000, 45_000, 100_000, WAIT_MS - 2000) : pick(12_000, 45_000),
     partitionCount: pick(20, 60),
+    oneReturnsEarly: pick(true, false),
   }
 }
 
@@ -151,7 +154,7 @@ class RestartRun {
     const { isFull, hasSnapshots, restartsCoordinator, end, awayMs } = this.#plan
     await cluster.start()
     const cache = await cluster.connect({ timeout: 2000 })
-    await cluster.run(cache.mset(KEYS.map((key) => [key, 1])))
+    await cluster.run(cache.mset(KEYS.map((key) => [key, 1] as const)))
     if (isFull) await fill(cluster)
     const ledger = new StopLedger(cache, 'written', this.#random)
     const stopped = this.#chooseNodes()
@@ -160,6 +163,7 @@ class RestartRun {
     const stoppedMs = cluster.time.monotonicMs()
     if (hasSnapshots) await this.#checkWait(cache, stopped)
     if (restartsCoordinator) await this.#restartCoordinator()
+    if (end === 'return' && this.#plan.oneReturnsEarly) await this.#startOne(stopped)
     await this.#advanceTo(begunMs + awayMs)
     if (end === 'return' && hasSnapshots) {
       await this.#checkWait(cache, stopped)
@@ -214,8 +218,16 @@ class RestartRun {
   async #start(nodes: readonly TestNode[]): Promise<void> {
     const cluster = this.#cluster
     this.#log.say('START')
-    for (const node of nodes) cluster.startNode(node)
+    for (const node of nodes) if (node.core === undefined) cluster.startNode(node)
     await cluster.waitFor(() => unhealed(cluster).length === 0, HEAL_MS)
+  }
+
+  async #startOne(stopped: readonly TestNode[]): Promise<void> {
+    const node = stopped[integerBetween(this.#random, 0, stopped.length - 1)]
+    if (node === undefined || stopped.length === 1) return
+    this.#log.say(`START ${node.nodeId}`)
+    this.#cluster.startNode(node)
+    await this.#cluster.time.advance(START_OVER_MS)
   }
 
   /** Its successor knows of the stops from the record alone, and so does its next process. */
@@ -234,14 +246,15 @@ class RestartRun {
   async #checkWait(cache: Cache, stopped: readonly TestNode[]): Promise<void> {
     const isAdvice = (message: string): boolean =>
       message.includes('ringcache cluster recover --accept-loss') &&
-      stopped.some(({ nodeId }) => message.includes(nodeId))
+      stopped.some(({ nodeId, core }) => core === undefined && message.includes(nodeId))
     const read = (key: string): Promise<string[]> =>
       cache.get(key, { timeout: 1000 }).then(
         (value) => (value === 1 ? [] : [`${key} is ${value} while its node is away`]),
         (error: unknown) => {
           const { code, message } = toCacheError(error)
           this.#counts.set('restarts that partitions wait for', 1)
-          return code === 'UNAVAILABLE' && isAdvice(message) ? [] : [`no advice in ${code}: ${message}`]
+          const isRefusal = code === 'UNAVAILABLE' || code === 'NO_ROLE'
+          return isRefusal && isAdvice(message) ? [] : [`no advice in ${code}: ${message}`]
         },
       )
     const [problem] = (await this.#cluster.run(Promise.all(KEYS.map(read)))).flat()
