@@ -123,7 +123,7 @@ describe('the partitions that a node has kept', () => {
     expect(await read()).toEqual(ALL)
   })
 
-  it.each([0, 1])(
+  it.each(sized([1], [0, 1]))(
     'wait for both nodes that have stopped with them at once (%i returns first)',
     async (first) => {
       const { cluster, read, nodes } = await full({ replicationFactor: 2 }, 5)
