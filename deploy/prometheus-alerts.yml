@@ -20,6 +20,24 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'A node does not reach a majority of the voters. Start the missing nodes, or repair the network.'
+      - alert: RingcacheDiskUnwritable
+        expr: ringcache_disk_writable == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} cannot write its data directory, so it cannot vote in a failover. Free some space, or repair the disk.'
+      - alert: RingcacheNodeDuplicated
+        expr: max by (job) (ringcache_nodes_duplicated) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Two running processes have the same node id. `ringcache cluster check` names them.'
+      - alert: RingcacheLinkCut
+        expr: ringcache_links_cut > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} does not hear a node that is running. `ringcache cluster check` names it.'
       - alert: RingcacheMemoryFull
         expr: sum by (job, instance) (ringcache_memory_bytes) / on (job, instance) ringcache_memory_limit_bytes > 0.95
         for: 2m

@@ -169,7 +169,7 @@ export class Admin {
     const patience = new Patience(this.#link, options.signal)
     for (let answer = await ask(); ; answer = await patience.ask(ask)) {
       if (answer.safe || options.wait !== true) return answer
-      options.onProgress?.(answer)
+      options.onProgress?.(answer, patience.causes)
       await patience.pause(SAFE_POLL_MS, answer.reasons.join('\n'))
     }
   }

@@ -64,7 +64,7 @@ export class AdminGroups {
           'UNAVAILABLE',
           `the group ${name} is changed, but ${group.partitionsLeft} partitions are not in place, and ${group.obstacle}: see \`ringcache cluster check\``,
         )
-      options.onProgress?.(group)
+      options.onProgress?.(group, patience.causes)
       await patience.pause(
         POLL_MS,
         `${group.partitionsLeft} partitions of the group ${name} are not in place`,

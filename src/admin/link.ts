@@ -17,8 +17,8 @@ export interface WaitOptions<Progress> {
   readonly wait?: boolean | undefined
   /** Ends the wait with ABORTED. The work goes on. */
   readonly signal?: AbortSignal | undefined
-  /** Called once or twice a second during the wait. */
-  readonly onProgress?: ((progress: Progress) => void) | undefined
+  /** Called once or twice a second during the wait. `causes` say what holds the work up, and are empty while nothing does. */
+  readonly onProgress?: ((progress: Progress, causes: readonly string[]) => void) | undefined
 }
 
 export const WAIT_OPTIONS: readonly string[] = ['wait', 'signal', 'onProgress']

@@ -33,6 +33,8 @@ export interface FailoverResult extends FailoverReply {
 
 const POLL_MS = 1000
 const FAILOVER_POLL_MS = 500
+/** One answer may come from a node that does not know of the change yet. */
+const UNDONE_COUNT = 3
 
 export async function rebalance(link: AdminLink, options: RebalanceOptions): Promise<RebalanceReply> {
   refuseUnknown(options, ['dryRun', 'includeDrained', ...WAIT_OPTIONS], 'rebalance')
@@ -41,7 +43,8 @@ export async function rebalance(link: AdminLink, options: RebalanceOptions): Pro
   const patience = new Patience(link, options.signal)
   let reply = await api.rebalance({ action: dryRun ? 'DRY_RUN' : 'START', includeDrained })
   while (wait && !dryRun && reply.progress.state === 'running') {
-    options.onProgress?.(reply.progress)
+    await patience.requireMovable()
+    options.onProgress?.(reply.progress, patience.causes)
     await patience.pause(POLL_MS, stepsText(reply.progress))
     reply = await patience.ask(() => api.rebalance({ action: 'SHOW', includeDrained: false }))
   }
@@ -60,7 +63,7 @@ export async function leave(
   const api = link.nodes.any()
   await api[call]({ nodeId, undo, force })
   const patience = new Patience(link, options.signal)
-  for (;;) {
+  for (let undoneCount = 0; ; ) {
     const node = (await patience.ask(() => api.listNodes({}))).nodes.find((one) => one.nodeId === nodeId)
     if (node === undefined || !wait || undo) return node
     const partitionsLeft = node.primaries + node.backups + node.learners
@@ -70,8 +73,16 @@ export async function leave(
         `${nodeId} has failed before it left the cluster: start it and decommission it again, or run \`ringcache node remove ${nodeId}\``,
       )
     if (call === 'drainNode' && partitionsLeft === 0 && node.state !== 'leaving') return node
+    const isUndone = call === 'drainNode' ? !node.drained : node.state !== 'leaving'
+    undoneCount = isUndone ? undoneCount + 1 : 0
+    if (undoneCount === UNDONE_COUNT)
+      throw new CacheError(
+        'ABORTED',
+        `${nodeId} is no longer ${call === 'drainNode' ? 'drained' : 'leaving'}: the change was undone or cancelled, or the node has failed and returned`,
+      )
     const { progress } = await patience.ask(() => api.status({}))
-    options.onProgress?.({ partitionsLeft, progress })
+    await patience.requireMovable(nodeId)
+    options.onProgress?.({ partitionsLeft, progress }, patience.causes)
     await patience.pause(
       POLL_MS,
       `${nodeId} is ${node.state} with ${partitionsLeft} partitions; ${stepsText(progress)}`,
@@ -93,7 +104,7 @@ export async function failover(
   let reply = await api.failoverNode(request)
   while (options.wait !== false && reply.handoversLeft > 0) {
     const { from, handoversLeft } = reply
-    options.onProgress?.(reply)
+    options.onProgress?.(reply, patience.causes)
     await patience.pause(FAILOVER_POLL_MS, `${handoversLeft} handovers of ${from} are left`)
     reply = await patience.ask(() => api.failoverNode({ action: 'SHOW', from, to: '' }))
   }

@@ -1,12 +1,16 @@
 /**
  * Decides how long a wait for the cluster goes on. There is no limit while the work advances, however slowly.
  *
+ * Every few seconds, the wait asks the cluster what holds the work up (R164). If only an operator can remove that, a drain
+ * or a rebalance ends at once.
+ *
  * Once a minute has passed without progress, the wait ends if the cluster neither works on partitions nor misses a node,
  * because only an operator can change anything then. Otherwise it ends after `STALLED_MS`.
  */
 
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import { sleep } from '../kernel/sleep.ts'
+import type { FindingMessage } from '../wire/admin.ts'
 import type { AdminLink } from './link.ts'
 
 const STUCK_MS = 60_000
@@ -21,6 +25,28 @@ const PASSING: readonly string[] = [
   'nodes-failed',
   'nodes-silent',
   'voters-lost',
+  'moves-waiting',
+]
+
+const CAUSES_MS = 2000
+/** Problems that hold up any work, even while its figures keep changing. */
+export const DANGERS: readonly string[] = [
+  'voters-unwritable',
+  'disks-unwritable',
+  'node-duplicated',
+  'links-cut',
+]
+/** Findings that explain work that stands still. */
+const CAUSES: readonly string[] = [
+  ...DANGERS,
+  'voters-lost',
+  'nodes-failed',
+  'nodes-silent',
+  'node-waiting',
+  'partitions-lost',
+  'rebalance-paused',
+  'moves-need-node',
+  'moves-waiting',
 ]
 
 export class Patience {
@@ -29,10 +55,40 @@ export class Patience {
   #state: string | undefined
   #movedMs = 0
   #checkedMs = 0
+  #askedMs: number
+  #findings: readonly FindingMessage[] = []
 
   constructor(link: AdminLink, signal: AbortSignal | undefined) {
     this.#link = link
     this.#signal = signal
+    this.#askedMs = link.clock.monotonicMs()
+  }
+
+  /** What holds the work up, as of the last pause. */
+  get causes(): string[] {
+    const isStill = this.#link.clock.monotonicMs() - this.#movedMs >= CAUSES_MS
+    return this.#findings
+      .filter(({ code }) => (isStill ? CAUSES : DANGERS).includes(code))
+      .map(({ message }) => message)
+      .filter((message) => this.#state?.includes(message) !== true)
+  }
+
+  /**
+   * Call it before each pause of a wait for moves. A failed node ends only a wait that begins without it: one that fails
+   * later may be restarting.
+   * @param nodeId the node that is being emptied; undefined: the wait is for all moves
+   * @throws CacheError TIMEOUT if the moves cannot end without an operator
+   */
+  async requireMovable(nodeId?: string): Promise<void> {
+    const isFirst = this.#state === undefined
+    if (isFirst) await this.#askCauses()
+    const obstacles = this.#findings
+      .filter(({ code }) => code === 'moves-paused' || (isFirst && code === 'moves-need-node'))
+      .map(({ message }) => message)
+      .filter((message) => nodeId === undefined || message.startsWith(`${nodeId} `))
+    if (obstacles.length === 0) return
+    const head = 'The wait ends, because the work cannot finish by itself:'
+    throw new CacheError('TIMEOUT', [head, ...obstacles, 'It goes on once you remove the cause.'].join('\n'))
   }
 
   /**
@@ -51,6 +107,7 @@ export class Patience {
       await this.#check(state, nowMs - this.#movedMs)
     }
     await sleep(this.#link.scheduler, delayMs, this.#signal)
+    if (nowMs + delayMs - this.#askedMs >= CAUSES_MS) await this.#askCauses()
   }
 
   /** Asks again for a minute while no node answers: the only known one may be slow, or restarting. */
@@ -67,6 +124,16 @@ export class Patience {
     }
   }
 
+  /** The wait does not depend on an answer. */
+  async #askCauses(): Promise<void> {
+    const reply = await this.#link.nodes
+      .any()
+      .clusterCheck({})
+      .catch(() => undefined)
+    this.#findings = reply?.findings ?? []
+    this.#askedMs = this.#link.clock.monotonicMs()
+  }
+
   async #check(state: string, stalledMs: number): Promise<void> {
     const { findings } = await this.ask(() => this.#link.nodes.any().clusterCheck({}))
     const mayPass = findings.some(({ code }) => PASSING.includes(code))
@@ -75,7 +142,7 @@ export class Patience {
       ? `nothing has changed for ${Math.floor(stalledMs / 60_000)} minutes`
       : 'nothing has changed for a minute, and the cluster has no work under way'
     const causes = findings
-      .filter(({ severity, code }) => severity !== 'info' || code === 'rebalance-paused')
+      .filter(({ severity, code }) => severity !== 'info' || CAUSES.includes(code))
       .map(({ message }) => message)
       .filter((message) => !state.includes(message))
     const lines = [`The wait ends, because ${why}:`, state, ...causes]

@@ -14,15 +14,23 @@ import type { ControlPlane } from './control-plane.ts'
 import { chooseRecoveryPrimary } from './coordinator-tasks.ts'
 import { EpochSpread } from './epoch-spread.ts'
 
+export interface AdminControlPorts {
+  readonly clock: Clock
+  readonly scheduler: Scheduler
+  /** Waits for the decision on a change. @throws CacheError once it is known why there will be none */
+  decided<Result>(decision: Promise<Result>): Promise<Result>
+}
+
 export class AdminControl implements ClusterControl {
   readonly #control: ControlPlane
   readonly #members: () => readonly GossipMember[]
   readonly #spread: EpochSpread
+  readonly #decided: AdminControlPorts['decided']
 
   constructor(
     control: ControlPlane,
     members: () => readonly GossipMember[],
-    { clock, scheduler }: { readonly clock: Clock; readonly scheduler: Scheduler },
+    { clock, scheduler, decided }: AdminControlPorts,
   ) {
     this.#spread = new EpochSpread({
       clock,
@@ -31,6 +39,7 @@ export class AdminControl implements ClusterControl {
       topology: () => control.topology,
     })
     this.#control = control
+    this.#decided = decided
     this.#members = members
   }
 
@@ -43,7 +52,9 @@ export class AdminControl implements ClusterControl {
       throw new CacheError('NOT_READY', 'the cluster is still starting: try again')
     if (this.#control.coordinator === undefined)
       throw new CacheError('UNAVAILABLE', 'no voter can be reached: see `ringcache status`')
-    const ends = await Promise.all(transforms.map((transform) => this.#control.submit(transform)))
+    const ends = await this.#decided(
+      Promise.all(transforms.map((transform) => this.#control.submit(transform))),
+    )
     if (ends.some((end) => end.kind === 'expired'))
       throw new CacheError(
         'OUTCOME_UNKNOWN',

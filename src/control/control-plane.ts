@@ -270,6 +270,16 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     return positionOf(this.#topologyLog.topology, this.#options.nodeId, incarnation)
   }
 
+  /** Whether the cluster has removed this process, which then does not ask to return. */
+  get isRemoved(): boolean {
+    return this.#joins.isRemoved
+  }
+
+  /** The streams to other nodes, open or not. */
+  get links(): readonly Pick<ControlLink, 'address' | 'peer' | 'lastError'>[] {
+    return [...this.#links.all()]
+  }
+
   /** The voter that decides proposals, as this node sees it. */
   get coordinator(): string | undefined {
     return this.#proposals.coordinator

@@ -25,6 +25,11 @@ export class JoinRequests {
     this.#incarnation = incarnation
   }
 
+  /** Whether this process has been a member, and is none any more. */
+  get isRemoved(): boolean {
+    return this.#wasMember && !this.#isMember
+  }
+
   /** The node stops: it does not ask to be readmitted. */
   leave(): void {
     this.#isLeaving = true

@@ -44,6 +44,7 @@ import { AdminRouter } from './admin/admin-router.ts'
 import { adminModule } from './admin/process-module.ts'
 import { monitoringModule } from './alerts/process-module.ts'
 import { backupModule } from './backup/process-module.ts'
+import { conditionsModule } from './conditions/process-module.ts'
 import { dashboardModule } from './dashboard/process-module.ts'
 import { noteStop, readLastStop } from './events/last-stop.ts'
 import { CompositeDialer } from './gateway/composite-dialer.ts'
@@ -86,6 +87,7 @@ export interface CacheNodeOptions {
 /** The modules of a node that listens on a port, in start order. They follow those of the core. */
 const PROCESS_MODULES: readonly ((node: NodeContext, host: ProcessContext) => NodeModule)[] = [
   adminModule,
+  conditionsModule,
   backupModule,
   gatewayModule,
   dashboardModule,

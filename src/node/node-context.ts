@@ -18,6 +18,7 @@ import type { DataPlane } from '../server/data-plane.ts'
 import type { CallMonitor } from '../server/inspection/call-monitor.ts'
 import type { Topology } from '../topology/topology.ts'
 import type { AdminApi, ClientMessage } from '../wire/admin.ts'
+import type { NodeConditions } from './conditions/node-conditions.ts'
 import type { NodeJobs } from './jobs/node-jobs.ts'
 
 export interface NodeContext {
@@ -41,6 +42,8 @@ export interface NodeContext {
   /** The open streams of clients. */
   clients(): readonly ClientMessage[]
   readonly jobs: NodeJobs
+  /** What endangers the next failover, and what waits are waiting for. */
+  readonly conditions: NodeConditions
   readonly replicaChecks: Pick<AdminApi, 'verifyReplicas'> & {
     findings(topology: Topology): Promise<Finding[]>
   }

@@ -41,6 +41,8 @@ import { memoryReportsModule } from './admin/memory-reports.ts'
 import { ReplicaChecks } from './admin/replica-checks.ts'
 import { callMetricsModule } from './call-metrics.ts'
 import { ClientSessions } from './client-sessions.ts'
+import { DiskWatch } from './conditions/disk-watch.ts'
+import { NodeConditions } from './conditions/node-conditions.ts'
 import { maintenanceModule } from './jobs/maintenance.ts'
 import { NodeJobs } from './jobs/node-jobs.ts'
 import { LastComparison } from './last-comparison.ts'
@@ -112,6 +114,7 @@ export class NodeCore implements NodeContext {
   readonly callers: Callers
   readonly calls: CallMonitor
   readonly jobs: NodeJobs
+  readonly conditions: NodeConditions
   readonly recovery: ForcedRecovery
   readonly replicaChecks: ReplicaChecks = new ReplicaChecks(this)
   readonly lastComparison: LastComparison = new LastComparison(this)
@@ -144,11 +147,16 @@ export class NodeCore implements NodeContext {
       unproven: this.#unproven,
       dataPlane: () => this.#plane,
     }
+    const disk = new DiskWatch(ports.store ?? new MemoryStore(), ports.clock)
+    this.conditions = new NodeConditions(this, disk, () => this.snapshots?.isReady === false)
     this.control = this.#createControlPlane(streamPorts)
     this.#gossip = this.#createGossip(streamPorts)
     this.#links = new PeerLinks(options, this.control.identity, streamPorts)
     this.#peers = new PeerSessions(this, this.#gossip, this.#links, ports.access ?? new PeerAccess())
-    this.admin = new AdminControl(this.control, () => this.#gossip.members(), ports)
+    this.admin = new AdminControl(this.control, () => this.#gossip.members(), {
+      ...ports,
+      decided: (decision) => this.conditions.decided(decision),
+    })
 
     this.callers = this.#createCallers()
     this.calls = new CallMonitor(ports, Number.parseInt(this.incarnation.slice(0, 8), 16))
@@ -175,6 +183,7 @@ export class NodeCore implements NodeContext {
       this.jobs,
       this.replicaChecks,
       this.lastComparison,
+      this.conditions,
       ...CORE_MODULES.map((create) => create(this)),
     )
   }
@@ -317,7 +326,7 @@ export class NodeCore implements NodeContext {
   #createControlPlane(ports: NodePorts): ControlPlane {
     return new ControlPlane(this.options, this.incarnation, {
       ...ports,
-      store: ports.store ?? new MemoryStore(),
+      store: this.conditions.disk,
       liveness: this.#liveness,
       isHung: (nodeId) => this.#plane?.replicator.isHung(nodeId) === true,
       isIdle: () => this.#plane?.replicator.isIdle === true,

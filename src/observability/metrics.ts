@@ -79,6 +79,24 @@ const catalogue = {
     help: 'Whether the node reaches a majority of the voters.',
     labels: {},
   },
+  ringcache_disk_writable: {
+    type: 'gauge',
+    unit: '0 or 1',
+    help: 'Whether the data directory takes writes. The node tries it every 30 s.',
+    labels: {},
+  },
+  ringcache_nodes_duplicated: {
+    type: 'gauge',
+    unit: 'nodes',
+    help: 'Node ids under which two running processes have connected to this node within 30 s.',
+    labels: {},
+  },
+  ringcache_links_cut: {
+    type: 'gauge',
+    unit: 'nodes',
+    help: 'Members that are alive, but that this node has not heard for 5 s.',
+    labels: {},
+  },
   ringcache_takeovers_total: {
     type: 'counter',
     unit: 'partitions',

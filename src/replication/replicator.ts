@@ -587,6 +587,10 @@ export class Replicator {
     return replica !== undefined && !this.sites.needs(replica) && this.#moves.begin(replica, node)
   }
 
+  get hearing(): Pick<Hearing, 'silentMs' | 'isOftenSilent'> {
+    return this.#hearing
+  }
+
   /** Whether another node has shown no sign of life for a second. False if this node has no role. */
   isHung(nodeId: string): boolean {
     const { current, self } = this.#topology

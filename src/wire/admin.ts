@@ -124,6 +124,9 @@ export interface StatusReply {
   readonly problem: string
   /** The version of ringcache on the node that answered. Empty before 1.0.0. */
   readonly version: string
+  /** Of the partition that lacks the most copies: those in sync on nodes that are up, and those it is to have. Absent before 1.1.0. */
+  readonly copies?: number
+  readonly copiesWanted?: number
 }
 
 /** How far a rebalance is. */

@@ -18,6 +18,9 @@ export const TROUBLES: readonly (readonly [alert: string, series: Series])[] = [
   ['RingcacheNodeDown', { 'ringcache_nodes{state="down"}': '0 1x30' }],
   ['RingcacheNodeUnreachable', { up: '1 0x30' }],
   ['RingcacheMajorityLost', { ringcache_majority_reached: '1 0x30' }],
+  ['RingcacheDiskUnwritable', { ringcache_disk_writable: '1 0x30' }],
+  ['RingcacheNodeDuplicated', { ringcache_nodes_duplicated: '0 1x30' }],
+  ['RingcacheLinkCut', { ringcache_links_cut: '0 1x30' }],
   [
     'RingcacheMemoryFull',
     { 'ringcache_memory_bytes{purpose="engine"}': '85 96x30', ringcache_memory_limit_bytes: '100x30' },

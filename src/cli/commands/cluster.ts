@@ -78,9 +78,9 @@ function safeCommand(): Command {
       const answer = await admin
         .checkSafe({
           wait: options.wait,
-          onProgress: (now) => {
+          onProgress: (now, causes) => {
             last = now
-            onProgress(now)
+            onProgress(now, causes)
           },
         })
         .catch((error: unknown) => {

@@ -54,6 +54,7 @@ async function watch(admin: Admin, { output }: StatusOptions): Promise<never> {
 function statusText(status: ClusterStatus): string {
   const { partitions, partitionsFull, partitionsBlocked, partitionsUnsettled } = status
   const overview = namedValues([
+    ['summary', servedText(status)],
     ['cluster', `${status.clusterName} (${status.clusterId}), epoch ${status.epoch}`],
     [
       'nodes',
@@ -69,6 +70,19 @@ function statusText(status: ClusterStatus): string {
   ])
   const problem = status.problem === '' ? [] : [`critical: ${onOneLine(status.problem)}`]
   return [overview, nodeTable(status.members), ...problem].join('\n\n')
+}
+
+/** What the state of the cluster means for an application. */
+function servedText(status: ClusterStatus): string {
+  const { partitions, partitionsFull, partitionsBlocked, copies, copiesWanted } = status
+  if (partitionsBlocked === partitions) return 'no keys are served'
+  if (partitionsBlocked > 0)
+    return `some keys are not served: those of ${partitionsBlocked} of ${partitions} partitions`
+  // Earlier releases do not count the copies.
+  if (copies === undefined || copiesWanted === undefined)
+    return `all keys are served${partitionsFull < partitions ? ', but copies are missing' : ''}`
+  const share = `${copies} of ${copiesWanted} ${copiesWanted === 1 ? 'copy' : 'copies'}`
+  return `all keys are served, ${copies < copiesWanted && partitionsFull > 0 ? 'some ' : ''}with ${share}`
 }
 
 export function nodeTable(nodes: ClusterStatus['members']): string {

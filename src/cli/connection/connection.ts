@@ -10,9 +10,10 @@ import { systemScheduler } from '../../adapters/system/scheduler.ts'
 import { Admin } from '../../admin/admin.ts'
 import type { AdminChannelPort } from '../../admin/admin-client.ts'
 import { EveryNode } from '../../admin/every-node.ts'
+import { DANGERS } from '../../admin/patience.ts'
 import { loadClusterConfig } from '../../config/load.ts'
 import type { Variables } from '../../config/variables.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import type { AdminApi } from '../../wire/admin.ts'
 import { listed } from '../arguments/listed.ts'
@@ -34,6 +35,9 @@ export interface SharedOptions extends OutputOptions {
 const DEFAULT_CONFIG = 'cluster.yaml'
 const DEFAULT_ADDRESS = '127.0.0.1:7401'
 const TIMEOUT_MS = 5_000
+/** Failures whose cause may be elsewhere in the cluster, and how long a command looks for it. */
+const UNEXPLAINED: readonly ErrorCode[] = ['TIMEOUT', 'UNAVAILABLE', 'OUTCOME_UNKNOWN', 'NOT_READY']
+const EXPLAIN_MS = 1500
 
 /** A command that connects to a cluster. */
 export class ClusterCommand extends Command {
@@ -87,9 +91,30 @@ async function withEveryNode<T>(options: SharedOptions, run: (nodes: EveryNode) 
   const nodes = new EveryNode(await channelOpener(options), addresses, options.timeout)
   try {
     return await run(nodes)
+  } catch (error) {
+    throw await withDangers(error, nodes)
   } finally {
     nodes.close()
   }
+}
+
+/** Adds the problems of the cluster that can make any command fail. */
+async function withDangers(error: unknown, nodes: EveryNode): Promise<unknown> {
+  if (!(error instanceof CacheError) || !UNEXPLAINED.includes(error.code)) return error
+  const limit = new AbortController()
+  const check = await Promise.race([
+    nodes.any().clusterCheck({}),
+    sleep(systemScheduler, EXPLAIN_MS, limit.signal),
+  ])
+    .catch(() => undefined)
+    .finally(() => limit.abort())
+  const causes = (check?.findings ?? [])
+    .filter(
+      ({ code, message }) => DANGERS.includes(code) && !error.message.includes(message.split(':')[0] ?? ''),
+    )
+    .map(({ message }) => message)
+  if (causes.length === 0) return error
+  return new CacheError(error.code, [error.message, ...causes].join('\n'), { cause: error })
 }
 
 async function channelOpener(options: SharedOptions): Promise<(address: string) => AdminChannelPort> {

@@ -12,11 +12,12 @@ import type { ClusterConfig, NodeConfig } from '../../config/cluster-config.ts'
 import type { NamedAddress } from '../../config/kinds.ts'
 import { loadClusterConfig } from '../../config/load.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import type { StartObstacle } from '../../kernel/start-obstacle.ts'
 import { progressReporter, withProgress } from '../terminal/progress.ts'
 import { withConfig } from './command-line.ts'
 import { type Home, homeOf, NodeProcess, runningIn, type StopLimits } from './node-process.ts'
 import { writeResized } from './resized-config.ts'
-import { type LocalState, PROBE_MS, type StartingNode, untilStarted } from './start-wait.ts'
+import { type LocalState, type Obstructed, PROBE_MS, type StartingNode, untilStarted } from './start-wait.ts'
 import { folderState } from './work-signs.ts'
 
 export interface LocalNode extends NodeConfig {
@@ -63,7 +64,7 @@ export class LocalCluster {
    * Starts the nodes that are stopped, and waits until all serve. If that fails, it stops those that it has started.
    * @param isTied whether the nodes stop when this process ends
    * @throws CacheError CONFIGURATION for a taken port; INTERNAL when a node does not come to serve; ABORTED;
-   *    NOT_READY when partitions wait for a recovery, for which the nodes keep running
+   *    NOT_READY when the cluster waits for a recovery, and CLOSED when it has removed a node. The nodes then keep running
    */
   async start(
     isTied: boolean,
@@ -77,9 +78,11 @@ export class LocalCluster {
       scheduler: systemScheduler,
       say: progressReporter<string>(TEXT, String),
     }
+    let end: 'serving' | 'blocked' | Obstructed
     try {
-      for (const node of stopped) await node.process.start(this.#file, isTied)
-      if ((await untilStarted(nodes.map(startingNode), ports, signal)) === 'serving') return
+      for (const node of stopped) await node.process.start(this.#file, node.address, isTied)
+      end = await untilStarted(nodes.map(startingNode), ports, signal)
+      if (typeof end === 'object' && end.kind === 'refused') throw this.#obstructionError(end)
     } catch (error) {
       await this.stop(stopped).catch((failure: Error) => {
         throw new CacheError('INTERNAL', `${toCacheError(error).message}\n${failure.message}`, {
@@ -88,6 +91,8 @@ export class LocalCluster {
       })
       throw error
     }
+    if (end === 'serving') return
+    if (end !== 'blocked') throw this.#obstructionError(end)
     const recover = withConfig('ringcache cluster recover --accept-loss', this.#file)
     throw new CacheError(
       'NOT_READY',
@@ -98,6 +103,23 @@ export class LocalCluster {
   /** Stops gracefully. @throws CacheError INTERNAL after all have ended, if one failed to stop in order */
   stop(nodes: readonly LocalNode[] = this.nodes): Promise<void> {
     return stopAll(nodes.map((node) => node.process))
+  }
+
+  #obstructionError({ id, kind, reason }: Obstructed): CacheError {
+    const head = `${id} cannot serve: ${reason}.`
+    if (kind === 'votes-lost') {
+      const recover = withConfig('ringcache cluster recover --force --dry-run', this.#file)
+      const advice = `The nodes keep running. Restart them with their data directories. If those are lost, see \`${recover}\`.`
+      return new CacheError('NOT_READY', `${head}\n${advice}`)
+    }
+    if (kind === 'refused') {
+      const down = withConfig('ringcache down', this.#file)
+      const advice = `Running nodes keep the settings with which they were started. Correct ${this.#file} or the data directory, or run \`${down}\` first.`
+      return new CacheError('CONFIGURATION', `${head}\n${advice}`)
+    }
+    const pid = this.nodes.find((node) => node.id === id)?.process.pid()
+    const advice = `The other nodes keep running. Stop ${id} with \`kill ${pid}\`. Then remove it from ${this.#file}, or run this command again to let it join.`
+    return new CacheError('CLOSED', `${head}\n${advice}`)
   }
 
   /** A bind fails whatever holds the port. A health check would take the node of another cluster for this one. */
@@ -153,8 +175,19 @@ function startingNode(node: LocalNode): StartingNode {
       throw new CacheError('INTERNAL', `${id} ended while it started:\n${process.lastLines(5)}`)
     },
     // A process that does not listen yet has no timers, so it takes CPU time only for its start.
-    progress: (state) => (state === 'starting' ? process.cpuTime() : process.lastStep()),
+    progress: (state) =>
+      state === 'starting' && !process.hasListened() ? process.cpuTime() : process.lastStep(),
+    obstacle: (state) => (state === 'starting' ? silenceOf(node) : process.obstacle()),
   }
+}
+
+/** Why a running process does not answer. */
+function silenceOf({ address, process }: LocalNode): StartObstacle | undefined {
+  const before = process.startAddress()
+  if (before !== undefined && before !== address)
+    return { kind: 'refused', reason: `it was started at ${before}, and its address is now ${address}` }
+  if (!process.hasListened()) return undefined
+  return { kind: 'passing', reason: `it runs as pid ${process.pid()}, but does not answer at ${address}` }
 }
 
 /** @param config undefined if it cannot be read */

@@ -13,6 +13,7 @@ import { systemClock } from '../../adapters/system/clock.ts'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { sleep } from '../../kernel/sleep.ts'
+import { OBSTRUCTED, type StartObstacle, UNOBSTRUCTED } from '../../kernel/start-obstacle.ts'
 import { DEFAULT_CONFIG } from './command-line.ts'
 import { cpuTimeOf, outputOf } from './work-signs.ts'
 
@@ -64,6 +65,7 @@ export class NodeProcess {
   readonly logFile: string
   readonly #home: Home
   readonly #pidFile: string
+  readonly #addressFile: string
   /** Undefined if another process has started the node. */
   #child: ChildProcess | undefined
   /** Of the runs before the one that this object started. */
@@ -74,6 +76,7 @@ export class NodeProcess {
     this.logFile = join(home.folder, `${id}.log`)
     this.#home = home
     this.#pidFile = join(home.folder, `${id}.pid`)
+    this.#addressFile = join(home.folder, `${id}.address`)
   }
 
   /** Undefined: the node does not run. */
@@ -109,13 +112,43 @@ export class NodeProcess {
     return this.#linesFrom(this.#earlierLogBytes).findLast((line) => line.includes('"level":"info"')) ?? ''
   }
 
+  /** Why the running process does not serve, if it has logged that. */
+  obstacle(): StartObstacle | undefined {
+    const line = this.#linesFrom(this.#earlierLogBytes).findLast((one) =>
+      [OBSTRUCTED, UNOBSTRUCTED, 'listening'].some((message) => one.endsWith(`"msg":"${message}"}`)),
+    )
+    try {
+      const { msg, pid, kind, reason } = JSON.parse(line ?? '{}')
+      return msg === OBSTRUCTED && pid === this.pid() ? { kind, reason } : undefined
+    } catch {
+      // The part of the log that is read may begin within the line.
+      return undefined
+    }
+  }
+
+  /** Whether the log shows that the running process has begun to listen. */
+  hasListened(): boolean {
+    const end = `"pid":${this.pid()},"msg":"listening"}`
+    return this.#linesFrom(this.#earlierLogBytes).some((line) => line.endsWith(end))
+  }
+
+  /** The address that the configuration gave the node when it was started. */
+  startAddress(): string | undefined {
+    try {
+      const [pid, address] = fs.readFileSync(this.#addressFile, 'utf8').trim().split(' ')
+      return Number(pid) === this.pid() ? address : undefined
+    } catch {
+      return undefined
+    }
+  }
+
   /** Whether the node has ended neither in order nor by a command of the launcher. */
   hasCrashed(): boolean {
     return this.#child?.exitCode !== 0 && this.pid() === undefined && fs.existsSync(this.#pidFile)
   }
 
   /** @param isTied whether the node stops when this process ends, for whatever reason */
-  async start(configFile: string, isTied: boolean): Promise<void> {
+  async start(configFile: string, address: string, isTied: boolean): Promise<void> {
     try {
       fs.mkdirSync(this.#home.folder, { recursive: true })
       this.#earlierLogBytes = this.#logBytes()
@@ -133,6 +166,7 @@ export class NodeProcess {
       await once(child, 'spawn')
       this.#child = child
       fs.writeFileSync(this.#pidFile, `${child.pid}\n`)
+      fs.writeFileSync(this.#addressFile, `${child.pid} ${address}\n`)
       if (!isTied) child.unref()
     } catch (cause) {
       const message = `${this.id} could not be started: ${toCacheError(cause).message}`
@@ -188,7 +222,7 @@ export class NodeProcess {
       await sleep(systemScheduler, POLL_MS)
     }
     this.#child = undefined
-    fs.rmSync(this.#pidFile, { force: true })
+    for (const file of [this.#pidFile, this.#addressFile]) fs.rmSync(file, { force: true })
     return true
   }
 

@@ -1,7 +1,7 @@
 /**
  * Waits until the nodes of a local cluster serve, and says what it waits for.
  *
- * It gives up only after a time without progress. That time is short for nodes that do not answer or find no majority.
+ * It ends at once if a node says that it cannot come to serve. Otherwise it gives up only after a time without progress. That time is short for nodes that do not answer or find no majority.
  * It is long for a cluster that has its majority, whose nodes load and copy data within limits of their own.
  */
 
@@ -9,6 +9,7 @@ import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { sleep } from '../../kernel/sleep.ts'
+import type { StartObstacle } from '../../kernel/start-obstacle.ts'
 
 /**
  * - `starting`: the process does not answer yet.
@@ -35,12 +36,19 @@ export interface StartingNode {
   state(probeMs: number): Promise<LocalState>
   /** Changes whenever the node advances within that state. */
   progress(state: LocalState): string
+  /** Why it does not serve, if that is known. */
+  obstacle(state: LocalState): StartObstacle | undefined
+}
+
+/** A node that will not serve until an operator acts. */
+export interface Obstructed extends StartObstacle {
+  readonly id: string
 }
 
 export interface StartWaitPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
-  say(line: string): void
+  say(line: string, causes: readonly string[]): void
 }
 
 export const PROBE_MS = 2000
@@ -59,14 +67,14 @@ const AWAITED: readonly (readonly [LocalState, (ids: string) => string])[] = [
 ]
 
 /**
- * @returns `blocked` if all nodes have started, but calls fail until an operator recovers partitions
+ * @returns `blocked` if all nodes have started, but calls fail until an operator recovers partitions; or a node that cannot start
  * @throws CacheError INTERNAL when the nodes make no progress; ABORTED
  */
 export async function untilStarted(
   nodes: readonly StartingNode[],
   { clock, scheduler, say }: StartWaitPorts,
   signal?: AbortSignal,
-): Promise<'serving' | 'blocked'> {
+): Promise<'serving' | 'blocked' | Obstructed> {
   const begunMs = clock.monotonicMs()
   let moved = { progress: '', atMs: begunMs }
   for (let elapsedMs = 0; ; elapsedMs = clock.monotonicMs() - begunMs) {
@@ -78,6 +86,14 @@ export async function untilStarted(
       return ids.length === 0 ? [] : text(ids.join(', '))
     }).join(', and for ')
     if (awaited === '') return states.includes('blocked') ? 'blocked' : 'serving'
+    const obstacles = states.flatMap((state, i): Obstructed[] => {
+      const node = nodes[i]
+      const obstacle = state === 'serving' ? undefined : node?.obstacle(state)
+      return node === undefined || obstacle === undefined ? [] : [{ ...obstacle, id: node.id }]
+    })
+    const final = obstacles.find(({ kind }) => kind !== 'passing')
+    if (final !== undefined) return final
+    const causes = obstacles.map(({ id, reason }) => `${id}: ${reason}`)
 
     const nowMs = clock.monotonicMs()
     const progress = `${awaited} ${states.map((state, i) => nodes[i]?.progress(state))}`
@@ -88,9 +104,9 @@ export async function untilStarted(
         .filter((_, i) => states[i] !== 'serving')
         .map(({ id, logFile }) => `${id}: ${logFile}`)
       const head = `Gave up waiting for ${awaited}, after ${limitMs / 60_000} minutes without progress. The logs say why:`
-      throw new CacheError('INTERNAL', [head, ...logs].join('\n'))
+      throw new CacheError('INTERNAL', [head, ...logs, ...causes].join('\n'))
     }
-    if (nowMs - begunMs >= SILENT_MS) say(`waiting for ${awaited}`)
+    if (nowMs - begunMs >= SILENT_MS) say(`waiting for ${awaited}`, causes)
     await sleep(scheduler, Math.min(POLL_MS + elapsedMs / 20, POLL_MS_MAX), signal)
   }
 }

@@ -9,13 +9,14 @@ const PROGRESS_MS = 2000
 /** A line that has not changed is repeated after this time. */
 const REPEAT_MS = 10_000
 
-/** A listener that reports progress. @param text empty: there is nothing to say */
+/** A listener that reports progress, and each cause of a delay on a line of its own. @param text empty: there is nothing to say */
 export function progressReporter<T>(
   options: OutputOptions,
   text: (progress: T) => string,
-): (progress: T) => void {
+): (progress: T, causes?: readonly string[]) => void {
   let said = { line: '', sinceMs: 0, atMs: 0 }
-  return (progress) => {
+  let named: readonly string[] = []
+  return (progress, causes = []) => {
     const line = options.output === 'text' ? text(progress) : ''
     if (line === '') return
     const atMs = systemClock.monotonicMs()
@@ -26,6 +27,8 @@ export function progressReporter<T>(
       said = { ...said, atMs }
       report(`${line} (unchanged for ${durationText(atMs - said.sinceMs)})`)
     }
+    for (const cause of causes) if (!named.includes(cause)) report(`  held up: ${cause}`)
+    named = causes
   }
 }
 

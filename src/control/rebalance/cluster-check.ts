@@ -24,6 +24,12 @@ export interface PartitionCounts {
   readonly single: number
 }
 
+export interface CopyCounts {
+  /** In sync on nodes that are up. */
+  readonly copies: number
+  readonly copiesWanted: number
+}
+
 export type Liveness = (nodeId: string, incarnation: string) => string
 
 export function countPartitions(topology: Topology): PartitionCounts {
@@ -41,6 +47,19 @@ export function countPartitions(topology: Topology): PartitionCounts {
     if (up.length < 2) counts.single++
   })
   return counts
+}
+
+/** The copies of the partition that lacks the most. If none lacks any, those of the group with the fewest. */
+export function fewestCopies({ groups, partitions, nodes }: Topology): CopyCounts {
+  let fewest = { copies: Number.POSITIVE_INFINITY, copiesWanted: 0 }
+  for (const { firstPartition, partitionCount, replicationFactor: copiesWanted } of groups) {
+    let copies = copiesWanted
+    for (const { inSync } of partitions.slice(firstPartition, firstPartition + partitionCount))
+      copies = Math.min(copies, inSync.filter((node) => isUp(nodes[node]?.state)).length)
+    const more = copiesWanted - copies - (fewest.copiesWanted - fewest.copies)
+    if (more > 0 || (more === 0 && copies < fewest.copies)) fewest = { copies, copiesWanted }
+  }
+  return fewest
 }
 
 export function checkCluster(topology: Topology, liveness: Liveness): Finding[] {

@@ -130,12 +130,21 @@ export class RebalanceDriver {
       ({ nodeId, weight }) => weight > 0 && this.#absence.isOver(nodeId, nowMs) && !isAwaited(nodeId),
     )
     if (gone.length === 0) return ring
-    const stay = ring.filter((node) => !gone.includes(node))
-    const isRepairable = (group: GroupRecord): boolean =>
-      takersOf(ring, group).some((node) => gone.includes(node)) &&
-      takersOf(stay, group).length >= group.replicationFactor
-    return topology.groups.some(isRepairable) ? stay : ring
+    return mayReplace(topology, ring, gone) ? ring.filter((node) => !gone.includes(node)) : ring
   }
+}
+
+/** Whether a group with copies on these nodes of the ring could place all its copies on the others. */
+export function mayReplace(
+  { groups }: Topology,
+  ring: readonly RingNode[],
+  gone: readonly RingNode[],
+): boolean {
+  const stay = ring.filter((node) => !gone.includes(node))
+  const isRepairable = (group: GroupRecord): boolean =>
+    takersOf(ring, group).some((node) => gone.includes(node)) &&
+    takersOf(stay, group).length >= group.replicationFactor
+  return groups.some(isRepairable)
 }
 
 /** Leaving nodes that hold nothing any more. */

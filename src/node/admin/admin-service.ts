@@ -27,6 +27,8 @@ export interface AdminPorts {
   readonly scheduler: Scheduler
   /** The findings that the topology does not show. */
   readonly survey?: (topology: Topology) => Promise<Finding[]>
+  /** Those of them that endanger the next failover. @param probe whether the voters try their disks first */
+  readonly dangers?: (topology: Topology, probe: boolean) => Promise<Finding[]>
 }
 
 const PACE_MS = 1000
@@ -59,11 +61,12 @@ export class AdminService implements Partial<api.AdminApi> {
   }
 
   async status(): Promise<api.StatusReply> {
+    const dangers = (await this.#ports.dangers?.(this.#topology(), false)) ?? []
     const topology = this.#topology()
     const present = topology.nodes.filter(({ state }) => state !== 'gone')
     const availability = this.#availability(topology)
     const { all, full, blocked, unsettled } = availability.partitions
-    const { findings } = availability
+    const findings = bySeverity([...availability.findings, ...dangers])
     return {
       clusterId: topology.clusterId,
       clusterName: topology.clusterName,
@@ -81,6 +84,7 @@ export class AdminService implements Partial<api.AdminApi> {
       majorityLost: !availability.hasMajority,
       problem: problemOf(findings),
       version: RELEASE_VERSION,
+      ...availability.copies,
       progress: this.#progress(topology),
     }
   }
@@ -101,8 +105,11 @@ export class AdminService implements Partial<api.AdminApi> {
   }
 
   async clusterSafe(): Promise<api.ClusterSafeReply> {
-    const { findings } = this.#availability(this.#topology())
-    const reasons = findings.filter(({ unsafe }) => unsafe).map(messageOf)
+    const known = (): Finding[] => this.#availability(this.#topology()).findings
+    // Waits ask often, so disks are tried only when the answer depends on them.
+    const probe = !known().some(({ unsafe }) => unsafe)
+    const dangers = (await this.#ports.dangers?.(this.#topology(), probe)) ?? []
+    const reasons = [...known(), ...dangers].filter(({ unsafe }) => unsafe).map(messageOf)
     return { safe: reasons.length === 0, reasons }
   }
 

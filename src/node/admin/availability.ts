@@ -5,7 +5,13 @@
  */
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
-import { checkCluster, countPartitions, type PartitionCounts } from '../../control/rebalance/cluster-check.ts'
+import {
+  type CopyCounts,
+  checkCluster,
+  countPartitions,
+  fewestCopies,
+  type PartitionCounts,
+} from '../../control/rebalance/cluster-check.ts'
 import { bySeverity, type Finding, found, startCommand } from '../../control/rebalance/findings.ts'
 import { checkGroups } from '../../control/rebalance/group-check.ts'
 import {
@@ -62,6 +68,10 @@ export class Availability {
   get partitions(): PartitionCounts {
     const counts = countPartitions(this.#seen)
     return this.hasMajority ? counts : { ...counts, full: 0, blocked: counts.all }
+  }
+
+  get copies(): CopyCounts {
+    return fewestCopies(this.#seen)
   }
 
   /** The most severe first. Without a majority, the advice about partitions and nodes could not be followed. */

@@ -28,6 +28,7 @@ export class PeerSessions {
       addressesOf: (nodeId) => addressesOf(node, nodeId),
       unproven: () => ports.observer.count('ringcache_node_streams_refused_total'),
       admitted: (session, hello) => {
+        if (hello.lane === 'control') node.conditions.processes.greeted(hello)
         control.listens(hello.address)
         gossip.listens(hello.nodeId)
         links.listens(hello)

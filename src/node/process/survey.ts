@@ -12,10 +12,11 @@ export async function survey(
   host: ProcessContext,
   topology: Topology,
 ): Promise<Finding[]> {
-  const [reports, replicas, config = []] = await Promise.all([
+  const [conditions, reports, replicas, config = []] = await Promise.all([
+    node.conditions.findings(topology),
     gatherMemoryReports(node.control.calls, topology),
     node.replicaChecks.findings(topology),
     host.configWatch?.findings(topology),
   ])
-  return [...checkMemory(topology, reports), ...replicas, ...config]
+  return [...conditions, ...checkMemory(topology, reports), ...replicas, ...config]
 }

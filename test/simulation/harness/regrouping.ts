@@ -3,7 +3,7 @@
  * creates a group with a region, and fails nodes over. No change may lose an acknowledged write, which the histories show.
  *
  * Invariant: once all has healed, each partition has exactly the copies that its group asks for, on the group's nodes.
- * Its former primary may still be there too: a node that was often silent gets no primaries for up to ten minutes (R69).
+ * Its former primary may still be there too: a node that was often silent gets no primaries for up to 20 s (R69).
  */
 
 import { DEFAULT_REGION } from '../../../src/control/node-options.ts'

@@ -1,11 +1,13 @@
 import { expect, it } from 'vitest'
 import { type LocalState, type StartingNode, untilStarted } from '../../../src/cli/launcher/start-wait.ts'
+import type { StartObstacle } from '../../../src/kernel/start-obstacle.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
 /** Waits for one node, whose state and progress follow from the seconds that have passed. */
 async function waitFor(
   state: (seconds: number, probeMs: number) => LocalState,
   progress: (seconds: number) => number = () => 0,
+  obstacle?: StartObstacle,
 ) {
   const time = new VirtualTime()
   const begunMs = time.monotonicMs()
@@ -16,8 +18,10 @@ async function waitFor(
     logFile: 'node1.log',
     state: async (probeMs) => state(seconds(), probeMs),
     progress: () => `${progress(seconds())}`,
+    obstacle: () => obstacle,
   }
-  const ended = untilStarted([node], { clock: time, scheduler: time, say: (line) => said.add(line) })
+  const say = (line: string, causes: readonly string[]): void => void said.add([line, ...causes].join('\n'))
+  const ended = untilStarted([node], { clock: time, scheduler: time, say })
     .catch((error: Error) => error.message)
     .then((end) => ({ end, minutes: Math.floor(seconds() / 60), said: [...said] }))
   await time.advance(20 * 60_000)
@@ -61,5 +65,20 @@ it.each([
   expect(await waitFor(() => state)).toMatchObject({
     end: expect.stringMatching(/^Gave up waiting for node1 to .*\nnode1: node1.log$/),
     minutes,
+  })
+})
+
+it('a wait names the cause that a node gives, also when it gives up', async () => {
+  const cause = expect.stringContaining('node1: no connection to node2')
+  expect(await waitFor(() => 'waiting', undefined, { kind: 'passing', reason: 'no connection to node2' })).toMatchObject({
+    end: cause,
+    said: [cause],
+  })
+})
+
+it.each(['removed', 'refused', 'votes-lost'] as const)('the obstacle %s ends the wait at once', async (kind) => {
+  expect(await waitFor(() => 'waiting', undefined, { kind, reason: 'why' })).toMatchObject({
+    end: { id: 'node1', kind, reason: 'why' },
+    said: [],
   })
 })

@@ -51,9 +51,9 @@ describe('a process', () => {
     expect(bench.isSteady).toBe(true)
   })
 
-  it('that was silent may get primaries after 5 s, then after 10 s, and so on', () => {
+  it('that was silent may get primaries after 5 s, then after 10 s, and after 20 s at most', () => {
     const bench = new Bench()
-    for (const waitMs of [5_000, 10_000, 20_000]) {
+    for (const waitMs of [5_000, 10_000, 20_000, 20_000, 20_000]) {
       bench.nowMs += 1200
       bench.hear(waitMs - 250)
       expect(bench.isSteady).toBe(false)

@@ -2,9 +2,9 @@
  * When this node last heard each other process: received a frame of its log, or an acknowledgement (R59). Other frames do
  * not count, since only these two keep a primary going: the first lets this node grant it a lease, the second grants one.
  *
- * A process that was silent is *steady* again once it was heard without a gap for 5 s. The time doubles each time, up to 10
- * minutes, and starts over after a process was steady for that long. The time in which this node itself stood still is no gap
- * of the other process.
+ * A process that was silent is *steady* again once it was heard without a gap for 5 s. The time doubles each time, up to 20 s,
+ * and starts over after ten minutes without a gap. The time in which this node itself stood still is no gap of the other
+ * process.
  */
 
 import type { Clock } from '../../../kernel/clock.ts'
@@ -24,7 +24,9 @@ interface Heard {
 }
 
 const STEADY_AFTER_MS = 5_000
-const STEADY_AFTER_MAX_MS = 600_000
+/** Drains and rebalances wait for this long after the last gap. */
+const STEADY_AFTER_MAX_MS = 20_000
+const GAPS_COUNT_MS = 600_000
 
 export class Hearing {
   /** A process that was not heard for this long is silent, in milliseconds. */
@@ -66,7 +68,7 @@ export class Hearing {
     // After a pause, sockets may be read before timers run.
     this.#noteStall(nowMs)
     if (nowMs - heard.lastMs - heard.stalledMs > this.silentAfterMs) {
-      const wasSteady = heard.lastMs - heard.sinceMs >= STEADY_AFTER_MAX_MS
+      const wasSteady = heard.lastMs - heard.sinceMs >= GAPS_COUNT_MS
       heard.gaps = wasSteady ? 1 : heard.gaps + 1
       heard.sinceMs = nowMs
     }
@@ -101,6 +103,11 @@ export class Hearing {
     if (heard === undefined || this.isSilent(node, nowMs)) return false
     const waitMs = Math.min(STEADY_AFTER_MAX_MS, this.#steadyAfterMs * 2 ** (heard.gaps - 1))
     return heard.gaps === 0 || nowMs - heard.sinceMs >= waitMs
+  }
+
+  /** Whether the process gets no primaries because it was silent more than once. */
+  isOftenSilent(node: NodeIndex, nowMs: number): boolean {
+    return (this.#heard[node]?.gaps ?? 0) > 1 && !this.isSteady(node, nowMs)
   }
 
   #noteStall(nowMs: number): void {

@@ -1,0 +1,178 @@
+/**
+ * Says what a drain or a rebalance waits for (R164). The admin client ends a wait that only an operator
+ * can end. The causes of those begin with the node that is to give something up, which tells the client whose
+ * drain they concern.
+ */
+
+import { wantedPlacement } from '../../topology/placement/placement.ts'
+import { isUp, type NodeIndex, type Topology } from '../../topology/topology.ts'
+import { nextVoterChange } from '../../topology/voters.ts'
+import { type Finding, found, startCommand } from './findings.ts'
+import { wantedHandover } from './plan.ts'
+import { mayReplace } from './rebalance-driver.ts'
+
+export interface MoveSigns {
+  /** Nodes to which some primary hands nothing over, because they were silent again and again. */
+  readonly unsteady: readonly string[]
+  /** Whether nothing has been committed for seconds. */
+  readonly isStill: boolean
+}
+
+/** A partition that is not where the ring wants it. Nodes are given by id. */
+interface Move {
+  readonly primary: string
+  /** Replicas that are to go. */
+  readonly holders: readonly string[]
+  /** Wanted nodes that have failed. */
+  readonly failed: readonly string[]
+  /** Wanted nodes that are up and have no copy in sync. */
+  readonly receivers: readonly string[]
+  /** The next primary, if only the handover is left. */
+  readonly successor: string | undefined
+  /** Whether a copy is needed that does not begin during a pause. */
+  readonly isPaused: boolean
+}
+
+export function checkMoves(topology: Topology, { unsteady, isStill }: MoveSigns): Finding[] {
+  const moves = pendingMoves(topology)
+  const causes = [
+    ...checkPause(moves),
+    ...checkFailed(topology, moves),
+    ...checkVotes(topology),
+    ...checkSuccessors(moves, unsteady),
+  ]
+  return causes.length === 0 && isStill && !topology.ring.paused ? standstill(moves) : causes
+}
+
+function pendingMoves(topology: Topology): Move[] {
+  const { nodes, partitions, ring } = topology
+  const wanted = wantedPlacement(topology)
+  const isNodeUp = (node: NodeIndex): boolean => isUp(nodes[node]?.state)
+  const idOf = (node: NodeIndex): string => nodes[node]?.nodeId ?? ''
+  return partitions.flatMap(({ primary, inSync, learners }, partition) => {
+    const places = wanted[partition] ?? []
+    const holders = inSync.filter((node) => isNodeUp(node) && !places.includes(node))
+    const receivers = places.filter((node) => isNodeUp(node) && !inSync.includes(node))
+    const successor = wantedHandover(topology, partition, wanted)
+    if (holders.length + receivers.length === 0 && successor === undefined) return []
+    const isRepair = inSync.filter(isNodeUp).length < places.length
+    return {
+      primary: idOf(primary),
+      holders: holders.map(idOf),
+      failed: places.filter((node) => !isNodeUp(node)).map(idOf),
+      receivers: receivers.map(idOf),
+      successor: successor === undefined ? undefined : idOf(successor),
+      isPaused: ring.paused && !isRepair && receivers.length > learners.length,
+    }
+  })
+}
+
+function checkPause(moves: readonly Move[]): Finding[] {
+  const resume = 'ringcache cluster resume'
+  return distinct(moves.flatMap(({ isPaused, holders }) => (isPaused ? holders : []))).flatMap((holder) =>
+    found(
+      'moves-paused',
+      1,
+      `${holder} keeps its copies while the rebalance is paused`,
+      `run \`${resume}\``,
+      [resume],
+    ),
+  )
+}
+
+/** A copy is removed only when all wanted ones are in sync. */
+function checkFailed(topology: Topology, moves: readonly Move[]): Finding[] {
+  const { nodes, ring } = topology
+  const held = moves.filter(({ holders, failed }) => holders.length > 0 && failed.length > 0)
+  const absent = ring.nodes.filter(
+    ({ nodeId, weight }) =>
+      weight > 0 && nodes.some((one) => one.nodeId === nodeId && one.state === 'failed'),
+  )
+  const isNeeded = (nodeId: string): boolean => {
+    const alone = absent.filter((one) => one.nodeId === nodeId)
+    return !mayReplace(topology, ring.nodes, absent) && !mayReplace(topology, ring.nodes, alone)
+  }
+  return distinct(held.flatMap(({ holders }) => holders)).flatMap((holder) => {
+    const failed = distinct(held.flatMap((move) => (move.holders.includes(holder) ? move.failed : [])))
+    const needed = failed.filter(isNeeded)
+    if (needed.length > 0)
+      return needsNodes(`${holder} keeps its copies, because too few nodes are up to take them`, needed)
+    const cause = `${holder} keeps its copies until the failed ${failed.join(', ')} returns or is replaced`
+    return found(
+      'moves-waiting',
+      failed.length,
+      cause,
+      'the cluster replaces a node after 30 s, or later if it fails often',
+    )
+  })
+}
+
+/** A leaving voter stays while the others would have no majority without it. */
+function checkVotes(topology: Topology): Finding[] {
+  const { nodes } = topology
+  const failed = topology.voters
+    .map(({ nodeId }) => nodeId)
+    .filter((nodeId) => nodes.some((one) => one.nodeId === nodeId && one.state === 'failed'))
+  const leaving = nodes.filter(({ state }) => state === 'leaving')
+  if (failed.length === 0 || leaving.length === 0) return []
+  const voters = finalVoters(topology)
+  return leaving.flatMap(({ nodeId }) =>
+    voters.some((voter) => voter.nodeId === nodeId)
+      ? needsNodes(`${nodeId} cannot leave, because the other voters would have no majority`, failed)
+      : [],
+  )
+}
+
+/** The voters after all changes that the coordinator makes if no node fails or returns. */
+function finalVoters(topology: Topology): Topology['voters'] {
+  let { voters } = topology
+  // Each node is added or removed once at most.
+  for (let steps = topology.nodes.length + voters.length; steps > 0; steps--) {
+    const change = nextVoterChange({ ...topology, voters }, () => true)
+    if (change?.kind === 'VoterAdded') voters = [...voters, change.voter]
+    else if (change?.kind === 'VoterRemoved') voters = voters.filter(({ nodeId }) => nodeId !== change.nodeId)
+    else break
+  }
+  return voters
+}
+
+function needsNodes(cause: string, failed: readonly string[]): Finding[] {
+  const names = failed.join(', ')
+  return found(
+    'moves-need-node',
+    failed.length,
+    `${cause} (failed: ${names})`,
+    `start ${names} again, add a node, or \`ringcache node remove\` what is gone for good`,
+    failed.map(startCommand),
+  )
+}
+
+function checkSuccessors(moves: readonly Move[], unsteady: readonly string[]): Finding[] {
+  return distinct(unsteady).flatMap((nodeId) => {
+    const count = moves.filter(({ successor }) => successor === nodeId).length
+    return found(
+      'moves-waiting',
+      count,
+      `${nodeId} was silent several times, so ${count} handovers wait until it has answered steadily for up to 20 s`,
+      'if that recurs, look for pauses on its machine, or drain it',
+    )
+  })
+}
+
+/** Names the nodes between which the next steps are due. */
+function standstill(moves: readonly Move[]): Finding[] {
+  const copies = moves.filter(({ receivers }) => receivers.length > 0)
+  const steps = copies.length > 0 ? copies : moves.filter(({ successor }) => successor !== undefined)
+  const from = distinct(steps.map(({ primary }) => primary)).join(', ')
+  const to = distinct(steps.flatMap((move) => (copies.length > 0 ? move.receivers : (move.successor ?? []))))
+  return found(
+    'moves-waiting',
+    steps.length,
+    `the ${copies.length > 0 ? 'copies' : 'handovers'} of ${steps.length} partitions from ${from} to ${to.join(', ')} have not ended for several seconds`,
+    'unless another problem explains it, look for large partitions, a slow link or a busy node',
+  )
+}
+
+function distinct(nodeIds: readonly string[]): string[] {
+  return [...new Set(nodeIds)].sort()
+}

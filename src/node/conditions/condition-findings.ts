@@ -1,0 +1,100 @@
+/** Turns what the nodes report about themselves into findings. */
+
+import { type Finding, found } from '../../control/rebalance/findings.ts'
+import { isUp, majorityOf, type Topology } from '../../topology/topology.ts'
+import type { Duplicate } from './duplicate-watch.ts'
+
+/** What only the node itself knows. */
+export interface ConditionReport {
+  /** Why its data directory takes no writes. */
+  readonly diskFailure?: string | undefined
+  /** Why it is no member of a working cluster. */
+  readonly obstacle?: string | undefined
+  readonly duplicates: readonly Duplicate[]
+  /** Members that it has not heard for seconds. */
+  readonly unheard: readonly string[]
+  /** Nodes to which it hands no primaries, because they were silent again and again (R69). */
+  readonly unsteady: readonly string[]
+}
+
+/** By node id. */
+export type ConditionReports = ReadonlyMap<string, ConditionReport>
+
+const LINKS_NAMED_MAX = 6
+
+/** What endangers the next failover. @param isAlive whether gossip hears the node */
+export function checkDangers(
+  topology: Topology,
+  reports: ConditionReports,
+  isAlive: (nodeId: string) => boolean,
+): Finding[] {
+  return [
+    ...checkDisks(topology, reports, isAlive),
+    ...checkDuplicates(reports),
+    ...checkLinks(reports, isAlive),
+  ]
+}
+
+/** Processes that run, but take no part in the cluster. */
+export function checkStarts(reports: ConditionReports): Finding[] {
+  return [...reports].flatMap(([nodeId, { obstacle }]) =>
+    obstacle === undefined ? [] : found('node-waiting', 1, `${nodeId} runs, but does not serve: ${obstacle}`),
+  )
+}
+
+function checkDisks(
+  { nodes, voters }: Topology,
+  reports: ConditionReports,
+  isAlive: (nodeId: string) => boolean,
+): Finding[] {
+  const failing = [...reports].filter(([, { diskFailure }]) => diskFailure !== undefined)
+  const ids = failing.map(([nodeId]) => nodeId)
+  const [first] = failing
+  if (first === undefined) return []
+  const cause = `${ids.join(', ')} cannot write to disk`
+  const remedy = `free some space or repair the disk (${first[0]}: ${first[1].diskFailure})`
+  if (!voters.some(({ nodeId }) => ids.includes(nodeId)))
+    return found('disks-unwritable', ids.length, cause, remedy)
+  const able = voters.filter(
+    ({ nodeId }) =>
+      !ids.includes(nodeId) &&
+      isAlive(nodeId) &&
+      nodes.some((node) => node.nodeId === nodeId && isUp(node.state)),
+  ).length
+  const needed = majorityOf(voters.length)
+  const votes = `${cause}, so ${able} of ${voters.length} voters can vote`
+  if (able < needed)
+    return found('voters-unwritable', ids.length, `${votes}, and nothing can be changed or fail over`, remedy)
+  if (able > needed) return found('disks-unwritable', ids.length, votes, remedy)
+  return found('disks-unwritable', ids.length, `${votes}, and the next failure may be an outage`, remedy).map(
+    (finding) => ({ ...finding, unsafe: true }),
+  )
+}
+
+function checkDuplicates(reports: ConditionReports): Finding[] {
+  const all = [...reports.values()].flatMap(({ duplicates }) => duplicates)
+  return [...new Set(all.map(({ nodeId }) => nodeId))].flatMap((nodeId) => {
+    const addresses = new Set(all.flatMap((one) => (one.nodeId === nodeId ? one.addresses : [])))
+    return found(
+      'node-duplicated',
+      1,
+      `${nodeId} runs twice: two processes with this node id replace each other, at ${[...addresses].join(' and ')}`,
+      'stop one of them, or give it an id and an empty data directory of its own',
+    )
+  })
+}
+
+/** A node that nobody hears is a failed or silent one, which other findings name. */
+function checkLinks(reports: ConditionReports, isAlive: (nodeId: string) => boolean): Finding[] {
+  const pairs = [...reports].flatMap(([nodeId, { unheard }]) =>
+    unheard.filter(isAlive).map((other) => [nodeId, other].sort().join(' and ')),
+  )
+  const cut = [...new Set(pairs)].sort()
+  const more = cut.length > LINKS_NAMED_MAX ? `, and ${cut.length - LINKS_NAMED_MAX} more pairs` : ''
+  return found(
+    'links-cut',
+    cut.length,
+    `no connection between ${cut.slice(0, LINKS_NAMED_MAX).join(', between ')}${more}`,
+    'they run, but cannot copy or hand over partitions to each other, so check the network and its firewalls',
+  )
+}

@@ -1,0 +1,195 @@
+/**
+ * Tells other nodes what only this one knows about itself, and gathers their reports: disks that take no writes,
+ * processes with one node id, cut links, and the causes of waits (R163, R164).
+ *
+ * Nothing is sent until somebody asks. Nodes of earlier releases do not know the call, and are left out.
+ */
+
+import { type Finding, messageOf } from '../../control/rebalance/findings.ts'
+import { checkMoves } from '../../control/rebalance/move-check.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import type { Timer } from '../../kernel/scheduler.ts'
+import type { StartObstacle } from '../../kernel/start-obstacle.ts'
+import type { FamilyBuilder } from '../../observability/metric-families.ts'
+import { isUp, type NodeIndex, type Topology } from '../../topology/topology.ts'
+import type { NodeContext } from '../node-context.ts'
+import type { NodeModule } from '../node-module.ts'
+import {
+  type ConditionReport,
+  type ConditionReports,
+  checkDangers,
+  checkStarts,
+} from './condition-findings.ts'
+import type { DiskWatch } from './disk-watch.ts'
+import { DuplicateWatch } from './duplicate-watch.ts'
+import { startObstacle } from './start-obstacle.ts'
+
+/** The topic of the call. */
+const CONDITION = 'condition'
+const TIMEOUT_MS = 1000
+/** For `status`, which other commands wait for. */
+const QUICK_TIMEOUT_MS = 300
+/** How long a report waits for the probe of the disk. A later report has the result of a slower one. */
+const PROBE_MS = 500
+/** Longer than the pauses that are usual on shared machines. */
+const UNHEARD_MS = 5000
+/** A rebalance without a commit for this long is reported, even if no cause is known. */
+const STANDSTILL_MS = 6000
+/** A change that takes longer makes this node ask the voters whether they can vote. */
+const DECISION_MS = 1500
+
+export class NodeConditions implements NodeModule {
+  readonly disk: DiskWatch
+  readonly processes: DuplicateWatch
+  readonly #node: NodeContext
+  readonly #isLoading: () => boolean
+  #adoptedMs = 0
+
+  constructor(node: NodeContext, disk: DiskWatch, isLoading: () => boolean) {
+    this.#node = node
+    this.disk = disk
+    this.processes = new DuplicateWatch(node.ports.clock)
+    this.#isLoading = isLoading
+  }
+
+  /** Undefined while this process is a member and reaches a majority of the voters. */
+  get obstacle(): StartObstacle | undefined {
+    return startObstacle(this.#node, this.#isLoading())
+  }
+
+  start(): void {
+    this.#node.control.calls.serve(CONDITION, async (request) => {
+      if ('probe' in request && request.probe === true) await this.#probeDisk()
+      return this.#report()
+    })
+  }
+
+  onTopology(): void {
+    this.#adoptedMs = this.#node.ports.clock.monotonicMs()
+  }
+
+  metrics(families: FamilyBuilder): void {
+    families.set('ringcache_disk_writable', Number(this.disk.failure === undefined))
+    families.set('ringcache_nodes_duplicated', this.processes.duplicates.length)
+    families.set('ringcache_links_cut', this.#unheard().filter(this.#aliveTest()).length)
+  }
+
+  /** Asks all nodes, each of which tries its disk. */
+  async findings(topology: Topology): Promise<Finding[]> {
+    const { control, options, ports } = this.#node
+    const ids = topology.nodes.flatMap(({ nodeId, state }) => (state === 'gone' ? [] : nodeId))
+    const reports = await this.#gather([...ids, options.nodeId], true)
+    const isStill = ports.clock.monotonicMs() - this.#adoptedMs >= STANDSTILL_MS
+    const dangers = checkDangers(topology, reports, this.#aliveTest())
+    // Without a majority, no node serves and nothing moves, and one finding says so.
+    if (!control.hasMajority && !control.isRemoved) return dangers
+    const unsteady = [...reports.values()].flatMap((report) => report.unsteady)
+    return [...dangers, ...checkStarts(reports), ...checkMoves(topology, { unsteady, isStill })]
+  }
+
+  /**
+   * What endangers the next failover, as far as the voters know.
+   * @param probe whether they try their disks first
+   */
+  async dangers(topology: Topology, probe: boolean): Promise<Finding[]> {
+    const isAlive = this.#aliveTest()
+    const voters = topology.voters.map(({ nodeId }) => nodeId).filter(isAlive)
+    return checkDangers(topology, await this.#gather(voters, probe), isAlive)
+  }
+
+  /** Waits for the decision on a change. @throws CacheError OUTCOME_UNKNOWN once it is known why there will be none */
+  async decided<Result>(decision: Promise<Result>): Promise<Result> {
+    const { control, ports } = this.#node
+    let timer: Timer | undefined
+    let isOver = false
+    const obstructed = new Promise<never>((_, reject) => {
+      const ask = async (): Promise<void> => {
+        const dangers = control.topology === undefined ? [] : await this.dangers(control.topology, false)
+        const cause = dangers.find(({ code }) => code === 'voters-unwritable')
+        if (cause !== undefined)
+          reject(new CacheError('OUTCOME_UNKNOWN', `${messageOf(cause)}. The change may still be made then`))
+        else if (!isOver) askLater()
+      }
+      const askLater = (): void => {
+        timer = ports.scheduler.after(DECISION_MS, () => void ask().catch(reject))
+      }
+      askLater()
+    })
+    try {
+      return await Promise.race([decision, obstructed])
+    } finally {
+      isOver = true
+      timer?.cancel()
+    }
+  }
+
+  /** The reports of the nodes that answer in time. */
+  async #gather(nodeIds: readonly string[], probe: boolean): Promise<ConditionReports> {
+    const options = { timeoutMs: probe ? TIMEOUT_MS : QUICK_TIMEOUT_MS }
+    const answers = await Promise.all(
+      [...new Set(nodeIds)].sort().map(async (nodeId) => {
+        const reply = await this.#node.control.calls
+          .call(nodeId, CONDITION, { probe }, options)
+          .catch(() => ({}))
+        return isReport(reply) ? [[nodeId, reply] as const] : []
+      }),
+    )
+    return new Map(answers.flat())
+  }
+
+  #probeDisk(): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = this.#node.ports.scheduler.after(PROBE_MS, resolve)
+      void this.disk.probe().then(() => {
+        timer.cancel()
+        resolve()
+      })
+    })
+  }
+
+  #report(): ConditionReport {
+    return {
+      diskFailure: this.disk.failure,
+      obstacle: this.obstacle?.reason,
+      duplicates: this.processes.duplicates,
+      unheard: this.#unheard(),
+      unsteady: this.#unsteady(),
+    }
+  }
+
+  #unheard(): string[] {
+    const { dataPlane, ports } = this.#node
+    const nowMs = ports.clock.monotonicMs()
+    return this.#peers((node) => (dataPlane?.replicator.hearing.silentMs(node, nowMs) ?? 0) >= UNHEARD_MS)
+  }
+
+  #unsteady(): string[] {
+    const { dataPlane, ports } = this.#node
+    const nowMs = ports.clock.monotonicMs()
+    return this.#peers((node) => dataPlane?.replicator.hearing.isOftenSilent(node, nowMs) === true)
+  }
+
+  /** The other members that match. None if this process is no member. */
+  #peers(matches: (node: NodeIndex) => boolean): string[] {
+    const { topology, self } = this.#node.control
+    if (topology === undefined || !isUp(topology.nodes[self]?.state)) return []
+    return topology.nodes.flatMap(({ nodeId, state }, node) =>
+      node !== self && isUp(state) && matches(node) ? nodeId : [],
+    )
+  }
+
+  #aliveTest(): (nodeId: string) => boolean {
+    const alive = this.#node.admin.members().filter(({ liveness }) => liveness === 'alive')
+    return (nodeId) => alive.some((member) => member.nodeId === nodeId)
+  }
+}
+
+function isReport(reply: object): reply is ConditionReport {
+  const { duplicates, unheard, unsteady } = reply as Partial<ConditionReport>
+  return (
+    Array.isArray(unheard) &&
+    Array.isArray(unsteady) &&
+    Array.isArray(duplicates) &&
+    duplicates.every((one) => Array.isArray(one?.addresses))
+  )
+}

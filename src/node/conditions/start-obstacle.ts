@@ -1,0 +1,78 @@
+/** Finds out why this process is no member of a working cluster, from its own streams to the other nodes. */
+
+import type { ControlPlane } from '../../control/control-plane.ts'
+import type { ControlLink } from '../../control/links/control-link.ts'
+import type { ErrorCode } from '../../kernel/errors.ts'
+import type { StartObstacle } from '../../kernel/start-obstacle.ts'
+import { isUp, majorityOf, type Topology } from '../../topology/topology.ts'
+import type { NodeContext } from '../node-context.ts'
+
+/** Another attempt with the same configuration and data directory gets the same answer. */
+const REFUSALS: readonly (ErrorCode | undefined)[] = ['WRONG_CLUSTER', 'UNAUTHENTICATED']
+
+/** @returns undefined if the process is a member and reaches a majority of the voters */
+export function startObstacle(node: NodeContext, isLoading: boolean): StartObstacle | undefined {
+  const { control } = node
+  const { topology } = control
+  if (topology === undefined) return withoutCluster(node)
+  if (control.isRemoved) return removal(node, topology)
+  if (!control.hasMajority) return withoutMajority(node, topology)
+  if (isUp(topology.nodes[control.self]?.state)) return undefined
+  if (isLoading) return { kind: 'passing', reason: 'it is loading its snapshots' }
+  return { kind: 'passing', reason: ['the voters have not admitted it', ...missingLinks(node)].join('; ') }
+}
+
+/** One clause for each node to which no stream is open. */
+export function missingLinks({ control, options }: NodeContext): string[] {
+  const known = [...(control.topology?.nodes ?? []), ...options.nodes]
+  return control.links
+    .filter(({ peer }) => peer === undefined)
+    .map(({ address, lastError }) => {
+      const name = known.find((one) => one.address === address)?.nodeId ?? address
+      return `no connection to ${name}${lastError === undefined ? '' : ` (${lastError.message})`}`
+    })
+}
+
+function withoutCluster(node: NodeContext): StartObstacle {
+  const { links } = node.control
+  return {
+    kind: links.length > 0 && links.every(isRefused) ? 'refused' : 'passing',
+    reason: ['it has found no cluster', ...missingLinks(node)].join('; '),
+  }
+}
+
+function removal({ options }: NodeContext, { nodes }: Topology): StartObstacle {
+  const other = nodes.find(({ nodeId, state }) => nodeId === options.nodeId && state !== 'gone')
+  const reason =
+    other === undefined
+      ? 'it was removed from the cluster'
+      : `another process with its node id has taken its place, at ${other.address}`
+  return { kind: 'removed', reason }
+}
+
+function withoutMajority(node: NodeContext, { voters }: Topology): StartObstacle {
+  const { control, options } = node
+  const lost = voters.filter(({ nodeId, diskId }) => {
+    const present = nodeId === options.nodeId ? control.diskId : diskOf(control, nodeId)
+    return present !== undefined && present !== diskId
+  })
+  const refusing = voters.filter(({ address }) =>
+    control.links.some((link) => link.address === address && isRefused(link)),
+  )
+  const spare = voters.length - majorityOf(voters.length)
+  const reason = [
+    'it reaches no majority of the voters',
+    ...lost.map(({ nodeId }) => `${nodeId} has another data directory than the one that voted`),
+    ...missingLinks(node),
+  ].join('; ')
+  if (lost.length > spare) return { kind: 'votes-lost', reason }
+  return { kind: lost.length + refusing.length > spare ? 'refused' : 'passing', reason }
+}
+
+function diskOf(control: ControlPlane, nodeId: string): string | undefined {
+  return control.links.find(({ peer }) => peer?.nodeId === nodeId)?.peer?.diskId
+}
+
+function isRefused({ lastError }: Pick<ControlLink, 'lastError'>): boolean {
+  return REFUSALS.includes(lastError?.code)
+}
