@@ -26,6 +26,7 @@ const PASSING: readonly string[] = [
   'nodes-silent',
   'voters-lost',
   'moves-waiting',
+  'node-unsteady',
 ]
 
 const CAUSES_MS = 2000
@@ -36,9 +37,11 @@ export const DANGERS: readonly string[] = [
   'node-duplicated',
   'links-cut',
 ]
+/** A node that keeps pausing also keeps the figures changing. */
+const CAUSES_IN_MOTION: readonly string[] = [...DANGERS, 'node-unsteady']
 /** Findings that explain work that stands still. */
 const CAUSES: readonly string[] = [
-  ...DANGERS,
+  ...CAUSES_IN_MOTION,
   'voters-lost',
   'nodes-failed',
   'nodes-silent',
@@ -68,7 +71,7 @@ export class Patience {
   get causes(): string[] {
     const isStill = this.#link.clock.monotonicMs() - this.#movedMs >= CAUSES_MS
     return this.#findings
-      .filter(({ code }) => (isStill ? CAUSES : DANGERS).includes(code))
+      .filter(({ code }) => (isStill ? CAUSES : CAUSES_IN_MOTION).includes(code))
       .map(({ message }) => message)
       .filter((message) => this.#state?.includes(message) !== true)
   }

@@ -94,7 +94,7 @@ const catalogue = {
   ringcache_links_cut: {
     type: 'gauge',
     unit: 'nodes',
-    help: 'Members that are alive, but that this node has not heard for 5 s.',
+    help: 'Members that have not been declared failed, but that this node has not heard for 5 s.',
     labels: {},
   },
   ringcache_takeovers_total: {

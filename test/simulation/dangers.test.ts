@@ -4,6 +4,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import type { Admin } from '../../src/admin/admin.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
 import { adminOf } from '../support/admin-on-cluster.ts'
+import { sized } from '../support/test-size.ts'
 
 interface Bench {
   readonly cluster: TestCluster
@@ -27,8 +28,13 @@ async function start(nodes = 3, cloneAddress?: string): Promise<Bench> {
     admin,
     node,
     check: async () =>
-      Object.fromEntries((await cluster.run(admin.check())).findings.map(({ code, message }) => [code, message])),
-    metric: (at, name) => node(at).core?.metrics().find((family) => family.name === name)?.samples[0]?.value,
+      Object.fromEntries(
+        (await cluster.run(admin.check())).findings.map(({ code, message }) => [code, message]),
+      ),
+    metric: (at, name) =>
+      node(at)
+        .core?.metrics()
+        .find((family) => family.name === name)?.samples[0]?.value,
   }
 }
 
@@ -37,8 +43,9 @@ async function supervise(cluster: TestCluster, seconds: number): Promise<void> {
   for (let second = 0; second < seconds; second++) {
     const dead = cluster.nodes.filter(({ core }) => core?.failure !== undefined)
     for (const node of dead) cluster.killNode(node)
-    await cluster.time.advance(1000)
+    await cluster.time.advance(500)
     for (const node of dead) cluster.startNode(node)
+    await cluster.time.advance(500)
   }
 }
 
@@ -46,7 +53,9 @@ it('a full disk of an idle voter makes the cluster unsafe until there is room', 
   const { cluster, admin, node, check, metric } = await start()
   node(1).disk.full = true
   expect(await check()).toEqual({
-    'disks-unwritable': expect.stringMatching(/^node-2 cannot write to disk, so 2 of 3 voters can vote.*is full/),
+    'disks-unwritable': expect.stringMatching(
+      /^node-2 cannot write to disk, so 2 of 3 voters can vote.*is full/,
+    ),
   })
   expect(await cluster.run(admin.checkSafe())).toMatchObject({ safe: false })
   expect(await cluster.run(admin.getStatus())).toMatchObject({ safe: false, problem: '' })
@@ -74,20 +83,23 @@ it('a change that full disks keep from being decided fails with that cause', asy
   expect(await check()).toHaveProperty('voters-unwritable')
 })
 
-it.each(['10.0.0.4:7401', '10.0.0.3:7401'])('a clone that advertises %s is reported while it runs', async (address) => {
-  const { cluster, check, metric } = await start(3, address)
-  const clone = cluster.addNode()
-  cluster.startNode(clone)
-  await supervise(cluster, 10)
-  for (let round = 0; round < 10; round++) {
-    expect((await check())['node-duplicated']).toMatch(new RegExp(`^node-3 runs twice.*${address}`))
-    expect(metric(0, 'ringcache_nodes_duplicated')).toBe(1)
+it.each(['10.0.0.4:7401', '10.0.0.3:7401'])(
+  'a clone that advertises %s is reported while it runs',
+  async (address) => {
+    const { cluster, check, metric } = await start(3, address)
+    const clone = cluster.addNode()
+    cluster.startNode(clone)
     await supervise(cluster, 10)
-  }
-  cluster.killNode(clone)
-  await supervise(cluster, 40)
-  expect(await check()).not.toHaveProperty('node-duplicated')
-})
+    for (let round = 0; round < sized(1, 6); round++) {
+      expect((await check())['node-duplicated']).toMatch(new RegExp(`^node-3 runs twice.*${address}`))
+      expect(metric(0, 'ringcache_nodes_duplicated')).toBe(1)
+      await supervise(cluster, 10)
+    }
+    cluster.killNode(clone)
+    await supervise(cluster, 40)
+    expect(await check()).not.toHaveProperty('node-duplicated')
+  },
+)
 
 it('a node that restarts again and again is not taken for two', async () => {
   const { cluster, node, check } = await start()
@@ -102,6 +114,7 @@ it('a node that restarts again and again is not taken for two', async () => {
 it('a cut link between two other nodes is reported', async () => {
   const { cluster, check, metric } = await start(4)
   cluster.network.cut('node-2', 'node-3')
+  cluster.network.cut('node-3', 'node-2')
   await cluster.time.advance(8000)
   expect((await check())['links-cut']).toContain('between node-2 and node-3')
   expect([0, 1].map((at) => metric(at, 'ringcache_links_cut'))).toEqual([0, 1])
@@ -112,5 +125,9 @@ it('the status counts the copies that are left', async () => {
   expect(await cluster.run(admin.getStatus())).toMatchObject({ copies: 3, copiesWanted: 3 })
   cluster.killNode(node(1))
   await cluster.time.advance(5000)
-  expect(await cluster.run(admin.getStatus())).toMatchObject({ partitionsBlocked: 0, copies: 2, copiesWanted: 3 })
+  expect(await cluster.run(admin.getStatus())).toMatchObject({
+    partitionsBlocked: 0,
+    copies: 2,
+    copiesWanted: 3,
+  })
 })

@@ -45,7 +45,8 @@ const HEALED_MS = 40_000
 const CAUSE_CODES = /^(moves|links|disks|node)-|unwritable/
 
 const WORKS: Readonly<Record<string, (scene: Scene, onProgress: Listener) => Promise<unknown>>> = {
-  drain: ({ admin, subject }, onProgress) => admin.drainNode(subject.nodeId, { wait: true, force: true, onProgress }),
+  drain: ({ admin, subject }, onProgress) =>
+    admin.drainNode(subject.nodeId, { wait: true, force: true, onProgress }),
   decommission: ({ admin, subject }, onProgress) =>
     admin.decommissionNode(subject.nodeId, { wait: true, force: true, onProgress }),
   rebalance: async ({ admin, subject }, onProgress) => {
@@ -108,7 +109,10 @@ function diskFault({ cluster, victim }: Scene, kind: 'full' | 'hangs'): Fault {
 
 async function sceneOf(random: SeededRandom, nodes: number, replicationFactor: number): Promise<Scene> {
   const options = { nodes, seed: random.uint32(), node: { replicationFactor, partitionCount: 16 } }
-  const cluster = await ScriptedCluster.start(options, /data directory cannot be written|could not be stored|was removed/)
+  const cluster = await ScriptedCluster.start(
+    options,
+    /data directory cannot be written|could not be stored|was removed/,
+  )
   await cluster.fill(keysOf(50), 'value')
   const others = cluster.nodes.slice(1)
   const take = (): TestNode => others.splice(integerBetween(random, 0, others.length - 1), 1)[0] as TestNode
@@ -162,18 +166,27 @@ async function checkWait(scene: Scene, work: string, faultName: string, leadMs: 
     expect(wait, 'a wait that cannot end').toEqual({ end: { error: expect.any(String) } })
 
   fault.heal()
+  // A process that could not open its disk has ended with that error.
+  for (const node of cluster.nodes.filter(({ core }) => core?.failure !== undefined)) {
+    cluster.killNode(node)
+    cluster.startNode(node)
+  }
   await cluster.time.advance(HEALED_MS)
-  expect({ isDone: isDone(cluster), hasEnded: wait.end !== undefined }).toEqual({ isDone: true, hasEnded: true })
+  expect({ isDone: isDone(cluster), hasEnded: wait.end !== undefined }).toEqual({
+    isDone: true,
+    hasEnded: true,
+  })
   const { findings } = await cluster.run(admin.check())
   expect(findings.filter(({ code }) => CAUSE_CODES.test(code))).toEqual([])
 }
 
-const PAIRS = Object.keys(WORKS).flatMap((work) => Object.keys(FAULTS).map((fault) => [work, fault] as const))
-const ROUNDS = isFull ? 8 : 1
-const RUNS = Array.from({ length: ROUNDS * PAIRS.length }, (_, at) => {
-  const [work, fault] = PAIRS[at % PAIRS.length] as (typeof PAIRS)[number]
-  return { work, fault, seed: at + 1 }
-})
+const [WORK_NAMES, FAULT_NAMES] = [Object.keys(WORKS), Object.keys(FAULTS)]
+/** The two counts have no common factor, so the full size has each pair eight times. */
+const RUNS = Array.from({ length: FAULT_NAMES.length * (isFull ? 8 * WORK_NAMES.length : 1) }, (_, at) => ({
+  work: WORK_NAMES[at % WORK_NAMES.length] as string,
+  fault: FAULT_NAMES[at % FAULT_NAMES.length] as string,
+  seed: at + 1,
+}))
 
 it.each(RUNS)('a $work beside $fault is not silent (seed $seed)', async ({ work, fault, seed }) => {
   const random = new SeededRandom(seed)

@@ -43,6 +43,7 @@ const KINDS = {
   'moves-paused': { severity: 'info' },
   'moves-waiting': { severity: 'info' },
   'moves-need-node': { severity: 'warning' },
+  'node-unsteady': { severity: 'info' },
   'node-waiting': { severity: 'warning' },
   'node-duplicated': { severity: 'warning', unsafe: true },
   'links-cut': { severity: 'warning', unsafe: true },

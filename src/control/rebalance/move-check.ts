@@ -39,7 +39,7 @@ export function checkMoves(topology: Topology, { unsteady, isStill }: MoveSigns)
     ...checkPause(moves),
     ...checkFailed(topology, moves),
     ...checkVotes(topology),
-    ...checkSuccessors(moves, unsteady),
+    ...checkUnsteady(moves, unsteady),
   ]
   return causes.length === 0 && isStill && !topology.ring.paused ? standstill(moves) : causes
 }
@@ -147,13 +147,15 @@ function needsNodes(cause: string, failed: readonly string[]): Finding[] {
   )
 }
 
-function checkSuccessors(moves: readonly Move[], unsteady: readonly string[]): Finding[] {
+function checkUnsteady(moves: readonly Move[], unsteady: readonly string[]): Finding[] {
   return distinct(unsteady).flatMap((nodeId) => {
-    const count = moves.filter(({ successor }) => successor === nodeId).length
+    const count = moves.filter(
+      ({ successor, receivers }) => successor === nodeId || receivers.includes(nodeId),
+    ).length
     return found(
-      'moves-waiting',
+      'node-unsteady',
       count,
-      `${nodeId} was silent several times, so ${count} handovers wait until it has answered steadily for up to 20 s`,
+      `${nodeId} was silent several times, which delays the moves of ${count} partitions: it gets primaries once it has answered for up to 20 s without a gap`,
       'if that recurs, look for pauses on its machine, or drain it',
     )
   })

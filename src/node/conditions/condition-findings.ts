@@ -86,8 +86,11 @@ function checkDuplicates(reports: ConditionReports): Finding[] {
 
 /** A node that nobody hears is a failed or silent one, which other findings name. */
 function checkLinks(reports: ConditionReports, isAlive: (nodeId: string) => boolean): Finding[] {
+  const runs = (nodeId: string): boolean =>
+    isAlive(nodeId) ||
+    [...reports.values()].some(({ obstacle, unheard }) => obstacle === undefined && !unheard.includes(nodeId))
   const pairs = [...reports].flatMap(([nodeId, { unheard }]) =>
-    unheard.filter(isAlive).map((other) => [nodeId, other].sort().join(' and ')),
+    unheard.filter(runs).map((other) => [nodeId, other].sort().join(' and ')),
   )
   const cut = [...new Set(pairs)].sort()
   const more = cut.length > LINKS_NAMED_MAX ? `, and ${cut.length - LINKS_NAMED_MAX} more pairs` : ''

@@ -71,7 +71,7 @@ export class NodeConditions implements NodeModule {
   metrics(families: FamilyBuilder): void {
     families.set('ringcache_disk_writable', Number(this.disk.failure === undefined))
     families.set('ringcache_nodes_duplicated', this.processes.duplicates.length)
-    families.set('ringcache_links_cut', this.#unheard().filter(this.#aliveTest()).length)
+    families.set('ringcache_links_cut', this.#unheard().length)
   }
 
   /** Asks all nodes, each of which tries its disk. */

@@ -1,0 +1,74 @@
+/** `ringcache up` names what keeps a node from serving, and ends if only an operator can remove that. */
+
+import { readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, it } from 'vitest'
+import { launchCommand, type Printed } from '../../scripts/harness/launch.ts'
+import { stopCluster } from '../../src/cli/launcher/local-cluster.ts'
+import { homeOf, NodeProcess, runningIn } from '../../src/cli/launcher/node-process.ts'
+import { PATIENT_COMMAND } from '../support/patience.ts'
+import { folderForTest } from '../support/temporary-folder.ts'
+
+const FIRST_PORT = 24_050
+
+let folder: string
+let config: string
+const ringcache = (...args: string[]): Promise<Printed> => launchCommand([...args, '--config', config]).ended
+const up = (): Promise<Printed> => ringcache('up', '--detach')
+const kill = (nodeId: string): Promise<void> => new NodeProcess(homeOf(config), nodeId).kill()
+const running = (): string[] => runningIn(homeOf(config)).map(({ id }) => id)
+const failure = (code: number, cause: RegExp): object => ({ code, stderr: expect.stringMatching(cause) })
+
+function edit(from: string, to: string): void {
+  writeFileSync(config, readFileSync(config, 'utf8').replace(from, to))
+}
+
+async function start(count: number): Promise<void> {
+  const nodes = Array.from({ length: count }, (_, at) => at + 1).map(
+    (n) => `  - { id: node${n}, address: '127.0.0.1:${FIRST_PORT + n}', dataDir: data/node${n} }`,
+  )
+  writeFileSync(config, `name: test\nnodes:\n${nodes.join('\n')}\nreplication: { partitions: 8 }\n`)
+  expect(await up()).toMatchObject({ code: 0 })
+}
+
+beforeEach(() => {
+  folder = realpathSync(folderForTest())
+  config = join(folder, 'cluster.yaml')
+})
+afterEach(() => stopCluster(config))
+
+it('a decommissioned node ends the wait, and joins again once it was stopped', async () => {
+  await start(4)
+  expect(await ringcache('node', 'decommission', 'node4', '--wait', ...PATIENT_COMMAND)).toMatchObject({ code: 0 })
+  await kill('node2')
+  await expect.poll(() => new NodeProcess(homeOf(config), 'node4').obstacle()?.kind).toBe('removed')
+  expect(await up()).toMatchObject(failure(3, /node4 cannot serve: it was removed from the cluster/))
+  expect(running()).toContain('node2')
+  await kill('node4')
+  expect(await up()).toMatchObject({ code: 0 })
+})
+
+it('a running node whose address was changed ends the wait', async () => {
+  await start(1)
+  edit(`${FIRST_PORT + 1}`, `${FIRST_PORT + 9}`)
+  expect(await up()).toMatchObject(failure(1, /node1 cannot serve: it was started at 127.0.0.1:24051/))
+})
+
+it('a node that the running ones refuse ends the wait', async () => {
+  await start(3)
+  await kill('node3')
+  await expect
+    .poll(async () => (await ringcache('status')).stdout)
+    .toMatch(/^summary +all keys are served, with 2 of 3 copies\n/)
+  edit('name: test', `name: test\nauth: { secret: ${'s'.repeat(32)} }`)
+  expect(await up()).toMatchObject(failure(1, /node3 cannot serve: .*no connection to node1 .*secret/))
+  expect(running()).toEqual(['node1', 'node2'])
+})
+
+it('voters that have lost their data directories end the wait, and keep running for a recovery', async () => {
+  await start(3)
+  for (const nodeId of running()) await kill(nodeId)
+  for (const nodeId of ['node2', 'node3']) rmSync(join(folder, 'data', nodeId), { recursive: true })
+  expect(await up()).toMatchObject(failure(2, /node2 has another data directory.*recover --force/s))
+  expect(running()).toHaveLength(3)
+})
