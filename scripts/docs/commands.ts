@@ -75,6 +75,15 @@ A command that waits says what it waits for on standard error, unless the output
 and otherwise after 15 minutes. It then stops the nodes that it has started. If partitions wait for \`cluster recover\`, the nodes keep
 running: \`up --detach\` exits with code ${EXIT.unreachable}, and \`up\` waits for the recovery.
 
+A node that does not serve after five seconds logs the reason as \`the node does not serve\`, and \`up\` prints it. \`up\` ends at once if a node cannot come to serve:
+
+| cause | exit code | the nodes that \`up\` has started |
+|---|---|---|
+| The process was decommissioned, removed or replaced. | 3 | keep running |
+| The other nodes refuse it, because its secret or its cluster differs. | 1 | are stopped |
+| It runs at another address than the configuration now gives it. | 1 | are stopped |
+| Too many voters have lost their data directories. | 2, as for other recoveries | keep running |
+
 \`down\` gives each node \`snapshots.stopTimeout\` and 30 s more. After that it kills a node that has written nothing to its snapshot for 30 s.
 It kills a node without snapshots after 10 s.
 It exits with code ${EXIT.failed} if a node was killed, died while it stopped, or could not save its snapshot.

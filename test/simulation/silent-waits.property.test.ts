@@ -99,12 +99,15 @@ const FAULTS: Readonly<Record<string, (scene: Scene) => Promise<Fault>>> = {
 }
 
 /** Only the node that is asked keeps its disk. */
-function diskFault({ cluster, victim }: Scene, kind: 'full' | 'hangs'): Fault {
+function diskFault({ cluster, subject }: Scene, kind: 'full' | 'hangs'): Fault {
   const set = (isFaulty: boolean): void => {
     for (const { disk } of cluster.nodes.slice(1)) disk[kind] = isFaulty
   }
   set(true)
-  return { cause: new RegExp(`${victim.nodeId}[^;:]* cannot write to disk`), heal: () => set(false) }
+  // The subject may be restarting, and says nothing then.
+  const others = [cluster.node(0).nodeId, subject.nodeId]
+  const voter = cluster.record.voters.find(({ nodeId }) => !others.includes(nodeId))
+  return { cause: new RegExp(`${voter?.nodeId}[^;:]* cannot write to disk`), heal: () => set(false) }
 }
 
 async function sceneOf(random: SeededRandom, nodes: number, replicationFactor: number): Promise<Scene> {
@@ -121,7 +124,7 @@ async function sceneOf(random: SeededRandom, nodes: number, replicationFactor: n
 
 /** Changes with each step of the work. */
 function progressMark({ record }: ScriptedCluster): string {
-  return `${stepsLeft(progressOf(record))} ${record.nodes.map(({ state }) => state)} ${record.voters.length}`
+  return `${stepsLeft(progressOf(record))} ${record.nodes.map(({ state }) => state)} ${record.voters.length} ${record.ring.nodes.length}`
 }
 
 function isDone({ record }: ScriptedCluster): boolean {

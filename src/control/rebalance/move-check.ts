@@ -27,7 +27,7 @@ interface Move {
   readonly failed: readonly string[]
   /** Wanted nodes that are up and have no copy in sync. */
   readonly receivers: readonly string[]
-  /** The next primary, if only the handover is left. */
+  /** The next primary, if there is to be another. */
   readonly successor: string | undefined
   /** Whether a copy is needed that does not begin during a pause. */
   readonly isPaused: boolean
@@ -53,7 +53,9 @@ function pendingMoves(topology: Topology): Move[] {
     const places = wanted[partition] ?? []
     const holders = inSync.filter((node) => isNodeUp(node) && !places.includes(node))
     const receivers = places.filter((node) => isNodeUp(node) && !inSync.includes(node))
-    const successor = wantedHandover(topology, partition, wanted)
+    const [first = primary] = places
+    const isDue = first !== primary && isNodeUp(first)
+    const successor = wantedHandover(topology, partition, wanted) ?? (isDue ? first : undefined)
     if (holders.length + receivers.length === 0 && successor === undefined) return []
     const isRepair = inSync.filter(isNodeUp).length < places.length
     return {
