@@ -79,7 +79,7 @@ A node that does not serve after five seconds logs the reason as \`the node does
 
 | cause | exit code | the nodes that \`up\` has started |
 |---|---|---|
-| The process was decommissioned, removed or replaced. | 3 | keep running |
+| The process was decommissioned, removed or replaced. | 3 | keep running with \`--detach\` |
 | The other nodes refuse it, because its secret or its cluster differs. | 1 | are stopped |
 | It runs at another address than the configuration now gives it. | 1 | are stopped |
 | Too many voters have lost their data directories. | 2, as for other recoveries | keep running |

@@ -39,7 +39,9 @@ afterEach(() => stopCluster(config))
 
 it('a decommissioned node ends the wait, and joins again once it was stopped', async () => {
   await start(4)
-  expect(await ringcache('node', 'decommission', 'node4', '--wait', ...PATIENT_COMMAND)).toMatchObject({ code: 0 })
+  expect(await ringcache('node', 'decommission', 'node4', '--wait', ...PATIENT_COMMAND)).toMatchObject({
+    code: 0,
+  })
   await kill('node2')
   await expect.poll(() => new NodeProcess(homeOf(config), 'node4').obstacle()?.kind).toBe('removed')
   expect(await up()).toMatchObject(failure(3, /node4 cannot serve: it was removed from the cluster/))

@@ -76,12 +76,15 @@ it('slow work is awaited for hours, and work that stands still for 15 minutes', 
   expect(await end).toMatchObject([timeout('15 minutes'), 135])
 })
 
-it.each(['drainNode', 'decommissionNode'] as const)('a wait for %s ends if somebody undoes it', async (call) => {
-  const cluster = await ScriptedCluster.start({ nodes: 4 })
-  const admin = adminOf(cluster)
-  await cluster.run(admin.pauseRebalance())
-  const wait = admin[call]('node-4', { wait: true })
-  await cluster.waitFor(() => cluster.record.ring.nodes.some(({ weight }) => weight === 0))
-  await cluster.run(admin[call]('node-4', { undo: true }))
-  expect(await endOf(cluster, wait)).toMatchObject({ message: expect.stringContaining('was undone') })
-})
+it.each(['drainNode', 'decommissionNode'] as const)(
+  'a wait for %s ends if somebody undoes it',
+  async (call) => {
+    const cluster = await ScriptedCluster.start({ nodes: 4 })
+    const admin = adminOf(cluster)
+    await cluster.run(admin.pauseRebalance())
+    const wait = admin[call]('node-4', { wait: true })
+    await cluster.waitFor(() => cluster.record.ring.nodes.some(({ weight }) => weight === 0))
+    await cluster.run(admin[call]('node-4', { undo: true }))
+    expect(await endOf(cluster, wait)).toMatchObject({ message: expect.stringContaining('was undone') })
+  },
+)

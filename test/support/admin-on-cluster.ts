@@ -11,7 +11,10 @@ import type { TestCluster, TestNode } from '../../src/testing/test-cluster.ts'
 import type { AdminApi } from '../../src/wire/admin.ts'
 
 /** @param asksOthers whether checks include the reports of other nodes. Time must then pass for a call to end. */
-export function apiOf({ admin: control, conditions, options, ports }: NodeCore, asksOthers = false): AdminApi {
+export function apiOf(
+  { admin: control, conditions, options, ports }: NodeCore,
+  asksOthers = false,
+): AdminApi {
   const router = new AdminRouter()
   const reports: Pick<AdminPorts, 'survey' | 'dangers'> = {
     survey: (topology) => conditions.findings(topology),
@@ -23,7 +26,11 @@ export function apiOf({ admin: control, conditions, options, ports }: NodeCore, 
 }
 
 /** @param asked the first of them that runs answers */
-export function adminOf(cluster: TestCluster, asked: readonly TestNode[] = cluster.nodes, asksOthers = false): Admin {
+export function adminOf(
+  cluster: TestCluster,
+  asked: readonly TestNode[] = cluster.nodes,
+  asksOthers = false,
+): Admin {
   const call = async (method: keyof AdminApi, request: object): Promise<object> => {
     const core = asked.find((node) => node.core !== undefined)?.core
     if (core === undefined) throw new CacheError('UNAVAILABLE', 'no node answers')

@@ -82,7 +82,8 @@ export class LocalCluster {
     try {
       for (const node of stopped) await node.process.start(this.#file, node.address, isTied)
       end = await untilStarted(nodes.map(startingNode), ports, signal)
-      if (typeof end === 'object' && end.kind === 'refused') throw this.#obstructionError(end)
+      if (typeof end === 'object' && (end.kind === 'refused' || (isTied && end.kind === 'removed')))
+        throw this.#obstructionError(end, isTied)
     } catch (error) {
       await this.stop(stopped).catch((failure: Error) => {
         throw new CacheError('INTERNAL', `${toCacheError(error).message}\n${failure.message}`, {
@@ -92,7 +93,7 @@ export class LocalCluster {
       throw error
     }
     if (end === 'serving') return
-    if (end !== 'blocked') throw this.#obstructionError(end)
+    if (end !== 'blocked') throw this.#obstructionError(end, isTied)
     const recover = withConfig('ringcache cluster recover --accept-loss', this.#file)
     throw new CacheError(
       'NOT_READY',
@@ -105,7 +106,7 @@ export class LocalCluster {
     return stopAll(nodes.map((node) => node.process))
   }
 
-  #obstructionError({ id, kind, reason }: Obstructed): CacheError {
+  #obstructionError({ id, kind, reason }: Obstructed, isTied: boolean): CacheError {
     const head = `${id} cannot serve: ${reason}.`
     if (kind === 'votes-lost') {
       const recover = withConfig('ringcache cluster recover --force --dry-run', this.#file)
@@ -118,7 +119,10 @@ export class LocalCluster {
       return new CacheError('CONFIGURATION', `${head}\n${advice}`)
     }
     const pid = this.nodes.find((node) => node.id === id)?.process.pid()
-    const advice = `The other nodes keep running. Stop ${id} with \`kill ${pid}\`. Then remove it from ${this.#file}, or run this command again to let it join.`
+    const stop = isTied
+      ? 'Remove'
+      : `The other nodes keep running. Stop ${id} with \`kill ${pid}\`. Then remove`
+    const advice = `${stop} it from ${this.#file}, or run this command again to let it join.`
     return new CacheError('CLOSED', `${head}\n${advice}`)
   }
 

@@ -70,15 +70,20 @@ it.each([
 
 it('a wait names the cause that a node gives, also when it gives up', async () => {
   const cause = expect.stringContaining('node1: no connection to node2')
-  expect(await waitFor(() => 'waiting', undefined, { kind: 'passing', reason: 'no connection to node2' })).toMatchObject({
+  expect(
+    await waitFor(() => 'waiting', undefined, { kind: 'passing', reason: 'no connection to node2' }),
+  ).toMatchObject({
     end: cause,
     said: [cause],
   })
 })
 
-it.each(['removed', 'refused', 'votes-lost'] as const)('the obstacle %s ends the wait at once', async (kind) => {
-  expect(await waitFor(() => 'waiting', undefined, { kind, reason: 'why' })).toMatchObject({
-    end: { id: 'node1', kind, reason: 'why' },
-    said: [],
-  })
-})
+it.each(['removed', 'refused', 'votes-lost'] as const)(
+  'the obstacle %s ends the wait at once',
+  async (kind) => {
+    expect(await waitFor(() => 'waiting', undefined, { kind, reason: 'why' })).toMatchObject({
+      end: { id: 'node1', kind, reason: 'why' },
+      said: [],
+    })
+  },
+)
