@@ -121,7 +121,7 @@ async function startEmbedded<V>(
   const settings = resolveSettings({ ...options, nodes: [EMBEDDED_ADDRESS] })
   // Imported lazily: a client of a remote cluster does not need the engine.
   const { NodeCore } = await import('../node/node-core.ts')
-  const { SINGLE_NODE } = await import('../control/node-options.ts')
+  const { backlogFor, SINGLE_NODE } = await import('../control/node-options.ts')
   const regions = resolveRegions(embedded)
   const memoryLimitBytes = resolveMemoryBytes(embedded)
   // Nobody else can use this node, so it must not keep the process alive: only pending calls do.
@@ -133,7 +133,9 @@ async function startEmbedded<V>(
       ...SINGLE_NODE,
       nodes: [{ nodeId: SINGLE_NODE.nodeId, address: EMBEDDED_ADDRESS, zone: '' }],
       regions,
-      ...(memoryLimitBytes === undefined ? {} : { memoryLimitBytes }),
+      ...(memoryLimitBytes === undefined
+        ? {}
+        : { memoryLimitBytes, backlogBytes: backlogFor(memoryLimitBytes) }),
     },
     {
       ...ports,

@@ -138,3 +138,8 @@ export function failureTimes({ network = 'lan' }: NodeOptions): FailureTimes {
 export function ownLevels(options: NodeOptions): LevelRange {
   return options.featureLevels ?? SUPPORTED_LEVELS
 }
+
+/** The backlog of a node for which none is given. A small node leaves most of its memory to entries. */
+export function backlogFor(memoryLimitBytes: number): number {
+  return Math.min(SINGLE_NODE.backlogBytes, Math.floor(memoryLimitBytes / 8))
+}

@@ -113,6 +113,8 @@ export class Engine extends EntryReader {
   readonly #changing: Set<Region> = new Set()
   /** Whether a change of the expiry keeps the version of the value. False until all nodes of the cluster know of it. */
   keepsValueVersions = false
+  /** The size of a large value for which the node makes room. It becomes 0 once a value of that size is allocated. */
+  awaitedValueBytes = 0
 
   constructor(options: EngineOptions) {
     const { hashKey, memory, segmentBytes = 1024 * 1024 } = options
@@ -318,7 +320,9 @@ export class Engine extends EntryReader {
    */
   newLargeValue(totalBytes: number): LargeValue {
     invariant(totalBytes > INLINE_VALUE_BYTES_MAX, `a large value of ${totalBytes} bytes`)
-    return this.largeValues.create(totalBytes)
+    const value = this.largeValues.create(totalBytes)
+    if (totalBytes >= this.awaitedValueBytes) this.awaitedValueBytes = 0
+    return value
   }
 
   // Budgets and time
@@ -467,6 +471,17 @@ export class Engine extends EntryReader {
       compactedBytes: this.log.movedBytes,
       scheduled: this.wheel.count,
     }
+  }
+
+  /** What its parts hold, summed anew, for tests. It must equal what the engine has reported to the memory account. */
+  get allocatedBytes(): number {
+    const { logBytes, idleBytes, columnBytes, indexBytes, largeBytes } = this.stats
+    let bytes = logBytes + this.log.reservedBytes + idleBytes + largeBytes + this.largeValues.reusableBytes
+    bytes += columnBytes + indexBytes + this.marks.bytes
+    for (const { policy } of this.catalog.regions) bytes += policy.heldBytes ?? 0
+    for (const p of this.catalog.partitions)
+      bytes += (p?.tags?.bytes ?? 0) + (p?.tagFilter?.bytes ?? 0) + (p?.invalidations?.bytes ?? 0)
+    return bytes
   }
 
   /** Releases memory that was not used for a while. To be called every 50 ms. */

@@ -162,6 +162,10 @@ export class LargeValue {
     return this.#length
   }
 
+  get references(): number {
+    return this.#references
+  }
+
   get complete(): boolean {
     return this.#length === this.totalBytes
   }

@@ -73,6 +73,10 @@ export class MemoryLog {
   get usedBytes(): number {
     return this.#used * this.#segmentWords * 4
   }
+  /** Bytes of the segment that is reserved for survivors. */
+  get reservedBytes(): number {
+    return this.#reserve?.bytes.length ?? 0
+  }
   /** Bytes of dead records. They cannot be reused before they are compacted. */
   get deadBytes(): number {
     return this.#deadWords() * 4

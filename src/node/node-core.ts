@@ -32,6 +32,7 @@ import { Callers } from '../security/callers.ts'
 import { DataPlane } from '../server/data-plane.ts'
 import { DirectReads } from '../server/direct-reads.ts'
 import { CallMonitor } from '../server/inspection/call-monitor.ts'
+import type { PendingOfStream } from '../server/request-runner.ts'
 import { Sends } from '../server/time-slice.ts'
 import { isUp, type NodeIndex, type Topology } from '../topology/topology.ts'
 import type { ClientMessage } from '../wire/admin.ts'
@@ -208,6 +209,11 @@ export class NodeCore implements NodeContext {
   /** Whether it refuses the requests of clients. */
   get isStopping(): boolean {
     return this.#state !== 'running'
+  }
+
+  /** One for each stream of a client, for tests. */
+  get pendingOfClients(): PendingOfStream[] {
+    return this.#clients.all().flatMap((session) => session.pending ?? [])
   }
 
   get dataPlane(): DataPlane | undefined {

@@ -71,6 +71,7 @@ import { WriteStages } from './primary/write-stages.ts'
 import { FillLeases } from './state/clients/fill-leases.ts'
 import { NearCacheTracker } from './state/clients/near-cache-tracker.ts'
 import { OperationTable, type SessionOutcomes, sessionsFor } from './state/clients/operation-table.ts'
+import { PassedValues } from './state/clients/passed-values.ts'
 import { UnacknowledgedChanges } from './state/clients/unacknowledged-changes.ts'
 import { AdoptedTopology } from './state/cluster/adopted-topology.ts'
 import { ChangeBatcher } from './state/cluster/change-batcher.ts'
@@ -218,7 +219,13 @@ export class Replicator {
         ports.differed?.(difference)
       },
     )
-    const fillLeases = new FillLeases(engine, clock, brokenRules, () => this.#sweep.wake())
+    const fillLeases = new FillLeases(
+      engine,
+      clock,
+      brokenRules,
+      () => this.#sweep.wake(),
+      new PassedValues(memory.limitBytes),
+    )
     const unacknowledged = new UnacknowledgedChanges(clock, scheduler, brokenRules)
     const kept = new NearCacheTracker(unacknowledged, brokenRules)
     this.sites = new Links(engine, clock, replicas)
@@ -253,7 +260,12 @@ export class Replicator {
     const largeValuesOut = new LargeValueSender(options.stagingBytes, pace, (node, refusedStageId) =>
       this.shipping.peer(node)?.staged(refusedStageId),
     )
-    const largeValuesIn = new LargeValueReceiver(engine, options.stagingBytes, options.valueBytesMax)
+    const largeValuesIn = new LargeValueReceiver(
+      engine,
+      options.stagingBytes,
+      options.valueBytesMax,
+      (bytes) => this.room.awaitValue(bytes),
+    )
     const applier = new Applier(engine, operations, regions, { fillLeases, kept, curves }, brokenRules)
     const { backlogBytes, clearedPerTurn, mediumBytesMax } = options
     const { maintenance } = ports

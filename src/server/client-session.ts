@@ -31,7 +31,7 @@ import {
 import type { FrameHandler, FrameStream, Remote } from '../wire/transport.ts'
 import { CallerAccess } from './caller-access.ts'
 import type { DataPlane } from './data-plane.ts'
-import { RequestRunner, type RunnerPorts } from './request-runner.ts'
+import { type PendingOfStream, RequestRunner, type RunnerPorts } from './request-runner.ts'
 import { SessionCaller } from './session-caller.ts'
 import { TopologyPush } from './topology-push.ts'
 
@@ -179,6 +179,11 @@ export class ClientSession implements FrameHandler {
   /** Whether every operation has its outcome. */
   get isSettled(): boolean {
     return this.#runner?.isSettled ?? true
+  }
+
+  /** Undefined until the handshake is over. */
+  get pending(): PendingOfStream | undefined {
+    return this.#runner?.pending
   }
 
   /** Whether a large value or a topology is still to be sent. */

@@ -69,6 +69,15 @@ export interface GreetedStream {
   refuse(error: CacheError): void
 }
 
+/** What the node holds for the unfinished operations of a stream. */
+export interface PendingOfStream {
+  readonly hasQueuedFrames: boolean
+  readonly operations: number
+  readonly resultBytes: number
+  readonly uploads: number
+  readonly downloads: number
+}
+
 const NO_BODY = new Uint8Array(0)
 
 export class RequestRunner {
@@ -208,6 +217,16 @@ export class RequestRunner {
   /** Whether a large value is still to be sent. */
   get isSending(): boolean {
     return this.#results.downloads.count > 0
+  }
+
+  get pending(): PendingOfStream {
+    return {
+      hasQueuedFrames: !this.#requests.isEmpty,
+      operations: this.#results.waiting + this.#uploaded.waiting,
+      resultBytes: this.#results.heldBytes,
+      uploads: this.#uploaded.uploadCount,
+      downloads: this.#results.downloads.count,
+    }
   }
 
   /** @throws CacheError PROTOCOL_ERROR */

@@ -65,6 +65,10 @@ export class UploadedWrites {
     return this.#staging.size
   }
 
+  get uploadCount(): number {
+    return this.#uploads?.count ?? 0
+  }
+
   /** Whether no chunk may be processed until `rested`. */
   get isResting(): boolean {
     return this.#steps?.isResting === true
@@ -94,6 +98,8 @@ export class UploadedWrites {
   set(plane: DataPlane, op: Operation, body: Uint8Array, requestId: number): void {
     const named = this.#uploads?.peek(op.uploadId)
     if (named !== undefined) this.#ports.took(requestId, named.totalBytes, named.firstMs)
+    // Only now is it known that the caller may write, so only now may entries be evicted for it.
+    if (named?.lacksMemory === true) plane.replicator.room.awaitValue(named.totalBytes)
     const upload = this.#uploads?.take(op.uploadId)
     if (upload === undefined) {
       throw invalidArgument(`there is no upload ${op.uploadId} on this stream`)

@@ -16,6 +16,8 @@ export interface Upload {
   /** The destination of the bytes; a small value needs no blocks. */
   target: LargeValue | Uint8Array | undefined
   refusal: CacheError | undefined
+  /** Whether it was refused because the memory of the node had no room for it. */
+  readonly lacksMemory: boolean
   receivedBytes: number
   /** Monotonic times of the first and the last chunk. */
   readonly firstMs: number
@@ -49,6 +51,11 @@ export class Uploads {
   constructor(valueBytesMax: number, place: () => UploadPlace | undefined) {
     this.#valueBytesMax = valueBytesMax
     this.#place = place
+  }
+
+  /** Uploads that no write has named yet, including rejected ones. */
+  get count(): number {
+    return this.#uploads.size
   }
 
   /**
@@ -128,6 +135,7 @@ export class Uploads {
   #begin(uploadId: number, totalBytes: number, firstMs: number): void {
     let target: LargeValue | Uint8Array | undefined
     let refusal: CacheError | undefined
+    let lacksMemory = false
     const place = this.#place()
     if (place === undefined) {
       refusal = new CacheError('NOT_READY', 'the node was still starting when the upload began: try again')
@@ -156,9 +164,18 @@ export class Uploads {
         this.#hold(totalBytes)
       } catch (error) {
         refusal = toCacheError(error)
+        lacksMemory = refusal.code === 'OVERLOADED'
       }
     }
-    this.#uploads.set(uploadId, { totalBytes, target, refusal, receivedBytes: 0, firstMs, lastMs: 0 })
+    this.#uploads.set(uploadId, {
+      totalBytes,
+      target,
+      refusal,
+      lacksMemory,
+      receivedBytes: 0,
+      firstMs,
+      lastMs: 0,
+    })
   }
 
   #release(upload: Upload): void {

@@ -1,6 +1,9 @@
 /**
  * The clusters of the acceptance tests. These tests import the built package by its name, as an application does, and
  * nothing from src.
+ *
+ * In full size the nodes begin full, with the entries of a region of its own, unless the test sets their memory limit or
+ * requires credentials.
  */
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -12,7 +15,14 @@ import { CacheNode } from 'ringcache/node'
 import { createTestCluster, type TestCluster, type TestClusterOptions } from 'ringcache/testing'
 import type { Printed } from '../../scripts/harness/launch.ts'
 import { runCommand } from '../support/commands.ts'
+import { fillNodes } from '../support/full-nodes.ts'
 import { PATIENT, PATIENT_COMMAND, WAIT_MS_MAX } from '../support/patience.ts'
+import { isFull } from '../support/test-size.ts'
+
+const MIB = 1024 * 1024
+const FILLER = 'filler'
+const FILLER_BYTES = 30_000
+const SMALLEST_NODE = { memoryLimitBytes: 16 * MIB, backlogBytes: 2 * MIB }
 
 export interface VirtualOptions extends TestClusterOptions {
   readonly client?: ConnectOptions
@@ -37,7 +47,8 @@ export function virtual(
   test: (given: VirtualCluster) => Promise<void>,
 ): () => Promise<void> {
   return async () => {
-    const cluster = await createTestCluster(options)
+    const beginsFull = isFull && options.node?.memoryLimitBytes === undefined
+    const cluster = await (beginsFull ? createFullCluster(options) : createTestCluster(options))
     try {
       const given: VirtualCluster = {
         cluster,
@@ -55,6 +66,22 @@ export function virtual(
   }
 }
 
+async function createFullCluster({
+  node,
+  regions = [],
+  ...options
+}: TestClusterOptions): Promise<TestCluster> {
+  const cluster = await createTestCluster({
+    ...options,
+    node: { ...SMALLEST_NODE, ...node },
+    regions: [...regions, { name: FILLER }],
+  })
+  const filler = await cluster.connect({ region: FILLER, compression: false }, FILLER)
+  await cluster.run(fillNodes(filler, FILLER_BYTES), 600_000)
+  await cluster.run(filler.close())
+  return cluster
+}
+
 /**
  * Nodes of a cluster.yaml on real sockets, in this process. They are named `node1`, `node2` and so on. They are embedded, so
  * the heap of the tests does not count as their memory.
@@ -66,6 +93,7 @@ export class RealCluster {
   readonly #firstPort: number
   readonly #nodes = new Map<string, CacheNode>()
   readonly #clients: { close(): Promise<void> }[] = []
+  #beginsFull = false
 
   /** Uses 20 ports from `firstPort` on. The upper ten are for HTTP. */
   constructor(firstPort: number, count: number) {
@@ -87,15 +115,19 @@ export class RealCluster {
       const [id, http] = [`node${i + 1}`, `127.0.0.1:${this.#firstPort + 10 + i}`]
       return `  - ${JSON.stringify({ id, address, http, ...options[id] })}`
     })
-    writeFileSync(this.file, ['nodes:', ...nodes, 'log: { level: silent }', yaml].join('\n'))
+    this.#beginsFull = isFull && !/^(memory|auth):/m.test(yaml)
+    const memory = this.#beginsFull ? ['memory: { limit: 128mb }'] : []
+    writeFileSync(this.file, ['nodes:', ...nodes, 'log: { level: silent }', ...memory, yaml].join('\n'))
     return this
   }
 
   /** @param nodeIds default: all */
   async start(nodeIds: readonly string[] = this.addresses.map((_, i) => `node${i + 1}`)): Promise<void> {
+    const isFirstStart = this.#nodes.size === 0
     for (const nodeId of nodeIds)
       this.#nodes.set(nodeId, await CacheNode.start({ config: this.file, nodeId, isEmbedded: true }))
     await Promise.all([...this.#nodes.values()].map((node) => node.whenServing(WAIT_MS_MAX)))
+    if (isFirstStart && this.#beginsFull) await this.#fill()
   }
 
   async stop(nodeId: string): Promise<void> {
@@ -124,6 +156,14 @@ export class RealCluster {
     await Promise.all(this.#clients.map((client) => client.close()))
     await Promise.all([...this.#nodes.values()].map((node) => node.close(1000)))
     rmSync(this.folder, { recursive: true, force: true })
+  }
+
+  async #fill(): Promise<void> {
+    const admin = await this.admin()
+    await admin.regions.create(FILLER)
+    const filler = await this.connect({ region: FILLER, compression: false })
+    await fillNodes(filler, FILLER_BYTES)
+    await Promise.all([admin.close(), filler.close()])
   }
 }
 

@@ -20,6 +20,10 @@ export class ChangingPolicy implements EvictionPolicy {
     this.next = next
   }
 
+  get heldBytes(): number {
+    return (this.former.heldBytes ?? 0) + (this.next.heldBytes ?? 0)
+  }
+
   /** Moves up to `entriesMax` entries. @returns whether some are left */
   move(entriesMax: number): boolean {
     for (let moved = 0; moved < entriesMax; moved++) {

@@ -35,6 +35,10 @@ export class FrequencySketch {
     this.#memory = memory
   }
 
+  get heldBytes(): number {
+    return this.#words.byteLength
+  }
+
   /** Adapts it to a region of so many entries. It forgets its counts when it shrinks. */
   fit(entries: number): void {
     const bounded = Math.min(ENTRIES_MAX, Math.max(ENTRIES_MIN, entries))

@@ -34,6 +34,10 @@ export class GhostQueue {
     this.#memory = memory
   }
 
+  get heldBytes(): number {
+    return this.#words.byteLength
+  }
+
   /** Provides room for about `countMax` hashes. */
   fit(countMax: number): void {
     const slots = Math.min(SLOTS_MAX, Math.max(SLOTS_MIN, 2 * countMax))

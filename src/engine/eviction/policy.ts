@@ -12,6 +12,8 @@ export type Helps = (e: EntryIndex) => boolean
  * that of a search among the lists of inherited-entries.ts.
  */
 export interface EvictionPolicy {
+  /** The memory that it has besides the entries, if any. */
+  readonly heldBytes?: number
   /** The entry was stored: a new one, or a new value of one that was `removed` just before. */
   inserted(e: EntryIndex): void
   /** This node became primary of a partition with entries of the region. `inherited` follows. */

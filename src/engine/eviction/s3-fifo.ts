@@ -41,6 +41,10 @@ export class S3FifoPolicy implements ReplaceablePolicy {
     this.#ghosts = new GhostQueue(parts.memory)
   }
 
+  get heldBytes(): number {
+    return this.#ghosts.heldBytes
+  }
+
   inserted(e: EntryIndex): void {
     const table = this.#table
     this.#enqueueNewest()

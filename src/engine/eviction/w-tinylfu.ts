@@ -38,6 +38,10 @@ export class WTinyLfuPolicy implements ReplaceablePolicy {
     this.#sketch = new FrequencySketch(parts.memory)
   }
 
+  get heldBytes(): number {
+    return this.#sketch.heldBytes
+  }
+
   inserted(e: EntryIndex): void {
     this.#countNew(e)
     // A new value counts as a use.

@@ -23,10 +23,18 @@ export class LargeValueReceiver {
   readonly #engine: Engine
   readonly #bytesMax: number
   readonly #valueBytesMax: number
+  readonly #lacksMemory: ((bytes: number) => void) | undefined
   readonly #senders = new Map<NodeIndex, Map<number, Stage>>()
   #heldBytes = 0
 
-  constructor(engine: Engine, bytesMax: number, valueBytesMax: number) {
+  /** @param lacksMemory called with the size of a value for which the node has no memory */
+  constructor(
+    engine: Engine,
+    bytesMax: number,
+    valueBytesMax: number,
+    lacksMemory?: (bytes: number) => void,
+  ) {
+    this.#lacksMemory = lacksMemory
     this.#engine = engine
     this.#bytesMax = bytesMax
     this.#valueBytesMax = valueBytesMax
@@ -110,8 +118,9 @@ export class LargeValueReceiver {
     try {
       return this.#engine.newLargeValue(totalBytes)
     } catch (error) {
-      if (error instanceof CacheError && error.code === 'OVERLOADED') return undefined
-      throw error
+      if (!(error instanceof CacheError) || error.code !== 'OVERLOADED') throw error
+      this.#lacksMemory?.(totalBytes)
+      return undefined
     }
   }
 }

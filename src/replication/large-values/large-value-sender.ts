@@ -77,6 +77,10 @@ export class LargeValueSender {
     return this.#stages.size
   }
 
+  get pendingBytes(): number {
+    return this.#pendingBytes
+  }
+
   /** Copies stage values only while this holds, so that writes find room. */
   get isHalfEmpty(): boolean {
     return this.#pendingBytes <= this.bytesMax / 2

@@ -4,6 +4,7 @@
  *
  * - The room is the watermark less all else that the node needs. Garbage does not reduce it (R105).
  * - Regions with a budget get the room first. The others share what is left (R104).
+ * - A large value needs its memory before it is written. If it was refused for that, the room shrinks until it comes again.
  * - An allowance is an amount, not a request to remove something. One that is late or repeated evicts nothing twice.
  *
  * The room is divided with each heartbeat of a node that is not idle, and whenever the entries have changed by a step.
@@ -39,6 +40,10 @@ const STEP_SHARE = 1 / 256
 const RESEND_SHARE = 1 / 512
 /** Least room, as a share of the limit. A node whose other memory grows without bound must not empty the cluster. */
 const ROOM_SHARE_MIN = 1 / 8
+/** A refused value is awaited for so long. Its sender tries again much sooner. */
+const AWAIT_MS = 5000
+/** Freed besides an awaited value, because memory returns in whole segments. */
+const AWAIT_SLACK_BYTES = 1024 * 1024
 
 export class EntryRoom {
   readonly #parts: EntryRoomParts
@@ -52,6 +57,8 @@ export class EntryRoom {
   readonly #sent = new WeakMap<LogReceiver, Allowance>()
   /** `engine.entriesBytes` at the last division. */
   #dividedAtBytes = 0
+  /** Monotonic time until which `engine.awaitedValueBytes` is kept free. */
+  #awaitedUntilMs = 0
 
   constructor(parts: EntryRoomParts) {
     this.#parts = parts
@@ -83,11 +90,23 @@ export class EntryRoom {
     if (Math.abs(this.#parts.engine.entriesBytes - this.#dividedAtBytes) >= this.#stepBytes) this.divide()
   }
 
+  /** A large value was refused for lack of memory. Has entries evicted for its next attempt, unless it could not be kept anyway. */
+  awaitValue(bytes: number): void {
+    const { engine, clock } = this.#parts
+    if (bytes < this.#awaitedBytes() || bytes > this.measure().roomBytes) return
+    engine.awaitedValueBytes = bytes
+    this.#awaitedUntilMs = clock.monotonicMs() + AWAIT_MS
+    this.divide()
+  }
+
   divide(): void {
     const { engine, topology, receivers, allowances } = this.#parts
     this.#dividedAtBytes = engine.entriesBytes
     allowances.outdate()
-    const { heldBytes, roomBytes } = this.measure()
+    const { heldBytes, roomBytes: wholeBytes } = this.measure()
+    const awaitedBytes = this.#awaitedBytes()
+    const roomBytes =
+      awaitedBytes === 0 ? wholeBytes : Math.max(0, wholeBytes - awaitedBytes - AWAIT_SLACK_BYTES)
     const shares = heldBytes > roomBytes / 2 ? this.#shares(roomBytes) : undefined
     const own = shares?.get(topology.self) ?? UNLIMITED
     if (
@@ -100,6 +119,12 @@ export class EntryRoom {
     } else {
       allowances.set(topology.self, this.#unaided(own, heldBytes - roomBytes))
     }
+  }
+
+  #awaitedBytes(): number {
+    const { engine, clock } = this.#parts
+    const bytes = engine.awaitedValueBytes
+    return bytes > 0 && clock.monotonicMs() < this.#awaitedUntilMs ? bytes : 0
   }
 
   #shares(roomBytes: number): Map<NodeIndex, Allowance> {

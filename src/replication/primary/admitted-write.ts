@@ -6,6 +6,7 @@ import type { Operation } from '../../wire/operations.ts'
 import type { StagedValue } from '../large-values/large-value-sender.ts'
 import type { OperationId } from '../log/effects.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
+import type { NodeState } from '../state/node-state.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
 export interface Write {
@@ -21,7 +22,15 @@ export interface Write {
 }
 
 /** Memory for the segments and columns that a batch may begin. With it, a primary stays within its limit. */
-export const BATCH_SLACK_BYTES: number = 4 * 1024 * 1024
+const BATCH_SLACK_BYTES = 4 * 1024 * 1024
+
+/**
+ * Whether a primary may log a batch with so many bytes of effects. Garbage counts as free: it fills most of what a full cache
+ * leaves above its watermark, and no eviction makes up for it (R105).
+ */
+export function hasRoomForBatch({ engine, memory }: NodeState, bytes: number): boolean {
+  return memory.limitBytes - memory.totalBytes + engine.reusableBytes >= bytes + BATCH_SLACK_BYTES
+}
 
 /** The time to live of the entry that a write stores. In a region with `write` it is finite (R144). */
 export function ttlOf({ op, region }: Write): number {

@@ -107,6 +107,11 @@ export class Locks {
     this.#keepsPlaces = keeps(brokenRules, 'lock-keeps-place')
   }
 
+  /** Requests that wait for a lock. */
+  get waiting(): number {
+    return this.#waiting
+  }
+
   /** Grants the lock, perhaps later. Answers `again` if the client has waited for as long as it asked. */
   lock(replica: Replica, name: LockName, request: LockRequest): void {
     const { attempt, outcome, waitMs, ttlMs, client, clientName } = request

@@ -32,7 +32,7 @@ import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { pendingRegionOf } from '../state/regions/hidden-regions.ts'
 import { findRecord, STATE_TAGS } from '../state/regions/pending-records.ts'
-import { BATCH_SLACK_BYTES, expiryOf, stampOf, ttlOf, type Write } from './admitted-write.ts'
+import { expiryOf, hasRoomForBatch, stampOf, ttlOf, type Write } from './admitted-write.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { writeCurrent } from './entry-result.ts'
 import type { ExpiryAndEviction } from './expiry-and-eviction.ts'
@@ -135,7 +135,8 @@ export class PendingWrites {
       value,
     )
     const budgetBytes = regions.budgetBytes(op.regionId)
-    const fits = (budgetBytes === 0 || valueBytes <= budgetBytes) && this.#hasRoom(bytes.length)
+    const fits =
+      (budgetBytes === 0 || valueBytes <= budgetBytes) && hasRoomForBatch(this.#parts, bytes.length)
     if (isBehind && !isDeletion && fits)
       this.#set(write, op.regionId, this.#entryFields(write, op.codec), value)
     else this.#remove(write, op.regionId, isBehind && isDeletion ? EffectKind.deleted : EffectKind.evicted)
@@ -233,7 +234,7 @@ export class PendingWrites {
         ? { codec: op.codec, bytes: body.subarray(op.valueStart, op.valueEnd), staged: undefined }
         : this.#valueOf(record)
       // The row may be newer than a record from before a loss (R143).
-      if (!this.#isFromBeforeLoss(write, record) && this.#hasRoom(value.bytes.length))
+      if (!this.#isFromBeforeLoss(write, record) && hasRoomForBatch(this.#parts, value.bytes.length))
         this.#set(write, op.regionId, this.#entryFields(write, value.codec), value)
     }
     this.#remove(write, pendingRegionOf(op.regionId), EffectKind.deleted)
@@ -279,11 +280,6 @@ export class PendingWrites {
     this.#scratch.clear()
     engine.copyValue(record, this.#scratch)
     return { codec, bytes: this.#scratch.bytes.subarray(0, this.#scratch.length), staged: undefined }
-  }
-
-  #hasRoom(valueBytes: number): boolean {
-    const { memory } = this.#parts
-    return memory.limitBytes - memory.totalBytes >= 2 * valueBytes + BATCH_SLACK_BYTES
   }
 
   #recordFields(

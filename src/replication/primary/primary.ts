@@ -47,7 +47,7 @@ import type { NodeState } from '../state/node-state.ts'
 import { findRecord } from '../state/regions/pending-records.ts'
 import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
 import type { Replica } from '../state/replicas/replica.ts'
-import { BATCH_SLACK_BYTES, expiryOf, stampOf, ttlOf, type Write } from './admitted-write.ts'
+import { expiryOf, hasRoomForBatch, stampOf, ttlOf, type Write } from './admitted-write.ts'
 import type { AtomicGroup } from './atomic-group.ts'
 import type { ClearSteps } from './clear-steps.ts'
 import { changesNothing, conditionHolds } from './entry-condition.ts'
@@ -652,11 +652,7 @@ export class Primary {
     }
     outcome.payload = atomic.results.toBytes()
     // A primary takes only groups for which it has room.
-    const { memory } = this.#parts
-    if (
-      atomic.effectCount > 0 &&
-      memory.limitBytes - memory.totalBytes < 2 * atomic.effects.length + BATCH_SLACK_BYTES
-    ) {
+    if (atomic.effectCount > 0 && !hasRoomForBatch(this.#parts, atomic.effects.length)) {
       throw new CacheError(
         'OVERLOADED',
         'the memory of this node has no room for an atomic group: raise memory.limit',

@@ -24,6 +24,7 @@ import { lockState } from './lock-state.ts'
 import { LOCK_TTL_MS, LockingApplication, LockWitness } from './locking-application.ts'
 import { LostMajority } from './lost-majority.ts'
 import { loweredLimits } from './lowered-limits.ts'
+import { memoryAtRest } from './memory-at-rest.ts'
 import { MemoryPressure, PAGES } from './memory-pressure.ts'
 import { MessageWitness, MessagingApplication } from './messaging-application.ts'
 import { NearReader } from './near-reader.ts'
@@ -167,6 +168,8 @@ class Run {
       const faults = await this.#operate()
       await this.#heal()
       if (this.#scenario.healsPartly && this.#log.violations.length === 0) await this.#healPartly(faults)
+      if (this.#log.violations.length === 0)
+        for (const problem of await memoryAtRest(this.#cluster)) this.#log.violation(problem)
     } catch (error) {
       this.#log.violation(error instanceof Error ? (error.stack ?? error.message) : String(error))
     }

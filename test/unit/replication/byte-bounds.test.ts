@@ -9,6 +9,7 @@ import { roleTag } from '../../../src/kernel/role-tags.ts'
 import { Gateway } from '../../../src/node/gateway/gateway.ts'
 import type { RegionClients } from '../../../src/node/gateway/gateway-client.ts'
 import { FillLeases } from '../../../src/replication/state/clients/fill-leases.ts'
+import { PassedValues } from '../../../src/replication/state/clients/passed-values.ts'
 import { ReservedRemovals } from '../../../src/replication/state/regions/reserved-entries.ts'
 import { Link } from '../../../src/replication/state/sites/link.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
@@ -46,7 +47,7 @@ it('a removal whose roles had to be forgotten is shown to no role', () => {
 
 it('loads end when the tags that were invalidated meanwhile take too much, and free that room', () => {
   const engine = new Engine({ hashKey: { low: 1, high: 2 }, memory: new MemoryAccount(64 * MIB) })
-  const leases = new FillLeases(engine, new VirtualTime(), undefined, () => {})
+  const leases = new FillLeases(engine, new VirtualTime(), undefined, () => {}, new PassedValues(64 * MIB))
   const lasting = (loads: number): number => {
     for (let hash = 0; hash < loads; hash++) leases.grant(0, 1, hash, 0, {}, 30_000, Uint8Array.of(1))
     for (let i = 0; i < 500; i++) leases.invalidated(0, 0, new Uint8Array(256))

@@ -45,7 +45,7 @@ import type { NodeState } from '../../state/node-state.ts'
 import { isReservedForOthers } from '../../state/regions/reserved-entries.ts'
 import type { Replica } from '../../state/replicas/replica.ts'
 import type { Arrivals, Link } from '../../state/sites/link.ts'
-import { BATCH_SLACK_BYTES, type Write } from '../admitted-write.ts'
+import { hasRoomForBatch, type Write } from '../admitted-write.ts'
 import type { ClearSteps } from '../clear-steps.ts'
 import type { ExpiryAndEviction } from '../expiry-and-eviction.ts'
 import type { TagSweeps } from '../tag-sweeps.ts'
@@ -386,8 +386,7 @@ export class Imports {
 
   /** Only what the primary has room for goes into a batch. */
   #hasRoom(bytes: number): boolean {
-    const { memory } = this.#parts
-    return memory.limitBytes - memory.totalBytes >= 2 * (this.#effects.length + bytes) + BATCH_SLACK_BYTES
+    return hasRoomForBatch(this.#parts, this.#effects.length + bytes)
   }
 
   #store(run: Import, { change, stamps }: Arrival, value: ChangedValue): void {

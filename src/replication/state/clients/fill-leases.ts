@@ -26,7 +26,7 @@ import type { Operation } from '../../../wire/operations.ts'
 import { Status } from '../../../wire/results.ts'
 import type { Cursor } from '../../../wire/site-changes.ts'
 import type { Outcome } from './outcome.ts'
-import { isGrantedAfter, PassedValues, TOKEN_NUMBERS } from './passed-values.ts'
+import { isGrantedAfter, type PassedValues, TOKEN_NUMBERS } from './passed-values.ts'
 
 /** The holder renews the lease more often than that. */
 const SILENCE_MS = 2_000
@@ -57,7 +57,7 @@ interface FillLease {
 }
 
 export class FillLeases {
-  readonly passed: PassedValues = new PassedValues()
+  readonly passed: PassedValues
   readonly #engine: Engine
   readonly #clock: Clock
   /** By partition, then by the hash of the key. */
@@ -76,7 +76,14 @@ export class FillLeases {
   readonly #expireSoon: () => void
 
   /** @param expireSoon has `expire` called every now and then, until it returns false */
-  constructor(engine: Engine, clock: Clock, brokenRules: BrokenRules | undefined, expireSoon: () => void) {
+  constructor(
+    engine: Engine,
+    clock: Clock,
+    brokenRules: BrokenRules | undefined,
+    expireSoon: () => void,
+    passed: PassedValues,
+  ) {
+    this.passed = passed
     this.#engine = engine
     this.#clock = clock
     this.#expireSoon = expireSoon
@@ -87,6 +94,11 @@ export class FillLeases {
     this.#datesLoads = keeps(brokenRules, 'load-dated-by-grant')
     this.#stampsAtGrant = keeps(brokenRules, 'load-stamped-at-grant')
     this.#passesOnlyNewer = keeps(brokenRules, 'passed-value-is-newer')
+  }
+
+  /** Whether no lease and no passed value is held or counted. */
+  get isEmpty(): boolean {
+    return this.#count === 0 && this.#tagBytes === 0 && this.passed.isEmpty
   }
 
   /**

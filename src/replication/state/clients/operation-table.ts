@@ -252,6 +252,11 @@ export class SessionOutcomes {
     this.#hold(-this.#heldBytes)
   }
 
+  /** Bytes of the results and recorded answers, for tests. */
+  get payloadBytes(): number {
+    return [...(this.#payloads?.values() ?? [])].reduce((sum, payload) => sum + payload.length, 0)
+  }
+
   get slots(): number {
     return this.#mask + 1
   }

@@ -8,7 +8,8 @@
  * A caller asks again whenever a lease ends, so it may be on its way when the value arrives. The value is therefore kept
  * for a moment. Nothing is copied for an ordinary miss, because its callers wait for the very lease that stores the value.
  *
- * Bounds: `KEYS_MAX` keys, `BYTES_MAX` bytes of values, and no value above the medium size. Beyond them, callers load in turn.
+ * Bounds: `KEYS_MAX` keys, `BYTES_MAX` bytes of values or an eighth of the node's memory, and no value above the medium size.
+ * Beyond them, callers load in turn.
  */
 
 import type { LargeValue } from '../../../engine/engine.ts'
@@ -53,7 +54,16 @@ export function isGrantedAfter(token: number, ticket: number): boolean {
 
 export class PassedValues {
   readonly #keys = new Map<number, AwaitedKey>()
+  readonly #bytesMax: number
   #bytes = 0
+
+  constructor(memoryLimitBytes: number) {
+    this.#bytesMax = Math.min(BYTES_MAX, memoryLimitBytes / 8)
+  }
+
+  get isEmpty(): boolean {
+    return this.#keys.size === 0 && this.#bytes === 0
+  }
 
   /** A caller with this ticket waits, at most until the monotonic time `deadlineMs`. */
   awaited(partition: number, hash: number, ticket: number, deadlineMs: number): void {
@@ -78,7 +88,7 @@ export class PassedValues {
     if (awaited.passed !== undefined && isGrantedAfter(awaited.passed.token, op.token)) return false
     const bytes = large?.totalBytes ?? op.valueEnd - op.valueStart
     this.#release(awaited)
-    if (bytes > MEDIUM_VALUE_BYTES_MAX || this.#bytes + bytes > BYTES_MAX) return false
+    if (bytes > MEDIUM_VALUE_BYTES_MAX || this.#bytes + bytes > this.#bytesMax) return false
     this.#bytes += bytes
     awaited.passed = {
       token: op.token,

@@ -69,6 +69,11 @@ export class Backlog {
     this.#recordsMax = recordsMax
   }
 
+  /** Bytes of the ring and of its spare chunks, for tests. */
+  get allocatedBytes(): number {
+    return [...this.#chunks, ...this.#spare].reduce((sum, chunk) => sum + (chunk?.length ?? 0), 0)
+  }
+
   /** Bytes of kept effects and pinned values. */
   get heldBytes(): number {
     return this.#heldBytes

@@ -1,0 +1,236 @@
+/** Calls that are refused, aborted or cut off leave nothing in the memory of a node, whatever the size of their values. */
+
+import { describe, expect, it } from 'vitest'
+import type { Cache } from '../../src/client/cache.ts'
+import { backlogFor } from '../../src/control/node-options.ts'
+import { CacheError } from '../../src/kernel/errors.ts'
+import { SeededRandom, uniform } from '../../src/kernel/random.ts'
+import { sleep } from '../../src/kernel/sleep.ts'
+import { memoryStore } from '../../src/testing/memory-data-store.ts'
+import type { TestCluster, TestNode } from '../../src/testing/test-cluster.ts'
+import { fillNodes } from '../support/full-nodes.ts'
+import { GuardedCluster } from '../support/guarded-cluster.ts'
+import { sized } from '../support/test-size.ts'
+import { unhealed } from './harness/healing.ts'
+import { memoryAtRest } from './harness/memory-at-rest.ts'
+import { pick } from './steady/draw.ts'
+
+const KIB = 1024
+const MIB = 1024 * KIB
+const SEEDS = Array.from({ length: sized(1, 10) }, (_, i) => i + 1)
+/** In a record, uploaded and then in a record, medium, and large. */
+const SIZES = [10, 40 * KIB, 64 * KIB - 16, 200 * KIB, MIB + 1, 2 * MIB]
+const KEYS = ['a', 'b', 'c']
+const ROUNDS = sized(8, 30)
+const CALLS_PER_ROUND = 10
+const APP = 'writer'
+const OTHER = 'writer+other'
+const REGIONS = [
+  { name: 'coherent', coherent: true },
+  { name: 'stored', write: 'through' },
+  { name: 'small', size: '256kb' },
+  { name: 'strict', minInSync: 3 },
+] as const
+
+interface Limits {
+  readonly signal?: AbortSignal
+  readonly timeout?: number
+}
+
+interface Context {
+  readonly cache: Cache
+  readonly key: string
+  readonly value: Uint8Array
+  readonly limits: Limits
+  /** Returns the value after some time. */
+  load(): Promise<Uint8Array>
+}
+
+type Call = (context: Context) => Promise<unknown>
+
+const store = memoryStore<unknown>()
+
+const CALLS: readonly Call[] = [
+  (c) => c.cache.set(c.key, c.value, c.limits),
+  (c) => c.cache.set(c.key, c.value, { ...c.limits, durability: 'all', tags: 'tag' }),
+  (c) => c.cache.set(c.key, c.value, { ...c.limits, when: 'absent' }),
+  (c) =>
+    c.cache.mset(
+      KEYS.map((key) => [key, c.value] as const),
+      c.limits,
+    ),
+  (c) => c.cache.get(c.key, c.limits),
+  (c) => c.cache.get(c.key, { ...c.limits, read: 'linearizable' }),
+  (c) => c.cache.get(c.key, { ...c.limits, read: 'majority' }),
+  (c) => c.cache.mget(KEYS, c.limits),
+  (c) => c.cache.getAndTouch(c.key, { ...c.limits, ttl: '1h' }),
+  (c) => c.cache.getAndDelete(c.key, c.limits),
+  // The answer of the read is recorded.
+  (c) => Promise.all([c.cache.get(c.key, c.limits), c.cache.set(c.key, c.value, c.limits)]),
+  async (c) => c.cache.atomic().set(c.key, c.value).increment(`{${c.key}}:count`).execute(c.limits),
+  // Those who wait for an invalidated load are passed the value of the next one.
+  (c) => c.cache.getOrSet('loaded', c.load, { ...c.limits, tags: 'tag' }),
+  (c) => Promise.all([c.cache.delete('loaded'), c.cache.getOrSet('loaded', c.load, c.limits)]),
+  (c) => c.cache.invalidateTags('tag', c.limits),
+  (c) => c.cache.withLock(c.key, c.load, { ttl: '2s', ...(c.limits.signal && { signal: c.limits.signal }) }),
+  (c) => c.cache.publish(c.key, c.value, c.limits),
+  (c) => c.cache.region('coherent').set(c.key, c.value, c.limits),
+  (c) => c.cache.region('coherent').get(c.key, c.limits),
+  (c) => c.cache.region('stored', { store, flushInterval: '1h' }).set(c.key, c.value, c.limits),
+  (c) => c.cache.region('small').set(c.key, c.value, c.limits),
+  (c) => c.cache.region('strict').set(c.key, c.value, c.limits),
+]
+
+interface Round {
+  readonly cluster: TestCluster
+  readonly guarded: GuardedCluster
+  readonly node: TestNode
+  readonly peer: TestNode
+  readonly abort: AbortController
+  /** Waits for a random part of the time that the calls take. */
+  soon(): Promise<void>
+}
+
+interface Failure {
+  /** Errors that calls must have ended with. Otherwise the case was not reached. */
+  readonly codes: readonly string[]
+  readonly node?: {
+    readonly memoryLimitBytes?: number
+    readonly backlogBytes?: number
+    readonly valueBytesMax?: number
+  }
+  readonly sizes?: readonly number[]
+  readonly hasDeadlines?: true
+  prepare?(cluster: TestCluster, cache: Cache): Promise<void>
+  /** Runs beside the calls of each round. */
+  strike?(round: Round): Promise<void>
+}
+
+const WRITERS = {
+  pattern: '*',
+  channels: ['*'],
+  permissions: ['read', 'write', 'delete'],
+  roles: ['writer'],
+} as const
+const SMALL_NODE = { memoryLimitBytes: 16 * MIB, backlogBytes: backlogFor(16 * MIB) }
+
+const FAILURES: Readonly<Record<string, Failure>> = {
+  'access rules': {
+    codes: ['PERMISSION_DENIED'],
+    async strike({ guarded, soon, cluster }) {
+      await soon()
+      await guarded.allow({ ...WRITERS, permissions: ['read'] })
+      await cluster.time.advance(100)
+      await guarded.allow(WRITERS)
+    },
+  },
+  'the limit of values': { codes: ['VALUE_TOO_LARGE'], node: { valueBytesMax: MIB + KIB } },
+  'full memory': {
+    codes: ['OVERLOADED'],
+    node: SMALL_NODE,
+    sizes: [...SIZES, 15 * MIB],
+    prepare: (cluster, cache) => cluster.run(fillNodes(cache, 30_000)),
+  },
+  deadlines: { codes: ['TIMEOUT'], hasDeadlines: true },
+  'abort signals': {
+    codes: ['ABORTED'],
+    async strike({ soon, abort }) {
+      await soon()
+      abort.abort()
+    },
+  },
+  'reset connections of clients': {
+    codes: [],
+    async strike({ cluster, soon }) {
+      await soon()
+      for (const { nodeId } of cluster.nodes) cluster.network.reset(APP, nodeId)
+    },
+  },
+  'reset connections between nodes': {
+    codes: [],
+    async strike({ cluster, soon, node, peer }) {
+      await soon()
+      cluster.network.reset(node.nodeId, peer.nodeId)
+    },
+  },
+  'answers that do not arrive': {
+    codes: ['TIMEOUT'],
+    async strike({ cluster, soon }) {
+      await soon()
+      const release = cluster.network.hold(({ to }) => to === APP)
+      await cluster.time.advance(2500)
+      release()
+    },
+  },
+  'a node that is cut off': {
+    codes: [],
+    async strike({ cluster, soon, node }) {
+      await soon()
+      for (const { nodeId } of cluster.nodes) cluster.network.cut(node.nodeId, nodeId)
+      await cluster.time.advance(2500)
+      cluster.network.healAll()
+    },
+  },
+  'a node that dies': {
+    codes: ['NOT_ENOUGH_REPLICAS'],
+    async strike({ cluster, soon, node }) {
+      await soon()
+      cluster.killNode(node)
+      await cluster.time.advance(2500)
+      cluster.startNode(node)
+    },
+  },
+}
+
+/** @returns the codes of the errors, and what is wrong with the memory afterwards */
+async function provoke(failure: Failure, seed: number): Promise<{ codes: string[]; problems: string[] }> {
+  const random = new SeededRandom(seed)
+  const guarded = await GuardedCluster.open({ seed, regions: REGIONS, node: failure.node ?? {} })
+  const { cluster } = guarded
+  await guarded.allow(WRITERS)
+  const cache = await guarded.connect(APP, { compression: false })
+  const caches = [cache, cache, await guarded.connect(OTHER, { compression: false, nearCache: true })]
+  for (const one of caches) one.on('loaderError', () => {})
+  await failure.prepare?.(cluster, cache)
+  const host = cluster.clientHost(APP)
+  // From a fraction of a round trip to the time of several large values.
+  const someMs = (): number => 0.2 * 1000 ** uniform(random)
+  const codes = new Set<string>()
+  const note = (error: unknown): void => {
+    if (!(error instanceof CacheError)) throw error
+    codes.add(error.code)
+  }
+  let turn = 0
+  for (let round = 0; round < ROUNDS; round++) {
+    const abort = new AbortController()
+    const calls = Array.from({ length: CALLS_PER_ROUND }, async () => {
+      const call = CALLS[turn++ % CALLS.length] as Call
+      const value = new Uint8Array(pick(random, failure.sizes ?? SIZES))
+      const limits = failure.hasDeadlines ? { timeout: Math.ceil(someMs()) } : { signal: abort.signal }
+      const load = (): Promise<Uint8Array> => sleep(host, someMs()).then(() => value)
+      await sleep(host, someMs())
+      await call({ cache: pick(random, caches), key: pick(random, KEYS), value, limits, load }).catch(note)
+    })
+    const node = pick(random, cluster.nodes)
+    const peer = pick(
+      random,
+      cluster.nodes.filter((one) => one !== node),
+    )
+    const soon = (): Promise<void> => cluster.time.advance(someMs())
+    await failure.strike?.({ cluster, guarded, node, peer, abort, soon })
+    await cluster.run(Promise.all(calls))
+    await cluster.waitFor(() => unhealed(cluster).length === 0, 60_000)
+  }
+  const problems = await memoryAtRest(cluster)
+  cluster.close()
+  return { codes: [...codes], problems }
+}
+
+describe.each(Object.entries(FAILURES))('after %s', (_, failure) => {
+  it.each(SEEDS)('a node holds only what it stores (seed %i)', async (seed) => {
+    const { codes, problems } = await provoke(failure, seed)
+    expect(problems).toEqual([])
+    expect(codes).toEqual(expect.arrayContaining([...failure.codes]))
+    expect(codes).not.toContain('INTERNAL')
+  })
+})

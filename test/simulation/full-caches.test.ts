@@ -1,0 +1,235 @@
+/** Every call that works on an empty cache works on a full one, at the smallest memory limits, and what it stores is there. */
+
+import { describe, expect, it } from 'vitest'
+import type { StoredCache } from '../../src/client/cache.ts'
+import { connect } from '../../src/client/connect.ts'
+import { backlogFor } from '../../src/control/node-options.ts'
+import { memoryStore } from '../../src/testing/memory-data-store.ts'
+import { createTestCluster, type TestCluster } from '../../src/testing/test-cluster.ts'
+import { keysText } from '../support/encryption-keys.ts'
+import { fillNodes } from '../support/full-nodes.ts'
+import { linkedSites } from '../support/linked-sites.ts'
+import { sized } from '../support/test-size.ts'
+import { CLIENT_CALLS } from './steady/client-calls.ts'
+import type { CallContext, ClientCall } from './steady/workload.ts'
+
+const KIB = 1024
+const MIB = 1024 * KIB
+const PAGES = 'pages'
+const STORED = 'stored'
+const VALUE_BYTES_MAX = 16 * MIB
+
+interface Case {
+  readonly nodes: number
+  readonly limitMib: number
+  /** Of the entries that fill the nodes. */
+  readonly fillerBytes: number
+}
+
+const CASES: readonly Case[] = sized(
+  [
+    { nodes: 1, limitMib: 16, fillerBytes: 8000 },
+    { nodes: 3, limitMib: 20, fillerBytes: 30_000 },
+  ],
+  [1, 3].flatMap((nodes) =>
+    [16, 17, 24, 32, 40, 64, 128].flatMap((limitMib) =>
+      [limitMib > 40 ? 8000 : 1000, 50_000, 300_000].map((fillerBytes) => ({ nodes, limitMib, fillerBytes })),
+    ),
+  ),
+)
+
+/** One value for each way in which values travel and are stored. */
+const VALUE_SIZES = [10, 60 * KIB, 200 * KIB, MIB + 1]
+
+async function start({ nodes, limitMib, fillerBytes }: Case) {
+  const memoryLimitBytes = limitMib * MIB
+  const cluster = await createTestCluster({
+    nodes,
+    node: { memoryLimitBytes, backlogBytes: backlogFor(memoryLimitBytes) },
+    regions: [{ name: PAGES }, { name: STORED, write: 'through' }],
+    network: { slowShare: 0, bufferBytes: 4 * MIB, receiveBytes: 4 * MIB },
+  })
+  const encryption = { keys: keysText('first'), enabled: false }
+  const cache = await cluster.connect({ compression: false, encryption })
+  const fill = (): Promise<void> => cluster.run(fillNodes(cache.region(PAGES), fillerBytes), 600_000)
+  await fill()
+  return { cluster, cache, fill }
+}
+
+/** @returns the error, if there is one */
+function failureOf(cluster: TestCluster, name: string, work: Promise<unknown>): Promise<string[]> {
+  return cluster.run(
+    work.then(
+      () => [],
+      (error) => [`${name}: ${error}`],
+    ),
+  )
+}
+
+function contextOf(cache: StoredCache, nextVersion: StoredCache, call: ClientCall, value: Uint8Array) {
+  const key = `{${call.keyType}}`
+  return {
+    cache,
+    nextVersion,
+    key,
+    keys: [key, `${key}:other`],
+    value,
+    load: async (keys) => keys.map(() => value),
+    work: async () => undefined,
+  } satisfies CallContext
+}
+
+describe.each(CASES)('$nodes nodes of $limitMib MiB, full of values of $fillerBytes bytes', (given) => {
+  it('take every call', async () => {
+    const { cluster, cache, fill } = await start(given)
+    const store = memoryStore<unknown>()
+    const plain = cache.region('default', { version: 'v1' }) as StoredCache
+    const nextVersion = cache.region('default', { version: 'v2' }) as StoredCache
+    const stored = cache.region(STORED, { store, ttl: '1h' }) as StoredCache
+    const failures: string[] = []
+    for (const bytes of VALUE_SIZES) {
+      const value = new Uint8Array(bytes)
+      for (const call of Object.values(CLIENT_CALLS).flat()) {
+        if (bytes > 10 && call.keyType !== 'value') continue
+        const regions =
+          call.store === 'needed' ? [stored] : call.store === 'refused' ? [plain] : [plain, stored]
+        for (const region of regions) {
+          const context = contextOf(region, region === plain ? nextVersion : stored, call, value)
+          const name = `${call.name} of ${bytes} bytes in ${region.regionName}`
+          failures.push(...(await failureOf(cluster, name, call.run(context))))
+          if (call.keyType === 'value') await cluster.run(region.delete(context.key))
+        }
+      }
+      await fill()
+    }
+    cluster.close()
+    expect(failures).toEqual([])
+  })
+
+  it('take the largest atomic group', async () => {
+    const { cluster, cache } = await start(given)
+    const group = cache.atomic()
+    for (let i = 0; i < 8; i++) group.set(`{group}:${i}`, new Uint8Array(63 * KIB))
+    expect((await cluster.run(group.execute())).ok).toBe(true)
+    cluster.close()
+  })
+
+  it('evict for a value that is larger than their free memory', async () => {
+    const { cluster, cache } = await start(given)
+    const value = new Uint8Array(Math.min(VALUE_BYTES_MAX - KIB, 0.4 * given.limitMib * MIB))
+    await cluster.run(cache.set('large', value, { durability: 'all', timeout: 10_000 }))
+    expect(await cluster.run(cache.has('large'))).toBe(true)
+    cluster.close()
+  })
+
+  it('keep the entry of a write-through', async () => {
+    const { cluster, cache } = await start(given)
+    let loads = 0
+    const rows = memoryStore<unknown>()
+    const load: typeof rows.load = (...args) => {
+      loads++
+      return rows.load(...args)
+    }
+    const store = { load, write: rows.write, generation: rows.generation }
+    const stored = cache.region(STORED, { store, ttl: '1h' })
+    for (let i = 0; i < 20; i++) {
+      await cluster.run(stored.set(`row:${i}`, 0))
+      await cluster.run(stored.get(`row:${i}`))
+    }
+    cluster.close()
+    expect(loads).toBe(0)
+  })
+})
+
+describe('a full node of 16 MiB', () => {
+  const SMALL: Case = { nodes: 1, limitMib: 16, fillerBytes: 8000 }
+
+  it('stores the changes of another site', async () => {
+    const node = { memoryLimitBytes: 16 * MIB, backlogBytes: backlogFor(16 * MIB) }
+    const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
+      cluster: { node, regions: [{ name: PAGES }] },
+      sites: { regions: ['default'] },
+      client: { compression: false },
+    })
+    await run(fillNodes(us.cache.region(PAGES), SMALL.fillerBytes))
+    await run(eu.cache.set('key', 'value'))
+    await settle()
+    expect(await run(us.cache.get('key'))).toBe('value')
+  })
+
+  it('evicts nothing for a value that it could never keep', async () => {
+    const { cluster, cache } = await start(SMALL)
+    const evictions = async (): Promise<number> => (await cluster.run(cache.region(PAGES).stats())).evictions
+    await cluster.time.advance(1000)
+    const before = await evictions()
+    await expect(cluster.run(cache.set('large', new Uint8Array(15 * MIB)))).rejects.toThrow()
+    expect(await evictions()).toBe(before)
+    cluster.close()
+  })
+
+  it('gives the room of a refused value back to entries if the value does not come again', async () => {
+    const { cluster, cache, fill } = await start(SMALL)
+    const heldBytes = (): number => cluster.nodes[0]?.core?.dataPlane?.engine.entriesBytes ?? 0
+    const before = heldBytes()
+    const abort = new AbortController()
+    cluster.time.afterEvent = () => {
+      if (heldBytes() < before / 2) abort.abort()
+    }
+    const write = cache.set('large', new Uint8Array(6 * MIB), { signal: abort.signal })
+    await expect(cluster.run(write)).rejects.toMatchObject({ code: 'ABORTED' })
+    await cluster.time.advance(10_000)
+    await fill()
+    expect(heldBytes()).toBeGreaterThan(before - MIB)
+    cluster.close()
+  })
+
+  it('is not filled by loaded values that it passes on to waiting callers', async () => {
+    const { cluster, cache } = await start(SMALL)
+    const others = [
+      await cluster.connect({ compression: false }, 'second'),
+      await cluster.connect({ compression: false }, 'third'),
+    ]
+    const value = new Uint8Array(MIB - KIB)
+    const { engine } = cluster.nodes[0]?.core?.dataPlane ?? {}
+    let mostBytes = 0
+    for (let i = 0; i < 8; i++) {
+      const key = `loaded:${i}`
+      void cache.getOrSet(key, () => new Promise(() => {})).catch(() => {})
+      await cluster.time.advance(10)
+      const waiting = others.map((other) => other.getOrSet(key, () => value))
+      await cluster.time.advance(10)
+      await cluster.run(cache.delete(key))
+      await cluster.run(Promise.all(waiting))
+      await cluster.run(cache.delete(key))
+      mostBytes = Math.max(mostBytes, engine?.stats.largeBytes ?? 0)
+    }
+    cluster.close()
+    expect(mostBytes).toBe(2 * MIB)
+  })
+
+  it('takes writes while they are watched, if it is embedded', async () => {
+    const cache = await connect({ embedded: { memory: '16mb' }, compression: false })
+    const watch = await cache.watch({ pattern: 'watched:*' })
+    const value = new Uint8Array(50 * KIB)
+    for (let i = 0; i < 600; i++) await cache.set(`page:${i}`, value)
+    await watch.close()
+    const { bytes } = await cache.stats()
+    await cache.close()
+    expect(bytes).toBeGreaterThan(4 * MIB)
+  })
+})
+
+it('a small backup has its primaries evict for a large value', async () => {
+  const cluster = await createTestCluster({
+    nodes: 2,
+    node: { backlogBytes: 2 * MIB, partitionCount: 1 },
+    network: { slowShare: 0, bufferBytes: 4 * MIB, receiveBytes: 4 * MIB },
+    eachNode: (nodeId) => (nodeId === 'node-2' ? { memoryLimitBytes: 32 * MIB } : {}),
+  })
+  expect(cluster.nodes[0]?.core?.dataPlane?.replicator.primaries).toHaveLength(1)
+  const cache = await cluster.connect({ compression: false })
+  await cluster.run(fillNodes(cache, 30_000))
+  await cluster.run(cache.set('large', new Uint8Array(8 * MIB), { durability: 'all' }))
+  expect(await cluster.run(cache.has('large'))).toBe(true)
+  cluster.close()
+})

@@ -1,0 +1,150 @@
+/**
+ * Checks the memory of nodes once their clients make no more calls:
+ *
+ * - Each account equals what the node really stores, which is summed anew from entries, records and tables.
+ * - Nothing is pending, and only entries and the backlog refer to large values.
+ *
+ * Uploads must be gone long before a node drops stalled ones by itself, because that would hide a leak.
+ */
+
+import type { Engine, EntryIndex, LargeValue } from '../../../src/engine/engine.ts'
+import { HASH_END } from '../../../src/engine/engine.ts'
+import type { NodeCore } from '../../../src/node/node-core.ts'
+import { SLOT_BYTES } from '../../../src/replication/state/clients/operation-table.ts'
+import type { DataPlane } from '../../../src/server/data-plane.ts'
+import type { TestCluster } from '../../../src/testing/test-cluster.ts'
+import type { NodeIndex } from '../../../src/topology/topology.ts'
+
+type Check = (plane: DataPlane, core: NodeCore) => string[]
+
+/** The last frames arrive, and streams over a route that was cut are reset. A node drops stalled uploads after 30 s. */
+const TRANSFERS_MS_MAX = 10_000
+/** Outcomes are kept for 60 to 90 s after the last write of their session. */
+const OUTCOMES_MS_MAX = 100_000
+const STEP_MS = 2500
+const NO_NODE = -1 as NodeIndex
+
+/** Advances time until nothing is pending. @returns what is wrong */
+export async function memoryAtRest(cluster: TestCluster): Promise<string[]> {
+  const early = await remaining(cluster, TRANSFERS_MS_MAX, [uploads])
+  early.push(...problemsOf(cluster, [accounts]))
+  if (early.length > 0) return early
+  const late = await remaining(cluster, OUTCOMES_MS_MAX, [pending])
+  return [...late, ...problemsOf(cluster, [accounts, largeValues])]
+}
+
+/** The problems that last for `limitMs`. */
+async function remaining(cluster: TestCluster, limitMs: number, checks: readonly Check[]): Promise<string[]> {
+  for (let ms = 0; ms < limitMs && problemsOf(cluster, checks).length > 0; ms += STEP_MS)
+    await cluster.time.advance(STEP_MS)
+  return problemsOf(cluster, checks)
+}
+
+function problemsOf({ nodes }: TestCluster, checks: readonly Check[]): string[] {
+  return nodes.flatMap(({ nodeId, core }) => {
+    const plane = core?.dataPlane
+    if (core === undefined || plane === undefined) return []
+    return checks.flatMap((check) => check(plane, core)).map((problem) => `at rest, ${nodeId} ${problem}`)
+  })
+}
+
+function uploads({ uploadRoom }: DataPlane, core: NodeCore): string[] {
+  return held({
+    'bytes of uploads': uploadRoom.heldBytes,
+    uploads: sum(core.pendingOfClients, (stream) => stream.uploads),
+  })
+}
+
+function pending(plane: DataPlane, core: NodeCore): string[] {
+  const { replicator } = plane
+  const streams = core.pendingOfClients
+  return [
+    ...uploads(plane, core),
+    ...held({
+      'streams with queued frames': streams.filter((stream) => stream.hasQueuedFrames).length,
+      'operations without a result': sum(streams, (stream) => stream.operations),
+      'bytes of results': sum(streams, (stream) => stream.resultBytes),
+      downloads: sum(streams, (stream) => stream.downloads),
+      'staged values': replicator.stagedValues,
+      'bytes staged for peers': replicator.largeValuesOut.pendingBytes,
+      'bytes staged by peers': replicator.largeValuesIn.heldBytes,
+      'reads that wait': replicator.reads.waiting,
+      'requests for locks': replicator.locks.waiting,
+      'copies under way': replicator.syncs.sessionCount,
+      'sessions with outcomes': replicator.operations.sessionCount,
+      'bytes of outcomes': replicator.operations.heldBytes,
+    }),
+    ...(replicator.fillLeases.isEmpty ? [] : ['holds fill leases or passed values']),
+  ]
+}
+
+/** These hold at any time. */
+function accounts({ engine, memory, replicator: { backlog, operations } }: DataPlane): string[] {
+  const recordBytes = (record: number): number =>
+    backlog.effectBytes(record) + (backlog.pinned(record)?.byteLength ?? 0)
+  const outcomeBytes = sum(operations.all(), (one) => one.slots * SLOT_BYTES + one.payloadBytes)
+  const liveBytes = sum(engine.log.liveRecords(), ({ words }) => 4 * words)
+  return [
+    ...differs('the engine', memory.held('engine'), engine.allocatedBytes),
+    ...differs('the ring of the backlog', memory.held('backlog'), backlog.allocatedBytes),
+    ...differs('the records of the backlog', backlog.heldBytes, sum(recordsOf(backlog), recordBytes)),
+    ...differs('outcomes', operations.heldBytes, outcomeBytes),
+    ...differs('the record log', engine.stats.liveBytes, liveBytes),
+    ...engine.partitions().flatMap((partition) => {
+      const bytes = sum(entriesOf(engine, partition), (entry) => engine.entryBytes(entry))
+      return differs(`partition ${partition}`, engine.partitionBytes(partition), bytes)
+    }),
+  ]
+}
+
+/** Also finds entries that are in no partition. */
+function largeValues({ engine, replicator }: DataPlane): string[] {
+  const entries = engine.partitions().flatMap((partition) => entriesOf(engine, partition))
+  const ofRecords = recordsOf(replicator.backlog).flatMap((record) => {
+    const stageId = replicator.log.stageOf(record)
+    return stageId === undefined ? [] : (replicator.largeValuesOut.unsent(NO_NODE, stageId)?.value ?? [])
+  })
+  const holders: LargeValue[] = [...entries.flatMap((entry) => engine.largeValue(entry) ?? []), ...ofRecords]
+  const values = new Set(holders)
+  return [
+    ...differs(
+      'entries',
+      engine.entriesBytes,
+      sum(entries, (entry) => engine.entryBytes(entry)),
+    ),
+    ...differs(
+      'large values',
+      engine.stats.largeBytes,
+      sum(values, (value) => value.heldBytes),
+    ),
+    ...held({
+      'further references to large values': sum(values, (value) => value.references) - holders.length,
+    }),
+  ]
+}
+
+function entriesOf(engine: Engine, partition: number): EntryIndex[] {
+  const entries: EntryIndex[] = []
+  for (let hash = 0; hash < HASH_END; ) hash = engine.collectFrom(partition, hash, entries)
+  return entries
+}
+
+function recordsOf({ first, end }: { readonly first: number; readonly end: number }): number[] {
+  return Array.from({ length: end - first }, (_, i) => first + i)
+}
+
+function held(counts: Readonly<Record<string, number>>): string[] {
+  return Object.entries(counts).flatMap(([what, count]) => (count === 0 ? [] : [`holds ${count} ${what}`]))
+}
+
+function differs(what: string, countedBytes: number, storedBytes: number): string[] {
+  return countedBytes === storedBytes
+    ? []
+    : [`counts ${countedBytes} bytes for ${what}, and stores ${storedBytes}`]
+}
+
+function sum<T>(all: Iterable<T>, amountOf: (one: T) => number): number {
+  let total = 0
+  for (const one of all) total += amountOf(one)
+  return total
+}

@@ -1,0 +1,26 @@
+/** Fills the nodes of a cluster, as a cache is filled after some time in use. It imports nothing from src. */
+
+/** What `fillNodes` needs of a cache. */
+export interface Filled {
+  set(key: string, value: Uint8Array): Promise<unknown>
+  get(key: string): Promise<unknown>
+  stats(): Promise<{ readonly evictions: number }>
+}
+
+/** Bytes that are written at one time. */
+const ROUND_BYTES = 512 * 1024
+/** Every so many entries are read again. They outlive their neighbours, which leaves holes in the record log. */
+const READ_EVERY = 7
+
+/** Writes entries until a third of them has been evicted. The client must not compress them. */
+export async function fillNodes(cache: Filled, valueBytes: number): Promise<void> {
+  const value = new Uint8Array(valueBytes)
+  const perRound = Math.ceil(ROUND_BYTES / valueBytes)
+  const before = (await cache.stats()).evictions
+  let written = 0
+  do {
+    const numbers = Array.from({ length: perRound }, () => written++)
+    await Promise.all(numbers.map((n) => cache.set(`filler:${n}`, value)))
+    await Promise.all(numbers.filter((n) => n % READ_EVERY === 0).map((n) => cache.get(`filler:${n >> 1}`)))
+  } while (3 * ((await cache.stats()).evictions - before) < written)
+}
