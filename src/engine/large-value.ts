@@ -20,7 +20,7 @@ const BLOCK_SHIFT = 16
 const BLOCK_BYTES = 1 << BLOCK_SHIFT
 const TAIL_SHIFT = 13
 const TAIL_BYTES = 1 << TAIL_SHIFT
-/** Compaction begins when free blocks exceed this share of the memory limit. */
+/** Compaction begins when free blocks exceed this share of the memory limit, or one segment if no other can be had. */
 const FREE_SHARE_MAX = 1 / 32
 /** What a look at one block counts for in a slice of compaction. */
 const VISIT_BYTES = 64
@@ -91,8 +91,10 @@ export class LargeValues {
    */
   compact(bytesMax: number): boolean {
     const stored = this.#stored
-    const { segmentBytes, memory } = this.#pool
-    const freeBytesMax = Math.max(2 * segmentBytes, memory.limitBytes * FREE_SHARE_MAX)
+    const { segmentBytes, memory, isExhausted } = this.#pool
+    const freeBytesMax = isExhausted
+      ? segmentBytes
+      : Math.max(2 * segmentBytes, memory.limitBytes * FREE_SHARE_MAX)
     if (this.#cursor === 0 && this.reusableBytes <= freeBytesMax) return false
     for (let done = 0; done < bytesMax && this.#cursor < stored.length; )
       done += stored[this.#cursor++]?.compact(this.#full, this.#tails) ?? VISIT_BYTES

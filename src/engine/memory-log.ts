@@ -187,6 +187,7 @@ export class MemoryLog {
   }
 
   get needsCompaction(): boolean {
+    if (this.#pool.isExhausted && this.#hasGain) return true
     const share = this.#pool.memory.level === 'normal' ? DEAD_SHARE : DEAD_SHARE_PRESSED
     return this.#deadWords() > (this.#used * share + 2) * this.#segmentWords
   }

@@ -53,6 +53,11 @@ export class SegmentPool {
     return this.#idle.length
   }
 
+  /** Whether `take` would fail. */
+  get isExhausted(): boolean {
+    return this.#idle.length === 0 && this.memory.totalBytes + this.segmentBytes > this.memory.limitBytes
+  }
+
   take(): Segment | undefined {
     let segment = this.#idle.pop()
     this.#fewestIdle = Math.min(this.#fewestIdle, this.#idle.length)

@@ -22,7 +22,9 @@ import { isFull } from '../support/test-size.ts'
 const MIB = 1024 * 1024
 const FILLER = 'filler'
 const FILLER_BYTES = 30_000
-const SMALLEST_NODE = { memoryLimitBytes: 16 * MIB, backlogBytes: 2 * MIB }
+const SMALL_NODE = { memoryLimitBytes: 32 * MIB, backlogBytes: 4 * MIB }
+/** No backup falls behind, so the cluster is whole when the test begins. */
+const FILLING = { region: FILLER, compression: false, durability: 'all' } as const
 
 export interface VirtualOptions extends TestClusterOptions {
   readonly client?: ConnectOptions
@@ -73,10 +75,10 @@ async function createFullCluster({
 }: TestClusterOptions): Promise<TestCluster> {
   const cluster = await createTestCluster({
     ...options,
-    node: { ...SMALLEST_NODE, ...node },
+    node: { ...SMALL_NODE, ...node },
     regions: [...regions, { name: FILLER }],
   })
-  const filler = await cluster.connect({ region: FILLER, compression: false }, FILLER)
+  const filler = await cluster.connect(FILLING, FILLER)
   await cluster.run(fillNodes(filler, FILLER_BYTES), 600_000)
   await cluster.run(filler.close())
   return cluster
@@ -161,7 +163,7 @@ export class RealCluster {
   async #fill(): Promise<void> {
     const admin = await this.admin()
     await admin.regions.create(FILLER)
-    const filler = await this.connect({ region: FILLER, compression: false })
+    const filler = await this.connect(FILLING)
     await fillNodes(filler, FILLER_BYTES)
     await Promise.all([admin.close(), filler.close()])
   }
