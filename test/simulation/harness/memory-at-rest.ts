@@ -19,8 +19,10 @@ type Check = (plane: DataPlane, core: NodeCore) => string[]
 
 /** The last frames arrive, and streams over a route that was cut are reset. A node drops stalled uploads after 30 s. */
 const TRANSFERS_MS_MAX = 10_000
-/** Outcomes are kept for 60 to 90 s after the last write of their session. */
-const OUTCOMES_MS_MAX = 100_000
+/**
+ * A last write ends within 30 s. Its outcome is kept for up to 90 s, and dropped by a sweep every 5 s. Clocks may be a twentieth slow.
+ */
+const OUTCOMES_MS_MAX = 135_000
 const STEP_MS = 2500
 const NO_NODE = -1 as NodeIndex
 
