@@ -24,7 +24,6 @@ const KEYS = ['a', 'b', 'c']
 const ROUNDS = sized(8, 30)
 const CALLS_PER_ROUND = 10
 const APP = 'writer'
-const OTHER = 'writer+other'
 const REGIONS = [
   { name: 'coherent', coherent: true },
   { name: 'stored', write: 'through' },
@@ -39,16 +38,42 @@ interface Limits {
 
 interface Context {
   readonly cache: Cache
+  /** Clients of two further processes. */
+  readonly others: readonly Cache[]
   readonly key: string
   readonly value: Uint8Array
   readonly limits: Limits
   /** Returns the value after some time. */
   load(): Promise<Uint8Array>
+  /** Takes several round trips. */
+  pause(): Promise<void>
 }
 
 type Call = (context: Context) => Promise<unknown>
 
 const store = memoryStore<unknown>()
+
+/** Two callers wait for a load that a delete ends. One of them loads next, and the node passes its value to the other. */
+async function passValue({ cache, others, value, limits, pause }: Context): Promise<unknown> {
+  const key = `passed:${value.length}`
+  const slowly = (): Promise<Uint8Array> =>
+    pause()
+      .then(pause)
+      .then(pause)
+      .then(() => value)
+  return Promise.all([
+    cache.getOrSet(key, slowly, limits),
+    ...others.map((other) => pause().then(() => other.getOrSet(key, () => value, limits))),
+    pause()
+      .then(pause)
+      .then(() => cache.delete(key)),
+    slowly()
+      .then(slowly)
+      .then(() => cache.delete(key)),
+  ])
+}
+
+const writeStrictly: Call = (c) => c.cache.region('strict').set(c.key, c.value, c.limits)
 
 const CALLS: readonly Call[] = [
   (c) => c.cache.set(c.key, c.value, c.limits),
@@ -68,7 +93,9 @@ const CALLS: readonly Call[] = [
   // The answer of the read is recorded.
   (c) => Promise.all([c.cache.get(c.key, c.limits), c.cache.set(c.key, c.value, c.limits)]),
   async (c) => c.cache.atomic().set(c.key, c.value).increment(`{${c.key}}:count`).execute(c.limits),
-  // Those who wait for an invalidated load are passed the value of the next one.
+  passValue,
+  // Only a medium value is passed in the blocks of the engine.
+  (c) => passValue({ ...c, value: new Uint8Array(200 * KIB) }),
   (c) => c.cache.getOrSet('loaded', c.load, { ...c.limits, tags: 'tag' }),
   (c) => Promise.all([c.cache.delete('loaded'), c.cache.getOrSet('loaded', c.load, c.limits)]),
   (c) => c.cache.invalidateTags('tag', c.limits),
@@ -78,7 +105,7 @@ const CALLS: readonly Call[] = [
   (c) => c.cache.region('coherent').get(c.key, c.limits),
   (c) => c.cache.region('stored', { store, flushInterval: '1h' }).set(c.key, c.value, c.limits),
   (c) => c.cache.region('small').set(c.key, c.value, c.limits),
-  (c) => c.cache.region('strict').set(c.key, c.value, c.limits),
+  writeStrictly,
 ]
 
 interface Round {
@@ -89,6 +116,8 @@ interface Round {
   readonly abort: AbortController
   /** Waits for a random part of the time that the calls take. */
   soon(): Promise<void>
+  /** Makes a further call. */
+  make(call: Call): Promise<void>
 }
 
 interface Failure {
@@ -173,10 +202,11 @@ const FAILURES: Readonly<Record<string, Failure>> = {
   },
   'a node that dies': {
     codes: ['NOT_ENOUGH_REPLICAS'],
-    async strike({ cluster, soon, node }) {
+    async strike({ cluster, soon, node, make }) {
       await soon()
       cluster.killNode(node)
       await cluster.time.advance(2500)
+      await cluster.run(make(writeStrictly))
       cluster.startNode(node)
     },
   },
@@ -189,7 +219,11 @@ async function provoke(failure: Failure, seed: number): Promise<{ codes: string[
   const { cluster } = guarded
   await guarded.allow(WRITERS)
   const cache = await guarded.connect(APP, { compression: false })
-  const caches = [cache, cache, await guarded.connect(OTHER, { compression: false, nearCache: true })]
+  const others = [
+    await guarded.connect('writer+near', { compression: false, nearCache: true }),
+    await guarded.connect('writer+plain', { compression: false }),
+  ]
+  const caches = [cache, ...others]
   for (const one of caches) one.on('loaderError', () => {})
   await failure.prepare?.(cluster, cache)
   const host = cluster.clientHost(APP)
@@ -203,21 +237,23 @@ async function provoke(failure: Failure, seed: number): Promise<{ codes: string[
   let turn = 0
   for (let round = 0; round < ROUNDS; round++) {
     const abort = new AbortController()
-    const calls = Array.from({ length: CALLS_PER_ROUND }, async () => {
-      const call = CALLS[turn++ % CALLS.length] as Call
+    const make = async (call: Call): Promise<void> => {
       const value = new Uint8Array(pick(random, failure.sizes ?? SIZES))
       const limits = failure.hasDeadlines ? { timeout: Math.ceil(someMs()) } : { signal: abort.signal }
       const load = (): Promise<Uint8Array> => sleep(host, someMs()).then(() => value)
       await sleep(host, someMs())
-      await call({ cache: pick(random, caches), key: pick(random, KEYS), value, limits, load }).catch(note)
-    })
+      const caller = pick(random, [cache, ...caches])
+      const context = { key: pick(random, KEYS), value, limits, load, pause: () => sleep(host, 20) }
+      await call({ ...context, cache: caller, others: caches.filter((one) => one !== caller) }).catch(note)
+    }
+    const calls = Array.from({ length: CALLS_PER_ROUND }, () => make(CALLS[turn++ % CALLS.length] as Call))
     const node = pick(random, cluster.nodes)
     const peer = pick(
       random,
       cluster.nodes.filter((one) => one !== node),
     )
     const soon = (): Promise<void> => cluster.time.advance(someMs())
-    await failure.strike?.({ cluster, guarded, node, peer, abort, soon })
+    await failure.strike?.({ cluster, guarded, node, peer, abort, soon, make })
     await cluster.run(Promise.all(calls))
     await cluster.waitFor(() => unhealed(cluster).length === 0, 60_000)
   }
