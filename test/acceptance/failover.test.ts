@@ -15,6 +15,11 @@ let cache: Cache
 let admin: Admin
 
 const keysOn = async (nodeId: string) => (await admin.getDistribution()).keyDistribution[nodeId]
+async function percentOn(nodeId: string): Promise<number> {
+  const { keyDistribution } = await admin.getDistribution()
+  const total = Object.values(keyDistribution).reduce((sum, count) => sum + count, 0)
+  return (100 * (keyDistribution[nodeId] ?? Number.NaN)) / total
+}
 const untilSafe = () => admin.checkSafe({ wait: true })
 
 beforeAll(async () => {
@@ -66,13 +71,13 @@ describe('a node that stops and returns', () => {
   })
 
   it('gives keys away in the task rebalance, since it returned with a lower weight', async () => {
-    await expect.poll(() => keysOn('node3')).toBeGreaterThan(20)
+    await expect.poll(() => percentOn('node3')).toBeGreaterThan(20)
     // The task leaves a rebalance alone that is still under way.
-    const keysAfterTask = async () => {
+    const percentAfterTask = async () => {
       await admin.jobs.run('rebalance')
-      return keysOn('node3')
+      return percentOn('node3')
     }
-    await expect.poll(keysAfterTask).toBeLessThan(20)
+    await expect.poll(percentAfterTask).toBeLessThan(20)
     expect(await cache.mget(KEYS)).toEqual(KEYS)
   })
 })
