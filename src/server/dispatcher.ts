@@ -379,6 +379,7 @@ export class Dispatcher {
     const { partition } = this.#access.primaryOf(this.#access.partitionOf(op, body), op)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const { fillLeases } = replicator
+    if (op.leaseMs === 0 && op.flags & Flag.foundNothing) fillLeases.loaded(partition, hash, op, body)
     const isHeld =
       op.leaseMs > 0
         ? fillLeases.renew(partition, hash, op.token)

@@ -207,6 +207,8 @@ export const Flag = {
   read: 0x1c,
   /** Reads: may return a stale entry, or one from a node without recent contact. */
   allowStale: 0x20,
+  /** Lease, at its end: the loader has found nothing. Version 10. */
+  foundNothing: 0x20,
 } as const
 
 /** 0: the region's setting. */
@@ -486,6 +488,8 @@ export function readOperation(r: ByteReader, op: Operation): void {
       readTarget(r, op)
       op.token = r.varint()
       op.leaseMs = r.varint()
+      op.codec = Codec.none
+      op.valueStart = op.valueEnd = 0
       readTags(r, op)
       return
     case Opcode.set:

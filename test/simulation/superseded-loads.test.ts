@@ -97,3 +97,27 @@ it('a caller that cannot decode a passed value loads its own', async () => {
   })
   expect(ends.map(({ value }) => value)).toEqual(ends.map((_, i) => i % 2))
 })
+
+describe('a loader that finds nothing', () => {
+  async function slowestOf(load: (context: { skip(): undefined }) => undefined) {
+    const { cluster, connect, steadily } = await timedCluster()
+    const clients: Cache[] = []
+    while (clients.length < 6) clients.push(await connect(`client-${clients.length}`))
+    const { ends, errors, slowestMs } = await steadily(300, 10, (i) =>
+      (clients[i % 6] as Cache).getOrSet('k', async (context) => {
+        await new Promise<void>((resolve) => cluster.time.after(LOAD_MS, resolve))
+        return load(context)
+      }),
+    )
+    expect([errors, ends.filter(({ value }) => value !== undefined)]).toEqual([[], []])
+    return slowestMs
+  }
+
+  it('serves the callers of other processes too', async () => {
+    expect(await slowestOf(() => undefined)).toBeLessThan(3 * (LOAD_MS + 3 * ROUND_TRIP_MS))
+  })
+
+  it('serves only its own process if it skips the cache', async () => {
+    expect(await slowestOf(({ skip }) => skip())).toBeGreaterThan(4 * LOAD_MS)
+  })
+})

@@ -8,6 +8,7 @@
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import {
+  Codec,
   type FetchMode,
   Flag,
   Opcode,
@@ -137,7 +138,10 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
         return
       case Status.passed:
         if (!this.isLate) this.#found = { kind: 'passed', token: 0 }
-        readValue(this, slot, r, Opcode.get, this.#services, this.#region, this.#request.key)
+        if (r.bytes[r.at] === Codec.none) {
+          r.skip(2)
+          this.receive(slot, undefined)
+        } else readValue(this, slot, r, Opcode.get, this.#services, this.#region, this.#request.key)
         return
       case Status.absent:
         this.resolve(DELETED)

@@ -136,7 +136,7 @@ export class GetOrSet {
     if (answer instanceof CacheError || answer.kind !== 'granted' || answer.entry === undefined)
       return this.#goOn(miss, answer)
     this.#busy.leave(miss.busy)
-    const release = new LeaseCall(region, key, answer.token, true, core.clock.nowMs() + settings.cacheMs)
+    const release = new LeaseCall(region, key, answer.token, 'end', core.clock.nowMs() + settings.cacheMs)
     core.router.submit(release, 0)
     // Without it the lease ends by itself.
     release.promise.catch(() => {})

@@ -1,7 +1,7 @@
 /** LEASE: renews the lease to load an entry, or ends it. Resolves to whether the client had it. */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { Flag, Opcode, writeOperationStart, writeTarget } from '../../wire/operations.ts'
+import { Flag, Opcode, RECORD_VERSION, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { PrimaryCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
@@ -9,13 +9,16 @@ import { needOperation, REWRITE_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
+/** `found-nothing` ends the lease too, and the callers that wait in other processes get that result (R159). */
+export type LeaseStep = 'renew' | 'end' | 'found-nothing'
+
 export class LeaseCall extends PrimaryCall<boolean> implements Call {
   readonly isWrite = false
   readonly operation = 'getOrSet'
   readonly #region: RegionHandle
   readonly #key: string
   readonly #token: number
-  readonly #isOver: boolean
+  readonly #step: LeaseStep
   readonly #tags: Uint8Array | undefined
 
   /** @param tags of a value that is not stored, encoded. If one was invalidated since the grant, the answer is false */
@@ -23,7 +26,7 @@ export class LeaseCall extends PrimaryCall<boolean> implements Call {
     region: RegionHandle,
     key: string,
     token: number,
-    isOver: boolean,
+    step: LeaseStep,
     deadlineMs: number,
     tags?: Uint8Array,
   ) {
@@ -31,7 +34,7 @@ export class LeaseCall extends PrimaryCall<boolean> implements Call {
     this.#region = region
     this.#key = key
     this.#token = token
-    this.#isOver = isOver
+    this.#step = step
     this.#tags = tags
   }
 
@@ -42,10 +45,12 @@ export class LeaseCall extends PrimaryCall<boolean> implements Call {
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     needOperation(Opcode.lease, link)
     const tags = link.protocolVersion >= REWRITE_VERSION ? this.#tags : undefined
-    writeOperationStart(w, Opcode.lease, tags === undefined ? 0 : Flag.tags, 0)
+    const found =
+      this.#step === 'found-nothing' && link.streamVersion >= RECORD_VERSION ? Flag.foundNothing : 0
+    writeOperationStart(w, Opcode.lease, found | (tags === undefined ? 0 : Flag.tags), 0)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
     w.varint(this.#token)
-    w.varint(this.#isOver ? 0 : 1)
+    w.varint(this.#step === 'renew' ? 1 : 0)
     if (tags !== undefined) w.raw(tags)
   }
 

@@ -18,7 +18,7 @@ import type { Entry } from '../operations/entry.ts'
 import { notFoundMutation, type SetMutation, setMutation } from '../operations/set.ts'
 import { parseTtlMs, type SetOptions } from '../options/client-options.ts'
 import type { Breaker } from './breaker.ts'
-import { LeaseCall } from './lease-call.ts'
+import { LeaseCall, type LeaseStep } from './lease-call.ts'
 import { copierOf, copierOfStored, failed, isCallersAbort, type LoadEnd, loaded } from './load-end.ts'
 import {
   LOADED_TTL_MS,
@@ -149,7 +149,9 @@ export class LoadRun {
           return { ...end, copy: () => undefined, isShared: true }
       }
       const copy = end.copy ?? this.#copier(end.value)
-      const released = this.#release(this.#tags())
+      // What is absent for some roles may be there for others.
+      const isAbsent = value === undefined && !this.#isSkipped && settings.options.accessControl === undefined
+      const released = this.#release(this.#tags(), isAbsent ? 'found-nothing' : 'end')
       this.#leave(released, 0)
       // Otherwise each caller that waits would load in turn, and store nothing either.
       return { ...end, copy, isShared: await released }
@@ -334,7 +336,7 @@ export class LoadRun {
     const { scheduler } = this.#services
     this.#renewal = scheduler.after(RENEW_MS, () => {
       // Without an answer the lease may last.
-      void this.#lease(false)
+      void this.#lease('renew')
         .catch(() => true)
         .then((isHeld) => {
           if (!isHeld) this.#renewal = undefined
@@ -344,17 +346,17 @@ export class LoadRun {
   }
 
   /** Lets others load. Resolves to whether this client had the lease until now, also for a value with these tags. */
-  #release(tags?: Uint8Array): Promise<boolean> {
+  #release(tags?: Uint8Array, step: LeaseStep = 'end'): Promise<boolean> {
     if (!this.#hasLease) return Promise.resolve(false)
     this.#hasLease = false
-    return this.#lease(true, tags).catch(() => false)
+    return this.#lease(step, tags).catch(() => false)
   }
 
-  #lease(isOver: boolean, tags?: Uint8Array): Promise<boolean> {
+  #lease(step: LeaseStep, tags?: Uint8Array): Promise<boolean> {
     const { core, clock } = this.#services
     const { region, key, token, settings } = this.#request
     if (core.router.topology.clusterId !== this.#clusterId) return Promise.resolve(false)
-    const call = new LeaseCall(region, key, token, isOver, clock.monotonicMs() + settings.cacheMs, tags)
+    const call = new LeaseCall(region, key, token, step, clock.monotonicMs() + settings.cacheMs, tags)
     core.router.submit(call, 0)
     return call.promise
   }

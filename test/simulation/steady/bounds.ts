@@ -38,18 +38,8 @@ const ROUND_TRIPS_PER_PORTION = 2
 /** A write or an invalidation may end a load that is under way, and may also remove or expire the value of the next. */
 export const LOADS_PER_CHANGE = 2
 
-/** Whether a loader, or the store, may have no value for a busy key. */
-function mayFindNothing({ calls, store, longCall }: Workload): boolean {
-  const deletesRows = calls.some(({ call }) => call.effect === 'delete') || longCall?.method === 'mdelete'
-  const writesRows = store === 'write-behind' || store === 'write-through'
-  return calls.some(({ call }) => call.findsNothing) || (writesRows && deletesRows)
-}
-
 function loadsMax(workload: Workload): number {
-  if (workload.clients === 1) return LOADS_IN_ONE_PROCESS
-  // Without a value to share, the processes load one after the other.
-  if (mayFindNothing(workload)) return Math.max(LOADS_ACROSS_PROCESSES, workload.clients + 1)
-  return LOADS_ACROSS_PROCESSES
+  return workload.clients === 1 ? LOADS_IN_ONE_PROCESS : LOADS_ACROSS_PROCESSES
 }
 
 function loadMs(workload: Workload): number {

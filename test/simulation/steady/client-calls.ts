@@ -110,7 +110,7 @@ export const CLIENT_CALLS: Readonly<Record<DrawnMethod, readonly ClientCall[]>> 
     call('getOrSet(fresh)', { ...LOAD, effect: 'change' }, (c) =>
       c.cache.getOrSet(c.key, () => loadOne(c), { ttl: TTL, fresh: true }),
     ),
-    call('getOrSet(finds nothing)', { ...LOAD, findsNothing: true }, (c) => c.cache.getOrSet(c.key, c.work)),
+    call('getOrSet(finds nothing)', LOAD, (c) => c.cache.getOrSet(c.key, c.work)),
   ],
   getOrSetMany: each('getOrSetMany', LOAD, LOAD_OPTIONS, (c, options) =>
     c.cache.getOrSetMany(c.keys, c.load, options),

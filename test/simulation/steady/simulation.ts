@@ -186,7 +186,9 @@ class SteadyRun {
 
   #surplusLoads(): string[] {
     // While a row is written through, no loaded value can be stored, so one write explains any number of loads.
+    const { store, longCall } = this.#workload
     if (bottlenecksOf(this.#workload).some(({ name }) => name === 'write-through')) return []
+    if (store === 'write-through' && longCall !== undefined && longCall.method !== 'mget') return []
     return busyKeys(this.#workload, 'value').flatMap((key) => {
       const [loads, changes] = [this.#database.loads.get(key) ?? 0, this.#changes.get(key) ?? 0]
       if (loads <= 1 + LOADS_PER_CHANGE * changes) return []

@@ -54,8 +54,6 @@ interface Traits {
   readonly store?: 'needed' | 'refused'
   /** It waits for a lock. */
   readonly locks?: true
-  /** Its loader finds nothing, so there is no value that processes could share. */
-  readonly findsNothing?: true
   /** It removes writes of a long call, or reads all that this has written. */
   readonly concernsLongCall?: true
   /** The proxy reads, and then writes on the condition that nothing has changed. */

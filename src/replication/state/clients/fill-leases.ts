@@ -165,7 +165,7 @@ export class FillLeases {
     return valid
   }
 
-  /** A FILL has arrived. The callers for which its value is new enough ask again, and get it (R159). */
+  /** A FILL has arrived, or a LEASE that says that nothing was found. The callers for which its value is new enough ask again, and get it (R159). */
   loaded(partition: number, hash: number, op: Operation, body: Uint8Array, large?: LargeValue): void {
     if (!this.passed.offer(partition, hash, op, body, large)) return
     const waiting = this.#leases.get(partition)?.get(hash)?.waiting
