@@ -175,8 +175,8 @@ describe('while the store is under way', () => {
     await run(cache.get('j'))
     const calls = () => [cache.mset({ k: 1, j: 1 }), cache.get('j'), cache.delete('j'), cache.clear()]
     const [, found, wasDeleted, cleared] = await duringStore(() => Promise.all(calls()))
-    // The clear is not ordered with the delete, so either may remove `j`.
-    expect([found, Number(wasDeleted) + Number(cleared), await run(cache.keys())]).toEqual([1, 2, []])
+    // The clear is not ordered with the delete, so either may remove `j`. The set of `k` is dropped.
+    expect([found, Number(wasDeleted) + Number(cleared), await run(cache.keys())]).toEqual([1, 1, []])
   })
 
   it('a read that waited for one store hides no later one in the near cache', async () => {
