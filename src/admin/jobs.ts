@@ -81,7 +81,7 @@ export class AdminJobs {
       if (ended !== undefined) return ended
       if (open === undefined)
         throw new CacheError('UNAVAILABLE', `the result of that run of ${name} is no longer available`)
-      onProgress?.(open, patience.causes)
+      onProgress?.(open, [])
       await sleep(this.#link.scheduler, POLL_MS, signal)
     }
   }

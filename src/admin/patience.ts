@@ -77,16 +77,17 @@ export class Patience {
   }
 
   /**
-   * Call it before each pause of a wait for moves. A failed node ends only a wait that begins without it: one that fails
-   * later may be restarting.
+   * Call it before each pause of a wait for moves. A failed node ends a wait that begins without it at once. One that fails
+   * later may be restarting, and ends it after a minute without progress.
    * @param nodeId the node that is being emptied; undefined: the wait is for all moves
    * @throws CacheError TIMEOUT if the moves cannot end without an operator
    */
   async requireMovable(nodeId?: string): Promise<void> {
     const isFirst = this.#state === undefined
     if (isFirst) await this.#askCauses()
+    const isStuck = isFirst || this.#link.clock.monotonicMs() - this.#movedMs >= STUCK_MS
     const obstacles = this.#findings
-      .filter(({ code }) => code === 'moves-paused' || (isFirst && code === 'moves-need-node'))
+      .filter(({ code }) => code === 'moves-paused' || (isStuck && code === 'moves-need-node'))
       .map(({ message }) => message)
       .filter((message) => nodeId === undefined || message.startsWith(`${nodeId} `))
     if (obstacles.length === 0) return

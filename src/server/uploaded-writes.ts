@@ -99,7 +99,10 @@ export class UploadedWrites {
     const named = this.#uploads?.peek(op.uploadId)
     if (named !== undefined) this.#ports.took(requestId, named.totalBytes, named.firstMs)
     // Only now is it known that the caller may write, so only now may entries be evicted for it.
-    if (named?.lacksMemory === true) plane.replicator.room.awaitValue(named.totalBytes)
+    if (named?.lacksMemory === true) {
+      plane.dispatcher.writable(op, body)
+      plane.replicator.room.awaitValue(named.totalBytes, op.regionId)
+    }
     const upload = this.#uploads?.take(op.uploadId)
     if (upload === undefined) {
       throw invalidArgument(`there is no upload ${op.uploadId} on this stream`)

@@ -131,3 +131,26 @@ it('the status counts the copies that are left', async () => {
     copiesWanted: 3,
   })
 })
+
+it('a cut link between two nodes that do not vote makes the cluster unsafe', async () => {
+  const { cluster, admin, node } = await start(7)
+  const { nodes = [], voters = [] } = node(0).core?.control.topology ?? {}
+  const [a = '', b = ''] = nodes.flatMap(({ nodeId }) =>
+    voters.some((one) => one.nodeId === nodeId) ? [] : nodeId,
+  )
+  cluster.network.cut(a, b)
+  cluster.network.cut(b, a)
+  await cluster.time.advance(20_000)
+  expect(await cluster.run(admin.checkSafe())).toMatchObject({
+    safe: false,
+    reasons: expect.arrayContaining([expect.stringContaining('firewall')]),
+  })
+})
+
+it('nodes that have died count as no cut links, although no majority can record that', async () => {
+  const { cluster, node, metric } = await start()
+  cluster.killNode(node(1))
+  cluster.killNode(node(2))
+  await cluster.time.advance(40_000)
+  expect(metric(0, 'ringcache_links_cut')).toBe(0)
+})

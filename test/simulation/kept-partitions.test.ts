@@ -67,6 +67,14 @@ describe('the partitions that a node has kept', () => {
     expect(await read()).toEqual(ALL)
   })
 
+  it('do not wait for a snapshot that could not be saved', async () => {
+    const { cluster, read, nodes } = await full()
+    Object.assign(nodes[2].snapshotDisk ?? {}, { full: true })
+    expect(await cluster.run(cluster.stopNode(nodes[2]))).toMatchObject({ code: 'STORAGE_FAILED' })
+    await cluster.time.advance(20_000)
+    expect(await read()).toContain(undefined)
+  })
+
   it('fail calls with an error that says what to do', async () => {
     const { cluster, cache, nodes } = await full()
     await stop(cluster, nodes[0])

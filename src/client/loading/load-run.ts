@@ -150,7 +150,7 @@ export class LoadRun {
       }
       const copy = end.copy ?? this.#copier(end.value)
       // What is absent for some roles may be there for others.
-      const isAbsent = value === undefined && !this.#isSkipped && settings.options.accessControl === undefined
+      const isAbsent = value === undefined && !this.#isSkipped && !this.#isReserved()
       const released = this.#release(this.#tags(), isAbsent ? 'found-nothing' : 'end')
       this.#leave(released, 0)
       // Otherwise each caller that waits would load in turn, and store nothing either.
@@ -309,6 +309,10 @@ export class LoadRun {
     core.meter.sends(call)
     core.router.submit(call, 0)
     return call
+  }
+
+  #isReserved(): boolean {
+    return (this.#stored.accessControl ?? this.#request.settings.options.accessControl) !== undefined
   }
 
   /** Those of the call, and all that the loader has added. */

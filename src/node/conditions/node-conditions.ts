@@ -71,7 +71,7 @@ export class NodeConditions implements NodeModule {
   metrics(families: FamilyBuilder): void {
     families.set('ringcache_disk_writable', Number(this.disk.failure === undefined))
     families.set('ringcache_nodes_duplicated', this.processes.duplicates.length)
-    families.set('ringcache_links_cut', this.#unheard().length)
+    families.set('ringcache_links_cut', this.#unheard().filter(this.#aliveTest()).length)
   }
 
   /** Asks all nodes, each of which tries its disk. */
@@ -88,13 +88,18 @@ export class NodeConditions implements NodeModule {
   }
 
   /**
-   * What endangers the next failover, as far as the voters know.
-   * @param probe whether they try their disks first
+   * What endangers the next failover.
+   * @param probe whether the nodes try their disks first
+   * @param asked a question that every node repeats goes to the voters only
    */
-  async dangers(topology: Topology, probe: boolean): Promise<Finding[]> {
+  async dangers(
+    topology: Topology,
+    probe: boolean,
+    asked: readonly { readonly nodeId: string }[] = topology.voters,
+  ): Promise<Finding[]> {
     const isAlive = this.#aliveTest()
-    const voters = topology.voters.map(({ nodeId }) => nodeId).filter(isAlive)
-    return checkDangers(topology, await this.#gather(voters, probe), isAlive)
+    const ids = asked.map(({ nodeId }) => nodeId).filter(isAlive)
+    return checkDangers(topology, await this.#gather(ids, probe), isAlive)
   }
 
   /** Waits for the decision on a change. @throws CacheError OUTCOME_UNKNOWN once it is known why there will be none */

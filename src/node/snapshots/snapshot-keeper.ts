@@ -178,7 +178,9 @@ export class SnapshotKeeper implements NodeModule {
     this.#timer?.cancel()
     const plane = this.#ports.plane()
     this.#succession ??= plane && new Succession(plane, this.#ports)
-    return this.#writeLast(this.#stopByMs, undefined)
+    const error = await this.#writeLast(this.#stopByMs, undefined)
+    if (error !== undefined) this.#succession?.keepNothing()
+    return error
   }
 
   /** After `save`, while the node serves. Waits until it may leave. @returns what the cluster loses if it does */

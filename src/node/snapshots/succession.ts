@@ -75,6 +75,7 @@ export class Succession {
   /** From then on the node keeps whatever depends on it. */
   #isHandOverEnded = false
   #isClosed = false
+  #isSaved = true
   #undelivered = 0
   /** When the number of partitions last changed for which other sites are waited. */
   #deliveredMs: number
@@ -127,6 +128,11 @@ export class Succession {
     return undefined
   }
 
+  /** The snapshot has failed, so no partition is to wait for it. */
+  keepNothing(): void {
+    this.#isSaved = false
+  }
+
   close(): void {
     this.#isClosed = true
     this.#timer.cancel()
@@ -140,6 +146,8 @@ export class Succession {
   #loss(count: number, isLate: boolean): string {
     if (isLate)
       return `${count} partitions were not handed over in time, and start over if the cluster goes on without this node: raise snapshots.stopTimeout, or drain the node first`
+    if (!this.#isSaved)
+      return `${count} partitions are neither handed over nor saved, and lose their latest entries`
     const why = isSupported(this.#plane.topology, 'keptPartitions')
       ? 'the voters have not recorded that in time'
       : 'the cluster waits longer only once all nodes are upgraded'
@@ -212,6 +220,7 @@ export class Succession {
   #unrecorded(node: NodeIndex): number[] {
     const { topology } = this.#plane
     if (!isSupported(topology, 'keptPartitions')) return []
+    if (!this.#isSaved && node === this.#plane.replicator.self) return []
     const recorded = this.#recorded(node)
     return this.#left().filter((partition) => {
       const { inSync = [] } = topology.partitions[partition] ?? {}

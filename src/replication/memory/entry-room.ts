@@ -90,10 +90,20 @@ export class EntryRoom {
     if (Math.abs(this.#parts.engine.entriesBytes - this.#dividedAtBytes) >= this.#stepBytes) this.divide()
   }
 
-  /** A large value was refused for lack of memory. Has entries evicted for its next attempt, unless it could not be kept anyway. */
-  awaitValue(bytes: number): void {
-    const { engine, clock } = this.#parts
-    if (bytes < this.#awaitedBytes() || bytes > this.measure().roomBytes) return
+  /**
+   * A large value was refused for lack of memory. Has entries of regions without a budget evicted for its next attempt (R104),
+   * unless it could not be kept anyway.
+   * @param regionId a follower does not know it
+   */
+  awaitValue(bytes: number, regionId?: number): void {
+    const { engine, clock, regions, replicas } = this.#parts
+    const budgetBytes = regionId === undefined ? 0 : regions.budgetBytes(regionId)
+    const entryBytesMax = regionId === undefined ? undefined : regions.get(regionId)?.maxEntryBytes
+    if (bytes < this.#awaitedBytes() || bytes > Math.min(budgetBytes || bytes, entryBytesMax || bytes)) return
+    let budgetedBytes = 0
+    for (const { partition } of replicas) budgetedBytes += engine.budgetedBytes(partition)
+    const keptBytes = budgetedBytes > 0 ? budgetedBytes + AWAIT_SLACK_BYTES : 0
+    if (bytes + keptBytes > this.measure().roomBytes) return
     engine.awaitedValueBytes = bytes
     this.#awaitedUntilMs = clock.monotonicMs() + AWAIT_MS
     this.divide()
