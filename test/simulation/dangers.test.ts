@@ -133,8 +133,11 @@ it('the status counts the copies that are left', async () => {
 })
 
 it('a cut link between two nodes that do not vote makes the cluster unsafe', async () => {
-  const { cluster, admin, node } = await start(7)
-  const { nodes = [], voters = [] } = node(0).core?.control.topology ?? {}
+  // With so few partitions, the two nodes share none.
+  const cluster = await createTestCluster({ nodes: 7, node: { partitionCount: 2 } })
+  onTestFinished(() => cluster.close())
+  const admin = adminOf(cluster, cluster.nodes.slice(0, 1), true)
+  const { nodes = [], voters = [] } = cluster.nodes[0]?.core?.control.topology ?? {}
   const [a = '', b = ''] = nodes.flatMap(({ nodeId }) =>
     voters.some((one) => one.nodeId === nodeId) ? [] : nodeId,
   )
