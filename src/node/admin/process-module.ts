@@ -22,7 +22,7 @@ export function adminModule(node: NodeContext, host: ProcessContext): NodeModule
     control,
     nodeId: node.options.nodeId,
     survey: (topology) => survey(node, host, topology),
-    dangers: (topology, probe) => node.conditions.dangers(topology, probe, topology.nodes),
+    dangers: (topology, probe) => node.conditions.dangers(topology, probe),
   })
   const inspection = new InspectionAdmin(node)
   const table = () => node.dataPlane?.access

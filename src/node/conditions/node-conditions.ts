@@ -95,7 +95,7 @@ export class NodeConditions implements NodeModule {
   async dangers(
     topology: Topology,
     probe: boolean,
-    asked: readonly { readonly nodeId: string }[] = topology.voters,
+    asked: readonly { readonly nodeId: string }[] = topology.nodes,
   ): Promise<Finding[]> {
     const isAlive = this.#aliveTest()
     const ids = asked.map(({ nodeId }) => nodeId).filter(isAlive)
@@ -109,7 +109,8 @@ export class NodeConditions implements NodeModule {
     let isOver = false
     const obstructed = new Promise<never>((_, reject) => {
       const ask = async (): Promise<void> => {
-        const dangers = control.topology === undefined ? [] : await this.dangers(control.topology, false)
+        const { topology } = control
+        const dangers = topology === undefined ? [] : await this.dangers(topology, false, topology.voters)
         const cause = dangers.find(({ code }) => code === 'voters-unwritable')
         if (cause !== undefined)
           reject(new CacheError('OUTCOME_UNKNOWN', `${messageOf(cause)}. The change may still be made then`))

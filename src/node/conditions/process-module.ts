@@ -40,7 +40,9 @@ export function conditionsModule(
   const log = async ({ kind, reason: own }: StartObstacle): Promise<void> => {
     const { topology } = control
     const dangers =
-      kind === 'passing' && topology !== undefined ? await conditions.dangers(topology, false) : []
+      kind === 'passing' && topology !== undefined
+        ? await conditions.dangers(topology, false, topology.voters)
+        : []
     const reason = [own, ...dangers.map(messageOf)].join('; ')
     const text = `${kind} ${reason}`
     if (seen?.kind !== kind || (text === logged?.text && ticks - logged.tick < REPEAT_TICKS)) return
