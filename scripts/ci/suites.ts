@@ -81,7 +81,7 @@ export const SUITES: readonly Suite[] = [
     files: testsIn(
       'test/integration',
       `alerts audit commands configured-commands events inspection-commands key-commands launcher local-cluster
-       lock-commands message-commands secure-setup signals site-commands stores`,
+       lock-commands message-commands secure-setup signals site-commands start-obstacles stores`,
     ),
     covers: below(
       'src',

@@ -10,6 +10,7 @@ import type { Log } from '../kernel/log.ts'
 import type { MemoryAccount } from '../kernel/memory-account.ts'
 import type { Random } from '../kernel/random.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
+import type { StartObstacle } from '../kernel/start-obstacle.ts'
 import type { MetricFamily } from '../observability/metric-families.ts'
 import type { NodeObserver } from '../observability/observer.ts'
 import type { Audit } from '../security/audit.ts'
@@ -18,7 +19,8 @@ import type { DataPlane } from '../server/data-plane.ts'
 import type { CallMonitor } from '../server/inspection/call-monitor.ts'
 import type { Topology } from '../topology/topology.ts'
 import type { AdminApi, ClientMessage } from '../wire/admin.ts'
-import type { NodeConditions } from './conditions/node-conditions.ts'
+import type { DiskWatch } from './conditions/disk-watch.ts'
+import type { DuplicateWatch } from './conditions/duplicate-watch.ts'
 import type { NodeJobs } from './jobs/node-jobs.ts'
 
 export interface NodeContext {
@@ -43,7 +45,13 @@ export interface NodeContext {
   clients(): readonly ClientMessage[]
   readonly jobs: NodeJobs
   /** What endangers the next failover, and what waits are waiting for. */
-  readonly conditions: NodeConditions
+  readonly conditions: {
+    readonly disk: DiskWatch
+    readonly processes: DuplicateWatch
+    readonly obstacle: StartObstacle | undefined
+    findings(topology: Topology): Promise<Finding[]>
+    dangers(topology: Topology, probe: boolean, asked?: Topology['voters']): Promise<Finding[]>
+  }
   readonly replicaChecks: Pick<AdminApi, 'verifyReplicas'> & {
     findings(topology: Topology): Promise<Finding[]>
   }
