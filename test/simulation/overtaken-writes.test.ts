@@ -39,6 +39,20 @@ describe('an overtaken write', () => {
     expect(found(await run(other.mget(tagged)))).toBe(tagged.length)
   })
 
+  it.each<[string, (cache: Cache) => Promise<unknown>]>([
+    ['invalidateTags', (cache) => cache.invalidateTags('t')],
+    ['clear', (cache) => cache.clear()],
+  ])('replaces an earlier write of its client that arrives after %s', async (_, invalidate) => {
+    const { cluster, cache, run } = await start()
+    await run(cache.set('k', randomBytes(1_100_000)))
+    const release = cluster.network.hold(({ from, lane }) => from === 'client' && lane === 'bulk')
+    cluster.time.after(200, release)
+    const earlier = cache.set('k', randomBytes(1_100_000))
+    await cluster.time.advance(1)
+    const calls = [earlier, cache.set('k', 'last', { tags: 't' }), cache.has('k'), invalidate(cache)]
+    expect([(await run(Promise.all(calls)))[2], await run(cache.has('k'))]).toEqual([false, false])
+  })
+
   it('is older than that invalidation, and newer than those before it', async () => {
     const { cache, other, run } = await start()
     await run(other.invalidateTags('older'))

@@ -3,7 +3,7 @@
 import type { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { slotOf } from '../../kernel/key-table.ts'
-import { RECORD_VERSION, writeBefore, writeFollows, writeRecord } from '../../wire/operations.ts'
+import { BEFORE_ALL, RECORD_VERSION, writeBefore, writeFollows, writeRecord } from '../../wire/operations.ts'
 import type { OperationIds } from '../calls/operation-ids.ts'
 import type { Call, Link, PendingRing } from '../calls/pending.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
@@ -141,7 +141,8 @@ export class PendingOperation extends PendingWrite {
     const { droppedBy, overtakenBy } = this
     const before =
       droppedBy === undefined ? overtakenBy?.markOrTag(partition) : droppedBy.sparesFrom(partition)
-    if (before !== undefined) writeBefore(w, before)
+    if (droppedBy !== undefined && this.sparesNothing) writeBefore(w, BEFORE_ALL)
+    else if (before !== undefined) writeBefore(w, before)
   }
 
   /** The attempt was written into a frame. */

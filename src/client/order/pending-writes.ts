@@ -36,6 +36,11 @@ export abstract class PendingWrite {
   concernedBy: LaterInvalidation[] | undefined
   /** Set once it is sent as a deletion instead. */
   droppedBy: LaterInvalidation | undefined
+  /**
+   * Whether another write of its key by this client may have been stored after the invalidation. The stamp can't tell that entry
+   * from one of another client, so the deletion spares none, just as the write would have replaced any.
+   */
+  sparesNothing = false
   readonly #writes: PendingWrites
   #unconfirmed = 0
   #entries: readonly StoredEntry[] | undefined

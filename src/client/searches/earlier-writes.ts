@@ -36,6 +36,8 @@ export type Scope =
   | { readonly pattern: Uint8Array }
   | { readonly prefix: string }
 
+const RACING_KEYS_MAX = 65_536
+
 /** The version of an entry, or the value of a counter, whose writes return no version. */
 type Stored = Version | number | 'unknown'
 
@@ -108,12 +110,20 @@ class Invalidation implements LaterInvalidation {
   /** Looks at the pending writes, and at those that long calls submit from now on. @returns the lists of these calls */
   begin(ofLists: WeakMap<KeyReservation, ListInvalidations>): Members<unknown, unknown>[] {
     const { writes, reservations } = this.#calls.core.order.of(this.#calls.region)
-    for (const write of writes.all) this.overtakes(write)
+    const byKey = new Map<string, PendingWrite>()
+    for (const write of writes.all) {
+      this.overtakes(write)
+      for (const key of keysOf(write)) {
+        const other = byKey.get(key)
+        if (other !== undefined) other.sparesNothing = write.sparesNothing = true
+        byKey.set(key, write)
+      }
+    }
     return reservations.flatMap((reservation) => {
       if (!reservation.list.isWrite || !(reservation.list instanceof Members)) return []
       const later = ofLists.get(reservation) ?? new ListInvalidations()
       ofLists.set(reservation, later)
-      later.add(this)
+      later.add(this, byKey.keys())
       reservation.submitted ??= (write) => later.overtake(write)
       return [reservation.list]
     })
@@ -159,6 +169,11 @@ class Invalidation implements LaterInvalidation {
       for (const count of await wait(Promise.all(removals))) removed += count
     }
     return removed
+  }
+
+  /** Whether it waits for the answers of the nodes. */
+  get isUnanswered(): boolean {
+    return !this.hasTakenEffect && this.#concerned !== undefined
   }
 
   end(): void {
@@ -241,8 +256,14 @@ class ListInvalidations {
   #firstOfTags: Invalidation | undefined
   readonly #byTag = new Map<string, Invalidation[]>()
   readonly #ofPatterns: Invalidation[] = []
+  readonly #unanswered: Invalidation[] = []
+  /** Keys whose entries may be newer than an invalidation, although they are the client's own. Undefined: any key. */
+  #racing: Set<string> | undefined = new Set()
 
-  add(invalidation: Invalidation): void {
+  /** @param pendingKeys those of the client's pending writes */
+  add(invalidation: Invalidation, pendingKeys: Iterable<string>): void {
+    this.#unanswered.push(invalidation)
+    this.#noteRacing(pendingKeys)
     const { scope } = invalidation
     if (!('tags' in scope)) {
       this.#ofPatterns.push(invalidation)
@@ -258,6 +279,11 @@ class ListInvalidations {
 
   /** The call has submitted this write, which was made before all of them. */
   overtake(write: PendingWrite): void {
+    const keys = keysOf(write)
+    write.sparesNothing = keys.some((key) => this.#racing?.has(key) ?? true)
+    while (this.#unanswered.at(-1)?.isUnanswered === false) this.#unanswered.pop()
+    if (this.#unanswered.length > 0 || (this.#ofPatterns.length > 0 && !write.isDroppable))
+      this.#noteRacing(keys)
     const tags = write.entries.flatMap((entry) => entry.tags)
     if (write.entries.length > 0 && this.#firstOfTags !== undefined) write.overtakenBy = this.#firstOfTags
     for (const candidates of [this.#ofPatterns, ...tags.map((tag) => this.#byTag.get(tag) ?? [])])
@@ -266,6 +292,15 @@ class ListInvalidations {
         if (write.isDroppable && write.concernedBy?.at(-1)?.hasTakenEffect === true) return
       }
   }
+
+  #noteRacing(keys: Iterable<string>): void {
+    for (const key of keys) this.#racing?.add(key)
+    if ((this.#racing?.size ?? 0) > RACING_KEYS_MAX) this.#racing = undefined
+  }
+}
+
+function keysOf(write: PendingWrite): string[] {
+  return write.entries.map(({ region, key }) => region.prefix + key)
 }
 
 /** Removes the entry of an overtaken write. With its prefix, it needs no other permission than that write did. */
