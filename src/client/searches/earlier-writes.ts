@@ -6,7 +6,8 @@
  *
  * - If the invalidation does not concern it, nothing waits. It is stored as older than the invalidation, for reads that name tags.
  * - If it is a plain `set` that is still unsent when the invalidation has taken effect, it is dropped. A deletion is sent in
- *   its place, which removes the value that the `set` would have replaced, and spares a newer one.
+ *   its place, which removes the value that the `set` would have replaced, and spares a newer one, unless that may be the
+ *   client's own.
  * - Otherwise the invalidation waits for it, and then removes its entry by its version.
  */
 

@@ -147,7 +147,7 @@ export class Succession {
     if (isLate)
       return `${count} partitions were not handed over in time, and start over if the cluster goes on without this node: raise snapshots.stopTimeout, or drain the node first`
     if (!this.#isSaved)
-      return `${count} partitions are neither handed over nor saved, and lose their latest entries`
+      return `${count} partitions are neither handed over nor saved, and lose their latest entries: repair the disk of the snapshots, and start the node again`
     const why = isSupported(this.#plane.topology, 'keptPartitions')
       ? 'the voters have not recorded that in time'
       : 'the cluster waits longer only once all nodes are upgraded'

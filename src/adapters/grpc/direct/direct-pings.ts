@@ -4,7 +4,7 @@
  * It does so with a PING of its own, since released ends refuse an answer that they have not asked for.
  */
 
-/** An end that keeps receiving sends something at least every second of these intervals, which is within any limit of a ping. */
+/** An end that keeps receiving is never silent for more than two such intervals. The peer waits longer than that for a ping. */
 const CHECK_MS = 1000
 /** Their answers wait behind the peer's data, and the peer ends the connection when 64 of them wait. */
 const UNANSWERED_MAX = 56
