@@ -16,6 +16,8 @@ import type { AdminLink } from './link.ts'
 const STUCK_MS = 60_000
 /** Longer than the cluster waits before it places the copies of a failed node elsewhere. */
 const STALLED_MS = 15 * 60_000
+/** The time in which a process manager starts a crashed node again (decision 0041). */
+const RESTART_MS = 10_000
 const RETRY_MS = 500
 /** The findings that may end without an operator. A missing node may be restarting. */
 const PASSING: readonly string[] = [
@@ -37,8 +39,8 @@ export const DANGERS: readonly string[] = [
   'node-duplicated',
   'links-cut',
 ]
-/** A node that keeps pausing also keeps the figures changing. */
-const CAUSES_IN_MOTION: readonly string[] = [...DANGERS, 'node-unsteady']
+/** The figures also keep changing beside a node that keeps pausing, and while the moves that need no failed node go on. */
+const CAUSES_IN_MOTION: readonly string[] = [...DANGERS, 'node-unsteady', 'moves-need-node']
 /** Findings that explain work that stands still. */
 const CAUSES: readonly string[] = [
   ...CAUSES_IN_MOTION,
@@ -48,7 +50,6 @@ const CAUSES: readonly string[] = [
   'node-waiting',
   'partitions-lost',
   'rebalance-paused',
-  'moves-need-node',
   'moves-waiting',
 ]
 
@@ -59,6 +60,8 @@ export class Patience {
   #movedMs = 0
   #checkedMs = 0
   #askedMs: number
+  /** Since when each answer has said that the moves need a node that does not run. */
+  #absentSinceMs: number | undefined
   #findings: readonly FindingMessage[] = []
 
   constructor(link: AdminLink, signal: AbortSignal | undefined) {
@@ -78,18 +81,26 @@ export class Patience {
 
   /**
    * Call it before each pause of a wait for moves. A failed node ends a wait that begins without it at once. One that fails
-   * later may be restarting, and ends it after a minute without progress.
+   * later may be restarting, and ends it after `RESTART_MS`, as a lost majority does. A node that runs again is awaited.
    * @param nodeId the node that is being emptied; undefined: the wait is for all moves
    * @throws CacheError TIMEOUT if the moves cannot end without an operator
    */
   async requireMovable(nodeId?: string): Promise<void> {
     const isFirst = this.#state === undefined
     if (isFirst) await this.#askCauses()
-    const isStuck = isFirst || this.#link.clock.monotonicMs() - this.#movedMs >= STUCK_MS
-    const obstacles = this.#findings
-      .filter(({ code }) => code === 'moves-paused' || (isStuck && code === 'moves-need-node'))
-      .map(({ message }) => message)
-      .filter((message) => nodeId === undefined || message.startsWith(`${nodeId} `))
+    const messagesOf = (wanted: string): string[] =>
+      this.#findings.filter(({ code }) => code === wanted).map(({ message }) => message)
+    const isOwn = (message: string): boolean => nodeId === undefined || message.startsWith(`${nodeId} `)
+    const starting = messagesOf('node-waiting').map((message) => message.split(' ')[0])
+    const needs = messagesOf('moves-need-node').filter(
+      (message) => isOwn(message) && !failedIn(message).some((id) => starting.includes(id)),
+    )
+    const absences = [...needs, ...messagesOf('voters-lost')]
+    if (absences.length === 0) this.#absentSinceMs = undefined
+    else this.#absentSinceMs ??= this.#askedMs
+    const isOverdue = this.#askedMs - (this.#absentSinceMs ?? this.#askedMs) >= RESTART_MS
+    const isGivenUp = isOverdue || (isFirst && needs.length > 0)
+    const obstacles = [...messagesOf('moves-paused').filter(isOwn), ...(isGivenUp ? absences : [])]
     if (obstacles.length === 0) return
     const head = 'The wait ends, because the work cannot finish by itself:'
     throw new CacheError('TIMEOUT', [head, ...obstacles, 'It goes on once you remove the cause.'].join('\n'))
@@ -152,4 +163,9 @@ export class Patience {
     const lines = [`The wait ends, because ${why}:`, state, ...causes]
     throw new CacheError('TIMEOUT', [...lines, 'Remove the cause, and wait again.'].join('\n'))
   }
+}
+
+/** The nodes that a finding `moves-need-node` asks for. */
+function failedIn(message: string): string[] {
+  return /\(failed: ([^)]+)\)/.exec(message)?.[1]?.split(', ') ?? []
 }

@@ -1,13 +1,22 @@
 /** The waits of the admin client go on while the work advances, and end with the cause when it cannot. */
 
-import { expect, it } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import type { EveryNode } from '../../src/admin/every-node.ts'
 import { Patience } from '../../src/admin/patience.ts'
+import type { SimulatedDisk } from '../../src/testing/simulated-disk.ts'
 import { VirtualTime } from '../../src/testing/virtual-time.ts'
+import type { NodeIndex } from '../../src/topology/topology.ts'
 import { adminOf } from '../support/admin-on-cluster.ts'
 import { ScriptedCluster } from './harness/scripted-cluster.ts'
 
 const MINUTE_MS = 60_000
+const SNAPSHOTS = {
+  intervalMs: MINUTE_MS,
+  onStop: true,
+  stopTimeoutMs: MINUTE_MS,
+  keepFulls: 2,
+  bytesPerSecond: 50e6,
+}
 
 /** @returns the error, or undefined if the wait succeeded */
 async function endOf(cluster: ScriptedCluster, wait: Promise<unknown>): Promise<unknown> {
@@ -44,6 +53,85 @@ it('a wait for a decommission fails with the node', async () => {
   await cluster.waitFor(() => cluster.record.nodes[3]?.state === 'leaving')
   cluster.killNode(cluster.node(3))
   expect(await endOf(cluster, wait)).toMatchObject({ message: expect.stringContaining('node remove node-4') })
+})
+
+/** Begins a wait for the moves off node-4, and kills other nodes once it has reported progress. */
+async function interrupted(cluster: ScriptedCluster, work: string, victims: readonly number[]) {
+  const admin = adminOf(cluster, [cluster.node(0)], true)
+  const said: string[] = []
+  const options = {
+    wait: true,
+    onProgress: (_: unknown, causes: readonly string[] = []) => {
+      if (said.push(causes.join()) === 1) for (const at of victims) cluster.killNode(cluster.node(at))
+    },
+  }
+  const wait: Promise<unknown> =
+    work === 'drainNode' || work === 'decommissionNode'
+      ? admin[work]('node-4', options)
+      : admin.drainNode('node-4').then(() => admin.rebalance(options))
+  let end: unknown = 'waits'
+  wait
+    .then(
+      () => 'done',
+      (error: unknown) => error,
+    )
+    .then((result) => {
+      end = result
+    })
+  await cluster.waitFor(() => said.length > 0)
+  return { said, end: () => end }
+}
+
+describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail during %s', (work) => {
+  it.each([
+    ['failed: node-3', [2]],
+    ['missing: node-2, node-3', [1, 2]],
+  ])('the wait says "%s" and ends, and the work goes on after their return', async (cause, victims) => {
+    const cluster = await ScriptedCluster.start({ nodes: 4 })
+    const { said, end } = await interrupted(cluster, work, victims)
+    await cluster.time.advance(5000)
+    expect(said.at(-1)).toContain(cause)
+    await cluster.time.advance(10_000)
+    expect(end()).toMatchObject(timeout(cause))
+    for (const at of victims) cluster.startNode(cluster.node(at))
+    await cluster.waitFor(
+      () => cluster.record.partitions.every(({ inSync }) => !inSync.includes(3 as NodeIndex)),
+      MINUTE_MS,
+    )
+  })
+
+  it('the wait outlasts a restart', async () => {
+    const cluster = await ScriptedCluster.start({ nodes: 4 })
+    const { said, end } = await interrupted(cluster, work, [2])
+    await cluster.time.advance(9000)
+    expect(said.at(-1)).toContain('too few nodes are up')
+    cluster.startNode(cluster.node(2))
+    await cluster.waitFor(() => end() !== 'waits', MINUTE_MS)
+    expect(end()).toBe('done')
+  })
+
+  it('the wait outlasts a restarted node that loads its snapshots slowly', async () => {
+    const cluster = await ScriptedCluster.start({ nodes: 4, node: { snapshots: SNAPSHOTS } })
+    const disk = cluster.node(2).snapshotDisk as SimulatedDisk
+    const { said, end } = await interrupted(cluster, work, [2])
+    await cluster.time.advance(9000)
+    disk.hangs = true
+    cluster.startNode(cluster.node(2))
+    await cluster.time.advance(7000)
+    expect([end(), said.at(-1)]).toEqual(['waits', expect.stringContaining('loading its snapshots')])
+    disk.hangs = false
+    await cluster.waitFor(() => end() !== 'waits', MINUTE_MS)
+    expect(end()).toBe('done')
+  })
+
+  it('the wait goes on if another node can take the copies', async () => {
+    const cluster = await ScriptedCluster.start({ nodes: 5 })
+    const { said, end } = await interrupted(cluster, work, [2])
+    await cluster.time.advance(10_000)
+    expect(said.at(-1)).toContain('node-3 returns or is replaced')
+    await cluster.waitFor(() => end() !== 'waits', MINUTE_MS)
+    expect(end()).toBe('done')
+  })
 })
 
 it('a wait outlasts a node that is away for long, and a restart of the node that it asks', async () => {
