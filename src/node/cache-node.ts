@@ -30,6 +30,7 @@ import { type Log, silentLog } from '../kernel/log.ts'
 import { MemoryStore } from '../kernel/memory-store.ts'
 import { warnOfUnknown } from '../kernel/option-checks.ts'
 import { alignedMs, every, type Timer } from '../kernel/scheduler.ts'
+import { LAUNCHED_VARIABLE, LAUNCHER_MESSAGES } from '../kernel/start-obstacle.ts'
 import { PeerAccess } from '../membership/peer-access.ts'
 import { FoldedLog } from '../observability/folded-log.ts'
 import { GuardedLog } from '../observability/guarded-log.ts'
@@ -293,9 +294,10 @@ export class CacheNode implements AsyncDisposable {
 
 function openLog(config: ClusterConfig, { log, nodeId }: CacheNodeOptions, observer: NodeObserver) {
   const dropped = (lines: number): void => observer.count('ringcache_log_lines_dropped_total', {}, lines)
+  const always = process.env[LAUNCHED_VARIABLE] === undefined ? [] : LAUNCHER_MESSAGES
   const output = log
     ? undefined
-    : createSystemLog({ level: config.log.level, fields: { node: nodeId }, dropped })
+    : createSystemLog({ level: config.log.level, always, fields: { node: nodeId }, dropped })
   const folded = new FoldedLog(new GuardedLog(log ?? output ?? silentLog, dropped), systemScheduler)
   const logFlushed = async (): Promise<void> => {
     folded.flush()

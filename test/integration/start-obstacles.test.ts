@@ -1,4 +1,4 @@
-/** `ringcache up` names what keeps a node from serving, and ends if only an operator can remove that. */
+/** `ringcache up` names what keeps a node from serving, and ends if only an operator can remove that. The nodes have `log.level: silent`. */
 
 import { readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -27,7 +27,10 @@ async function start(count: number): Promise<void> {
   const nodes = Array.from({ length: count }, (_, at) => at + 1).map(
     (n) => `  - { id: node${n}, address: '127.0.0.1:${FIRST_PORT + n}', dataDir: data/node${n} }`,
   )
-  writeFileSync(config, `name: test\nnodes:\n${nodes.join('\n')}\nreplication: { partitions: 8 }\n`)
+  writeFileSync(
+    config,
+    `name: test\nnodes:\n${nodes.join('\n')}\nreplication: { partitions: 8 }\nlog: { level: silent }\n`,
+  )
   expect(await up()).toMatchObject({ code: 0 })
 }
 
@@ -48,6 +51,31 @@ it('a decommissioned node ends the wait, and joins again once it was stopped', a
   expect(running()).toContain('node2')
   await kill('node4')
   expect(await up()).toMatchObject({ code: 0 })
+})
+
+it('a wait names a node that hangs, and why another one does not serve, until both serve', async () => {
+  await start(2)
+  await kill('node1')
+  const pid = Number(new NodeProcess(homeOf(config), 'node2').pid())
+  process.kill(pid, 'SIGSTOP')
+  const { child, ended } = launchCommand(['up', '--detach', '--config', config])
+  let said = ''
+  child.stderr?.on('data', (text: string) => {
+    said += text
+  })
+  try {
+    await expect.poll(() => said).toMatch(/node2: it runs as pid \d+, but does not answer/)
+    await expect.poll(() => said).toMatch(/node1: .*no connection to node2/)
+  } finally {
+    process.kill(pid, 'SIGCONT')
+  }
+  expect(await ended).toMatchObject({ code: 0 })
+  const node1 = new NodeProcess(homeOf(config), 'node1')
+  await expect.poll(() => node1.obstacle()).toBeUndefined()
+  const lines = readFileSync(node1.logFile, 'utf8').trim().split('\n')
+  expect(new Set(lines.map((line) => JSON.parse(line).msg))).toEqual(
+    new Set(['listening', 'the node does not serve', 'the node serves']),
+  )
 })
 
 it('a running node whose address was changed ends the wait', async () => {

@@ -18,6 +18,8 @@ const MESSAGE_LENGTH_MAX = 4000
 export interface SystemLogOptions {
   /** Least severe level that is written. Default `info`. */
   readonly level?: LogLevel
+  /** Messages that are written whatever the level. */
+  readonly always?: readonly string[]
   /** Fields added to each line, such as the node's name. */
   readonly fields?: Readonly<Record<string, string>>
   /** A file descriptor. Default 1, standard output. */
@@ -32,7 +34,7 @@ export interface SystemLog extends Log {
 }
 
 export function createSystemLog(options: SystemLogOptions = {}): SystemLog {
-  const { level = 'info', fields = {}, target = 1, dropped = () => {} } = options
+  const { level = 'info', always = [], fields = {}, target = 1, dropped = () => {} } = options
   const time = (): string => new Date(Date.now()).toISOString()
   const output = openLogOutput(target, {
     gap: (lines) =>
@@ -41,7 +43,7 @@ export function createSystemLog(options: SystemLogOptions = {}): SystemLog {
   })
   const logger = pino(
     {
-      level,
+      level: 'debug',
       base: fields,
       timestamp: () => `,"time":"${time()}"`,
       formatters: { level: (label) => ({ level: label }) },
@@ -52,7 +54,7 @@ export function createSystemLog(options: SystemLogOptions = {}): SystemLog {
   const write =
     (label: Exclude<LogLevel, 'silent'>): Log['info'] =>
     (message, details) => {
-      if (logger.isLevelEnabled(label))
+      if (LOG_LEVELS.indexOf(label) >= LOG_LEVELS.indexOf(level) || always.includes(message))
         logger[label](
           apartFrom(reserved, boundedDetails(details ?? {})),
           shortened(message, MESSAGE_LENGTH_MAX),

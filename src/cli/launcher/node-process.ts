@@ -13,7 +13,12 @@ import { systemClock } from '../../adapters/system/clock.ts'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { sleep } from '../../kernel/sleep.ts'
-import { OBSTRUCTED, type StartObstacle, UNOBSTRUCTED } from '../../kernel/start-obstacle.ts'
+import {
+  LAUNCHED_VARIABLE,
+  OBSTRUCTED,
+  type StartObstacle,
+  UNOBSTRUCTED,
+} from '../../kernel/start-obstacle.ts'
 import { DEFAULT_CONFIG } from './command-line.ts'
 import { cpuTimeOf, outputOf } from './work-signs.ts'
 
@@ -156,6 +161,7 @@ export class NodeProcess {
       const args = [...NODE_FLAGS, MAIN, 'start', '--config', configFile, '--node', this.id]
       const child = spawn(process.execPath, args, {
         cwd: this.#home.base,
+        env: { ...process.env, [LAUNCHED_VARIABLE]: '1' },
         // A node stops when its IPC channel closes.
         stdio: ['ignore', log, log, ...(isTied ? (['ipc'] as const) : [])],
         // In a process group of its own, the node does not get the terminal's Ctrl-C in addition to the launcher's signal.
