@@ -92,6 +92,74 @@ describe.each(['crashes', 'hangs'])('while a node %s', (fault) => {
   })
 })
 
+describe('increments mixed with other commands', () => {
+  /** Three proxies each send the lines 40 times, without waiting for replies. Returns their conflicts and the final value. */
+  async function compete(initial: string, lines: string[]) {
+    const { cluster, proxy, ask } = await start()
+    const proxies = [proxy, await simulatedProxy(cluster, 'second'), await simulatedProxy(cluster, 'third')]
+    const connections = proxies.map((one) => one.connect())
+    await ask(initial)
+    for (const redis of connections) await cluster.run(redis.send('GET', 'n'))
+    const replies: Promise<Answer[]>[] = []
+    for (let i = 0; i < 40; i++) {
+      replies.push(...connections.map((redis) => redis.all(...lines)))
+      await cluster.time.advance(1)
+    }
+    expect((await cluster.run(Promise.all(replies))).flat().filter((reply) => reply[0] === '-')).toEqual([])
+    const conflicts = proxies.map(
+      ({ core }) => core.metrics().find(({ name }) => name.includes('conflicts'))?.samples[0]?.value,
+    )
+    return { conflicts: conflicts.sort(), value: (await ask('GET n'))[0] }
+  }
+
+  it.each(['GET n', 'TTL n', 'EXPIRE n 60', 'SET n 0 NX', 'DEL n'])(
+    'do not conflict with those of other proxies: %s',
+    async (line) => {
+      const value = line === 'DEL n' ? 'nil' : '$121'
+      expect(await compete('INCR n', ['INCR n', line])).toEqual({ conflicts: [0, 0, 0], value })
+    },
+  )
+
+  it('stop conflicting once one proxy has turned the text into a counter', async () => {
+    expect(await compete('SET n 0', ['INCR n'])).toEqual({ conflicts: [0, 1, 1], value: '$120' })
+  })
+
+  it('have the same replies and effects in a pipeline as one by one', async () => {
+    const { cluster, ask } = await start()
+    const cache = await cluster.connect()
+    const max = Number.MAX_SAFE_INTEGER
+    const states = [
+      async () => {},
+      () => cache.increment('n', 7, { ttl: '500s' }),
+      () => cache.increment('n', max - 2),
+      () => cache.increment('n', 0.5),
+      () => cache.set('n', '7'),
+      () => cache.set('n', 'text'),
+    ]
+    const common = [
+      ...['INCR n', 'INCR n', 'DECR n', 'INCRBY n 3', 'GET n', 'TTL n', 'EXISTS n', 'EXPIRE n 60', 'DEL n'],
+      ...['GETEX n EX 90', 'SET n 5', 'SET n a', 'SET n 1 NX EX 30', 'SET n 2 XX', 'PERSIST n'],
+      `SET n ${'x'.repeat(70_000)}`,
+    ]
+    for (let round = 0; round < sized(7, 140); round++)
+      for (const [i, prepare] of states.entries()) {
+        // A huge step would round the fraction away.
+        const choices = i === 3 ? common : [...common, `INCRBY n ${max}`, `DECRBY n ${max}`]
+        const draw = () => choices[integerBetween(cluster.random, 0, choices.length - 1)] ?? ''
+        // The first command changes nothing, and the others queue up behind it.
+        const lines = ['SETRANGE n 0 ', draw(), draw(), 'INCR n', ...Array.from({ length: round % 7 }, draw)]
+        const outcome = async (pipelines: string[][]) => {
+          await ask('DEL n')
+          await cluster.run<unknown>(prepare())
+          const replies: Answer[] = []
+          for (const pipeline of [...pipelines, ['GET n', 'TTL n']]) replies.push(...(await ask(...pipeline)))
+          return replies
+        }
+        expect(await outcome([lines])).toEqual(await outcome(lines.map((line) => [line])))
+      }
+  })
+})
+
 describe('beside a Node.js client', () => {
   it('each reads what the other has set', async () => {
     const { cluster, ask } = await start({ regions: [{ ttlMs: 1000 }] })

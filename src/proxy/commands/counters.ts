@@ -31,7 +31,8 @@ export const COUNTER_COMMANDS: KeyCommands = {
 
 function add(key: string, by: bigint): Step {
   const run: Step['run'] = (draft) => {
-    const sum = integerOf(bytesOf(draft.get(key)?.value ?? 0)) + by
+    const value = draft.get(key)?.value ?? 0
+    const sum = (Number.isSafeInteger(value) ? BigInt(Number(value)) : integerOf(bytesOf(value))) + by
     if (!isInt64(sum)) throw new ReplyError('ERR increment or decrement would overflow')
     draft.rewrite(key, exactNumber(sum) ?? String(sum))
     return sum

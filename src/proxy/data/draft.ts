@@ -11,6 +11,8 @@ export interface Item {
   readonly ttlMs: number
   /** Whether `ttlMs` was read, and not given by a command. */
   readonly isTtlKept?: boolean
+  /** Whether `value` is an amount to add to a counter that has not been read. */
+  readonly isRelative?: boolean
   /** The entry of which this is a changed form. Its tags and roles stay. */
   readonly entry?: Entry<Value>
 }
@@ -22,7 +24,7 @@ export interface Step {
   readonly access: 'read' | 'change' | 'replace'
   /** May run several times, on a new draft each time. If it throws, it has changed nothing. */
   run(draft: Draft): Reply
-  /** Does the same with one call of the client. */
+  /** Does the same with one call of the client. What such a step changes may depend only on whether the key exists. */
   readonly direct?: ((cache: Cache<Value>) => Promise<Reply>) | undefined
   /** Set if the step only adds this to a counter. */
   readonly by?: number | undefined

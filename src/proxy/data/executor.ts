@@ -2,20 +2,22 @@
  * Carries out a batch of jobs on keys of one partition, in order and with few round trips.
  *
  * A job is a direct call of the client, an increment, or a transaction. Neighbours of one kind go together: direct calls
- * are sent at once, increments form one atomic group, and transactions share one read and one commit. So the throughput of a
- * hot key grows with its load, although only one transaction on it is under way.
+ * are sent at once, and transactions share one read and one commit. An increment shares one write with the increments and
+ * direct calls around it on its key (counter-update.ts). So the throughput of a hot key grows with its load, although only
+ * one transaction on it is under way.
  */
 
 import type { Cache } from '../../client/cache.ts'
 import { backoffMs } from '../../kernel/backoff.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { CacheError, quoteKey } from '../../kernel/errors.ts'
+import { quoteKey } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import { PIPELINE_MAX } from '../limits.ts'
-import { notAnInteger, toReplyError } from '../resp/errors.ts'
+import { toReplyError } from '../resp/errors.ts'
 import { type Reply, ReplyError } from '../resp/reply.ts'
+import { isPlain, isRefusal, updateCounter } from './counter-update.ts'
 import type { AnyStep } from './draft.ts'
 import { TooLargeToCommit, Transaction, type Watched } from './transaction.ts'
 import type { Value } from './values.ts'
@@ -39,10 +41,14 @@ export interface ExecutorPorts {
 
 type Kind = 'direct' | 'increment' | 'transaction'
 
+interface Run {
+  readonly kind: Kind
+  readonly jobs: Job[]
+}
+
 const CONFLICT_BACKOFF = { firstMs: 1, maxMs: 8 }
 /** With more changes of kind, one transaction for the whole batch takes fewer round trips. */
 const RUNS_MAX = 3
-const NO_EXPIRY = { ttl: 'never' } as const
 
 export class Executor {
   readonly #cache: Cache<Value>
@@ -55,63 +61,36 @@ export class Executor {
 
   /** Resolves once later calls on the keys cannot overtake the jobs. Never rejects. */
   async execute(jobs: readonly Job[]): Promise<void> {
-    const runs: { kind: Kind; jobs: Job[] }[] = []
-    for (const job of jobs) {
-      const kind = kindOf(job)
-      const last = runs.at(-1)
-      const isOtherCounter = kind === 'increment' && keyOf(job) !== keyOf(last?.jobs[0])
-      if (last?.kind !== kind || isOtherCounter) runs.push({ kind, jobs: [] })
-      runs.at(-1)?.jobs.push(job)
-    }
-    if (runs.length > RUNS_MAX && (await this.#attempt(this.#inTime(jobs)))) return
-    for (const run of runs) {
-      const due = this.#inTime(run.jobs)
-      if (run.kind === 'transaction') await this.#transact(due)
-      else if (run.kind === 'increment') await this.#increment(due)
-      else
-        for (const job of due)
-          job.steps[0]?.direct?.(this.#cache).then((reply) => job.resolve([reply]), job.reject)
-    }
-  }
-
-  async #increment(jobs: readonly Job[]): Promise<void> {
-    const key = keyOf(jobs[0])
-    if (key === undefined) return
-    const amounts = jobs.map(({ steps }) => steps[0]?.by ?? 0)
-    try {
-      const sums = await this.#add(key, amounts)
-      if (!Number.isInteger(sums[0])) {
-        // A Node.js client has made the counter fractional. Reading first would double the cost of every increment.
-        await this.#cache.count(key, -amounts.reduce((sum, by) => sum + by), { when: 'present' })
-        throw notAnInteger()
-      }
-      for (const [i, job] of jobs.entries()) job.resolve([Number(sums[i])])
-    } catch (error) {
-      // The value is still text, or the sum needs more than 53 bits.
-      if (error instanceof CacheError && ['WRONG_TYPE', 'INVALID_ARGUMENT'].includes(error.code))
-        await this.#transact(jobs)
-      else for (const job of jobs) job.reject(error)
-    }
-  }
-
-  /** Adds all amounts or none, so that a refused one is not overtaken by the next. */
-  async #add(key: string, amounts: readonly number[]): Promise<readonly unknown[]> {
-    if (amounts.length === 1) return [await this.#cache.increment(key, amounts[0], NO_EXPIRY)]
-    const group = this.#cache.atomic()
-    for (const by of amounts) group.increment(key, by, NO_EXPIRY)
-    const result = await group.execute()
-    if (!result.ok) throw new CacheError('INTERNAL', 'an atomic group without checks has failed one')
-    return result.results
-  }
-
-  async #transact(jobs: readonly Job[]): Promise<void> {
     const { scheduler, random } = this.#ports
-    for (let retries = 0; !(await this.#attempt(this.#inTime(jobs))); retries++)
-      await sleep(scheduler, backoffMs(CONFLICT_BACKOFF, retries, random))
+    const runs = runsOf(jobs)
+    if (runs.length > RUNS_MAX && (await this.#transact(this.#inTime(jobs)))) return
+    for (const run of runs) {
+      if (run.kind === 'direct')
+        for (const job of this.#inTime(run.jobs))
+          job.steps[0]?.direct?.(this.#cache).then((reply) => job.resolve([reply]), job.reject)
+      else
+        for (let retries = 0; !(await this.#attempt(run)); retries++)
+          await sleep(scheduler, backoffMs(CONFLICT_BACKOFF, retries, random))
+    }
+  }
+
+  /** Increments first try without a transaction each time, because the winner of a conflict may have left a counter. */
+  async #attempt(run: Run): Promise<boolean> {
+    const jobs = this.#inTime(run.jobs)
+    if (run.kind === 'transaction') return this.#transact(jobs)
+    try {
+      const steps = jobs.flatMap((job) => job.steps).filter(isPlain)
+      const replies = await updateCounter(this.#cache, steps, this.#ports.clock.wallMs())
+      if (replies === undefined) return this.#transact(jobs)
+      for (const [i, job] of jobs.entries()) job.resolve([replies[i] ?? null])
+    } catch (error) {
+      for (const job of jobs) job.reject(error)
+    }
+    return true
   }
 
   /** Settles the jobs, or returns false after a conflict. */
-  async #attempt(jobs: readonly Job[]): Promise<boolean> {
+  async #transact(jobs: readonly Job[]): Promise<boolean> {
     const [first] = jobs
     if (first === undefined) return true
     try {
@@ -166,6 +145,28 @@ export function groupBy<T, K>(items: readonly T[], keyOf: (item: T) => K): Map<K
   return groups
 }
 
+function runsOf(jobs: readonly Job[]): Run[] {
+  const runs: Run[] = []
+  const kinds = jobs.map(kindOf)
+  // Earlier calls join an increment, too. Alone, a read would cost a round trip, and a SET would leave text to be read.
+  for (let i = kinds.lastIndexOf('increment') - 1; i >= 0; i--) {
+    const access = kinds[i] === 'direct' ? jobs[i]?.steps[0]?.access : undefined
+    const isAdjacent = kinds[i + 1] === 'increment' && keyOf(jobs[i]) === keyOf(jobs[i + 1])
+    if (access === 'replace' || (access === 'read' && isAdjacent)) kinds[i] = 'increment'
+  }
+  for (const [i, job] of jobs.entries()) {
+    const kind = kinds[i] ?? 'transaction'
+    const last = runs.at(-1)
+    const joins =
+      last?.kind === 'increment'
+        ? kind !== 'transaction' && keyOf(job) === keyOf(last.jobs[0])
+        : last?.kind === kind
+    if (joins) last?.jobs.push(job)
+    else runs.push({ kind, jobs: [job] })
+  }
+  return runs
+}
+
 function keyOf(job: Job | undefined): string | undefined {
   return job?.steps[0]?.keys[0]
 }
@@ -178,10 +179,7 @@ function kindOf({ steps, watched }: Job): Kind {
 
 /** Whether nothing has changed, and the other jobs of a shared commit may succeed alone. */
 function mayConcernOneJob(error: unknown): boolean {
-  return (
-    error instanceof TooLargeToCommit ||
-    (error instanceof CacheError && error.outcome === 'none' && !error.retryable)
-  )
+  return error instanceof TooLargeToCommit || isRefusal(error)
 }
 
 function isDivisible({ steps, watched }: Job): boolean {

@@ -56,17 +56,11 @@ const BOTTLENECKS: readonly Bottleneck[] = [
     name: 'optimistic retries',
     // Any write of another proxy makes an optimistic command begin again.
     takesTurn: ({ effect }, { calls, clients }) =>
-      effect !== 'none' && clients > 1 && areOptimistic(calls.map(({ call }) => call)),
+      effect !== 'none' && clients > 1 && calls.some(({ call }) => call.isOptimistic),
     turnMs: (workload) => 2 * roundTripMs(workload) + CONFLICT_BACKOFF_MS,
     delaysOthers: true,
   },
 ]
-
-/** A proxy runs increments that alternate with other commands of their key as one optimistic transaction, too. */
-function areOptimistic(calls: readonly Call[]): boolean {
-  const increments = calls.some(({ steps, keyType }) => steps === 'proxy' && keyType === 'counter')
-  return calls.some(({ isOptimistic, keyType }) => isOptimistic || (increments && keyType === 'any'))
-}
 
 export function bottlenecksOf(workload: Workload): Bottleneck[] {
   return BOTTLENECKS.filter(({ takesTurn }) => workload.calls.some(({ call }) => takesTurn(call, workload)))
