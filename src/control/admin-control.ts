@@ -7,11 +7,11 @@ import { CacheError } from '../kernel/errors.ts'
 import type { Incarnation, NodeId } from '../kernel/ids.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import type { MemberView as GossipMember } from '../membership/events.ts'
-import type { TopologyChange } from '../topology/changes.ts'
-import { majorityOf, type NodeIndex, type Topology } from '../topology/topology.ts'
+import type { StartOver, TopologyChange } from '../topology/changes.ts'
+import { majorityOf, type Topology } from '../topology/topology.ts'
 import type { ClusterControl, MemberView } from './cluster-control.ts'
 import type { ControlPlane } from './control-plane.ts'
-import { chooseRecoveryPrimary } from './coordinator-tasks.ts'
+import { chooseStartOver } from './coordinator-tasks.ts'
 import { EpochSpread } from './epoch-spread.ts'
 
 export interface AdminControlPorts {
@@ -70,12 +70,12 @@ export class AdminControl implements ClusterControl {
     return this.#control.copyPositions.survey(topology)
   }
 
-  chooseRecoveryPrimary(
+  chooseStartOver(
     topology: Topology,
     partition: number,
     primaries: readonly number[],
-  ): NodeIndex | undefined {
-    return chooseRecoveryPrimary(topology, partition, primaries, this.#control.copyPositions)
+  ): StartOver | undefined {
+    return chooseStartOver(topology, partition, primaries, this.#control.copyPositions)
   }
 
   hasMajority(): boolean {

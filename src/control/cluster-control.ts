@@ -6,8 +6,8 @@
  */
 
 import type { Incarnation, NodeId } from '../kernel/ids.ts'
-import type { TopologyChange } from '../topology/changes.ts'
-import type { NodeIndex, Topology } from '../topology/topology.ts'
+import type { StartOver, TopologyChange } from '../topology/changes.ts'
+import type { Topology } from '../topology/topology.ts'
 
 /** This node's view of another process. `proven`: the process has certainly ended. */
 export interface MemberView {
@@ -37,17 +37,13 @@ export interface ClusterControl {
    * @throws CacheError UNAVAILABLE if one does not say so in time
    */
   reachPrimaries(): Promise<void>
-  /** Asks the nodes which copies they hold, for `chooseRecoveryPrimary`. @returns those that did not answer */
+  /** Asks the nodes which copies they hold, for `chooseStartOver`. @returns those that did not answer */
   surveyCopies(topology: Topology): Promise<string[]>
   /**
-   * Chooses the node that restarts a partition without a valid in-sync set. Undefined if no node can.
+   * Chooses the node and the copy that restart a partition without a valid in-sync set. Undefined if no node can.
    * @param primaries number of partitions each node is primary of
    */
-  chooseRecoveryPrimary(
-    topology: Topology,
-    partition: number,
-    primaries: readonly number[],
-  ): NodeIndex | undefined
+  chooseStartOver(topology: Topology, partition: number, primaries: readonly number[]): StartOver | undefined
   /** Whether a majority of the voters has answered lately, and is not known to be away since. */
   hasMajority(): boolean
   /** All processes this node knows of, including itself. */

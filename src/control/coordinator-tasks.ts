@@ -10,7 +10,7 @@
 
 import type { Clock } from '../kernel/clock.ts'
 import type { Liveness } from '../membership/liveness.ts'
-import type { NodeAt, ProcessName, TopologyChange } from '../topology/changes.ts'
+import type { NodeAt, ProcessName, StartOver, TopologyChange } from '../topology/changes.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { waitingFor } from '../topology/kept-partitions.ts'
 import { groupOfPartition } from '../topology/placement/groups.ts'
@@ -139,7 +139,7 @@ export class CoordinatorTasks {
   #recovered(topology: Topology, nowMs: number): TopologyChange | undefined {
     this.#positions.keep(topology)
     if (this.#options.onMajorityLoss === 'block' || topology === this.#valid) return undefined
-    const partitions: NodeAt[] = []
+    const partitions: StartOver[] = []
     const lacking = new Set<number>()
     const primaries = new Array<number>(topology.nodes.length).fill(0)
     for (const { primary } of topology.partitions) primaries[primary] = (primaries[primary] ?? 0) + 1
@@ -171,10 +171,11 @@ export class CoordinatorTasks {
           return
         }
       }
-      const node = chooseRecoveryPrimary(topology, p, primaries, this.#positions)
-      if (node === undefined || (nowMs - sinceMs < RETURN_MS && this.#mayHaveStopped(topology, node))) return
-      primaries[node] = (primaries[node] ?? 0) + 1
-      partitions.push({ partition: p, partitionEpoch: partition.partitionEpoch, node })
+      const start = chooseStartOver(topology, p, primaries, this.#positions)
+      if (start === undefined || (nowMs - sinceMs < RETURN_MS && this.#mayHaveStopped(topology, start.node)))
+        return
+      primaries[start.node] = (primaries[start.node] ?? 0) + 1
+      partitions.push(start)
     })
     for (const p of this.#lackingMs.keys()) if (!lacking.has(p)) this.#lackingMs.delete(p)
     if (lacking.size === 0) this.#valid = topology
@@ -255,16 +256,16 @@ function survivorsOf({ nodes }: Topology, { inSync, unsettled, primary }: Partit
  * copy, a node of the partition's group, the node with the fewest partitions as primary.
  * @param primaries number of partitions each node is primary of
  */
-export function chooseRecoveryPrimary(
+export function chooseStartOver(
   topology: Topology,
   partition: number,
   primaries: readonly number[],
   positions: CopyPositions,
-): NodeIndex | undefined {
+): StartOver | undefined {
   const record = topology.partitions[partition]
   if (record === undefined) return undefined
-  if (isUp(topology.nodes[record.primary]?.state)) return record.primary
-  let candidates = survivorsOf(topology, record)
+  const survivors = survivorsOf(topology, record)
+  let candidates = survivors
   if (candidates.length === 0) {
     const active = topology.nodes.flatMap((node, index) => (node.state === 'active' ? [index] : []))
     const up = topology.nodes.flatMap((node, index) => (isUp(node.state) ? [index] : []))
@@ -278,5 +279,9 @@ export function chooseRecoveryPrimary(
   for (const index of candidates) {
     if (best === undefined || (primaries[index] ?? 0) < (primaries[best] ?? 0)) best = index
   }
-  return best
+  if (best === undefined) return undefined
+  const start = { partition, partitionEpoch: record.partitionEpoch, node: best }
+  if (survivors.length > 0 || !isSupported(topology, 'abandonedRanges')) return start
+  const { epoch = 0, sequence = 0 } = positions.endAt(topology, partition, best) ?? {}
+  return { ...start, from: { epoch, sequence } }
 }

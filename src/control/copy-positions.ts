@@ -12,6 +12,7 @@
 import { toCacheError } from '../kernel/errors.ts'
 import type { LogEnd } from '../replication/state/replicas/log-end.ts'
 import type { StoppedBy } from '../replication/state/replicas/spare-copies.ts'
+import { isAbandoned } from '../topology/abandoned-ranges.ts'
 import { isUp, type NodeIndex, type NodeRecord, type Topology } from '../topology/topology.ts'
 import type { LoadedPosition } from '../wire/control-frames.ts'
 import type { NodeCalls } from './node-calls.ts'
@@ -115,13 +116,19 @@ export class CopyPositions {
     for (const nodeId of newcomers.slice(0, -NEWCOMERS_MAX)) this.#heard.delete(nodeId)
   }
 
+  /** Where the node's copy ends. Undefined: it has none that the partition may start over with. */
+  endAt({ nodes, partitions }: Topology, partition: number, index: NodeIndex): LogEnd | undefined {
+    const node = nodes[index]
+    const end = (memoryOf(this.#surveyed, node) ?? memoryOf(this.#heard, node))?.ends.get(partition)
+    return end === undefined || isAbandoned(partitions[partition], end) ? undefined : end
+  }
+
   /** Those of the nodes that have the newest content of a partition. Empty if none has any. */
   newest(topology: Topology, partition: number, nodes: readonly NodeIndex[]): NodeIndex[] {
     let best: LogEnd & Pick<Copy, 'stoppedBy'> = { epoch: 0, sequence: 0 }
     let holders: NodeIndex[] = []
     for (const index of nodes) {
-      const node = topology.nodes[index]
-      const end = (memoryOf(this.#surveyed, node) ?? memoryOf(this.#heard, node))?.ends.get(partition)
+      const end = this.endAt(topology, partition, index)
       if (end === undefined) continue
       const order =
         end.epoch - best.epoch ||

@@ -4,6 +4,7 @@
 
 import type { Epoch, PartitionEpoch } from '../kernel/ids.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import { withAbandoned } from './abandoned-ranges.ts'
 import type { NodeAt, PartitionAt, TopologyChange } from './changes.ts'
 import { type ChangeOutcome, refuse } from './outcome.ts'
 import { countPrimaries, withoutSilent, withSet } from './set-change.ts'
@@ -130,7 +131,8 @@ export function applyToPartitions(
         // A surviving member has more data than any other node.
         if (!inSync.includes(node) && inSync.some(isServing)) return undefined
         const partitionEpoch = (partition.partitionEpoch + 1) as PartitionEpoch
-        return {
+        const next = {
+          ...partition,
           partitionEpoch,
           primary: node,
           inSync: [node],
@@ -138,6 +140,8 @@ export function applyToPartitions(
           unsettled: [],
           recoveredAt: partitionEpoch,
         }
+        const from = items[0]?.from
+        return from === undefined ? next : withAbandoned(next, from, topology.partitions.length)
       })
   }
 }

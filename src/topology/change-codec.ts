@@ -16,13 +16,14 @@ import {
   id,
   type Layout,
   list,
+  optional,
   struct,
   text,
   union,
   varint,
 } from '../wire/layouts.ts'
 import { ALERT_RULE } from './alerts.ts'
-import type { NodeAt, PartitionAt, TopologyChange } from './changes.ts'
+import type { NodeAt, PartitionAt, StartOver, TopologyChange } from './changes.ts'
 import { JOB_CHANGES } from './jobs-codec.ts'
 import {
   check,
@@ -31,6 +32,7 @@ import {
   KEPT_PARTITIONS,
   LATER_SETTINGS,
   type LaterSettings,
+  LOG_POSITION,
   NODE_FIELDS,
   NODE_ID,
   NODE_IDS,
@@ -59,6 +61,7 @@ type StoredChange =
   | TopologyChange
   | Extended<'NodeJoined', 'level'>
   | Extended<'NodeRestarted', 'level'>
+  | Extended<'Recovered', 'from'>
   | Extended<'GroupCreated', 'nodes'>
   | Extended<'RegionCreated', 'coherent'>
   | Extended<'RegionCreated', 'settings'>
@@ -102,6 +105,16 @@ const STORED_CHANGE = union<StoredChange, 'kind'>('kind', 'kind of topology chan
   VoterAdded: [12, { voter: VOTER }],
   VoterRemoved: [13, { nodeId: NODE_ID, diskId: text(64) }],
   Recovered: [14, { partitions: NODES_AT }],
+  'Recovered+from': [
+    51,
+    {
+      partitions: checked(
+        items<StartOver>({ ...NODE_AT, from: optional(LOG_POSITION) }),
+        hasPositions,
+        () => 'a start-over with positions names none',
+      ),
+    },
+  ],
   RingChanged: [15, { expected: RING_NODES, nodes: RING_NODES }],
   RingPaused: [16, { paused: flag }],
   GroupCreated: [17, { group: struct(GROUP_FIELDS) }],
@@ -156,6 +169,8 @@ function stored(change: TopologyChange): StoredChange {
     return { ...change, kind: 'NodeJoined+level' }
   if (change.kind === 'NodeRestarted' && change.levelMax !== undefined)
     return { ...change, kind: 'NodeRestarted+level' }
+  if (change.kind === 'Recovered' && hasPositions(change.partitions))
+    return { ...change, kind: 'Recovered+from' }
   if (change.kind === 'GroupCreated' && change.group.nodes !== undefined)
     return { ...change, kind: 'GroupCreated+nodes' }
   if (change.kind === 'RegionCreated' && hasLaterSettings(change.region))
@@ -164,6 +179,10 @@ function stored(change: TopologyChange): StoredChange {
     return { ...change, kind: 'RegionAltered+settings' }
   const isCoherent = change.kind === 'RegionCreated' && change.region.coherent === true
   return isCoherent ? { ...change, kind: 'RegionCreated+coherent' } : change
+}
+
+function hasPositions(partitions: readonly StartOver[]): boolean {
+  return partitions.some(({ from }) => from !== undefined)
 }
 
 function withLaterSettings<T extends LaterSettings>(region: Layout<T>): Layout<T> {

@@ -12,6 +12,7 @@ import type { SecurityChange } from './security-record.ts'
 import type { RegionSites } from './sites.ts'
 import type {
   GroupPlacing,
+  LogPosition,
   NewGroup,
   NodeIndex,
   NodeRecord,
@@ -30,6 +31,11 @@ export interface PartitionAt {
 
 export interface NodeAt extends PartitionAt {
   readonly node: NodeIndex
+}
+
+export interface StartOver extends NodeAt {
+  /** Where the node's copy ends. Undefined if a member survives, and below feature level 9. */
+  readonly from?: LogPosition | undefined
 }
 
 /** A process that joins. */
@@ -73,7 +79,7 @@ export type TopologyChange =
   | { readonly kind: 'VoterAdded'; readonly voter: VoterRecord }
   | { readonly kind: 'VoterRemoved'; readonly nodeId: NodeId; readonly diskId: string }
   /** These partitions have no valid set left: `node` restarts them with the data it has. */
-  | { readonly kind: 'Recovered'; readonly partitions: readonly NodeAt[] }
+  | { readonly kind: 'Recovered'; readonly partitions: readonly StartOver[] }
   /** Placement is computed from these nodes from now on: a rebalance begins (or is reverted, if cancelled). */
   | {
       readonly kind: 'RingChanged'

@@ -26,6 +26,7 @@ import { isInLevel, isSupported, levelOf } from './feature-levels/features.ts'
 import { NOTE_TO_OLDER_RELEASES, startOfRecord } from './feature-levels/older-releases.ts'
 import { JOBS } from './jobs-codec.ts'
 import {
+  ABANDONED_RANGES,
   check,
   FAILOVERS,
   forClients,
@@ -86,6 +87,8 @@ const NODE_WITH_KEPT: Layout<NodeRecord> = {
     return NODE.read(r)
   },
 }
+/** Abandoned ranges follow this byte, in front of the number of unsettled sets, which is always lower. */
+const HAS_ABANDONED = 0x80
 const NODES = list(NODE_WITH_KEPT, 'nodes', NODES_MAX)
 const CLIENT_NODE = struct<NodeRecord>({
   state: STATE,
@@ -375,6 +378,10 @@ function checkWhole(topology: Topology, whole: boolean): void {
       `${nodeId} keeps an unknown partition`,
     )
   }
+  check(
+    isSupported(topology, 'abandonedRanges') || partitions.every(({ abandoned }) => abandoned === undefined),
+    `abandoned ranges at level ${levelOf(topology)}`,
+  )
   const present = nodes.filter((node) => node.state !== 'gone').map((node) => node.nodeId)
   check(new Set(present).size === present.length, 'two nodes have the same name')
   for (const placement of [ring.placement, ring.previousPlacement]) {
@@ -392,6 +399,10 @@ export function writePartition(w: ByteWriter, partition: PartitionRecord, whole:
   for (const learner of partition.learners) {
     w.varint(learner.node)
     w.varint(learner.session)
+  }
+  if (partition.abandoned !== undefined) {
+    w.uint8(HAS_ABANDONED)
+    ABANDONED_RANGES.write(w, partition.abandoned)
   }
   w.varint(partition.unsettled.length)
   for (const set of partition.unsettled) {
@@ -433,12 +444,21 @@ export function readPartition(r: ByteReader, nodeCount: number): PartitionRecord
   })
   const replicas = new Set([...inSync, ...learners.map((learner) => learner.node)])
   check(replicas.size === inSync.length + learners.length, 'a learner is named twice or is in sync')
+  const start = r.at
+  const abandoned = r.uint8() === HAS_ABANDONED ? ABANDONED_RANGES.read(r) : undefined
+  if (abandoned === undefined) r.at = start
   const unsettled = readList(r, UNSETTLED_MAX, 'unsettled sets', (reader): UnsettledSet => {
     return { primary: readIndex(reader, nodeCount), members: readIndexes(reader, nodeCount) }
   })
   const recoveredAt = r.varint()
   check(recoveredAt <= partitionEpoch, 'a partition was reset in a future epoch')
-  return { partitionEpoch, primary, inSync, learners, unsettled, recoveredAt }
+  const record = { partitionEpoch, primary, inSync, learners, unsettled, recoveredAt }
+  if (abandoned === undefined) return record
+  check(
+    abandoned.every(({ untilEpoch }) => untilEpoch <= recoveredAt),
+    'an abandoned range ends after the last start-over',
+  )
+  return { ...record, abandoned }
 }
 
 function writePlacement(w: ByteWriter, placement: RingRecord['placement']): void {

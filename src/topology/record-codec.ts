@@ -18,7 +18,15 @@ import { TTL_MS_MAX } from '../wire/operations.ts'
 import type { ProcessName } from './process-name.ts'
 import { DURABILITIES, POLICIES, READ_KINDS, WRITE_MODES } from './region-settings.ts'
 import { REGION_SITES } from './sites.ts'
-import type { Failover, NodeRecord, RegionRecord, RingNode, VoterRecord } from './topology.ts'
+import type {
+  AbandonedRange,
+  Failover,
+  LogPosition,
+  NodeRecord,
+  RegionRecord,
+  RingNode,
+  VoterRecord,
+} from './topology.ts'
 
 /** Maximum length of `Topology.nodes`, including gone nodes. */
 export const NODES_MAX = 1000
@@ -29,6 +37,7 @@ export const PARTITIONS_MAX: number = 65_536
 /** At most five are wanted. There may briefly be more while they change. */
 export const VOTERS_MAX = 7
 export const UNSETTLED_MAX = 64
+export const ABANDONED_MAX = 4
 const WEIGHT_MIN = 0.1
 const WEIGHT_MAX = 100
 export const REGION_ID_END: number = 2 ** 31
@@ -55,6 +64,18 @@ export const KEPT_PARTITIONS: Layout<readonly number[]> = checked(
   list(varint, 'kept partitions', PARTITIONS_MAX),
   (all) => all.length > 0 && all.every((one, i) => one < PARTITIONS_MAX && one > (all[i - 1] ?? -1)),
   () => 'the list of kept partitions is empty, out of order or out of range',
+)
+
+export const LOG_POSITION: Layout<LogPosition> = struct({ epoch: varint, sequence: varint })
+
+export const ABANDONED_RANGES: Layout<readonly AbandonedRange[]> = checked(
+  list(
+    struct<AbandonedRange>({ after: LOG_POSITION, untilEpoch: varint }),
+    'abandoned ranges',
+    ABANDONED_MAX,
+  ),
+  (all) => all.length > 0,
+  () => 'the list of abandoned ranges is empty',
 )
 
 export const VOTER: Layout<VoterRecord> = struct({ nodeId: NODE_ID, diskId: text(64), address: text(512) })

@@ -117,6 +117,18 @@ export interface UnsettledSet {
   readonly members: readonly NodeIndex[]
 }
 
+/** The last record of a partition's log. Both are 0 for an empty log. */
+export interface LogPosition {
+  readonly epoch: number
+  readonly sequence: number
+}
+
+/** The log records that a start-over went without. Both ends are exclusive. */
+export interface AbandonedRange {
+  readonly after: LogPosition
+  readonly untilEpoch: number
+}
+
 export interface PartitionRecord {
   readonly partitionEpoch: PartitionEpoch
   readonly primary: NodeIndex
@@ -126,6 +138,8 @@ export interface PartitionRecord {
   readonly unsettled: readonly UnsettledSet[]
   /** The partition epoch of its last recovery after the loss of its sets. 0: never. Not sent to clients. */
   readonly recoveredAt: number
+  /** Oldest first (abandoned-ranges.ts). Undefined: none. Not sent to clients. */
+  readonly abandoned?: readonly AbandonedRange[]
 }
 
 export interface GroupRecord {

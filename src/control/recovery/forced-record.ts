@@ -62,6 +62,7 @@ export function forcedRecord(known: Topology, { nonce, survivors, heirs, setting
     const primary = indexes[heirs[p] ?? 0] ?? -1
     const partitionEpoch = (before.partitionEpoch + PARTITION_EPOCH_LEAP) as PartitionEpoch
     return {
+      ...before,
       partitionEpoch,
       primary,
       inSync: [primary],

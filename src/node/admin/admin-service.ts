@@ -7,10 +7,10 @@ import { cancelledRing, drainedRing, fullRing, ringChange } from '../../control/
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { everyAligned, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
-import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
+import type { StartOver, TopologyChange } from '../../topology/changes.ts'
 import { ownTakersOf, starvedGroup } from '../../topology/placement/groups.ts'
 import { isLinked } from '../../topology/sites.ts'
-import type { NodeIndex, NodeRecord, RingNode, Topology } from '../../topology/topology.ts'
+import type { NodeRecord, RingNode, Topology } from '../../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
 import type * as api from '../../wire/admin.ts'
 import { RELEASE_VERSION } from '../../wire/release.ts'
@@ -159,7 +159,7 @@ export class AdminService implements Partial<api.AdminApi> {
     let count = 0
     await this.#change((topology) => {
       const partitions = lostPartitions(topology, (partition, load) =>
-        this.#ports.control.chooseRecoveryPrimary(topology, partition, load),
+        this.#ports.control.chooseStartOver(topology, partition, load),
       )
       count = Math.max(count, partitions.length)
       return partitions.length === 0 ? [] : [{ kind: 'Recovered', partitions }]
@@ -357,16 +357,16 @@ function find(topology: Topology, nodeId: string): NodeRecord {
 /** Partitions without a valid set, each with its heir. */
 function lostPartitions(
   topology: Topology,
-  heirOf: (partition: number, load: readonly number[]) => NodeIndex | undefined,
-): NodeAt[] {
+  heirOf: (partition: number, load: readonly number[]) => StartOver | undefined,
+): StartOver[] {
   const load = topology.nodes.map(() => 0)
   for (const { primary } of topology.partitions) load[primary] = (load[primary] ?? 0) + 1
   return topology.partitions.flatMap((record, partition) => {
     if (!isBlocked(topology, record) || !lacksValidSet(topology, record)) return []
     const heir = heirOf(partition, load)
     if (heir === undefined) return []
-    load[heir] = (load[heir] ?? 0) + 1
-    return [{ partition, partitionEpoch: record.partitionEpoch, node: heir }]
+    load[heir.node] = (load[heir.node] ?? 0) + 1
+    return [heir]
   })
 }
 

@@ -4,7 +4,7 @@
  * - Loaded data is unconfirmed. As a learner, the node keeps what equals the primary's data and copies the rest. It
  *   never serves the data before that, unless the partition starts over with it (docs/internals/replication.md, "Loss of a majority").
  * - Each partition comes from the newest intact snapshot that has it. Damage costs a partition its newest state, or all
- *   of it.
+ *   of it. A snapshot that the stored record shows as abandoned is passed over (R165).
  * - Loading ends with the signal, even if the disk hangs, and when memory runs short. What is loaded by then is used.
  * - Partitions that no other node has come first, and may use half of the reserve above the watermark. A full node was at its
  *   watermark when it stopped, and evicts single entries once it serves.
@@ -17,9 +17,10 @@ import type { Log } from '../../kernel/log.ts'
 import type { MemoryAccount } from '../../kernel/memory-account.ts'
 import type { Observer } from '../../observability/observer.ts'
 import type { SpareCopies } from '../../replication/state/replicas/spare-copies.ts'
-import type { SnapshotManifest } from '../../snapshot/manifest.ts'
+import type { SnapshotManifest, SnapshotPosition } from '../../snapshot/manifest.ts'
 import type { RecordSource } from '../../snapshot/read-ahead.ts'
 import type { SnapshotLibrary } from '../../snapshot/snapshot-library.ts'
+import { isAbandoned } from '../../topology/abandoned-ranges.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import type { Topology } from '../../topology/topology.ts'
 
@@ -65,7 +66,7 @@ export async function warmStart(
     return true
   }
   const begunMs = clock.monotonicMs()
-  const loader = new Loader(snapshots.toReversed(), ports, signal)
+  const loader = new Loader(topology, snapshots.toReversed(), ports, signal)
   const sole = solePartitionsOf(topology, nodeId)
   // The stored record may be older than a partition that the node was handed just before it stopped.
   const left = new Set([
@@ -92,6 +93,7 @@ export async function warmStart(
 }
 
 class Loader {
+  readonly #topology: Topology
   /** Newest first. */
   readonly #snapshots: readonly { readonly id: string; readonly partitions: ReadonlySet<number> }[]
   readonly #ports: WarmStartPorts
@@ -113,8 +115,14 @@ class Loader {
   /** Partitions that are in a snapshot but could not be read from any. */
   failed = 0
 
-  constructor(snapshots: readonly SnapshotManifest[], ports: WarmStartPorts, signal: AbortSignal) {
+  constructor(
+    topology: Topology,
+    snapshots: readonly SnapshotManifest[],
+    ports: WarmStartPorts,
+    signal: AbortSignal,
+  ) {
     this.#snapshots = snapshots.map(({ id, partitions }) => ({ id, partitions: new Set(partitions) }))
+    this.#topology = topology
     this.#ports = ports
     this.#signal = signal
     this.#records = ports.library.readAhead()
@@ -151,14 +159,19 @@ class Loader {
     const { memory, log } = this.#ports
     const bytesMax = memory.highBytes + (isSole ? RESERVE_SHARE * (memory.limitBytes - memory.highBytes) : 0)
     const found = this.#snapshots.filter(({ partitions }) => partitions.has(partition))
+    let abandoned = 0
     for (const { id } of found) {
       if (this.#signal.aborted || memory.totalBytes >= bytesMax) {
         const why = this.#signal.aborted ? 'loading timed out' : 'the memory is full'
         log.warn('loading from snapshots ended early', { partition, why })
         return false
       }
-      const error = await this.#loadFrom(id, partition)
+      const error = await this.#loadFrom(id, partition, abandoned > 0)
       if (error === undefined) return true
+      if (error === 'abandoned') {
+        abandoned++
+        continue
+      }
       if (error.code === 'ABORTED' || error.code === 'OVERLOADED') continue
       const damage = this.#damage.get(id) ?? { partition, error, count: 0 }
       damage.count++
@@ -170,15 +183,30 @@ class Loader {
           why: error.message,
         })
     }
-    if (found.length > 0) this.failed++
+    if (found.length > abandoned) this.failed++
     return true
   }
 
-  async #loadFrom(id: string, partition: number): Promise<CacheError | undefined> {
+  /** Ends the loading of the partition if a start-over went without this state of it. */
+  #dropsAbandoned(partition: number, { lastEpoch, lastSequence }: SnapshotPosition): boolean {
+    if (!isAbandoned(this.#topology.partitions[partition], { epoch: lastEpoch, sequence: lastSequence }))
+      return false
+    this.#ports.spares.endLoading(partition, undefined)
+    return true
+  }
+
+  /** @param checksFirst whether to read the position before the entries, which costs another access to the disk */
+  async #loadFrom(
+    id: string,
+    partition: number,
+    checksFirst: boolean,
+  ): Promise<CacheError | 'abandoned' | undefined> {
     const { library, engine, spares, clock } = this.#ports
     if (!spares.beginLoading(partition)) return undefined
     try {
       // Does not wait for a disk that hangs: its later results are ignored.
+      const summary = checksFirst && (await Promise.race([library.summary(id, partition), this.#aborted]))
+      if (summary && this.#dropsAbandoned(partition, summary)) return 'abandoned'
       // Without its marks, the entries of a snapshot could pass for newer than an invalidation (R129).
       const marks = this.#marks.get(id) ?? library.loadMarks(id, engine.marks)
       this.#marks.set(id, marks)
@@ -196,6 +224,7 @@ class Loader {
         spares.endLoading(partition, undefined)
         return undefined
       }
+      if (this.#dropsAbandoned(partition, read.summary)) return 'abandoned'
       const { lastEpoch, lastSequence, clockMs: sealedMs, stop: saved } = read.summary
       // Wherever the wall clock was set: entries must not be younger than an invalidation that comes later (R57).
       const clockMs = Math.max(sealedMs, clock.wallMs() + read.aheadMs)

@@ -183,7 +183,7 @@ export class Roles {
     { recoveredAt, partitionEpoch }: PartitionRecord,
     partition: number,
   ): CompleteCopy | undefined {
-    const spare = this.#parts.spares.complete.get(partition)
+    const spare = this.#parts.spares.usable(partition)
     return recoveredAt === partitionEpoch && spare !== undefined && spare.epoch < partitionEpoch
       ? spare
       : undefined

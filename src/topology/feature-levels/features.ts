@@ -79,6 +79,8 @@ const LEVEL_OF = {
   recordedAnswers: 9,
   /** The record of a node lists the partitions that wait for it after its orderly stop (kept-partitions.ts). */
   keptPartitions: 9,
+  /** The record of a partition lists the parts of its log that start-overs went without (abandoned-ranges.ts). */
+  abandonedRanges: 9,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF
@@ -139,6 +141,8 @@ export function levelOfChange(change: TopologyChange): number {
   if ('region' in change)
     return Math.max(...REGION_SETTINGS.map((name) => levelOfSetting(change.region, name)))
   if (change.kind === 'GroupCreated' && change.group.nodes !== undefined) return LEVEL_OF.groupPlacing
+  if (change.kind === 'Recovered' && change.partitions.some(({ from }) => from !== undefined))
+    return LEVEL_OF.abandonedRanges
   const feature = FEATURE_OF_CHANGE[change.kind]
   if (feature !== undefined) return LEVEL_OF[feature]
   return 'levelMax' in change && change.levelMax !== undefined ? LEVEL_OF.levelInRecord : 1

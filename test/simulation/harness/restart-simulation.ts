@@ -8,6 +8,7 @@
  *   the right value, or an error that names the node and the way not to wait.
  * - After that time, after a command of the operator, and without snapshots, every key is served.
  * - What a node brings back later changes no entry, not even at the next restart.
+ * - If all nodes crash after a start-over, no entry returns that was lost in it. Another crash then changes nothing.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -37,6 +38,8 @@ export interface RestartPlan {
   readonly end: 'return' | 'time' | 'recover' | 'remove'
   /** From the first stop to the return or the command. */
   readonly awayMs: number
+  /** Whether the other nodes crash after the start-over, just before the stopped ones return. */
+  readonly othersCrash: boolean
 }
 
 /** One of so many seeds is such a run. */
@@ -92,6 +95,7 @@ function drawPlan(seed: number): RestartPlan {
     awayMs: end === 'return' ? pick(1000, 12_000, 45_000, 100_000, WAIT_MS - 2000) : pick(12_000, 45_000),
     partitionCount: pick(20, 60),
     oneReturnsEarly: pick(true, false),
+    othersCrash: pick(true, false),
   }
 }
 
@@ -176,7 +180,8 @@ class RestartRun {
     if (hasSnapshots && end === 'time') await this.#advanceTo(stoppedMs + WAIT_MS)
     else if (hasSnapshots) await this.#command(stopped)
     await cluster.time.advance(START_OVER_MS)
-    await this.#checkLateReturn(cache, stopped)
+    if (hasSnapshots && this.#plan.othersCrash) await this.#checkSecondLoss(cache)
+    else await this.#checkLateReturn(cache, stopped)
   }
 
   /** The holders of one partition first. At most two of them vote, or one of three. */
@@ -288,6 +293,24 @@ class RestartRun {
     await compare('after the return')
     await cluster.time.advance(5000)
     await compare('after the rebalance')
+  }
+
+  /** The outdated snapshots may be the only ones of their partitions. */
+  async #checkSecondLoss(cache: Cache): Promise<void> {
+    const cluster = this.#cluster
+    const crash = async (): Promise<unknown[]> => {
+      this.#log.say('CRASH')
+      for (const node of cluster.nodes) if (node.core !== undefined) cluster.killNode(node)
+      await this.#start(cluster.nodes)
+      return this.#read(cache)
+    }
+    const before = await this.#read(cache)
+    if (before.includes(undefined)) this.#counts.set('second losses of a partition', 1)
+    const after = await crash()
+    const back = KEYS.find((_, i) => before[i] === undefined && after[i] !== undefined)
+    if (back !== undefined) this.#log.violation(`${back} has returned from an outdated snapshot`)
+    const at = (await crash()).findIndex((value, i) => value !== after[i])
+    if (at >= 0) this.#log.violation(`${KEYS[at]} differs after another crash, with no write in between`)
   }
 
   #read(cache: Cache): Promise<unknown[]> {

@@ -1,7 +1,7 @@
 /** What the coordinator proposes on its own. */
 
 import { expect, it } from 'vitest'
-import { CoordinatorTasks, chooseRecoveryPrimary } from '../../../src/control/coordinator-tasks.ts'
+import { CoordinatorTasks, chooseStartOver } from '../../../src/control/coordinator-tasks.ts'
 import { CopyPositions } from '../../../src/control/copy-positions.ts'
 import { SINGLE_NODE } from '../../../src/control/node-options.ts'
 import type { Liveness } from '../../../src/membership/liveness.ts'
@@ -63,6 +63,6 @@ it('a partition starts over on a node that was wrongly declared failed, rather t
   })
   const nodes = before.nodes.map((node, i) => (i === 2 ? { ...node, state: 'failed' as const } : node))
   expect(
-    chooseRecoveryPrimary({ ...before, nodes }, 0, [5, 0, 0], new CopyPositions({ call: async () => ({}) })),
+    chooseStartOver({ ...before, nodes }, 0, [5, 0, 0], new CopyPositions({ call: async () => ({}) }))?.node,
   ).toBe(0)
 })

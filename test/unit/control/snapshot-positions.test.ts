@@ -8,7 +8,7 @@ import { makeTopology } from '../../support/topologies.ts'
 
 function topologyOf(...states: NodeState[]): Topology {
   const nodes = states.map((state, i) => ({ nodeId: `node-${i}`, incarnation: `process-${i}`, state }))
-  return { nodes } as unknown as Topology // Memories look at nothing else.
+  return { nodes, partitions: [] } as unknown as Topology // Memories look at nothing else.
 }
 
 const all = [0, 1, 2]

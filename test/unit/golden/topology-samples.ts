@@ -209,6 +209,25 @@ const withKept: Topology = {
   nodes: atLevel7.nodes.map((one, i) => (i === 0 ? { ...one, kept: [1] } : one)),
 }
 
+/** The first partition has started over without the end of its log. */
+const from = { epoch: 3, sequence: 2 ** 40 }
+const withAbandoned: Topology = {
+  ...atLevel7,
+  featureLevel: 9,
+  partitions: atLevel7.partitions.map((one, i) =>
+    i === 0 ? { ...one, abandoned: [{ after: from, untilEpoch: 130 }] } : one,
+  ),
+}
+const recoveredFrom: TopologyChange = {
+  kind: 'Recovered',
+  partitions: atLevel7.partitions.map(({ partitionEpoch }, partition) => ({
+    partition,
+    partitionEpoch,
+    node: 1,
+    from: partition === 0 ? from : undefined,
+  })),
+}
+
 type TransformOf = {
   readonly [Kind in TopologyChange['kind']]: Extract<TopologyChange, { readonly kind: Kind }>
 }
@@ -345,6 +364,7 @@ const WITH_SETTINGS: readonly TopologyChange[] = [
     kind: 'GroupCreated',
     group: { name: 'more', replicationFactor: 1, partitionCount: 300, nodes: [node.nodeId] },
   },
+  recoveredFrom,
 ]
 
 export const TRANSFORM_COUNT: number =
@@ -406,6 +426,12 @@ export async function topologySamples(): Promise<Sample[]> {
       bytes: encodeTopology(withKept, 'node'),
       read: decodeTopology,
       value: withKept,
+    },
+    {
+      name: 'record with abandoned ranges',
+      bytes: encodeTopology(withAbandoned, 'node'),
+      read: decodeTopology,
+      value: withAbandoned,
     },
     {
       name: 'record with groups',

@@ -1,7 +1,7 @@
 /** What operators see and change, over a cluster reduced to its record. */
 
 import { describe, expect, it } from 'vitest'
-import { chooseRecoveryPrimary } from '../../../src/control/coordinator-tasks.ts'
+import { chooseStartOver } from '../../../src/control/coordinator-tasks.ts'
 import { CopyPositions } from '../../../src/control/copy-positions.ts'
 import { AdminRouter } from '../../../src/node/admin/admin-router.ts'
 import { AdminService } from '../../../src/node/admin/admin-service.ts'
@@ -31,13 +31,8 @@ class Desk {
           this.cluster.commit(...transforms)
         },
         surveyCopies: async () => [],
-        chooseRecoveryPrimary: (topology: Topology, partition: number, primaries: readonly number[]) =>
-          chooseRecoveryPrimary(
-            topology,
-            partition,
-            primaries,
-            new CopyPositions({ call: async () => ({}) }),
-          ),
+        chooseStartOver: (topology: Topology, partition: number, primaries: readonly number[]) =>
+          chooseStartOver(topology, partition, primaries, new CopyPositions({ call: async () => ({}) })),
         reachPrimaries: async () => {},
         hasMajority: () => true,
         members: () =>

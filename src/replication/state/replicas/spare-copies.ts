@@ -3,11 +3,13 @@
  *
  * - A spare copy is never served. As a learner, the node keeps what equals the primary's data.
  * - It is *complete* while it holds exactly the entries of one log position: until a sync attempt begins, or its memory
- *   is freed. Only then may a partition that has lost its in-sync set start over with it (R46).
+ *   is freed. Only then may a partition that has lost its in-sync set start over with it (R46), unless an earlier
+ *   start-over went without it (R165).
  * - It is kept while the partition lacks a replica and memory allows, and then freed in slices.
  */
 
 import type { Timer } from '../../../kernel/scheduler.ts'
+import { isAbandoned } from '../../../topology/abandoned-ranges.ts'
 import type { NodeState } from '../node-state.ts'
 import type { LogEnd } from './log-end.ts'
 import type { Replica } from './replica.ts'
@@ -66,7 +68,14 @@ export class SpareCopies {
 
   /** What the partition would start over with at this node, whatever its role. Undefined: nothing. */
   copyOf(partition: number): CompleteCopy | undefined {
-    return inMemory(this.#node.replicas.get(partition)) ?? this.#complete.get(partition)
+    return inMemory(this.#node.replicas.get(partition)) ?? this.usable(partition)
+  }
+
+  /** The complete spare copy, unless a start-over has abandoned it. */
+  usable(partition: number): CompleteCopy | undefined {
+    const copy = this.#complete.get(partition)
+    const record = this.#node.topology.current?.partitions[partition]
+    return copy === undefined || isAbandoned(record, copy) ? undefined : copy
   }
 
   /** Prepares a partition for loading. @returns false if this node already holds data of it */
