@@ -70,7 +70,7 @@ async function interrupted(cluster: ScriptedCluster, work: string, victims: read
       ? admin[work]('node-4', options)
       : admin.drainNode('node-4').then(() => admin.rebalance(options))
   let end: unknown = 'waits'
-  wait
+  void wait
     .then(
       () => 'done',
       (error: unknown) => error,
