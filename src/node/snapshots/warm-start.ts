@@ -6,8 +6,9 @@
  * - Each partition comes from the newest intact snapshot that has it. Damage costs a partition its newest state, or all
  *   of it. A snapshot that the stored record shows as abandoned is passed over (R165).
  * - Loading ends with the signal, even if the disk hangs, and when memory runs short. What is loaded by then is used.
- * - Partitions that no other node has come first, and may use half of the reserve above the watermark. A full node was at its
- *   watermark when it stopped, and evicts single entries once it serves.
+ * - Partitions that no other node has come first.
+ * - Loading may use half of the reserve above the watermark. A full node was at its watermark when it stopped, or above it if
+ *   its limit is small. If all nodes restart, a partition that each of them leaves out is lost.
  */
 
 import type { Engine } from '../../engine/engine.ts'
@@ -75,7 +76,7 @@ export async function warmStart(
     ...(snapshots.at(-1)?.partitions ?? []),
   ]).values()
   const loadOn = async (): Promise<void> => {
-    for (const partition of left) if (!(await loader.load(partition, sole.has(partition)))) break
+    for (const partition of left) if (!(await loader.load(partition))) break
   }
   await Promise.all(Array.from({ length: LOADS_AT_ONCE }, loadOn))
   loader.reportDamage()
@@ -151,13 +152,10 @@ class Loader {
     }
   }
 
-  /**
-   * @param isSole whether no other node has the partition
-   * @returns false when loading must end
-   */
-  async load(partition: number, isSole: boolean): Promise<boolean> {
+  /** @returns false when loading must end */
+  async load(partition: number): Promise<boolean> {
     const { memory, log } = this.#ports
-    const bytesMax = memory.highBytes + (isSole ? RESERVE_SHARE * (memory.limitBytes - memory.highBytes) : 0)
+    const bytesMax = memory.highBytes + RESERVE_SHARE * (memory.limitBytes - memory.highBytes)
     const found = this.#snapshots.filter(({ partitions }) => partitions.has(partition))
     let abandoned = 0
     for (const { id } of found) {
