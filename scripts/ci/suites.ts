@@ -77,11 +77,11 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'commands',
-    minutes: 3,
+    minutes: 5,
     files: testsIn(
       'test/integration',
-      `alerts audit commands configured-commands events inspection-commands key-commands launcher local-cluster
-       lock-commands message-commands secure-setup signals site-commands start-obstacles stores`,
+      `alerts audit commands configured-commands events full-node-commands inspection-commands key-commands launcher
+       local-cluster lock-commands message-commands secure-setup signals site-commands start-obstacles stores`,
     ),
     covers: below(
       'src',
