@@ -12,6 +12,8 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 const TWO_32 = 0x1_0000_0000
 const NOTHING = new Uint8Array(0)
+/** Converts floats. Readers and writers have no DataView of their own, because making one costs more than a small frame. */
+const FLOAT = new DataView(new ArrayBuffer(8))
 /** Longer texts use the encoder. Up to this length, the length prefix takes one byte. */
 const ASCII_TEXT_MAX = 127
 const SLAB_BYTES_MIN = 4 * 1024
@@ -52,22 +54,15 @@ class Slab {
 export class ByteWriter {
   bytes: Uint8Array
   length = 0
-  #view: DataView
   readonly #slab = new Slab()
 
   constructor(capacityBytes = 1024) {
     this.bytes = new Uint8Array(capacityBytes)
-    this.#view = new DataView(this.bytes.buffer)
   }
 
   /** Makes room for `count` more bytes. */
   reserve(count: number): void {
-    const needed = this.length + count
-    if (needed <= this.bytes.length) return
-    const grown = new Uint8Array(Math.max(needed, this.bytes.length * 2))
-    grown.set(this.bytes.subarray(0, this.length))
-    this.bytes = grown
-    this.#view = new DataView(grown.buffer)
+    if (this.length + count > this.bytes.length) this.#grow(this.length + count)
   }
 
   uint8(value: number): void {
@@ -77,28 +72,26 @@ export class ByteWriter {
 
   uint16(value: number): void {
     this.reserve(2)
-    this.#view.setUint16(this.length, value, true)
-    this.length += 2
+    this.bytes[this.length++] = value
+    this.bytes[this.length++] = value >>> 8
   }
 
   uint32(value: number): void {
     this.reserve(4)
-    this.#view.setUint32(this.length, value, true)
+    this.patchUint32(this.length, value)
     this.length += 4
   }
 
   /** An integer 0..2^48 − 1. */
   uint48(value: number): void {
-    this.reserve(6)
-    this.#view.setUint32(this.length, value % TWO_32, true)
-    this.#view.setUint16(this.length + 4, Math.floor(value / TWO_32), true)
-    this.length += 6
+    this.uint32(value >>> 0)
+    this.uint16(Math.floor(value / TWO_32))
   }
 
   float64(value: number): void {
-    this.reserve(8)
-    this.#view.setFloat64(this.length, value, true)
-    this.length += 8
+    FLOAT.setFloat64(0, value, true)
+    this.uint32(FLOAT.getInt32(0, true))
+    this.uint32(FLOAT.getInt32(4, true))
   }
 
   /** An integer 0..2^53 − 1, in 1 to 8 bytes. */
@@ -145,7 +138,11 @@ export class ByteWriter {
 
   /** Overwrites four bytes written earlier. */
   patchUint32(at: number, value: number): void {
-    this.#view.setUint32(at, value, true)
+    const { bytes } = this
+    bytes[at] = value
+    bytes[at + 1] = value >>> 8
+    bytes[at + 2] = value >>> 16
+    bytes[at + 3] = value >>> 24
   }
 
   /** Returns a copy of the bytes written. */
@@ -159,10 +156,7 @@ export class ByteWriter {
     const taken = this.#slab.take(length)
     taken.set(length === this.bytes.length ? this.bytes : this.bytes.subarray(0, length))
     this.length = 0
-    if (this.bytes.length > RETAINED_BYTES_MAX) {
-      this.bytes = new Uint8Array(SLAB_BYTES_MIN)
-      this.#view = new DataView(this.bytes.buffer)
-    }
+    if (this.bytes.length > RETAINED_BYTES_MAX) this.bytes = new Uint8Array(SLAB_BYTES_MIN)
     return taken
   }
 
@@ -170,15 +164,18 @@ export class ByteWriter {
   lend(): Uint8Array {
     const lent = this.bytes.subarray(0, this.length)
     this.length = 0
-    if (this.bytes.length > RETAINED_BYTES_MAX) {
-      this.bytes = new Uint8Array(SLAB_BYTES_MIN)
-      this.#view = new DataView(this.bytes.buffer)
-    }
+    if (this.bytes.length > RETAINED_BYTES_MAX) this.bytes = new Uint8Array(SLAB_BYTES_MIN)
     return lent
   }
 
   clear(): void {
     this.length = 0
+  }
+
+  #grow(neededBytes: number): void {
+    const grown = new Uint8Array(Math.max(neededBytes, this.bytes.length * 2))
+    grown.set(this.bytes.subarray(0, this.length))
+    this.bytes = grown
   }
 
   /** Most texts are short and ASCII; a plain loop takes a tenth of the encoder's time. */
@@ -200,9 +197,7 @@ export class ByteWriter {
   }
 }
 
-const FLOAT = new DataView(new ArrayBuffer(8))
-
-/** Reads from `bytes[at..end)`. Reusable through `reset`. It has no DataView, because making one costs more than reading a frame. */
+/** Reads from `bytes[at..end)`. Reusable through `reset`. */
 export class ByteReader {
   bytes: Uint8Array
   at: number

@@ -8,7 +8,7 @@ import type { Scheduler } from './scheduler.ts'
 export class Turns {
   readonly #scheduler: Pick<Scheduler, 'nextTurn'>
   readonly #width: number
-  readonly #waiting: (() => void)[] = []
+  #waiting: (() => void)[] = []
 
   /** @param width how many have their turn together */
   constructor(scheduler: Pick<Scheduler, 'nextTurn'>, width = 1) {
@@ -18,17 +18,18 @@ export class Turns {
 
   /** Calls `work` in a later turn, after those that wait already. */
   await(work: () => void): void {
-    this.#waiting.push(work)
-    if (this.#waiting.length <= this.#width) this.#scheduler.nextTurn(this.#next)
+    if (this.#waiting.push(work) === 1) this.#scheduler.nextTurn(this.#next)
   }
 
   readonly #next = (): void => {
-    const [work] = this.#waiting
+    const waiting = this.#waiting
+    const count = Math.min(this.#width, waiting.length)
+    let done = 0
     try {
-      work?.()
+      while (done < count) waiting[done++]?.()
     } finally {
-      this.#waiting.shift()
-      if (this.#waiting.length >= this.#width) this.#scheduler.nextTurn(this.#next)
+      this.#waiting = waiting.slice(done)
+      if (this.#waiting.length > 0) this.#scheduler.nextTurn(this.#next)
     }
   }
 }

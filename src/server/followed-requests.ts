@@ -15,6 +15,8 @@ export class FollowedRequests {
   #nextId = -1
   /** How many requests just before the present one arrived on this stream, and are remembered. */
   #known = 0
+  /** Spares each operation a look at the map. */
+  #isFull = false
 
   /** The next operation of the stream has this id. */
   begin(requestId: number): void {
@@ -24,11 +26,12 @@ export class FollowedRequests {
       if (this.#unlogged.size > 0) this.#unlogged.clear()
     }
     this.#nextId = (requestId + 1) >>> 0
-    if (this.#unlogged.size >= REMEMBERED_MAX) this.#forgetOlderHalf(requestId)
+    if (this.#isFull) this.#forgetOlderHalf(requestId)
   }
 
   note(requestId: number, what: Unlogged): void {
     this.#unlogged.set(requestId, what)
+    this.#isFull = this.#unlogged.size >= REMEMBERED_MAX
   }
 
   /** The worst of the requests that lie so far before the present one. Undefined if nothing stands in its way. */
@@ -43,6 +46,7 @@ export class FollowedRequests {
   }
 
   #forgetOlderHalf(presentId: number): void {
+    this.#isFull = false
     for (const requestId of this.#unlogged.keys()) {
       if (this.#unlogged.size <= REMEMBERED_MAX / 2) return
       this.#unlogged.delete(requestId)

@@ -8,7 +8,7 @@
  * `op` is reused for each operation, and keys and values stay in `body`, so an operation allocates no object. The
  * reader of the stream limits the size of the queue.
  *
- * A frame arrives in the buffer of the socket, and most are finished at once. Only the others are copied, by `keep`.
+ * A frame arrives in the buffer of the socket, and most are finished at once. Only the others are copied and queued.
  */
 
 import { ByteReader } from '../kernel/bytes.ts'
@@ -28,7 +28,7 @@ import {
 } from '../wire/operations.ts'
 
 interface Queued {
-  bytes: Uint8Array
+  readonly bytes: Uint8Array
   readonly arrivedMs: number
 }
 
@@ -50,13 +50,13 @@ export class RequestQueue {
   readonly reader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #cancelledMax: number
   readonly #frames: Queued[] = []
-  /** The last frame, while it is unfinished and has no memory of its own. */
-  #lent: Queued | undefined
+  /** Whether the current REQUEST is still in the buffer of the socket. */
+  #isLent = false
   readonly #member: Operation = new Operation()
   #body: Uint8Array | undefined
   #nextRequestId = 0
   /** Requests cancelled before they ran. */
-  readonly #cancelled = new Set<number>()
+  #cancelled: Set<number> | undefined
 
   constructor(cancelledMax: number) {
     this.#cancelledMax = cancelledMax
@@ -76,27 +76,22 @@ export class RequestQueue {
     return this.reader.remaining > 0
   }
 
-  push(frame: Uint8Array): void {
-    this.#frames.push({ bytes: frame, arrivedMs: 0 })
+  push(frame: Uint8Array, arrivedMs = 0): void {
+    this.#frames.push({ bytes: frame, arrivedMs })
   }
 
-  /** As `push`, for a REQUEST whose bytes are valid only until the caller has called `keep`. */
+  /** Makes a REQUEST the current frame of an empty queue. Its bytes need to be valid only until the caller has called `keep`. */
   lend(frame: Uint8Array, arrivedMs: number): void {
-    this.#lent = { bytes: frame, arrivedMs }
-    this.#frames.push(this.#lent)
+    this.#begin(frame, arrivedMs)
+    this.#isLent = true
   }
 
   /** Copies the frame that was lent, unless it is finished. */
   keep(): void {
-    const lent = this.#lent
-    if (lent === undefined) return
-    this.#lent = undefined
-    const copy = new Uint8Array(lent.bytes)
-    if (this.#body === lent.bytes) {
-      this.#body = copy
-      this.reader.reset(copy, this.reader.at)
-    }
-    lent.bytes = copy
+    if (!this.#isLent || this.#body === undefined) return
+    this.#isLent = false
+    this.#body = new Uint8Array(this.#body)
+    this.reader.reset(this.#body, this.reader.at)
   }
 
   /**
@@ -106,15 +101,9 @@ export class RequestQueue {
   take(): number | undefined {
     const queued = this.#frames.shift()
     if (queued === undefined) return undefined
-    const frame = queued.bytes
-    this.arrivedMs = queued.arrivedMs
-    const r = this.reader.reset(frame, 1)
-    const type = frame[0]
-    if (type !== FrameType.request) return type
-    this.#body = frame
-    this.frameNumber = r.uint32()
-    this.#nextRequestId = r.uint32()
-    this.firstIncomplete = r.varint()
+    const type = queued.bytes[0]
+    if (type === FrameType.request) this.#begin(queued.bytes, queued.arrivedMs)
+    else this.reader.reset(queued.bytes, 1)
     return type
   }
 
@@ -135,26 +124,34 @@ export class RequestQueue {
 
   /** Cancels a request that has not run yet. */
   cancel(requestId: number): void {
+    this.#cancelled ??= new Set()
     if (this.#cancelled.size < this.#cancelledMax) this.#cancelled.add(requestId)
   }
 
   /** Whether the operation just read was cancelled. Clears the cancellation. */
   takeCancellation(): boolean {
-    return this.#cancelled.size > 0 && this.#cancelled.delete(this.requestId)
+    return this.#cancelled?.delete(this.requestId) === true
   }
 
   /** Ends the current REQUEST. */
   finish(): void {
-    if (this.#body === this.#lent?.bytes) this.#lent = undefined
+    this.#isLent = false
     this.#body = undefined
-    // Clearing allocates, even if the set is empty.
-    if (this.#cancelled.size > 0) this.#cancelled.clear()
+    this.#cancelled = undefined
   }
 
   clear(): void {
     this.#frames.length = 0
-    this.#lent = undefined
-    this.#body = undefined
+    this.finish()
+  }
+
+  #begin(frame: Uint8Array, arrivedMs: number): void {
+    const r = this.reader.reset(frame, 1)
+    this.arrivedMs = arrivedMs
+    this.#body = frame
+    this.frameNumber = r.uint32()
+    this.#nextRequestId = r.uint32()
+    this.firstIncomplete = r.varint()
   }
 
   #readPrefixes(): void {

@@ -29,6 +29,7 @@ import type { CallMonitor } from './inspection/call-monitor.ts'
 import { CallTimer } from './inspection/call-timer.ts'
 import { TracedCalls } from './inspection/traced-calls.ts'
 import { MessageOutbox } from './messages/message-outbox.ts'
+import type { NearFeed } from './near-feed.ts'
 import type { OperationContext } from './operation-context.ts'
 import { RequestQueue } from './request-queue.ts'
 import { ResponseWriter } from './response-writer.ts'
@@ -80,7 +81,7 @@ export interface PendingOfStream {
 
 const NO_BODY = new Uint8Array(0)
 
-export class RequestRunner {
+export class RequestRunner implements SessionParts {
   readonly calls: CallTimer
   readonly near: SessionNear
   readonly #ports: RunnerPorts
@@ -106,35 +107,6 @@ export class RequestRunner {
   /** False while a write runs that follows one which was not logged. */
   #mayChange = true
   readonly #context: OperationContext
-  readonly #parts: SessionParts = {
-    nearFeed: (plane) =>
-      this.#isBulk ? undefined : this.near.feedFor(this.#context.op, this.#context.body, plane),
-    readAndRecord: (plane) => {
-      const { op, requestId } = this.#context
-      const isRecorded = plane.dispatcher.readAndRecord(this.#context, this.#writes.sessionOfRead(plane, op))
-      if (!isRecorded) this.#followed.note(requestId, 'undone')
-    },
-    write: ({ dispatcher }) => {
-      const { op, body, requestId, timeoutMs } = this.#context
-      const effect = this.#writes.write(
-        dispatcher,
-        op,
-        body,
-        requestId,
-        timeoutMs,
-        undefined,
-        this.#mayChange,
-      )
-      if (effect === 'undone') this.#sendBack(requestId)
-      else if (effect === 'unchanged') this.#followed.note(requestId, effect)
-      else if (effect === 'postponed') this.#followed.note(requestId, 'undone')
-    },
-    widen: () => this.#stream.widen?.('far'),
-    uploadedWrite: (plane) => {
-      const { op, body, requestId } = this.#context
-      this.#uploaded.set(plane, op, body, requestId)
-    },
-  }
   #sliceDue = false
   /** Whether operations are running. A completion in the meantime must not start the next ones. */
   #isBusy = false
@@ -244,8 +216,12 @@ export class RequestRunner {
       case FrameType.request: {
         const nowMs = this.#ports.clock.monotonicMs()
         if (!this.#isBulk) this.#ports.dataPlane()?.replicator.pace.sawSmall(nowMs)
-        this.#requests.lend(body, this.#ports.calls.stalls.arrival(nowMs))
-        this.proceed()
+        const arrivedMs = this.#ports.calls.stalls.arrival(nowMs)
+        if (this.#requests.isEmpty && !this.#isBusy) {
+          this.#requests.lend(body, arrivedMs)
+          this.#beginRequest()
+        } else this.#requests.push(new Uint8Array(body), arrivedMs)
+        this.proceed(nowMs)
         this.#requests.keep()
         return
       }
@@ -277,12 +253,13 @@ export class RequestRunner {
   }
 
   /** Runs the queue until it is empty or blocked, or the slice is used up. */
-  proceed(): void {
+  proceed(nowMs: number = this.#ports.clock.monotonicMs()): void {
     if (this.#isClosed || this.#sliceDue || this.#isBusy) return
-    this.calls.begin(this.#slice.begin())
+    this.calls.begin(nowMs)
+    this.#slice.begin(nowMs)
     this.#isBusy = true
     try {
-      while (!this.#isBlocked()) {
+      while (!this.#requests.isEmpty && !this.#isBlocked()) {
         if (this.#requests.body === undefined && !this.#nextRequest()) break
         this.#carryOut()
         if (this.#slice.isOver) {
@@ -336,6 +313,33 @@ export class RequestRunner {
     this.#ports.dataPlane()?.replicator.locks.gone(this)
   }
 
+  nearFeed(plane: DataPlane): NearFeed | undefined {
+    return this.#isBulk ? undefined : this.near.feedFor(this.#context.op, this.#context.body, plane)
+  }
+
+  readAndRecord(plane: DataPlane): void {
+    const { op, requestId } = this.#context
+    const isRecorded = plane.dispatcher.readAndRecord(this.#context, this.#writes.sessionOfRead(plane, op))
+    if (!isRecorded) this.#followed.note(requestId, 'undone')
+  }
+
+  write({ dispatcher }: DataPlane): void {
+    const { op, body, requestId, timeoutMs } = this.#context
+    const effect = this.#writes.write(dispatcher, op, body, requestId, timeoutMs, undefined, this.#mayChange)
+    if (effect === 'undone') this.#sendBack(requestId)
+    else if (effect === 'unchanged') this.#followed.note(requestId, effect)
+    else if (effect === 'postponed') this.#followed.note(requestId, 'undone')
+  }
+
+  widen(): void {
+    this.#stream.widen?.('far')
+  }
+
+  uploadedWrite(plane: DataPlane): void {
+    const { op, body, requestId } = this.#context
+    this.#uploaded.set(plane, op, body, requestId)
+  }
+
   /** Whether a frame that arrives now can run at once. */
   #isFree(): boolean {
     return this.#requests.isEmpty && !this.#sliceDue && !this.#isBusy && !this.#isBlocked()
@@ -364,13 +368,9 @@ export class RequestRunner {
       switch (requests.take()) {
         case undefined:
           return false
-        case FrameType.request: {
-          const plane = this.#ports.dataPlane()
-          if (plane !== undefined && requests.firstIncomplete > 0)
-            this.#writes.advanceWatermark(plane, requests.firstIncomplete)
-          this.calls.arrivedMs = requests.arrivedMs
+        case FrameType.request:
+          this.#beginRequest()
           return true
-        }
         case FrameType.upload:
           this.#upload(requests.reader)
           break
@@ -378,6 +378,13 @@ export class RequestRunner {
           while (requests.hasNext) this.#uploaded.drop(requests.reader.uint32())
       }
     }
+  }
+
+  #beginRequest(): void {
+    const { firstIncomplete, arrivedMs } = this.#requests
+    const plane = this.#ports.dataPlane()
+    if (plane !== undefined && firstIncomplete > 0) this.#writes.advanceWatermark(plane, firstIncomplete)
+    this.calls.arrivedMs = arrivedMs
   }
 
   /** Runs operations of the present request until the slice is over. */
@@ -462,7 +469,7 @@ export class RequestRunner {
       context.requestId = requestId
       context.timeoutMs = this.#timeoutMs(op)
       context.canWait = this.#results.waiting < this.#ports.options.operationsMax / 2
-      route(plane, context, this.#parts)
+      route(plane, context, this)
     } catch (error) {
       // Removes a partly written result before the error.
       this.#out.length = before

@@ -20,6 +20,8 @@ export class SessionWrites {
   readonly #sessionHigh: number
   /** Other sessions whose operation ids the stream has used. */
   readonly #foreign = new Set<string>()
+  /** The stream's own session, so that a frame needs no look-up. The table drops it after a long time without writes. */
+  #session: SessionOutcomes | undefined
 
   constructor(clock: Clock, results: SessionResults, host: string, session: string) {
     this.#clock = clock
@@ -76,7 +78,9 @@ export class SessionWrites {
   /** The client has the results of all its operations below `firstIncomplete`. */
   advanceWatermark(plane: DataPlane, firstIncomplete: number): void {
     // When the session table is full, each write is refused on its own; reads continue.
-    const session = plane.replicator.operations.open(this.#sessionLow, this.#sessionHigh, this.#host)
+    if (this.#session?.isReleased !== false)
+      this.#session = plane.replicator.operations.open(this.#sessionLow, this.#sessionHigh, this.#host)
+    const session = this.#session
     // Only progress keeps a session alive: otherwise it would outlive its copies on the other replicas.
     if (session !== undefined && firstIncomplete > session.watermark) {
       session.lastWriteMs = this.#clock.monotonicMs()

@@ -28,12 +28,9 @@ export class TimeSlice {
     return this.#left <= 0
   }
 
-  /** @returns the monotonic time */
-  begin(): number {
-    const nowMs = this.#clock.monotonicMs()
+  begin(nowMs: number): void {
     this.#left = OPERATIONS_MAX
     this.#endsMs = nowMs + MS_MAX
-    return nowMs
   }
 
   /** An operation was read. */

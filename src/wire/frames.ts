@@ -228,23 +228,24 @@ export function sealFrame(message: Uint8Array, moreBytes = 0): void {
  * The body inside a serialized `Frame` message, as a view. Accepts the length in any varint form.
  * @throws CacheError PROTOCOL_ERROR when the bytes are not exactly one `body` field, or the body is empty or too large
  */
-export function openFrame(message: Uint8Array): Uint8Array {
-  let at = 1
+export function openFrame(message: Uint8Array, start = 0, end: number = message.length): Uint8Array {
+  let at = start + 1
   let bodyBytes = 0
-  if (message.length < 3 || message[0] !== 0x0a) throw new CacheError('PROTOCOL_ERROR', 'not a Frame message')
+  if (end - start < 3 || message[start] !== 0x0a)
+    throw new CacheError('PROTOCOL_ERROR', 'not a Frame message')
   for (let factor = 1; ; factor *= 128) {
     const byte = message[at++]
-    if (byte === undefined || factor > 2 ** 28)
+    if (byte === undefined || at > end || factor > 2 ** 28)
       throw new CacheError('PROTOCOL_ERROR', 'the length of a Frame is malformed')
     bodyBytes += (byte & 0x7f) * factor
     if (byte < 0x80) break
   }
-  if (bodyBytes !== message.length - at || bodyBytes === 0) {
+  if (bodyBytes !== end - at || bodyBytes === 0) {
     throw new CacheError('PROTOCOL_ERROR', 'a Frame must hold exactly one non-empty body')
   }
   const bytesMax = message[at] === FrameType.response ? RESPONSE_BYTES_MAX : FRAME_BYTES_MAX
   if (bodyBytes > bytesMax) {
     throw new CacheError('PROTOCOL_ERROR', `a frame of ${bodyBytes} bytes exceeds ${bytesMax}`)
   }
-  return message.subarray(at)
+  return message.subarray(at, end)
 }

@@ -176,7 +176,7 @@ describe('the choice of the path', () => {
     const [far] = await once(listener, 'connection')
     sockets.push(near, far)
     const reads: Uint8Array[] = []
-    readInto(far, (bytes) => reads.push(bytes))
+    readInto(far, (_, bytes) => void reads.push(bytes))
     for (const count of [1, 2]) {
       near.write('x')
       await until(() => reads.length === count)

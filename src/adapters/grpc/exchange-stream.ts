@@ -12,7 +12,7 @@ import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import { FrameType, isLent, openFrame } from '../../wire/frames.ts'
 import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
 import { noteReceived } from '../system/received-bytes.ts'
-import type { Carrier, Outlet } from './carrier.ts'
+import type { Carrier, CarrierEvents, Outlet } from './carrier.ts'
 import { QUEUE_HIGH_BYTES } from './channel-options.ts'
 import { MessageReader } from './message-framing.ts'
 import { PING_BYTES } from './stream-pings.ts'
@@ -26,7 +26,7 @@ const CLOSE_TIMEOUT_MS = 2_000
  */
 type State = 'connecting' | 'open' | 'closing' | 'aborted' | 'closed'
 
-export abstract class ExchangeStream implements FrameStream {
+export abstract class ExchangeStream implements FrameStream, CarrierEvents {
   readonly copies = true
   protected state: State
   protected handler: FrameHandler | undefined
@@ -101,6 +101,49 @@ export abstract class ExchangeStream implements FrameStream {
     else if (this.#isOpen()) this.endOrderly()
   }
 
+  data(bytes: Uint8Array, start: number, end: number): number {
+    const carrier = this.#carrier
+    if (carrier === undefined) return end
+    const { pings } = carrier
+    if (pings === undefined || end - start > PING_BYTES) this.heard = true
+    this.isUnanswered = false
+    const reader = this.#reader
+    reader.push(bytes, start, end)
+    try {
+      while (!this.#paused && this.#isOpen()) {
+        const body = reader.next(openFrame)
+        if (body === undefined) break
+        if (pings?.takes(body[0]) === true) continue
+        const lent = isLent(body[0])
+        // A node copies the requests that it can't finish at once.
+        if (!lent || body[0] === FrameType.request) noteReceived(body.length)
+        if (lent) {
+          this.handler?.frame(body)
+          reader.done()
+        } else this.handler?.frame(reader.isView ? carrier.keep(body) : body)
+      }
+    } catch (error) {
+      this.rejected(toCacheError(error))
+    }
+    const position = reader.release()
+    return this.#isOpen() ? position : end
+  }
+
+  drained(): void {
+    if (!this.#aboveMark) return
+    this.#aboveMark = false
+    if (this.#isOpen()) this.handler?.drained()
+  }
+
+  ended(): void {
+    this.#remoteEnded = true
+    this.#checkRemoteEnd()
+  }
+
+  closed(): void {
+    this.finish()
+  }
+
   /** The peer has ended its direction normally. */
   protected abstract remoteEnded(): void
   /** The stream has ended. Returns the error for the handler, if any. */
@@ -115,19 +158,7 @@ export abstract class ExchangeStream implements FrameStream {
     this.#outlet = carrier
     this.#carrier = carrier
     if (this.#paused) carrier.pause()
-    carrier.start({
-      data: (bytes, start, end) => this.#deliver(carrier, bytes, start, end),
-      drained: () => {
-        if (!this.#aboveMark) return
-        this.#aboveMark = false
-        if (this.#isOpen()) this.handler?.drained()
-      },
-      ended: () => {
-        this.#remoteEnded = true
-        this.#checkRemoteEnd()
-      },
-      closed: () => this.finish(),
-    })
+    carrier.start(this)
   }
 
   protected endOrderly(): void {
@@ -183,32 +214,5 @@ export abstract class ExchangeStream implements FrameStream {
 
   #checkRemoteEnd(): void {
     if (this.#remoteEnded && !this.#paused && this.#isOpen()) this.remoteEnded()
-  }
-
-  #deliver(carrier: Carrier, bytes: Uint8Array, start: number, end: number): number {
-    const { pings } = carrier
-    if (pings === undefined || end - start > PING_BYTES) this.heard = true
-    this.isUnanswered = false
-    const reader = this.#reader
-    reader.push(bytes, start, end)
-    try {
-      while (!this.#paused && this.#isOpen()) {
-        const message = reader.next()
-        if (message === undefined) break
-        const body = openFrame(message)
-        if (pings?.takes(body[0]) === true) continue
-        const lent = isLent(body[0])
-        // A node copies the requests that it can't finish at once.
-        if (!lent || body[0] === FrameType.request) noteReceived(message.length)
-        if (lent) {
-          this.handler?.frame(body)
-          reader.done()
-        } else this.handler?.frame(reader.isView ? carrier.keep(body) : body)
-      }
-    } catch (error) {
-      this.rejected(toCacheError(error))
-    }
-    const position = reader.release()
-    return this.#isOpen() ? position : end
   }
 }

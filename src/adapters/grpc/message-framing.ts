@@ -5,7 +5,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 
-const PREFIX_BYTES = 5
+export const PREFIX_BYTES: number = 5
 
 /**
  * Initial size. Buffers double until they have room for several messages of the size that did not fit. So the one large
@@ -106,7 +106,7 @@ export class MessageWriter {
 }
 
 /** Copies the message with its prefix into `target`. */
-function writeMessage(target: Uint8Array, at: number, message: Uint8Array, moreBytes: number): void {
+export function writeMessage(target: Uint8Array, at: number, message: Uint8Array, moreBytes: number): void {
   const length = message.length + moreBytes
   target[at] = 0
   target[at + 1] = length >>> 24
@@ -116,12 +116,23 @@ function writeMessage(target: Uint8Array, at: number, message: Uint8Array, moreB
   target.set(message, at + PREFIX_BYTES)
 }
 
+/** The unsigned 32-bit integer at `at`. The caller has checked that its four bytes are there. */
+export function bigEndianAt(bytes: Uint8Array, at: number): number {
+  let value = 0
+  for (let i = 0; i < 4; i++) value = (value << 8) | (bytes[at + i] as number)
+  return value >>> 0
+}
+
 function emptyBuffer(length: number): OutBuffer {
   return { bytes: new Uint8Array(Buffer.allocUnsafeSlow(length).buffer), used: 0, unwritten: 0 }
 }
 
 /** Larger buffers are not kept for reuse. */
 const SPARE_BYTES_MAX = 512 * 1024
+
+type OpenMessage = (bytes: Uint8Array, start: number, end: number) => Uint8Array
+
+const wholeMessage: OpenMessage = (bytes, start, end) => bytes.subarray(start, end)
 
 /** Extracts messages from the received chunks. A message inside one chunk is a view of it. */
 export class MessageReader {
@@ -149,7 +160,9 @@ export class MessageReader {
 
   /** Call only when `next` has returned undefined, or after `release`. */
   push(chunk: Uint8Array, start = 0, end: number = chunk.length): void {
-    this.#chunk = chunk
+    // The `slice` of a Buffer would give those who keep a part of a message no copy.
+    this.#chunk =
+      chunk instanceof Buffer ? new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length) : chunk
     this.#at = start
     this.#end = end
   }
@@ -161,21 +174,20 @@ export class MessageReader {
   }
 
   /**
-   * Returns the next complete message, if any. @throws CacheError PROTOCOL_ERROR when it is compressed or too large.
+   * Returns the next complete message, if any.
+   * @param open makes the view that is returned, so that a caller who wants only a part needs no second one
+   * @throws CacheError PROTOCOL_ERROR when it is compressed or too large.
    */
-  next(): Uint8Array | undefined {
+  next(open: OpenMessage = wholeMessage): Uint8Array | undefined {
     const chunk = this.#chunk
     if (chunk === undefined) return undefined
     if (this.#message === undefined) {
-      if (!this.#readPrefix(chunk)) return undefined
-      const length = this.#length()
-      this.#prefixBytes = 0
+      const length = this.#readPrefix(chunk)
+      if (length === undefined) return undefined
       this.#lent = undefined
       if (this.#end - this.#at >= length) {
-        // Not a Buffer, whose `slice` would give those who keep a part of the message no copy.
-        const message = new Uint8Array(chunk.buffer, chunk.byteOffset + this.#at, length)
         this.#consume(length)
-        return message
+        return open(chunk, this.#at - length, this.#at)
       }
       this.#lent = this.#buffer(length)
       this.#message = this.#lent.subarray(0, length)
@@ -188,7 +200,7 @@ export class MessageReader {
     this.#consume(count)
     if (this.#messageBytes < message.length) return undefined
     this.#message = undefined
-    return message
+    return open(message, 0, message.length)
   }
 
   /**
@@ -209,27 +221,30 @@ export class MessageReader {
     return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer)
   }
 
-  #readPrefix(chunk: Uint8Array): boolean {
+  /** @returns the length of the message, or undefined if the chunk ends within the prefix */
+  #readPrefix(chunk: Uint8Array): number | undefined {
+    if (this.#prefixBytes === 0 && this.#end - this.#at >= PREFIX_BYTES) {
+      this.#at += PREFIX_BYTES
+      return this.#length(chunk, this.#at - PREFIX_BYTES)
+    }
     while (this.#prefixBytes < PREFIX_BYTES) {
       if (this.#at === this.#end) {
         this.#chunk = undefined
-        return false
+        return undefined
       }
       this.#prefix[this.#prefixBytes++] = chunk[this.#at++] as number
     }
-    return true
+    this.#prefixBytes = 0
+    return this.#length(this.#prefix, 0)
   }
 
-  #length(): number {
-    const prefix = this.#prefix
-    if (prefix[0] !== 0)
+  #length(bytes: Uint8Array, at: number): number {
+    if (bytes[at] !== 0)
       throw new CacheError(
         'PROTOCOL_ERROR',
         'compressed gRPC messages are not supported: send them uncompressed',
       )
-    const length =
-      (prefix[1] as number) * 2 ** 24 +
-      (((prefix[2] as number) << 16) | ((prefix[3] as number) << 8) | (prefix[4] as number))
+    const length = bigEndianAt(bytes, at + 1)
     if (length > this.#messageBytesMax) {
       throw new CacheError(
         'PROTOCOL_ERROR',

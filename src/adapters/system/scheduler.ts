@@ -60,7 +60,8 @@ export class SystemScheduler implements LoopScheduler {
     } finally {
       // Reached with tasks left only if one threw; the others still run.
       for (; done < tasks.length; done++) this.endOfTurn(tasks[done] as () => void)
-      tasks.length = 0
+      // Setting the length to 0 would free the array's memory, which the next turn needs again.
+      while (tasks.length > 0) tasks.pop()
       this.#spare = tasks
     }
   }

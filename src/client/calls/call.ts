@@ -6,7 +6,7 @@ import { ReadCode } from '../../wire/operations.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
 import type { Router } from '../connection/router.ts'
 import type { TurnClock } from '../connection/turn-clock.ts'
-import type { CallOrder } from '../order/call-order.ts'
+import type { CallOrder, ReadTicket } from '../order/call-order.ts'
 import type { PendingOperation } from '../order/pending-operation.ts'
 import { errorOfCall, rejectWithCallers, withStackAbove } from './call-error.ts'
 import type { Call, Link } from './pending.ts'
@@ -130,8 +130,8 @@ export abstract class OneCall<T> {
 
 /** A call that reads one key. */
 export abstract class OneRead<T> extends OneCall<T> {
-  /** Above 0 while it is alone with its key. */
-  protected ticket = 0
+  /** Set while it is alone with its key. */
+  protected ticket: ReadTicket | undefined
   protected abstract get order(): CallOrder
 
   // Getters instead of fields keep the object of each `get` small.
@@ -148,14 +148,14 @@ export abstract class OneRead<T> extends OneCall<T> {
   }
 
   promote(_slot: number, make: () => PendingOperation): PendingOperation {
-    this.ticket = 0
+    this.ticket = undefined
     this.pending ??= make()
     return this.pending
   }
 
   override leaveOrder(slot: number, outcome: unknown): void {
-    if (this.ticket > 0) this.order.leave(this.ticket)
-    this.ticket = 0
+    if (this.ticket !== undefined) this.order.leave(this.ticket)
+    this.ticket = undefined
     super.leaveOrder(slot, outcome)
   }
 }

@@ -9,8 +9,8 @@ import { Opcode, type Operation } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { MISS, type NearCache } from '../near/near-cache.ts'
 import { NearRead } from '../near/near-read.ts'
-import type { CallOrder } from '../order/call-order.ts'
-import type { PendingOperation, Reader } from '../order/pending-operation.ts'
+import type { CallOrder, ReadTicket } from '../order/call-order.ts'
+import { PendingOperation, type Reader } from '../order/pending-operation.ts'
 import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Link } from './pending.ts'
 import { expectStatus, LargeRead, readValue, writeRead, writeTaggedRead } from './read-call.ts'
@@ -32,7 +32,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
   /** By slot. */
   readonly #nearReads: (NearRead | undefined)[] | undefined
   /** By slot: the operation, or the ticket of a read that is alone with its key. */
-  readonly #places: (PendingOperation | number | undefined)[]
+  readonly #places: (PendingOperation | ReadTicket | undefined)[]
   #missing: number
   /** Bytes of all results. */
   bytes = 0
@@ -61,7 +61,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
     this.#tags = tags
     // Every hole is filled before the promise resolves.
     this.#values = new Array<unknown>(keys.length)
-    this.#places = new Array<PendingOperation | number | undefined>(keys.length)
+    this.#places = new Array<PendingOperation | ReadTicket | undefined>(keys.length)
     this.#missing = keys.length
     if (near !== undefined) {
       this.#near = near
@@ -122,7 +122,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
 
   enqueue(order: CallOrder, slot: number): void {
     const ticket = order.enterRead(this, slot, this.#region, this.#keys[slot] as string)
-    if (ticket > 0) this.#places[slot] = ticket
+    if (ticket !== undefined) this.#places[slot] = ticket
   }
 
   promote(slot: number, make: () => PendingOperation): PendingOperation {
@@ -133,15 +133,16 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
 
   override leaveOrder(slot: number, outcome: unknown): void {
     const place = this.#places[slot]
-    if (typeof place === 'number') {
+    if (place instanceof PendingOperation) place.end(outcome)
+    else if (place !== undefined) {
       this.#services.router.order.leave(place)
       this.#places[slot] = undefined
-    } else place?.end(outcome)
+    }
   }
 
   override pendingOf(slot: number): PendingOperation | undefined {
     const place = this.#places[slot]
-    return typeof place === 'number' ? undefined : place
+    return place instanceof PendingOperation ? place : undefined
   }
 
   override reject(slot: number, error: CacheError): void {

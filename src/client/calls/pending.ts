@@ -1,7 +1,7 @@
 /**
  * The pending operations of one stream, by request id.
  *
- * Ids rise by one per operation, so the table is a ring of parallel arrays, without a map or an object per operation.
+ * Ids rise by one per operation, so the table is a ring, which is faster than a map.
  * One call (what the application awaits) may have many operations, told apart by slot number.
  */
 
@@ -158,161 +158,86 @@ export class Frame {
   }
 }
 
+/** An operation in a frame. */
+export interface Request extends CallSlot {
+  readonly id: number
+  readonly partition: number
+  readonly frame: Frame
+  /** Its bytes in the frame. */
+  readonly start: number
+  readonly end: number
+  /**
+   * An operation that was sent stays until its answer has been read. `abandoned`: its call has given it up. `rerouted`: it was
+   * sent to another node, so this answer must have no effect.
+   */
+  state: 'awaited' | 'abandoned' | 'rerouted'
+}
+
 const SLOTS_MIN = 1024
-const FORSAKEN = -2
 const SLOTS_MAX = 1 << 20
 /** Places for operations that wait for long while many others follow, such as those of a lock. */
 const ASIDE_MAX = 1024
 
 export class PendingRing {
-  #calls: (Call | undefined)[] = new Array<Call | undefined>(SLOTS_MIN + ASIDE_MAX).fill(undefined)
-  #frames: (Frame | undefined)[] = new Array<Frame | undefined>(SLOTS_MIN + ASIDE_MAX).fill(undefined)
-  #ids: Uint32Array = new Uint32Array(SLOTS_MIN + ASIDE_MAX)
-  #slots: Int32Array = new Int32Array(SLOTS_MIN + ASIDE_MAX)
-  /** Offset of the operation in its frame; −1 if it was abandoned, FORSAKEN if it was sent to another node. */
-  #starts: Int32Array = new Int32Array(SLOTS_MIN + ASIDE_MAX)
-  #ends: Int32Array = new Int32Array(SLOTS_MIN + ASIDE_MAX)
-  #partitions: Int32Array = new Int32Array(SLOTS_MIN + ASIDE_MAX)
+  #ring = new Array<Request | undefined>(SLOTS_MIN).fill(undefined)
   #mask = SLOTS_MIN - 1
-  /** Where operations are whose place was needed, by their ids. */
-  readonly #aside = new Map<number, number>()
-  readonly #free: number[] = []
+  /** The operations whose place was needed, by their ids. */
+  readonly #aside = new Map<number, Request>()
   size = 0
 
-  /** @throws CacheError OVERLOADED when the ring is at its limit and an old operation still occupies the slot. */
-  put(
-    id: number,
-    call: Call,
-    slot: number,
-    partition: number,
-    frame: Frame,
-    start: number,
-    end: number,
-  ): void {
-    while (this.#calls[id & this.#mask] !== undefined) this.#makeRoom(id & this.#mask)
-    const at = id & this.#mask
-    this.#calls[at] = call
-    this.#frames[at] = frame
-    this.#ids[at] = id
-    this.#slots[at] = slot
-    this.#starts[at] = start
-    this.#ends[at] = end
-    this.#partitions[at] = partition
+  /** @throws CacheError OVERLOADED when the ring is at its limit and an old operation still occupies the place. */
+  put(request: Request): void {
+    for (;;) {
+      const occupant = this.#ring[request.id & this.#mask]
+      if (occupant === undefined) break
+      this.#displace(occupant)
+    }
+    this.#ring[request.id & this.#mask] = request
     this.size++
   }
 
-  /** The position of a pending operation, or −1. */
-  find(id: number): number {
-    const at = id & this.#mask
-    if (this.#calls[at] !== undefined && this.#ids[at] === id) return at
-    return this.#aside.size === 0 ? -1 : (this.#aside.get(id) ?? -1)
+  find(id: number): Request | undefined {
+    const request = this.#ring[id & this.#mask]
+    return request?.id === id ? request : this.#aside.get(id)
   }
 
-  call(at: number): Call {
-    return this.#calls[at] as Call
-  }
-
-  frame(at: number): Frame {
-    return this.#frames[at] as Frame
-  }
-
-  slot(at: number): number {
-    return this.#slots[at] as number
-  }
-
-  partition(at: number): number {
-    return this.#partitions[at] as number
-  }
-
-  start(at: number): number {
-    return this.#starts[at] as number
-  }
-
-  end(at: number): number {
-    return this.#ends[at] as number
-  }
-
-  /** Keeps the place occupied until the answer has been read and discarded. */
-  abandon(at: number): void {
-    this.#starts[at] = -1
-  }
-
-  /** Like `abandon`, for an operation that is sent to another node: the answer must have no effect. */
-  forsake(at: number): void {
-    this.#starts[at] = FORSAKEN
-  }
-
-  isForsaken(at: number): boolean {
-    return this.#starts[at] === FORSAKEN
-  }
-
-  remove(at: number): void {
-    this.#calls[at] = undefined
-    this.#frames[at] = undefined
+  /** @returns false if it was removed before */
+  remove(request: Request): boolean {
+    const at = request.id & this.#mask
+    if (this.#ring[at] === request) this.#ring[at] = undefined
+    else if (!this.#aside.delete(request.id)) return false
     this.size--
-    if (at <= this.#mask) return
-    this.#aside.delete(this.#ids[at] as number)
-    this.#free.push(at)
+    return true
   }
 
-  /** The pending ids, in no particular order. */
-  ids(): number[] {
-    const ids: number[] = []
-    for (let at = 0; at < this.#calls.length; at++) {
-      if (this.#calls[at] !== undefined) ids.push(this.#ids[at] as number)
-    }
-    return ids
+  /** Yields the operations in no particular order. Those that are added or removed meanwhile are left out. */
+  *all(): Generator<Request> {
+    for (const request of [...this.#ring, ...this.#aside.values()])
+      if (request !== undefined && this.find(request.id) === request) yield request
   }
 
-  /** Moves the operation at `at` aside if most places are free. Otherwise the ring is too small. */
-  #makeRoom(at: number): void {
-    const size = this.#mask + 1
-    if (4 * this.size > size || this.#aside.size === ASIDE_MAX) {
+  /** Moves the operation aside if most places are free. Otherwise the ring is too small. */
+  #displace(request: Request): void {
+    if (4 * this.size > this.#ring.length || this.#aside.size === ASIDE_MAX) {
       this.#grow()
       return
     }
-    const to = this.#free.pop() ?? size + this.#aside.size
-    this.#aside.set(this.#ids[at] as number, to)
-    for (const column of [this.#ids, this.#slots, this.#starts, this.#ends, this.#partitions])
-      column[to] = column[at] as number
-    this.#calls[to] = this.#calls[at]
-    this.#frames[to] = this.#frames[at]
-    this.#calls[at] = undefined
-    this.#frames[at] = undefined
+    this.#aside.set(request.id, request)
+    this.#ring[request.id & this.#mask] = undefined
   }
 
   #grow(): void {
-    const size = this.#mask + 1
-    if (size === SLOTS_MAX) {
+    if (this.#ring.length === SLOTS_MAX) {
       throw new CacheError(
         'OVERLOADED',
         'an operation has been pending while a million followed it; wait for it to end',
       )
     }
-    const calls = this.#calls
-    const frames = this.#frames
-    const ids = this.#ids
-    const slots = this.#slots
-    const starts = this.#starts
-    const ends = this.#ends
-    const partitions = this.#partitions
-    this.#calls = new Array<Call | undefined>(size * 2 + ASIDE_MAX).fill(undefined)
-    this.#frames = new Array<Frame | undefined>(size * 2 + ASIDE_MAX).fill(undefined)
-    this.#ids = new Uint32Array(size * 2 + ASIDE_MAX)
-    this.#slots = new Int32Array(size * 2 + ASIDE_MAX)
-    this.#starts = new Int32Array(size * 2 + ASIDE_MAX)
-    this.#ends = new Int32Array(size * 2 + ASIDE_MAX)
-    this.#partitions = new Int32Array(size * 2 + ASIDE_MAX)
-    this.#mask = size * 2 - 1
+    const requests = [...this.all()]
+    this.#ring = new Array<Request | undefined>(2 * this.#ring.length).fill(undefined)
+    this.#mask = this.#ring.length - 1
     this.#aside.clear()
-    this.#free.length = 0
     this.size = 0
-    for (let at = 0; at < calls.length; at++) {
-      const call = calls[at]
-      if (call === undefined) continue
-      const [slot, start, end] = [slots[at] as number, starts[at] as number, ends[at] as number]
-      const partition = partitions[at] as number
-      this.put(ids[at] as number, call, slot, partition, frames[at] as Frame, start, end)
-    }
+    for (const request of requests) this.put(request)
   }
 }

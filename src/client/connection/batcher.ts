@@ -31,6 +31,7 @@ import {
   type Moved,
   type PendingBudget,
   PendingRing,
+  type Request,
   reserve,
 } from '../calls/pending.ts'
 import { TIMED_VERSION, UNNUMBERED_VERSION } from '../calls/protocol-version.ts'
@@ -200,27 +201,23 @@ export class Batcher {
   }
 
   /** Releases a finished operation's slot. */
-  finish(at: number): void {
-    const frame = this.ring.frame(at)
-    if (!this.ring.isForsaken(at)) this.#release(at)
-    const start = this.ring.start(at)
-    if (frame.state === 'sent' && start >= 0) {
+  finish(request: Request): void {
+    if (!this.ring.remove(request)) return
+    const { frame, state } = request
+    if (state !== 'rerouted') this.#release(request)
+    if (frame.state === 'sent' && state === 'awaited') {
       // The rest of the frame may wait for hours, such as for a lock.
-      const bytes = this.ring.end(at) - start
+      const bytes = request.end - request.start
       frame.bytes -= bytes
       this.#sentBytes -= bytes
     }
-    this.ring.remove(at)
     this.#retire(frame)
   }
 
   /** Abandons every operation of a call: removes the unsent ones and cancels the others at the node. */
   abandon(call: Call, error: CacheError): void {
     const cancelled: number[] = []
-    for (const id of this.ring.ids()) {
-      const at = this.ring.find(id)
-      if (at >= 0 && this.ring.call(at) === call) this.#giveUp(at, id, error, cancelled)
-    }
+    for (const request of this.ring.all()) if (request.call === call) this.#giveUp(request, error, cancelled)
     this.cancel(cancelled)
   }
 
@@ -231,23 +228,16 @@ export class Batcher {
   takeMoved(isMoved: (call: Call, slot: number) => boolean): Moved[] {
     const moved: Moved[] = []
     const cancelled: number[] = []
-    for (const id of this.ring.ids()) {
-      const at = this.ring.find(id)
-      if (at < 0 || this.ring.start(at) < 0) continue
-      const call = this.ring.call(at)
-      const slot = this.ring.slot(at)
-      if (!isMoved(call, slot)) continue
-      const frame = this.ring.frame(at)
+    for (const request of this.ring.all()) {
+      const { call, slot, frame } = request
+      if (request.state !== 'awaited' || !isMoved(call, slot)) continue
       const wasSent = frame.state === 'sent'
       moved.push({ call, slot, wasSent })
       if (wasSent) {
-        this.ring.forsake(at)
-        this.#release(at)
-        cancelled.push(id)
-      } else {
-        blank(frame.message ?? this.#writer.bytes, this.ring.start(at), this.ring.end(at))
-        this.finish(at)
-      }
+        request.state = 'rerouted'
+        this.#release(request)
+        cancelled.push(request.id)
+      } else this.#withdraw(request)
     }
     this.cancel(cancelled)
     return moved
@@ -264,18 +254,18 @@ export class Batcher {
   #isToTime(call: Call, frame: Frame): boolean {
     // The next stream may lead to an earlier release.
     if (this.#stream === undefined || this.#options.link.protocolVersion < TIMED_VERSION) return false
-    const before = frame.count === 0 ? -1 : this.ring.find((this.#nextId - 1) >>> 0)
-    return before < 0 || this.ring.call(before) !== call
+    return frame.count === 0 || this.ring.find((this.#nextId - 1) >>> 0)?.call !== call
   }
 
-  #release(at: number): void {
+  #release({ partition }: Request): void {
     const { budget } = this.#options
     budget.count--
-    budget.places?.remove(this.ring.partition(at))
+    budget.places?.remove(partition)
   }
 
   #register(call: Call, slot: number, partition: number, frame: Frame, start: number): void {
-    this.ring.put(this.#nextId, call, slot, partition, frame, start, this.#writer.length)
+    const end = this.#writer.length
+    this.ring.put({ id: this.#nextId, call, slot, partition, frame, start, end, state: 'awaited' })
     this.#options.budget.places?.add(partition)
     this.#nextId = (this.#nextId + 1) >>> 0
     frame.count++
@@ -343,37 +333,47 @@ export class Batcher {
     const nowMs = this.#options.clock.nowMs()
     if (inFlight.isOverdue(nowMs)) return
     const isFilling = inFlight.isBusy
+    const open = this.#open
+    if (this.#stream !== undefined && this.#queue.length === 0 && !isFilling && open !== undefined) {
+      open.bytes = this.#writer.length
+      // Most frames need not wait, so they are sent from the writer, without a copy for the queue.
+      if (open.live > 0 && this.#hasCredit(open)) {
+        const message = this.#stream.copies === true ? this.#writer.lend() : this.#writer.take()
+        sealFrame(message)
+        this.#open = undefined
+        this.#send(this.#stream, open, message, nowMs)
+        return
+      }
+    }
     for (let stream = this.#stream; stream !== undefined; stream = this.#stream) {
       if (this.#queue.length === 0 && !isFilling) this.#close()
       const frame = this.#queue[0]
-      if (frame === undefined) return
-      if (frame.live === 0) {
-        // All its operations were abandoned.
-        this.#queue.shift()
-        frame.message = undefined
-        continue
-      }
-      if (this.#sentLive > 0 && !this.#hasCredit(frame)) return
+      if (frame === undefined || (frame.live > 0 && !this.#hasCredit(frame))) return
       this.#queue.shift()
-      frame.state = 'sent'
-      const message = frame.message as Uint8Array
-      frame.message = undefined
-      if (this.#needsNumber(frame)) {
-        inFlight.sent(frame.count, nowMs)
-        this.#unnumbered = undefined
-      } else {
-        unnumberRequest(message)
-        if ((this.#unnumbered?.live ?? 0) === 0) this.#unheardSinceMs = nowMs
-        this.#unnumbered = frame
-        this.#unnumberedCheck.wake()
-      }
-      this.#sentBytes += frame.bytes
-      this.#sentLive += frame.live
-      stream.send(message)
+      const { message, copy } = frame
+      frame.message = frame.copy = undefined
+      // All its operations may have been abandoned.
+      if (frame.live === 0 || message === undefined) continue
+      this.#send(stream, frame, message, nowMs)
       // Any other stream owns the bytes now.
-      if (stream.copies === true) frame.copy?.release()
-      frame.copy = undefined
+      if (stream.copies === true) copy?.release()
     }
+  }
+
+  #send(stream: FrameStream, frame: Frame, message: Uint8Array, nowMs: number): void {
+    frame.state = 'sent'
+    if (this.#needsNumber(frame)) {
+      this.inFlight.sent(frame.count, nowMs)
+      this.#unnumbered = undefined
+    } else {
+      unnumberRequest(message)
+      if ((this.#unnumbered?.live ?? 0) === 0) this.#unheardSinceMs = nowMs
+      this.#unnumbered = frame
+      this.#unnumberedCheck.wake()
+    }
+    this.#sentBytes += frame.bytes
+    this.#sentLive += frame.live
+    stream.send(message)
   }
 
   #needsNumber(frame: Frame): boolean {
@@ -383,6 +383,7 @@ export class Batcher {
   }
 
   #hasCredit(frame: Frame): boolean {
+    if (this.#sentLive === 0) return true
     return (
       this.#sentBytes + frame.bytes <= this.#creditBytes &&
       this.#sentLive + frame.count <= this.#operationsMax
@@ -398,8 +399,8 @@ export class Batcher {
     if (frame.state === 'open') frame.deadlineMs = Number.POSITIVE_INFINITY
     if (frame.state === 'sent') this.#sentBytes -= frame.bytes
     if (frame.state !== 'open') frame.message = frame.copy = undefined
-    this.#framesDone++
-    if (this.#framesDone >= 64 && this.#framesDone * 2 >= this.#frames.length) {
+    if (frame.state === 'sent' && this.#frames.at(-1) === frame) this.#frames.pop()
+    else if (++this.#framesDone >= 64 && this.#framesDone * 2 >= this.#frames.length) {
       this.#frames = this.#frames.filter((other) => other.live > 0 || other.state === 'open')
       this.#framesDone = 0
     }
@@ -411,11 +412,10 @@ export class Batcher {
     for (const frame of [...this.#frames]) {
       if (frame.live === 0 || !matches(frame)) continue
       for (let n = 0; n < frame.count; n++) {
-        const at = this.ring.find((frame.firstId + n) >>> 0)
-        if (at < 0 || this.ring.frame(at) !== frame) continue
-        const abandoned = this.ring.start(at) < 0
-        if (!abandoned) failures.push({ call: this.ring.call(at), slot: this.ring.slot(at) })
-        this.finish(at)
+        const request = this.ring.find((frame.firstId + n) >>> 0)
+        if (request?.frame !== frame) continue
+        if (request.state === 'awaited') failures.push(request)
+        this.finish(request)
       }
     }
     return failures
@@ -425,22 +425,20 @@ export class Batcher {
     for (const { call, slot } of failures) this.#options.failed(call, slot, error, stage)
   }
 
-  #giveUp(at: number, id: number, error: CacheError, cancelled: number[]): void {
-    const start = this.ring.start(at)
-    if (start < 0) return
-    const call = this.ring.call(at)
-    const slot = this.ring.slot(at)
-    const frame = this.ring.frame(at)
-    if (frame.state === 'sent') {
-      this.ring.abandon(at)
-      cancelled.push(id)
-      this.#options.failed(call, slot, error, 'lost')
-      return
-    }
-    const bytes = frame.message ?? this.#writer.bytes
-    blank(bytes, start, this.ring.end(at))
-    this.finish(at)
-    this.#options.failed(call, slot, error, 'unsent')
+  #giveUp(request: Request, error: CacheError, cancelled: number[]): void {
+    if (request.state !== 'awaited') return
+    const wasSent = request.frame.state === 'sent'
+    if (wasSent) {
+      request.state = 'abandoned'
+      cancelled.push(request.id)
+    } else this.#withdraw(request)
+    this.#options.failed(request.call, request.slot, error, wasSent ? 'lost' : 'unsent')
+  }
+
+  /** Replaces an operation that is not sent yet with a no-op. */
+  #withdraw(request: Request): void {
+    blank(request.frame.message ?? this.#writer.bytes, request.start, request.end)
+    this.finish(request)
   }
 
   /** Tells the node to drop these operations. */
@@ -487,17 +485,16 @@ export class Batcher {
     const { link } = this.#options
     let nextMs = Number.POSITIVE_INFINITY
     for (let n = 0; n < frame.count; n++) {
-      const id = (frame.firstId + n) >>> 0
-      const at = this.ring.find(id)
-      if (at < 0 || this.ring.frame(at) !== frame || this.ring.start(at) < 0) continue
-      const { deadlineMs } = this.ring.call(at)
+      const request = this.ring.find((frame.firstId + n) >>> 0)
+      if (request?.frame !== frame || request.state !== 'awaited') continue
+      const { deadlineMs } = request.call
       if (deadlineMs > nowMs) {
         nextMs = Math.min(nextMs, deadlineMs)
         continue
       }
       const what = frame.state === 'sent' ? 'did not answer in time' : 'could not be asked in time'
       const error = new CacheError('TIMEOUT', `node ${link.name} ${what}`, { node: link.name })
-      this.#giveUp(at, id, error, cancelled)
+      this.#giveUp(request, error, cancelled)
     }
     frame.deadlineMs = nextMs
   }

@@ -290,21 +290,21 @@ export class Connection {
         near.told(status, requestId, r)
         continue
       }
-      const at = ring.find(requestId)
-      if (at < 0)
+      const request = ring.find(requestId)
+      if (request === undefined)
         throw new CacheError(
           'PROTOCOL_ERROR',
           `node ${link.name} answered request ${requestId}, which is not pending`,
         )
-      const call: OrderedCall = ring.call(at)
-      const slot = ring.slot(at)
-      const abandoned = ring.start(at) < 0
+      const call: OrderedCall = request.call
+      const { slot } = request
+      const abandoned = request.state !== 'awaited'
       if (abandoned) this.#events.answeredLate(ring, requestId)
       if (status === Status.early) {
         const pending = call.pendingOf?.(slot)
         if (pending === undefined)
           throw new CacheError('PROTOCOL_ERROR', `node ${link.name} sent request ${requestId} back`)
-        this.batcher.finish(at)
+        this.batcher.finish(request)
         if (!abandoned) pending.sentBack()
         continue
       }
@@ -312,15 +312,14 @@ export class Connection {
         traced = { requestId, timed: call.timed, part: partOf(link, call, status) }
       if (status >= Status.error) {
         const error = readErrorResult(r, status, link.name)
-        this.batcher.finish(at)
+        this.batcher.finish(request)
         if (!abandoned) this.#events.failed(call, slot, error, 'answered')
         continue
       }
-      if (ring.isForsaken(at)) call.lateResult(slot, status, r, link, requestId)
+      if (request.state === 'rerouted') call.lateResult(slot, status, r, link, requestId)
       else call.result(slot, status, r, link, requestId)
       if (call.isWrite) this.#events.wrote(call, slot, near)
-      // Its place may have changed meanwhile.
-      this.batcher.finish(ring.find(requestId))
+      this.batcher.finish(request)
     }
     if (near !== undefined) {
       if (answers !== 0) near.answered()

@@ -2,12 +2,18 @@
 
 import { RoundTrips } from '../../kernel/round-trips.ts'
 
+interface SentFrame {
+  readonly sentMs: number
+  readonly operations: number
+  next: SentFrame | undefined
+}
+
 export class FramesInFlight {
   /** Moving average of the time from sending a frame to its answer, in milliseconds. */
   latencyMs = 0
-  /** Of each frame, oldest first. All times are monotonic milliseconds. */
-  readonly #sentMs: number[] = []
-  readonly #counts: number[] = []
+  /** A linked list, because an array that is emptied after each frame allocates for the next. Times are monotonic milliseconds. */
+  #oldest: SentFrame | undefined
+  #newest: SentFrame | undefined
   #operations = 0
   #lastSentMs = 0
   /** When the last response was read, and the last one that answered a frame. */
@@ -16,17 +22,17 @@ export class FramesInFlight {
   #roundTrips = new RoundTrips()
 
   get isEmpty(): boolean {
-    return this.#sentMs.length === 0
+    return this.#oldest === undefined
   }
 
   /** When the frame was sent to which the next results belong. */
   get askedMs(): number {
-    return this.#sentMs[0] ?? this.#lastSentMs
+    return this.#oldest?.sentMs ?? this.#lastSentMs
   }
 
   /** Since when the oldest frame has been the next to be answered. `Infinity` if there is none. */
   get dueSinceMs(): number {
-    return Math.max(this.#sentMs[0] ?? Number.POSITIVE_INFINITY, this.#answeredMs)
+    return Math.max(this.#oldest?.sentMs ?? Number.POSITIVE_INFINITY, this.#answeredMs)
   }
 
   /** As `dueSinceMs`, and nothing else was heard either. */
@@ -46,7 +52,7 @@ export class FramesInFlight {
 
   /** Whether the node may hang. A write that is not sent to it keeps a known outcome. */
   isOverdue(nowMs: number): boolean {
-    return this.#roundTrips.isOverdue(nowMs - this.dueSinceMs)
+    return !this.isEmpty && this.#roundTrips.isOverdue(nowMs - this.dueSinceMs)
   }
 
   /** A stream is ready. Its handshake took so long, which is at least a round trip. */
@@ -57,8 +63,10 @@ export class FramesInFlight {
 
   /** A frame with a number was sent. */
   sent(operations: number, nowMs: number): void {
-    this.#sentMs.push(nowMs)
-    this.#counts.push(operations)
+    const frame = { sentMs: nowMs, operations, next: undefined }
+    if (this.#newest === undefined) this.#oldest = frame
+    else this.#newest.next = frame
+    this.#newest = frame
     this.#operations += operations
     this.#lastSentMs = nowMs
   }
@@ -66,9 +74,14 @@ export class FramesInFlight {
   /** A response was read. @param frameNumber that it answers; 0: none */
   heard(frameNumber: number, nowMs: number): void {
     this.#heardMs = nowMs
-    const sentMs = frameNumber === 0 ? undefined : this.#sentMs.shift()
-    if (sentMs === undefined) return
-    this.#operations -= this.#counts.shift() ?? 0
+    const frame = this.#oldest
+    if (frameNumber === 0 || frame === undefined) return
+    const { sentMs, next } = frame
+    // A frame that has reached the old generation would otherwise take all later ones there.
+    frame.next = undefined
+    this.#oldest = next
+    if (next === undefined) this.#newest = undefined
+    this.#operations -= frame.operations
     this.#answeredMs = nowMs
     this.#roundTrips.measured(nowMs - sentMs)
     this.latencyMs += (nowMs - sentMs - this.latencyMs) / 16
@@ -76,8 +89,7 @@ export class FramesInFlight {
 
   /** The stream has ended. */
   clear(): void {
-    this.#sentMs.length = 0
-    this.#counts.length = 0
+    this.#oldest = this.#newest = undefined
     this.#operations = 0
   }
 }

@@ -19,7 +19,7 @@ import { type Access, type OrderedCall, PendingOperation, type Reader } from './
 import { type PendingWrite, StepwiseWrite, type StoredEntry } from './pending-writes.ts'
 import { mayBeSent, needsRecord } from './pipelining.ts'
 import { UnconfirmedWrites } from './unconfirmed-writes.ts'
-import { UncontendedReads } from './uncontended-reads.ts'
+import { type UncontendedRead, UncontendedReads } from './uncontended-reads.ts'
 
 /** Deadlines closer together than this, in milliseconds, are handled together. */
 const DEADLINE_GRAIN_MS = 10
@@ -29,6 +29,9 @@ export interface QueuedCall extends OrderedCall {
   /** Puts an operation behind the earlier ones of its key. Called once, when it is submitted. @throws CacheError OVERLOADED */
   enqueue?(order: CallOrder, slot: number): void
 }
+
+/** The place of a read that is alone with its key. */
+export type ReadTicket = UncontendedRead<Reader>
 
 export interface WriteWatch {
   wasWritten(): boolean
@@ -55,7 +58,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
   reservingWrites = 0
   readonly #parts: CallOrderParts
   readonly #regions = new Map<string, RegionQueues<PendingOperation>>()
-  readonly #uncontendedReads = new UncontendedReads<Reader>((call, slot, number) => {
+  readonly #uncontendedReads = new UncontendedReads<Reader>(({ call, slot, number }) => {
     this.#promote(call, slot, number).readKind = this.#parts.readKindOf(call)
   })
   /**
@@ -120,8 +123,8 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     return write
   }
 
-  /** @returns the ticket for `leave`, or 0 if the read has joined a queue. @throws CacheError OVERLOADED */
-  enterRead(call: Reader, slot: number, handle: RegionHandle, key: string): number {
+  /** @returns the ticket for `leave`, or undefined if the read has joined a queue. @throws CacheError OVERLOADED */
+  enterRead(call: Reader, slot: number, handle: RegionHandle, key: string): ReadTicket | undefined {
     if (this.reservingWrites > 0) this.sendReserved(handle, key, false)
     const number = ++this.#count
     const prefixed = withPrefix(handle, key)
@@ -129,11 +132,11 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     if (this.of(handle).isFree(prefixed, keySlot))
       return this.#uncontendedReads.add(call, slot, number, keySlot)
     this.#promote(call, slot, number)
-    return 0
+    return undefined
   }
 
   /** A read that is still alone with its key has its outcome. */
-  leave(ticket: number): void {
+  leave(ticket: ReadTicket): void {
     this.#uncontendedReads.remove(ticket)
   }
 

@@ -96,8 +96,7 @@ export class PendingOperation extends PendingWrite {
 
   /** Whether it is in a frame, and waits for its answer. */
   get isUnderWay(): boolean {
-    const at = this.ring?.find(this.requestId) ?? -1
-    return at >= 0 && this.ring !== undefined && this.ring.start(at) >= 0
+    return this.ring?.find(this.requestId)?.state === 'awaited'
   }
 
   override get isDroppable(): boolean {

@@ -133,10 +133,17 @@ export class CallTimer {
     isLast: boolean,
   ): void {
     this.#operations++
-    if (!this.#refused.isEmpty && KINDS[op.opcode] === 'write') this.#refused.retried(op.counter)
+    if (KINDS[op.opcode] === 'write' && !this.#refused.isEmpty) this.#refused.retried(op.counter)
     const weight = this.#monitor.sampler.next()
-    const isPlain = weight === 0 && !waits && !isLast && error === undefined
-    if (isPlain && !specOf(op.opcode).isSlow && this.#largeBytes === 0) return
+    const isPlain = weight === 0 && !waits && error === undefined
+    if (isPlain && !specOf(op.opcode).isSlow && this.#largeBytes === 0) {
+      if (!isLast) return
+      const nowMs = this.#monitor.clock.monotonicMs()
+      if (nowMs - this.arrivedMs < SLOW_MS) {
+        this.#readMs = nowMs
+        return
+      }
+    }
     if (this.#largeRequestId !== requestId) this.#largeBytes = 0
     if (error !== undefined) this.#monitor.refused(error)
     else if (weight > 0) this.#countKey(op, body, weight)

@@ -1,14 +1,14 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { UncontendedReads } from '../../../src/client/order/uncontended-reads.ts'
+import { type UncontendedRead, UncontendedReads } from '../../../src/client/order/uncontended-reads.ts'
 
 interface Read {
   readonly number: number
   readonly keySlot: number
-  ticket: number
+  ticket?: UncontendedRead<Read>
 }
 
-test('every pending read of a slot is taken out once and in order, however the ring has turned and grown', () => {
+test('every pending read of a slot is taken out once and in order', () => {
   const step = fc.record({
     action: fc.constantFrom('add', 'pass', 'answer', 'take'),
     count: fc.oneof(fc.nat(5), fc.nat(900)),
@@ -19,20 +19,20 @@ test('every pending read of a slot is taken out once and in order, however the r
       const pending = new Set<Read>()
       let taken: Read[] = []
       let count = 0
-      const reads = new UncontendedReads<Read>((read, slot, number) => {
+      const reads = new UncontendedReads<Read>(({ call: read, slot, number }) => {
         if (!pending.delete(read) || slot !== read.number % 7 || number !== read.number)
           throw new Error(`read ${read.number} was taken out with ${slot} and ${number}, or twice`)
         taken.push(read)
       })
       const add = (keySlot: number) => {
-        const read = { number: ++count, keySlot, ticket: 0 }
+        const read: Read = { number: ++count, keySlot }
         read.ticket = reads.add(read, read.number % 7, read.number, keySlot)
         pending.add(read)
         return read
       }
       const answer = (read: Read) => {
         pending.delete(read)
-        reads.remove(read.ticket)
+        if (read.ticket !== undefined) reads.remove(read.ticket)
       }
       const take = (keySlot: number) => {
         const expected = [...pending].filter((read) => read.keySlot === keySlot)

@@ -95,23 +95,20 @@ it('remembers so many cancellations and no more', () => {
   expect(carryOut(queue)).toEqual([3, 4])
 })
 
-it('copies a lent frame only if it is unfinished, whether it waits or has begun', () => {
+it('copies a lent frame only if it is unfinished', () => {
   const queue = new RequestQueue(10)
   const [finished, begun, waiting] = [request(1, 1, 1), request(2, 2, 3), request(3, 5, 2)]
   queue.lend(finished, 0)
-  queue.take()
   expect(queue.body === finished).toBe(true)
   carryOut(queue)
   queue.keep()
   expect(queue.reader.bytes === finished).toBe(true)
 
   queue.lend(begun, 0)
-  queue.take()
   queue.next()
   queue.keep()
-  queue.lend(waiting, 7)
-  queue.keep()
-  for (const frame of [begun, waiting]) frame.fill(0xff)
+  queue.push(waiting, 7)
+  begun.fill(0xff)
   expect(carryOut(queue)).toEqual([3, 4])
   queue.take()
   expect([queue.arrivedMs, ...carryOut(queue)]).toEqual([7, 5, 6])

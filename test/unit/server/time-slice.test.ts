@@ -8,7 +8,7 @@ import { Opcode } from '../../../src/wire/operations.ts'
 function operationsOf(opcode: number, msEach: number): number {
   let nowMs = 1000
   const slice = new TimeSlice({ monotonicMs: () => nowMs, wallMs: () => 0 })
-  slice.begin()
+  slice.begin(nowMs)
   let count = 0
   for (; !slice.isOver; count++) {
     slice.counts()

@@ -10,7 +10,7 @@ import type { Socket } from 'node:net'
 import { type CacheError, toCacheError } from '../../../kernel/errors.ts'
 import type { Carrier, CarrierEvents } from '../carrier.ts'
 import { DirectPings } from './direct-pings.ts'
-import { FrameParser, unexpected, violation } from './frame-parser.ts'
+import { FrameParser, type FrameSink, unexpected, violation } from './frame-parser.ts'
 import {
   CONNECTION,
   ErrorCode,
@@ -29,7 +29,7 @@ import { copyOfRead, readInto } from './socket-reads.ts'
 /** Our ends bound their unanswered pings, and wait for room in the window, so fewer such frames are ever under way. */
 const UNSENT_CONTROL_MAX = 64
 
-export abstract class DirectCarrier implements Carrier {
+export abstract class DirectCarrier implements Carrier, FrameSink {
   /** The first error, which is the cause of later ones. */
   protected broken: Error | undefined
   /** Whether the peer's direction has ended, and all its data is delivered. */
@@ -39,7 +39,7 @@ export abstract class DirectCarrier implements Carrier {
   protected readonly socket: Socket
   protected readonly inflow: Inflow
   readonly #outflow: Outflow
-  readonly #parser: FrameParser
+  readonly #parser = new FrameParser(this)
   readonly #lastFrame: Buffer
   readonly #pings: DirectPings
   #events: CarrierEvents | undefined
@@ -54,21 +54,13 @@ export abstract class DirectCarrier implements Carrier {
     this.#pings = new DirectPings(socket, () => this.sendControl(PING))
     this.#outflow = new Outflow(socket, () => this.#events?.drained())
     this.inflow = new Inflow(
-      {
-        data: (bytes, start, end) => this.#events?.data(bytes, start, end) ?? end,
-        ended: () => {
-          this.hasPeerEnded = true
-          this.#events?.ended()
-          if (this.#hasEnded) this.destroy()
-        },
-      },
       (bytes) => this.sendControl(windowUpdates(bytes)),
+      () => {
+        this.hasPeerEnded = true
+        this.#events?.ended()
+        if (this.#hasEnded) this.destroy()
+      },
     )
-    this.#parser = new FrameParser({
-      // The connection may end in the middle of a read.
-      data: (bytes, start, end) => socket.destroyed || this.receiveData(bytes, start, end),
-      control: (frame) => socket.destroyed || this.#receiveControl(frame),
-    })
     socket.on('error', (error) => {
       this.broken ??= error
     })
@@ -89,7 +81,8 @@ export abstract class DirectCarrier implements Carrier {
 
   start(events: CarrierEvents): void {
     this.#events = events
-    readInto(this.socket, (bytes, end) => this.#read(bytes, end))
+    this.inflow.receiver = events
+    readInto(this.socket, this.#read.bind(this))
   }
 
   send(message: Uint8Array): void {
@@ -147,12 +140,27 @@ export abstract class DirectCarrier implements Carrier {
     this.socket.destroy()
   }
 
+  receiveData(bytes: Uint8Array, start: number, end: number): void {
+    // The connection may end in the middle of a read.
+    if (!this.socket.destroyed) this.inflow.receive(bytes, start, end)
+  }
+
+  receiveControl(frame: Buffer): void {
+    if (this.socket.destroyed) return
+    const id = frame.readUInt32BE(5)
+    if (frame[3] === Type.windowUpdate && frame.length === HEADER_BYTES + 4 && id <= STREAM) {
+      if (id === STREAM) this.#outflow.widen(frame.readUInt32BE(HEADER_BYTES))
+    } else if (frame[3] === Type.goAway && frame.length >= HEADER_BYTES + 8 && id === CONNECTION) {
+      // The peer says why it refuses the connection.
+      this.broken ??= new Error(frame.toString('utf8', HEADER_BYTES + 8))
+      this.destroy()
+    } else if (frame.equals(PING)) this.sendControl(PING_ACK)
+    else if (!(frame.equals(PING_ACK) ? this.#pings.takeAnswer() : this.receiveFrame(frame)))
+      throw unexpected(frame)
+  }
+
   /** Handles a frame that only the other end sends. @returns false if it is none of those */
   protected abstract receiveFrame(frame: Buffer): boolean
-
-  protected receiveData(bytes: Uint8Array, start: number, end: number): void {
-    this.inflow.receive(bytes, start, end)
-  }
 
   /** Sends a frame ahead of the data that waits for the window. */
   protected sendControl(frame: Buffer): void {
@@ -167,7 +175,7 @@ export abstract class DirectCarrier implements Carrier {
     })
   }
 
-  #read(bytes: Uint8Array, end: number): void {
+  #read(end: number, bytes: Uint8Array): void {
     this.#isHeard = true
     try {
       this.#parser.push(bytes, end)
@@ -175,19 +183,6 @@ export abstract class DirectCarrier implements Carrier {
     } catch (error) {
       this.#fail(toCacheError(error))
     }
-  }
-
-  #receiveControl(frame: Buffer): void {
-    const id = frame.readUInt32BE(5)
-    if (frame[3] === Type.windowUpdate && frame.length === HEADER_BYTES + 4 && id <= STREAM) {
-      if (id === STREAM) this.#outflow.widen(frame.readUInt32BE(HEADER_BYTES))
-    } else if (frame[3] === Type.goAway && frame.length >= HEADER_BYTES + 8 && id === CONNECTION) {
-      // The peer says why it refuses the connection.
-      this.broken ??= new Error(frame.toString('utf8', HEADER_BYTES + 8))
-      this.destroy()
-    } else if (frame.equals(PING)) this.sendControl(PING_ACK)
-    else if (!(frame.equals(PING_ACK) ? this.#pings.takeAnswer() : this.receiveFrame(frame)))
-      throw unexpected(frame)
   }
 
   #fail(error: CacheError): void {

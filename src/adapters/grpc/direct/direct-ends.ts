@@ -14,8 +14,8 @@ export class DialledDirect extends DirectCarrier implements DialledCarrier {
   onAnswer: () => void = () => {}
   protected override readonly lastPeerStream: number = 0
   readonly #address: string
-  /** The frames with which the node has yet to accept the stream. */
-  readonly #awaited: Buffer[] = [SETTINGS_ACK, RESPONSE]
+  /** The next frame of the node. It accepts the stream with SETTINGS_ACK and RESPONSE, and ends it with TRAILERS. */
+  #awaited: Buffer = SETTINGS_ACK
 
   constructor(socket: Socket, address: string, service: StreamService) {
     super(socket, END_OF_DATA)
@@ -28,16 +28,17 @@ export class DialledDirect extends DirectCarrier implements DialledCarrier {
     return this.hasPeerEnded ? undefined : errorOfConnection(this.broken, this.#address)
   }
 
-  protected override receiveData(bytes: Uint8Array, start: number, end: number): void {
-    if (this.#awaited.length > 0) throw violation('data has arrived before the headers')
+  override receiveData(bytes: Uint8Array, start: number, end: number): void {
+    if (this.#awaited !== TRAILERS) throw violation('data has arrived before the headers')
     super.receiveData(bytes, start, end)
   }
 
   protected override receiveFrame(frame: Buffer): boolean {
-    const awaited = this.#awaited.shift()
-    if (!frame.equals(awaited ?? TRAILERS)) return false
+    const awaited = this.#awaited
+    if (!frame.equals(awaited)) return false
+    this.#awaited = awaited === SETTINGS_ACK ? RESPONSE : TRAILERS
     if (awaited === RESPONSE) this.onAnswer()
-    if (awaited === undefined) this.inflow.receiveEnd()
+    if (awaited === TRAILERS) this.inflow.receiveEnd()
     return true
   }
 }

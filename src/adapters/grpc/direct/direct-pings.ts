@@ -21,7 +21,7 @@ export class DirectPings {
   /** For each PING that is not answered yet, in order, who waits for just that answer. */
   readonly #unanswered: ((() => void) | undefined)[] = []
   /** Those who wait for any bytes. */
-  readonly #listeners: (() => void)[] = []
+  #listeners: (() => void)[] | undefined
   #checkedMs = 0
   #writtenAtCheck = 0
 
@@ -33,6 +33,7 @@ export class DirectPings {
 
   /** Calls `heard` when anything arrives, and asks the peer for that unless it has been asked. */
   listen(heard: () => void): void {
+    this.#listeners ??= []
     this.#listeners.push(heard)
     if (this.#unanswered.length === 0) this.ping(undefined)
   }
@@ -52,12 +53,14 @@ export class DirectPings {
 
   /** To be called after the bytes of each read have been handled. */
   arrived(): void {
-    if (this.#listeners.length > 0) for (const heard of this.#listeners.splice(0)) heard()
+    const listeners = this.#listeners
+    this.#listeners = undefined
+    if (listeners !== undefined) for (const heard of listeners) heard()
     const nowMs = performance.now()
     if (nowMs - this.#checkedMs < CHECK_MS) return
     const { bytesWritten, writableLength } = this.#socket
     const isQuiet = bytesWritten === this.#writtenAtCheck && writableLength === 0
-    this.#checkedMs = nowMs
+    this.#checkedMs = Math.floor(nowMs)
     this.#writtenAtCheck = bytesWritten
     if (isQuiet && this.#unanswered.length < UNANSWERED_MAX) this.ping(undefined)
   }

@@ -1,13 +1,14 @@
 /** Splits the bytes of a direct connection into frames, wherever the reads cut them. It keeps at most one short frame. */
 
 import { CacheError } from '../../../kernel/errors.ts'
+import { bigEndianAt } from '../message-framing.ts'
 import { CONTROL_BYTES_MAX, HEADER_BYTES, STREAM, Type } from './frames.ts'
 
 export interface FrameSink {
   /** A piece of the payload of a DATA frame. It is not empty, and valid until this returns. */
-  data(bytes: Uint8Array, start: number, end: number): void
+  receiveData(bytes: Uint8Array, start: number, end: number): void
   /** Any other frame, with its header. That includes a DATA frame that has flags or no payload. */
-  control(frame: Buffer): void
+  receiveControl(frame: Buffer): void
 }
 
 export class FrameParser {
@@ -31,8 +32,15 @@ export class FrameParser {
         const start = at
         at = Math.min(end, start + this.#dataBytes)
         this.#dataBytes -= at - start
-        this.#sink.data(bytes, start, at)
+        this.#sink.receiveData(bytes, start, at)
         continue
+      }
+      if (this.#partialBytes === 0 && end - at >= HEADER_BYTES) {
+        this.#dataBytes = lengthOfData(bytes, at)
+        if (this.#dataBytes > 0) {
+          at += HEADER_BYTES
+          continue
+        }
       }
       const partial = this.#partial
       let filled = this.#partialBytes
@@ -47,12 +55,12 @@ export class FrameParser {
 
   #beginFrame(): void {
     const header = this.#header
-    const length = header.readUIntBE(0, 3)
-    if (header[3] === Type.data && header[4] === 0 && header.readUInt32BE(5) === STREAM && length > 0) {
-      this.#dataBytes = length
+    this.#dataBytes = lengthOfData(header, 0)
+    if (this.#dataBytes > 0) {
       this.#partialBytes = 0
       return
     }
+    const length = header.readUIntBE(0, 3)
     if (length > CONTROL_BYTES_MAX) throw unexpected(header)
     this.#partial = Buffer.allocUnsafe(HEADER_BYTES + length)
     this.#partial.set(header)
@@ -63,8 +71,14 @@ export class FrameParser {
     const frame = this.#partial
     this.#partial = this.#header
     this.#partialBytes = 0
-    this.#sink.control(frame)
+    this.#sink.receiveControl(frame)
   }
+}
+
+/** The length in the header at `at`, if that is a DATA frame of the stream without flags. Otherwise 0. */
+function lengthOfData(bytes: Uint8Array, at: number): number {
+  const isData = bytes[at + 3] === Type.data && bytes[at + 4] === 0 && bigEndianAt(bytes, at + 5) === STREAM
+  return isData ? bigEndianAt(bytes, at) >>> 8 : 0
 }
 
 /** @param frame at least its header */

@@ -23,7 +23,9 @@ interface Block {
 }
 
 export class Inflow {
-  readonly #events: Pick<CarrierEvents, 'data' | 'ended'>
+  /** Set before the socket is read. */
+  receiver: Pick<CarrierEvents, 'data'> | undefined
+  readonly #ended: () => void
   readonly #grant: (bytes: number) => void
   readonly #waiting: Block[] = []
   #windowBytes = INITIAL_WINDOW_BYTES
@@ -35,8 +37,8 @@ export class Inflow {
   #state: 'open' | 'ending' | 'ended' = 'open'
 
   /** @param grant lets the peer send so many more bytes */
-  constructor(events: Pick<CarrierEvents, 'data' | 'ended'>, grant: (bytes: number) => void) {
-    this.#events = events
+  constructor(grant: (bytes: number) => void, ended: () => void) {
+    this.#ended = ended
     this.#grant = grant
   }
 
@@ -77,7 +79,7 @@ export class Inflow {
   }
 
   #deliver(bytes: Uint8Array, start: number, end: number): number {
-    const taken = this.#events.data(bytes, start, end)
+    const taken = this.receiver?.data(bytes, start, end) ?? end
     this.#deliveredBytes += taken - start
     if (this.#deliveredBytes >= this.#windowBytes * RENEW_SHARE && this.#state === 'open') {
       this.#allow(this.#deliveredBytes)
@@ -108,6 +110,6 @@ export class Inflow {
   #checkEnd(): void {
     if (this.#state !== 'ending' || this.#waiting.length > 0) return
     this.#state = 'ended'
-    this.#events.ended()
+    this.#ended()
   }
 }

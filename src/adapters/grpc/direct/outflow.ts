@@ -3,15 +3,23 @@
  *
  * A message that fits the window is one frame and one write. Others wait here, in order. Our ends renew the windows of the
  * connection and of its stream together, so one number stands for both.
+ *
+ * The kernel usually takes a small frame during the write. So all connections write those from one buffer, which stays in the
+ * CPU's cache, and need no callback. A socket that still needs the bytes after the write keeps that buffer for itself.
  */
 
 import type { Socket } from 'node:net'
-import { MessageWriter } from '../message-framing.ts'
+import { MessageWriter, PREFIX_BYTES, writeMessage } from '../message-framing.ts'
 import { violation } from './frame-parser.ts'
 import { FRAME_BYTES_MAX, HEADER_BYTES, INITIAL_WINDOW_BYTES, STREAM, Type, writeHeader } from './frames.ts'
 import { INCREMENT_BYTES_MIN } from './inflow.ts'
+import { IS_NODE } from './socket-reads.ts'
 
 const WINDOW_BYTES_MAX = 2 ** 31 - 1
+const SHARED_BYTES = 64 * 1024
+const NOTHING = Buffer.alloc(0)
+
+let shared: ArrayBuffer | undefined
 
 interface Piece {
   bytes: Uint8Array
@@ -22,6 +30,8 @@ interface Piece {
 export class Outflow {
   readonly #socket: Socket
   readonly #drained: () => void
+  /** TLS completes every write later, and other runtimes may keep the bytes without saying so. */
+  readonly #writesAtOnce: boolean
   readonly #writer = new MessageWriter()
   readonly #waiting: Piece[] = []
   #waitingBytes = 0
@@ -38,6 +48,7 @@ export class Outflow {
   constructor(socket: Socket, drained: () => void) {
     this.#socket = socket
     this.#drained = drained
+    this.#writesAtOnce = IS_NODE && !('encrypted' in socket)
   }
 
   get queuedBytes(): number {
@@ -45,16 +56,22 @@ export class Outflow {
   }
 
   send(message: Uint8Array): void {
-    const frame = this.#writer.frame(message, 0, HEADER_BYTES)
-    const length = frame.length - HEADER_BYTES
+    const socket = this.#socket
+    const length = PREFIX_BYTES + message.length
     if (this.#waitingBytes > 0 || length > this.#windowBytes) {
-      this.#add(frame.subarray(HEADER_BYTES), this.#written)
+      this.#add(this.#writer.frame(message), this.#written)
       this.#sendWaiting()
       return
     }
     this.#windowBytes -= length
+    const isIdle = socket.writableLength === 0 && socket.writableCorked === 0
+    if (isIdle && this.#writesAtOnce && HEADER_BYTES + length <= SHARED_BYTES) {
+      this.#sendShared(message, length)
+      return
+    }
+    const frame = this.#writer.frame(message, 0, HEADER_BYTES)
     writeHeader(frame, length, Type.data, 0, STREAM)
-    this.#socket.write(frame, this.#written)
+    socket.write(frame, this.#written)
   }
 
   sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent: () => void): void {
@@ -92,6 +109,17 @@ export class Outflow {
   drop(): void {
     this.#end = undefined
     for (const { done } of this.#waiting.splice(0)) done?.()
+  }
+
+  #sendShared(message: Uint8Array, length: number): void {
+    shared ??= new ArrayBuffer(SHARED_BYTES)
+    const frame = Buffer.from(shared, 0, HEADER_BYTES + length)
+    writeHeader(frame, length, Type.data, 0, STREAM)
+    writeMessage(frame, HEADER_BYTES, message, 0)
+    this.#socket.write(frame)
+    if (this.#socket.writableLength === 0) return
+    shared = undefined
+    this.#socket.write(NOTHING, () => this.checkDrained())
   }
 
   #add(bytes: Uint8Array, done: Piece['done']): void {

@@ -9,24 +9,25 @@
 import type { Socket } from 'node:net'
 
 /** The bytes up to `end` are valid until it returns. */
-export type OnRead = (bytes: Uint8Array, end: number) => void
+export type OnRead = (end: number, bytes: Uint8Array) => void
 
 const BUFFER_BYTES = 256 * 1024
 /** Kept messages are cut from slabs. One that is kept for long holds its whole slab, so slabs are small. */
 const SLAB_BYTES = 32 * 1024
 const IN_SLAB_BYTES_MAX = SLAB_BYTES / 8
 
-const IS_NODE = process.versions['bun'] === undefined && process.versions['deno'] === undefined
+export const IS_NODE: boolean =
+  process.versions['bun'] === undefined && process.versions['deno'] === undefined
 
-let shared: Buffer | undefined
+let shared: Uint8Array | undefined
 let slab: ArrayBufferLike = new ArrayBuffer(0)
 let slabBytes = 0
 
 /** Passes on what the socket has already read, and all that follows. */
 export function readInto(socket: Socket, onRead: OnRead): void {
   if (IS_NODE) useSharedBuffer(socket, onRead)
-  for (let early = socket.read(); early !== null; early = socket.read()) onRead(early, early.length)
-  socket.on('data', (bytes: Buffer) => onRead(bytes, bytes.length)).resume()
+  for (let early = socket.read(); early !== null; early = socket.read()) onRead(early.length, early)
+  socket.on('data', (bytes: Buffer) => onRead(bytes.length, bytes)).resume()
 }
 
 /** Returns a copy that outlives the read. */
@@ -52,10 +53,10 @@ function useSharedBuffer(socket: Socket, onRead: OnRead): void {
   const [buffer, callback] = ['kBuffer', 'kBufferCb'].map((name) =>
     symbols.find(({ description }) => description === name),
   )
-  const handle: { useUserBuffer?(buffer: Buffer): void } | null = Reflect.get(socket, '_handle')
+  const handle: { useUserBuffer?(buffer: Uint8Array): void } | null = Reflect.get(socket, '_handle')
   if (buffer === undefined || callback === undefined || typeof handle?.useUserBuffer !== 'function') return
-  shared ??= Buffer.allocUnsafeSlow(BUFFER_BYTES)
+  shared ??= new Uint8Array(BUFFER_BYTES)
   Reflect.set(socket, buffer, shared)
-  Reflect.set(socket, callback, (length: number, bytes: Buffer) => onRead(bytes, length))
+  Reflect.set(socket, callback, onRead)
   handle.useUserBuffer(shared)
 }

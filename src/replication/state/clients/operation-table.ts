@@ -82,6 +82,8 @@ export function sessionsFor(memoryLimitBytes: number): number {
 
 /** The outcomes of one session. The `found` fields hold the last outcome that `find` returned. */
 export class SessionOutcomes {
+  /** Whether the table has dropped it. */
+  isReleased = false
   readonly low: number
   readonly high: number
   watermark = 0
@@ -249,6 +251,7 @@ export class SessionOutcomes {
 
   /** Releases the memory of a dropped session. */
   release(): void {
+    this.isReleased = true
     this.#hold(-this.#heldBytes)
   }
 
