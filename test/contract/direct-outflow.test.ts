@@ -1,0 +1,50 @@
+/** All direct connections of a process write small frames from one buffer. A full socket must not see it change. */
+
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
+import { expect, it, onTestFinished } from 'vitest'
+import { FrameParser } from '../../src/adapters/grpc/direct/frame-parser.ts'
+import { Outflow } from '../../src/adapters/grpc/direct/outflow.ts'
+import { MessageReader } from '../../src/adapters/grpc/message-framing.ts'
+
+const MESSAGE_BYTES = 30_011
+
+/** A connection whose far end reads nothing until it is asked to. */
+async function connection() {
+  const server = createServer({ pauseOnConnect: true }).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  const near = connect((server.address() as AddressInfo).port, '127.0.0.1')
+  const [[far]] = await Promise.all([once(server, 'connection'), once(near, 'connect')])
+  onTestFinished(() => {
+    for (const socket of [near, far]) socket.destroy()
+    server.close()
+  })
+  const state = { isDrained: false }
+  const outflow = new Outflow(near, () => {
+    state.isDrained = true
+  })
+  outflow.widen(2 ** 30)
+  return { outflow, far: far as Socket, state }
+}
+
+it('a frame that a full socket has taken in part arrives whole, while other connections write', async () => {
+  const [full, other] = [await connection(), await connection()]
+  let sent = 0
+  for (; full.outflow.queuedBytes === 0; sent++) full.outflow.send(new Uint8Array(MESSAGE_BYTES).fill(1))
+  other.outflow.send(new Uint8Array(MESSAGE_BYTES).fill(2))
+
+  const areWhole: boolean[] = []
+  const reader = new MessageReader(MESSAGE_BYTES)
+  const parser = new FrameParser({
+    receiveControl: () => areWhole.push(false),
+    receiveData: (bytes, start, end) => {
+      reader.push(bytes, start, end)
+      for (let message = reader.next(); message !== undefined; message = reader.next())
+        areWhole.push(message.every((byte) => byte === 1))
+    },
+  })
+  full.far.on('data', (bytes: Buffer) => parser.push(bytes, bytes.length)).resume()
+  await expect.poll(() => areWhole.length).toBe(sent)
+  expect(areWhole).not.toContain(false)
+  await expect.poll(() => full.state.isDrained).toBe(true)
+})
