@@ -85,14 +85,18 @@ async function compare(options: Options): Promise<number> {
   const timer = new FineTimer()
   const networks: ProxyNetwork[] = []
   await using subjects = new Subjects()
-  await subjects.start(options, 1, (firstPort) => {
+  await subjects.start(options, { Redis: { kind: 'redis', primaries: 1, copies: 3 } }, 1, (firstPort) => {
     const network = new ProxyNetwork(firstPort, timer)
     // From the first byte on: a stream that has once been fast counts as near (src/kernel/round-trips.ts).
     void network.delayAll(options.roundTripMs / 2)
     networks.push(network)
     return network
   })
-  await subjects.warmUp(WARMUP_ROWS, options.warmupSeconds)
+  console.error('warming up')
+  for (const row of WARMUP_ROWS) {
+    await subjects.prepare(row)
+    await subjects.warmUp(options.warmupSeconds)
+  }
   const delay = (roundTripMs: number): Promise<unknown> =>
     Promise.all(networks.map((network) => network.delayAll(roundTripMs / 2)))
   const forwardingMs = (await subjects.roundTripMs()) - options.roundTripMs
@@ -105,7 +109,9 @@ async function compare(options: Options): Promise<number> {
   const [cpu, startMs] = [process.cpuUsage(), performance.now()]
   const cells: Cell[] = []
   for (const [name, row] of options.rows) {
-    const tallies = await subjects.measure(row, options.seconds)
+    await subjects.prepare(row)
+    await subjects.measure(options.seconds / 3)
+    const tallies = await subjects.measure(options.seconds)
     const redisMs = median(tallies.at(-1)?.times ?? [])
     const own = tallies.map(({ subject, times }): Cell => {
       const medianMs = median(times)

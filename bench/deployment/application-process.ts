@@ -1,48 +1,78 @@
-/** The application of `bench network` and `bench fleet`: a process for each subject, with its own heap and compiled code. */
+/** The application of `bench network` and `bench like-for-like`: a process for each subject, with its own heap and compiled code. */
 
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { serveMethods } from '../../scripts/harness/remote-process.ts'
 import { median } from '../../scripts/harness/statistics.ts'
-import { type Client, redisClient, ringcacheClient } from './clients.ts'
-import { type Row, Workload } from './workload.ts'
+import { type Client, redisClient, ringcacheClient, shardedClient } from './clients.ts'
+import { connectToEmptyServer } from './empty-server.ts'
+import { type Caller, type Row, runCalls, Workload } from './workload.ts'
+
+/** The servers of a subject. Each primary of Redis has `copies` − 1 replicas. */
+export type Layout =
+  | { readonly kind: 'ringcache'; readonly build: string }
+  | { readonly kind: 'redis'; readonly primaries: number; readonly copies: number }
+  | { readonly kind: 'empty' }
+
+interface Settings {
+  readonly layout: Layout
+  readonly addresses: readonly string[]
+  readonly clients: number
+  readonly ca: string | undefined
+}
 
 export interface Methods {
-  /** Without a build, the clients are ioredis. */
-  connect: {
-    params: {
-      build: string | undefined
-      addresses: readonly string[]
-      clients: number
-      ca: string | undefined
-    }
-    result: undefined
-  }
+  configure: { params: Settings; result: undefined }
   prepare: { params: Row; result: undefined }
   /** Runs the prepared row for so many milliseconds, and returns the time of each call. */
-  turn: { params: number; result: number[] }
+  turn: { params: number; result: { times: number[]; elapsedMs: number; cpuUs: number } }
   /** The median milliseconds of a PING to the Redis at this port, on a bare socket. */
   ping: { params: number; result: number }
 }
 
 const PINGS = 51
 
+/** Clients connect when a row first needs them. */
 const clients: Client[] = []
-let workload: Workload
+let settings: Settings
+let turn: (ms: number) => Promise<number[]>
+
+async function callersOf(row: Row): Promise<Caller[]> {
+  const { layout, addresses, ca } = settings
+  const count = row.clients === undefined ? settings.clients : 1
+  if (layout.kind === 'empty') return Array.from({ length: count }, emptyCaller)
+  const open = async (isPipelined: boolean): Promise<Client> =>
+    layout.kind === 'ringcache'
+      ? ringcacheClient(addresses, layout.build, ca)
+      : shardedClient(
+          addresses.map((address) =>
+            redisClient(address, { ca, hasReplicas: layout.copies > 1, isPipelined }),
+          ),
+        )
+  while (clients.length < count) clients.push(await open(false))
+  const chosen = row.clients === 'pipelined' ? [await open(true)] : clients.slice(0, count)
+  return (await Workload.prepare(row, chosen)).callers
+}
+
+function emptyCaller(): Caller {
+  const servers = settings.addresses.map(connectToEmptyServer)
+  return () => (servers[Math.floor(Math.random() * servers.length)] as Caller)()
+}
 
 serveMethods<Methods>({
-  connect: async ({ build, addresses, clients: count, ca }) => {
-    while (clients.length < count)
-      clients.push(
-        build === undefined
-          ? redisClient(addresses[0] as string, ca)
-          : await ringcacheClient(addresses, build, ca),
-      )
+  configure: async (given) => {
+    settings = given
   },
   prepare: async (row) => {
-    workload = await Workload.prepare(row, clients)
+    const callers = await callersOf(row)
+    turn = (ms) => runCalls(callers, row.pace, ms)
   },
-  turn: (ms) => workload.run(ms),
+  turn: async (ms) => {
+    const [before, startMs] = [process.cpuUsage(), performance.now()]
+    const times = await turn(ms)
+    const { user, system } = process.cpuUsage(before)
+    return { times, elapsedMs: performance.now() - startMs, cpuUs: user + system }
+  },
   ping: async (port) => {
     const socket = connect({ host: '127.0.0.1', port, noDelay: true })
     const times: number[] = []

@@ -1,10 +1,13 @@
-/** The calls that `bench network` and `bench fleet` make, on ringcache and on a Redis with replicas. */
+/** The calls that `bench network` and `bench like-for-like` make, on ringcache and on Redis. */
 
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { Redis } from 'ioredis'
 import { fromDist } from '../../scripts/harness/dist.ts'
 import type { connect } from '../../src/client/connect.ts'
+import { slotOf } from '../../src/kernel/key-table.ts'
 import { ReplicatedWrites } from '../peers/clients/replicated-writes.ts'
 
+type Writes = Pick<ReplicatedWrites, 'write'>
 type Found = Uint8Array | null | undefined
 
 export interface Client {
@@ -13,13 +16,11 @@ export interface Client {
   set(key: string, value: Buffer): Promise<unknown>
   mset(entries: [string, Buffer][]): Promise<unknown>
   getOrSet(key: string, value: Buffer, tags: string[]): Promise<unknown>
-  rateLimit(key: string): Promise<unknown>
   invalidateTag(tag: string): Promise<unknown>
 }
 
-/** Of loaded values, so that a long run does not fill the memory, and the window of the rate limit. */
+/** Of loaded values, so that a long run does not fill the memory. */
 const LIFETIME_MS = 60_000
-const NEVER_REACHED_LIMIT = 1_000_000
 
 /** @param ca the certificate to trust; undefined: no TLS */
 export async function ringcacheClient(
@@ -41,19 +42,27 @@ export async function ringcacheClient(
       for (const result of (await cache.mset(entries)).values()) if (result instanceof Error) throw result
     },
     getOrSet: (key, value, tags) => cache.getOrSet(key, () => value, { ttl: LIFETIME_MS, tags }),
-    rateLimit: (key) => cache.rateLimit(key, { limit: NEVER_REACHED_LIMIT, window: LIFETIME_MS }),
     invalidateTag: (tag) => cache.invalidateTags(tag),
   }
 }
 
+export interface RedisClientSettings {
+  readonly ca: string | undefined
+  /** Whether `WAIT 1` follows the writes. */
+  readonly hasReplicas: boolean
+  /** Automatic pipelining makes ioredis faster with many calls in flight, and slower with one. */
+  readonly isPipelined: boolean
+}
+
 /**
- * ioredis with its defaults, and the least that an application could do: `getOrSet` is cache-aside without a lease, and an
+ * ioredis, and the least that an application could do: `getOrSet` is cache-aside without a lease, and an
  * invalidation stores the time of the tag, which no read looks at.
  */
-export function redisClient(address: string, ca?: string): Client {
+export function redisClient(address: string, { ca, hasReplicas, isPipelined }: RedisClientSettings): Client {
   const options = ca === undefined ? {} : { tls: { ca } }
-  const reads = new Redis(`redis://${address}`, options)
-  const writes = new ReplicatedWrites(address, options)
+  const reads = new Redis(`redis://${address}`, { ...options, enableAutoPipelining: isPipelined })
+  const replicated = new ReplicatedWrites(address, options)
+  const writes = !hasReplicas ? plainWrites(reads) : isPipelined ? joinedWrites(replicated) : replicated
   return {
     get: (key) => reads.getBuffer(key),
     mget: (keys) => reads.mgetBuffer(keys),
@@ -61,7 +70,42 @@ export function redisClient(address: string, ca?: string): Client {
     mset: (entries) => writes.write(['mset', ...entries.flat()]),
     getOrSet: async (key, value) =>
       (await reads.getBuffer(key)) ?? writes.write(['set', key, value, 'px', LIFETIME_MS]),
-    rateLimit: (key) => writes.write(['incr', key], ['pexpire', key, LIFETIME_MS, 'nx']),
     invalidateTag: (tag) => writes.write(['set', tag, Date.now()]),
+  }
+}
+
+/** Divides the keys among several primaries. That takes less time than the cluster mode of ioredis. */
+export function shardedClient(shards: readonly Client[]): Client {
+  const of = (key: string): Client => shards[slotOf(key) % shards.length] as Client
+  if (shards.length === 1) return of('')
+  return {
+    get: (key) => of(key).get(key),
+    mget: (keys) => Promise.all(keys.map((key) => of(key).get(key))),
+    set: (key, value) => of(key).set(key, value),
+    mset: (entries) =>
+      Promise.all(shards.map((shard) => shard.mset(entries.filter(([key]) => of(key) === shard)))),
+    getOrSet: (key, value, tags) => of(key).getOrSet(key, value, tags),
+    invalidateTag: (tag) => of(tag).invalidateTag(tag),
+  }
+}
+
+/** The writes of one event-loop turn share a pipeline and its `WAIT`, as an application could arrange by hand. */
+function joinedWrites(writes: Writes): Writes {
+  const waiting: Parameters<Writes['write']>[number][] = []
+  let sent: Promise<unknown>
+  return {
+    write: (...commands) => {
+      if (waiting.length === 0) sent = nextTurn().then(() => writes.write(...waiting.splice(0)))
+      waiting.push(...commands)
+      return sent
+    },
+  }
+}
+
+function plainWrites(redis: Redis): Writes {
+  return {
+    write: async (...commands) => {
+      await Promise.all(commands.map(([name, ...args]) => redis.call(String(name), ...args)))
+    },
   }
 }

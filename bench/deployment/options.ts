@@ -1,4 +1,4 @@
-/** The options that `bench network` and `bench fleet` share. */
+/** The options that `bench network` and `bench like-for-like` share. */
 
 import type { CommandLine } from '../../scripts/harness/command-line.ts'
 import type { Row } from './workload.ts'
@@ -21,15 +21,15 @@ export interface OwnSettings {
 
 /** For three servers and the proxies between all processes. */
 export const PORTS_PER_SUBJECT = 20
-const WARMUP_SECONDS = 12
+const WARMUP_SECONDS = 20
 
 export function sharedUsage({ rows, seconds, portBase }: OwnSettings): string {
   return `  --row LIST       names of rows, with commas between them; may be repeated (all)
   --build DIR      also measure another checkout, built
-  --seconds N      of each row and subject, after a third of that as a warm-up (${seconds})
-  --warmup N       seconds of small calls for each build, before the first row (${WARMUP_SECONDS})
+  --seconds N      of each row and subject (${seconds})
+  --warmup N       most seconds that a subject gets to reach a steady rate in a row (${WARMUP_SECONDS})
   --json FILE      also write the figures to a file
-  --port-base N    first of the ${3 * PORTS_PER_SUBJECT} loopback ports used (${portBase})
+  --port-base N    first of the ${5 * PORTS_PER_SUBJECT} loopback ports used (${portBase})
 
 Rows:
 ${Object.entries(rows)

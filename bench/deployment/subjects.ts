@@ -1,6 +1,6 @@
 /**
- * What `bench network` and `bench fleet` compare: this build, perhaps another one, and Redis. Each has three servers with
- * three copies, and an application process. The speed of a shared machine changes from second to second, so they take
+ * What `bench network` and `bench like-for-like` compare: this build, perhaps another one, and their peers. Each has its
+ * servers and an application process. The speed of a shared machine changes from second to second, so they take
  * short turns.
  */
 
@@ -10,17 +10,20 @@ import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
 import type { ProxyNetwork } from '../../scripts/harness/network/proxy-network.ts'
 import { RemoteProcess } from '../../scripts/harness/remote-process.ts'
 import { THIS_BUILD } from '../peers/build.ts'
+import type { Servers } from '../peers/peer.ts'
 import { cpuUsOf, writesOf } from '../peers/process-usage.ts'
 import { requireFreePorts } from '../peers/servers/process.ts'
 import { startReplicatedRedis } from '../peers/servers/replicated-redis.ts'
 import { missingRingcache, startRingcache } from '../peers/servers/ringcache.ts'
 import { createCertificates } from '../security/certificates.ts'
-import type { Methods } from './application-process.ts'
+import type { Layout, Methods } from './application-process.ts'
+import { ANSWER_BYTES, startEmptyServer } from './empty-server.ts'
 import { PORTS_PER_SUBJECT, type SharedOptions } from './options.ts'
 import type { Row } from './workload.ts'
 
 interface Subject {
   readonly name: string
+  readonly layout: Layout
   readonly firstPort: number
   readonly pids: readonly number[]
   readonly application: RemoteProcess<Methods>
@@ -32,16 +35,22 @@ export interface Tally {
   /** The milliseconds of each call. */
   times: readonly number[]
   elapsedMs: number
+  clientsCpuUs: number
   serversCpuUs: number
   serversWrites: number
 }
 
-const TURN_MS = 500
+const TURN_MS = 250
+/** A rate is steady once two periods in a row have not beaten the best one before them by this factor. */
+const STEADY_FACTOR = 1.03
+/** The peers have only a client for V8 to compile, so their periods are single turns. */
+const PERIOD_MS = 1500
 const APPLICATION = fileURLToPath(new URL('./application-process.ts', import.meta.url))
 
 export class Subjects implements AsyncDisposable {
-  /** Redis is the last. */
+  /** The peers are the last. */
   readonly #subjects: Subject[] = []
+  #active: Subject[] = []
   readonly #stops: (() => PromiseLike<void>)[] = []
 
   get names(): string[] {
@@ -54,6 +63,7 @@ export class Subjects implements AsyncDisposable {
    */
   async start(
     { build: otherBuild, portBase, isTls }: SharedOptions & { readonly isTls?: boolean },
+    peers: Readonly<Record<string, Layout>>,
     clients: number,
     networkAt?: (firstPort: number) => ProxyNetwork,
   ): Promise<void> {
@@ -62,44 +72,49 @@ export class Subjects implements AsyncDisposable {
     const folder = isTls === true ? await createCertificates() : undefined
     this.#stops.push(async () => folder?.remove())
     const ca = folder && readFileSync(folder.sources.ca, 'utf8')
-    const sections = folder === undefined ? [] : [`tls: { folder: '${folder.path}' }`]
-    const builds: [name: string, build: string | undefined][] = [['ringcache', THIS_BUILD]]
-    if (otherBuild !== undefined) builds.push(['--build', otherBuild])
-    builds.push(['Redis', undefined])
-    for (const [at, [name, build]] of builds.entries()) {
+    const layouts: Record<string, Layout> = {
+      ringcache: { kind: 'ringcache', build: THIS_BUILD },
+      ...(otherBuild !== undefined && { '--build': { kind: 'ringcache', build: otherBuild } }),
+      ...peers,
+    }
+    for (const [at, [name, layout]] of Object.entries(layouts).entries()) {
       console.error(`starting ${name}`)
       const firstPort = portBase + at * PORTS_PER_SUBJECT
       await requireFreePorts(Array.from({ length: PORTS_PER_SUBJECT }, (_, offset) => firstPort + offset))
       const network = networkAt?.(firstPort)
       if (network !== undefined) this.#stops.push(() => network[Symbol.asyncDispose]())
-      const { addresses, pids, stop } = await (build === undefined
-        ? startReplicatedRedis(firstPort, { network, certificates: folder?.path })
-        : startRingcache(firstPort, { network, sections }, build))
+      const addresses: string[] = []
+      const pids: number[] = []
+      for await (const servers of startServers(layout, firstPort, network, folder?.path)) {
+        this.#stops.push(servers.stop)
+        addresses.push(...servers.addresses)
+        pids.push(...servers.pids)
+      }
       await network?.addClient(name)
       const application = new RemoteProcess<Methods>(network ?? new DirectNetwork(0), name, APPLICATION)
-      this.#stops.push(stop, () => application[Symbol.asyncDispose]())
-      await application.call('connect', { build, addresses, clients, ca })
-      this.#subjects.push({ name, firstPort, pids, application })
+      this.#stops.push(() => application[Symbol.asyncDispose]())
+      await application.call('configure', { layout, addresses, clients, ca })
+      this.#subjects.push({ name, layout, firstPort, pids, application })
     }
   }
 
-  /** Lets V8 compile the code of nodes and clients. Redis has only a client to compile, and gets a quarter of the time. */
-  async warmUp(rows: readonly Row[], seconds: number): Promise<void> {
-    for (const [at, { name, application }] of this.#subjects.entries()) {
-      const ms = 1000 * seconds * (at === this.#subjects.length - 1 ? 0.25 : 1)
-      console.error(`warming up ${name} for ${Math.ceil(ms / 1000)} s`)
-      for (const row of rows) {
-        await application.call('prepare', row)
-        await application.call('turn', ms / rows.length)
+  /** Makes this the row that the other methods run. The empty server can only stand for single reads. */
+  async prepare(row: Row): Promise<void> {
+    const isSingleRead = row.call === 'get' && row.valueBytes === ANSWER_BYTES && row.pace.calls === 1
+    this.#active = this.#subjects.filter(({ layout }) => layout.kind !== 'empty' || isSingleRead)
+    for (const { application } of this.#active) await application.call('prepare', row)
+  }
+
+  /** Runs the row in each subject until its rate stops rising, or for `secondsMax`. */
+  async warmUp(secondsMax: number): Promise<void> {
+    for (const { layout, application } of this.#active) {
+      const ms = layout.kind === 'ringcache' ? PERIOD_MS : TURN_MS
+      for (let best = 0, steady = 0, leftMs = 1000 * secondsMax; steady < 2 && leftMs > 0; leftMs -= ms) {
+        const { length } = (await application.call('turn', ms)).times
+        steady = length > STEADY_FACTOR * best ? 0 : steady + 1
+        best = Math.max(best, length)
       }
     }
-  }
-
-  /** Runs a row for `seconds` in each subject, after a third of that as a warm-up. The last tally is that of Redis. */
-  async measure(row: Row, seconds: number): Promise<Tally[]> {
-    for (const { application } of this.#subjects) await application.call('prepare', row)
-    await this.#inTurns(seconds / 3)
-    return this.#inTurns(seconds)
   }
 
   /** The median milliseconds of a PING from its application to Redis. */
@@ -112,23 +127,42 @@ export class Subjects implements AsyncDisposable {
     for (const stop of this.#stops.toReversed()) await stop()
   }
 
-  async #inTurns(seconds: number): Promise<Tally[]> {
-    const turns = this.#subjects.map((subject): [Subject, Tally] => [
+  /** Runs the row for `seconds` in each subject. */
+  async measure(seconds: number): Promise<Tally[]> {
+    const turns = this.#active.map((subject): [Subject, Tally] => [
       subject,
-      { subject: subject.name, times: [], elapsedMs: 0, serversCpuUs: 0, serversWrites: 0 },
+      { subject: subject.name, times: [], elapsedMs: 0, clientsCpuUs: 0, serversCpuUs: 0, serversWrites: 0 },
     ])
     const rounds = Math.ceil((1000 * seconds) / TURN_MS)
     for (let round = 0; round < rounds; round++) {
       // Servers finish their work in the next turn, so no subject always has the same predecessor.
       for (const [{ application, pids }, tally] of round % 2 === 0 ? turns : turns.toReversed()) {
-        const [cpuUs, writes, startMs] = [cpuUsOf(pids), writesOf(pids), performance.now()]
-        const times = await application.call('turn', (1000 * seconds) / rounds)
-        tally.elapsedMs += performance.now() - startMs
+        const [cpuUs, writes] = [cpuUsOf(pids), writesOf(pids)]
+        const turn = await application.call('turn', (1000 * seconds) / rounds)
+        tally.elapsedMs += turn.elapsedMs
+        tally.clientsCpuUs += turn.cpuUs
         tally.serversCpuUs += cpuUsOf(pids) - cpuUs
         tally.serversWrites += writesOf(pids) - writes
-        tally.times = tally.times.concat(times)
+        tally.times = tally.times.concat(turn.times)
       }
     }
     return turns.map(([, tally]) => tally)
   }
+}
+
+async function* startServers(
+  layout: Layout,
+  firstPort: number,
+  network: ProxyNetwork | undefined,
+  certificates: string | undefined,
+): AsyncGenerator<Pick<Servers, 'addresses' | 'pids' | 'stop'>> {
+  if (layout.kind === 'ringcache') {
+    const sections = certificates === undefined ? [] : [`tls: { folder: '${certificates}' }`]
+    yield startRingcache(firstPort, { network, sections }, layout.build)
+  } else if (layout.kind === 'redis') {
+    const { primaries, copies } = layout
+    // With TLS, each server has two ports.
+    for (let i = 0; i < primaries; i++)
+      yield startReplicatedRedis(firstPort + 2 * copies * i, { copies, network, certificates })
+  } else for (let i = 0; i < 3; i++) yield startEmptyServer(firstPort + i)
 }

@@ -14,12 +14,17 @@ export type Pace =
 
 export interface Row {
   readonly title: string
-  readonly call: 'get' | 'mget' | 'set' | 'mset' | 'miss' | 'taggedMiss' | 'rateLimit' | 'invalidateTag'
+  readonly call: 'get' | 'mget' | 'set' | 'mset' | 'miss' | 'taggedMiss' | 'invalidateTag'
   readonly valueBytes: number
   /** Single calls use these in turn, and a batch has them all. Misses and invalidations never repeat a key or tag. */
   readonly keys: number
   readonly pace: Pace
+  /** Which clients of the application make the calls; by default all. `pipelined` is one that sends its calls together. */
+  readonly clients?: 'one' | 'pipelined'
 }
+
+/** Makes one call of one client. */
+export type Caller = () => Promise<unknown>
 
 const STORES_AT_ONCE = 10
 
@@ -46,31 +51,8 @@ export class Workload {
     return workload
   }
 
-  /** Makes calls for `ms`, at least one, and waits for them. @returns the milliseconds that each took */
-  async run(ms: number): Promise<number[]> {
-    const { pace } = this.#row
-    const untilMs = performance.now() + ms
-    const times: number[] = []
-    const timed = async (client: Client): Promise<void> => {
-      const startMs = performance.now()
-      await this.#call(client, this.#calls++)
-      times.push(performance.now() - startMs)
-    }
-    const repeated = async (client: Client): Promise<void> => {
-      do await timed(client)
-      while (performance.now() < untilMs)
-    }
-    const callers = this.#clients.flatMap((client) => new Array<Client>(pace.calls).fill(client))
-    if (pace.kind === 'closed') await Promise.all(callers.map(repeated))
-    else {
-      const calls: Promise<void>[] = []
-      do {
-        calls.push(...callers.map(timed))
-        await (pace.kind === 'busy' ? computeInNextTurn(pace.computeMs) : sleep(1))
-      } while (performance.now() < untilMs)
-      await Promise.all(calls)
-    }
-    return times
+  get callers(): Caller[] {
+    return this.#clients.map((client) => () => this.#call(client, this.#calls++))
   }
 
   async #call(client: Client, index: number): Promise<unknown> {
@@ -88,8 +70,6 @@ export class Workload {
         return client.getOrSet(`miss:${index}`, this.#value, [])
       case 'taggedMiss':
         return client.getOrSet(`tagged:${index}`, this.#value, [`tag:${index}`])
-      case 'rateLimit':
-        return client.rateLimit(key)
       case 'invalidateTag':
         return client.invalidateTag(`tag:${index}`)
     }
@@ -100,6 +80,32 @@ export class Workload {
     if (found?.length !== this.#value.length || found.at(-1) !== this.#value.at(-1))
       throw new Error(`${this.#row.title}: a value is not what was stored`)
   }
+}
+
+/** Makes calls for `ms`, at least one, and waits for them. @returns the milliseconds that each took */
+export async function runCalls(clients: readonly Caller[], pace: Pace, ms: number): Promise<number[]> {
+  const untilMs = performance.now() + ms
+  const times: number[] = []
+  const timed = async (call: Caller): Promise<void> => {
+    const startMs = performance.now()
+    await call()
+    times.push(performance.now() - startMs)
+  }
+  const repeated = async (call: Caller): Promise<void> => {
+    do await timed(call)
+    while (performance.now() < untilMs)
+  }
+  const callers = clients.flatMap((client) => new Array<Caller>(pace.calls).fill(client))
+  if (pace.kind === 'closed') await Promise.all(callers.map(repeated))
+  else {
+    const calls: Promise<void>[] = []
+    do {
+      calls.push(...callers.map(timed))
+      await (pace.kind === 'busy' ? computeInNextTurn(pace.computeMs) : sleep(1))
+    } while (performance.now() < untilMs)
+    await Promise.all(calls)
+  }
+  return times
 }
 
 /** What a client has put off until the end of this turn runs first. */

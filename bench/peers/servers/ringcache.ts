@@ -32,6 +32,8 @@ export interface RingcacheSettings {
 }
 
 const NODES = 3
+/** The launcher, the image and the systemd unit all give this flag to their nodes. */
+const YOUNG_GENERATION = '--max-semi-space-size=16'
 const healthcheck = join(THIS_BUILD, 'scripts', 'healthcheck.mjs')
 const commandOf = (build: string): string => join(build, 'dist', 'cli', 'main.js')
 
@@ -61,7 +63,7 @@ export async function startRingcache(
       const file = join(folder, 'cluster.yaml')
       writeFileSync(file, configuration(ports, settings))
       const command = [commandOf(build), 'start', '--config', file, '--node', id]
-      return [...(redirect?.args ?? []), ...profiling(at, settings), ...command]
+      return [YOUNG_GENERATION, ...(redirect?.args ?? []), ...profiling(at, settings), ...command]
     }
     return new ServerProcess(process.execPath, args, redirect?.env)
   })

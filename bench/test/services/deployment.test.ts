@@ -1,11 +1,11 @@
-/** Short runs of `bench network` and `bench fleet`. The only times asserted are lower bounds, which no machine can break. */
+/** Short runs of `bench network` and `bench like-for-like`. The only times asserted are lower bounds, which no machine can break. */
 
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, it, vi } from 'vitest'
-import { type FleetCell, run as runFleet } from '../../fleet.ts'
+import { type Cell, run as runLikeForLike } from '../../like-for-like.ts'
 import { type NetworkReport, run as runNetwork } from '../../network.ts'
 
 const ROUND_TRIP_MS = 20
@@ -35,15 +35,17 @@ it.skipIf(!hasRedis)('bench network delays clients and replication, for both sub
 })
 
 it.skipIf(!hasRedis).for([[], ['--tls']])(
-  'bench fleet %j measures each of its calls in both subjects',
+  'bench like-for-like %j measures each of its calls in all subjects',
   async (more) => {
-    expect(await runFleet([...short, '--clients', '3', ...more])).toBe(0)
-    const cells = JSON.parse(readFileSync(file, 'utf8')) as FleetCell[]
+    expect(await runLikeForLike([...short, '--clients', '3', ...more])).toBe(0)
+    const cells = JSON.parse(readFileSync(file, 'utf8')) as Cell[]
     expect(cells.map(({ row, subject }) => `${row} ${subject}`)).toEqual(
-      ['set', 'get', 'rate-limit', 'miss', 'invalidate'].flatMap((row) => [
-        `${row} ringcache`,
-        `${row} Redis`,
-      ]),
+      'set-early set-256 get-256 set-one get-one mset set get miss invalidate'
+        .split(' ')
+        .flatMap((row) => [
+          ...['ringcache', 'three Redis', 'one Redis'].map((subject) => `${row} ${subject}`),
+          ...(more.length === 0 && ['get', 'get-one'].includes(row) ? [`${row} empty server`] : []),
+        ]),
     )
     for (const { callsPerSecond } of cells) expect(callsPerSecond).toBeGreaterThan(0)
   },
@@ -52,7 +54,7 @@ it.skipIf(!hasRedis).for([[], ['--tls']])(
 it.each([
   ['--row get', runNetwork, 'choose of get-1k, '],
   ['--round-trip 0', runNetwork, 'give a number from 0.4'],
-  ['--clients 1.5', runFleet, 'give a whole number'],
+  ['--clients 1.5', runLikeForLike, 'give a whole number'],
 ])('%s is refused with what to give', async (args, run, advice) => {
   expect(await run(args.split(' '))).toBe(2)
   expect(errors).toHaveBeenLastCalledWith(expect.stringContaining(advice))
