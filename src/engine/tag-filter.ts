@@ -1,7 +1,8 @@
 /**
  * Tells that no entry of a partition carries a tag. An invalidation asks every partition, and most do not have the tag.
  *
- * It is a Bloom filter in which each tag sets three bits of one word, with 10 to 20 bits for each tag. Every replica has
+ * It is a Bloom filter in which each tag sets five bits of one word, with 20 to 40 bits for each tag. That is generous, because
+ * a node asks hundreds of filters for each tag, and every wrong answer costs a search of an index. Every replica has
  * one, so a new primary can answer before it has indexed its entries. Tags are never taken out. A filter that is full is
  * replaced by one that a walk through the partition fills; until that is complete, the old one answers.
  */
@@ -9,7 +10,7 @@
 import type { MemoryAccount } from '../kernel/memory-account.ts'
 import { hashBits } from './tag-index.ts'
 
-const TAGS_PER_WORD = 3.2
+const TAGS_PER_WORD = 1.6
 const TAGS_MIN = 48
 /** A walk visits at most so many entries for each tag that was added since the last one. */
 const ENTRIES_PER_TAG = 32
@@ -148,7 +149,10 @@ function tagsMaxFor(tags: number, entries: number): number {
   return Math.max(TAGS_MIN, 2 * tags, entries / ENTRIES_PER_TAG)
 }
 
-/** Shifts count modulo 32. */
+/** The multiplication spreads the bits, so that the mask does not depend on the word. Shifts count modulo 32. */
 function maskOf(bits: number): number {
-  return (1 << (bits >>> 11)) | (1 << (bits >>> 16)) | (1 << (bits >>> 21))
+  const spread = Math.imul(bits, 0x9e37_79b1)
+  let mask = 0
+  for (let shift = 7; shift < 32; shift += 5) mask |= 1 << (spread >>> shift)
+  return mask
 }

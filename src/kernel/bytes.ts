@@ -272,6 +272,17 @@ export class ByteReader {
     return value
   }
 
+  /** Skips `count` varints without decoding them. */
+  skipVarints(count: number): void {
+    const { bytes, end } = this
+    let { at } = this
+    for (let left = count; left > 0; at++) {
+      if (at >= end) throw truncated()
+      if ((bytes[at] as number) < 0x80) left--
+    }
+    this.at = at
+  }
+
   /** Skips `count` bytes and returns where they start. */
   skip(count: number): number {
     const start = this.at

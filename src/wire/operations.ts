@@ -787,7 +787,7 @@ function readMessages(r: ByteReader, op: Operation): void {
 function readNumbers(r: ByteReader, op: Operation, width: number): void {
   op.count = r.varint()
   op.valueStart = r.at
-  for (let left = width * op.count; left > 0; left--) r.varint()
+  r.skipVarints(width * op.count)
   op.valueEnd = r.at
 }
 

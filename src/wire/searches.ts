@@ -104,6 +104,18 @@ export class CoveredList {
   }
 }
 
+/**
+ * Skips the list if it covers as many partitions as were asked for. A node covers no others, so none is left then.
+ * @returns false, and reads nothing, if it covers fewer
+ */
+export function skipIfAllCovered(r: ByteReader, askedCount: number): boolean {
+  const start = r.at
+  const isWhole = r.varint() === askedCount
+  if (isWhole) r.skipVarints(askedCount)
+  else r.at = start
+  return isWhole
+}
+
 /** @param wanted ascending @throws CacheError PROTOCOL_ERROR */
 export function readCovered(r: ByteReader, wanted: readonly number[]): SearchAnswer {
   const found: number[] = []

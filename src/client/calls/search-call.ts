@@ -4,7 +4,7 @@ import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { type Opcode, RECORD_VERSION, writeOperationStart } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { readCovered, type SearchAnswer, writeAsked } from '../../wire/searches.ts'
+import { readCovered, type SearchAnswer, skipIfAllCovered, writeAsked } from '../../wire/searches.ts'
 import { type Deadline, PrimaryCall } from './call.ts'
 import type { Call, Link } from './pending.ts'
 import { needOperation } from './protocol-version.ts'
@@ -78,9 +78,12 @@ export class SearchCall extends PrimaryCall<SearchAnswer> implements Call {
 
   result(_slot: number, status: number, r: ByteReader, link: Link): void {
     expectStatus(status, Status.ok)
-    const answer = readCovered(r, this.#list.partitions)
+    const { partitions } = this.#list
+    // An invalidation does not need to know where entries were found.
+    const isDone = this.isWrite && skipIfAllCovered(r, partitions.length)
+    const answer = isDone ? { found: [], left: [] } : readCovered(r, partitions)
     const mark = this.isWrite && link.protocolVersion >= RECORD_VERSION ? r.varint() : 0
-    if (!this.settled) this.#search.marked?.(mark, this.#list.partitions, answer.left)
+    if (!this.settled) this.#search.marked?.(mark, partitions, answer.left)
     this.resolve(answer)
   }
 }
