@@ -1,4 +1,4 @@
-/** Counts the bytes of received messages for young-collections.ts, which clients do not load. */
+/** Counts the bytes of received messages for v8-tuning.ts, which clients do not load. */
 
 const RECEIVED_BYTES_MAX = 4 * 1024 * 1024
 

@@ -2,7 +2,7 @@
 
 import { inspect } from 'node:util'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
-import { collectYoungOften } from '../../adapters/system/young-collections.ts'
+import { collectYoungOften, optimizeSooner } from '../../adapters/system/v8-tuning.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { Command } from '../command.ts'
 import { NodeRun } from '../node-run.ts'
@@ -20,6 +20,7 @@ export function startCommand(): Command {
       // Takes longer to load than everything that the other commands need.
       const { CacheNode } = await import('../../node/cache-node.ts')
       collectYoungOften()
+      optimizeSooner()
       const run = new NodeRun({
         start: () => CacheNode.start({ config, nodeId }),
         scheduler: systemScheduler,

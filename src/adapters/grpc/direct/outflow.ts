@@ -9,11 +9,11 @@
  */
 
 import type { Socket } from 'node:net'
+import { IS_NODE } from '../../system/runtime.ts'
 import { MessageWriter, PREFIX_BYTES, writeMessage } from '../message-framing.ts'
 import { violation } from './frame-parser.ts'
 import { FRAME_BYTES_MAX, HEADER_BYTES, INITIAL_WINDOW_BYTES, STREAM, Type, writeHeader } from './frames.ts'
 import { INCREMENT_BYTES_MIN } from './inflow.ts'
-import { IS_NODE } from './socket-reads.ts'
 
 const WINDOW_BYTES_MAX = 2 ** 31 - 1
 const SHARED_BYTES = 64 * 1024

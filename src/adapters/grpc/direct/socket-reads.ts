@@ -7,6 +7,7 @@
  */
 
 import type { Socket } from 'node:net'
+import { IS_NODE } from '../../system/runtime.ts'
 
 /** The bytes up to `end` are valid until it returns. */
 export type OnRead = (end: number, bytes: Uint8Array) => void
@@ -15,9 +16,6 @@ const BUFFER_BYTES = 256 * 1024
 /** Kept messages are cut from slabs. One that is kept for long holds its whole slab, so slabs are small. */
 const SLAB_BYTES = 32 * 1024
 const IN_SLAB_BYTES_MAX = SLAB_BYTES / 8
-
-export const IS_NODE: boolean =
-  process.versions['bun'] === undefined && process.versions['deno'] === undefined
 
 let shared: Uint8Array | undefined
 let slab: ArrayBufferLike = new ArrayBuffer(0)

@@ -1,4 +1,4 @@
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import { expect, it } from 'vitest'
 
 const FOLDER = new URL('../../../src/adapters/system', import.meta.url).href
@@ -9,7 +9,7 @@ function collects(isOwner: boolean): boolean {
     import { setImmediate } from 'node:timers/promises'
     import { GCProfiler } from 'node:v8'
     import { noteReceived } from '${FOLDER}/received-bytes.ts'
-    import { collectYoungOften } from '${FOLDER}/young-collections.ts'
+    import { collectYoungOften } from '${FOLDER}/v8-tuning.ts'
     if (${isOwner}) collectYoungOften()
     const profiler = new GCProfiler()
     profiler.start()
@@ -26,4 +26,17 @@ function collects(isOwner: boolean): boolean {
 it('received messages start young collections, and only in a process of a node', () => {
   expect(collects(true)).toBe(true)
   expect(collects(false)).toBe(false)
+})
+
+it('this release of Node.js knows each threshold that it is given, so nothing is printed', () => {
+  const program = `
+    import { cachedDataVersionTag } from 'node:v8'
+    import { optimizeSooner } from '${FOLDER}/v8-tuning.ts'
+    const before = cachedDataVersionTag()
+    optimizeSooner()
+    // The tag is derived from V8's flags.
+    console.log(String(cachedDataVersionTag() !== before))`
+  const args = ['--no-warnings', '--import', 'tsx', '--input-type=module', '--eval', program]
+  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
+  expect([stdout.trim(), stderr]).toEqual([String(/^v2[024]\./.test(process.version)), ''])
 })

@@ -1,0 +1,40 @@
+/** Tunes V8 for a process that runs nothing but a node or a proxy. It changes the whole process, so no library code may call it. */
+
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import { collectWith } from './received-bytes.ts'
+import { IS_NODE } from './runtime.ts'
+
+/** The headroom must exceed the bytes between two collections and the young generation, or V8 begins to mark anyway. */
+const HEADROOM_PERCENT = 150
+
+/**
+ * The thresholds for each major version of Node.js. V8 prints an error for a flag that it does not know, so versions that were
+ * not measured keep their defaults.
+ */
+const THRESHOLDS: Readonly<Record<number, readonly string[]>> = {
+  20: ['--interrupt-budget=16000'],
+  22: ['--invocation-count-for-maglev=30', '--invocation-count-for-turbofan=1000'],
+  24: ['--invocation-count-for-maglev=30', '--invocation-count-for-turbofan=1000'],
+}
+
+/** A call passes many small functions. With V8's own thresholds, they are optimized only after tens of thousands of calls. */
+export function optimizeSooner(): void {
+  if (!IS_NODE) return
+  for (const flag of THRESHOLDS[Number.parseInt(process.versions.node, 10)] ?? []) setFlagsFromString(flag)
+}
+
+/**
+ * Keeps received messages from starting collections of the whole heap.
+ *
+ * Stored entries, and requests that are copied, get new memory outside the heap. V8 collects the whole heap for every 64 MiB of that,
+ * and before Node.js 24 for every 8 MiB. With values of some kilobytes, full collections would take a tenth to a fifth of
+ * the node's time. A collection of the young generation frees the same buffers in a millisecond.
+ */
+export function collectYoungOften(): void {
+  setFlagsFromString(`--heap-growing-percent=${HEADROOM_PERCENT}`)
+  setFlagsFromString('--expose-gc')
+  // Only a new context gets the function. If a release of Node.js ignores the flag, the node is merely slower.
+  const gc: unknown = runInNewContext('globalThis.gc')
+  if (typeof gc === 'function') collectWith(() => gc({ type: 'minor' }))
+}
