@@ -61,8 +61,9 @@ it.each(['nextTurn', 'endOfTurn'] as const)(
     for (let i = 0; i < FLEET; i++) sends[when](() => sent.push(i))
     const counts: number[] = []
     for (let turn = ending; turn.length + due.length > 0; [turn, due] = [due, []]) {
+      const before = sent.length
       for (const task of turn) task()
-      counts.push(turn.length)
+      counts.push(sent.length - before)
     }
     expect(Math.max(...counts)).toBe(STREAMS_PER_TURN)
     expect(sent).toEqual(Array.from({ length: FLEET }, (_, i) => i))
