@@ -37,6 +37,20 @@ describe('twenty calls for each round trip on one key', () => {
     expect(slowestMs).toBeLessThanOrEqual(4 * ROUND_TRIP_MS)
   })
 
+  it('keep their order, and none fails, when the event loop stalls while they are held', async () => {
+    const { cluster, cache } = await timedCluster({}, { timeout: '2s' })
+    const host = cluster.clientHost('client')
+    // The read is sent before a write waits for it, so all later calls are held.
+    const first = cache.get('k')
+    await cluster.time.advance(1)
+    const calls = Array.from({ length: 400 }, (_, i) => (i % 2 === 0 ? cache.increment('k') : cache.get('k')))
+    host.pause()
+    await cluster.time.advance(1800)
+    host.resume()
+    expect(await cluster.run(first)).toBeUndefined()
+    expect(await cluster.run(Promise.all(calls))).toEqual(calls.map((_, i) => 1 + Math.floor(i / 2)))
+  })
+
   it('keep their order below the feature level that records answers', async () => {
     const { cluster, cache } = await timedCluster({ node: { featureLevels: { min: 1, max: 8 } } })
     const calls = Array.from({ length: 40 }, (_, i) => (i % 2 === 0 ? cache.increment('k') : cache.get('k')))

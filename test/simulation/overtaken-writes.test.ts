@@ -1,7 +1,7 @@
 /** What happens to the writes that an invalidation of their own client overtakes (R158), beside other clients and access rules. */
 
 import { randomBytes } from 'node:crypto'
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import { GuardedCluster } from '../support/guarded-cluster.ts'
 import { keysOf } from './harness/scripted-cluster.ts'
@@ -9,11 +9,12 @@ import { timedCluster } from './harness/timed-calls.ts'
 
 const KEYS = keysOf(9000)
 const LAST = KEYS.at(-1) as string
+const LARGE = randomBytes(1_100_000)
 const found = (values: unknown[]) => values.filter((value) => value !== undefined).length
 const ones = (keys: string[]) => keys.map((key) => [key, 1] as const)
 
-async function start(client: object = {}) {
-  const started = await timedCluster({}, { maxPending: 2100, ...client })
+async function start(client: object = {}, options: object = {}) {
+  const started = await timedCluster(options, { maxPending: 2100, ...client })
   const { cluster, connect } = started
   return { ...started, other: await connect('other'), run: <T>(call: Promise<T>) => cluster.run(call) }
 }
@@ -44,10 +45,10 @@ describe('an overtaken write', () => {
     ['clear', (cache) => cache.clear()],
   ])('replaces an earlier write of its client that arrives after %s', async (_, invalidate) => {
     const { cluster, cache, run } = await start()
-    await run(cache.set('k', randomBytes(1_100_000)))
+    await run(cache.set('k', LARGE))
     const release = cluster.network.hold(({ from, lane }) => from === 'client' && lane === 'bulk')
     cluster.time.after(200, release)
-    const earlier = cache.set('k', randomBytes(1_100_000))
+    const earlier = cache.set('k', LARGE)
     await cluster.time.advance(1)
     const calls = [earlier, cache.set('k', 'last', { tags: 't' }), cache.has('k'), invalidate(cache)]
     expect([(await run(Promise.all(calls)))[2], await run(cache.has('k'))]).toEqual([false, false])
@@ -73,23 +74,143 @@ describe('an overtaken write', () => {
     expect(found(await run(other.mget(KEYS, { tags: 'older' })))).toBe(KEYS.length)
   })
 
-  it('is removed if it is a counter, unless another client has replaced it', async () => {
-    const { cache, other, run } = await start({ maxPending: 12_000 })
-    const batch = cache.batch()
-    for (const key of KEYS) batch.increment(key)
-    const [counting, clearing] = [batch.execute(), cache.clear()]
-    await run(counting)
-    await run(other.set(LAST, 'later'))
-    await run(clearing)
-    expect(await run(other.keys())).toEqual([LAST])
-  })
-
   it('is removed if it is conditional and comes from an iterator', async () => {
     const { cluster, cache, other, run } = await start({ maxPending: 12_000 })
     const entries = KEYS.map((key) => [key, 1, { when: 'absent', tags: 't' }] as const)
     await run(Promise.all([cache.mset(entries.values()), cache.invalidateTags('t')]))
     await cluster.time.advance(1000)
     expect(await run(other.keys())).toEqual([])
+  })
+})
+
+describe.each<
+  [string, (cache: Pick<Cache | ReturnType<Cache['batch']>, 'rateLimit' | 'increment'>) => unknown]
+>([
+  ['a rate limit', (cache) => cache.rateLimit('k', { limit: 5, window: '1h' })],
+  ['an increment', (cache) => cache.increment('k')],
+])('%s, which returns no version,', (_, count) => {
+  it.each(['alone', 'in a long batch'])('does not make clear take effect twice: %s', async (how) => {
+    const { cluster, cache, other, run } = await start({}, { node: { partitionCount: 1 } })
+    const batch = cache.batch()
+    for (const key of KEYS) batch.has(key)
+    count(batch)
+    // The write waits for the read before it.
+    const counting = how === 'alone' ? [cache.has('k'), count(cache)] : [batch.execute()]
+    const clearing = cache.clear()
+    let isStored = false
+    for (let ms = 0; ms < 1000 && !isStored; ms++) {
+      void other.has('k').then(
+        (has) => (isStored ||= has),
+        () => {},
+      )
+      await cluster.time.advance(1)
+    }
+    expect(isStored).toBe(true)
+    const release = cluster.network.hold(({ from }) => from === 'client')
+    await cluster.time.advance(100)
+    await run(other.delete('k').then(() => count(other)))
+    await run(other.set('witness', 1))
+    release()
+    await run(Promise.all([...counting, clearing]))
+    // Both were written at the same moment, be it before or after the clear took effect.
+    expect(await run(other.has('k'))).toBe(await run(other.has('witness')))
+  })
+})
+
+describe.each<[string, (cache: Cache) => Promise<unknown>]>([
+  ['invalidateTags', (cache) => cache.invalidateTags('t')],
+  ['clear', (cache) => cache.clear()],
+])('%s, when an upload arrives after it,', (_, invalidate) => {
+  /** Returns once the node has stored the upload. The client gets the answer only after `release`. */
+  async function overtake(write: (cache: Cache) => Promise<unknown>) {
+    const started = await start({ timeout: '5s' })
+    const { cluster, cache, other, run, timed } = started
+    await run(cache.set('k', LARGE).then(() => cache.delete('k')))
+    const deliver = cluster.network.hold(({ from, lane }) => from === 'client' && lane === 'bulk')
+    const writing = timed(write(cache))
+    await cluster.time.advance(1)
+    const invalidating = timed(invalidate(cache))
+    await cluster.time.advance(200)
+    const release = cluster.network.hold(({ to, lane }) => to === 'client' && lane === 'bulk')
+    deliver()
+    await cluster.time.advance(300)
+    expect(await run(other.has('k'))).toBe(true)
+    const codes = async () =>
+      (await run(Promise.all([writing, invalidating]))).map(({ error }) => error?.code)
+    return { ...started, release, codes }
+  }
+  const timesOut = (cache: Cache) => cache.set('k', LARGE, { tags: 't', timeout: 400 })
+
+  it.each([undefined, 'later'])('removes only that one if it timed out, and leaves %s', async (later) => {
+    const { other, run, release, codes } = await overtake(timesOut)
+    if (later !== undefined) await run(other.set('k', later, { tags: 't' }))
+    release()
+    expect(await codes()).toEqual(['OUTCOME_UNKNOWN', undefined])
+    expect(await run(other.get('k'))).toBe(later)
+  })
+
+  it('rejects instead of guessing whose entry it is if the answer is lost', async () => {
+    const { cluster, cache, other, run, release, codes } = await overtake(timesOut)
+    await run(other.set('k', 'later', { tags: 't' }))
+    for (const { nodeId } of cluster.nodes) cluster.network.reset('client', nodeId, 'bulk')
+    release()
+    expect(await codes()).toEqual(['OUTCOME_UNKNOWN', 'OUTCOME_UNKNOWN'])
+    expect(await run(other.get('k'))).toBe('later')
+    await run(invalidate(cache))
+    expect(await run(other.has('k'))).toBe(false)
+  })
+
+  it.each<[string, string[]]>([
+    ['set', ['k']],
+    ['entry of a long mset', [...KEYS, 'k']],
+  ])('spares a later write of another client from the dropped %s behind it', async (_, keys) => {
+    const { other, run, release, codes } = await overtake((cache) =>
+      Promise.all([cache.set('k', LARGE), cache.mset(ones(keys), { tags: 't' })]),
+    )
+    await run(other.set('k', 'later', { tags: 't' }))
+    release()
+    expect(await codes()).toEqual([undefined, undefined])
+    expect(await run(other.get('k'))).toBe('later')
+  })
+})
+
+describe('an mset from an iterator', () => {
+  /** The iterator yields other entries until `proceed` is called, and then one with a tag. */
+  async function waiting() {
+    const started = await start()
+    let isEndless = true
+    const proceed = () => {
+      isEndless = false
+    }
+    onTestFinished(proceed)
+    function* entries() {
+      for (let i = 0; isEndless; i++) yield [`other:${i}`, 1] as const
+      yield ['k', 1, { when: 'absent', tags: 't' }] as const
+    }
+    return { ...started, proceed, writing: started.timed(started.cache.mset(entries())) }
+  }
+
+  it.each([
+    ['goes on while the same tags are invalidated again and again', () => 'same', undefined],
+    ['fails once too many different tags were invalidated', String, 'OVERLOADED'],
+  ])('%s', async (_, prefixOf, code) => {
+    const { cache, run, proceed, writing } = await waiting()
+    for (let i = 0; i < 3; i++) await run(cache.invalidateTags(keysOf(6000, prefixOf(i))))
+    proceed()
+    expect([(await run(writing)).error?.code, await run(cache.has('k'))]).toEqual([code, code === undefined])
+  })
+
+  it('warns if an entry that it yields after an invalidation cannot be removed', async () => {
+    const { cluster, cache, run, proceed, writing } = await waiting()
+    const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
+    onTestFinished(() => warn.mockRestore())
+    await run(cache.invalidateTags('t'))
+    proceed()
+    await run(writing.then(() => cluster.network.hold(({ to }) => to === 'client')))
+    await cluster.time.advance(11_000)
+    expect(warn.mock.calls.map(([text]) => text)).toContainEqual(
+      expect.stringMatching(/"k".*repeat the invalidation/),
+    )
   })
 })
 

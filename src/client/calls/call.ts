@@ -106,6 +106,7 @@ export abstract class OneCall<T> {
 
   resolve(value: T): void {
     const resolve = this.#resolve
+    if (resolve === undefined) this.pending?.answeredLate(value)
     if (resolve === undefined || this.isLate) return
     this.#resolve = undefined
     this.#reject = undefined

@@ -110,6 +110,7 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
   result(slot: number, status: number, r: ByteReader): void {
     const item = this.#item(slot)
     const outcome = item.mutation.readResult(status, r, this.#services, this.#region, item.key)
+    if (!(outcome instanceof LateValue)) item.pending?.answeredLate(outcome)
     if (!(outcome instanceof LateValue) || this.isLate) {
       this.#settle(item, outcome)
       return

@@ -23,6 +23,8 @@ export interface MemberHandling<T, R> {
   sendEarly(member: T): R
   /** The tags of the entry that the member stores, if an invalidation cannot drop it. Otherwise undefined. */
   undroppableTags?(member: T): unknown
+  /** Whether the write of such a member returns no version. */
+  isVersionless?(member: T): boolean
 }
 
 export class Members<T, R> implements ReservedList {
@@ -38,6 +40,7 @@ export class Members<T, R> implements ReservedList {
   /** So many of the known members have passed the check. */
   #checked = 0
   #state: 'open' | 'taken' | 'stopped' = 'open'
+  #failure: CacheError | undefined
   #iterator: Iterator<T> | AsyncIterator<T> | undefined
   #reservation: KeyReservation | undefined
   #end: Promise<unknown> | undefined
@@ -60,6 +63,11 @@ export class Members<T, R> implements ReservedList {
   /** What was returned for the members that were sent early, and that `take` has not come to. */
   get early(): Iterable<R> {
     return this.#early.values()
+  }
+
+  /** Whether members that it has yet to submit may store entries. */
+  get mayStore(): boolean {
+    return this.#handling.undroppableTags !== undefined && this.#failure === undefined
   }
 
   /**
@@ -92,6 +100,12 @@ export class Members<T, R> implements ReservedList {
     this.#state = 'stopped'
   }
 
+  /** Has `take` throw the error in place of the next member. */
+  fail(error: CacheError): void {
+    this.#failure = error
+    void this.close()
+  }
+
   keyAt(position: number): unknown {
     return this.#handling.keyOf(this.#known[position] as T)
   }
@@ -107,18 +121,23 @@ export class Members<T, R> implements ReservedList {
     )
   }
 
-  /** Resolves once the members that an invalidation concerns, and cannot drop, are submitted. A few of them are sent early. */
-  async submitUndroppable(isConcerned: (entry: StoredEntry) => boolean): Promise<void> {
-    if (this.#handling.undroppableTags === undefined || !this.#isValid()) return
+  /**
+   * Submits the members that an invalidation concerns, and cannot drop.
+   * @returns undefined if they were few enough to be sent early, and otherwise the end of the call
+   */
+  submitUndroppable(isConcerned: (entry: StoredEntry) => boolean): Promise<unknown> | undefined {
+    if (!this.#isValid()) return undefined
     const { core, region } = this.#calls
     this.#undroppable ??= this.#known.flatMap((member, position) => {
       const [key, tags] = [this.keyAt(position), this.#handling.undroppableTags?.(member)]
       if (tags === undefined || typeof key !== 'string') return []
-      return { region, key, tags: [tags].flat() as string[], position }
+      const isVersionless = this.#handling.isVersionless?.(member) === true
+      return { region, key, tags: [tags].flat() as string[], position, isVersionless }
     })
     const unsent = this.#undroppable.filter((entry) => entry.position >= this.taken && isConcerned(entry))
-    if (unsent.length > Math.min(PORTION_MAX, (core.pending.max - core.pending.count) / 2)) await this.#end
-    else for (const { key } of unsent) this.#reservation?.send(this.prefix + key)
+    if (unsent.length > Math.min(PORTION_MAX, (core.pending.max - core.pending.count) / 2)) return this.#end
+    for (const { key } of unsent) this.#reservation?.send(this.prefix + key)
+    return undefined
   }
 
   /**
@@ -191,6 +210,7 @@ export class Members<T, R> implements ReservedList {
 
   /** Returns whether to go on. */
   #add(step: IteratorResult<T>, add: (member: T, early: R | undefined) => boolean): boolean {
+    if (this.#failure !== undefined) throw this.#failure
     if (step.done === true) {
       this.#state = 'taken'
       return false

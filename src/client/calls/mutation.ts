@@ -92,11 +92,12 @@ export class Mutation {
     return false
   }
 
-  drop(): void {}
+  /** @param _replaced the version of a value that the deletion removes even if it is newer than the invalidation */
+  drop(_replaced?: Version): void {}
 
   /** The entry that it may create, if any. */
   entriesOf(region: RegionHandle, key: string): StoredEntry[] {
-    return specOf(this.opcode).creates ? [{ region, key, tags: [] }] : []
+    return specOf(this.opcode).creates ? [{ region, key, tags: [], isVersionless: true }] : []
   }
 
   /** The protocol version that a node needs for this write. */

@@ -173,6 +173,7 @@ async function sendLong<V, T>(
     isWrite: steps.some(({ method }) => !READS.has(method)),
     keyOf: ({ key }) => spelt?.(key) ?? key,
     sendEarly: send,
+    isVersionless: ({ method }) => COUNTS.has(method),
     undroppableTags: ({ method, options }) => {
       if (method !== 'set') return COUNTS.has(method) ? [] : undefined
       return options?.when === undefined && spelt === undefined ? undefined : (options?.tags ?? [])

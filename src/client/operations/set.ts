@@ -2,6 +2,7 @@
 
 import { ByteReader, type ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import type { Version } from '../../kernel/ids.ts'
 import { warnOfUnknown } from '../../kernel/option-checks.ts'
 import { roleTag } from '../../kernel/role-tags.ts'
 import { Codec, Flag, Opcode, TAG_BYTES_MAX } from '../../wire/operations.ts'
@@ -54,10 +55,11 @@ export class SetMutation extends Mutation {
     return (this.opcode === Opcode.set || this.opcode === Opcode.fill) && (this.flags & Flag.condition) === 0
   }
 
-  override drop(): void {
+  override drop(replaced?: Version): void {
     this.opcode = Opcode.delete
     this.flags &= Flag.durability
     this.isInline = true
+    if (replaced !== undefined) this.setCondition({ valueVersion: replaced })
   }
 
   override entriesOf(region: RegionHandle, key: string): StoredEntry[] {

@@ -2,13 +2,14 @@
 
 import type { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import type { Version } from '../../kernel/ids.ts'
 import { slotOf } from '../../kernel/key-table.ts'
 import { BEFORE_ALL, RECORD_VERSION, writeBefore, writeFollows, writeRecord } from '../../wire/operations.ts'
 import type { OperationIds } from '../calls/operation-ids.ts'
 import type { Call, Link, PendingRing } from '../calls/pending.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 import type { QueueEntry, RegionQueues } from './key-queue.ts'
-import { PendingWrite, type StoredEntry } from './pending-writes.ts'
+import { type LaterInvalidation, PendingWrite, type StoredEntry } from './pending-writes.ts'
 
 /** A call as the order sees it. One that has none of these members concerns no key. */
 export interface OrderedCall extends Call {
@@ -16,7 +17,7 @@ export interface OrderedCall extends Call {
   /** The entries that a write may store. */
   entriesOf?(slot: number): readonly StoredEntry[]
   /** Of a write of one key. */
-  mutationOf?(slot: number): { readonly isDroppable: boolean; drop(): void }
+  mutationOf?(slot: number): { readonly isDroppable: boolean; drop(replaced?: Version): void }
 }
 
 /** A call that reads keys. Each of its reads has a ticket while it is alone with its key, and otherwise an operation. */
@@ -125,6 +126,8 @@ export class PendingOperation extends PendingWrite {
     for (const earlier of this.follows ?? NO_OPERATIONS) writeFollows(w, requestId, earlier.requestId)
     this.follows = undefined
     if (!this.isRecorded && this.overtakenBy === undefined && this.droppedBy === undefined) return
+    // The version that an earlier attempt has named would be a plain condition without its prefix.
+    if (this.droppedBy !== undefined) this.call.mutationOf?.(this.slot).drop()
     // Without its id, the retry of a recorded read could show a later write.
     if (link.streamVersion === 0 && this.#id !== undefined)
       throw new CacheError('UNAVAILABLE', `${link.name} has not answered yet`, { node: link.name })
@@ -139,9 +142,13 @@ export class PendingOperation extends PendingWrite {
     }
     const { droppedBy, overtakenBy } = this
     const before =
-      droppedBy === undefined ? overtakenBy?.markOrTag(partition) : droppedBy.sparesFrom(partition)
-    if (droppedBy !== undefined && this.sparesNothing) writeBefore(w, BEFORE_ALL)
-    else if (before !== undefined) writeBefore(w, before)
+      droppedBy === undefined ? overtakenBy?.markOrTag(partition) : this.#aimDeletion(droppedBy, partition)
+    if (before !== undefined) writeBefore(w, before)
+  }
+
+  /** The node has answered it after its call had given up. */
+  answeredLate(outcome: unknown): void {
+    if (this.hasEnded && !this.hasSteps) this.setOutcome(outcome)
   }
 
   /** The attempt was written into a frame. */
@@ -166,6 +173,23 @@ export class PendingOperation extends PendingWrite {
     super.end(outcome)
     this.#id?.ids.finish(this.#id.counter)
     this.region.events.ended(this)
+  }
+
+  /**
+   * The deletion of a dropped `set` removes an entry that is older than the invalidation, or that an earlier write of this client
+   * has stored. If the version of that one is not known, it removes any entry, just as the `set` would have replaced any.
+   * @returns the lowest stamp that it spares
+   */
+  #aimDeletion(invalidation: LaterInvalidation, partition: number): number | undefined {
+    const unanswered = this.entry?.earlierWrite?.operation
+    const own =
+      unanswered !== undefined && unanswered.droppedBy === undefined
+        ? 'unknown'
+        : this.lateEntries?.get(this.key)
+    if (own === 'unknown') return BEFORE_ALL
+    const mark = invalidation.sparesFrom(partition)
+    if (mark !== undefined) this.call.mutationOf?.(this.slot).drop(own)
+    return mark
   }
 }
 

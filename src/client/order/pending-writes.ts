@@ -1,5 +1,7 @@
 /** The writes of a region that may still take effect. An invalidation looks through them for those that it concerns. */
 
+import { CacheError } from '../../kernel/errors.ts'
+import type { Version } from '../../kernel/ids.ts'
 import type { RegionHandle } from '../calls/target.ts'
 
 /** An entry that a write stores. */
@@ -9,7 +11,12 @@ export interface StoredEntry {
   readonly tags: readonly string[]
   /** Its index among the results of an atomic group. */
   readonly member?: number
+  /** Of counters and rate limits, whose writes return no version. */
+  readonly isVersionless?: boolean
 }
+
+/** The version that a write has stored. `unknown`: it may have stored one. */
+export type Stored = Version | 'unknown'
 
 /** What an invalidation means for the attempts of earlier writes that are sent after it (R158). */
 export interface LaterInvalidation {
@@ -28,7 +35,7 @@ export abstract class PendingWrite {
   index = -1
   attempts = 0
   hasEnded = false
-  /** What the call got, once it has ended. */
+  /** What the call got, once it has ended. An answer that arrives after that replaces the error. */
   outcome: unknown
   /** The first invalidation of tags that the client made after it. */
   overtakenBy: LaterInvalidation | undefined
@@ -36,14 +43,12 @@ export abstract class PendingWrite {
   concernedBy: LaterInvalidation[] | undefined
   /** Set once it is sent as a deletion instead. */
   droppedBy: LaterInvalidation | undefined
-  /**
-   * Whether another write of its key by this client may have been stored after the invalidation. The stamp can't tell that entry
-   * from one of another client, so the deletion spares none, just as the write would have replaced any.
-   */
-  sparesNothing = false
+  /** What the earlier writes that were overtaken together with it have stored (late-entries.ts). */
+  lateEntries: { get(key: string): Stored | undefined } | undefined
   readonly #writes: PendingWrites
   #unconfirmed = 0
   #entries: readonly StoredEntry[] | undefined
+  #observers: (() => void)[] | undefined
   #waiting: (() => void)[] | undefined
 
   constructor(writes: PendingWrites) {
@@ -65,9 +70,33 @@ export abstract class PendingWrite {
     return this.hasEnded && this.#unconfirmed === 0
   }
 
+  /** What it has stored, once it has ended. Undefined: nothing. */
+  stored({ member }: StoredEntry): Stored | undefined {
+    const { outcome } = this
+    if (outcome === undefined || outcome === false || this.droppedBy !== undefined) return undefined
+    if (outcome instanceof Error)
+      return outcome instanceof CacheError && outcome.outcome === 'unknown' ? 'unknown' : undefined
+    const told = outcome as { ok?: boolean; version?: Version; results?: readonly unknown[] }
+    if (told.ok === false) return undefined
+    const result = member === undefined ? (told.version ?? outcome) : told.results?.[member]
+    return Object(result).sequence === undefined ? 'unknown' : (result as Version)
+  }
+
+  /** Calls the observer whenever it gets an outcome, and at once if it has one. */
+  observe(observer: () => void): void {
+    this.#observers ??= []
+    this.#observers.push(observer)
+    if (this.hasEnded) observer()
+  }
+
+  setOutcome(outcome: unknown): void {
+    this.outcome = outcome
+    if (this.#observers !== undefined) for (const observer of this.#observers) observer()
+  }
+
   end(outcome: unknown): void {
     this.hasEnded = true
-    this.outcome = outcome
+    this.setOutcome(outcome)
     this.#changed()
   }
 

@@ -1,22 +1,23 @@
 /**
  * Makes an invalidation or a `clear` apply to the writes that its client made before it, even if nobody has awaited them (R158).
  *
- * The invalidation runs once, and at once. The order on the streams puts it behind most earlier writes. One that is held,
- * retried or uploaded, or that belongs to a long list, may be overtaken:
+ * The invalidation runs once. It first waits for the counters and rate limits that it concerns, because their writes return no
+ * version. The order on the streams puts it behind most other writes. One that is held, retried or uploaded, or that belongs to a
+ * long list, may be overtaken:
  *
  * - If the invalidation does not concern it, nothing waits. It is stored as older than the invalidation, for reads that name tags.
  * - If it is a plain `set` that is still unsent when the invalidation has taken effect, it is dropped. A deletion is sent in
- *   its place, which removes the value that the `set` would have replaced, and spares a newer one, unless that may be the
- *   client's own.
- * - Otherwise the invalidation waits for it, and then removes its entry by its version.
+ *   its place, which removes the value that the `set` would have replaced, and spares a newer one of another client.
+ * - Otherwise the invalidation waits for it, and then removes its entry by its version. If the answer is lost, and the key has
+ *   an entry that may as well be another client's, the invalidation fails.
  */
 
-import { CacheError, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, quoteKey, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
 import { Glob } from '../../kernel/glob.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import { within } from '../../kernel/sleep.ts'
-import { BEFORE_ALL, RECORD_VERSION, writeBefore } from '../../wire/operations.ts'
+import { RECORD_VERSION, writeBefore } from '../../wire/operations.ts'
 import { Members } from '../calls/members.ts'
 import { PORTION_MAX } from '../calls/portions.ts'
 import { RegionCalls } from '../calls/region-calls.ts'
@@ -28,6 +29,7 @@ import type { Entry } from '../operations/entry.ts'
 import { readChecked } from '../operations/reads.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import type { KeyReservation } from '../order/key-reservation.ts'
+import { LateEntries } from '../order/late-entries.ts'
 import type { LaterInvalidation, PendingWrite, StoredEntry } from '../order/pending-writes.ts'
 import type { GivenMarks } from './given-marks.ts'
 
@@ -37,10 +39,10 @@ export type Scope =
   | { readonly pattern: Uint8Array }
   | { readonly prefix: string }
 
-const RACING_KEYS_MAX = 65_536
+/** Most tags and patterns that are kept for an `mset` from an iterator, which may never end. */
+const KEPT_MAX = 16_384
 
-/** The version of an entry, or the value of a counter, whose writes return no version. */
-type Stored = Version | number | 'unknown'
+type List = Members<unknown, unknown>
 
 /** An earlier write that the invalidation concerns. */
 interface Concerned {
@@ -72,6 +74,8 @@ export async function invalidateAfterWrites(
   const mayWait = !core.ownWaits.mayBeWithinStore
   const lists = invalidation?.begin(core.features.get(invalidationsOfLists)) ?? []
   try {
+    const counting = mayWait ? invalidation?.awaitVersionless(lists, options) : undefined
+    if (counting !== undefined) await counting
     const marks = await invalidate()
     invalidation?.tookEffect(marks)
     return invalidation === undefined || !mayWait ? 0 : await invalidation.removeOvertaken(lists, options)
@@ -86,6 +90,7 @@ class Invalidation implements LaterInvalidation {
   readonly #calls: RegionCalls
   /** One of its tags. All get the same mark. */
   readonly #tag: string | undefined
+  #hasWarned = false
   #marks: GivenMarks | undefined
   /** Undefined once the invalidation waits for no further write. */
   #concerned: Concerned[] | undefined = []
@@ -109,24 +114,22 @@ class Invalidation implements LaterInvalidation {
   }
 
   /** Looks at the pending writes, and at those that long calls submit from now on. @returns the lists of these calls */
-  begin(ofLists: WeakMap<KeyReservation, ListInvalidations>): Members<unknown, unknown>[] {
+  begin(ofLists: WeakMap<KeyReservation, ListInvalidations>): List[] {
     const { writes, reservations } = this.#calls.core.order.of(this.#calls.region)
-    const byKey = new Map<string, PendingWrite>()
+    const late = new LateEntries()
     for (const write of writes.all) {
       this.overtakes(write)
-      for (const key of keysOf(write)) {
-        const other = byKey.get(key)
-        if (other !== undefined) other.sparesNothing = write.sparesNothing = true
-        byKey.set(key, write)
-      }
+      late.watch(write)
+      write.lateEntries ??= late
     }
     return reservations.flatMap((reservation) => {
-      if (!reservation.list.isWrite || !(reservation.list instanceof Members)) return []
-      const later = ofLists.get(reservation) ?? new ListInvalidations()
+      const { list } = reservation
+      if (!list.isWrite || !(list instanceof Members) || !list.mayStore) return []
+      const later = ofLists.get(reservation) ?? new ListInvalidations(list)
       ofLists.set(reservation, later)
-      later.add(this, byKey.keys())
+      later.add(this, writes.all)
       reservation.submitted ??= (write) => later.overtake(write)
-      return [reservation.list]
+      return [list]
     })
   }
 
@@ -142,8 +145,21 @@ class Invalidation implements LaterInvalidation {
     if (this.hasTakenEffect && write.isDroppable) return
     const concerned = { write, entries, attemptsBefore: write.attempts }
     if (this.#concerned !== undefined) this.#concerned.push(concerned)
-    // An iterator has yielded it after the call has ended, so nobody can be told of a failure.
-    else if (this.hasTakenEffect) this.#remove(concerned).catch(() => {})
+    else if (this.hasTakenEffect) this.#removeAll([concerned]).catch((error) => this.#warn(entries, error))
+  }
+
+  /** @returns undefined if there is no such write, so that the invalidation keeps its place among the calls of this turn */
+  awaitVersionless(lists: readonly List[], options: CallOptions | undefined): Promise<void> | undefined {
+    // They carry no tags.
+    if ('tags' in this.scope) return undefined
+    const isAwaited = (entry: StoredEntry): boolean => entry.isVersionless === true && this.#concerns(entry)
+    const ends = lists.flatMap((list) => list.submitUndroppable(isAwaited) ?? [])
+    for (const { write, entries } of this.#concerned ?? [])
+      if (entries.some(isAwaited)) ends.push(write.until('hasEnded'))
+    if (ends.length === 0) return undefined
+    return this.#wait(Promise.all(ends), options).then(() => {
+      this.#concerned = this.#concerned?.filter(({ write }) => !write.isOver)
+    })
   }
 
   tookEffect(marks: GivenMarks | undefined): void {
@@ -151,25 +167,12 @@ class Invalidation implements LaterInvalidation {
     this.#marks = marks
   }
 
-  async removeOvertaken(
-    lists: readonly Members<unknown, unknown>[],
-    options: CallOptions | undefined,
-  ): Promise<number> {
-    const { core } = this.#calls
-    const signal = options?.signal
-    const wait = <T>(end: Promise<T>): Promise<T> => {
-      throwIfAborted(signal)
-      return signal === undefined ? end : untilAborted(end, signal, core.signals)
-    }
-    let removed = 0
-    for (const list of lists) await wait(list.submitUndroppable((entry) => this.#concerns(entry)))
+  async removeOvertaken(lists: readonly List[], options: CallOptions | undefined): Promise<number> {
+    const ends = lists.flatMap((list) => list.submitUndroppable((entry) => this.#concerns(entry)) ?? [])
+    if (lists.length > 0) await this.#wait(Promise.all(ends), options)
     const concerned = this.#concerned ?? []
     this.end()
-    for (let from = 0; from < concerned.length; from += PORTION_MAX) {
-      const removals = concerned.slice(from, from + PORTION_MAX).map((one) => this.#remove(one, options))
-      for (const count of await wait(Promise.all(removals))) removed += count
-    }
-    return removed
+    return this.#removeAll(concerned, options)
   }
 
   /** Whether it waits for the answers of the nodes. */
@@ -194,18 +197,31 @@ class Invalidation implements LaterInvalidation {
     }
   }
 
-  async #remove({ write, entries, attemptsBefore }: Concerned, options?: CallOptions): Promise<number> {
-    await write.until('hasEnded')
-    const { outcome } = write
-    const isUnknown = outcome instanceof CacheError && outcome.outcome === 'unknown'
-    if (isUnknown) await this.#awaitAttempts(write, options)
-    else if (outcome instanceof Error || write.droppedBy !== undefined || !write.isLate(attemptsBefore))
-      return 0
+  #wait<T>(end: Promise<T>, options: CallOptions | undefined): Promise<T> {
+    const signal = options?.signal
+    throwIfAborted(signal)
+    return signal === undefined ? end : untilAborted(end, signal, this.#calls.core.signals)
+  }
+
+  async #removeAll(concerned: readonly Concerned[], options?: CallOptions): Promise<number> {
+    const unknown: StoredEntry[] = []
     let removed = 0
-    for (const entry of entries) {
-      const stored = isUnknown ? 'unknown' : storedBy(outcome, entry)
-      if (stored !== undefined && (await this.#removeEntry(entry, stored, options))) removed++
+    const remove = async ({ write, entries, attemptsBefore }: Concerned): Promise<void> => {
+      await write.until('hasEnded')
+      if (write.outcome instanceof CacheError && write.outcome.outcome === 'unknown')
+        await this.#awaitAttempts(write, options)
+      for (const entry of write.isLate(attemptsBefore) ? entries : []) {
+        const stored = write.stored(entry)
+        if (stored === 'unknown') unknown.push(entry)
+        else if (stored !== undefined && (await this.#removeEntry(entry, stored, options))) removed++
+      }
     }
+    const inPortions = async <T>(all: readonly T[], each: (one: T) => Promise<void>): Promise<void> => {
+      for (let from = 0; from < all.length; from += PORTION_MAX)
+        await this.#wait(Promise.all(all.slice(from, from + PORTION_MAX).map(each)), options)
+    }
+    await inPortions(concerned, remove)
+    await inPortions(unknown, (entry) => this.#expectRemoved(entry, options))
     return removed
   }
 
@@ -220,31 +236,52 @@ class Invalidation implements LaterInvalidation {
     ).finally(() => core.pending.release())
   }
 
-  /** Without a version, it reads the entry first, and spares one that the write can't have stored. */
-  async #removeEntry(entry: StoredEntry, stored: Stored, options: CallOptions | undefined): Promise<boolean> {
+  async #removeEntry(
+    entry: StoredEntry,
+    valueVersion: Version | undefined,
+    options?: CallOptions,
+  ): Promise<boolean> {
     const { region, key } = entry
     const calls = this.#callsOf(region)
     const { core, defaults } = calls
-    const own = { timeout: core.timeoutMs(options), ...(options?.signal && { signal: options.signal }) }
-    const remove = async (valueVersion: Version | undefined): Promise<boolean> => {
-      const deletion = new Removal(undefined, defaults)
-      if ('tags' in this.scope && this.scope.leavesStale) deletion.setMode('stale')
-      if (valueVersion !== undefined) deletion.setCondition({ valueVersion })
-      const call = new WriteCall(core, region, key, deletion, core.deadline(own), 'delete')
-      return (await calls.send(call, own)) === true
+    const deletion = new Removal(undefined, defaults)
+    if ('tags' in this.scope && this.scope.leavesStale) deletion.setMode('stale')
+    if (valueVersion !== undefined) deletion.setCondition({ valueVersion })
+    const call = new WriteCall(core, region, key, deletion, core.deadline(options), 'delete')
+    try {
+      return (await calls.send(call, options)) === true
+    } catch (error) {
+      if (valueVersion === undefined || toCacheError(error).code !== 'PERMISSION_DENIED') throw error
+      // Nodes before 1.1 accept a condition only from callers that may read.
+      return this.#removeEntry(entry, undefined, options)
+    }
+  }
+
+  /** @throws CacheError OUTCOME_UNKNOWN if the key has an entry that a write without an answer may have stored */
+  async #expectRemoved({ region, key }: StoredEntry, options?: CallOptions): Promise<void> {
+    const own = {
+      timeout: this.#calls.core.timeoutMs(options),
+      ...(options?.signal && { signal: options.signal }),
     }
     try {
-      if (typeof stored === 'object') return await remove(stored)
-      if (stored === 'unknown' && !('tags' in this.scope)) return await remove(undefined)
-      const read = readChecked(calls, 'getEntry', key, { ...own, read: 'linearizable' })
+      const read = readChecked(this.#callsOf(region), 'getEntry', key, { ...own, read: 'linearizable' })
       const found = (await read) as Entry<unknown> | undefined
-      if (found === undefined || !this.#concerns({ region, key, tags: found.tags })) return false
-      return (stored === 'unknown' || found.value === stored) && (await remove(found.valueVersion))
+      if (found === undefined || !this.#concerns({ region, key, tags: found.tags })) return
     } catch (error) {
-      // A caller that may not read can't tell the entries apart.
-      if (toCacheError(error).code === 'PERMISSION_DENIED') return remove(undefined)
-      throw error
+      if (toCacheError(error).code !== 'PERMISSION_DENIED') throw error
     }
+    const text = `the entries were removed, but a write of this client that was not confirmed may have stored ${quoteKey(key)} afterwards: repeat the call`
+    throw new CacheError('OUTCOME_UNKNOWN', text, { key })
+  }
+
+  /** An iterator has yielded the entries after the invalidation had resolved, so no call can report the failure. */
+  #warn(entries: readonly StoredEntry[], error: unknown): void {
+    if (this.#hasWarned) return
+    this.#hasWarned = true
+    process.emitWarning(
+      `mset has stored ${entries.map(({ key }) => quoteKey(key))} after an invalidation, which could not remove it (${toCacheError(error).message}): repeat the invalidation`,
+      'CacheWarning',
+    )
   }
 
   #callsOf(region: RegionHandle): RegionCalls {
@@ -258,14 +295,21 @@ class ListInvalidations {
   readonly #byTag = new Map<string, Invalidation[]>()
   readonly #ofPatterns: Invalidation[] = []
   readonly #unanswered: Invalidation[] = []
-  /** Keys whose entries may be newer than an invalidation, although they are the client's own. Undefined: any key. */
-  #racing: Set<string> | undefined = new Set()
+  readonly #late = new LateEntries()
+  readonly #list: List
+  /** Of an iterator: for each scope, the first invalidation that has not failed. */
+  readonly #byScope = new Map<string, Invalidation>()
+  #kept = 0
 
-  /** @param pendingKeys those of the client's pending writes */
-  add(invalidation: Invalidation, pendingKeys: Iterable<string>): void {
-    this.#unanswered.push(invalidation)
-    this.#noteRacing(pendingKeys)
+  constructor(list: List) {
+    this.#list = list
+  }
+
+  add(invalidation: Invalidation, pending: readonly PendingWrite[]): void {
     const { scope } = invalidation
+    if (this.#list.length === 0 && !this.#keeps(invalidation)) return
+    this.#unanswered.push(invalidation)
+    for (const write of pending) this.#late.watch(write)
     if (!('tags' in scope)) {
       this.#ofPatterns.push(invalidation)
       return
@@ -280,11 +324,10 @@ class ListInvalidations {
 
   /** The call has submitted this write, which was made before all of them. */
   overtake(write: PendingWrite): void {
-    const keys = keysOf(write)
-    write.sparesNothing = keys.some((key) => this.#racing?.has(key) ?? true)
+    write.lateEntries = this.#late
     while (this.#unanswered.at(-1)?.isUnanswered === false) this.#unanswered.pop()
     if (this.#unanswered.length > 0 || (this.#ofPatterns.length > 0 && !write.isDroppable))
-      this.#noteRacing(keys)
+      this.#late.watch(write)
     const tags = write.entries.flatMap((entry) => entry.tags)
     if (write.entries.length > 0 && this.#firstOfTags !== undefined) write.overtakenBy = this.#firstOfTags
     for (const candidates of [this.#ofPatterns, ...tags.map((tag) => this.#byTag.get(tag) ?? [])])
@@ -294,33 +337,26 @@ class ListInvalidations {
       }
   }
 
-  #noteRacing(keys: Iterable<string>): void {
-    for (const key of keys) this.#racing?.add(key)
-    if ((this.#racing?.size ?? 0) > RACING_KEYS_MAX) this.#racing = undefined
+  /** A repeated invalidation adds nothing for what the iterator yields later. Too many others make the call fail. */
+  #keeps(invalidation: Invalidation): boolean {
+    const { scope } = invalidation
+    const name = JSON.stringify('tags' in scope ? [scope.leavesStale, ...scope.tags] : scope)
+    if (this.#byScope.get(name)?.hasTakenEffect === true) return false
+    if (this.#byScope.get(name)?.isUnanswered !== true) this.#byScope.set(name, invalidation)
+    this.#kept += 'tags' in scope ? scope.tags.size : 1
+    if (this.#kept > KEPT_MAX) {
+      const text = `this client has invalidated over ${KEPT_MAX} tags or patterns during one mset from an iterator: split the entries over several calls`
+      this.#list.fail(new CacheError('OVERLOADED', text))
+    }
+    return true
   }
-}
-
-function keysOf(write: PendingWrite): string[] {
-  return write.entries.map(({ region, key }) => region.prefix + key)
 }
 
 /** Removes the entry of an overtaken write. With its prefix, it needs no other permission than that write did. */
 class Removal extends DeleteMutation {
   override encode(...parts: Parameters<DeleteMutation['encode']>): void {
     const [w, , , , , , link] = parts
-    if (link.streamVersion >= RECORD_VERSION) writeBefore(w, BEFORE_ALL)
+    if (link.streamVersion >= RECORD_VERSION) writeBefore(w, 0)
     super.encode(...parts)
   }
-}
-
-/** What a successful write has stored. Undefined: nothing. */
-function storedBy(outcome: unknown, { member }: StoredEntry): Stored | undefined {
-  if (outcome === undefined || outcome === false) return undefined
-  const told = outcome as { ok?: boolean; version?: Version; results?: readonly unknown[] }
-  if (told.ok === false) return undefined
-  const result = member === undefined ? (told.version ?? outcome) : told.results?.[member]
-  if (typeof result === 'number') return result
-  const { sequence, value, created } = Object(result)
-  if (sequence !== undefined) return result as Version
-  return created !== undefined && typeof value === 'number' ? value : 'unknown'
 }

@@ -17,6 +17,7 @@ import type { Durability, RegionRecord } from '../../topology/topology.ts'
 import { specOf } from '../../wire/operation-specs.ts'
 import {
   Codec,
+  ConditionCode,
   Flag,
   Opcode,
   type Operation,
@@ -303,7 +304,7 @@ export class Primary {
           this.#nothing(replica, outcome)
           return
         }
-        if (!this.#holds(op, entry)) {
+        if (op.beforeMark < 0 && !this.#holds(op, entry)) {
           this.#showFailed(replica, op, entry, outcome)
           return
         }
@@ -379,8 +380,10 @@ export class Primary {
 
   /** A deletion for a write that an invalidation has overtaken spares what was written later, and shows nothing of it (R158). */
   #spares(op: Operation, found: EntryIndex, freshness: Freshness): boolean {
-    if (freshness !== Freshness.gone && this.#parts.engine.stamp(found) >= op.beforeMark) return true
-    return !this.#holds(op, freshness === Freshness.fresh ? found : undefined)
+    const namesEntry = op.condition !== ConditionCode.none
+    if (freshness === Freshness.gone) return namesEntry && op.beforeMark === 0
+    if (this.#parts.engine.stamp(found) < op.beforeMark) return false
+    return !namesEntry || !this.#holds(op, freshness === Freshness.fresh ? found : undefined)
   }
 
   /** There is no such entry. This too is answered only once the state that shows it is committed. */
