@@ -13,6 +13,7 @@
  * A lease can replace the round. The answer is then only as reliable as the clocks.
  */
 
+import { WaitingList } from '../../kernel/waiting-list.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import type { FrameStamps } from '../followers/log-sender.ts'
@@ -46,6 +47,8 @@ export type Assurance = 'round' | 'lease'
 
 /** A request to confirm that this node is still primary. */
 export interface Round {
+  /** Called whenever a round of all partitions may have been confirmed. */
+  readonly advanced?: (nowMs: number) => void
   /** Frames with a later stamp were sent after the request arrived. */
   readonly stamp: number
   readonly arrivedMs: number
@@ -66,8 +69,8 @@ export class LinearizableReads {
   /** In order of arrival. */
   readonly #unconfirmed = new Map<Replica, Unconfirmed[]>()
   #waiting = 0
-  /** Rounds of all partitions, and whom to tell when they may be confirmed. */
-  readonly #rounds = new Map<Round, (nowMs: number) => void>()
+  /** Rounds of all partitions. */
+  readonly #rounds = new WaitingList<Round>()
   /** The end of the last suspension that `wasSuspended` reported. */
   #lookedMs = Number.NEGATIVE_INFINITY
   /** The last round that a majority of the voters answered. */
@@ -180,8 +183,8 @@ export class LinearizableReads {
    */
   beginRound(advanced: (nowMs: number) => void): Round {
     const { stamps, clock, outcomes } = this.#parts
-    const round: Round = { stamp: stamps.next(), arrivedMs: clock.monotonicMs(), votersRound: undefined }
-    this.#rounds.set(round, advanced)
+    const round: Round = { stamp: stamps.next(), arrivedMs: clock.monotonicMs(), votersRound: undefined, advanced }
+    this.#rounds.add(round)
     outcomes.confirmAll()
     return round
   }
@@ -204,7 +207,7 @@ export class LinearizableReads {
   check(): void {
     if (this.#rounds.size > 0) {
       const nowMs = this.#parts.clock.monotonicMs()
-      for (const advanced of this.#rounds.values()) advanced(nowMs)
+      for (const round of this.#rounds.toArray()) round.advanced?.(nowMs)
     }
     for (const [replica, waiting] of this.#unconfirmed) {
       const confirmed = replica.role === 'primary' ? this.#countConfirmed(replica, waiting) : waiting.length

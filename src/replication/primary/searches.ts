@@ -10,6 +10,7 @@
  */
 
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import { WaitingList } from '../../kernel/waiting-list.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import type { AskedPartition } from '../../wire/searches.ts'
 import type { Quarantine } from '../state/cluster/quarantine.ts'
@@ -73,7 +74,7 @@ export class Searches {
   readonly #parts: SearchesParts
   readonly #queue: Search[] = []
   /** Those that wait for other nodes. */
-  readonly #waiting = new Set<Coverage>()
+  readonly #waiting = new WaitingList<Coverage>()
   /** By the list in a request, if all its partitions were admitted. */
   readonly #admitted = new WeakMap<readonly AskedPartition[], ServedPartitions>()
   readonly #checksEpoch: boolean
@@ -113,7 +114,7 @@ export class Searches {
 
   close(): void {
     for (const { request } of this.#queue.splice(0)) failSearch(request, 'UNAVAILABLE', 'the node stopped')
-    for (const coverage of this.#waiting) coverage.fail('UNAVAILABLE', 'the node stopped')
+    for (const coverage of this.#waiting.toArray()) coverage.fail('UNAVAILABLE', 'the node stopped')
   }
 
   #slice(): void {
