@@ -158,9 +158,11 @@ export class Frame {
   }
 }
 
-/** An operation in a frame. */
-export interface Request extends CallSlot {
+/** An operation in a frame. After one long burst, V8 would allocate an object literal in the old generation, but not a class. */
+export class Request implements CallSlot {
   readonly id: number
+  readonly call: Call
+  readonly slot: number
   readonly partition: number
   readonly frame: Frame
   /** Its bytes in the frame. */
@@ -170,7 +172,25 @@ export interface Request extends CallSlot {
    * An operation that was sent stays until its answer has been read. `abandoned`: its call has given it up. `rerouted`: it was
    * sent to another node, so this answer must have no effect.
    */
-  state: 'awaited' | 'abandoned' | 'rerouted'
+  state: 'awaited' | 'abandoned' | 'rerouted' = 'awaited'
+
+  constructor(
+    id: number,
+    call: Call,
+    slot: number,
+    partition: number,
+    frame: Frame,
+    start: number,
+    end: number,
+  ) {
+    this.id = id
+    this.call = call
+    this.slot = slot
+    this.partition = partition
+    this.frame = frame
+    this.start = start
+    this.end = end
+  }
 }
 
 const SLOTS_MIN = 1024

@@ -31,7 +31,7 @@ import {
   type Moved,
   type PendingBudget,
   PendingRing,
-  type Request,
+  Request,
   reserve,
 } from '../calls/pending.ts'
 import { TIMED_VERSION, UNNUMBERED_VERSION } from '../calls/protocol-version.ts'
@@ -264,8 +264,7 @@ export class Batcher {
   }
 
   #register(call: Call, slot: number, partition: number, frame: Frame, start: number): void {
-    const end = this.#writer.length
-    this.ring.put({ id: this.#nextId, call, slot, partition, frame, start, end, state: 'awaited' })
+    this.ring.put(new Request(this.#nextId, call, slot, partition, frame, start, this.#writer.length))
     this.#options.budget.places?.add(partition)
     this.#nextId = (this.#nextId + 1) >>> 0
     frame.count++

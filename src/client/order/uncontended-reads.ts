@@ -5,7 +5,7 @@
 
 import { SLOTS } from '../../kernel/key-table.ts'
 
-export interface UncontendedRead<C> {
+export class UncontendedRead<C> {
   readonly call: C
   /** The position of the read within its call. */
   readonly slot: number
@@ -14,6 +14,13 @@ export interface UncontendedRead<C> {
   readonly keySlot: number
   older: UncontendedRead<C> | undefined
   newer: UncontendedRead<C> | undefined
+
+  constructor(call: C, slot: number, number: number, keySlot: number) {
+    this.call = call
+    this.slot = slot
+    this.number = number
+    this.keySlot = keySlot
+  }
 }
 
 export class UncontendedReads<C> {
@@ -28,7 +35,8 @@ export class UncontendedReads<C> {
 
   add(call: C, slot: number, number: number, keySlot: number): UncontendedRead<C> {
     const older = this.#newest[keySlot]
-    const read = { call, slot, number, keySlot, older, newer: undefined }
+    const read = new UncontendedRead(call, slot, number, keySlot)
+    read.older = older
     if (older !== undefined) older.newer = read
     this.#newest[keySlot] = read
     return read
