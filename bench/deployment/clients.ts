@@ -5,7 +5,7 @@ import { Redis } from 'ioredis'
 import { fromDist } from '../../scripts/harness/dist.ts'
 import type { connect } from '../../src/client/connect.ts'
 import { slotOf } from '../../src/kernel/key-table.ts'
-import { ReplicatedWrites } from '../peers/clients/replicated-writes.ts'
+import { type RedisCommand, ReplicatedWrites } from '../peers/clients/replicated-writes.ts'
 
 type Writes = Pick<ReplicatedWrites, 'write'>
 type Found = Uint8Array | null | undefined
@@ -91,7 +91,7 @@ export function shardedClient(shards: readonly Client[]): Client {
 
 /** The writes of one event-loop turn share a pipeline and its `WAIT`, as an application could arrange by hand. */
 function joinedWrites(writes: Writes): Writes {
-  const waiting: Parameters<Writes['write']>[number][] = []
+  const waiting: RedisCommand[] = []
   let sent: Promise<unknown>
   return {
     write: (...commands) => {

@@ -5,7 +5,7 @@
 
 import { Redis } from 'ioredis'
 
-type RedisCommand = readonly [name: string, ...args: (string | number | Buffer)[]]
+export type RedisCommand = readonly [name: string, ...args: (string | number | Buffer)[]]
 
 interface RedisOptions {
   readonly tls?: { readonly ca: string }
