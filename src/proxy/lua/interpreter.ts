@@ -121,7 +121,7 @@ export class Interpreter {
         throw stopped(`the interpreter failed (${String(error)})`)
       const late = stopped(`it ran for more than ${SCRIPT_MS} ms`)
       const { user, system } = process.cpuUsage(cpuBefore)
-      throw (user + system) / 1000 < SCRIPT_MS / 2 ? new Stalled(late.message) : late
+      throw (user + system) / 1000 < (SCRIPT_MS + extraMs) / 2 ? new Stalled(late.message) : late
     }
   }
 
@@ -216,7 +216,7 @@ export function outOfMemory(): Refusal {
   return stopped(`it needs more than ${SCRIPT_MEMORY_BYTES} bytes of memory`)
 }
 
-function stopped(why: string): Refusal {
+export function stopped(why: string): Refusal {
   const advice = 'Give it less to do, or send it again if the proxy was stalled'
   return new Refusal(`ERR the script was stopped and has changed nothing, because ${why}. ${advice}`)
 }

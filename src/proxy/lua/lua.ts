@@ -24,6 +24,8 @@ export interface LuaPorts {
 interface Run {
   readonly args: readonly LuaValue[]
   readonly host: Host
+  /** Is added to the time limit. Such a run has a watchdog of its own. */
+  readonly extraMs: number
   resolve(result: LuaValue): void
   reject(error: unknown): void
 }
@@ -32,9 +34,14 @@ export class Lua {
   readonly #ports: LuaPorts
   #interpreter: Interpreter | undefined
   readonly #waiting: Run[] = []
+  #lastScan: Promise<unknown> = Promise.resolve()
 
   constructor(ports: LuaPorts) {
     this.#ports = ports
+  }
+
+  get clock(): Clock {
+    return this.#ports.clock
   }
 
   get isInstalled(): boolean {
@@ -52,10 +59,17 @@ export class Lua {
   }
 
   /** Calls the sandbox's function in a later turn of the event loop. @throws Refusal beyond a limit */
-  run(args: readonly LuaValue[], host: Host): Promise<LuaValue> {
+  run(args: readonly LuaValue[], host: Host, extraMs = 0): Promise<LuaValue> {
     return new Promise((resolve, reject) => {
-      if (this.#waiting.push({ args, host, resolve, reject }) === 1) void this.#work()
+      if (this.#waiting.push({ args, host, extraMs, resolve, reject }) === 1) void this.#work()
     })
+  }
+
+  /** Scripts that call SCAN or KEYS run one at a time, which bounds their memory. A connection has at most one waiting. */
+  queueScan<T>(run: () => Promise<T>): Promise<T> {
+    const result = this.#lastScan.then(run)
+    this.#lastScan = Promise.allSettled([result]).then(() => undefined)
+    return result
   }
 
   async #work(): Promise<void> {
@@ -67,8 +81,10 @@ export class Lua {
         if (this.require().isBroken) await this.load()
         const interpreter = this.require()
         const untilMs = clock.monotonicMs() + SLICE_MS
-        interpreter.guard(SLICE_MS, () => {
-          for (const { args, host } of this.#waiting) {
+        const sharedMs = this.#waiting[0]?.extraMs ?? 0
+        interpreter.guard(SLICE_MS + sharedMs, () => {
+          for (const { args, host, extraMs } of this.#waiting) {
+            if (extraMs !== sharedMs) break
             results.push(interpreter.run(args, host))
             if (clock.monotonicMs() > untilMs) break
           }

@@ -8,7 +8,7 @@
 import { createHash } from 'node:crypto'
 import { DATA_COMMANDS } from '../commands/data-commands.ts'
 import { combined, fitsArity } from '../commands/key-command.ts'
-import { Draft, type Step } from '../data/draft.ts'
+import { Draft, type Item, type Step } from '../data/draft.ts'
 import { nameOf } from '../data/names.ts'
 import { SCRIPT_MEMORY_BYTES } from '../limits.ts'
 import { quoted, Refusal, toReplyError, unsupported } from '../resp/errors.ts'
@@ -31,7 +31,29 @@ export interface Invocation {
   readonly isReadOnly: boolean
 }
 
+/** What a run needs in order to call SCAN and KEYS. */
+export interface Scanner {
+  list(command: string, args: readonly Binary[], draft: Draft): Reply
+  hasFound(key: string): boolean
+  /** Calls `run`, which applies the steps of a command to the draft. */
+  record(words: readonly Binary[], steps: readonly Step[], run: () => Reply): Reply
+}
+
 export class CompileError extends ReplyError {}
+
+/** A run without a scanner has called SCAN or KEYS. */
+export class ScanRefusal extends Refusal {
+  constructor() {
+    const advice =
+      "send the script outside MULTI, and write the command's name in it, as in redis.call('SCAN', 0)"
+    super(unsupported('this use of SCAN or KEYS in a script', advice).message)
+  }
+}
+
+const LISTING_ARITIES = new Map([
+  ['scan', -2],
+  ['keys', 2],
+])
 
 /** The members of a result with which Redis makes a type of RESP3. */
 const RESP3_TYPES = ['double', 'map', 'set', 'big_number', 'verbatim_string']
@@ -49,24 +71,31 @@ export class ScriptRun {
   readonly #invocation: Invocation
   readonly #outer: Draft
   readonly #draft: Draft
+  readonly #scanner: Scanner | undefined
   #refusal: Refusal | undefined
+  #changedBytes = 0
 
-  constructor(invocation: Invocation, draft: Draft) {
+  constructor(invocation: Invocation, draft: Draft, scanner?: Scanner) {
+    this.#scanner = scanner
     this.#invocation = invocation
     this.#outer = draft
     this.#draft = new Draft(draft, draft.wallMs)
   }
 
   /** @throws CompileError, Refusal */
-  async run(lua: Lua): Promise<Reply> {
+  async run(lua: Lua, extraMs = 0): Promise<Reply> {
     const { source, keys, args } = this.#invocation
-    const outcome = await lua.run([source, list(keys.map(nameOf)), list(args)], (call) => this.#host(call))
+    const outcome = await lua.run(
+      [source, list(keys.map(nameOf)), list(args)],
+      (call) => this.#host(call),
+      extraMs,
+    )
     checkCompiled(outcome)
+    if (this.#refusal !== undefined) throw this.#refusal
     const [value, failure] = [member(outcome, 'value'), member(outcome, 'failure')]
     const type = RESP3_TYPES.find((name) => member(value, name) !== undefined)
     if (type !== undefined)
       throw unsupported(`a ${type} as the result of a script`, 'return an array or a string')
-    if (this.#refusal !== undefined) throw this.#refusal
     for (const key of this.#draft.deleted) this.#outer.put(key, undefined)
     for (const [key, item] of this.#draft.changes) this.#outer.put(key, item)
     return failure === undefined
@@ -116,38 +145,56 @@ export class ScriptRun {
   #command([name, ...args]: Binary[]): Reply {
     if (name === undefined)
       throw new ReplyError('ERR Please specify at least one argument for this redis lib call')
-    const command = DATA_COMMANDS.get(name.toLowerCase())
-    if (command === undefined)
+    const lowered = name.toLowerCase()
+    const command = DATA_COMMANDS.get(lowered)
+    const arity = command?.arity ?? LISTING_ARITIES.get(lowered)
+    if (arity === undefined)
       throw unsupported(
         `${quoted(name)} in scripts`,
         'they can use the commands for strings, counters, keys and expiry',
       )
-    if (!fitsArity(command.arity, args.length + 1))
+    if (!fitsArity(arity, args.length + 1))
       throw new ReplyError('ERR Wrong number of args calling Redis command from script')
+    const scanner = this.#scanner
+    if (command === undefined) {
+      if (scanner === undefined) throw new ScanRefusal()
+      return scanner.list(lowered, args, this.#draft)
+    }
     const plan = command.plan(args, this.#draft.wallMs)
-    return 'steps' in plan
-      ? combined(
-          plan,
-          plan.steps.map((step) => this.#step(step)),
-        )
-      : this.#step(plan)
+    const run = (): Reply =>
+      'steps' in plan
+        ? combined(
+            plan,
+            plan.steps.map((step) => this.#step(step)),
+          )
+        : this.#step(plan)
+    return scanner === undefined
+      ? run()
+      : scanner.record([lowered, ...args], 'steps' in plan ? plan.steps : [plan], run)
   }
 
   #step(step: Step): Reply {
     const { keys, isReadOnly } = this.#invocation
     if (this.#refusal !== undefined) throw this.#refusal
-    const undeclared = step.keys.find((key) => !keys.includes(key))
+    const undeclared = step.keys.find((key) => !this.#scanner?.hasFound(key) && !keys.includes(key))
     if (undeclared !== undefined)
       throw unsupported('undeclared keys in scripts', `pass ${quoted(undeclared)} in KEYS`)
     if (step.access === 'read') return step.run(this.#draft)
     if (isReadOnly) throw new ReplyError('ERR Write commands are not allowed from read-only scripts.')
+    const { changes } = this.#draft
+    const bytes = (): number => step.keys.reduce((sum, key) => sum + itemBytes(changes.get(key)), 0)
+    const bytesBefore = bytes()
     const reply = step.run(this.#draft)
-    let bytes = 0
-    for (const item of this.#draft.changes.values())
-      if (typeof item?.value === 'string') bytes += item.value.length
-    if (bytes > SCRIPT_MEMORY_BYTES) throw outOfMemory()
+    this.#changedBytes += bytes() - bytesBefore
+    if (this.#changedBytes > SCRIPT_MEMORY_BYTES) throw outOfMemory()
     return reply
   }
+}
+
+export function itemBytes(item: Item | undefined): number {
+  const value = item?.value ?? 0
+  if (typeof value === 'number') return 0
+  return typeof value === 'string' ? value.length : value.bytes.length
 }
 
 function member(table: LuaValue, name: string): LuaValue {

@@ -3,14 +3,23 @@
 import type { LRUCache } from 'lru-cache'
 import { lruCache } from '../../client/late-packages.ts'
 import { integerOf } from '../commands/key-command.ts'
+import type { Database } from '../data/database.ts'
 import type { AnyStep } from '../data/draft.ts'
 import { keyOf } from '../data/names.ts'
 import { SCRIPT_BYTES_MAX, SCRIPT_CACHE_BYTES } from '../limits.ts'
-import { quoted, Refusal, unsupported } from '../resp/errors.ts'
+import { quoted, Refusal, toReplyError, unsupported } from '../resp/errors.ts'
 import { type Binary, OK, type Reply, ReplyError } from '../resp/reply.ts'
+import type { ListKeys } from './found-keys.ts'
 import { Stalled } from './interpreter.ts'
 import type { Lua } from './lua.ts'
-import { CompileError, compile, ScriptRun, sha1 } from './script-run.ts'
+import { ScanningScript } from './scanning-script.ts'
+import { CompileError, compile, ScanRefusal, ScriptRun, sha1 } from './script-run.ts'
+
+/** A script whose text names SCAN or KEYS. As a step, it is atomic and cannot call them. */
+export interface ScanningStep extends AnyStep {
+  /** Lets it call them. Its keys are unknown, so no other command of the connection may be under way. */
+  runAlone(database: Database, listKeys: ListKeys): Promise<Reply>
+}
 
 export const EVAL_COMMANDS: readonly string[] = ['eval', 'evalsha', 'eval_ro', 'evalsha_ro']
 
@@ -18,21 +27,23 @@ export const EVAL_COMMANDS: readonly string[] = ['eval', 'evalsha', 'eval_ro', '
 const ENTRY_BYTES = 256
 /** The first byte of compiled Lua, which could escape from the sandbox. */
 const BYTECODE = '\x1b'
+const NAMES_SCAN = /(['"]|\[\[)(scan|keys)['"\]]/i
 
 export class Scripts {
   readonly #lua: Lua
   /** By SHA-1. */
-  readonly #sources: LRUCache<string, Binary> = new (lruCache().LRUCache)({
-    maxSize: SCRIPT_CACHE_BYTES,
-    sizeCalculation: (source) => source.length + ENTRY_BYTES,
-  })
+  readonly #sources: LRUCache<string, { readonly source: Binary; readonly mayScan: boolean }> =
+    new (lruCache().LRUCache)({
+      maxSize: SCRIPT_CACHE_BYTES,
+      sizeCalculation: ({ source }) => source.length + ENTRY_BYTES,
+    })
 
   constructor(lua: Lua) {
     this.#lua = lua
   }
 
   /** @param command one of EVAL_COMMANDS */
-  plan(command: string, [script = '', count, ...rest]: readonly Binary[]): AnyStep {
+  plan(command: string, [script = '', count, ...rest]: readonly Binary[]): AnyStep | ScanningStep {
     this.#lua.require()
     const keyCount = Number(integerOf(count))
     if (keyCount > rest.length)
@@ -40,13 +51,31 @@ export class Scripts {
     if (keyCount < 0) throw new ReplyError("ERR Number of keys can't be negative")
     // The script is kept before it has run, because the next command of a pipeline may name it.
     const hash = command.startsWith('evalsha') ? script.toLowerCase() : this.#keep(script)
-    const source = this.#sources.get(hash)
+    const { source, mayScan } = this.#sources.get(hash) ?? {}
     if (source === undefined) throw new ReplyError('NOSCRIPT No matching script. Please use EVAL.')
     const keys = rest.slice(0, keyCount).map(keyOf)
     const invocation = { source, keys, args: rest.slice(keyCount), isReadOnly: command.endsWith('_ro') }
     const run: AnyStep['run'] = (draft) =>
       this.#execute(hash, () => new ScriptRun(invocation, draft).run(this.#lua))
-    return { keys, access: 'change', run }
+    const step: AnyStep = { keys, access: 'change', run }
+    if (!mayScan) return step
+    const runAlone: ScanningStep['runAlone'] = async (database, listKeys) => {
+      // It stays atomic unless it does call them. WordPress passes names of groups as KEYS, which are in any partitions.
+      const atomic = await Promise.resolve()
+        .then(() => database.run(step))
+        .catch(toReplyError)
+      if (
+        !(
+          atomic instanceof ScanRefusal ||
+          (atomic instanceof Refusal && atomic.message.startsWith('CROSSSLOT'))
+        )
+      )
+        return atomic
+      const script = new ScanningScript(invocation, database, listKeys, this.#lua.clock)
+      const reply = await this.#lua.queueScan(() => this.#execute(hash, () => script.run(this.#lua)))
+      return reply === undefined ? database.run(step) : reply
+    }
+    return { ...step, runAlone }
   }
 
   /** The command SCRIPT. */
@@ -74,7 +103,8 @@ export class Scripts {
     if (source.startsWith(BYTECODE)) throw unsupported('compiled scripts', 'send the source')
     if (source.startsWith('#!')) throw unsupported('flags of scripts', 'remove the line that begins with #!')
     const hash = sha1(source)
-    this.#sources.set(hash, source)
+    if (this.#sources.get(hash)?.source !== source)
+      this.#sources.set(hash, { source, mayScan: NAMES_SCAN.test(source) })
     return hash
   }
 
