@@ -5,7 +5,7 @@ import { combined, fitsArity, type Plan } from '../commands/key-command.ts'
 import type { Database } from '../data/database.ts'
 import { WatchFailure } from '../data/transaction.ts'
 import { PIPELINE_MAX, REQUEST_BYTES_MAX } from '../limits.ts'
-import { EVAL_COMMANDS } from '../lua/scripts.ts'
+import { EVAL_COMMANDS, type ScanningStep } from '../lua/scripts.ts'
 import { Refusal, toReplyError, unsupported, wrongArity } from '../resp/errors.ts'
 import { type Binary, OK, type Reply, ReplyError, status } from '../resp/reply.ts'
 import type { Account } from './account.ts'
@@ -97,6 +97,10 @@ export class Dispatcher {
     }
     if (SESSION_COMMANDS.has(name)) return this.#onSession(name, args)
     const plan = this.#plan(account, name, args)
+    if ('runAlone' in plan)
+      return alone(async () =>
+        plan.runAlone(await session.database(), (...command) => this.#onSession(...command).run()),
+      )
     if (!('steps' in plan)) return this.#onKeys(1, (database) => database.run(plan))
     const { steps, isAtomic } = plan
     if (steps.length === 0) return answer(plan.combine([]))
@@ -152,7 +156,7 @@ export class Dispatcher {
     return watch !== undefined || parts.some((part) => 'order' in part) ? alone(action.run) : action
   }
 
-  #plan(account: Account, name: string, args: readonly Binary[]): Plan {
+  #plan(account: Account, name: string, args: readonly Binary[]): Plan | ScanningStep {
     return (
       DATA_COMMANDS.get(name)?.plan(args, this.#session.ports.clock.wallMs()) ??
       account.scripts.plan(name, args)
