@@ -3,6 +3,8 @@
 import { randomBytes } from 'node:crypto'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
+import { SearchCall } from '../../src/client/calls/search-call.ts'
+import { PendingWrite } from '../../src/client/order/pending-writes.ts'
 import { GuardedCluster } from '../support/guarded-cluster.ts'
 import { keysOf } from './harness/scripted-cluster.ts'
 import { timedCluster } from './harness/timed-calls.ts'
@@ -72,6 +74,43 @@ describe('an overtaken write', () => {
     await expect(run(invalidating)).rejects.toThrow()
     await run(writing)
     expect(found(await run(other.mget(KEYS, { tags: 'older' })))).toBe(KEYS.length)
+  })
+
+  it('leaves no rejection unhandled when the signal fires just after the last answer', async () => {
+    const { cache, run } = await start({}, { nodes: 1 })
+    const abort = new AbortController()
+    const { result } = SearchCall.prototype
+    const answered = vi.spyOn(SearchCall.prototype, 'result').mockImplementation(function (
+      this: SearchCall,
+      ...parts
+    ) {
+      result.apply(this, parts)
+      abort.abort()
+    })
+    const unhandled = vi.fn()
+    process.on('unhandledRejection', unhandled)
+    onTestFinished(() => {
+      answered.mockRestore()
+      process.off('unhandledRejection', unhandled)
+    })
+    const writing = cache.set('k', LARGE, { tags: 't', when: 'absent' })
+    await expect(run(cache.invalidateTags('t', { signal: abort.signal }))).rejects.toThrow('aborted')
+    await run(writing.then(() => cache.has('k')))
+    await new Promise((resolve) => setImmediate(resolve))
+    expect(unhandled).not.toHaveBeenCalled()
+  })
+
+  it.each([
+    ['alone', 0],
+    ['during a long mset', 3000],
+  ])('holds no memory for each unrelated invalidation of a burst, %s', async (_, listed) => {
+    const { cache, run } = await start()
+    const observe = vi.spyOn(PendingWrite.prototype, 'observe')
+    onTestFinished(() => observe.mockRestore())
+    const writing = cache.mset(ones(keysOf(listed)))
+    const calls = keysOf(100).flatMap((key) => [cache.set(`own:${key}`, 1), cache.invalidateTags(key)])
+    await run(Promise.all([writing, ...calls]))
+    expect(observe.mock.calls.length).toBeLessThanOrEqual(2 * (100 + listed))
   })
 
   it('is removed if it is conditional and comes from an iterator', async () => {
@@ -218,13 +257,20 @@ describe('with access rules', () => {
   async function guarded(...rules: { pattern: string; permissions: string[] }[]) {
     const cluster = await GuardedCluster.open()
     onTestFinished(() => cluster.cluster.close())
-    const own = rules.map((rule) => ({ ...rule, roles: ['own'] }) as never)
+    const own = rules.map((rule) => ({ ...rule, roles: ['own', 'other'] }) as never)
     await cluster.allow(...own, { pattern: '*', permissions: ['read'], roles: ['reader'] })
     const [cache, reader] = [
       await cluster.connect('own', { maxPending: 2100 }),
       await cluster.connect('reader'),
     ]
-    return { cache, reader, run: <T>(call: Promise<T>) => cluster.cluster.run(call) }
+    const other = await cluster.connect('other')
+    return {
+      cluster: cluster.cluster,
+      cache,
+      other,
+      reader,
+      run: <T>(call: Promise<T>) => cluster.cluster.run(call),
+    }
   }
 
   it.each<[string, (cache: Cache) => Promise<unknown>]>([
@@ -235,6 +281,33 @@ describe('with access rules', () => {
     await run(cache.set('first', 1))
     await run(Promise.all([cache.set('large', randomBytes(200_000), { tags: 't' }), invalidate(cache)]))
     expect(await run(reader.has('large'))).toBe(false)
+  })
+
+  it.each([
+    ['removes an overtaken upload', undefined],
+    ['spares a later write of another client', 'later'],
+  ])('a client that may not read %s while its stream reconnects', async (_, later) => {
+    const { cluster, cache, other, reader, run } = await guarded({
+      pattern: '*',
+      permissions: ['write', 'delete'],
+    })
+    const { network, time } = cluster
+    await run(Promise.all([cache.set('k', LARGE), other.set('k', 1)]))
+    const releaseUpload = network.hold(({ from, lane }) => from === 'own' && lane === 'bulk')
+    const writing = cache.set('k', LARGE, { tags: 't' })
+    await time.advance(1)
+    const invalidating = cache.invalidateTags('t')
+    await time.advance(100)
+    const reconnect = network.hold(({ from, lane }) => from === 'own' && lane === 'operations')
+    for (const { nodeId } of cluster.nodes) network.reset('own', nodeId, 'operations')
+    await time.advance(300)
+    releaseUpload()
+    await run(writing)
+    if (later !== undefined) await run(other.set('k', later))
+    await time.advance(50)
+    reconnect()
+    await run(invalidating)
+    expect(await run(reader.has('k'))).toBe(later !== undefined)
   })
 
   it('a dropped set needs no permission to delete its key', async () => {

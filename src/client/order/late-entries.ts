@@ -3,22 +3,41 @@
  * client, but spare that of another. Both may be newer than the invalidation, so only the version tells them apart.
  */
 
-import type { PendingWrite, Stored } from './pending-writes.ts'
+import type { PendingWrite, Stored, StoredEntry } from './pending-writes.ts'
 
 const KEYS_MAX = 65_536
 
 export class LateEntries {
   /** Undefined once there were too many. */
   #byKey: Map<string, Stored> | undefined = new Map()
+  readonly #watched = new WeakSet<PendingWrite>()
+
+  /**
+   * Gives a table to the writes that are overtaken for the first time. It watches only the writes of their keys. Otherwise a burst
+   * would hold memory for each pair of a write and an invalidation.
+   */
+  static assign(pending: readonly PendingWrite[]): void {
+    const late = new LateEntries()
+    const keys = new Set<string>()
+    for (const write of pending) {
+      if (write.lateEntries !== undefined) continue
+      write.lateEntries = late
+      for (const entry of write.entries) keys.add(keyOf(entry))
+    }
+    if (keys.size === 0) return
+    for (const write of pending) if (write.entries.some((entry) => keys.has(keyOf(entry)))) late.watch(write)
+  }
 
   /** Notes what the write stores, unless it takes effect before a request that is sent now. */
   watch(write: PendingWrite): void {
+    if (this.#watched.has(write)) return
+    this.#watched.add(write)
     const { attempts } = write
     write.observe(() => {
       if (!write.isLate(attempts)) return
       for (const entry of write.entries) {
         const stored = write.stored(entry)
-        if (stored !== undefined) this.#byKey?.set(entry.region.prefix + entry.key, stored)
+        if (stored !== undefined) this.#byKey?.set(keyOf(entry), stored)
       }
       if ((this.#byKey?.size ?? 0) > KEYS_MAX) this.#byKey = undefined
     })
@@ -28,4 +47,8 @@ export class LateEntries {
   get(key: string): Stored | undefined {
     return this.#byKey === undefined ? 'unknown' : this.#byKey.get(key)
   }
+}
+
+function keyOf({ region, key }: StoredEntry): string {
+  return region.prefix + key
 }

@@ -17,8 +17,9 @@ import { Glob } from '../../kernel/glob.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import { within } from '../../kernel/sleep.ts'
-import { RECORD_VERSION, writeBefore } from '../../wire/operations.ts'
+import { Flag, RECORD_VERSION, writeBefore } from '../../wire/operations.ts'
 import { Members } from '../calls/members.ts'
+import type { WriteDefaults } from '../calls/mutation.ts'
 import { PORTION_MAX } from '../calls/portions.ts'
 import { RegionCalls } from '../calls/region-calls.ts'
 import { untilAborted } from '../calls/signals.ts'
@@ -116,12 +117,8 @@ class Invalidation implements LaterInvalidation {
   /** Looks at the pending writes, and at those that long calls submit from now on. @returns the lists of these calls */
   begin(ofLists: WeakMap<KeyReservation, ListInvalidations>): List[] {
     const { writes, reservations } = this.#calls.core.order.of(this.#calls.region)
-    const late = new LateEntries()
-    for (const write of writes.all) {
-      this.overtakes(write)
-      late.watch(write)
-      write.lateEntries ??= late
-    }
+    for (const write of writes.all) this.overtakes(write)
+    LateEntries.assign(writes.all)
     return reservations.flatMap((reservation) => {
       const { list } = reservation
       if (!list.isWrite || !(list instanceof Members) || !list.mayStore) return []
@@ -199,6 +196,8 @@ class Invalidation implements LaterInvalidation {
 
   #wait<T>(end: Promise<T>, options: CallOptions | undefined): Promise<T> {
     const signal = options?.signal
+    // The work has begun, and fails with the same signal when nobody waits for it any more.
+    if (signal?.aborted === true) end.catch(() => {})
     throwIfAborted(signal)
     return signal === undefined ? end : untilAborted(end, signal, this.#calls.core.signals)
   }
@@ -238,22 +237,21 @@ class Invalidation implements LaterInvalidation {
 
   async #removeEntry(
     entry: StoredEntry,
-    valueVersion: Version | undefined,
-    options?: CallOptions,
+    valueVersion: Version,
+    options: CallOptions | undefined,
+    mayRead = true,
   ): Promise<boolean> {
     const { region, key } = entry
     const calls = this.#callsOf(region)
     const { core, defaults } = calls
-    const deletion = new Removal(undefined, defaults)
+    const deletion = new Removal(defaults, valueVersion, mayRead)
     if ('tags' in this.scope && this.scope.leavesStale) deletion.setMode('stale')
-    if (valueVersion !== undefined) deletion.setCondition({ valueVersion })
     const call = new WriteCall(core, region, key, deletion, core.deadline(options), 'delete')
     try {
       return (await calls.send(call, options)) === true
     } catch (error) {
-      if (valueVersion === undefined || toCacheError(error).code !== 'PERMISSION_DENIED') throw error
-      // Nodes before 1.1 accept a condition only from callers that may read.
-      return this.#removeEntry(entry, undefined, options)
+      if (!mayRead || toCacheError(error).code !== 'PERMISSION_DENIED') throw error
+      return this.#removeEntry(entry, valueVersion, options, false)
     }
   }
 
@@ -354,9 +352,22 @@ class ListInvalidations {
 
 /** Removes the entry of an overtaken write. With its prefix, it needs no other permission than that write did. */
 class Removal extends DeleteMutation {
+  readonly #valueVersion: Version
+  readonly #mayRead: boolean
+
+  constructor(defaults: WriteDefaults, valueVersion: Version, mayRead: boolean) {
+    super(undefined, defaults)
+    this.#valueVersion = valueVersion
+    this.#mayRead = mayRead
+  }
+
   override encode(...parts: Parameters<DeleteMutation['encode']>): void {
     const [w, , , , , , link] = parts
-    if (link.streamVersion >= RECORD_VERSION) writeBefore(w, 0)
+    const hasPrefix = link.streamVersion >= RECORD_VERSION
+    if (hasPrefix) writeBefore(w, 0)
+    // With the prefix, only the condition removes anything. Without it, a node accepts a condition only from callers that may read.
+    if (hasPrefix || this.#mayRead) this.setCondition({ valueVersion: this.#valueVersion })
+    else this.flags &= ~Flag.condition
     super.encode(...parts)
   }
 }
