@@ -23,6 +23,7 @@ import {
   readAnswer,
 } from '../wire/site-requests.ts'
 import type { Bus, SiteClients } from './bus.ts'
+import { missingSynchronizer } from './election.ts'
 import { clientOf, FAR, type Membership, SiteClient } from './site-client.ts'
 import type { SyncOptions, SyncProgress, SyncSelection } from './synchronizer-types.ts'
 
@@ -89,6 +90,11 @@ export class Copies {
     return progress
   }
 
+  /** What keeps all entries from being sent, if that is known. Never rejects. */
+  obstacle(): Promise<string | undefined> {
+    return missingSynchronizer(this.#client)
+  }
+
   async close(): Promise<void> {
     await this.#others?.close()
   }
@@ -105,7 +111,16 @@ export class Copies {
       return encode(COPY_REQUEST, { key, mayBeLarge, sites })
     }
     const operation = { opcode: Opcode.copy, at: key.toString(), request, answer: readAnswer(COPY_ANSWER) }
-    return this.#client.ask(operation, { ...options, timeout: DELIVERY_MS }).catch(explain)
+    return this.#client
+      .ask(operation, { ...options, timeout: DELIVERY_MS })
+      .catch((cause) => this.#explain(cause))
+  }
+
+  async #explain(cause: unknown): Promise<never> {
+    if (toCacheError(cause).code !== 'TIMEOUT') throw cause
+    const advice = (await this.obstacle()) ?? 'see `ringcache site status` for a link that is cut'
+    const text = `entries have not reached the other sites within ${DELIVERY_MS / 1000} s: ${advice}`
+    throw new CacheError('TIMEOUT', text, { cause })
   }
 
   /** True, too, if the site can't be asked: the bus does not reach it, or this caller may not read there. */
@@ -149,13 +164,4 @@ function sourcesOf(
   if (keys === undefined && patterns.every((one) => typeof one === 'string'))
     return patterns.map((one) => cache.scan(one, options))
   throw invalidArgument("syncAcrossRegions needs a key, { keys: [...] } or { pattern: 'user:*' }")
-}
-
-function explain(cause: unknown): never {
-  if (toCacheError(cause).code !== 'TIMEOUT') throw cause
-  throw new CacheError(
-    'TIMEOUT',
-    `entries have not reached the other sites within ${DELIVERY_MS / 1000} s: see \`ringcache site status\` for a link that is cut`,
-    { cause },
-  )
 }

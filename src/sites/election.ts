@@ -57,3 +57,12 @@ export class Election {
     this.isElected = this.#takenMs === undefined || (this.isElected && nowMs - this.#takenMs < TAKEN_MS)
   }
 }
+
+/** Says so if no synchronizer has the lock. Returns undefined if one has it, or if the cluster does not tell. */
+export function missingSynchronizer({ core, calls }: SiteClient): Promise<string | undefined> {
+  const text = `no synchronizer of the region ${calls.region.name} is active in this site: start one with \`ringcache site sync\``
+  return new CacheClient(core, calls.region).locks.find(LOCK_KEY).then(
+    (lock) => (lock === undefined ? text : undefined),
+    () => undefined,
+  )
+}

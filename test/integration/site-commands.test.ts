@@ -72,12 +72,15 @@ it('site add asks before it empties, and site sync sends changes until a signal 
 
   expect(await site('eu', `add us ${US} --as eu --yes`)).toMatchObject({ code: 0 })
   expect([await eu.cache.has('kept'), await us.cache.has('old')]).toEqual([true, false])
+  const waiting = launch([MAIN, ...argsIn('eu', 'warm us'), ...PATIENT_COMMAND], variablesIn('eu'))
+  await expect.poll(waiting.output).toMatch(/held up: no synchronizer.*ringcache site sync/)
   const sync = startSync('eu')
+  await expect.poll(waiting.output).toMatch(/sessions +1 +0 +0/)
   await eu.cache.set('greeting', 'hello')
   await expect.poll(() => us.cache.get('greeting')).toBe('hello')
   await expect.poll(sync.output).toContain('sessions: synchronizes eu with us')
   const { links } = JSON.parse((await site('eu', 'status -o json')).stdout)
-  expect(links).toContainEqual(expect.objectContaining({ from: 'eu', to: 'us', imported: 1, gaps: 0 }))
+  expect(links).toContainEqual(expect.objectContaining({ from: 'eu', to: 'us', imported: 2, gaps: 0 }))
   const warmed = await site('eu', 'warm us --keys k* -o json')
   expect(JSON.parse(warmed.stdout).regions).toEqual([
     { region: 'sessions', arrived: 1, dropped: 0, skipped: 0 },

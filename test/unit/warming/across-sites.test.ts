@@ -4,6 +4,7 @@ import { describe, expect, expectTypeOf, it, onTestFinished } from 'vitest'
 import type { Admin } from '../../../src/admin/admin.ts'
 import { addSite } from '../../../src/admin/sites/add-site.ts'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
+import { Copies } from '../../../src/sites/copies.ts'
 import { direct, synchronizer } from '../../../src/sites/index.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { type AcrossRegionsOptions, Warmer, type WarmProgress } from '../../../src/warming/index.ts'
@@ -39,6 +40,7 @@ async function twoSites(options: ConnectOptions = {}, backlogBytes = 64 * MIB) {
     run,
     here,
     there,
+    sync,
     warm: (what: AcrossRegionsOptions) => warmer.warmAcrossRegions(sync, what),
     async join(): Promise<void> {
       await run(addSite(await siteOf('us', us), [await siteOf('eu', eu)], { regions: ['default'] }))
@@ -140,6 +142,17 @@ describe('warming across sites', () => {
     const warming = warm({ keys: '*', signal: stop.signal, onProgress: (progress) => reports.push(progress) })
     await expect(run(warming)).rejects.toMatchObject({ code: 'ABORTED' })
     expect(reports.at(-1)).toMatchObject({ stored: 0, total: 1, complete: false })
+  })
+
+  it('says whether a cut link or a missing synchronizer holds up the entries', async () => {
+    const { eu, run, here, there, sync, join } = await twoSites({ keyPrefix: 'shop:' })
+    await run(here.set('k', 1))
+    await join()
+    const copies = new Copies(here, direct({ us: there }))
+    eu.network.cut('eu-sync', 'us-node-1')
+    await expect(run(copies.syncAcrossRegions('k'))).rejects.toThrow('a link that is cut')
+    await run(sync.close())
+    await expect(run(copies.syncAcrossRegions('k'))).rejects.toThrow(/no synchronizer.*ringcache site sync/)
   })
 
   it('refuses wrong options, and a region without other sites', async () => {

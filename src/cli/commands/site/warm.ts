@@ -57,10 +57,7 @@ async function warm(
     const peers = sites?.members.filter(({ name }) => names.includes(name)) ?? []
     const cache = client.region(region)
     const synchronizer = new Copies(cache, direct(await directSites(peers, options, CALL_MS)))
-    const onProgress = progressReporter(
-      options,
-      (progress: WarmProgress) => `${region}: ${progressText(progress)}`,
-    )
+    const onProgress = reporterOf(region, synchronizer, options)
     const { stored, failed, skipped } = await new Warmer(cache)
       .warmAcrossRegions(names, {
         keys,
@@ -78,6 +75,24 @@ async function warm(
     'some entries were dropped: check the size of the region and the free memory there, and run the command again',
   )
   process.exitCode = EXIT.unsafe
+}
+
+/** Shows the progress, and asks for the cause whenever there was none since the last report. */
+function reporterOf(region: string, copies: Copies, options: WarmOptions): (progress: WarmProgress) => void {
+  const show = progressReporter(options, (progress: WarmProgress) => `${region}: ${progressText(progress)}`)
+  let doneBefore = 0
+  let causes: string[] = []
+  return (progress) => {
+    const done = progress.stored + progress.failed + progress.skipped
+    const isStalled = done === doneBefore && !progress.complete
+    doneBefore = done
+    if (!isStalled) causes = []
+    show(progress, causes)
+    if (!isStalled) return
+    void copies.obstacle().then((cause) => {
+      causes = cause === undefined ? [] : [cause]
+    })
+  }
 }
 
 function sendsValues({ sites }: RegionRecord, names: readonly string[]): boolean {
