@@ -13,9 +13,9 @@
  * A lease can replace the round. The answer is then only as reliable as the clocks.
  */
 
-import { WaitingList } from '../../kernel/waiting-list.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
+import { WaitingList } from '../../kernel/waiting-list.ts'
 import type { FrameStamps } from '../followers/log-sender.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
@@ -183,7 +183,12 @@ export class LinearizableReads {
    */
   beginRound(advanced: (nowMs: number) => void): Round {
     const { stamps, clock, outcomes } = this.#parts
-    const round: Round = { stamp: stamps.next(), arrivedMs: clock.monotonicMs(), votersRound: undefined, advanced }
+    const round: Round = {
+      stamp: stamps.next(),
+      arrivedMs: clock.monotonicMs(),
+      votersRound: undefined,
+      advanced,
+    }
     this.#rounds.add(round)
     outcomes.confirmAll()
     return round

@@ -10,8 +10,8 @@
  */
 
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
-import { WaitingList } from '../../kernel/waiting-list.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
+import { WaitingList } from '../../kernel/waiting-list.ts'
 import type { AskedPartition } from '../../wire/searches.ts'
 import type { Quarantine } from '../state/cluster/quarantine.ts'
 import type { Replica } from '../state/replicas/replica.ts'
