@@ -14,6 +14,9 @@ import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 /** Largest message, in encoded bytes. */
 export const MESSAGE_BYTES_MAX: number = 64 * 1024
 
+/** The protocol version from which on subscriptions have weights, and those of a channel can be counted. */
+export const WEIGHTS_VERSION = 10
+
 /** A message as a client receives it. Channel and value are offsets into the frame. */
 export interface ReceivedMessage {
   partition: number

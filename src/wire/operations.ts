@@ -209,6 +209,10 @@ export const Flag = {
   allowStale: 0x20,
   /** Lease, at its end: the loader has found nothing. Version 10. */
   foundNothing: 0x20,
+  /** Subscribe: a weight follows. Version 10. */
+  weight: 0x40,
+  /** Publish: leaves out the subscriptions to patterns. Version 10. */
+  withoutPatterns: 0x40,
 } as const
 
 /** 0: the region's setting. */
@@ -349,6 +353,8 @@ export class Operation {
   mode = 0
   /** Subscribe, unsubscribe: the subscription's number on its stream. */
   subscription = 0
+  /** Subscribe: the number of subscribers that it stands for. */
+  weight = 0
   /**
    * Fetch: the longest time that loading may take. Lease: 0 ends it. Watch: how long to wait for a change. Lock: for the
    * lock. Pending: the least age of the records.
@@ -655,6 +661,7 @@ export function readOperation(r: ByteReader, op: Operation): void {
       op.subscription = r.varint()
       op.mode = r.uint8()
       readKey(r, op)
+      op.weight = op.flags & Flag.weight ? r.uint32() : 1
       return
     case Opcode.unsubscribe:
       op.subscription = r.varint()

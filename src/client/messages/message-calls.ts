@@ -3,11 +3,12 @@
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Topology } from '../../topology/topology.ts'
-import { NameKind, Opcode, writeOperationStart, writeTarget } from '../../wire/operations.ts'
+import { WEIGHTS_VERSION } from '../../wire/messages.ts'
+import { Flag, NameKind, Opcode, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { type Deadline, PrimaryCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { needOperation } from '../calls/protocol-version.ts'
+import { needOperation, needVersion } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
@@ -91,6 +92,35 @@ export class PublishCall extends MessageCall<number> implements Call {
   }
 }
 
+/** Counts the subscribers of a channel with a PUBLISH that has no messages, and so can be repeated. */
+export class CountSubscribersCall extends MessageCall<number> implements Call {
+  readonly operation = 'publish'
+  readonly #region: RegionHandle
+  readonly #channel: string
+
+  constructor(region: RegionHandle, channel: string, deadline: Deadline) {
+    super(deadline.deadlineMs, undefined)
+    this.#region = region
+    this.#channel = channel
+  }
+
+  locate(_slot: number, target: Target): void {
+    target.setKey(this.#region, this.#channel)
+  }
+
+  encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
+    needVersion(WEIGHTS_VERSION, link)
+    writeOperationStart(w, Opcode.publish, Flag.withoutPatterns, 0)
+    writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
+    w.varint(0)
+  }
+
+  result(_slot: number, status: number, r: ByteReader): void {
+    expectStatus(status, Status.ok)
+    this.resolve(r.varint())
+  }
+}
+
 /** The error of a message that some subscribers may have received. */
 export function unconfirmed(cause: CacheError): CacheError {
   const { node } = cause
@@ -111,13 +141,18 @@ export interface Subscribing {
   readonly channel: string | undefined
   /** As stored, prefix included. */
   readonly pattern: Uint8Array
+  /** The number of subscribers that it stands for. */
+  readonly weight: number
+  /** Rises whenever the weight is set. */
+  readonly revision: number
   /** The request is about to be sent to this node. */
   asking(link: Link): void
   /**
    * The node passes on to this client what it publishes in these partitions, each with its term.
    * @param known the topology when the node was asked
+   * @param revision the one that the node was sent
    */
-  covered(link: Link, terms: ReadonlyMap<number, number>, known: Topology): void
+  covered(link: Link, terms: ReadonlyMap<number, number>, known: Topology, revision: number): void
 }
 
 /** Subscribes at the primary of one partition, which answers for all partitions that it serves. */
@@ -127,6 +162,7 @@ export class SubscribeCall extends MessageCall<void> implements Call {
   readonly #partition: number
   readonly #timeoutMs: number
   #known: Topology | undefined
+  #revision = 0
 
   constructor(subscribing: Subscribing, partition: number, deadline: Deadline) {
     super(deadline.deadlineMs, undefined)
@@ -144,10 +180,12 @@ export class SubscribeCall extends MessageCall<void> implements Call {
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     needOperation(Opcode.subscribe, link)
-    const { id, channel, pattern } = this.#for
+    const { id, channel, pattern, weight, revision } = this.#for
+    const hasWeight = weight !== 1 && link.protocolVersion >= WEIGHTS_VERSION
+    this.#revision = revision
     this.#for.asking(link)
     this.#known = target.topology
-    writeOperationStart(w, Opcode.subscribe, 0, this.#timeoutMs)
+    writeOperationStart(w, Opcode.subscribe, hasWeight ? Flag.weight : 0, this.#timeoutMs)
     w.varint(target.regionId)
     w.varint(target.partitionEpoch)
     w.varint(target.partition)
@@ -160,6 +198,7 @@ export class SubscribeCall extends MessageCall<void> implements Call {
       w.varint(target.keyEnd)
       w.raw(target.key, 0, target.keyEnd)
     }
+    if (hasWeight) w.uint32(weight)
   }
 
   result(_slot: number, status: number, r: ByteReader, link: Link): void {
@@ -167,7 +206,8 @@ export class SubscribeCall extends MessageCall<void> implements Call {
     const terms = new Map<number, number>()
     for (let left = r.varint(); left > 0; left--) terms.set(r.varint(), r.varint())
     // At once: the stream may end in the next turn.
-    if (!this.settled && this.#known !== undefined) this.#for.covered(link, terms, this.#known)
+    if (!this.settled && this.#known !== undefined)
+      this.#for.covered(link, terms, this.#known, this.#revision)
     this.resolve()
   }
 }

@@ -8,7 +8,8 @@ import type { ClientCore } from '../client-core.ts'
 import type { PublishOptions } from '../options/client-options.ts'
 import type { SubscribeOptions } from '../options/methods.ts'
 import { encodePattern } from '../searches/scan.ts'
-import { Messaging } from './messaging.ts'
+import { CountSubscribersCall } from './message-calls.ts'
+import { Messaging, type OpenSubscription } from './messaging.ts'
 import type { MessageHandler, Subscription } from './subscription.ts'
 
 /** The channels whose names match a glob pattern (`* ? [abc] \`). */
@@ -42,36 +43,52 @@ export function subscribe<T>(
   handler: MessageHandler<T> | undefined,
   given: SubscribeOptions | undefined,
 ): Promise<Subscription<T>> {
-  const { core, region } = calls
   return calls.enterSteps(
     'subscribe',
     typeof name === 'string' ? name : name?.pattern,
     given,
-    async (options) => {
-      const { onMissed, signal } = options ?? {}
-      if (handler !== undefined) checkType(handler, 'the handler of subscribe', 'function')
-      if (onMissed !== undefined) checkType(onMissed, 'onMissed', 'function')
-      throwIfAborted(signal)
-      const deadline = { ...core.deadline(options) }
-      const subscribed = { region, ...nameOf(region.prefix, name) }
-      const { registration, inbox } = core.features
-        .get(messaging)
-        .open(subscribed, handler as MessageHandler | undefined, onMissed)
-      inbox.hold()
-      try {
-        await registration.begin(deadline, (call) => {
-          if (signal !== undefined) watchSignal(call, signal, core)
-        })
-        throwIfAborted(signal)
-        if (inbox.closed) throw new CacheError('CLOSED', 'the client was closed')
-      } catch (error) {
-        void inbox.close()
-        throw error
-      }
-      if (signal !== undefined) inbox.ended = core.signals.watch(signal, () => void inbox.close())
-      inbox.release()
-      return inbox as Subscription<T>
-    },
+    async (options) => (await openSubscription(calls, name, handler, options, 1)).inbox as Subscription<T>,
+  )
+}
+
+/** @param weight the number of subscribers that it stands for */
+export async function openSubscription<T>(
+  { core, region }: RegionCalls,
+  name: string | ChannelPattern,
+  handler: MessageHandler<T> | undefined,
+  options: SubscribeOptions | undefined,
+  weight: number,
+): Promise<OpenSubscription> {
+  const { onMissed, signal } = options ?? {}
+  if (handler !== undefined) checkType(handler, 'the handler of subscribe', 'function')
+  if (onMissed !== undefined) checkType(onMissed, 'onMissed', 'function')
+  throwIfAborted(signal)
+  const deadline = { ...core.deadline(options) }
+  const subscribed = { region, ...nameOf(region.prefix, name) }
+  const open = core.features.get(messaging).open(subscribed, handler as MessageHandler | undefined, onMissed)
+  const { registration, inbox } = open
+  registration.weight = weight
+  inbox.hold()
+  try {
+    await registration.begin(deadline, (call) => {
+      if (signal !== undefined) watchSignal(call, signal, core)
+    })
+    throwIfAborted(signal)
+    if (inbox.closed) throw new CacheError('CLOSED', 'the client was closed')
+  } catch (error) {
+    void inbox.close()
+    throw error
+  }
+  if (signal !== undefined) inbox.ended = core.signals.watch(signal, () => void inbox.close())
+  inbox.release()
+  return open
+}
+
+/** Leaves out those who have subscribed to patterns. */
+export function countSubscribers(calls: RegionCalls, channel: string): Promise<number> {
+  return calls.send(
+    new CountSubscribersCall(calls.region, channel, calls.core.deadline(undefined)),
+    undefined,
   )
 }
 

@@ -46,6 +46,7 @@ export interface SubscribedName {
 interface Cover {
   readonly link: Link
   readonly term: number
+  readonly revision: number
   /** The newest epoch of the partition in which it is known to do so. */
   epoch: number
 }
@@ -70,6 +71,8 @@ export class Registration implements Subscribing {
   #hasGap = false
   #isRenewing = false
   isClosed = false
+  weight = 1
+  revision = 0
   #clusterId = ''
   #regionId = -1
   #timer: Timer | undefined
@@ -96,6 +99,17 @@ export class Registration implements Subscribing {
     this.#tell()
   }
 
+  /** Resolves once the nodes know. @throws CacheError if they were not reached in time; it then keeps trying */
+  async setWeight(weight: number): Promise<void> {
+    this.weight = weight
+    this.revision++
+    try {
+      await this.#cover({ ...this.#services.deadline(undefined) })
+    } finally {
+      this.check()
+    }
+  }
+
   /** Whether messages may be missing at present, or some were and the application was not told. */
   get isInterrupted(): boolean {
     return this.#isLive && (this.#hasGap || !this.#isComplete())
@@ -117,12 +131,12 @@ export class Registration implements Subscribing {
     this.#asked.add(link)
   }
 
-  covered(link: Link, terms: ReadonlyMap<number, number>, { partitions }: Topology): void {
+  covered(link: Link, terms: ReadonlyMap<number, number>, { partitions }: Topology, revision: number): void {
     for (const [partition, term] of terms) {
       const before = this.#covers.get(partition)
       if (before?.link !== link || before.term !== term) this.#hasGap = true
       const epoch: number = partitions[partition]?.partitionEpoch ?? 0
-      this.#covers.set(partition, { link, term, epoch })
+      this.#covers.set(partition, { link, term, epoch, revision })
     }
   }
 
@@ -180,7 +194,7 @@ export class Registration implements Subscribing {
       const cover = this.#covers.get(partition)
       const epoch: number = topology.partitions[partition]?.partitionEpoch ?? 0
       // It may have served with an interruption if more than one change is unknown here.
-      if (cover !== undefined && cover.link === primary && epoch <= cover.epoch + 1) {
+      if (cover?.revision === this.revision && cover.link === primary && epoch <= cover.epoch + 1) {
         cover.epoch = Math.max(cover.epoch, epoch)
         continue
       }

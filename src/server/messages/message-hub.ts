@@ -19,7 +19,7 @@ import { Outcome, type OutcomeSink } from '../../replication/state/clients/outco
 import type { Replica } from '../../replication/state/replicas/replica.ts'
 import { groupOf } from '../../topology/topology.ts'
 import { encodeMessage, MESSAGE_BYTES_MAX } from '../../wire/messages.ts'
-import { NameKind, type Operation } from '../../wire/operations.ts'
+import { Flag, NameKind, type Operation } from '../../wire/operations.ts'
 import { Status, writeResult } from '../../wire/results.ts'
 import type { OperationContext } from '../operation-context.ts'
 import type { MessageOutbox, MessageRoom, StreamSubscription } from './message-outbox.ts'
@@ -55,6 +55,8 @@ interface Subscription extends StreamSubscription {
   readonly name: string
   /** Undefined: the name is a channel. */
   readonly pattern: Glob | undefined
+  /** The number of subscribers that it stands for. With 0, it gets no messages. */
+  weight: number
 }
 
 /** What one PUBLISH asks for, kept while the primary has no lease. */
@@ -66,6 +68,7 @@ interface Publication {
   readonly channelEnd: number
   readonly valueStart: number
   readonly count: number
+  readonly reachesPatterns: boolean
 }
 
 interface Delayed {
@@ -102,7 +105,7 @@ export class MessageHub {
   }
 
   /**
-   * PUBLISH: passes the messages on, and answers to how many subscriptions.
+   * PUBLISH: passes the messages on, and answers to how many subscribers.
    * @throws CacheError when nothing was passed on
    */
   publish({ op, body, requestId, results: w, sink, timeoutMs }: OperationContext): void {
@@ -116,6 +119,7 @@ export class MessageHub {
       channelEnd: op.keyEnd,
       valueStart: op.valueStart,
       count: op.count,
+      reachesPatterns: (op.flags & Flag.withoutPatterns) === 0,
     }
     if (!this.#delayed.has(replica) && this.#mayPassOn(replica)) {
       const receivers = this.#passOn(publication)
@@ -185,11 +189,13 @@ export class MessageHub {
       outbox,
       access,
       lost: 0,
+      weight: op.weight,
       regionId: op.regionId,
       name: latin1(name, 0, name.length),
       pattern: isPattern ? new Glob(name) : undefined,
     }
     if (former !== undefined) {
+      former.weight = op.weight
       // A repeated request: what the subscription has lost is still to be told.
       const [there, here] = [this.#placeOf(former), this.#placeOf(subscription)]
       if (former.name === subscription.name && there[0] === here[0] && there[1] === here[1]) return
@@ -308,9 +314,10 @@ export class MessageHub {
     for (const { answer } of queue) if (!waitsOn(answer)) answer.fail(error)
   }
 
-  /** @returns the number of subscriptions */
-  #passOn({ replica, regionId, body, channelStart, channelEnd, valueStart, count }: Publication): number {
-    const receivers = this.#receivers(regionId, body, channelStart, channelEnd)
+  /** @returns the number of subscribers */
+  #passOn(publication: Publication): number {
+    const { replica, body, channelStart, channelEnd, valueStart, count } = publication
+    const receivers = this.#receivers(publication)
     if (receivers.length === 0) return 0
     const channel = body.subarray(channelStart, channelEnd)
     let start = valueStart
@@ -321,16 +328,20 @@ export class MessageHub {
       for (const receiver of receivers) receiver.outbox.add(receiver, message, this.#room)
       start = end
     }
-    return receivers.length
+    return receivers.reduce((sum, { weight }) => sum + weight, 0)
   }
 
-  #receivers(regionId: number, body: Uint8Array, start: number, end: number): readonly Subscription[] {
+  #receivers(publication: Publication): readonly Subscription[] {
+    const { regionId, body, channelStart: start, channelEnd: end, reachesPatterns } = publication
     const exact = this.#channels.get(channelKey(regionId, latin1(body, start, end)))
     const receivers = exact === undefined ? [] : [...exact]
     for (const subscription of this.#patterns.get(String(regionId)) ?? []) {
-      if (subscription.pattern?.matches(body, start, end) === true) receivers.push(subscription)
+      if (reachesPatterns && subscription.pattern?.matches(body, start, end) === true)
+        receivers.push(subscription)
     }
-    return receivers.filter(({ access }) => access?.mayReceive(regionId, body, start, end) !== false)
+    return receivers.filter(
+      ({ access, weight }) => weight > 0 && access?.mayReceive(regionId, body, start, end) !== false,
+    )
   }
 }
 
