@@ -26,6 +26,12 @@ export const VALUE_BYTES_MAX: number = 16 * MIB
 export const PIPELINE_MAX = 1024
 export const WATCHED_MAX = 128
 export const SUBSCRIPTIONS_MAX = 10_000
+/** What a subscription of a connection counts besides its name. */
+export const SUBSCRIPTION_BYTES = 256
+
+/** Names by which refusals are logged and counted, and the reasons that are logged for each. */
+export const REFUSED_NAMES_MAX = 128
+export const REFUSAL_REASONS_MAX = 8
 
 /** With so many bytes of unread replies, a connection runs no further commands. */
 export const OUTPUT_PAUSE_BYTES: number = 64 * MIB

@@ -57,7 +57,9 @@ export async function startCheckedProxy(
       options.onWarning ??
       ((message) => process.stderr.write(`ringcache proxy: WARNING: ${onOneLine(message)}\n`)),
   })
-  const listener = new Listener(certificates, (socket) => core.accept(socket))
+  const listener = new Listener(certificates, (socket) =>
+    core.accept(socket, textOf({ host: socket.remoteAddress ?? 'unknown', port: socket.remotePort ?? 0 })),
+  )
   const httpPort = new HttpPort({ answer: (request) => answerHttp(core, request) })
   const renewal =
     certificates && every(systemScheduler, CERTIFICATE_CHECK_MS, () => void renew(certificates, core))

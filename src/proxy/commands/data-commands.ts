@@ -34,7 +34,6 @@ const REASONS: readonly (readonly [RegExp, string])[] = [
   [/^s(add|rem|card|members|m?ismember|scan|pop|move|rand|union|inter|diff)/, 'has no sets'],
   [/^(b?z|geo)/, 'has no sorted sets'],
   [/^x/, 'has no streams'],
-  [/^pubsub$/, 'cannot count the subscribers of other proxies'],
   [/^(cluster|sentinel|readonly|asking)$/, 'acts as a single Redis server, so configure the client for one'],
   [/^wait/, 'replies only after a write is as durable as its region requires'],
 ]

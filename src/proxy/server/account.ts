@@ -1,4 +1,4 @@
-/** What the connections with one token share: a client of the cluster, its databases, and the loaded scripts. */
+/** What the connections with one token share: a client of the cluster, its databases, subscriptions and loaded scripts. */
 
 import type { CacheClient } from '../../client/cache-client.ts'
 import { toCacheError } from '../../kernel/errors.ts'
@@ -9,6 +9,7 @@ import type { Value } from '../data/values.ts'
 import type { Lua } from '../lua/lua.ts'
 import { Scripts } from '../lua/scripts.ts'
 import { binaryOf, ReplyError } from '../resp/reply.ts'
+import { FanOut, MESSAGE_DATABASE } from './fan-out.ts'
 
 export interface AccountPorts extends ExecutorPorts {
   readonly lua: Lua
@@ -26,6 +27,7 @@ const RETRY_MS = 1000
 export class Account {
   readonly client: CacheClient<Value>
   readonly scripts: Scripts
+  readonly fanOut: FanOut
   /** Connections that use it. */
   users = 0
   /** Monotonic time at which a connection last took or left it. */
@@ -39,6 +41,8 @@ export class Account {
   constructor(client: CacheClient<Value>, token: string, ports: AccountPorts) {
     this.client = client
     this.scripts = new Scripts(ports.lua)
+    this.fanOut = new FanOut(client.core, ports.regions.get(MESSAGE_DATABASE) ?? '')
+    client.on('disconnected', () => this.fanOut.disconnected())
     this.usedMs = ports.clock.monotonicMs()
     this.#token = token
     this.#ports = ports

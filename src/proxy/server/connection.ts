@@ -20,19 +20,30 @@ import {
   REQUEST_BYTES_MAX,
   STRANGER_BYTES_MAX,
 } from '../limits.ts'
-import { toReplyError } from '../resp/errors.ts'
+import { quoted, toReplyError } from '../resp/errors.ts'
 import { type Binary, encodeReply, type Reply, ReplyError } from '../resp/reply.ts'
 import { RequestParser } from '../resp/request-parser.ts'
 import { type Action, Dispatcher } from './dispatcher.ts'
+import type { RefusalLog } from './refusal-log.ts'
 import { Session, type SessionPorts } from './session.ts'
 import type { SharedTurn } from './shared-turn.ts'
 
-export type DropReason = 'protocol' | 'password' | 'output' | 'memory' | 'cluster' | 'connections' | 'stop'
+export type DropReason =
+  | 'protocol'
+  | 'password'
+  | 'output'
+  | 'memory'
+  | 'cluster'
+  | 'messages'
+  | 'connections'
+  | 'stop'
 
 export interface ConnectionPorts
-  extends Pick<SessionPorts, 'id' | 'clock' | 'accounts' | 'metrics' | 'missed'> {
+  extends Pick<SessionPorts, 'id' | 'clock' | 'accounts' | 'metrics' | 'missed' | 'warn'> {
   readonly scheduler: Scheduler
   readonly turn: SharedTurn
+  readonly address: string
+  readonly refusals: RefusalLog
   /** `heldBytes` has changed by so much. */
   held(bytes: number): void
   dropped(reason: DropReason): void
@@ -64,9 +75,10 @@ export class Connection {
   readonly #slots: Slot[] = []
   /** `draining` runs the commands that have arrived, and `ending` only waits for those under way. */
   #state: 'open' | 'draining' | 'ending' | 'closed' = 'open'
-  /** The command that waits for earlier ones, and its size. */
+  /** The command that waits for earlier ones, its size and its name. */
   #next: Action | undefined
   #nextBytes = 0
+  #nextName: Binary = ''
   /** The weights of the commands under way. */
   readonly #running = { keys: 0, message: 0, alone: 0 }
   #window = WINDOW_FIRST
@@ -85,7 +97,9 @@ export class Connection {
     this.#flowingMs = this.#admittedMs
     this.#session = new Session({
       ...ports,
-      push: (message) => this.#fill(this.#newSlot(), message),
+      push: (message) => this.#put(this.#newSlot(), message[this.#session.protocol]),
+      failed: (name, error) => this.#failed(name, error),
+      interrupted: () => this.#interrupted(),
       quit: () => this.#end(),
       disconnected: () => this.drop('cluster'),
     })
@@ -140,7 +154,7 @@ export class Connection {
       const { keys, message } = this.#running
       if (action.order !== 'keys' && keys + (action.order === 'alone' ? message : 0) > 0) break
       this.#next = undefined
-      this.#begin(action, this.#nextBytes)
+      this.#begin(action, this.#nextBytes, this.#nextName)
     }
     if (isStarved && this.#state === 'draining') this.#end()
     if (this.#state === 'open' && !isStarved && this.#parser.heldBytes > READ_AHEAD_BYTES)
@@ -163,6 +177,7 @@ export class Connection {
       const { requestBytes } = this.#parser
       const { queuedBytes } = this.#dispatcher
       const action = this.#dispatcher.prepare(words, requestBytes)
+      this.#nextName = words[0] ?? ''
       // EXEC takes over the bytes of the queued commands.
       this.#nextBytes = requestBytes + queuedBytes - this.#dispatcher.queuedBytes
       this.#requestBytes += this.#nextBytes
@@ -175,12 +190,13 @@ export class Connection {
     }
   }
 
-  #begin({ order, weight, run }: Action, bytes: number): void {
+  #begin({ order, weight, run }: Action, bytes: number, name: Binary): void {
     const slot = this.#newSlot()
     this.#running[order] += weight
     const finish = (reply: Reply): void => {
       this.#running[order] -= weight
       this.#requestBytes -= bytes
+      if (reply instanceof ReplyError) this.#failed(name.toLowerCase(), reply)
       this.#fill(slot, reply)
       const fitting = Math.ceil((WINDOW_BYTES * weight) / (slot.text?.length ?? 1))
       this.#window = Math.min(this.#window + weight, fitting, PIPELINE_MAX)
@@ -195,6 +211,20 @@ export class Connection {
     else finish(reply)
   }
 
+  #failed(command: Binary, error: ReplyError): void {
+    const { address, refusals } = this.#ports
+    const { name, isStranger } = this.#session
+    // Without a password, nobody can use up the room of the log.
+    if (!isStranger) refusals.add(command, error, name === '' ? address : `${quoted(name)} at ${address}`)
+  }
+
+  /** Commands under way get their replies first, so that the client does not repeat them on its next connection. */
+  #interrupted(): void {
+    this.#ports.metrics.messageGaps++
+    this.#ports.dropped('messages')
+    this.#end()
+  }
+
   #newSlot(): Slot {
     const slot = { text: undefined }
     this.#slots.push(slot)
@@ -205,13 +235,16 @@ export class Connection {
     if (this.#state === 'closed') return
     if (reply instanceof ReplyError) this.#ports.metrics.error(reply)
     try {
-      slot.text = encodeReply(reply, this.#session.protocol)
+      this.#put(slot, encodeReply(reply, this.#session.protocol))
     } catch {
       // The reply is longer than a string can be.
       this.drop('output')
-      return
     }
-    this.#replyBytes += slot.text.length
+  }
+
+  #put(slot: Slot, text: Binary): void {
+    slot.text = text
+    this.#replyBytes += text.length
     if (this.#unreadBytes > OUTPUT_BYTES_MAX) this.drop('output')
     this.#turnSoon()
   }

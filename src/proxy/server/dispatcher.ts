@@ -9,8 +9,9 @@ import { EVAL_COMMANDS, type ScanningStep } from '../lua/scripts.ts'
 import { Refusal, toReplyError, unsupported, wrongArity } from '../resp/errors.ts'
 import { type Binary, OK, type Reply, ReplyError, status } from '../resp/reply.ts'
 import type { Account } from './account.ts'
+import { MESSAGE_DATABASE } from './fan-out.ts'
 import type { Session, Watch } from './session.ts'
-import { MESSAGE_DATABASE, SESSION_COMMANDS } from './session-commands.ts'
+import { SESSION_COMMANDS } from './session-commands.ts'
 
 /** A command that is ready to run. */
 export interface Action {
@@ -147,7 +148,10 @@ export class Dispatcher {
     const steps = parts.flatMap((part) => ('order' in part ? [] : 'steps' in part ? part.steps : part))
     const action = this.#onKeys(steps.length, async (database) => {
       try {
-        return await assemble(parts, await database.runTogether(steps, watch?.versions))
+        const replies = await assemble(parts, await database.runTogether(steps, watch?.versions))
+        for (const [i, reply] of replies.entries())
+          if (reply instanceof ReplyError) this.#session.ports.failed(commands[i]?.name ?? '', reply)
+        return replies
       } catch (error) {
         if (error instanceof WatchFailure) return { type: 'nullArray' }
         throw error

@@ -10,6 +10,7 @@ import { regionAdvice } from './account.ts'
 import { Accounts, type AccountsPorts } from './accounts.ts'
 import { Connection, type DropReason } from './connection.ts'
 import { ProxyMetrics } from './proxy-metrics.ts'
+import { RefusalLog } from './refusal-log.ts'
 import { SharedTurn } from './shared-turn.ts'
 
 export type ProxyPorts = Omit<AccountsPorts, 'lua' | 'conflicted'> & LuaPorts
@@ -25,6 +26,8 @@ const DROP_TEXTS: Readonly<Record<DropReason, string>> = {
   output: 'too many of its replies or messages were unread',
   memory: 'all connections together held too much data, and this one the most',
   cluster: 'it had subscriptions, and the cluster is unreachable or refuses its token',
+  messages:
+    'messages for it may have been lost: a channel has moved to another node, a connection to a node broke, or the proxy was too slow',
   connections: `the proxy has ${CONNECTIONS_MAX} already`,
   stop: 'its commands did not end in time when the proxy stopped',
 }
@@ -33,6 +36,7 @@ export class ProxyCore {
   readonly #ports: ProxyPorts
   readonly #metrics = new ProxyMetrics()
   readonly #lua: Lua
+  readonly #refusals: RefusalLog
   readonly #turn: SharedTurn
   readonly #accounts: Accounts
   readonly #connections = new Set<Connection>()
@@ -44,6 +48,7 @@ export class ProxyCore {
 
   constructor(ports: ProxyPorts) {
     this.#ports = ports
+    this.#refusals = new RefusalLog(this.#metrics, (message) => ports.warn(message))
     this.#turn = new SharedTurn(ports.scheduler)
     this.#lua = new Lua(ports)
     this.#accounts = new Accounts({
@@ -54,7 +59,10 @@ export class ProxyCore {
     })
     this.#timers = [
       every(ports.scheduler, CHECK_MS, () => this.#check()),
-      every(ports.scheduler, REPEAT_MS, () => this.#warned.clear()),
+      every(ports.scheduler, REPEAT_MS, () => {
+        this.#warned.clear()
+        this.#refusals.forgetOthers()
+      }),
     ]
   }
 
@@ -79,7 +87,8 @@ export class ProxyCore {
         .catch((error: unknown) => this.warn(regionAdvice(0, region, toCacheError(error).message)))
   }
 
-  accept(socket: Duplex): void {
+  /** @param address of the client, for the log */
+  accept(socket: Duplex, address: string): void {
     if (this.#isStopping) {
       socket.destroy()
       return
@@ -97,6 +106,9 @@ export class ProxyCore {
       accounts: this.#accounts,
       metrics,
       turn: this.#turn,
+      address,
+      refusals: this.#refusals,
+      warn: (message) => this.warn(message),
       held: (bytes) => this.#held(bytes),
       dropped: (reason) => this.#dropped(reason),
       closed: () => {
@@ -105,7 +117,9 @@ export class ProxyCore {
       },
       missed: () => {
         metrics.messageGaps++
-        this.warn('subscribers may have missed messages, for example because a node has failed')
+        this.warn(
+          'subscribers may have missed messages, because a node has failed or a message was encrypted',
+        )
       },
     })
     this.#connections.add(connection)

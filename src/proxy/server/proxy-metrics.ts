@@ -1,4 +1,4 @@
-/** What a proxy counts. Labels are names of known commands and error codes, so the number of series is bounded. */
+/** What a proxy counts. Labels are error codes and a limited set of command names, so the number of series is bounded. */
 
 import type { MetricFamily } from '../../observability/metric-families.ts'
 import type { ReplyError } from '../resp/reply.ts'
@@ -13,6 +13,7 @@ export class ProxyMetrics {
   messageGaps = 0
   readonly #commands = new Map<string, number>()
   readonly #errors = new Map<string, number>()
+  readonly #refusals = new Map<string, number>()
   readonly #dropped = new Map<string, number>()
 
   command(name: string): void {
@@ -26,6 +27,10 @@ export class ProxyMetrics {
     )
   }
 
+  refused(name: string): void {
+    add(this.#refusals, name)
+  }
+
   dropped(reason: string): void {
     add(this.#dropped, reason)
   }
@@ -37,6 +42,7 @@ export class ProxyMetrics {
       family('scripts_available', '1 if the Lua package is installed.', Number(hasScripts)),
       family('commands_total', 'Commands received.', this.#commands, 'command'),
       family('errors_total', 'Error replies.', this.#errors, 'code'),
+      family('refusals_total', 'Commands that were refused.', this.#refusals, 'command'),
       family('conflicts_total', 'Transactions that were repeated because a key had changed.', this.conflicts),
       family('message_gaps_total', 'Occasions on which messages may have been lost.', this.messageGaps),
       family('dropped_connections_total', 'Connections that the proxy has ended.', this.#dropped, 'reason'),

@@ -1,14 +1,13 @@
 /** The commands that concern a connection, a whole database or messages, and not single keys. */
 
-import { toCacheError } from '../../kernel/errors.ts'
 import { integerOf } from '../commands/key-command.ts'
 import type { Database } from '../data/database.ts'
-import { channelOf, keyOf, nameOf } from '../data/names.ts'
+import { keyOf, nameOf } from '../data/names.ts'
 import { ARGUMENT_BYTES, DATABASE_COUNT, REPLY_BYTES_MAX } from '../limits.ts'
-import { quoted, replyTooLarge, syntaxError, unsupported } from '../resp/errors.ts'
+import { quoted, Refusal, replyTooLarge, syntaxError, unsupported } from '../resp/errors.ts'
 import { type Binary, OK, type Reply, ReplyError, status } from '../resp/reply.ts'
+import { publish, pubsub, subscribe } from './message-commands.ts'
 import type { Session } from './session.ts'
-import type { Prefix } from './subscriptions.ts'
 
 export interface SessionCommand {
   readonly arity: number
@@ -19,8 +18,6 @@ export interface SessionCommand {
 
 /** Clients choose their commands by it. */
 const REDIS_VERSION = '7.0.0'
-/** In Redis, channels belong to no database. Here they are those of this database's region. */
-export const MESSAGE_DATABASE = 0
 const SCAN_COUNT_MAX = 4096
 const SETTINGS = new Map([
   ['databases', String(DATABASE_COUNT)],
@@ -72,8 +69,9 @@ export const SESSION_COMMANDS: ReadonlyMap<string, SessionCommand> = new Map(
     flushdb: { arity: -1, run: async (session, args) => flush([await session.database()], args) },
     flushall: { arity: -1, run: async (session, args) => flush((await session.login()).existing(), args) },
     publish: { arity: 3, isQueued: true, run: publish },
-    subscribe: subscribe(''),
-    psubscribe: subscribe('p'),
+    pubsub: { arity: -2, isQueued: true, run: pubsub },
+    subscribe: { arity: -2, run: (session, names) => subscribe(session, '', names) },
+    psubscribe: { arity: -2, run: (session, names) => subscribe(session, 'p', names) },
     unsubscribe: { arity: -1, run: (session, names) => session.subscriptions.remove('', names) },
     punsubscribe: { arity: -1, run: (session, names) => session.subscriptions.remove('p', names) },
   }),
@@ -119,7 +117,7 @@ function client(session: Session, [word = '', ...args]: readonly Binary[]): Repl
     case 'setinfo 2':
       return OK
     default:
-      throw new ReplyError(
+      throw new Refusal(
         `ERR unknown subcommand or wrong number of arguments for ${quoted(word)}: the ringcache proxy has CLIENT ID, GETNAME, SETNAME and SETINFO`,
       )
   }
@@ -198,27 +196,4 @@ async function flush(databases: readonly Database[], args: readonly Binary[]): P
   if (args.length > 0 && !/^a?sync$/i.test(args.join())) throw syntaxError()
   for (const { cache } of databases) await cache.clear()
   return OK
-}
-
-async function publish(session: Session, [channel = '', message]: readonly Binary[]): Promise<Reply> {
-  const { cache } = await session.database(MESSAGE_DATABASE)
-  try {
-    return await cache.publish(channelOf(channel), message)
-  } catch (error) {
-    // The channel's node has failed. Messages arrive at most once, so this one is neither repeated nor an error.
-    if (toCacheError(error).code !== 'OUTCOME_UNKNOWN') throw error
-    session.ports.missed()
-    return 0
-  }
-}
-
-function subscribe(prefix: Prefix): SessionCommand {
-  return {
-    arity: -2,
-    async run(session, names) {
-      if (names.some((name) => /^__key(space|event)@/.test(name)))
-        throw unsupported('keyspace notifications', 'a ringcache client can watch keys')
-      return session.subscriptions.add((await session.database(MESSAGE_DATABASE)).cache, prefix, names)
-    },
-  }
 }

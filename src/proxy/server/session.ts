@@ -8,14 +8,18 @@ import { Refusal, unsupported } from '../resp/errors.ts'
 import { type Binary, type Protocol, ReplyError } from '../resp/reply.ts'
 import type { Account } from './account.ts'
 import type { Accounts } from './accounts.ts'
+import type { Subscriber } from './fan-out.ts'
 import type { ProxyMetrics } from './proxy-metrics.ts'
-import { type SubscriberPorts, Subscriptions } from './subscriptions.ts'
+import { Subscriptions } from './subscriptions.ts'
 
-export interface SessionPorts extends SubscriberPorts {
+export interface SessionPorts extends Subscriber {
   readonly id: number
   readonly clock: Clock
   readonly accounts: Accounts
   readonly metrics: ProxyMetrics
+  warn(message: string): void
+  /** Reports the error reply of a command, whose name is in lower case. */
+  failed(name: Binary, error: ReplyError): void
   /** Reads no further commands, and ends the connection after the replies that are due. */
   quit(): void
 }

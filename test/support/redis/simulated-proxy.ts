@@ -69,7 +69,7 @@ export async function simulatedProxy(
     connect(isReading = true) {
       const near: Duplex = end(() => far, true)
       const far: Duplex = end(() => near, isReading)
-      core.accept(far)
+      core.accept(far, 'application:1')
       return new RespClient(near)
     },
   }

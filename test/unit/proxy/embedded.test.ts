@@ -55,7 +55,7 @@ it('FLUSHDB clears one database', async () => {
 
 it.each([
   [['HSET h a 1'], /has no hashes/],
-  [['PUBSUB NUMSUB c'], /other proxies/],
+  [['PUBSUB CHANNELS'], /PUBSUB NUMSUB/],
   [['PSUBSCRIBE __keyevent@0__:*'], /keyspace notifications/],
   [['MSETNX k 1 b 2'], /^-CROSSSLOT/],
   [['EVAL return 2 k b'], /^-CROSSSLOT/],

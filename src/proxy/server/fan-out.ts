@@ -1,0 +1,138 @@
+/**
+ * Shares one subscription at the nodes among all connections of a token that want the same channel or pattern.
+ *
+ * Invariants:
+ * - A subscriber gets every readable message between `join` and `leave`, or is told that some may be lost.
+ * - Once `join` or `leave` has resolved, the nodes count the subscribers: their number is the subscription's weight.
+ *
+ * A node before protocol 10 counts each subscription as one. While there is such a node, each further subscriber has a
+ * placeholder, a subscription of weight 0, which newer nodes ignore. So the count is right in any mix of releases.
+ */
+
+import { RegionCalls } from '../../client/calls/region-calls.ts'
+import { RegionHandle } from '../../client/calls/target.ts'
+import type { ClientCore } from '../../client/client-core.ts'
+import type { OpenSubscription } from '../../client/messages/messaging.ts'
+import {
+  type ChannelPattern,
+  countSubscribers,
+  openSubscription,
+} from '../../client/messages/messaging-calls.ts'
+import { WEIGHTS_VERSION } from '../../wire/messages.ts'
+import { channelOf, channelPatternOf, nameOf } from '../data/names.ts'
+import { bytesOf, type Value } from '../data/values.ts'
+import { type Binary, encodeReply, type Protocol } from '../resp/reply.ts'
+
+/** In Redis, channels belong to no database. Here they are those of this database's region. */
+export const MESSAGE_DATABASE = 0
+
+/** What precedes `subscribe` and `message` in the protocol. */
+export type Prefix = '' | 'p'
+
+export type EncodedPush = Readonly<Record<Protocol, Binary>>
+
+export interface Subscriber {
+  /** Sends a message behind the replies that are due. */
+  push(message: EncodedPush): void
+  /** A message is encrypted, or it is unknown whether one was published. */
+  missed(): void
+  /** Messages may have been lost. */
+  interrupted(): void
+  /** The cluster is gone or refuses the token, which a subscriber cannot notice by itself. */
+  disconnected(): void
+}
+
+interface Topic {
+  readonly prefix: Prefix
+  readonly name: Binary
+  readonly target: string | ChannelPattern
+  readonly subscribers: Set<Subscriber>
+  shared?: OpenSubscription
+  readonly placeholders: OpenSubscription[]
+  /** Updates of the nodes run one at a time, and all changes meanwhile share the next one. */
+  lastUpdate: Promise<void>
+  isUpdateDue: boolean
+}
+
+export class FanOut {
+  readonly #calls: RegionCalls
+  readonly #topics = { '': new Map<Binary, Topic>(), p: new Map<Binary, Topic>() }
+
+  constructor(core: ClientCore, region: string) {
+    this.#calls = new RegionCalls(core, new RegionHandle(region, '', true))
+  }
+
+  /** The caller has to `leave` even if this fails. */
+  async join(prefix: Prefix, name: Binary, subscriber: Subscriber): Promise<void> {
+    const topic: Topic = this.#topics[prefix].get(name) ?? {
+      prefix,
+      name,
+      target: prefix === 'p' ? { pattern: channelPatternOf(name) } : channelOf(name),
+      subscribers: new Set(),
+      placeholders: [],
+      lastUpdate: Promise.resolve(),
+      isUpdateDue: false,
+    }
+    this.#topics[prefix].set(name, topic)
+    topic.subscribers.add(subscriber)
+    await this.#updateSoon(topic)
+  }
+
+  /** Delivery ends at once. Never rejects, because a node that is away learns the weight when it is back. */
+  async leave(prefix: Prefix, name: Binary, subscriber: Subscriber): Promise<void> {
+    const topic = this.#topics[prefix].get(name)
+    if (!topic?.subscribers.delete(subscriber)) return
+    if (topic.subscribers.size === 0) this.#topics[prefix].delete(name)
+    await this.#updateSoon(topic).catch(() => {})
+  }
+
+  /** The subscribers of a channel on all proxies and other clients, without those of patterns. */
+  async count(name: Binary): Promise<number> {
+    return await countSubscribers(this.#calls, channelOf(name))
+  }
+
+  disconnected(): void {
+    for (const topics of Object.values(this.#topics))
+      for (const { subscribers } of topics.values()) for (const one of subscribers) one.disconnected()
+  }
+
+  #updateSoon(topic: Topic): Promise<void> {
+    const update = (): Promise<void> => this.#update(topic)
+    if (!topic.isUpdateDue) topic.lastUpdate = topic.lastUpdate.then(update, update)
+    topic.isUpdateDue = true
+    return topic.lastUpdate
+  }
+
+  async #update(topic: Topic): Promise<void> {
+    topic.isUpdateDue = false
+    const { target, subscribers, shared, placeholders } = topic
+    const weight = subscribers.size
+    const onMissed = (): void => {
+      for (const one of subscribers) one.interrupted()
+    }
+    const handler = (message: Value, channel: string): void => deliver(topic, message, channel)
+    await Promise.all(placeholders.splice(Math.max(0, weight - 1)).map(({ inbox }) => inbox.close()))
+    if (weight === 0) await shared?.inbox.close()
+    else if (shared !== undefined) await shared.registration.setWeight(weight)
+    else topic.shared = await openSubscription(this.#calls, target, handler, { onMissed }, weight)
+    const hasOlderNode = this.#calls.core.router.nodes.some(
+      ({ protocolVersion }) => protocolVersion > 0 && protocolVersion < WEIGHTS_VERSION,
+    )
+    while (hasOlderNode && placeholders.length < weight - 1)
+      placeholders.push(await openSubscription(this.#calls, target, () => {}, undefined, 0))
+  }
+}
+
+function deliver({ prefix, name, subscribers }: Topic, message: Value, channel: string): void {
+  const items = prefix === 'p' ? ['pmessage', name, nameOf(channel)] : ['message', name]
+  try {
+    items.push(bytesOf(message))
+  } catch {
+    // The message is encrypted, so it is not meant for Redis clients.
+    for (const one of subscribers) one.missed()
+    return
+  }
+  const text = encodeReply(items, 2)
+  const encoded = { 2: text, 3: `>${text.slice(1)}` }
+  for (const one of subscribers) one.push(encoded)
+}

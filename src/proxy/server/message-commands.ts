@@ -1,0 +1,72 @@
+/** The commands that publish messages, subscribe to them, and count subscribers. */
+
+import { toCacheError } from '../../kernel/errors.ts'
+import { Glob } from '../../kernel/glob.ts'
+import { channelOf } from '../data/names.ts'
+import { PIPELINE_MAX } from '../limits.ts'
+import { quoted, unsupported } from '../resp/errors.ts'
+import type { Binary, Reply } from '../resp/reply.ts'
+import { type FanOut, MESSAGE_DATABASE, type Prefix } from './fan-out.ts'
+import type { Session } from './session.ts'
+
+const EVENTS = ['expired', 'evicted', 'expire', 'del', 'set']
+const NOTIFICATION_ADVICE = 'a ringcache client can watch keys'
+
+export async function publish(session: Session, [channel = '', message]: readonly Binary[]): Promise<Reply> {
+  const { cache } = await session.database(MESSAGE_DATABASE)
+  try {
+    return await cache.publish(channelOf(channel), message)
+  } catch (error) {
+    // The channel's node has failed. Messages arrive at most once, so this one is neither repeated nor an error.
+    if (toCacheError(error).code !== 'OUTCOME_UNKNOWN') throw error
+    session.ports.missed()
+    return 0
+  }
+}
+
+export async function subscribe(session: Session, prefix: Prefix, names: readonly Binary[]): Promise<Reply> {
+  if (names.some((name) => /^__key(space|event)@/.test(name)))
+    throw unsupported('keyspace notifications', NOTIFICATION_ADVICE)
+  const reply = await session.subscriptions.add(await fanOutOf(session), prefix, names)
+  const suspect = prefix === 'p' ? [...new Set(names)].find(suggestsNotifications) : undefined
+  if (suspect !== undefined)
+    session.ports.warn(
+      `PSUBSCRIBE ${quoted(suspect)} seems to wait for keyspace notifications, which the proxy never sends: ${NOTIFICATION_ADVICE}`,
+    )
+  return reply
+}
+
+export async function pubsub(session: Session, [word = '', ...names]: readonly Binary[]): Promise<Reply> {
+  if (word.toLowerCase() !== 'numsub')
+    throw unsupported(`PUBSUB ${quoted(word)}`, 'ask for known channels with PUBSUB NUMSUB')
+  const fanOut = await fanOutOf(session)
+  const counts: number[] = []
+  for (let at = 0; at < names.length; at += PIPELINE_MAX)
+    counts.push(...(await Promise.all(names.slice(at, at + PIPELINE_MAX).map((name) => fanOut.count(name)))))
+  return names.flatMap((name, i) => [name, counts[i] ?? 0])
+}
+
+async function fanOutOf(session: Session): Promise<FanOut> {
+  const { fanOut } = await session.login()
+  await session.database(MESSAGE_DATABASE)
+  return fanOut
+}
+
+/** Whether the pattern's first literal part fits the channels of notifications, or it asks for one of their common events. */
+function suggestsNotifications(pattern: Binary): boolean {
+  const general = pattern.replace(/@[^_*]+/, '@0')
+  const start = /^[*?]*[^*:]*/.exec(general)?.[0] ?? ''
+  return (
+    matches(`${start}*`, ['__keyspace@0__', '__keyevent@0__']) ||
+    matches(
+      general,
+      EVENTS.map((event) => `__keyevent@0__:${event}`),
+    )
+  )
+}
+
+/** A pattern of wildcards alone says nothing about its purpose. */
+function matches(pattern: Binary, channels: readonly string[]): boolean {
+  const glob = new Glob(Buffer.from(pattern, 'latin1'))
+  return /[^*?:]/.test(pattern) && channels.some((name) => glob.matches(Buffer.from(name), 0, name.length))
+}

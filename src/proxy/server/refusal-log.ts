@@ -1,0 +1,54 @@
+/**
+ * Logs and counts what the proxy refuses, because some clients turn an error reply into `false` and go on.
+ *
+ * Invariants:
+ * - A command is logged once for each reason, so that one refused script does not hide the next.
+ * - Clients choose the names, so their number is bounded, and only printable ASCII reaches the log.
+ */
+
+import { REFUSAL_REASONS_MAX, REFUSED_NAMES_MAX } from '../limits.ts'
+import { Refusal } from '../resp/errors.ts'
+import type { Binary, ReplyError } from '../resp/reply.ts'
+import { ARITIES } from './dispatcher.ts'
+import type { ProxyMetrics } from './proxy-metrics.ts'
+
+const OTHER = 'other'
+const NAME = /^[a-z][a-z0-9._-]{0,31}$/
+const REFUSED_BY_CLUSTER =
+  /^\w+ ringcache (\w+_TOO_\w+|INVALID_ARGUMENT|OVERLOADED|PERMISSION_DENIED|UNSUPPORTED):/
+/** Keys and sizes, which vary while the reason is the same. */
+const DETAILS = /(?<!support )'[^' ]*'|"[^"]*"|\d+/g
+const TEXT_BYTES_MAX = 512
+
+export class RefusalLog {
+  readonly #metrics: ProxyMetrics
+  readonly #warn: (message: string) => void
+  /** The reasons that were logged, by command. */
+  readonly #logged = new Map<string, Set<string>>()
+
+  constructor(metrics: ProxyMetrics, warn: (message: string) => void) {
+    this.#metrics = metrics
+    this.#warn = warn
+  }
+
+  /** Ignores outages, and errors that Redis would also give. @param name in lower case */
+  add(name: Binary, error: ReplyError, client: string): void {
+    if (!(error instanceof Refusal || REFUSED_BY_CLUSTER.test(error.message))) return
+    const hasRoom = this.#logged.size < REFUSED_NAMES_MAX || this.#logged.has(name) || ARITIES.has(name)
+    const command = hasRoom && NAME.test(name) ? name : OTHER
+    this.#metrics.refused(command)
+    const reasons = this.#logged.get(command) ?? new Set()
+    const text = error.message.slice(0, TEXT_BYTES_MAX).replace(/[^ -~]/g, '?')
+    const reason = command === OTHER ? text : text.replace(DETAILS, '').toLowerCase()
+    if (reasons.has(reason) || reasons.size >= REFUSAL_REASONS_MAX) return
+    this.#logged.set(command, reasons.add(reason))
+    this.#warn(
+      `${command === OTHER ? 'a command' : command.toUpperCase()} from ${client} was refused: ${text}. The application may not notice this. Change it, or keep Redis for this use. Repetitions are only counted, in ringcache_proxy_refusals_total`,
+    )
+  }
+
+  /** Lets further commands be logged whose names have found no room. */
+  forgetOthers(): void {
+    this.#logged.get(OTHER)?.clear()
+  }
+}

@@ -1,0 +1,161 @@
+/** What the proxy tells its operator and its subscribers, on virtual time. */
+
+import { randomBytes } from 'node:crypto'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { ByteReader } from '../../../src/kernel/bytes.ts'
+import { REFUSAL_REASONS_MAX, REFUSED_NAMES_MAX } from '../../../src/proxy/limits.ts'
+import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
+import { FrameType, openFrame } from '../../../src/wire/frames.ts'
+import { decodeHello, encodeHello } from '../../../src/wire/handshake.ts'
+import { type SimulatedProxy, simulatedProxy } from '../../support/redis/simulated-proxy.ts'
+
+const matching = (pattern: RegExp) => expect.stringMatching(pattern)
+const refusals = ({ core }: SimulatedProxy) =>
+  core.metrics().find(({ name }) => name.endsWith('refusals_total'))?.samples
+
+async function start(olderNodes = 0) {
+  const cluster = await createTestCluster()
+  onTestFinished(() => cluster.close())
+  speakProtocol9(
+    cluster,
+    cluster.nodes.slice(0, olderNodes).map(({ address }) => address),
+  )
+  const [proxy, other] = [await simulatedProxy(cluster), await simulatedProxy(cluster, 'other')]
+  const redis = proxy.connect()
+  const subscribers = async (count: number, line: string, at = other) => {
+    const all = Array.from({ length: count }, () => at.connect())
+    await cluster.run(Promise.all(all.map((one) => one.all(line))))
+    return all
+  }
+  return {
+    cluster,
+    proxy,
+    other,
+    redis,
+    subscribers,
+    ask: (...lines: string[]) => cluster.run(redis.all(...lines)),
+  }
+}
+
+function speakProtocol9({ network }: TestCluster, addresses: string[]): void {
+  const dialerOf = network.dialer.bind(network)
+  network.dialer = (...args) => {
+    const dialer = dialerOf(...args)
+    const open = dialer.open.bind(dialer)
+    dialer.open = (address, ...rest) => {
+      const stream = open(address, ...rest)
+      const send = stream.send.bind(stream)
+      stream.send = (frame) => {
+        const body = openFrame(frame)
+        if (body[0] !== FrameType.hello || !addresses.includes(address)) return send(frame)
+        return send(encodeHello({ ...decodeHello(new ByteReader(body, 1)), versionMax: 9 }))
+      }
+      return stream
+    }
+    return dialer
+  }
+}
+
+describe('refusals', () => {
+  it('are logged once with their client, and counted each time', async () => {
+    const { proxy, ask } = await start()
+    await ask('CLIENT SETNAME shop', 'ZADD a 1 b', 'zadd c 1 d', 'GET', 'MULTI', 'CONFIG SET a b', 'EXEC')
+    expect(proxy.warnings).toEqual([
+      matching(/^ZADD from 'shop' at application:1 .*no sorted sets/),
+      matching(/^CONFIG .*region alter/),
+    ])
+    expect(refusals(proxy)).toEqual([
+      { labels: { command: 'zadd' }, value: 2 },
+      { labels: { command: 'config' }, value: 1 },
+    ])
+  })
+
+  it('of one script do not hide those of another', async () => {
+    const { proxy, ask } = await start()
+    await ask(...['zadd', 'sadd', 'zadd'].map((name) => `EVAL redis.call('${name}') 0`))
+    expect(proxy.warnings).toEqual([matching(/zadd/), matching(/sadd/)])
+  })
+
+  it('take bounded room, and reach the log as printable text', async () => {
+    const { proxy, ask } = await start()
+    await ask('a\n\x1b"\x9b', ...Array.from({ length: 500 }, (_, i) => `unknown${i}`), 'CONFIG SET a b')
+    expect(refusals(proxy)).toHaveLength(REFUSED_NAMES_MAX + 1)
+    expect(proxy.warnings).toHaveLength(REFUSED_NAMES_MAX + REFUSAL_REASONS_MAX)
+    expect(proxy.warnings.join()).toMatch(/^[ -~]+CONFIG[ -~]+$/)
+  })
+})
+
+describe('subscribers', () => {
+  const burst = (count: number) =>
+    Array<string>(count).fill(`PUBLISH news ${randomBytes(3000).toString('base64')}`)
+
+  it('all get a burst, and cause no warning of a leak', async () => {
+    using warning = vi.spyOn(process, 'emitWarning')
+    const { cluster, subscribers, ask } = await start()
+    const all = await subscribers(120, 'SUBSCRIBE news')
+    expect(await ask(...burst(40))).toEqual(Array(40).fill(':120'))
+    await cluster.time.advance(1000)
+    expect(all.map(({ messages }) => messages.length)).toEqual(Array(120).fill(40))
+    expect(warning).not.toHaveBeenCalled()
+  })
+
+  it('are counted on all proxies as they come and go', async () => {
+    const { cluster, proxy, subscribers, ask } = await start()
+    const [first, second] = await subscribers(3, 'SUBSCRIBE news')
+    await subscribers(1, 'SUBSCRIBE news')
+    await subscribers(2, 'SUBSCRIBE news', proxy)
+    await subscribers(2, 'PSUBSCRIBE n*')
+    expect(await ask('PUBSUB NUMSUB news none', 'PUBSUB NUMSUB')).toEqual([
+      ['*', '$news', ':6', '$none', ':0'],
+      ['*'],
+    ])
+    await cluster.run(Promise.resolve(first?.send('UNSUBSCRIBE')))
+    expect(await ask('PUBLISH news a')).toEqual([':7'])
+    second?.socket.destroy()
+    await cluster.time.advance(1000)
+    expect(await ask('PUBLISH news b')).toEqual([':6'])
+    expect(first?.messages).toEqual([])
+  })
+
+  it.each([1, 3])('are counted and served once with %i nodes that know no weights', async (olderNodes) => {
+    const { cluster, subscribers, ask } = await start(olderNodes)
+    const [first, ...rest] = await subscribers(4, 'PSUBSCRIBE c*')
+    await cluster.run(Promise.resolve(first?.send('PUNSUBSCRIBE')))
+    const names = Array.from({ length: 20 }, (_, i) => `c${i}`)
+    expect(await ask(...names.map((name) => `PUBLISH ${name} m`))).toEqual(Array(20).fill(':3'))
+    await cluster.time.advance(1000)
+    expect(rest.map(({ messages }) => messages.length)).toEqual([20, 20, 20])
+    expect(await ask(`PUBSUB NUMSUB ${names.join(' ')}`)).toEqual([matching(/upgrade it/)])
+  })
+
+  it('are disconnected when a node has dropped messages', async () => {
+    const { cluster, other, subscribers, ask } = await start(3)
+    const all = await subscribers(120, 'SUBSCRIBE news')
+    await ask(...burst(40))
+    await cluster.run(Promise.all(all.map(({ closed }) => closed)))
+    expect(other.warnings).toEqual([matching(/messages for it may have been lost/)])
+  })
+
+  it('are disconnected after a failover, and can subscribe again', async () => {
+    const { cluster, subscribers, ask } = await start()
+    const all = await subscribers(2, 'PSUBSCRIBE *')
+    for (const node of cluster.nodes.slice(0, 1)) cluster.killNode(node)
+    await cluster.run(Promise.all(all.map(({ closed }) => closed)))
+    await subscribers(3, 'PSUBSCRIBE *')
+    expect(await ask('PUBLISH news a')).toEqual([':3'])
+  })
+
+  it('cause a warning if they seem to wait for keyspace notifications', async () => {
+    const { proxy, ask } = await start()
+    const suspects = [
+      '__key*__:*',
+      '__keyevent*',
+      '__key?????@3__:a',
+      '*keyspace*:a',
+      '*:expired',
+      '\\__k[e]y*',
+    ]
+    await ask(...[...suspects, '*', '*:*', 'news*', '*:news', '__own*'].map((name) => `PSUBSCRIBE ${name}`))
+    expect(proxy.warnings.map((text) => text.split("'")[1])).toEqual(suspects)
+  })
+})
