@@ -1,5 +1,5 @@
 /**
- * A step of the Dockerfile. It turns the optional packages for `auth.jwt`, Kafka, Lua and tracing into dependencies, in the
+ * A step of the Dockerfile. It turns the optional packages for `auth.jwt`, Kafka and tracing into dependencies, in the
  * versions of the lockfile, so that `npm prune --omit=dev` keeps them.
  */
 
@@ -7,11 +7,7 @@ import fs from 'node:fs'
 
 const manifest = JSON.parse(fs.readFileSync('package.json', 'utf8'))
 for (const name of Object.keys(manifest.peerDependencies)) {
-  if (
-    !['jose', '@platformatic/kafka', 'wasmoon-lua5.1'].includes(name) &&
-    !name.startsWith('@opentelemetry/')
-  )
-    continue
+  if (!['jose', '@platformatic/kafka'].includes(name) && !name.startsWith('@opentelemetry/')) continue
   manifest.dependencies[name] = manifest.devDependencies[name]
   for (const list of ['devDependencies', 'peerDependencies', 'peerDependenciesMeta'])
     delete manifest[list][name]

@@ -244,7 +244,7 @@ it('after a failed SELECT, nothing is written to the database before it', async 
 it('a missing Lua package is named at the start and in the error', async () => {
   const { cluster } = await start()
   const proxy = await simulatedProxy(cluster, 'bare', { loadLua: () => import(String('no-such-package')) })
-  const advice = expect.stringContaining('npm install wasmoon-lua5.1')
+  const advice = expect.stringContaining('wasmoon-lua5.1 could not be loaded')
   expect(proxy.warnings).toEqual([advice])
   expect(
     await cluster.run(proxy.connect().all('EVAL return 0', 'EVALSHA a 0', 'SCRIPT LOAD return')),

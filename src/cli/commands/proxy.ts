@@ -24,7 +24,7 @@ interface Flags extends SharedOptions, Pick<ProxyOptions, 'lazy' | 'insecure' | 
 export function proxyCommand(): Command {
   return new ClusterCommand('proxy')
     .description(
-      'Serve Redis clients from the cluster, until a signal stops the command. Run it beside each application. The password of a Redis client is a ringcache token. Scripts need the package wasmoon-lua5.1.',
+      'Serve Redis clients from the cluster, until a signal stops the command. Run it beside each application. The password of a Redis client is a ringcache token.',
     )
     .example('', '--embedded', '--listen 127.0.0.1:6380 --database 0=sessions')
     .option('--listen <host:port>', 'where Redis clients connect', LISTEN_DEFAULT)

@@ -1,5 +1,5 @@
 /**
- * Lua 5.1 in WebAssembly, from the optional package wasmoon-lua5.1. Only Lua's C API is used, because the package's own
+ * Lua 5.1 in WebAssembly, from the package wasmoon-lua5.1. Only Lua's C API is used, because the package's own
  * conversions do not keep binary strings and would let scripts reach JavaScript objects.
  *
  * A watchdog of V8 enforces the time limit. Unlike a Lua hook, it also interrupts a library function, such as a pattern

@@ -10,7 +10,7 @@ import { Refusal } from '../resp/errors.ts'
 import type { Host, Interpreter, LuaValue } from './interpreter.ts'
 
 export const LUA_MISSING =
-  'scripts cannot run, because the package wasmoon-lua5.1 is missing. Locks and rate limiters fail without it, and django-redis and Laravel go wrong silently. Run `npm install wasmoon-lua5.1`, and restart the proxy'
+  'scripts cannot run, because the dependency wasmoon-lua5.1 could not be loaded. Locks and rate limiters fail without it, and django-redis and Laravel go wrong silently. Install ringcache again, keep it out of any bundle, and restart the proxy'
 
 /** After scripts have run for so long, the event loop gets a turn. */
 const SLICE_MS = 10
