@@ -54,7 +54,7 @@ const ROWS = {
   set: rowOf('all clients: set', 'set'),
   get: rowOf('all clients: get', 'get'),
   miss: rowOf('all clients: a miss of 10 kB', 'taggedMiss', { valueBytes: 10_000 }),
-  invalidate: rowOf('all clients: invalidateTags', 'invalidateTag'),
+  invalidate: rowOf('all clients: invalidateTags', 'invalidateTag', { keys: 100_000 }),
 }
 
 const OWN: OwnSettings = { rows: ROWS, seconds: 2, portBase: 8760 }

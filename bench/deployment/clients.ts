@@ -16,6 +16,8 @@ export interface Client {
   set(key: string, value: Buffer): Promise<unknown>
   mset(entries: [string, Buffer][]): Promise<unknown>
   getOrSet(key: string, value: Buffer, tags: string[]): Promise<unknown>
+  /** Redis has no tags, so its invalidation needs no entries. */
+  setTagged?(key: string, tag: string): Promise<unknown>
   invalidateTag(tag: string): Promise<unknown>
 }
 
@@ -42,6 +44,7 @@ export async function ringcacheClient(
       for (const result of (await cache.mset(entries)).values()) if (result instanceof Error) throw result
     },
     getOrSet: (key, value, tags) => cache.getOrSet(key, () => value, { ttl: LIFETIME_MS, tags }),
+    setTagged: (key, tag) => cache.set(key, Buffer.from(key), { tags: [tag] }),
     invalidateTag: (tag) => cache.invalidateTags(tag),
   }
 }

@@ -43,8 +43,7 @@ export interface Tally {
 const TURN_MS = 250
 /** A rate is steady once two periods in a row have not beaten the best one before them by this factor. */
 const STEADY_FACTOR = 1.03
-/** The peers have only a client for V8 to compile, so their periods are single turns. */
-const PERIOD_MS = 1500
+const PERIOD_MS = 1000
 const APPLICATION = fileURLToPath(new URL('./application-process.ts', import.meta.url))
 
 export class Subjects implements AsyncDisposable {
@@ -107,10 +106,13 @@ export class Subjects implements AsyncDisposable {
 
   /** Runs the row in each subject until its rate stops rising, or for `secondsMax`. */
   async warmUp(secondsMax: number): Promise<void> {
-    for (const { layout, application } of this.#active) {
-      const ms = layout.kind === 'ringcache' ? PERIOD_MS : TURN_MS
-      for (let best = 0, steady = 0, leftMs = 1000 * secondsMax; steady < 2 && leftMs > 0; leftMs -= ms) {
-        const { length } = (await application.call('turn', ms)).times
+    for (const { application } of this.#active) {
+      for (
+        let best = 0, steady = 0, leftMs = 1000 * secondsMax;
+        steady < 2 && leftMs > 0;
+        leftMs -= PERIOD_MS
+      ) {
+        const { length } = (await application.call('turn', PERIOD_MS)).times
         steady = length > STEADY_FACTOR * best ? 0 : steady + 1
         best = Math.max(best, length)
       }

@@ -16,7 +16,7 @@ export interface Row {
   readonly title: string
   readonly call: 'get' | 'mget' | 'set' | 'mset' | 'miss' | 'taggedMiss' | 'invalidateTag'
   readonly valueBytes: number
-  /** Single calls use these in turn, and a batch has them all. Misses and invalidations never repeat a key or tag. */
+  /** Single calls use these in turn, and a batch has them all. Misses never repeat a key. For invalidations, each key is its own tag. */
   readonly keys: number
   readonly pace: Pace
   /** Which clients of the application make the calls; by default all. `pipelined` is one that sends its calls together. */
@@ -27,6 +27,7 @@ export interface Row {
 export type Caller = () => Promise<unknown>
 
 const STORES_AT_ONCE = 10
+const TAGGED_AT_ONCE = 1000
 
 export class Workload {
   readonly #row: Row
@@ -42,12 +43,15 @@ export class Workload {
     this.#keys = Array.from({ length: row.keys }, (_, at) => `${row.call}:${row.valueBytes}:${at}`)
   }
 
-  /** Stores what the row reads. */
+  /** Stores what the row reads or invalidates. */
   static async prepare(row: Row, clients: readonly Client[]): Promise<Workload> {
     const workload = new Workload(row, clients)
     const missing = row.call === 'get' || row.call === 'mget' ? [...workload.#keys] : []
     while (missing.length > 0)
       await Promise.all(missing.splice(0, STORES_AT_ONCE).map((key) => clients[0]?.set(key, workload.#value)))
+    const tagged = row.call === 'invalidateTag' ? [...workload.#keys] : []
+    while (tagged.length > 0)
+      await Promise.all(tagged.splice(-TAGGED_AT_ONCE).map((key) => clients[0]?.setTagged?.(key, key)))
     return workload
   }
 
@@ -71,7 +75,7 @@ export class Workload {
       case 'taggedMiss':
         return client.getOrSet(`tagged:${index}`, this.#value, [`tag:${index}`])
       case 'invalidateTag':
-        return client.invalidateTag(`tag:${index}`)
+        return client.invalidateTag(key)
     }
   }
 
