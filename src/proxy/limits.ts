@@ -22,6 +22,9 @@ export const INLINE_BYTES_MAX: number = 16 * KIB
 export const NAME_BYTES_MAX: number = 64 * KIB
 /** A value that a command makes longer. */
 export const VALUE_BYTES_MAX: number = 16 * MIB
+/** One hash. Every command on it transfers all of it. */
+export const HASH_BYTES_MAX: number = 8 * MIB
+export const HASH_FIELDS_MAX = 10_000
 /** Commands under way on one connection. One with several keys counts once for each. */
 export const PIPELINE_MAX = 1024
 export const WATCHED_MAX = 128

@@ -12,6 +12,7 @@ export function luaOfReply(reply: Reply): LuaValue {
   if (typeof reply !== 'object') return Number(reply)
   if (reply instanceof ReplyError) return record({ err: reply.message })
   if (Array.isArray(reply)) return list(reply.map(luaOfReply))
+  if (reply !== null && 'items' in reply) return luaOfReply(reply.items)
   return reply?.type === 'status' ? record({ ok: reply.text }) : false
 }
 

@@ -18,6 +18,8 @@ type Marked =
   | { readonly type: 'nullArray' }
   /** The items of a map alternate between key and value. `several` are replies of their own to one command. */
   | { readonly type: 'map' | 'push' | 'several'; readonly items: Reply[] }
+  /** Like a map whose keys can repeat. RESP3 has an array for each pair. */
+  | { readonly type: 'pairs'; readonly items: Reply[] }
 
 /** Its message begins with the error's code, such as `ERR`. Commands may return or throw it. */
 export class ReplyError extends Error {}
@@ -41,12 +43,18 @@ export function encodeReply(reply: Reply, protocol: Protocol): Binary {
   const { type, items } = reply
   if (type === 'several') return encodeAll(items, protocol)
   if (protocol === 2) return encodeReply(items, protocol)
+  if (type === 'pairs')
+    return encodeReply(
+      Array.from({ length: items.length / 2 }, (_, i) => items.slice(2 * i, 2 * i + 2)),
+      protocol,
+    )
   return `${type === 'map' ? `%${items.length / 2}` : `>${items.length}`}\r\n${encodeAll(items, protocol)}`
 }
 
 /** About the length of its encoding. */
 export function replyBytes(reply: Reply): number {
   if (Array.isArray(reply)) return reply.reduce((sum: number, item) => sum + replyBytes(item), 8)
+  if (typeof reply === 'object' && reply !== null && 'items' in reply) return replyBytes(reply.items)
   return typeof reply === 'string' ? reply.length + 8 : 8
 }
 
