@@ -18,7 +18,17 @@ const REDIS_PORT = 24_100
 
 const server = new ServerProcess({
   program: 'redis-server',
-  args: ['--bind', '127.0.0.1', '--port', String(REDIS_PORT), '--save', ''],
+  // Redis keeps the order of fields only in its compact form of a hash.
+  args: [
+    '--bind',
+    '127.0.0.1',
+    '--port',
+    String(REDIS_PORT),
+    '--save',
+    '',
+    '--hash-max-listpack-value',
+    '8192',
+  ],
   folder: mkdtempSync(join(tmpdir(), 'ringcache-redis-')),
   killSignal: 'SIGKILL',
   probe: async () => expect(await accepts(REDIS_PORT)).toBe(true),
@@ -70,6 +80,8 @@ describe.each([2, 3])('with RESP%i', (protocol) => {
           for (const words of [
             ...commands,
             ['MGET', '{t}a', '{t}b', 'k'],
+            ['HGETALL', '{t}a'],
+            ['HGETALL', 'k'],
             ['TTL', '{t}a'],
             ['TTL', '{t}b'],
           ]) {

@@ -32,12 +32,16 @@ export const COUNTER_COMMANDS: KeyCommands = {
 function add(key: string, by: bigint): Step {
   const run: Step['run'] = (draft) => {
     const value = draft.get(key)?.value ?? 0
-    const sum = (Number.isSafeInteger(value) ? BigInt(Number(value)) : integerOf(bytesOf(value))) + by
-    if (!isInt64(sum)) throw new ReplyError('ERR increment or decrement would overflow')
+    const sum = sumOf(Number.isSafeInteger(value) ? BigInt(Number(value)) : integerOf(bytesOf(value)), by)
     draft.rewrite(key, exactNumber(sum) ?? String(sum))
     return sum
   }
   return { keys: [key], access: 'change', run, by: exactNumber(by) }
+}
+
+export function sumOf(old: bigint, by: bigint): bigint {
+  if (!isInt64(old + by)) throw new ReplyError('ERR increment or decrement would overflow')
+  return old + by
 }
 
 function exactNumber(value: bigint): number | undefined {
@@ -45,7 +49,7 @@ function exactNumber(value: bigint): number | undefined {
 }
 
 /** The number times 10 to the power of PLACES. */
-function fixedPoint(text: Binary): bigint {
+export function fixedPoint(text: Binary): bigint {
   const [, sign, whole, fraction = '', exponent = '0'] = DECIMAL.exec(text) ?? []
   if (whole === undefined) throw new ReplyError('ERR value is not a valid float')
   const digits = BigInt(`${sign}${whole}${fraction}`)
@@ -53,7 +57,7 @@ function fixedPoint(text: Binary): bigint {
   return shift < 0n ? digits / 10n ** -shift : digits * 10n ** shift
 }
 
-function decimalText(value: bigint): Binary {
+export function decimalText(value: bigint): Binary {
   if (value < 0n) return `-${decimalText(-value)}`
   const digits = String(value).padStart(PLACES + 1, '0')
   return digits.slice(0, -PLACES) + `.${digits.slice(-PLACES)}`.replace(/\.?0*$/, '')

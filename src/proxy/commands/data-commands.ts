@@ -3,6 +3,7 @@
 import { quoted, Refusal, wrongArity } from '../resp/errors.ts'
 import { type Binary, type Reply, status } from '../resp/reply.ts'
 import { COUNTER_COMMANDS } from './counters.ts'
+import { HASH_COMMANDS } from './hashes.ts'
 import type { KeyCommand, Steps } from './key-command.ts'
 import { KEY_COMMANDS } from './keys.ts'
 import { STRING_COMMANDS } from './strings.ts'
@@ -11,6 +12,7 @@ export const DATA_COMMANDS: ReadonlyMap<string, KeyCommand> = new Map(
   Object.entries<KeyCommand>({
     ...STRING_COMMANDS,
     ...COUNTER_COMMANDS,
+    ...HASH_COMMANDS,
     ...KEY_COMMANDS,
     echo: { arity: 2, plan: ([text = '']) => constant(text) },
     ping: {
@@ -29,7 +31,7 @@ export const DATA_COMMANDS: ReadonlyMap<string, KeyCommand> = new Map(
 )
 
 const REASONS: readonly (readonly [RegExp, string])[] = [
-  [/^h(m?[gs]et|del|exists|incr|keys|len|vals|scan|p?expire|rand|strlen)/, 'has no hashes'],
+  [/^h(p?expire|p?ttl|persist|[gs]etex)/, 'has no expiry for the fields of a hash'],
   [/^b?[lr]m?(push|pop)|^b?l(len|range|index|insert|move|pos|rem|set|trim)$/, 'has no lists'],
   [/^s(add|rem|card|members|m?ismember|scan|pop|move|rand|union|inter|diff)/, 'has no sets'],
   [/^(b?z|geo)/, 'has no sorted sets'],

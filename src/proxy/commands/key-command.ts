@@ -3,6 +3,7 @@
 import { TTL_MS_MAX } from '../../wire/operations.ts'
 import type { AnyStep, Item, Step } from '../data/draft.ts'
 import { keyOf } from '../data/names.ts'
+import type { Value } from '../data/values.ts'
 import { notAnInteger } from '../resp/errors.ts'
 import { type Binary, type Reply, ReplyError } from '../resp/reply.ts'
 
@@ -48,6 +49,14 @@ export function reading(
   direct: Step['direct'],
 ): Step {
   return { keys: [key], access: 'read', run: (draft) => answer(draft.get(key)), direct }
+}
+
+export function readValue(key: string, answer: (value: Value | undefined) => Reply): Step {
+  return reading(
+    key,
+    (item) => answer(item?.value),
+    (cache) => cache.get(key).then(answer),
+  )
 }
 
 export function changing(key: string, run: Step['run'], direct?: Step['direct']): Step {

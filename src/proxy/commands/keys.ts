@@ -1,8 +1,9 @@
 /** The commands on the existence, name and expiry of keys. */
 
 import type { Step } from '../data/draft.ts'
+import { move, noSuchKey } from '../data/move.ts'
 import { keyOf } from '../data/names.ts'
-import { bytesOf } from '../data/values.ts'
+import { refuseEncrypted, typeOf } from '../data/values.ts'
 import { OK, type Reply, ReplyError, status } from '../resp/reply.ts'
 import {
   changing,
@@ -12,6 +13,7 @@ import {
   type KeyCommands,
   onKey,
   reading,
+  readValue,
   ttlOf,
 } from './key-command.ts'
 
@@ -25,9 +27,9 @@ const EXPIRY_CONDITIONS = new Map<string, (oldMs: number, newMs: number) => bool
 export const KEY_COMMANDS: KeyCommands = {
   del: counting(remove),
   unlink: counting(remove),
-  exists: counting((key) => has(key, Number)),
-  touch: counting((key) => has(key, Number)),
-  type: onKey(2, (key) => has(key, (isFound) => status(isFound ? 'string' : 'none'))),
+  exists: counting(has),
+  touch: counting(has),
+  type: onKey(2, (key) => readValue(key, (value) => status(typeOf(value)))),
   rename: rename(true),
   renamenx: rename(false),
   expire: expire('expire', 'ex'),
@@ -60,11 +62,11 @@ function remove(key: string): Step {
   )
 }
 
-function has(key: string, answer: (isFound: boolean) => Reply): Step {
+function has(key: string): Step {
   return reading(
     key,
-    (item) => answer(item !== undefined),
-    (cache) => cache.has(key).then(answer),
+    (item) => Number(item !== undefined),
+    (cache) => cache.has(key).then(Number),
   )
 }
 
@@ -73,15 +75,16 @@ function rename(replaces: boolean): KeyCommand {
     const to = keyOf(name)
     const run: Step['run'] = (draft) => {
       const item = draft.get(from)
-      if (item === undefined) throw new ReplyError('ERR no such key')
+      if (item === undefined) throw noSuchKey()
       if (!replaces && draft.get(to) !== undefined) return 0
       if (from === to) return OK
-      // This refuses an encrypted value, which could not be decrypted under another key.
-      bytesOf(item.value)
+      refuseEncrypted(item.value)
       draft.put(to, draft.delete(from))
       return replaces ? OK : 1
     }
-    return { keys: [from, to], access: 'change', run }
+    const stepwise: Step['stepwise'] = (cache) =>
+      move(cache, from, to, replaces).then((isMoved) => (replaces ? OK : Number(isMoved)))
+    return { keys: [from, to], access: 'change', run, stepwise }
   })
 }
 

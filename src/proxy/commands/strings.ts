@@ -2,7 +2,7 @@
 
 import type { Step } from '../data/draft.ts'
 import { keyOf } from '../data/names.ts'
-import { bytesOf, bytesOrNull, type Value } from '../data/values.ts'
+import { bytesOf, bytesOrNull, typeOf } from '../data/values.ts'
 import { VALUE_BYTES_MAX } from '../limits.ts'
 import { Refusal, syntaxError, wrongArity } from '../resp/errors.ts'
 import { type Binary, OK, type Reply, ReplyError } from '../resp/reply.ts'
@@ -13,7 +13,7 @@ import {
   invalidExpiry,
   type KeyCommands,
   onKey,
-  reading,
+  readValue,
   ttlOf,
 } from './key-command.ts'
 
@@ -34,8 +34,8 @@ const getRange = onKey(4, (key, [start, end]) => {
 })
 
 export const STRING_COMMANDS: KeyCommands = {
-  get: { arity: 2, plan: (args) => get(args[0] ?? '') },
-  mget: { arity: -2, plan: (names) => ({ steps: names.map(get), combine: (replies) => replies }) },
+  get: { arity: 2, plan: (args) => readValue(keyOf(args[0] ?? ''), bytesOrNull) },
+  mget: { arity: -2, plan: (names) => ({ steps: names.map(getIfString), combine: (replies) => replies }) },
   strlen: onKey(2, (key) => readValue(key, (value = '') => bytesOf(value).length)),
   getrange: getRange,
   substr: getRange,
@@ -83,16 +83,8 @@ export const STRING_COMMANDS: KeyCommands = {
   }),
 }
 
-function get(name: Binary): Step {
-  return readValue(keyOf(name), bytesOrNull)
-}
-
-function readValue(key: string, answer: (value: Value | undefined) => Reply): Step {
-  return reading(
-    key,
-    (item) => answer(item?.value),
-    (cache) => cache.get(key).then(answer),
-  )
+function getIfString(name: Binary): Step {
+  return readValue(keyOf(name), (value) => (typeOf(value) === 'hash' ? null : bytesOrNull(value)))
 }
 
 function okOrNull(isStored: boolean): Reply {
@@ -137,12 +129,8 @@ function getAndExpire(key: string, args: readonly Binary[], wallMs: number): Ste
     if (item !== undefined && Math.min(item.ttlMs, ttl()) < Infinity) draft.expire(key, ttl())
     return old
   }
-  const isSurelyValid = ['ex', 'px'].includes(options.expiry) && /^[1-9]\d{0,11}$/.test(options.amount ?? '')
-  return changing(
-    key,
-    run,
-    isSurelyValid ? (cache) => cache.getAndTouch(key, { ttl: ttl() }).then(bytesOrNull) : undefined,
-  )
+  // The client's getAndTouch would change the expiry of a hash, too.
+  return changing(key, run)
 }
 
 /** @param offset undefined for the end of the value */

@@ -10,16 +10,18 @@ import { PIPELINE_MAX, REPLY_BYTES_MAX } from '../limits.ts'
 import { crossPartition, replyTooLarge, toReplyError } from '../resp/errors.ts'
 import { type Reply, replyBytes } from '../resp/reply.ts'
 import type { AnyStep } from './draft.ts'
-import { Executor, type ExecutorPorts, groupBy } from './executor.ts'
+import { Executor, type ExecutorPorts, groupBy, type Job } from './executor.ts'
 import { KeyQueue } from './key-queue.ts'
 import type { Watched } from './transaction.ts'
-import type { Value } from './values.ts'
+import { typeOf, type Value } from './values.ts'
 
 /** The work of one SCAN: partitions that it visits, and its time. */
 const SCAN_PARTITIONS_MAX = 1024
 const SCAN_MS = 250
 const SCAN_WIDTH_MAX = 128
 const KEY_BYTES_GUESS = 32
+/** Values that are read at once to learn their types. */
+const TYPE_READS_MAX = 16
 
 export class Database {
   readonly cache: Cache<Value>
@@ -48,6 +50,11 @@ export class Database {
   /** The step has its place in the order of its keys when this returns. */
   run(step: AnyStep): Promise<Reply> {
     if (step.direct !== undefined && this.#queue.isIdle(step.keys[0] ?? '')) return step.direct(this.cache)
+    const { stepwise } = step
+    if (stepwise !== undefined) {
+      const isAcross = groupBy(step.keys, (key) => this.partitionOf([key])).size > 1
+      return this.#submit([step], undefined, { stepwise, isAcross }).then(([reply = null]) => reply)
+    }
     if (step.keys.length > 1) this.partitionOf(step.keys)
     return this.#submit([step]).then(([reply = null]) => reply)
   }
@@ -118,6 +125,17 @@ export class Database {
     return { cursor: partition < partitionCount ? partition * SCAN_BUCKETS + bucket : 0, keys }
   }
 
+  /** The keys whose values have this type. Nodes know no types, so each value is read. */
+  async ofType(keys: readonly string[], type: string): Promise<string[]> {
+    const found: string[] = []
+    for (let at = 0; at < keys.length; at += TYPE_READS_MAX) {
+      const some = keys.slice(at, at + TYPE_READS_MAX)
+      const types = await Promise.all(some.map((key) => this.cache.get(key).then(typeOf)))
+      found.push(...some.filter((_, i) => types[i] === type))
+    }
+    return found
+  }
+
   /** Returns the replies in the order of `steps`. A group that fails has its error as the reply of each step. */
   async #runGroups(
     steps: readonly AnyStep[],
@@ -134,7 +152,7 @@ export class Database {
         const reply = results[i] ?? null
         bytes += replyBytes(reply)
         if (bytes > REPLY_BYTES_MAX) tooLarge ??= replyTooLarge()
-        replies.set(step, typeof reply === 'string' || Array.isArray(reply) ? (tooLarge ?? reply) : reply)
+        replies.set(step, tooLarge !== undefined && replyBytes(reply) > replyBytes(null) ? tooLarge : reply)
       }
     }
     const running: Promise<void>[] = []
@@ -151,7 +169,11 @@ export class Database {
     return steps.map((step) => replies.get(step) ?? null)
   }
 
-  #submit(steps: readonly AnyStep[], watched?: Watched): Promise<Reply[]> {
+  #submit(
+    steps: readonly AnyStep[],
+    watched?: Watched,
+    more?: Pick<Job, 'stepwise' | 'isAcross'>,
+  ): Promise<Reply[]> {
     const only = steps.length === 1 && watched === undefined ? steps[0] : undefined
     if (only?.direct !== undefined && this.#queue.isIdle(only.keys[0] ?? ''))
       return only.direct(this.cache).then((reply) => [reply])
@@ -162,7 +184,7 @@ export class Database {
     // An earlier job may need a whole timeout to succeed.
     const deadlineMs = this.#ports.clock.monotonicMs() + 2 * this.#calls.core.settings.timeoutMs
     return new Promise((resolve, reject) =>
-      this.#queue.add(keys, { steps, watched, deadlineMs, resolve, reject }),
+      this.#queue.add(keys, { steps, watched, deadlineMs, resolve, reject, ...more }),
     )
   }
 }

@@ -2,6 +2,7 @@
 
 import type { Cache } from '../../client/cache.ts'
 import type { Entry } from '../../client/operations/entry.ts'
+import { type Random, SeededRandom } from '../../kernel/random.ts'
 import type { Reply } from '../resp/reply.ts'
 import type { Value } from './values.ts'
 
@@ -26,6 +27,8 @@ export interface Step {
   run(draft: Draft): Reply
   /** Does the same with one call of the client. What such a step changes may depend only on whether the key exists. */
   readonly direct?: ((cache: Cache<Value>) => Promise<Reply>) | undefined
+  /** Does the same without atomicity, if the keys are in several partitions or too large for one commit. Not within MULTI. */
+  readonly stepwise?: ((cache: Cache<Value>) => Promise<Reply>) | undefined
   /** Set if the step only adds this to a counter. */
   readonly by?: number | undefined
 }
@@ -42,10 +45,17 @@ export class Draft {
   readonly deleted: Set<string> = new Set()
   readonly wallMs: number
   readonly #base: Pick<Draft, 'get'>
+  #random: Random | undefined
 
-  constructor(base: Pick<Draft, 'get'>, wallMs: number) {
+  constructor(base: Pick<Draft, 'get'>, wallMs: number, random?: Random) {
+    this.#random = random
     this.#base = base
     this.wallMs = wallMs
+  }
+
+  get random(): Random {
+    this.#random ??= this.#base instanceof Draft ? this.#base.random : new SeededRandom(this.wallMs >>> 0)
+    return this.#random
   }
 
   get(key: string): Item | undefined {

@@ -9,9 +9,7 @@
 
 import type { Cache } from '../../client/cache.ts'
 import { backoffMs } from '../../kernel/backoff.ts'
-import type { Clock } from '../../kernel/clock.ts'
 import { quoteKey } from '../../kernel/errors.ts'
-import type { Random } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import { PIPELINE_MAX } from '../limits.ts'
@@ -19,23 +17,25 @@ import { toReplyError } from '../resp/errors.ts'
 import { type Reply, ReplyError } from '../resp/reply.ts'
 import { isPlain, isRefusal, updateCounter } from './counter-update.ts'
 import type { AnyStep } from './draft.ts'
-import { TooLargeToCommit, Transaction, type Watched } from './transaction.ts'
+import { TooLargeToCommit, Transaction, type TransactionPorts, type Watched } from './transaction.ts'
 import type { Value } from './values.ts'
 
 /** Steps on keys of one partition that take effect together. */
 export interface Job {
   readonly steps: readonly AnyStep[]
   readonly watched: Watched | undefined
+  /** That of its only step, if it may be used. */
+  readonly stepwise?: AnyStep['stepwise']
+  /** Whether its keys are in several partitions. It then runs stepwise, in a batch of its own. */
+  readonly isAcross?: boolean
   /** Monotonic time after which it is not begun or repeated. */
   readonly deadlineMs: number
   resolve(replies: Reply[]): void
   reject(error: unknown): void
 }
 
-export interface ExecutorPorts {
-  readonly clock: Clock
+export interface ExecutorPorts extends TransactionPorts {
   readonly scheduler: Scheduler
-  readonly random: Random
   conflicted(): void
 }
 
@@ -61,6 +61,7 @@ export class Executor {
 
   /** Resolves once later calls on the keys cannot overtake the jobs. Never rejects. */
   async execute(jobs: readonly Job[]): Promise<void> {
+    if (jobs[0]?.isAcross) return this.#runStepwise(jobs[0])
     const { scheduler, random } = this.#ports
     const runs = runsOf(jobs)
     if (runs.length > RUNS_MAX && (await this.#transact(this.#inTime(jobs)))) return
@@ -95,7 +96,7 @@ export class Executor {
     if (first === undefined) return true
     try {
       const steps = jobs.flatMap((job) => job.steps)
-      const replies = await new Transaction(this.#cache, this.#ports.clock).run(steps, first.watched)
+      const replies = await new Transaction(this.#cache, this.#ports).run(steps, first.watched)
       if (replies === undefined) {
         this.#ports.conflicted()
         return false
@@ -104,9 +105,15 @@ export class Executor {
     } catch (error) {
       if (jobs.length > 1 && mayConcernOneJob(error)) for (const job of jobs) await this.execute([job])
       else if (error instanceof TooLargeToCommit && isDivisible(first)) await this.#keyByKey(first)
+      else if (error instanceof TooLargeToCommit && first.stepwise) await this.#runStepwise(first)
       else for (const job of jobs) job.reject(error)
     }
     return true
+  }
+
+  async #runStepwise(job: Job): Promise<void> {
+    if (this.#inTime([job]).length > 0)
+      await job.stepwise?.(this.#cache).then((reply) => job.resolve([reply]), job.reject)
   }
 
   /** Frameworks use MULTI and MSET to save round trips, with any number of values, so these must not be refused. */

@@ -63,6 +63,7 @@ export class KeyQueue {
     }
     if (batch === undefined || batch.jobs.length >= ATOMIC_MEMBERS_MAX) return undefined
     if (newKeys > 0 && batch.keys.length + newKeys > KEYS_MAX) return undefined
+    if (job.isAcross || batch.jobs[0]?.isAcross) return undefined
     return (job.watched ?? batch.jobs[0]?.watched) === undefined ? batch : undefined
   }
 

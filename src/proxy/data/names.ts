@@ -24,6 +24,11 @@ const LITERAL = /\\.|\[(?:\\.|[^\]\\])*/gs
 export function keyOf(name: Binary): string {
   if (name.length > NAME_BYTES_MAX)
     throw new Refusal(`ERR a key or channel may have at most ${NAME_BYTES_MAX} bytes`)
+  return textOf(name)
+}
+
+/** As `keyOf`, for a name of any length. */
+export function textOf(name: Binary): string {
   if (!NOT_ASCII.test(name)) return name === '' ? EMPTY : name
   return name.replace(SEQUENCE, (sequence) => {
     const bytes = Buffer.from(sequence, 'latin1')

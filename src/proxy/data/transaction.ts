@@ -10,14 +10,22 @@ import type { Cache } from '../../client/cache.ts'
 import type { Atomic } from '../../client/operations/atomic.ts'
 import type { SetOptions } from '../../client/options/client-options.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import { compareVersions, type Version } from '../../kernel/ids.ts'
+import type { Random } from '../../kernel/random.ts'
 import { ATOMIC_MEMBERS_MAX } from '../../wire/atomic.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import { Refusal, toReplyError } from '../resp/errors.ts'
 import type { Reply } from '../resp/reply.ts'
 import { type AnyStep, Draft, type Item } from './draft.ts'
-import type { Value } from './values.ts'
+import { HASH_LIMITS, Hash } from './hash.ts'
+import { sizeOf, type Value } from './values.ts'
+
+export interface TransactionPorts {
+  readonly clock: Clock
+  readonly random: Random
+  warn(message: string): void
+}
 
 /** The versions that WATCH has seen, by key. Undefined: there was no entry. */
 export type Watched = ReadonlyMap<string, Version | undefined>
@@ -38,14 +46,14 @@ const ROUND_TRIP_MS_MAX = 10
 
 export class Transaction {
   readonly #cache: Cache<Value>
-  readonly #clock: Clock
+  readonly #ports: TransactionPorts
   readonly #found = new Map<string, Item | undefined>()
   /** Monotonic time to which the times to live that were read refer. */
   #readMs = 0
 
-  constructor(cache: Cache<Value>, clock: Clock) {
+  constructor(cache: Cache<Value>, ports: TransactionPorts) {
     this.#cache = cache
-    this.#clock = clock
+    this.#ports = ports
   }
 
   /**
@@ -58,7 +66,7 @@ export class Transaction {
       const found = this.#found.get(key)?.entry?.version
       if (seen && found ? compareVersions(seen, found) !== 0 : seen !== found) throw new WatchFailure()
     }
-    const draft = new Draft(this.#found, this.#clock.wallMs())
+    const draft = new Draft(this.#found, this.#ports.clock.wallMs(), this.#ports.random)
     const replies: Reply[] = []
     for (const step of steps) {
       try {
@@ -67,13 +75,19 @@ export class Transaction {
         replies.push(toReplyError(error))
       }
     }
-    return (await this.#commit(draft)) ? replies : undefined
+    if (!(await this.#commit(draft))) return undefined
+    for (const [key, item] of draft.changes)
+      if (isHalfFull(item) && !isHalfFull(this.#found.get(key)))
+        this.#ports.warn(
+          `the hash ${quoteKey(key)} in the region ${this.#cache.regionName} has reached half of its limit of ${HASH_LIMITS}, beyond which writes are refused: spread its fields over several keys`,
+        )
+    return replies
   }
 
   /** Returns false if an entry changed while it was read. */
   async #read(keys: readonly string[]): Promise<boolean> {
     if (keys.length > ATOMIC_MEMBERS_MAX) throw new TooLargeToCommit()
-    const sentMs = this.#clock.monotonicMs()
+    const sentMs = this.#ports.clock.monotonicMs()
     const reads = keys.map(async (key) => {
       // The times in an entry depend on the wall clocks of two machines, and `ttl` does not.
       const [entry, ttlMs] = await Promise.all([this.#cache.getEntry(key), this.#cache.ttl(key)])
@@ -87,7 +101,7 @@ export class Transaction {
       return !isFound || (entry.expiresAt === undefined) === (ttlMs === Infinity)
     })
     const isConsistent = !(await Promise.all(reads)).includes(false)
-    this.#readMs = Math.max(sentMs, this.#clock.monotonicMs() - ROUND_TRIP_MS_MAX)
+    this.#readMs = Math.max(sentMs, this.#ports.clock.monotonicMs() - ROUND_TRIP_MS_MAX)
     return isConsistent
   }
 
@@ -149,7 +163,7 @@ export class Transaction {
   }
 
   #optionsFor({ ttlMs, isTtlKept, entry }: Item): Pick<SetOptions, 'ttl' | 'tags' | 'accessControl'> {
-    const ttl = isTtlKept ? Math.max(1, ttlMs - (this.#clock.monotonicMs() - this.#readMs)) : ttlMs
+    const ttl = isTtlKept ? Math.max(1, ttlMs - (this.#ports.clock.monotonicMs() - this.#readMs)) : ttlMs
     return entry === undefined ? { ttl } : { ttl, tags: entry.tags, accessControl: entry.accessControl }
   }
 }
@@ -165,7 +179,6 @@ function keysToRead(steps: readonly AnyStep[], watched: Watched | undefined): st
   return [...needed]
 }
 
-function sizeOf(value: Value): number {
-  if (typeof value === 'number') return 8
-  return typeof value === 'string' ? value.length : value.bytes.length
+function isHalfFull(item: Item | undefined): boolean {
+  return item?.value instanceof Hash && item.value.isHalfFull
 }

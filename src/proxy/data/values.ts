@@ -11,10 +11,11 @@ import { ValueCodec } from '../../client/codecs/value-codec.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { Codec } from '../../wire/operations.ts'
 import { Refusal } from '../resp/errors.ts'
-import type { Binary } from '../resp/reply.ts'
+import { type Binary, ReplyError } from '../resp/reply.ts'
+import { HASH_CODEC, Hash } from './hash.ts'
 
-/** Text or bytes, a counter, or a value in another format. */
-export type Value = Binary | number | RawValue
+/** Text or bytes, a counter, a hash, or a value in another format. */
+export type Value = Binary | number | Hash | RawValue
 
 export class ProxyCodec extends ValueCodec {
   override encode(value: Value): void {
@@ -27,6 +28,9 @@ export class ProxyCodec extends ValueCodec {
       w.float64(value)
       super.encode(w.toBytes())
       this.#relabel(Codec.counter)
+    } else if (value instanceof Hash) {
+      super.encode(value.encode())
+      this.#relabel(HASH_CODEC)
     } else {
       super.encode(value.bytes)
       this.#relabel(value.codec)
@@ -44,7 +48,8 @@ export class ProxyCodec extends ValueCodec {
         new Uint8Array(bytes.subarray(start, end)),
         String(super.decodePlain(codec, bytes, start, end, false, undefined)),
       )
-    return new RawValue(codec, new Uint8Array(bytes.subarray(start, end)))
+    const hash = codec === HASH_CODEC ? Hash.decode(asBuffer(bytes).subarray(start, end)) : undefined
+    return hash ?? new RawValue(codec, new Uint8Array(bytes.subarray(start, end)))
   }
 
   #relabel(codec: number): void {
@@ -62,13 +67,36 @@ class PackedNumber extends RawValue {
   }
 }
 
-/** The bytes that a Redis client sees. @throws Refusal for an encrypted value */
+/** The bytes that a Redis client sees. @throws ReplyError for a hash or an encrypted value */
 export function bytesOf(value: Value): Binary {
   if (typeof value !== 'object') return String(value)
   if (value instanceof PackedNumber) return value.text
-  if (value.codec === Codec.encrypted)
-    throw new Refusal('WRONGTYPE the value was encrypted by a ringcache client, and the proxy has no keys')
+  if (value instanceof Hash) throw wrongType()
+  refuseEncrypted(value)
   return asBuffer(value.bytes).toString('latin1')
+}
+
+export function wrongType(): ReplyError {
+  return new ReplyError('WRONGTYPE Operation against a key holding the wrong kind of value')
+}
+
+/** As TYPE names it. */
+export function typeOf(value: Value | undefined): 'none' | 'hash' | 'string' {
+  if (value === undefined) return 'none'
+  return value instanceof Hash ? 'hash' : 'string'
+}
+
+/** The stored bytes, before compression. */
+export function sizeOf(value: Value): number {
+  if (typeof value === 'number') return 8
+  if (typeof value === 'string') return value.length
+  return value instanceof Hash ? value.bytes : value.bytes.length
+}
+
+/** The proxy cannot read an encrypted value, and no client could read it under another key. */
+export function refuseEncrypted(value: Value): void {
+  if (value instanceof RawValue && value.codec === Codec.encrypted)
+    throw new Refusal('WRONGTYPE the value was encrypted by a ringcache client, and the proxy has no keys')
 }
 
 export function bytesOrNull(value: Value | undefined): Binary | null {

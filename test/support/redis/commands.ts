@@ -36,8 +36,26 @@ const option = fc.oneof(
   words('EXAT', '4000000000'),
 )
 
+const field = fc.constantFrom('a', 'a', '2', '1', '', '__proto__', 'k\xc3\xa9', '\xff')
+
+function hashCommand(name: fc.Arbitrary<string>): Words {
+  return fc.oneof(
+    { weight: 5, arbitrary: words('HSET HMSET', name, some(words(field, value), 1)) },
+    { weight: 2, arbitrary: words('HGETALL HKEYS HVALS HLEN', name) },
+    { weight: 2, arbitrary: words('HDEL HDEL HMGET HSET', name, some(field)) },
+    words('HGET HEXISTS HSTRLEN', name, field),
+    words('HSETNX', name, field, value),
+    words('HINCRBY', name, field, integer),
+    words('HINCRBYFLOAT', name, 'float', '1 0.5 -2.25 3e2 x'),
+    words('HSCAN', name, '0 0 7 x', some(fc.oneof(words('MATCH', pattern), words('COUNT TYPE', index)))),
+    // These counts leave nothing to chance.
+    words('HRANDFIELD', name, '0 100 x 9223372036854775807 -9223372036854775808', some(one('WITHVALUES x'))),
+  )
+}
+
 function dataCommand(name: fc.Arbitrary<string>): Words {
   return fc.oneof(
+    { weight: 14, arbitrary: hashCommand(name) },
     { weight: 3, arbitrary: words('SET set SETNX GETSET APPEND', name, value) },
     { weight: 2, arbitrary: words('SET', name, value, some(option)) },
     { weight: 4, arbitrary: words('GET GETDEL STRLEN TYPE INCR DECR PERSIST', name) },
@@ -127,6 +145,7 @@ const single = fc.oneof(
   { weight: 2, arbitrary: words('TTL PTTL', key) },
   words('INCRBYFLOAT', 'float', '1 0.5 -2.25 3e2 .125 x'),
   words('KEYS', pattern),
+  words('RENAME RENAMENX', key, key),
   words('DBSIZE EXEC DISCARD UNWATCH'),
   words('SELECT', '0 0 1'),
 )

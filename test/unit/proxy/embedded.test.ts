@@ -54,8 +54,8 @@ it('FLUSHDB clears one database', async () => {
 })
 
 it.each([
-  [['HSET h a 1'], /has no hashes/],
   [['PUBSUB CHANNELS'], /PUBSUB NUMSUB/],
+  [['SADD s a'], /has no sets/],
   [['PSUBSCRIBE __keyevent@0__:*'], /keyspace notifications/],
   [['MSETNX k 1 b 2'], /^-CROSSSLOT/],
   [['EVAL return 2 k b'], /^-CROSSSLOT/],
@@ -112,7 +112,7 @@ describe('a script', () => {
     ['local t = {} t[1] = t return t', /nested/],
     ['local t = {} for i = 1, 50 do t = {t, t} end return t', /was stopped/],
     ["redis.pcall('get', 'other')", /undeclared keys/],
-    ["redis.pcall('hget', KEYS[1], 'a')", /'hget' in scripts/],
+    ["redis.pcall('sadd', KEYS[1], 'a')", /'sadd' in scripts/],
     ['pcall(function() return loadstring end)', /loadstring in scripts/],
   ])('that goes on with %s changes nothing, and the next one runs', async (script, error) => {
     expect(await redis.send('EVAL', `redis.call('set', KEYS[1], 1) ${script}`, 1, 'k')).toMatch(error)
