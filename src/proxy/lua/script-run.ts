@@ -10,6 +10,7 @@ import { DATA_COMMANDS } from '../commands/data-commands.ts'
 import { combined, fitsArity } from '../commands/key-command.ts'
 import { Draft, type Item, type Step } from '../data/draft.ts'
 import { nameOf } from '../data/names.ts'
+import { sizeOf } from '../data/values.ts'
 import { SCRIPT_MEMORY_BYTES } from '../limits.ts'
 import { quoted, Refusal, toReplyError, unsupported } from '../resp/errors.ts'
 import { type Binary, type Reply, ReplyError } from '../resp/reply.ts'
@@ -151,7 +152,7 @@ export class ScriptRun {
     if (arity === undefined)
       throw unsupported(
         `${quoted(name)} in scripts`,
-        'they can use the commands for strings, counters, keys and expiry',
+        'they can use the commands for strings, counters, hashes, keys and expiry',
       )
     if (!fitsArity(arity, args.length + 1))
       throw new ReplyError('ERR Wrong number of args calling Redis command from script')
@@ -192,9 +193,7 @@ export class ScriptRun {
 }
 
 export function itemBytes(item: Item | undefined): number {
-  const value = item?.value ?? 0
-  if (typeof value === 'number') return 0
-  return typeof value === 'string' ? value.length : value.bytes.length
+  return sizeOf(item?.value ?? '')
 }
 
 function member(table: LuaValue, name: string): LuaValue {

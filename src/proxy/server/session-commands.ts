@@ -163,7 +163,7 @@ function config([word = '', ...names]: readonly Binary[]): Reply {
 
 async function scan(session: Session, [from = '', ...args]: readonly Binary[]): Promise<Reply> {
   if (!/^\d{1,20}$/.test(from)) throw new ReplyError('ERR invalid cursor')
-  const options = { match: '*', count: '10', type: 'string' }
+  const options = { match: '*', count: '10', type: undefined as Binary | undefined }
   for (let i = 0; i < args.length; i += 2) {
     const [name, value] = [args[i]?.toLowerCase(), args[i + 1]]
     if (value === undefined || (name !== 'match' && name !== 'count' && name !== 'type')) throw syntaxError()
@@ -171,9 +171,11 @@ async function scan(session: Session, [from = '', ...args]: readonly Binary[]): 
   }
   const count = Math.min(Number(integerOf(options.count)), SCAN_COUNT_MAX)
   if (count < 1) throw syntaxError()
-  if (options.type.toLowerCase() !== 'string') return ['0', []]
-  const page = await (await session.database()).scan(Number(from), keyOf(options.match), count)
-  return [String(page.cursor), page.keys.map(nameOf)]
+  const type = options.type?.toLowerCase()
+  if (type !== undefined && type !== 'string' && type !== 'hash') return ['0', []]
+  const database = await session.database()
+  const page = await database.scan(Number(from), keyOf(options.match), count)
+  return [String(page.cursor), (type ? await database.ofType(page.keys, type) : page.keys).map(nameOf)]
 }
 
 async function keys(session: Session, [pattern = '']: readonly Binary[]): Promise<Reply> {
