@@ -2,10 +2,14 @@
 
 import { isInt64 } from '../commands/key-command.ts'
 import { NESTING_MAX } from '../limits.ts'
+import { unsupported } from '../resp/errors.ts'
 import { type Binary, binaryOf, type Reply, ReplyError, status } from '../resp/reply.ts'
 import { type LuaValue, list, record } from './interpreter.ts'
 
 const INT64_MIN = -(2n ** 63n)
+/** A string or a number. */
+const JSON_TOKEN =
+  /"[^"\\]*(?:\\.[^"\\]*)*"?|[-+]?(?:inf(?:inity)?|nan|0x[\da-f]+(?:\.[\da-f]*)?(?:p[-+]?\d+)?|(?:\d+\.?\d*|\.\d+)(?:e[-+]?\d+)?)/gis
 
 export function luaOfReply(reply: Reply): LuaValue {
   if (typeof reply === 'string') return reply
@@ -39,12 +43,10 @@ export function formatInteger(format: string, kind: string, value: number): Bina
   const [, flags, width, precision] = /^([-+ #0]*)(\d{0,2})(?:\.(\d{0,2}))?$/.exec(format) ?? []
   if (flags === undefined) throw new Error('invalid format (width or precision too long)')
   const isSigned = 'di'.includes(kind)
-  const whole = isSigned
-    ? truncated(value)
-    : BigInt.asUintN(64, value < 0 ? truncated(value) : BigInt(Math.trunc(value)))
+  const whole = isSigned ? truncated(value) : unsigned(value)
   const radix = { o: 8, x: 16, X: 16 }[kind] ?? 10
   const sign = whole < 0n ? '-' : (['+', ' '].find((flag) => isSigned && flags.includes(flag)) ?? '')
-  const prefix = sign + ((flags.includes('#') && { 8: '0', 16: '0x' }[radix]) || '')
+  const prefix = sign + ((flags.includes('#') && whole !== 0n && { 8: '0', 16: '0x' }[radix]) || '')
   const filled = flags.includes('0') && !flags.includes('-') ? Number(width) - prefix.length : 0
   const digits =
     prefix + (whole < 0n ? -whole : whole).toString(radix).padStart(Number(precision ?? filled), '0')
@@ -64,7 +66,7 @@ export function encodeJson(value: LuaValue): Binary {
   if (keys.some((key) => value.get(key) === undefined || !['string', 'number'].includes(typeof key)))
     throw new Error('Cannot serialise table: type not supported')
   if (keys.length === 0 || !keys.every((key) => Number.isInteger(key) && Number(key) >= 1))
-    return `{${keys.map((key) => `${encodeJson(String(key))}:${encodeJson(value.get(key))}`).join()}}`
+    return `{${keys.map((key) => `${encodeJson(typeof key === 'number' ? numberText(key, 14) : key)}:${encodeJson(value.get(key))}`).join()}}`
   const length = keys.reduce((most: number, key) => Math.max(most, Number(key)), 0)
   if (length > Math.max(10, 2 * keys.length))
     throw new Error('Cannot serialise table: excessively sparse array')
@@ -74,16 +76,46 @@ export function encodeJson(value: LuaValue): Binary {
 /** As `cjson.decode`. Bytes pass unchanged, and escaped characters become UTF-8. */
 export function decodeJson(text: Binary): LuaValue {
   const bytes = text.replace(/\\\\|(?:\\u(?!00[0-7])[\da-fA-F]{4})+/g, (escapes) =>
-    escapes === '\\\\' ? escapes : binaryOf(JSON.parse(`"${escapes}"`)),
+    escapes === '\\\\' ? escapes : unescaped(escapes),
   )
-  return luaOfJson(JSON.parse(bytes), 0)
+  try {
+    return luaOfJson(JSON.parse(bytes), 0)
+  } catch (error) {
+    if (!(error instanceof SyntaxError) || bytes[1] === '\0') throw error
+    return luaOfJson(parseLeniently(bytes.split('\0', 1).join()), 0)
+  }
+}
+
+function unescaped(escapes: string): Binary {
+  const text: string = JSON.parse(`"${escapes}"`)
+  if (/\p{Surrogate}/u.test(text)) throw new Error('Expected value but found invalid unicode escape code')
+  return binaryOf(text)
+}
+
+/** cjson also accepts control characters in strings, and the numbers of C's `strtod`. */
+function parseLeniently(text: Binary): Json {
+  let isRefused = false
+  const standard = text.replace(JSON_TOKEN, (token) => {
+    if (token.startsWith('"'))
+      return token.replace(/\\.|[^ -\xff]/gs, (part) =>
+        part.length > 1 ? part : JSON.stringify(part).slice(1, -1),
+      )
+    if (token.startsWith('.')) return token
+    const size = Number(token.replace(/^[-+]/, '').replace(/inf.*/i, 'Infinity'))
+    if (Number.isNaN(size)) isRefused = true
+    return ` ${token.startsWith('-') ? '-' : ''}${Number.isFinite(size) ? size : '1e999'} `
+  })
+  const json: Json = JSON.parse(standard)
+  if (isRefused) throw unsupported('NaN and hexadecimal fractions in cjson.decode', 'use standard JSON')
+  return json
 }
 
 type Json = null | boolean | number | string | Json[] | { [name: string]: Json }
 
 function luaOfJson(json: Json, depth: number): LuaValue {
   if (typeof json !== 'object' || json === null) return json
-  if (depth >= NESTING_MAX) throw new Error('Found too many nested data structures')
+  if (depth >= NESTING_MAX)
+    throw unsupported(`JSON that is nested more than ${NESTING_MAX} deep`, 'decode it in the application')
   if (Array.isArray(json)) return list(json.map((item) => luaOfJson(item, depth + 1)))
   return new Map(Object.entries(json).map(([name, item]) => [name, luaOfJson(item, depth + 1)]))
 }
@@ -94,8 +126,15 @@ function truncated(value: number): bigint {
   return isInt64(whole) ? whole : INT64_MIN
 }
 
+/** A cast to 64 bits without a sign, as on x86. */
+function unsigned(value: number): bigint {
+  if (value >= 2 ** 64) return 0n
+  return value >= 2 ** 63 ? BigInt(value) : BigInt.asUintN(64, truncated(value))
+}
+
 /** As C's `%g`. */
 function numberText(value: number, digits: number): Binary {
+  if (Number.isInteger(value) && value > 0 && value < 1e14) return String(value)
   if (Number.isNaN(value)) return 'nan'
   if (value < 0 || Object.is(value, -0)) return `-${numberText(-value, digits)}`
   if (value === Infinity) return 'inf'

@@ -4,6 +4,7 @@
  */
 
 import type { Clock } from '../../kernel/clock.ts'
+import type { Random } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { nextTurn } from '../../kernel/sleep.ts'
 import { Refusal } from '../resp/errors.ts'
@@ -17,6 +18,7 @@ const SLICE_MS = 10
 
 export interface LuaPorts {
   readonly clock: Clock
+  readonly random: Random
   readonly scheduler: Scheduler
   loadLua(): Promise<Interpreter>
 }
@@ -38,6 +40,10 @@ export class Lua {
 
   constructor(ports: LuaPorts) {
     this.#ports = ports
+  }
+
+  get random(): Random {
+    return this.#ports.random
   }
 
   get clock(): Clock {

@@ -88,7 +88,7 @@ export class ScriptRun {
     const { source, keys, args } = this.#invocation
     const outcome = await lua.run(
       [source, list(keys.map(nameOf)), list(args)],
-      (call) => this.#host(call),
+      (call) => this.#host(lua, call),
       extraMs,
     )
     checkCompiled(outcome)
@@ -104,28 +104,27 @@ export class ScriptRun {
       : new ReplyError(`${String(failure)} script: ${sha1(source)}`)
   }
 
-  #host([name, ...args]: LuaValue[]): LuaValue {
+  #host(lua: Lua, [name, ...args]: LuaValue[]): LuaValue {
     try {
-      return record({ value: this.#hostFunction(name, args) })
+      if (name === 'call') return luaOfReply(this.#command(args.map(argumentOfLua)))
+      return record({ value: this.#hostFunction(lua, name, args) })
     } catch (error) {
       if (error instanceof Refusal) this.#refusal ??= error
-      if (name === 'call') return record({ value: luaOfReply(toReplyError(error)) })
+      if (name === 'call') return luaOfReply(toReplyError(error))
       return record({ err: error instanceof Error ? error.message : String(error) })
     }
   }
 
-  #hostFunction(name: LuaValue, args: LuaValue[]): LuaValue {
+  #hostFunction(lua: Lua, name: LuaValue, args: LuaValue[]): LuaValue {
     const [first, second, third] = args
     switch (name) {
-      case 'call':
-        return luaOfReply(this.#command(args.map(argumentOfLua)))
+      case 'randomState':
+        return list([lua.random.uint32() >>> 8, lua.random.uint32() >>> 8])
       case 'sha1':
         return sha1(String(first))
       case 'encodeJson':
         return encodeJson(first)
       case 'decodeJson':
-        if (typeof first !== 'string' && typeof first !== 'number')
-          throw new Error("bad argument #1 to 'decode' (string expected)")
         // The watchdog cannot interrupt JSON.parse, whose objects take many times the size of the text.
         if (String(first).length > SCRIPT_MEMORY_BYTES / 16) throw outOfMemory()
         return decodeJson(String(first))
@@ -133,12 +132,12 @@ export class ScriptRun {
         return formatInteger(String(first), String(second), Number(third))
       case 'parseInteger': {
         const parsed = Number.parseInt(String(first), Number(second))
-        return Math.min(parsed < 0 ? parsed + 2 ** 64 : parsed, 2 ** 64)
+        return Math.min(parsed < 0 && parsed > -(2 ** 64) ? parsed + 2 ** 64 : Math.abs(parsed), 2 ** 64)
       }
       default:
         throw unsupported(
           `${String(first)} in scripts`,
-          'they have string, table, math, coroutine, cjson and redis with RESP2',
+          'docs/reference/redis-proxy.md lists the functions that they have',
         )
     }
   }

@@ -148,7 +148,7 @@ describe('a script', () => {
         "rawset(_G, 'x', 1) string.len = nil redis.call = nil return getmetatable('')",
         0,
       ),
-    ).toBe('nil')
+    ).toMatch(/does not support the metatables of strings/)
     expect(await redis.send('EVAL', "return {('ab'):len(), redis.call('ping'), rawget(_G, 'x')}", 0)).toEqual(
       ['*', ':2', '+PONG'],
     )
