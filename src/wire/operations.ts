@@ -176,6 +176,11 @@ export function hasGrace(opcode: number): boolean {
   return WITH_GRACE.has(opcode)
 }
 
+/** Whether the operation is a SET with TTL_KEPT. */
+export function keepsExpiry({ opcode, ttlMs }: Operation): boolean {
+  return ttlMs === TTL_KEPT && (opcode === Opcode.set || opcode === Opcode.setUploaded)
+}
+
 /** Bits of `flags`. Each names the operations it applies to. */
 export const Flag = {
   /** Any: a timeout follows. Otherwise HELLO's applies. */
@@ -285,6 +290,9 @@ export const SITES_VERSION = 7
 
 /** Longest time to live, in milliseconds: 100 years. */
 export const TTL_MS_MAX: number = 100 * 365.25 * 86_400_000
+/** In place of the time to live of a SET: the entry expires when the fresh entry that it replaces would have, or else never. */
+export const TTL_KEPT: number = 2 ** 42
+export const TTL_KEPT_VERSION = 10
 export const TAGS_MAX: number = 64
 /** Most tags of one INVALIDATE_TAGS. */
 export const INVALIDATED_TAGS_MAX: number = 1024

@@ -15,6 +15,8 @@ import {
   type Opcode,
   TAG_BYTES_MAX,
   TAGS_MAX,
+  TTL_KEPT,
+  TTL_KEPT_VERSION,
   VALUES_VERSION,
   writeOperationId,
   writeOperationStart,
@@ -56,6 +58,8 @@ export class Mutation {
   replication: number
   /** −1: none given. */
   ttlMs = -1
+  /** SET: `ttlMs` is only for nodes that cannot keep the expiry of the entry. */
+  keepsExpiry = false
   conditionEpoch = 0
   conditionSequence = 0
   /** The cluster that gave the version of the condition, if that is known. */
@@ -152,7 +156,8 @@ export class Mutation {
     writeOperationStart(w, uploadId < 0 ? this.opcode : this.uploadedOpcode, flags, timeoutMs)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
     writeOperationId(w, counter, session)
-    if (flags & Flag.ttl) w.varint(this.ttlMs)
+    if (flags & Flag.ttl)
+      w.varint(this.keepsExpiry && link.protocolVersion >= TTL_KEPT_VERSION ? TTL_KEPT : this.ttlMs)
     if ((flags & Flag.condition) >> 4 === ConditionCode.version) {
       w.varint(epochFor(this.conditionEpoch, this.conditionCluster, target, link))
       w.varint(this.conditionSequence)

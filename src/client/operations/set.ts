@@ -9,7 +9,7 @@ import { Codec, Flag, Opcode, TAG_BYTES_MAX } from '../../wire/operations.ts'
 import { readRoleList, readTagList, Status } from '../../wire/results.ts'
 import type { CallServices } from '../calls/call.ts'
 import { encodeTags, Mutation, type WriteDefaults, type WriteOutcome } from '../calls/mutation.ts'
-import { NOT_FOUND_VERSION, SECURITY_VERSION } from '../calls/protocol-version.ts'
+import { LOADING_VERSION, NOT_FOUND_VERSION, SECURITY_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import { readCurrent } from '../calls/shown-entry.ts'
 import type { RegionHandle } from '../calls/target.ts'
@@ -21,6 +21,9 @@ import { type AccessControl, readVersion } from './entry.ts'
 
 /** In bytes. Larger values are uploaded on the bulk stream, so that a frame can hold several operations. */
 export const INLINE_SET_BYTES_MAX: number = 32 * 1024
+
+/** An internal option of `set`: the entry keeps its expiry. Give the time that is left as `ttl`, for nodes of earlier releases. */
+export const KEEP_EXPIRY: unique symbol = Symbol('keep expiry')
 
 /** Roles that one entry can be reserved for. */
 const ENTRY_ROLES_MAX = 16
@@ -40,7 +43,9 @@ export class SetMutation extends Mutation {
 
   override get version(): number {
     if (this.codec === Codec.none) return NOT_FOUND_VERSION
-    return this.isReserved ? SECURITY_VERSION : super.version
+    if (this.isReserved) return SECURITY_VERSION
+    // Any version above 1 makes the write wait until the version of the node is known.
+    return this.keepsExpiry ? LOADING_VERSION : super.version
   }
 
   override get valueBytes(): number {
@@ -146,6 +151,7 @@ export function setMutation(
   mutation.token = token
   mutation.setTtl(options?.ttl === undefined ? defaults.ttlMs : parseTtlMs(options.ttl))
   if (options !== undefined) {
+    mutation.keepsExpiry = KEEP_EXPIRY in options
     mutation.setCondition(options.when)
     const { tags, accessControl } = options
     if (tags !== undefined || accessControl !== undefined) {

@@ -8,6 +8,7 @@
 
 import type { Cache } from '../../client/cache.ts'
 import type { Atomic } from '../../client/operations/atomic.ts'
+import { KEEP_EXPIRY } from '../../client/operations/set.ts'
 import type { SetOptions } from '../../client/options/client-options.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, quoteKey } from '../../kernel/errors.ts'
@@ -129,7 +130,7 @@ export class Transaction {
   }
 
   async #commitLarge(key: string, item: Item): Promise<boolean> {
-    const options = this.#optionsFor(item)
+    const options = this.#optionsFor(item, this.#found.get(key)?.entry)
     if (this.#found.has(key))
       return (await this.#cache.set(key, item.value, { ...options, when: this.#condition(key) })).ok
     await this.#cache.set(key, item.value, options)
@@ -139,7 +140,7 @@ export class Transaction {
   /** @param entry what the key holds before this write */
   #write(group: Atomic<Value>, key: string, item: Item, entry: Item['entry']): void {
     if (entry !== undefined && item.entry === entry) {
-      // An increment leaves the expiry exactly as it is. Rounding would add up in the window of a busy rate limiter.
+      // An increment leaves the expiry exactly as it is, also on nodes of earlier releases.
       const by =
         typeof item.value === 'number' && typeof entry.value === 'number'
           ? item.value - entry.value
@@ -154,7 +155,7 @@ export class Transaction {
         return
       }
     }
-    group.set(key, item.value, this.#optionsFor(item))
+    group.set(key, item.value, this.#optionsFor(item, entry))
   }
 
   #condition(key: string): 'absent' | { readonly version: Version } {
@@ -162,9 +163,14 @@ export class Transaction {
     return version === undefined ? 'absent' : { version }
   }
 
-  #optionsFor({ ttlMs, isTtlKept, entry }: Item): Pick<SetOptions, 'ttl' | 'tags' | 'accessControl'> {
+  #optionsFor(
+    { ttlMs, isTtlKept, entry }: Item,
+    replaced: Item['entry'],
+  ): Pick<SetOptions, 'ttl' | 'tags' | 'accessControl'> {
     const ttl = isTtlKept ? Math.max(1, ttlMs - (this.#ports.clock.monotonicMs() - this.#readMs)) : ttlMs
-    return entry === undefined ? { ttl } : { ttl, tags: entry.tags, accessControl: entry.accessControl }
+    if (entry === undefined) return { ttl }
+    const kept = isTtlKept && entry === replaced && { [KEEP_EXPIRY]: true }
+    return { ttl, tags: entry.tags, accessControl: entry.accessControl, ...kept }
   }
 }
 

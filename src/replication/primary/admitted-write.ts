@@ -51,3 +51,8 @@ export function stampOf(engine: Engine, op: Operation, body: Uint8Array): number
 export function expiryOf(ttlMs: number, graceMs: number, nowMs: number): number {
   return ttlMs > 0 ? nowMs + Math.ceil(ttlMs) + graceMs : 0
 }
+
+/** When an entry stops being fresh. 0: never. */
+export function freshUntilMs(expiresAtMs: number, graceMs: number): number {
+  return expiresAtMs > 0 ? expiresAtMs - graceMs : 0
+}

@@ -15,13 +15,13 @@ import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { ATOMIC_MEMBERS_MAX, isCheck, readAtomicMember } from '../../wire/atomic.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import { specOf } from '../../wire/operation-specs.ts'
-import { Codec, ConditionCode, Opcode, Operation } from '../../wire/operations.ts'
+import { Codec, ConditionCode, keepsExpiry, Opcode, Operation } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { EffectKind, type SetFields, writeEffectStart, writeKey, writeSetStart } from '../log/effects.ts'
 import type { SiteNotes } from '../log/site-notes.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
-import { stampOf } from './admitted-write.ts'
+import { freshUntilMs, stampOf } from './admitted-write.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { decideLimitedCall } from './limited-call.ts'
 import { notWithStore } from './write-admission.ts'
@@ -254,7 +254,9 @@ export class AtomicGroup {
     if (region === undefined) throw new CacheError('UNKNOWN_REGION', `there is no region ${op.regionId}`)
     const name = this.#name(op, body)
     const before = this.#changes.get(name) ?? this.#stored(partition, op, body, nowMs)
-    const ttlExpiryMs = expiryOf(op.ttlMs < 0 ? region.ttlMs : op.ttlMs, nowMs)
+    const ttlExpiryMs = keepsExpiry(op)
+      ? freshUntilMs(before.exists ? before.expiresAtMs : 0, before.graceMs)
+      : expiryOf(op.ttlMs < 0 ? region.ttlMs : op.ttlMs, nowMs)
     const returnsValue = op.opcode === Opcode.getAndDelete || op.opcode === Opcode.getAndTouch
     if (returnsValue && !this.#returnValue(partition, op, body, before, nowMs, results)) return
     if (op.opcode === Opcode.getAndTouch) {

@@ -19,6 +19,7 @@ import {
   Codec,
   ConditionCode,
   Flag,
+  keepsExpiry,
   Opcode,
   type Operation,
   SITES_VERSION,
@@ -48,7 +49,7 @@ import type { NodeState } from '../state/node-state.ts'
 import { findRecord } from '../state/regions/pending-records.ts'
 import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
 import type { Replica } from '../state/replicas/replica.ts'
-import { expiryOf, hasRoomForBatch, stampOf, ttlOf, type Write } from './admitted-write.ts'
+import { expiryOf, freshUntilMs, hasRoomForBatch, stampOf, ttlOf, type Write } from './admitted-write.ts'
 import type { AtomicGroup } from './atomic-group.ts'
 import type { ClearSteps } from './clear-steps.ts'
 import { changesNothing, conditionHolds } from './entry-condition.ts'
@@ -287,12 +288,12 @@ export class Primary {
         if (op.token > 0 && !this.#mayFill(write, hash)) this.#nothing(replica, outcome)
         else if (op.token > 0 && op.opcode === Opcode.fill && op.codec === Codec.none) this.#notFound(write)
         else if (!this.#holds(op, entry)) this.#showFailed(replica, op, entry, outcome)
-        else this.#set(write)
+        else this.#set(write, entry)
         return
       case Opcode.set:
       case Opcode.setUploaded:
         if (!this.#holds(op, entry)) this.#showFailed(replica, op, entry, outcome)
-        else this.#set(write)
+        else this.#set(write, entry)
         return
       case Opcode.rewrite:
       case Opcode.rewriteUploaded:
@@ -392,7 +393,7 @@ export class Primary {
     outcome.shows(replica.lastSequence)
   }
 
-  #set(write: Write): void {
+  #set(write: Write, replaced: EntryIndex | undefined): void {
     const { replica, region, op, body, nowMs } = write
     const fields = this.#fields
     const { engine, fillLeases } = this.#parts
@@ -403,7 +404,9 @@ export class Primary {
     fields.createdAtMs = Math.max(0, nowMs - (load?.ageMs ?? 0))
     fields.stamp = load?.stamp ?? stampOf(engine, op, body)
     fields.graceMs = isFill(op) && this.#knowsGrace() ? op.graceMs : 0
-    fields.expiresAtMs = expiryOf(ttlOf(write), fields.graceMs, nowMs)
+    if (!keepsExpiry(op)) fields.expiresAtMs = expiryOf(ttlOf(write), fields.graceMs, nowMs)
+    else if (replaced === undefined) fields.expiresAtMs = 0
+    else fields.expiresAtMs = freshUntilMs(engine.expiresAtMs(replaced), engine.graceMs(replaced))
     fields.tagCount = op.tagCount
     fields.tags = body
     fields.tagsStart = op.tagsStart

@@ -5,7 +5,7 @@
 
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
-import { hasGrace, hasInlineValue, type Operation, TTL_MS_MAX } from '../../wire/operations.ts'
+import { hasGrace, hasInlineValue, keepsExpiry, type Operation, TTL_MS_MAX } from '../../wire/operations.ts'
 
 export interface WriteLimits {
   readonly keyBytesMax: number
@@ -38,7 +38,7 @@ export function checkSum(sum: number): void {
  */
 export function checkWrite(op: Operation, limits: WriteLimits): void {
   checkKey(op, limits.keyBytesMax)
-  if (op.ttlMs > TTL_MS_MAX) {
+  if (op.ttlMs > TTL_MS_MAX && !keepsExpiry(op)) {
     throw invalidArgument(
       `a time to live of ${op.ttlMs} ms; at most ${TTL_MS_MAX} (100 years) is allowed, 0 stands for no expiry`,
     )
