@@ -141,6 +141,7 @@ export const SUITES: readonly Suite[] = [
     minutes: 2,
     files: [
       'test/unit/proxy/',
+      'test/services/redis-replays.test.ts',
       ...below('test', 'simulation/redis-proxy integration/redis-proxy services/redis-proxy'),
     ],
     packages: ['redis-clients'],
@@ -224,9 +225,9 @@ export const SUITES: readonly Suite[] = [
   { name: 'vendure', minutes: 5, packages: ['vendure'], servers: ['postgres'], byName: true },
   {
     name: 'redis-applications',
-    minutes: 6,
-    packages: ['redis-suites', 'directus'],
-    servers: ['postgres'],
+    minutes: 8,
+    packages: ['redis-suites', 'directus', 'redis-frameworks'],
+    servers: ['postgres', 'redis'],
     byName: true,
   },
 ]

@@ -17,20 +17,21 @@ export async function startProxiedCluster() {
     JSON.stringify({ nodes, memory: { limit: '256mb' }, replication: { partitions: 64 } }),
   )
   execFileSync(RINGCACHE, ['up', '--detach'])
-  const proxy = spawn(
-    RINGCACHE,
-    ['proxy', '--listen', '127.0.0.1:0', '--http', http, '--timeout', '30s', '--output', 'json'],
-    {
-      stdio: ['ignore', 'pipe', 'inherit'],
-    },
-  )
-  const [line] = await once(proxy.stdout, 'data')
+  const proxies = []
+  async function addProxy(...flags) {
+    const args = ['proxy', '--listen', '127.0.0.1:0', '--timeout', '30s', '--output', 'json', ...flags]
+    const proxy = spawn(RINGCACHE, args, { stdio: ['ignore', 'pipe', 'inherit'] })
+    proxies.push(proxy)
+    const [line] = await once(proxy.stdout, 'data')
+    return JSON.parse(line).url
+  }
   return {
-    url: JSON.parse(line).url,
+    url: await addProxy('--http', http),
+    addProxy,
     metrics: async () => (await fetch(`http://${http}/metrics`)).text(),
     killNode: () => process.kill(Number(readFileSync('.ringcache/node2.pid', 'utf8')), 'SIGKILL'),
     stop() {
-      proxy.kill('SIGKILL')
+      for (const proxy of proxies) proxy.kill('SIGKILL')
       execFileSync(RINGCACHE, ['down'])
     },
   }

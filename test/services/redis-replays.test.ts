@@ -1,0 +1,70 @@
+/** The commands of applications that the tests do not install get the same replies from the proxy as from Redis. */
+
+import { mkdtempSync } from 'node:fs'
+import { connect } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { ServerProcess } from '../../scripts/harness/databases/server-process.ts'
+import { accepts } from '../../scripts/harness/processes.ts'
+import { type RedisProxy, startProxy } from '../../src/proxy/index.ts'
+import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
+import { PATIENT, PATIENT_REPLICATION } from '../support/patience.ts'
+import { REPLAYS, type Replay } from '../support/redis/replays.ts'
+import { type Answer, RespClient } from '../support/redis/resp-client.ts'
+
+const REDIS_PORT = 24_170
+
+const server = new ServerProcess({
+  program: 'redis-server',
+  // With this setting, Redis keeps the order of fields also in a hash with large values.
+  args: [
+    '--bind',
+    '127.0.0.1',
+    '--port',
+    String(REDIS_PORT),
+    '--save',
+    '',
+    '--hash-max-listpack-value',
+    '1mb',
+  ],
+  folder: mkdtempSync(join(tmpdir(), 'ringcache-redis-')),
+  killSignal: 'SIGKILL',
+  probe: async () => expect(await accepts(REDIS_PORT)).toBe(true),
+})
+let cluster: NodeCluster
+let proxy: RedisProxy
+
+beforeAll(async () => {
+  await server.start()
+  cluster = await startNodeCluster(REDIS_PORT + 1, 3, {
+    replication: { ...PATIENT_REPLICATION, partitions: 16 },
+  })
+  proxy = await startProxy({ ...PATIENT, nodes: cluster.addresses, listen: '127.0.0.1:0' })
+})
+afterAll(async () => {
+  await proxy?.close()
+  await Promise.all([cluster?.close(), server.stop()])
+})
+
+/** The replies, and then the keys that remain. The order of keys and the length of a TTL are left out. */
+async function play(port: number, replay: Replay): Promise<Answer[]> {
+  const redis = new RespClient(connect(port, '127.0.0.1'))
+  const answers: Answer[] = []
+  for (const command of ['FLUSHALL', ...replay, 'KEYS *', 'QUIT']) {
+    const words = typeof command === 'string' ? command.split(' ') : command
+    const answer = await redis.send(...words)
+    expect(answer[0], `${words[0]}: ${answer}`).not.toBe('-')
+    if (words[0] === 'TTL') answers.push(String(answer).replace(/^:\d+$/, 'expires'))
+    else answers.push(words[0] === 'KEYS' ? [...answer].sort() : answer)
+  }
+  return answers
+}
+
+it.each(Object.entries(REPLAYS))(
+  'the commands of %s get the same replies as from Redis',
+  async (_, replay) => {
+    const expected = await play(REDIS_PORT, replay)
+    expect(await play(proxy.port, replay)).toEqual(expected)
+  },
+)
