@@ -20,11 +20,13 @@ const COUNT = "return #redis.call('keys', '*')"
 async function start(count: number) {
   const cluster = await createTestCluster()
   onTestFinished(() => cluster.close())
-  const redis = (await simulatedProxy(cluster)).connect()
+  const proxy = await simulatedProxy(cluster)
+  const redis = proxy.connect()
   await cluster.run(redis.all('SET other 1', ...Array.from({ length: count }, (_, i) => `SET a:${i} 1`)))
   const send = (script: string, ...keys: string[]) => redis.send('EVAL', script, keys.length, ...keys)
   return {
     cluster,
+    proxy,
     redis,
     send,
     run: (script: string, ...keys: string[]) => cluster.run(send(script, ...keys)),
@@ -77,6 +79,22 @@ it('scripts on two proxies lose no increment, and one that does not search stays
     await cluster.run(Promise.all(clients.map((client) => client.send('EVAL', script, 1, 'a:0'))))
   expect(await run(add, 'a:0', 'a:1', 'a:2')).toMatch(/^-CROSSSLOT/)
   expect(await cluster.run(redis.send('GET', 'a:0'))).toBe('$5')
+})
+
+it('a script can read and change the hashes that it finds', async () => {
+  const { cluster, redis, run } = await start(5)
+  await cluster.run(redis.all('HSET a:h f 1', 'HSET a:i f 2'))
+  const add = scanning(
+    "if redis.call('type', key).ok == 'hash' then n = n + redis.call('hincrby', key, 'f', 1) end",
+  )
+  expect([await run(add), await run(add), await run(CLEAR)]).toEqual([':5', ':7', ':7'])
+})
+
+it('a refusal that a script catches is logged', async () => {
+  const { proxy, run } = await start(1)
+  await run("redis.pcall('sadd', 'k', 1)")
+  await run(scanning("redis.pcall('zadd', key, 1, 1)"))
+  expect(proxy.warnings).toEqual([expect.stringContaining("'sadd'"), expect.stringContaining("'zadd'")])
 })
 
 it('a refusal changes nothing, and any other error keeps the earlier writes', async () => {

@@ -45,8 +45,9 @@ end
 
 local function plainErrors(ok, ...)
   local failure = ...
-  if not ok and type(failure) == 'table' and isText(failure.err) then return false, failure.err end
-  return ok, ...
+  if ok or type(failure) ~= 'table' then return ok, ... end
+  if isText(failure.err) then return false, failure.err end
+  return false, failure, failure.err
 end
 
 local shared = {

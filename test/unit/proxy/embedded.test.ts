@@ -107,6 +107,7 @@ it('a port that is in use is named', async () => {
 describe('a script', () => {
   it.each([
     ['while true do pcall(function() while true do end end) end', /more than 1000 ms/],
+    ['pcall(table.insert, {}, 2^32 + 1, 1)', /more than 1000 ms/],
     ["string.find(string.rep('a', 300), '.-.-.-.-.-.-.-b')", /more than 1000 ms/],
     ["pcall(function() local s = 'x' while true do s = s .. s end end)", /bytes of memory/],
     ['local t = {} t[1] = t return t', /nested/],
