@@ -29,7 +29,7 @@ const DIFFERENCES = {
   test_pexpiretime: 'an expiry is at most 100 years away',
 }
 const COMMANDS =
-  'append|binary|dbsize|decr|decrby|delete|delitem|echo|exists|p?expire(at|time)?|get(del|ex|item|range|set)?|incr(by|byfloat)?|keys|mget|mset|persist|ping|p?setex|p?ttl|rename(nx)?|scan|set(nx|range)?|strlen|substr|time|type|unlink'
+  'append|binary|dbsize|decr|decrby|delete|delitem|echo|exists|p?expire(at|time)?|get(del|ex|item|range|set)?|h(del|exists|m?get|getall|incrby(float)?|keys|len|m?set|randfield|scan|setnx|strlen|vals)|incr(by|byfloat)?|keys|mget|mset|persist|ping|p?setex|p?ttl|rename(nx)?|scan|set(nx|range)?|strlen|substr|time|type|unlink'
 
 execFileSync('python3', ['-m', 'venv', 'venv'])
 const pip = (...args) =>
@@ -102,6 +102,6 @@ test('redis-py', () => {
     redisPy,
     selected,
     [...files, ...urls, '--protocol', '3', '-m', 'not onlycluster and not redismod'],
-    231,
+    254,
   )
 })
