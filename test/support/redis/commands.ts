@@ -140,6 +140,11 @@ const watched = fc
   .tuple(fc.array(dataCommand(tagged), { maxLength: 2 }), transaction)
   .map(([between, rest]) => [['SET', '{t}a', '1'], ['WATCH', '{t}a'], ...between, ...rest])
 
+/** Scattered commands seldom meet a field that exists. */
+const onOneHash = fc
+  .tuple(value, fc.array(hashCommand(one('{t}a')), { maxLength: 8 }))
+  .map(([first, rest]) => [['DEL', '{t}a'], ['HSET', '{t}a', 'a', first], ...rest, ['EXISTS', '{t}a']])
+
 const single = fc.oneof(
   { weight: 12, arbitrary: queueable },
   { weight: 2, arbitrary: words('TTL PTTL', key) },
@@ -151,8 +156,11 @@ const single = fc.oneof(
 )
 
 export const programs: fc.Arbitrary<string[][]> = fc
-  .array(fc.oneof({ weight: 10, arbitrary: single.map((command) => [command]) }, transaction, watched), {
-    maxLength: 40,
-    size: 'max',
-  })
+  .array(
+    fc.oneof({ weight: 10, arbitrary: single.map((command) => [command]) }, transaction, watched, onOneHash),
+    {
+      maxLength: 40,
+      size: 'max',
+    },
+  )
   .map((parts) => parts.flat())
