@@ -9,6 +9,7 @@
  */
 
 import { ARGUMENT_BYTES, INLINE_BYTES_MAX } from '../limits.ts'
+import { inlineWords } from './inline-words.ts'
 import { type Binary, ReplyError } from './reply.ts'
 
 const STAR = 0x2a
@@ -128,9 +129,8 @@ export class RequestParser {
     if (length < 0) return undefined
     const line = ahead.toString('latin1', 0, length)
     if (HTTP.test(line)) throw protocolError('this port speaks the Redis protocol, not HTTP')
-    if (/["']/.test(line))
-      throw protocolError('quotes in inline commands are not supported; use a Redis client')
-    const words = line.match(/[^ \t\r]+/g) ?? []
+    const words = inlineWords(line)
+    if (words === undefined) throw protocolError('unbalanced quotes in request')
     this.#at += length + 1
     this.requestBytes = length + words.length * ARGUMENT_BYTES
     return words

@@ -31,7 +31,7 @@ export const redisRequests: Target = target<string[][]>({
       ['SET', 'k', '\xff\r\n'.repeat(20), 'EX', '5'],
       ['GET', ''],
     ]),
-    bytesOfText('PING\r\n\r\nGET  k\n*0\r\n'),
+    bytesOfText('PING\r\n\r\nGET  k\nSET "a b" "\\x41"\n*0\r\n'),
   ],
   words: ['\r\n', '*', '$', '*1\r\n', '$0\r\n\r\n', '-1', '9999999999', ' HTTP/1.1', '"'],
   read(input) {
