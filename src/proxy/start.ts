@@ -108,7 +108,11 @@ async function answerHttp(core: ProxyCore, { target }: HttpRequest): Promise<Htt
       return { type, body: 'ok\n' }
     case '/readyz':
       if (await core.isReady()) return { type, body: 'ok\n' }
-      return { status: 503, type, body: 'the proxy is stopping, or cannot reach the cluster\n' }
+      return {
+        status: 503,
+        type,
+        body: 'the proxy is stopping, or the cluster is unreachable or has no majority\n',
+      }
     default:
       return { status: 404, type, body: 'this port has /metrics, /healthz and /readyz\n' }
   }

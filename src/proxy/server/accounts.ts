@@ -76,11 +76,15 @@ export class Accounts {
     }
   }
 
-  /** Whether the cluster can be reached. */
+  /** Whether a node serves calls. One without a majority stays connected, and says that it refuses them. */
   async isReady(): Promise<boolean> {
-    const states = Array.from(this.#open.values(), ({ client }) => client.status)
-    if (states.includes('connected') || states.includes('degraded')) return true
-    if (this.anonymous !== undefined) return false
+    let isInContact = false
+    for (const { client } of this.#open.values()) {
+      const present = client.core.router.nodes.filter((link) => link.isPresent)
+      if (client.status !== 'disconnected' && present.some((link) => !link.isRefusing)) return true
+      isInContact ||= present.length > 0
+    }
+    if (isInContact || this.anonymous !== undefined) return false
     // Without a usable token, a refusal is the only sign of life that the proxy can get.
     return this.contact()
       .then(() => this.#isAccepted(''))
