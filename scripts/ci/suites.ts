@@ -138,9 +138,10 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'redis',
-    minutes: 2,
+    minutes: 3,
     files: [
       'test/unit/proxy/',
+      'test/integration/proxy-memory.test.ts',
       'test/services/redis-replays.test.ts',
       ...below('test', 'simulation/redis-proxy integration/redis-proxy services/redis-proxy'),
     ],

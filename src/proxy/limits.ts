@@ -18,6 +18,8 @@ export const REQUEST_BYTES_MAX: number = 64 * MIB
 export const STRANGER_BYTES_MAX: number = 64 * KIB
 /** What an argument counts besides its bytes, for the memory that it takes. */
 export const ARGUMENT_BYTES = 64
+/** What each key of a command or transaction counts in addition while that runs. */
+export const STEP_BYTES = 320
 export const INLINE_BYTES_MAX: number = 16 * KIB
 export const NAME_BYTES_MAX: number = 64 * KIB
 /** A value that a command makes longer. */

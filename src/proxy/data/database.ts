@@ -6,8 +6,8 @@ import { SCAN_BUCKETS } from '../../client/calls/partition-calls.ts'
 import { RegionCalls } from '../../client/calls/region-calls.ts'
 import { RegionHandle, Target } from '../../client/calls/target.ts'
 import { encodePattern, pages } from '../../client/searches/scan.ts'
-import { PIPELINE_MAX, REPLY_BYTES_MAX } from '../limits.ts'
-import { crossPartition, replyTooLarge, toReplyError } from '../resp/errors.ts'
+import { PIPELINE_MAX, REPLY_BYTES_MAX, STEP_BYTES } from '../limits.ts'
+import { connectionClosed, crossPartition, replyTooLarge, toReplyError } from '../resp/errors.ts'
 import { type Reply, replyBytes } from '../resp/reply.ts'
 import type { AnyStep } from './draft.ts'
 import { Executor, type ExecutorPorts, groupBy, type Job } from './executor.ts'
@@ -20,8 +20,16 @@ const SCAN_PARTITIONS_MAX = 1024
 const SCAN_MS = 250
 const SCAN_WIDTH_MAX = 128
 const KEY_BYTES_GUESS = 32
+/** A command reports its memory whenever that has grown by so much. */
+const ACCOUNTING_BYTES = 16 * 1024
 /** Values that are read at once to learn their types. */
 const TYPE_READS_MAX = 16
+
+/** Counts the memory of a command under way towards the limit of all connections. */
+export interface Holder {
+  /** Negative to release. @returns false once the connection is closed */
+  hold(bytes: number): boolean
+}
 
 export class Database {
   readonly cache: Cache<Value>
@@ -60,10 +68,11 @@ export class Database {
   }
 
   /** Runs each step by itself. Up to PIPELINE_MAX steps have their places when this returns. */
-  runEach(steps: readonly AnyStep[]): Promise<Reply[]> {
+  runEach(steps: readonly AnyStep[], holder?: Holder): Promise<Reply[]> {
     return this.#runGroups(
       steps,
       steps.map((step) => [step]),
+      holder,
     )
   }
 
@@ -71,9 +80,9 @@ export class Database {
    * As `runEach`, but the steps of each partition take effect together. The partition of the watched keys commits first.
    * @throws WatchFailure, Refusal
    */
-  async runTogether(steps: readonly AnyStep[], watched?: Watched): Promise<Reply[]> {
+  async runTogether(steps: readonly AnyStep[], watched?: Watched, holder?: Holder): Promise<Reply[]> {
     const groups = groupBy(steps, ({ keys }) => this.partitionOf(keys))
-    if (watched === undefined) return this.#runGroups(steps, [...groups.values()])
+    if (watched === undefined) return this.#runGroups(steps, [...groups.values()], holder)
     const partition = this.partitionOf([...watched.keys()])
     const guarded = groups.get(partition) ?? []
     groups.delete(partition)
@@ -81,6 +90,7 @@ export class Database {
     return this.#runGroups(
       steps,
       [...groups.values()],
+      holder,
       new Map(guarded.map((step, i) => [step, replies[i] ?? null])),
     )
   }
@@ -140,10 +150,20 @@ export class Database {
   async #runGroups(
     steps: readonly AnyStep[],
     groups: readonly AnyStep[][],
+    holder: Holder | undefined,
     replies = new Map<AnyStep, Reply>(),
   ): Promise<Reply[]> {
     let bytes = 0
     let tooLarge: Reply | undefined
+    let heldBytes = 0
+    let isWanted = true
+    const account = (): void => {
+      const more = steps.length * STEP_BYTES + Math.min(bytes, REPLY_BYTES_MAX) - heldBytes
+      if (more < ACCOUNTING_BYTES) return
+      heldBytes += more
+      isWanted = holder?.hold(more) ?? true
+    }
+    account()
     const run = async (group: AnyStep[]): Promise<void> => {
       const results = await this.#submit(group).catch((error: unknown) =>
         Array<Reply>(group.length).fill(toReplyError(error)),
@@ -154,6 +174,8 @@ export class Database {
         if (bytes > REPLY_BYTES_MAX) tooLarge ??= replyTooLarge()
         replies.set(step, tooLarge !== undefined && replyBytes(reply) > replyBytes(null) ? tooLarge : reply)
       }
+      account()
+      if (!isWanted) replies.clear()
     }
     const running: Promise<void>[] = []
     let runningSteps = 0
@@ -161,11 +183,15 @@ export class Database {
       if (runningSteps >= PIPELINE_MAX) {
         await Promise.all(running.splice(0))
         runningSteps = 0
+        isWanted = holder?.hold(0) ?? true
       }
+      if (!isWanted) break
       runningSteps += group.length
       running.push(run(group))
     }
     await Promise.all(running)
+    if (heldBytes > 0) holder?.hold(-heldBytes)
+    if (!isWanted) throw connectionClosed()
     return steps.map((step) => replies.get(step) ?? null)
   }
 

@@ -20,6 +20,8 @@ export function toReplyError(error: unknown): ReplyError {
 
 export const syntaxError = (): ReplyError => new ReplyError('ERR syntax error')
 
+export const connectionClosed = (): ReplyError => new ReplyError('ERR the connection was closed')
+
 export const notAnInteger = (): ReplyError => new ReplyError('ERR value is not an integer or out of range')
 
 export const wrongArity = (name: string): ReplyError =>

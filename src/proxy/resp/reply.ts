@@ -59,9 +59,8 @@ export function replyBytes(reply: Reply): number {
 }
 
 function encodeAll(replies: readonly Reply[], protocol: Protocol): Binary {
-  let text = ''
-  for (const reply of replies) text += encodeReply(reply, protocol)
-  return text
+  // With `+`, the result would be a tree of its parts, which takes many times the memory of short ones.
+  return replies.map((reply) => encodeReply(reply, protocol)).join('')
 }
 
 /** A line break would let the text pass for a further reply. */

@@ -10,6 +10,7 @@ import type { Lua } from '../lua/lua.ts'
 import { Scripts } from '../lua/scripts.ts'
 import { binaryOf, ReplyError } from '../resp/reply.ts'
 import { FanOut, MESSAGE_DATABASE } from './fan-out.ts'
+import { Usage } from './usage.ts'
 
 export interface AccountPorts extends ExecutorPorts {
   readonly lua: Lua
@@ -28,6 +29,7 @@ export class Account {
   readonly client: CacheClient<Value>
   readonly scripts: Scripts
   readonly fanOut: FanOut
+  readonly usage: Usage
   /** Connections that use it. */
   users = 0
   /** Monotonic time at which a connection last took or left it. */
@@ -43,6 +45,9 @@ export class Account {
     this.scripts = new Scripts(ports.lua)
     this.fanOut = new FanOut(client.core, ports.regions.get(MESSAGE_DATABASE) ?? '')
     client.on('disconnected', () => this.fanOut.disconnected())
+    this.usage = new Usage(ports.clock, () =>
+      Array.from(ports.regions.keys(), (index) => [index, this.find(index)]),
+    )
     this.usedMs = ports.clock.monotonicMs()
     this.#token = token
     this.#ports = ports

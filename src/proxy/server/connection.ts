@@ -24,6 +24,7 @@ import { quoted, toReplyError } from '../resp/errors.ts'
 import { type Binary, encodeReply, type Reply, ReplyError } from '../resp/reply.ts'
 import { RequestParser } from '../resp/request-parser.ts'
 import { type Action, Dispatcher } from './dispatcher.ts'
+import { Output } from './output.ts'
 import type { RefusalLog } from './refusal-log.ts'
 import { Session, type SessionPorts } from './session.ts'
 import type { SharedTurn } from './shared-turn.ts'
@@ -39,7 +40,7 @@ export type DropReason =
   | 'stop'
 
 export interface ConnectionPorts
-  extends Pick<SessionPorts, 'id' | 'clock' | 'accounts' | 'metrics' | 'missed' | 'warn'> {
+  extends Pick<SessionPorts, 'id' | 'startedMs' | 'clock' | 'accounts' | 'metrics' | 'missed' | 'warn'> {
   readonly scheduler: Scheduler
   readonly turn: SharedTurn
   readonly address: string
@@ -63,6 +64,9 @@ const WINDOW_BYTES = 16 * 1024 * 1024
 const READ_AHEAD_BYTES = 64 * 1024
 /** Replies, such as those to PING, that may wait behind a slow one. */
 const SLOTS_MAX = 8 * PIPELINE_MAX
+/** What a reply takes besides its bytes while it waits behind another. */
+const SLOT_BYTES = 128
+const LARGE_REPLY_BYTES = 128 * 1024
 /** How long a client has to close its side after the last reply. */
 const LINGER_MS = 1000
 
@@ -70,6 +74,7 @@ export class Connection {
   readonly #socket: Duplex
   readonly #ports: ConnectionPorts
   readonly #parser = new RequestParser()
+  readonly #output: Output
   readonly #session: Session
   readonly #dispatcher: Dispatcher
   readonly #slots: Slot[] = []
@@ -93,6 +98,7 @@ export class Connection {
   constructor(socket: Duplex, ports: ConnectionPorts) {
     this.#socket = socket
     this.#ports = ports
+    this.#output = new Output(socket, () => this.#turnSoon())
     this.#admittedMs = ports.clock.monotonicMs()
     this.#flowingMs = this.#admittedMs
     this.#session = new Session({
@@ -100,6 +106,11 @@ export class Connection {
       push: (message) => this.#put(this.#newSlot(), message[this.#session.protocol]),
       failed: (name, error) => this.#failed(name, error),
       interrupted: () => this.#interrupted(),
+      hold: (bytes) => {
+        this.#requestBytes += bytes
+        this.#account()
+        return this.#state !== 'closed'
+      },
       quit: () => this.#end(),
       disconnected: () => this.drop('cluster'),
     })
@@ -110,7 +121,6 @@ export class Connection {
       this.#account()
       this.#turnSoon()
     })
-    socket.on('drain', () => this.#turnSoon())
     socket.on('end', () => this.drain())
     socket.on('error', () => {})
     // A process may send its last invalidations and exit without reading the replies.
@@ -134,14 +144,14 @@ export class Connection {
   check(nowMs: number): void {
     if (!this.#session.isStranger) this.#admittedMs = nowMs
     const isWaitingForReader =
-      this.#state === 'open' ? this.#unreadBytes >= OUTPUT_PAUSE_BYTES : this.#socket.writableLength > 0
+      this.#state === 'open' ? this.#unreadBytes >= OUTPUT_PAUSE_BYTES : this.#output.unreadBytes > 0
     if (!isWaitingForReader) this.#flowingMs = nowMs
     if (nowMs - this.#admittedMs > LOGIN_MS) this.drop('password')
     else if (nowMs - this.#flowingMs > OUTPUT_PAUSE_MS) this.drop('output')
   }
 
   get #unreadBytes(): number {
-    return this.#replyBytes + (this.#socket.destroyed ? 0 : this.#socket.writableLength)
+    return this.#replyBytes + this.#output.unreadBytes
   }
 
   #pump(): void {
@@ -244,8 +254,10 @@ export class Connection {
 
   #put(slot: Slot, text: Binary): void {
     slot.text = text
-    this.#replyBytes += text.length
+    this.#replyBytes += text.length + SLOT_BYTES
     if (this.#unreadBytes > OUTPUT_BYTES_MAX) this.drop('output')
+    // Many large replies can arrive before the next turn.
+    else if (text.length > LARGE_REPLY_BYTES) this.#account()
     this.#turnSoon()
   }
 
@@ -260,22 +272,21 @@ export class Connection {
     this.#isTurnDue = false
     const socket = this.#socket
     if (this.#state === 'closed' || socket.writableEnded) return
-    let output = ''
     let count = 0
     for (const { text } of this.#slots) {
       if (text === undefined) break
-      output += text
+      this.#output.add(text)
+      this.#replyBytes -= text.length + SLOT_BYTES
       count++
     }
     this.#slots.splice(0, count)
-    this.#replyBytes -= output.length
-    if (count > 0 && !socket.destroyed) socket.write(output, 'latin1')
+    this.#output.flush()
     this.#pump()
     if (this.#slots.length > 0) return
     this.#window = Math.min(this.#window, WINDOW_IDLE_MAX)
     if (this.#state !== 'ending') return
     if (socket.destroyed) this.#close()
-    else socket.end(() => this.#linger())
+    else this.#output.end(() => this.#linger())
   }
 
   /** Closing a socket with unread input would reset it, and the client could lose the last replies. */
@@ -287,7 +298,11 @@ export class Connection {
 
   #account(): void {
     const held =
-      this.#parser.heldBytes + this.#dispatcher.queuedBytes + this.#requestBytes + this.#unreadBytes
+      this.#parser.heldBytes +
+      this.#session.heldBytes +
+      this.#dispatcher.queuedBytes +
+      this.#requestBytes +
+      this.#unreadBytes
     const change = (this.#state === 'closed' ? 0 : held) - this.heldBytes
     this.heldBytes += change
     this.#ports.held(change)
@@ -303,7 +318,9 @@ export class Connection {
   #close(): void {
     if (this.#state === 'closed') return
     this.#state = 'closed'
+    // Commands under way keep the connection in memory.
     this.#slots.length = 0
+    this.#output.discard()
     this.#socket.destroy()
     this.#session.close()
     this.#account()

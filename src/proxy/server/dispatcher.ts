@@ -106,7 +106,12 @@ export class Dispatcher {
     const { steps, isAtomic } = plan
     if (steps.length === 0) return answer(plan.combine([]))
     return this.#onKeys(steps.length, async (database) =>
-      combined(plan, await (isAtomic ? database.runTogether(steps) : database.runEach(steps))),
+      combined(
+        plan,
+        await (isAtomic
+          ? database.runTogether(steps, undefined, session.ports)
+          : database.runEach(steps, session.ports)),
+      ),
     )
   }
 
@@ -148,7 +153,10 @@ export class Dispatcher {
     const steps = parts.flatMap((part) => ('order' in part ? [] : 'steps' in part ? part.steps : part))
     const action = this.#onKeys(steps.length, async (database) => {
       try {
-        const replies = await assemble(parts, await database.runTogether(steps, watch?.versions))
+        const replies = await assemble(
+          parts,
+          await database.runTogether(steps, watch?.versions, this.#session.ports),
+        )
         for (const [i, reply] of replies.entries())
           if (reply instanceof ReplyError) this.#session.ports.failed(commands[i]?.name ?? '', reply)
         return replies

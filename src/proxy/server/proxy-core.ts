@@ -42,13 +42,14 @@ export class ProxyCore {
   readonly #connections = new Set<Connection>()
   readonly #warned = new Set<string>()
   readonly #timers: readonly Timer[]
-  #lastId = 0
+  readonly #startedMs: number
   #isStopping = false
   #lastClosed: (() => void) | undefined
 
   constructor(ports: ProxyPorts) {
     this.#ports = ports
     this.#refusals = new RefusalLog(this.#metrics, (message) => ports.warn(message))
+    this.#startedMs = ports.clock.monotonicMs()
     this.#turn = new SharedTurn(ports.scheduler)
     this.#lua = new Lua(ports)
     this.#accounts = new Accounts({
@@ -100,7 +101,8 @@ export class ProxyCore {
     }
     const metrics = this.#metrics
     const connection = new Connection(socket, {
-      id: ++this.#lastId,
+      id: ++metrics.accepted,
+      startedMs: this.#startedMs,
       clock: this.#ports.clock,
       scheduler: this.#ports.scheduler,
       accounts: this.#accounts,

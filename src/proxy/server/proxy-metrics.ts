@@ -8,6 +8,7 @@ const KNOWN_CODE = /^(?:CROSSSLOT|EXECABORT|NOAUTH|NOPERM|NOSCRIPT|TRYAGAIN|WRON
 
 export class ProxyMetrics {
   connections = 0
+  accepted = 0
   bufferedBytes = 0
   conflicts = 0
   messageGaps = 0
@@ -15,6 +16,10 @@ export class ProxyMetrics {
   readonly #errors = new Map<string, number>()
   readonly #refusals = new Map<string, number>()
   readonly #dropped = new Map<string, number>()
+
+  get commandCount(): number {
+    return [...this.#commands.values()].reduce((sum, count) => sum + count, 0)
+  }
 
   command(name: string): void {
     add(this.#commands, name)

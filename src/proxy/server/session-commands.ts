@@ -6,6 +6,7 @@ import { keyOf, nameOf } from '../data/names.ts'
 import { ARGUMENT_BYTES, DATABASE_COUNT, REPLY_BYTES_MAX } from '../limits.ts'
 import { quoted, Refusal, replyTooLarge, syntaxError, unsupported } from '../resp/errors.ts'
 import { type Binary, OK, type Reply, ReplyError, status } from '../resp/reply.ts'
+import { info, REDIS_VERSION } from './info.ts'
 import { publish, pubsub, subscribe } from './message-commands.ts'
 import type { Session } from './session.ts'
 
@@ -16,8 +17,6 @@ export interface SessionCommand {
   run(session: Session, args: readonly Binary[]): Reply | Promise<Reply>
 }
 
-/** Clients choose their commands by it. */
-const REDIS_VERSION = '7.0.0'
 const SCAN_COUNT_MAX = 4096
 const SETTINGS = new Map([
   ['databases', String(DATABASE_COUNT)],
@@ -128,29 +127,6 @@ function checkedName(name: Binary = ''): Binary {
   throw new ReplyError('ERR Client names cannot contain spaces, newlines or special characters.')
 }
 
-function info({ ports }: Session, args: readonly Binary[]): Reply {
-  const sections = {
-    Server: [
-      `redis_version:${REDIS_VERSION}`,
-      'server_name:ringcache',
-      'redis_mode:standalone',
-      'arch_bits:64',
-    ],
-    Clients: [`connected_clients:${ports.metrics.connections}`],
-    // Libraries that must not lose keys look for `noeviction` here.
-    Memory: ['maxmemory_policy:allkeys-lru'],
-    Persistence: ['loading:0'],
-    Replication: ['role:master'],
-    Cluster: ['cluster_enabled:0'],
-  }
-  const asked = args.map((name) => name.toLowerCase())
-  const isAll = asked.length === 0 || asked.some((name) => ['all', 'default', 'everything'].includes(name))
-  return Object.entries(sections)
-    .filter(([name]) => isAll || asked.includes(name.toLowerCase()))
-    .map(([name, lines]) => `# ${name}\r\n${lines.join('\r\n')}\r\n`)
-    .join('\r\n')
-}
-
 function config([word = '', ...names]: readonly Binary[]): Reply {
   if (word.toLowerCase() !== 'get' || names.length === 0)
     throw unsupported(`this form of CONFIG ${quoted(word)}`, 'change settings with `ringcache region alter`')
@@ -182,15 +158,19 @@ async function keys(session: Session, [pattern = '']: readonly Binary[]): Promis
   const names: Binary[] = []
   let bytes = 0
   let cursor = 0
-  do {
-    const page = await (await session.database()).scan(cursor, keyOf(pattern), SCAN_COUNT_MAX)
-    for (const key of page.keys) {
-      bytes += key.length + ARGUMENT_BYTES
-      names.push(nameOf(key))
-    }
-    if (bytes > REPLY_BYTES_MAX) throw replyTooLarge()
-    cursor = page.cursor
-  } while (cursor !== 0)
+  try {
+    do {
+      const page = await (await session.database()).scan(cursor, keyOf(pattern), SCAN_COUNT_MAX)
+      for (const key of page.keys) names.push(nameOf(key))
+      const pageBytes = page.keys.reduce((sum, key) => sum + key.length + ARGUMENT_BYTES, 0)
+      bytes += pageBytes
+      session.ports.hold(pageBytes)
+      if (bytes > REPLY_BYTES_MAX) throw replyTooLarge()
+      cursor = page.cursor
+    } while (cursor !== 0)
+  } finally {
+    session.ports.hold(-bytes)
+  }
   return names
 }
 

@@ -2,19 +2,21 @@
 
 import type { Clock } from '../../kernel/clock.ts'
 import type { Version } from '../../kernel/ids.ts'
-import type { Database } from '../data/database.ts'
-import { WATCHED_MAX } from '../limits.ts'
-import { Refusal, unsupported } from '../resp/errors.ts'
-import { type Binary, type Protocol, ReplyError } from '../resp/reply.ts'
+import type { Database, Holder } from '../data/database.ts'
+import { ARGUMENT_BYTES, WATCHED_MAX } from '../limits.ts'
+import { connectionClosed, Refusal, unsupported } from '../resp/errors.ts'
+import type { Binary, Protocol, ReplyError } from '../resp/reply.ts'
 import type { Account } from './account.ts'
 import type { Accounts } from './accounts.ts'
 import type { Subscriber } from './fan-out.ts'
 import type { ProxyMetrics } from './proxy-metrics.ts'
 import { Subscriptions } from './subscriptions.ts'
 
-export interface SessionPorts extends Subscriber {
+export interface SessionPorts extends Subscriber, Holder {
   readonly id: number
   readonly clock: Clock
+  /** Monotonic time at which the proxy started. */
+  readonly startedMs: number
   readonly accounts: Accounts
   readonly metrics: ProxyMetrics
   warn(message: string): void
@@ -26,6 +28,7 @@ export interface SessionPorts extends Subscriber {
 
 export interface Watch {
   readonly versions: Map<string, Version | undefined>
+  bytes: number
   /** Undefined after a WATCH has failed. A client that ignores that error must not commit unguarded. */
   database: Database | undefined
 }
@@ -55,6 +58,11 @@ export class Session {
     return this.#account
   }
 
+  /** The memory of its watched keys and subscriptions. */
+  get heldBytes(): number {
+    return (this.watch?.bytes ?? 0) + this.subscriptions.heldBytes
+  }
+
   /** Whether it has yet to give a password. */
   get isStranger(): boolean {
     return this.#account === undefined && this.ports.accounts.needsPassword
@@ -80,7 +88,11 @@ export class Session {
   /** The command WATCH. */
   async addWatched(keysOf: () => string[]): Promise<void> {
     const earlier = this.watch
-    const watch: Watch = { versions: earlier?.versions ?? new Map(), database: undefined }
+    const watch: Watch = {
+      versions: earlier?.versions ?? new Map(),
+      bytes: earlier?.bytes ?? 0,
+      database: undefined,
+    }
     this.watch = watch
     const database = await this.database()
     if (earlier !== undefined && earlier.database !== database)
@@ -89,6 +101,7 @@ export class Session {
     if (keys.length + watch.versions.size > WATCHED_MAX)
       throw new Refusal(`ERR a connection may watch at most ${WATCHED_MAX} keys`)
     database.partitionOf([...watch.versions.keys(), ...keys])
+    for (const key of keys) watch.bytes += Buffer.byteLength(key) + ARGUMENT_BYTES
     await Promise.all(
       keys.map(async (key) => watch.versions.set(key, (await database.cache.getEntry(key))?.version)),
     )
@@ -111,7 +124,7 @@ export class Session {
   }
 
   #checkOpen(): void {
-    if (this.#isClosed) throw new ReplyError('ERR the connection was closed')
+    if (this.#isClosed) throw connectionClosed()
   }
 
   #use(account: Account | undefined): void {

@@ -16,6 +16,7 @@ import { RespClient } from './resp-client.ts'
 export interface SimulatedProxy {
   readonly core: ProxyCore
   readonly warnings: string[]
+  openClient(): ReturnType<ProxyPorts['connect']>
   /** @param isReading false for a client that reads no replies */
   connect(isReading?: boolean): RespClient
 }
@@ -33,15 +34,16 @@ export async function simulatedProxy(
     nodes: cluster.nodes.map(({ address }) => address),
   })
   const warnings: string[] = []
+  const connect = (): ReturnType<ProxyPorts['connect']> =>
+    openClient(
+      { ...machine, dialer: cluster.network.dialer(host), newCodec: (form) => new ProxyCodec(form) },
+      settings,
+    )
   const core = new ProxyCore({
     ...machine,
     regions: regionsOf({ 0: 'default' }),
     passwords: 'cluster',
-    connect: () =>
-      openClient(
-        { ...machine, dialer: cluster.network.dialer(host), newCodec: (form) => new ProxyCodec(form) },
-        settings,
-      ),
+    connect,
     createRegion: () => Promise.reject(new CacheError('PERMISSION_DENIED', 'it needs the permission admin')),
     loadLua: Interpreter.load,
     warn: (message) => warnings.push(message),
@@ -66,6 +68,7 @@ export async function simulatedProxy(
   return {
     core,
     warnings,
+    openClient: connect,
     connect(isReading = true) {
       const near: Duplex = end(() => far, true)
       const far: Duplex = end(() => near, isReading)

@@ -1,9 +1,13 @@
 /** What the proxy tells its operator and its subscribers, on virtual time. */
 
 import { randomBytes } from 'node:crypto'
+import { Duplex } from 'node:stream'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
+import { CacheError } from '../../../src/kernel/errors.ts'
 import { REFUSAL_REASONS_MAX, REFUSED_NAMES_MAX } from '../../../src/proxy/limits.ts'
+import { inlineWords } from '../../../src/proxy/resp/inline-words.ts'
+import { Output } from '../../../src/proxy/server/output.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { FrameType, openFrame } from '../../../src/wire/frames.ts'
 import { decodeHello, encodeHello } from '../../../src/wire/handshake.ts'
@@ -158,4 +162,81 @@ describe('subscribers', () => {
     await ask(...[...suspects, '*', '*:*', 'news*', '*:news', '__own*'].map((name) => `PSUBSCRIBE ${name}`))
     expect(proxy.warnings.map((text) => text.split("'")[1])).toEqual(suspects)
   })
+})
+
+it('INFO shows memory, hits and keys, and still answers without a cluster', async () => {
+  const { cluster, ask } = await start()
+  expect((await ask('SET a 1', 'GET a', 'GET a', 'GET b', 'INFO')).at(-1)).toMatch(
+    /used_memory:[1-9].*keyspace_hits:2\r\nkeyspace_misses:1\r.*db0:keys=1,/s,
+  )
+  expect(await ask('DEL a', 'INFO keyspace')).toEqual([':1', '$# Keyspace\r\n'])
+  for (const node of cluster.nodes) cluster.killNode(node)
+  expect(await ask('INFO all')).toEqual([matching(/# Memory\r\nmaxmemory:.*loading:0/s)])
+})
+
+it('without a majority, a proxy is not ready, whether or not it needs passwords', async () => {
+  const { cluster, proxy } = await start()
+  const guarded = await simulatedProxy(cluster, 'guarded', {
+    connect: (token) =>
+      token === 'right' ? proxy.openClient() : Promise.reject(new CacheError('UNAUTHENTICATED', 'no')),
+  })
+  expect(await cluster.run(guarded.connect().send('AUTH', 'right'))).toBe('+OK')
+  const areReady = () => cluster.run(Promise.all([proxy.core.isReady(), guarded.core.isReady()]))
+  expect(await areReady()).toEqual([true, true])
+  for (const node of cluster.nodes.slice(1)) cluster.killNode(node)
+  await cluster.time.advance(8000)
+  expect(await areReady()).toEqual([false, false])
+})
+
+it.each([
+  [' SET k "two words" \r', ['SET', 'k', 'two words']],
+  [String.raw`"" a"\x41\n\"\\\xz" 'b\'\n"'`, ['', 'aA\n"\\xz', 'b\'\\n"']],
+  ['a "b', undefined],
+  ['a "b"c', undefined],
+  [String.raw`'b\'`, undefined],
+])('the inline command %j has the words %j', (line, words) => {
+  expect(inlineWords(line)).toEqual(words)
+})
+
+it('short replies wait for a full socket in few buffers, and keep their order', () => {
+  const writes: string[] = []
+  const waiting: (() => void)[] = []
+  const socket = new Duplex({
+    write(chunk: Buffer, _encoding, done) {
+      writes.push(chunk.toString('latin1'))
+      waiting.push(done)
+    },
+  })
+  const output = new Output(socket, () => {})
+  const texts = Array.from({ length: 10_000 }, (_, i) => `${i}\xff`.repeat(i % 3000 === 5 ? 20_000 : 1))
+  for (const text of texts) {
+    output.add(text)
+    output.flush()
+  }
+  expect(output.unreadBytes).toBe(texts.join('').length)
+  output.end(() => {})
+  for (const done of waiting) done()
+  expect(writes.join('')).toBe(texts.join(''))
+  expect(writes.length).toBeLessThan(20)
+})
+
+it('watched keys, subscriptions and unfinished replies count as memory until they end', async () => {
+  const { cluster, proxy, redis, ask } = await start()
+  const held = () =>
+    proxy.core.metrics().find(({ name }) => name.endsWith('buffered_bytes'))?.samples[0]?.value
+  for (const name of ['WATCH', 'SUBSCRIBE']) {
+    await ask(`${name} ${'k'.repeat(50_000)}`)
+    expect(held()).toBeGreaterThan(50_000)
+    await ask(`UN${name}`)
+    expect(held()).toBe(0)
+  }
+  const keys = Array.from({ length: 60 }, (_, i) => i)
+  await ask(...keys.map((key) => `SET ${key} ${'v'.repeat(50_000)}`))
+  for (const node of cluster.nodes.slice(0, 1)) cluster.killNode(node)
+  const reply = redis.send('MGET', ...keys)
+  await cluster.time.advance(10)
+  expect(held()).toBeGreaterThan(1_000_000)
+  await cluster.run(reply)
+  await ask('KEYS *')
+  expect(held()).toBe(0)
 })

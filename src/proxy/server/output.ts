@@ -1,0 +1,94 @@
+/**
+ * The bytes that a client has yet to read, held so that they take about as much memory as they count.
+ *
+ * A full socket keeps each write as it is: a joined string as the tree of its parts, in a record of its own. For short
+ * replies, that takes many times their length. So whatever the socket cannot take at once is copied into buffers here.
+ */
+
+import type { Duplex } from 'node:stream'
+import type { Binary } from '../resp/reply.ts'
+
+/** A socket sends a string up to this length from the stack, and keeps a longer one twice. */
+const CHUNK_BYTES = 16 * 1024
+const EMPTY: Buffer = Buffer.alloc(0)
+
+export class Output {
+  readonly #socket: Duplex
+  readonly #written: () => void
+  #text: Binary = ''
+  #chunks: Buffer[] = []
+  /** The chunk that is being filled. */
+  #tail = EMPTY
+  #tailBytes = 0
+  #heldBytes = 0
+  #isWriting = false
+
+  /** @param written called when the socket has taken bytes that had to wait */
+  constructor(socket: Duplex, written: () => void) {
+    this.#socket = socket
+    this.#written = written
+  }
+
+  get unreadBytes(): number {
+    return this.#socket.destroyed ? 0 : this.#heldBytes + this.#socket.writableLength
+  }
+
+  /** Call `flush` in the same turn. */
+  add(text: Binary): void {
+    this.#text += text
+    if (this.#text.length >= CHUNK_BYTES) this.#hold()
+  }
+
+  flush(): void {
+    if (this.#text !== '' && this.unreadBytes === 0 && !this.#socket.destroyed) {
+      this.#socket.write(this.#text, 'latin1')
+      this.#text = ''
+      return
+    }
+    this.#hold()
+    if (!this.#isWriting) this.#writeHeld()
+  }
+
+  end(done: () => void): void {
+    this.#writeHeld()
+    this.#socket.end(done)
+  }
+
+  discard(): void {
+    this.#chunks = []
+    this.#tail = EMPTY
+    this.#tailBytes = 0
+    this.#heldBytes = 0
+  }
+
+  #hold(): void {
+    const text = this.#text
+    this.#text = ''
+    if (text === '' || this.#socket.destroyed) return
+    this.#heldBytes += text.length
+    const taken = this.#tail.write(text, this.#tailBytes, 'latin1')
+    this.#tailBytes += taken
+    if (taken === text.length) return
+    if (this.#tailBytes > 0) this.#chunks.push(this.#tail)
+    this.#tail = Buffer.allocUnsafeSlow(Math.max(CHUNK_BYTES, text.length - taken))
+    this.#tailBytes = this.#tail.write(text.slice(taken), 'latin1')
+  }
+
+  #writeHeld(): void {
+    if (this.#heldBytes === 0) return
+    const socket = this.#socket
+    const chunks = this.#chunks
+    const last = this.#tail.subarray(0, this.#tailBytes)
+    this.discard()
+    if (socket.destroyed) return
+    this.#isWriting = true
+    socket.cork()
+    for (const chunk of chunks) socket.write(chunk)
+    socket.write(last, () => {
+      this.#isWriting = false
+      this.#writeHeld()
+      this.#written()
+    })
+    socket.uncork()
+  }
+}
