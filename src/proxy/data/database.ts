@@ -174,7 +174,7 @@ export class Database {
         if (bytes > REPLY_BYTES_MAX) tooLarge ??= replyTooLarge()
         replies.set(step, tooLarge !== undefined && replyBytes(reply) > replyBytes(null) ? tooLarge : reply)
       }
-      account()
+      if (bytes >= ACCOUNTING_BYTES) account()
       if (!isWanted) replies.clear()
     }
     const running: Promise<void>[] = []
