@@ -66,9 +66,6 @@ async function bundle() {
     supported: { 'dynamic-import': false },
     charset: 'utf8',
     legalComments: 'none',
-    // Names stay, so that stacks can be read.
-    minifyWhitespace: true,
-    minifySyntax: true,
     logLevel: 'warning',
     banner: {
       js: "const moduleUrl = (file) => require('node:url').pathToFileURL(require('node:path').join(__dirname, '..', file)).href",
@@ -107,16 +104,8 @@ function copyDeclarations() {
         names.add(imported)
         return specifier(placeOf(name), `${placeOf(imported)}.js`)
       })
-    fs.writeFileSync(path.join(target, `${placeOf(name)}.d.ts`), shortened(name, text))
+    fs.writeFileSync(path.join(target, `${placeOf(name)}.d.ts`), text)
   }
-}
-
-/** Leaves out the comments that editors do not show to users: that of each module, and those of a node's inner layers. */
-function shortened(name, text) {
-  const unseen = /^(engine|replication|server)\//.test(name)
-    ? /^ *\/\*\*.*?\*\/\n/gms
-    : /^\/\*\*(?:(?!\*\/).)*\*\/\n(?=import )/s
-  return text.replace(unseen, '').replace(/^( {4})+/gm, (indent) => '\t'.repeat(indent.length / 4))
 }
 
 fs.rmSync(target, { recursive: true, force: true })

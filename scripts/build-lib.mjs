@@ -1,6 +1,7 @@
 /**
  * Makes dist/lib after tsc: the modules of the package and of the `ringcache` command in a few files, which load in half the
- * time and take a third of the space. What only some uses need is in files of its own, as the modules import it on demand.
+ * time. Our code is not minified, so that users can read it and its stack traces.
+ * What only some uses need is in files of its own, as the modules import it on demand.
  *
  * Some development dependencies are bundled, with their licences: the library that creates certificates, the AWS SDK, and
  * Preact and uPlot in the dashboard's page.
@@ -10,7 +11,7 @@
 import fs from 'node:fs'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { build, transform } from 'esbuild'
+import { build } from 'esbuild'
 import { groupModules } from './build-chunks.mjs'
 
 const root = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '..')
@@ -88,6 +89,14 @@ const grouped = {
   },
 }
 
+/** esbuild leaves other characters in comments and regular expressions, whatever its `charset` is. */
+function inAscii(code) {
+  const signs = { '−': '-', '∞': 'Infinity', '×': '*', '±': '+/-', '→': '->' }
+  return code
+    .replace(/^ *(\/\*\*|\*|\/\/) .*/gm, (comment) => comment.replace(/[−∞×±→]/g, (sign) => signs[sign]))
+    .replace(/[\u0080-\uffff]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`)
+}
+
 /** Collects the licences of the packages that `files` belong to. Packages with the same licence text share one copy. */
 function licencesOf(files) {
   const folders = files.flatMap((file) => {
@@ -120,10 +129,6 @@ const settings = {
   chunkNames: '[name]-[hash]',
   // One character outside ASCII would make V8 keep the whole file in two bytes per character, and load it more slowly.
   charset: 'ascii',
-  // Names stay and lines are short, so that stacks can be read.
-  minifyWhitespace: true,
-  minifySyntax: true,
-  lineLimit: 160,
   legalComments: 'none',
   logLevel: 'warning',
   plugins: [places],
@@ -134,12 +139,8 @@ const { metafile } = await build({
   splitting: true,
   plugins: [grouped, places],
 })
-// The library that creates certificates has a file of its own, and is not on a hot path. Its functions and classes keep their names.
-for (const [file, { entryPoint }] of Object.entries(metafile.outputs)) {
-  if (!entryPoint?.includes('@peculiar/x509')) continue
-  const options = { format: 'esm', target: settings.target, minify: true, keepNames: true }
-  fs.writeFileSync(file, (await transform(fs.readFileSync(file, 'utf8'), options)).code)
-}
+for (const file of Object.keys(metafile.outputs))
+  fs.writeFileSync(file, inAscii(fs.readFileSync(file, 'utf8')))
 // Each is one file: parts that it shared would divide those of all other uses.
 await build({ ...settings, entryPoints: programs })
 await build({
@@ -159,8 +160,9 @@ const sdk = await build({
   entryPoints: [path.join(dist, 'adapters', 'backup', 's3', 'aws-sdk.js')],
   format: 'cjs',
   outExtension: { '.js': '.cjs' },
-  // Shortens variables only: functions and classes keep their names.
-  minifyIdentifiers: true,
+  // The SDK is large. Its functions and classes keep their names.
+  minify: true,
+  lineLimit: 160,
   keepNames: true,
   // Only from the SDK's ECMAScript modules can unused code be dropped.
   mainFields: ['module', 'main'],

@@ -1,4 +1,5 @@
 const assert = require('node:assert/strict')
+const { join } = require('node:path')
 const { test } = require('node:test')
 const { CacheError, connect } = require('ringcache')
 const { CacheNode } = require('ringcache/node')
@@ -19,3 +20,13 @@ test('the other entry points load', () => {
   assert.equal(typeof CacheNode.start, 'function')
   assert.equal(typeof createTestCluster, 'function')
 })
+
+for (const entry of ['lib/index.js', 'commonjs/index.js']) {
+  test(`a stack trace from ${entry} leads to readable lines`, async () => {
+    const library = require(join(require.resolve('ringcache/package.json'), '../dist', entry))
+    const error = await library.connect({ nodes: [] }).catch((failure) => failure)
+    const frames = [...error.stack.matchAll(/at (?:async )?(\S+) \(.*ringcache.dist.*:\d+:(\d+)\)/g)]
+    assert.ok(frames.length > 0, error.stack)
+    for (const [, name, column] of frames) assert.ok(name.length > 2 && Number(column) < 120, error.stack)
+  })
+}
