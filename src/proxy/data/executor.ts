@@ -80,7 +80,7 @@ export class Executor {
     const jobs = this.#inTime(run.jobs)
     if (run.kind === 'transaction') return this.#transact(jobs)
     try {
-      const steps = jobs.flatMap((job) => job.steps).filter(isPlain)
+      const steps = stepsOf(jobs).filter(isPlain)
       const replies = await updateCounter(this.#cache, steps, this.#ports.clock.wallMs())
       if (replies === undefined) return this.#transact(jobs)
       for (const [i, job] of jobs.entries()) job.resolve([replies[i] ?? null])
@@ -95,7 +95,7 @@ export class Executor {
     const [first] = jobs
     if (first === undefined) return true
     try {
-      const steps = jobs.flatMap((job) => job.steps)
+      const steps = stepsOf(jobs)
       const replies = await new Transaction(this.#cache, this.#ports).run(steps, first.watched)
       if (replies === undefined) {
         this.#ports.conflicted()
@@ -172,6 +172,11 @@ function runsOf(jobs: readonly Job[]): Run[] {
     else runs.push({ kind, jobs: [job] })
   }
   return runs
+}
+
+/** Most batches have one job, and `flatMap` is slow. */
+function stepsOf(jobs: readonly Job[]): readonly AnyStep[] {
+  return jobs.length > 1 ? jobs.flatMap((job) => job.steps) : (jobs[0]?.steps ?? [])
 }
 
 function keyOf(job: Job | undefined): string | undefined {
