@@ -10,9 +10,9 @@ import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { Glob } from '../kernel/glob.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import { writeCurrent, writeEntryHead } from '../replication/primary/entry-result.ts'
+import { InvalidationBarrier } from '../replication/primary/invalidation-barrier.ts'
 import type { Assurance } from '../replication/primary/linearizable-reads.ts'
 import type { WriteEffect, WriteRequest } from '../replication/primary/primary.ts'
-import { ToldSink } from '../replication/primary/told-sink.ts'
 import { checkKey, checkWrite, type WriteLimits } from '../replication/primary/write-limits.ts'
 import type { Replicator } from '../replication/replicator.ts'
 import type { SessionOutcomes } from '../replication/state/clients/operation-table.ts'
@@ -194,8 +194,10 @@ export class Dispatcher {
     const entry = this.#fetchedEntry
     const large = entry === NO_ENTRY ? undefined : engine.largeValue(entry)
     const isCoherent = this.#isCoherent(op)
-    const isHeld = isCoherent && replicator.unacknowledged.isShownWhenTold
-    const shown = isHeld ? new ToldSink(sink, replicator.unacknowledged, replica.partition, hash) : sink
+    const isHeld = isCoherent && replicator.unacknowledged.waitsForAcknowledgements
+    const shown = isHeld
+      ? new InvalidationBarrier(sink, replicator.unacknowledged, replica.partition, hash)
+      : sink
     const waiting = (): Outcome => new Outcome(shown, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
     if (status === Status.passed) return
     if (status === Status.again) {
@@ -546,7 +548,8 @@ export class Dispatcher {
     const sequence = entry === NO_ENTRY ? replica.lastSequence : engine.versionSequence(entry)
     return (
       sequence <= commitSequence &&
-      (!replicator.unacknowledged.isShownWhenTold || replicator.unacknowledged.isTold(partition, hash)) &&
+      (!replicator.unacknowledged.waitsForAcknowledgements ||
+        replicator.unacknowledged.isAcknowledged(partition, hash)) &&
       replicator.reads.hasLease(replica)
     )
   }
@@ -578,8 +581,10 @@ export class Dispatcher {
     // With `allowStale` other replicas get here. One that takes over would confirm a value from before its log was whole.
     this.#access.requirePrimary(replica)
     const { clock, replicator } = this.#ports
-    const isHeld = this.#isCoherent(op) && replicator.unacknowledged.isShownWhenTold
-    const shown = isHeld ? new ToldSink(sink, replicator.unacknowledged, replica.partition, hash) : sink
+    const isHeld = this.#isCoherent(op) && replicator.unacknowledged.waitsForAcknowledgements
+    const shown = isHeld
+      ? new InvalidationBarrier(sink, replicator.unacknowledged, replica.partition, hash)
+      : sink
     const outcome = new Outcome(shown, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
     outcome.shows(replica.lastSequence)
     return outcome
@@ -721,7 +726,7 @@ export class Dispatcher {
     w.raw(keys.bytes, 0, keys.length)
     if (!waits) return
     const told = this.#isCoherent(op)
-      ? new ToldSink(sink, replicator.unacknowledged, replica.partition, undefined)
+      ? new InvalidationBarrier(sink, replicator.unacknowledged, replica.partition, undefined)
       : sink
     const outcome = new Outcome(told, requestId, op.opcode, begunMs + timeoutMs)
     outcome.shows(replica.lastSequence)

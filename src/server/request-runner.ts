@@ -238,7 +238,7 @@ export class RequestRunner implements SessionParts {
           this.near.used(plane, new ByteReader(body, 1), this.#name, this.#requests.op.clientVersion)
         return
       }
-      case FrameType.told:
+      case FrameType.noticesAck:
         this.near.feed?.acknowledged(new ByteReader(body, 1).varint())
         return
       default:

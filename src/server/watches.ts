@@ -267,7 +267,7 @@ export class Watches {
     while (record !== NO_RECORD && backlog.sequence(record) <= replica.commitSequence) {
       if (w.length > ANSWER_BYTES_TARGET || this.#recordsLeft-- <= 0) break
       const parts = this.#partsOf(record, request)
-      if (!this.#areTold(request, place.partition, parts)) break
+      if (!this.#areAcknowledged(request, place.partition, parts)) break
       const before = { epoch: place.epoch, sequence: place.sequence }
       place.epoch = backlog.epoch(record)
       place.sequence = backlog.sequence(record)
@@ -284,14 +284,14 @@ export class Watches {
   }
 
   /** What some clients may not know yet of a coherent region is shown to nobody. */
-  #areTold({ regionId }: Request, partition: number, parts: readonly Part[]): boolean {
+  #areAcknowledged({ regionId }: Request, partition: number, parts: readonly Part[]): boolean {
     const { replicator } = this.#ports
     if (replicator.region(regionId)?.coherent !== true) return true
     const { engine } = this.#ports
     const { bytes } = this.#record
     return parts.every(({ kind, keyStart, keyEnd }) => {
       const hash = kind === ChangeKind.cleared ? undefined : engine.hashKey(regionId, bytes, keyStart, keyEnd)
-      return replicator.unacknowledged.isTold(partition, hash)
+      return replicator.unacknowledged.isAcknowledged(partition, hash)
     })
   }
 

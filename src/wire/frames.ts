@@ -58,7 +58,7 @@ export const FrameType = {
   cancel: 0x04,
   uploadDrop: 0x05,
   used: 0x06,
-  told: 0x07,
+  noticesAck: 0x07,
   /** From protocol version 5 on. */
   token: 0x08,
 

@@ -79,7 +79,7 @@ export class RequestMaker {
     const w = new ByteWriter(64)
     if (uniform(this.#random) < 0.3) {
       const isTold = uniform(this.#random) < 0.5
-      beginFrame(w, isTold ? FrameType.told : FrameType.used)
+      beginFrame(w, isTold ? FrameType.noticesAck : FrameType.used)
       for (let i = isTold ? 1 : integerBetween(this.#random, 0, 8); i > 0; i--)
         w.varint(integerBetween(this.#random, 0, 300))
       return w.bytes.slice(FRAME_HEADROOM, w.length)

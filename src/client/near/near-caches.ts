@@ -65,7 +65,7 @@ export class NearCaches {
   readonly #tagged = new TaggedEntries()
   readonly #sampler: Sampler
   /** Events of this event-loop turn that concern many entries. */
-  readonly #toldInTurn = new Set<string>()
+  readonly #notifiedInTurn = new Set<string>()
   readonly #beat: SleepingTimer
   readonly #beatMs: number
   /** For answers of coherent regions. */
@@ -248,9 +248,9 @@ export class NearCaches {
     if (kind !== 'key') {
       // Each partition tells on its own.
       const text = JSON.stringify(event)
-      if (this.#toldInTurn.has(text)) return
-      if (this.#toldInTurn.size === 0) this.#ports.scheduler.endOfTurn(() => this.#toldInTurn.clear())
-      this.#toldInTurn.add(text)
+      if (this.#notifiedInTurn.has(text)) return
+      if (this.#notifiedInTurn.size === 0) this.#ports.scheduler.endOfTurn(() => this.#notifiedInTurn.clear())
+      this.#notifiedInTurn.add(text)
     }
     listener(event)
   }

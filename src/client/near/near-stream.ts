@@ -96,12 +96,12 @@ export class NearStream implements AnswerSource {
     if (!isAwaited && this.#unconfirmedBytes < UNCONFIRMED_BYTES_MAX) return undefined
     this.#acknowledged = this.#told
     this.#unconfirmedBytes = 0
-    return toldFrame(this.#told)
+    return acknowledgementFrame(this.#told)
   }
 
   /** The frame that tells the node not to wait for this client any more; undefined if it never does. */
   get farewell(): Uint8Array | undefined {
-    return this.#hasLeases ? toldFrame(KEEPS_NOTHING) : undefined
+    return this.#hasLeases ? acknowledgementFrame(KEEPS_NOTHING) : undefined
   }
 
   /** Handles what the node wrote between its results. @throws CacheError PROTOCOL_ERROR */
@@ -257,9 +257,9 @@ export class NearStream implements AnswerSource {
   }
 }
 
-function toldFrame(changes: number): Uint8Array {
+function acknowledgementFrame(changes: number): Uint8Array {
   const w = new ByteWriter(16)
-  beginFrame(w, FrameType.told)
+  beginFrame(w, FrameType.noticesAck)
   w.varint(changes)
   return finishFrame(w)
 }

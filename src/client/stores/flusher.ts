@@ -40,7 +40,7 @@ export class Flusher {
   /** Whether an early pass is still owed. At the limit no write is acknowledged, so none would ask again. */
   #isHurried = false
   #failures = 0
-  #hasToldOfDenial = false
+  #hasReportedDenial = false
   /** Whether a failed record may still be accepted, as far as this process has seen. */
   #hasRetries = false
   /** When this process last tried failed records again. */
@@ -140,8 +140,8 @@ export class Flusher {
       return undefined
     }).catch(toCacheError)
     // The application's own calls tell of an outage of the cluster.
-    if (error?.code === 'PERMISSION_DENIED' && !this.#hasToldOfDenial) {
-      this.#hasToldOfDenial = true
+    if (error?.code === 'PERMISSION_DENIED' && !this.#hasReportedDenial) {
+      this.#hasReportedDenial = true
       report([], error)
     }
     this.#failures = error === undefined ? 0 : this.#failures + 1

@@ -28,7 +28,7 @@ import type { LogFollower } from '../log/log-follower.ts'
 import type { SavedLogs } from '../log/saved-log.ts'
 import type { SiteNotes } from '../log/site-notes.ts'
 import type { Locks } from '../primary/locks.ts'
-import { NEAR_LEASE_MS, type Told } from '../state/clients/unacknowledged-changes.ts'
+import { NEAR_LEASE_MS, type NotifiedClient } from '../state/clients/unacknowledged-changes.ts'
 import { type ChangeBatcher, PROPOSE_AGAIN_MS } from '../state/cluster/change-batcher.ts'
 import type { ClusterPort } from '../state/cluster/cluster-port.ts'
 import { LEASE_MS } from '../state/cluster/lease-grants.ts'
@@ -70,7 +70,7 @@ const ANSWERED_MS = 500
 const CUT_AFTER_MS = 10_000
 const NEVER = Number.NEGATIVE_INFINITY
 /** Those that only an earlier primary knows. */
-const UNKNOWN_CLIENTS: Told = { late: () => {} }
+const UNKNOWN_CLIENTS: NotifiedClient = { late: () => {} }
 
 export class Failover {
   readonly #parts: FailoverParts

@@ -83,7 +83,7 @@ export class PrimaryMoves {
     if (this.#kept.hasLeases && this.#kept.dropsBeforeMove) {
       // Clients drop what they keep, so that the next primary need not wait for their leases (R79).
       this.#kept.left(replica.partition)
-      this.#unacknowledged.whenTold(replica.partition, undefined, () => this.advanced(replica))
+      this.#unacknowledged.whenAcknowledged(replica.partition, undefined, () => this.advanced(replica))
     }
     this.advanced(replica)
     return true
@@ -98,7 +98,7 @@ export class PrimaryMoves {
       return
     }
     if (move.target.acked < replica.lastSequence) return
-    if (!this.#unacknowledged.isTold(replica.partition, undefined)) return
+    if (!this.#unacknowledged.isAcknowledged(replica.partition, undefined)) return
     move.phase = 'proposed'
     this.#limit.succeeded(this.#clock.monotonicMs() - move.begunMs)
     this.#proposals.move({

@@ -336,12 +336,12 @@ export class LogSender {
   heartbeatInTurn(): void {
     const { clock, engine, hearing, topology } = this.#parts
     const nowMs = clock.monotonicMs()
-    const isTold =
+    const isUpToDate =
       this.#sent.length === 0 && this.moved.size === 0 && this.#marksSent === engine.marks.changes
     const receivedAgoMs = nowMs - hearing.logMs(this.node)
     if (
       this.#following &&
-      isTold &&
+      isUpToDate &&
       isPeersTurn(nowMs - this.lastSentMs, receivedAgoMs, topology.self > this.node)
     )
       this.#isPeersTurn = true

@@ -105,11 +105,11 @@ export class Coverage {
   #awaitClients(): void {
     const { unacknowledged, clock } = this.#parts
     for (const served of this.#searched.all) {
-      if (unacknowledged.isTold(served.partition, undefined)) continue
-      let isTold = false
-      this.#waits.push({ served, isOver: () => isTold })
-      unacknowledged.whenTold(served.partition, undefined, () => {
-        isTold = true
+      if (unacknowledged.isAcknowledged(served.partition, undefined)) continue
+      let isAcknowledged = false
+      this.#waits.push({ served, isOver: () => isAcknowledged })
+      unacknowledged.whenAcknowledged(served.partition, undefined, () => {
+        isAcknowledged = true
         this.#check(clock.monotonicMs())
       })
     }

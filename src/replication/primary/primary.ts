@@ -55,6 +55,7 @@ import type { ClearSteps } from './clear-steps.ts'
 import { changesNothing, conditionHolds } from './entry-condition.ts'
 import { writeCurrent } from './entry-result.ts'
 import { EVICTIONS_PER_WRITE, type ExpiryAndEviction } from './expiry-and-eviction.ts'
+import { InvalidationBarrier } from './invalidation-barrier.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
 import type { PendingOutcomes } from './pending-outcomes.ts'
 import type { PendingWrites } from './pending-writes.ts'
@@ -62,7 +63,6 @@ import { RecordedAnswers } from './recorded-answers.ts'
 import { rewrittenFields } from './rewritten-entry.ts'
 import type { Imports } from './sites/imports.ts'
 import type { TagSweeps } from './tag-sweeps.ts'
-import { ToldSink } from './told-sink.ts'
 import { durabilityOf, requireAllowed, requireStore, requireWritable } from './write-admission.ts'
 import { checkSum } from './write-limits.ts'
 
@@ -161,7 +161,7 @@ export class Primary {
       (region.sites !== undefined || !changesNothing(this.#parts.engine, replica.partition, op, body, nowMs))
     )
       return 'undone'
-    const told = region.coherent === true ? this.#toldSink(replica, request) : request.sink
+    const told = region.coherent === true ? this.#invalidationBarrier(replica, request) : request.sink
     const sink = op.opcode === Opcode.clear ? this.#parts.clearSteps.delaying(replica, told) : told
     const outcome = new Outcome(sink, request.requestId, op.opcode, request.deadlineMs)
     let session: SessionOutcomes | undefined
@@ -206,11 +206,11 @@ export class Primary {
   }
 
   /** Nobody sees a change in a coherent region before all know of it. */
-  #toldSink(replica: Replica, { op, body, sink }: WriteRequest): ToldSink {
+  #invalidationBarrier(replica: Replica, { op, body, sink }: WriteRequest): InvalidationBarrier {
     const { engine, unacknowledged } = this.#parts
     const isOfKey = specOf(op.opcode).subject === 'key'
     const hash = isOfKey ? engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd) : undefined
-    return new ToldSink(sink, unacknowledged, replica.partition, hash)
+    return new InvalidationBarrier(sink, unacknowledged, replica.partition, hash)
   }
 
   /** During an upgrade, some nodes do not. Entries then end with their time to live. */

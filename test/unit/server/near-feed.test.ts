@@ -39,9 +39,9 @@ describe('a client that keeps answers of a coherent region', () => {
     const { time, kept, unacknowledged, feed } = bench()
     keep(feed)
     kept.changed(PARTITION, HASH)
-    expect(unacknowledged.isTold(PARTITION, HASH)).toBe(false)
+    expect(unacknowledged.isAcknowledged(PARTITION, HASH)).toBe(false)
     await time.advance(NEAR_LEASE_MS + 50)
-    expect(unacknowledged.isTold(PARTITION, HASH)).toBe(true)
+    expect(unacknowledged.isAcknowledged(PARTITION, HASH)).toBe(true)
   })
 
   it('is not waited for once it acknowledges what it was told before it was to drop everything', () => {
@@ -49,8 +49,8 @@ describe('a client that keeps answers of a coherent region', () => {
     keep(feed)
     kept.changed(PARTITION, HASH)
     const next = new NearFeed(ports, feed)
-    expect(unacknowledged.isTold(PARTITION, HASH)).toBe(false)
+    expect(unacknowledged.isAcknowledged(PARTITION, HASH)).toBe(false)
     next.acknowledged(next.told)
-    expect(unacknowledged.isTold(PARTITION, HASH)).toBe(true)
+    expect(unacknowledged.isAcknowledged(PARTITION, HASH)).toBe(true)
   })
 })

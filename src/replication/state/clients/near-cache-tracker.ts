@@ -12,10 +12,10 @@
 
 import type { EntryIndex } from '../../../engine/entry-table.ts'
 import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
-import type { Told, UnacknowledgedChanges } from './unacknowledged-changes.ts'
+import type { NotifiedClient, UnacknowledgedChanges } from './unacknowledged-changes.ts'
 
 /** A client that keeps answers. It is told in the turn of the change. */
-export interface Keeper extends Told {
+export interface Keeper extends NotifiedClient {
   /** Until when it may use answers of coherent regions at most, in monotonic milliseconds. */
   readonly leaseUntilMs: number
   /** Changes that were written to its stream. */

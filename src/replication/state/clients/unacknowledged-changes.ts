@@ -15,7 +15,7 @@ import { onDemand } from '../../../kernel/scheduler.ts'
 export const NEAR_LEASE_MS = 1000
 
 /** A client whose acknowledgement is awaited. */
-export interface Told {
+export interface NotifiedClient {
   /** It did not acknowledge a change before its lease was over. */
   late(): void
 }
@@ -41,7 +41,7 @@ const SWEEP_MS = 20
 
 export class UnacknowledgedChanges {
   readonly #clock: Clock
-  readonly #byClient = new Map<Told, Notice[]>()
+  readonly #byClient = new Map<NotifiedClient, Notice[]>()
   /** By partition and hash, the oldest first. Those of a whole partition have no hash. */
   readonly #open = new Map<number, Map<number | undefined, Set<Notice>>>()
   readonly #parked = new Map<number, Parked[]>()
@@ -51,12 +51,12 @@ export class UnacknowledgedChanges {
   readonly #awaitsClients: boolean
   readonly #keepsOrder: boolean
   /** Test switch: reads show what clients may not know yet. */
-  readonly isShownWhenTold: boolean
+  readonly waitsForAcknowledgements: boolean
 
   constructor(clock: Clock, scheduler: Scheduler, brokenRules?: BrokenRules) {
     this.#awaitsClients = keeps(brokenRules, 'coherent-told')
     this.#keepsOrder = keeps(brokenRules, 'coherent-in-order')
-    this.isShownWhenTold = keeps(brokenRules, 'coherent-shown-when-told')
+    this.waitsForAcknowledgements = keeps(brokenRules, 'coherent-shown-when-told')
     this.#clock = clock
     this.#sweep = onDemand(scheduler, SWEEP_MS, () => this.#expire())
   }
@@ -65,7 +65,13 @@ export class UnacknowledgedChanges {
    * A client was told of a change, as its `item`-th, and may use the former answer until `untilMs`.
    * @param hash undefined: of all keys of the partition
    */
-  wait(partition: number, hash: number | undefined, client: Told, item: number, untilMs: number): void {
+  wait(
+    partition: number,
+    hash: number | undefined,
+    client: NotifiedClient,
+    item: number,
+    untilMs: number,
+  ): void {
     if (untilMs <= this.#clock.monotonicMs() || !this.#awaitsClients) return
     const notice = { item, untilMs, partition, hash: signed(hash), ticket: ++this.#ticket }
     const ofClient = this.#byClient.get(client)
@@ -80,7 +86,7 @@ export class UnacknowledgedChanges {
   }
 
   /** The client knows of its first `item` changes. */
-  told(client: Told, item: number): void {
+  told(client: NotifiedClient, item: number): void {
     const notices = this.#byClient.get(client)
     if (notices === undefined) return
     let count = 0
@@ -88,7 +94,7 @@ export class UnacknowledgedChanges {
     this.#end(client, notices, count)
   }
 
-  isTold(partition: number, hash: number | undefined, since = 0): boolean {
+  isAcknowledged(partition: number, hash: number | undefined, since = 0): boolean {
     for (const notices of this.#concerned(partition, signed(hash)))
       for (const notice of notices) if (notice.ticket > since) return false
     return true
@@ -111,8 +117,8 @@ export class UnacknowledgedChanges {
   }
 
   /** Runs the task once all changes of the key up to now are told, perhaps at once. */
-  whenTold(partition: number, hash: number | undefined, run: () => void): void {
-    if (this.isTold(partition, hash)) {
+  whenAcknowledged(partition: number, hash: number | undefined, run: () => void): void {
+    if (this.isAcknowledged(partition, hash)) {
       run()
       return
     }
@@ -148,7 +154,7 @@ export class UnacknowledgedChanges {
   }
 
   /** Ends the first notices of a client. */
-  #end(client: Told, notices: Notice[], count: number): void {
+  #end(client: NotifiedClient, notices: Notice[], count: number): void {
     if (count === 0) return
     const ended = notices.splice(0, count)
     if (notices.length === 0) this.#byClient.delete(client)

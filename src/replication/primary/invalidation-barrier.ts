@@ -4,7 +4,7 @@ import type { CacheError } from '../../kernel/errors.ts'
 import type { Outcome, OutcomeSink } from '../state/clients/outcome.ts'
 import type { UnacknowledgedChanges } from '../state/clients/unacknowledged-changes.ts'
 
-export class ToldSink implements OutcomeSink {
+export class InvalidationBarrier implements OutcomeSink {
   readonly #sink: OutcomeSink
   readonly #unacknowledged: UnacknowledgedChanges
   readonly #partition: number
@@ -30,12 +30,12 @@ export class ToldSink implements OutcomeSink {
   }
 
   completed(outcome: Outcome): void {
-    if (this.#unacknowledged.isTold(this.#partition, this.#hash, this.#since)) {
+    if (this.#unacknowledged.isAcknowledged(this.#partition, this.#hash, this.#since)) {
       this.#sink.completed(outcome)
       return
     }
     const large = outcome.large?.retain()
-    this.#unacknowledged.whenTold(this.#partition, this.#hash, () => {
+    this.#unacknowledged.whenAcknowledged(this.#partition, this.#hash, () => {
       this.#sink.completed(outcome)
       large?.release()
     })
