@@ -12,7 +12,7 @@ import { type ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import { writeEntryValue } from '../replication/primary/entry-result.ts'
-import type { Keeper, NearCacheTracker } from '../replication/state/clients/near-cache-tracker.ts'
+import type { NearCacheTracker, TrackingClient } from '../replication/state/clients/near-cache-tracker.ts'
 import {
   NEAR_LEASE_MS,
   type UnacknowledgedChanges,
@@ -49,7 +49,7 @@ const LATE_MS = 10_000
 /** Stands for every partition. */
 const ALL_PARTITIONS = 0xffff_ffff
 
-export class NearFeed implements Keeper {
+export class NearFeed implements TrackingClient {
   takesValues = false
   /** Changes written to the stream. */
   told: number

@@ -1,11 +1,14 @@
 import { describe, expect, it } from 'vitest'
 import { KeptWatch } from '../../../src/replication/primary/kept-watch.ts'
 import type { LinearizableReads } from '../../../src/replication/primary/linearizable-reads.ts'
-import { type Keeper, NearCacheTracker } from '../../../src/replication/state/clients/near-cache-tracker.ts'
+import {
+  NearCacheTracker,
+  type TrackingClient,
+} from '../../../src/replication/state/clients/near-cache-tracker.ts'
 import type { ReplicaTable } from '../../../src/replication/state/replicas/replica-table.ts'
 
 /** A client that notes which partitions it was told to drop. */
-function keeper(forgotten: number[]): Keeper {
+function keeper(forgotten: number[]): TrackingClient {
   return {
     leaseUntilMs: 0,
     told: 0,

@@ -15,7 +15,7 @@ import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
 import type { NotifiedClient, UnacknowledgedChanges } from './unacknowledged-changes.ts'
 
 /** A client that keeps answers. It is told in the turn of the change. */
-export interface Keeper extends NotifiedClient {
+export interface TrackingClient extends NotifiedClient {
   /** Until when it may use answers of coherent regions at most, in monotonic milliseconds. */
   readonly leaseUntilMs: number
   /** Changes that were written to its stream. */
@@ -38,7 +38,7 @@ export interface Keeper extends NotifiedClient {
 
 const RECORDS_MAX = 2 ** 18
 const MASK = RECORDS_MAX - 1
-const KEEPERS_MAX = 0xffff
+const TRACKING_CLIENTS_MAX = 0xffff
 /** So many clients that are gone are taken out of the records in one pass. */
 const RETIRED_MAX = 1024
 /** End of a list. */
@@ -59,11 +59,11 @@ class RecordTable {
   /** The next record in the bucket, or in the list of free ones. */
   readonly next: Int32Array = new Int32Array(RECORDS_MAX + 1)
   /** The first keeper; NONE: the record is free. */
-  readonly keepers: Uint16Array = new Uint16Array(RECORDS_MAX + 1)
+  readonly trackingClients: Uint16Array = new Uint16Array(RECORDS_MAX + 1)
   /** Link to the next keeper. */
   readonly more: Int32Array = new Int32Array(RECORDS_MAX + 1)
   readonly flags: Uint8Array = new Uint8Array(RECORDS_MAX + 1)
-  readonly linkKeepers: Uint16Array = new Uint16Array(RECORDS_MAX + 1)
+  readonly linkClients: Uint16Array = new Uint16Array(RECORDS_MAX + 1)
   readonly linkNext: Int32Array = new Int32Array(RECORDS_MAX + 1)
 }
 
@@ -80,8 +80,8 @@ export class NearCacheTracker {
   #freeLink = NONE
   /** The record that ends next when there is no room. */
   #oldest = 1
-  readonly #keepers: (Keeper | undefined)[] = [undefined]
-  readonly #numbers = new Map<Keeper, number>()
+  readonly #trackingClients: (TrackingClient | undefined)[] = [undefined]
+  readonly #numbers = new Map<TrackingClient, number>()
   readonly #freeNumbers: number[] = []
   /** Of clients that are gone. Records may still name them, so no other client gets them. */
   readonly #retired: number[] = []
@@ -120,8 +120,14 @@ export class NearCacheTracker {
    * @param isLeased whether the region is coherent
    * @returns the record; 0 if there is no room for the client
    */
-  keep(partition: number, hash: number, keeper: Keeper, isPresent: boolean, isLeased: boolean): number {
-    const number = this.#numbers.get(keeper) ?? this.#admit(keeper)
+  keep(
+    partition: number,
+    hash: number,
+    trackingClient: TrackingClient,
+    isPresent: boolean,
+    isLeased: boolean,
+  ): number {
+    const number = this.#numbers.get(trackingClient) ?? this.#admit(trackingClient)
     if (number === NONE) return 0
     if (!this.#notesReaders) return RECORDS_MAX
     this.#table ??= new RecordTable()
@@ -132,17 +138,17 @@ export class NearCacheTracker {
     const former = found === NONE ? 0 : (t.flags[record] as number)
     t.flags[record] = former | (isPresent ? PRESENT : 0) | (isLeased ? LEASED : 0)
     this.#hasLeases ||= isLeased
-    if (t.keepers[record] === number) return record
+    if (t.trackingClients[record] === number) return record
     for (let link = t.more[record] as number; link !== NONE; link = t.linkNext[link] as number)
-      if (t.linkKeepers[link] === number) return record
+      if (t.linkClients[link] === number) return record
     const link = this.#takeLink(t)
     if (link === NONE) {
       // Its other clients lose the answer, so that there is room for this one.
       this.#tell(t, record)
-      t.keepers[record] = number
+      t.trackingClients[record] = number
       return record
     }
-    t.linkKeepers[link] = number
+    t.linkClients[link] = number
     t.linkNext[link] = t.more[record] as number
     t.more[record] = link
     return record
@@ -174,7 +180,7 @@ export class NearCacheTracker {
 
   /** Entries of the region were removed. */
   cleared(partition: number, regionId: number): void {
-    this.#tellAll(partition, regionId, (keeper) => keeper.forgotten(partition, regionId))
+    this.#tellAll(partition, regionId, (trackingClient) => trackingClient.forgotten(partition, regionId))
   }
 
   /** The region is gone. Another one may get its name, where what clients keep is wrong, even that there is no entry. */
@@ -183,54 +189,59 @@ export class NearCacheTracker {
   }
 
   invalidated(partition: number, regionId: number, tag: Uint8Array): void {
-    this.#tellAll(partition, regionId, (keeper) => keeper.invalidated(partition, regionId, tag))
+    this.#tellAll(partition, regionId, (trackingClient) =>
+      trackingClient.invalidated(partition, regionId, tag),
+    )
   }
 
   /** This node no longer knows what changes in the partition (R72). */
   left(partition: number): void {
     if (!this.partitions.delete(partition)) return
     this.#terms[partition] = this.#termOf(partition) + 1
-    this.#tellEach(partition, undefined, (keeper) => keeper.forgotten(partition, undefined))
+    this.#tellEach(partition, undefined, (trackingClient) => trackingClient.forgotten(partition, undefined))
   }
 
   /** The client keeps nothing any more. */
-  gone(keeper: Keeper): void {
-    const number = this.#numbers.get(keeper)
+  gone(trackingClient: TrackingClient): void {
+    const number = this.#numbers.get(trackingClient)
     if (number === undefined) return
-    this.#numbers.delete(keeper)
-    this.#keepers[number] = undefined
+    this.#numbers.delete(trackingClient)
+    this.#trackingClients[number] = undefined
     this.#retired.push(number)
     if (this.#numbers.size === 0) this.#clear()
     else if (this.#retired.length >= RETIRED_MAX) this.#purge()
   }
 
   /** The partition and hash of a record that the client keeps. */
-  find(record: number, keeper: Keeper): { readonly partition: number; readonly hash: number } | undefined {
+  find(
+    record: number,
+    trackingClient: TrackingClient,
+  ): { readonly partition: number; readonly hash: number } | undefined {
     const t = this.#table
-    if (t === undefined || !(record > 0 && record < this.#fresh) || t.keepers[record] === NONE)
+    if (t === undefined || !(record > 0 && record < this.#fresh) || t.trackingClients[record] === NONE)
       return undefined
-    if (!this.#numbers.has(keeper) || !this.#isCurrent(t, record)) return undefined
+    if (!this.#numbers.has(trackingClient) || !this.#isCurrent(t, record)) return undefined
     return { partition: t.partitions[record] as number, hash: t.hashes[record] as number }
   }
 
   /** Takes the clients that are gone out of all records, which frees their numbers. */
   #purge(): void {
     const t = this.#table
-    const isThere = (number: number): boolean => this.#keepers[number] !== undefined
+    const isThere = (number: number): boolean => this.#trackingClients[number] !== undefined
     for (let record = 1; t !== undefined && record < this.#fresh; record++) {
-      const first = t.keepers[record] as number
+      const first = t.trackingClients[record] as number
       if (first === NONE || (t.more[record] === NONE && isThere(first))) continue
       if (!this.#keepOnly(t, record, isThere)) this.#remove(t, record)
     }
     this.#freeNumbers.push(...this.#retired.splice(0))
   }
 
-  #admit(keeper: Keeper): number {
-    const number = this.#freeNumbers.pop() ?? this.#keepers.length
-    if (number > KEEPERS_MAX) return NONE
-    this.#keepers[number] = keeper
-    this.#numbers.set(keeper, number)
-    this.#takesValues ||= keeper.takesValues
+  #admit(trackingClient: TrackingClient): number {
+    const number = this.#freeNumbers.pop() ?? this.#trackingClients.length
+    if (number > TRACKING_CLIENTS_MAX) return NONE
+    this.#trackingClients[number] = trackingClient
+    this.#numbers.set(trackingClient, number)
+    this.#takesValues ||= trackingClient.takesValues
     return number
   }
 
@@ -247,7 +258,7 @@ export class NearCacheTracker {
     return NONE
   }
 
-  #create(t: RecordTable, partition: number, hash: number, keeper: number): number {
+  #create(t: RecordTable, partition: number, hash: number, trackingClient: number): number {
     if (this.#free === NONE && this.#fresh > RECORDS_MAX) this.#endOldest(t)
     let record = this.#free
     if (record === NONE) record = this.#fresh++
@@ -256,7 +267,7 @@ export class NearCacheTracker {
     t.hashes[record] = hash
     t.partitions[record] = partition
     t.terms[record] = this.#termOf(partition)
-    t.keepers[record] = keeper
+    t.trackingClients[record] = trackingClient
     t.more[record] = NONE
     t.next[record] = t.buckets[bucket] as number
     t.buckets[bucket] = record
@@ -276,59 +287,75 @@ export class NearCacheTracker {
     this.#remove(t, record)
   }
 
-  #tellAll(partition: number, regionId: number, tell: (keeper: Keeper) => void): void {
+  #tellAll(partition: number, regionId: number, tell: (trackingClient: TrackingClient) => void): void {
     if (this.partitions.has(partition)) this.#tellEach(partition, regionId, tell)
   }
 
   /** Tells all clients of a change to a region of the partition, or to all regions. Waits for those with a lease there. */
-  #tellEach(partition: number, regionId: number | undefined, tell: (keeper: Keeper) => void): void {
-    for (const keeper of this.#numbers.keys()) {
-      const before = keeper.told
-      tell(keeper)
-      if (keeper.hasLease(regionId) && (keeper.told !== before || keeper.isOver))
-        this.#unacknowledged?.wait(partition, undefined, keeper, keeper.told, keeper.leaseUntilMs)
+  #tellEach(
+    partition: number,
+    regionId: number | undefined,
+    tell: (trackingClient: TrackingClient) => void,
+  ): void {
+    for (const trackingClient of this.#numbers.keys()) {
+      const before = trackingClient.told
+      tell(trackingClient)
+      if (trackingClient.hasLease(regionId) && (trackingClient.told !== before || trackingClient.isOver))
+        this.#unacknowledged?.wait(
+          partition,
+          undefined,
+          trackingClient,
+          trackingClient.told,
+          trackingClient.leaseUntilMs,
+        )
     }
   }
 
   /** Tells all clients of the record, and forgets them. */
   #tell(t: RecordTable, record: number): void {
-    this.#tellOne(t, record, t.keepers[record] as number)
+    this.#tellOne(t, record, t.trackingClients[record] as number)
     for (let link = t.more[record] as number; link !== NONE; link = t.linkNext[link] as number)
-      this.#tellOne(t, record, t.linkKeepers[link] as number)
+      this.#tellOne(t, record, t.linkClients[link] as number)
     this.#freeLinks(t, record)
   }
 
   #tellOne(t: RecordTable, record: number, number: number): void {
-    const keeper = this.#keepers[number]
-    if (keeper === undefined) return
-    keeper.changed(record)
+    const trackingClient = this.#trackingClients[number]
+    if (trackingClient === undefined) return
+    trackingClient.changed(record)
     if (((t.flags[record] as number) & LEASED) === 0) return
     const partition = t.partitions[record] as number
-    this.#unacknowledged?.wait(partition, t.hashes[record], keeper, keeper.told, keeper.leaseUntilMs)
+    this.#unacknowledged?.wait(
+      partition,
+      t.hashes[record],
+      trackingClient,
+      trackingClient.told,
+      trackingClient.leaseUntilMs,
+    )
   }
 
   /** Tells all clients of the record the new entry. @returns whether any keeps it */
   #replace(t: RecordTable, record: number, entry: EntryIndex): boolean {
     return this.#keepOnly(t, record, (number) => {
-      const keeper = this.#keepers[number]
-      if (keeper?.replaced(record, entry) === true) return true
-      keeper?.changed(record)
+      const trackingClient = this.#trackingClients[number]
+      if (trackingClient?.replaced(record, entry) === true) return true
+      trackingClient?.changed(record)
       return false
     })
   }
 
   /** Takes the other clients out of the record. @returns whether any is left */
   #keepOnly(t: RecordTable, record: number, stays: (number: number) => boolean): boolean {
-    const keepers = [t.keepers[record] as number]
+    const trackingClients = [t.trackingClients[record] as number]
     for (let link = t.more[record] as number; link !== NONE; link = t.linkNext[link] as number)
-      keepers.push(t.linkKeepers[link] as number)
-    const left = keepers.filter(stays)
-    if (left.length === keepers.length) return true
+      trackingClients.push(t.linkClients[link] as number)
+    const left = trackingClients.filter(stays)
+    if (left.length === trackingClients.length) return true
     this.#freeLinks(t, record)
-    t.keepers[record] = left[0] ?? NONE
+    t.trackingClients[record] = left[0] ?? NONE
     for (const number of left.slice(1)) {
       const link = this.#takeLink(t)
-      t.linkKeepers[link] = number
+      t.linkClients[link] = number
       t.linkNext[link] = t.more[record] as number
       t.more[record] = link
     }
@@ -344,7 +371,7 @@ export class NearCacheTracker {
       t.next[at] = t.next[record] as number
     }
     this.#freeLinks(t, record)
-    t.keepers[record] = NONE
+    t.trackingClients[record] = NONE
     t.next[record] = this.#free
     this.#free = record
     this.#count--
