@@ -56,7 +56,6 @@ import { EntryRoom } from './memory/entry-room.ts'
 import { AtomicGroup, type Uncompress } from './primary/atomic-group.ts'
 import { ClearSteps } from './primary/clear-steps.ts'
 import { ExpiryAndEviction } from './primary/expiry-and-eviction.ts'
-import { KeptWatch } from './primary/kept-watch.ts'
 import { LinearizableReads } from './primary/linearizable-reads.ts'
 import { Locks } from './primary/locks.ts'
 import { PendingOutcomes } from './primary/pending-outcomes.ts'
@@ -67,6 +66,7 @@ import { Imports } from './primary/sites/imports.ts'
 import { TagStream } from './primary/sites/tag-stream.ts'
 import { TagInvalidator } from './primary/tag-invalidator.ts'
 import { TagSweeps } from './primary/tag-sweeps.ts'
+import { TrackingGuard } from './primary/tracking-guard.ts'
 import { WriteStages } from './primary/write-stages.ts'
 import { FillLeases } from './state/clients/fill-leases.ts'
 import { NearCacheTracker } from './state/clients/near-cache-tracker.ts'
@@ -161,8 +161,8 @@ export class Replicator {
   readonly tagStream: TagStream
   readonly fillLeases: FillLeases
   /** Answers in the near caches of clients. */
-  readonly kept: NearCacheTracker
-  readonly keptWatch: KeptWatch
+  readonly tracker: NearCacheTracker
+  readonly trackingGuard: TrackingGuard
   /** Changes of coherent regions that clients may not know of. */
   readonly unacknowledged: UnacknowledgedChanges
   readonly locks: Locks
@@ -227,14 +227,14 @@ export class Replicator {
       new PassedValues(memory.limitBytes),
     )
     const unacknowledged = new UnacknowledgedChanges(clock, scheduler, brokenRules)
-    const kept = new NearCacheTracker(unacknowledged, brokenRules)
+    const tracker = new NearCacheTracker(unacknowledged, brokenRules)
     this.sites = new Links(engine, clock, replicas)
     const curves = new HitCurves(engine, clock, regions, memory.limitBytes)
     this.curves = curves
     const state: NodeState = {
       curves,
       links: this.sites,
-      kept,
+      tracker,
       unacknowledged,
       fillLeases,
       engine,
@@ -266,7 +266,7 @@ export class Replicator {
       options.valueBytesMax,
       (bytes) => this.room.awaitValue(bytes),
     )
-    const applier = new Applier(engine, operations, regions, { fillLeases, kept, curves }, brokenRules)
+    const applier = new Applier(engine, operations, regions, { fillLeases, tracker, curves }, brokenRules)
     const { backlogBytes, clearedPerTurn, mediumBytesMax } = options
     const { maintenance } = ports
     const log = new ReplicationLog({
@@ -333,9 +333,9 @@ export class Replicator {
     this.importSearches = new Searches({ ...state, ...written })
     this.tagStream = new TagStream({ ...state, ...written })
     this.fillLeases = fillLeases
-    this.kept = kept
+    this.tracker = tracker
     this.unacknowledged = unacknowledged
-    this.keptWatch = new KeptWatch({ ...state, reads })
+    this.trackingGuard = new TrackingGuard({ ...state, reads })
     const pendingWrites = new PendingWrites({ ...state, ...written, largeValues: largeValuesOut })
     this.#clearSteps = clearSteps
     this.primary = new Primary({
@@ -368,7 +368,7 @@ export class Replicator {
       notes: log.notes,
       savedLogs,
     })
-    const moves = new PrimaryMoves(state, proposals, shipping, kept, unacknowledged)
+    const moves = new PrimaryMoves(state, proposals, shipping, tracker, unacknowledged)
     const spares = new SpareCopies(state)
     this.spares = spares
     const roles = new Roles({
@@ -490,7 +490,7 @@ export class Replicator {
     this.#engine.keepsValueVersions = isSupported(topology, 'valueVersions')
     if (regionIds !== this.#regions.ids)
       for (const regionId of regionIds)
-        if (this.#regions.get(regionId) === undefined) this.kept.dropped(regionId)
+        if (this.#regions.get(regionId) === undefined) this.tracker.dropped(regionId)
     this.shipping.adopt(before, topology, self)
     topology.partitions.forEach((record, partition) => {
       // A commit changes few partitions; the records of the others are the same objects.
@@ -656,7 +656,7 @@ export class Replicator {
   #checkIdleness(): void {
     const isMissed = this.shipping.isAnySilent(Math.min(1.5 * HEARTBEAT_MS, this.#options.replicaTimeoutMs))
     // Near caches lose their answers when a lease ends, so those leases are renewed with every heartbeat.
-    if (isMissed || this.kept.partitions.size > 0) this.#idleness.disturb()
+    if (isMissed || this.tracker.partitions.size > 0) this.#idleness.disturb()
     this.#idleness.check(this.#clock.monotonicMs(), this.backlog.end)
   }
 

@@ -131,7 +131,7 @@ export class Dispatcher {
     if (isRecorded) op.isMarked = op.tagCount > 0
     else {
       const entry = this.#readInto(outcome, replica, hash, context)
-      if (entry === NO_ENTRY && this.#isCoherent(op)) replicator.kept.ended(replica.partition, hash)
+      if (entry === NO_ENTRY && this.#isCoherent(op)) replicator.tracker.ended(replica.partition, hash)
       isRecorded = session !== undefined && recorded.record(replica, session, op.counter, outcome)
     }
     this.#sendWhenCurrent(replica, op, outcome)
@@ -544,7 +544,7 @@ export class Dispatcher {
     const { engine, replicator } = this.#ports
     const { partition, commitSequence } = replica
     // What expired or was hidden meanwhile is a change, too.
-    if (entry === NO_ENTRY) replicator.kept.ended(partition, hash)
+    if (entry === NO_ENTRY) replicator.tracker.ended(partition, hash)
     const sequence = entry === NO_ENTRY ? replica.lastSequence : engine.versionSequence(entry)
     return (
       sequence <= commitSequence &&

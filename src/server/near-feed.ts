@@ -21,14 +21,14 @@ import type { HitCurves } from '../replication/state/curves/hit-curves.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { May } from '../security/access.ts'
 import { HITS_FOLLOW } from '../wire/near-hits.ts'
-import { KEEPS_NOTHING, Status, writeKept, writeResult } from '../wire/results.ts'
+import { KEEPS_NOTHING, Status, writeResult, writeTracked } from '../wire/results.ts'
 import type { CallerAccess } from './caller-access.ts'
 
 export interface NearFeedPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
   readonly engine: Engine
-  readonly kept: NearCacheTracker
+  readonly tracker: NearCacheTracker
   readonly curves?: HitCurves
   readonly unacknowledged: UnacknowledgedChanges
   /** What the client may see. Undefined: everything. */
@@ -95,14 +95,14 @@ export class NearFeed implements TrackingClient {
     freshMs: number,
     coherentRegion: number | undefined,
   ): void {
-    const { clock, engine, kept, results } = this.#ports
+    const { clock, engine, tracker, results } = this.#ports
     const isCoherent = coherentRegion !== undefined
     if (this.#isOver || (isCoherent && clock.monotonicMs() < this.#lateUntilMs)) return
-    const record = kept.keep(replica.partition, hash, this, entry >= 0, isCoherent)
+    const record = tracker.keep(replica.partition, hash, this, entry >= 0, isCoherent)
     if (record === 0) return
     if (isCoherent) this.#leasedRegions.add(coherentRegion)
-    writeResult(results, requestId, Status.kept)
-    writeKept(results, replica.partition, record, freshMs, isCoherent ? NEAR_LEASE_MS : 0)
+    writeResult(results, requestId, Status.tracked)
+    writeTracked(results, replica.partition, record, freshMs, isCoherent ? NEAR_LEASE_MS : 0)
     this.#writeTags(results, engine, entry)
   }
 
@@ -112,7 +112,7 @@ export class NearFeed implements TrackingClient {
   }
 
   release(): void {
-    if (!this.#ports.kept.tellsInOrder) return
+    if (!this.#ports.tracker.tellsInOrder) return
     this.#isHeld = false
     const held = this.#held
     if (held.length === 0) return
@@ -130,13 +130,13 @@ export class NearFeed implements TrackingClient {
    * @returns whether counts of hits follow
    */
   used(records: ByteReader): boolean {
-    const { engine, kept, curves } = this.#ports
+    const { engine, tracker, curves } = this.#ports
     const entries: EntryIndex[] = []
     for (let left = USED_MAX; records.remaining > 0; left--) {
       const record = records.varint()
       if (record === HITS_FOLLOW) return true
       if (left === 0) break
-      const found = kept.find(record, this)
+      const found = tracker.find(record, this)
       if (found === undefined || !engine.isPrimary(found.partition)) continue
       entries.length = 0
       engine.collectFrom(found.partition, found.hash >>> 0, entries)
@@ -251,10 +251,10 @@ export class NearFeed implements TrackingClient {
   }
 
   #leave(): void {
-    const { clock, kept, scheduler } = this.#ports
+    const { clock, tracker, scheduler } = this.#ports
     const leftMs = this.#leaseUntilMs - clock.monotonicMs()
-    const gone = (): void => kept.gone(this)
-    if (leftMs > 0 && kept.hasLeases && kept.leasesOutlastStreams) scheduler.after(leftMs, gone)
+    const gone = (): void => tracker.gone(this)
+    if (leftMs > 0 && tracker.hasLeases && tracker.leasesOutlastStreams) scheduler.after(leftMs, gone)
     // Not at once: a record may be telling its clients of a change.
     else scheduler.nextTurn(gone)
   }

@@ -428,7 +428,7 @@ export class RequestRunner implements SessionParts {
       this.#context.body = NO_BODY
       // The response says that the client was told of every change.
       if (this.near.feed !== undefined) {
-        this.#ports.dataPlane()?.replicator.keptWatch.look()
+        this.#ports.dataPlane()?.replicator.trackingGuard.look()
         this.near.feed.promised()
       }
       this.#messages.flush()

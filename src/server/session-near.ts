@@ -44,9 +44,9 @@ export class SessionNear {
     if (this.feed === undefined || this.feed.isOver) {
       const flushSoon = (): void => this.#responses.flushSoon()
       const { clock, scheduler } = this.#ports
-      const { kept, unacknowledged, curves } = replicator
+      const { tracker, unacknowledged, curves } = replicator
       const [access, results] = [this.#access, this.#responses.results]
-      const ports = { clock, scheduler, engine, kept, curves, unacknowledged, access, results, flushSoon }
+      const ports = { clock, scheduler, engine, tracker, curves, unacknowledged, access, results, flushSoon }
       this.feed = new NearFeed(ports, this.feed)
       this.feed.hold()
     }

@@ -70,7 +70,7 @@ export const Status = {
    * No result, but a note about the next one, which has the same request id: the client is told when that answer changes.
    * Payload: see `Kept`. Version 4, like the following ones.
    */
-  kept: 8,
+  tracked: 8,
   /** Not a result: an answer has changed. The number of its record stands in place of the request id. No payload. */
   changed: 9,
   /** As `changed`, with the new answer: lifetime, tags, codec and value. */
@@ -93,7 +93,7 @@ export const Status = {
 } as const
 
 /** What `kept` says about an answer. */
-export interface Kept {
+export interface Tracked {
   partition: number
   /** Names the answer when it changes. */
   record: number
@@ -105,7 +105,7 @@ export interface Kept {
 }
 
 /** partition:varint record:varint freshMs:varint leaseMs:varint; tags follow */
-export function writeKept(
+export function writeTracked(
   w: ByteWriter,
   partition: number,
   record: number,
@@ -118,7 +118,7 @@ export function writeKept(
   w.varint(leaseMs)
 }
 
-export function readKept(r: ByteReader): Kept {
+export function readTracked(r: ByteReader): Tracked {
   return {
     partition: r.varint(),
     record: r.varint(),

@@ -286,7 +286,7 @@ export class Connection {
         if (traced?.requestId === requestId) traced.timed({ ...traced.part, ...times })
         continue
       }
-      if (near !== undefined && status >= Status.kept && status < Status.early) {
+      if (near !== undefined && status >= Status.tracked && status < Status.early) {
         near.told(status, requestId, r)
         continue
       }

@@ -3,7 +3,7 @@
 import { invalidArgument } from '../../kernel/errors.ts'
 import { parseDurationMs } from '../../kernel/units.ts'
 import { Flag } from '../../wire/operations.ts'
-import type { Kept } from '../../wire/results.ts'
+import type { Tracked } from '../../wire/results.ts'
 import type { Link } from '../calls/pending.ts'
 import { TELLING_VERSION } from '../calls/protocol-version.ts'
 import type { RegionHandle } from '../calls/target.ts'
@@ -52,7 +52,7 @@ export class NearRead {
   readonly #mark: number
   #regionId = 0
   #stream: NearStream | undefined
-  #kept: Kept | undefined
+  #tracked: Tracked | undefined
 
   constructor(cache: NearCache, region: RegionHandle, key: string) {
     this.#region = region
@@ -73,17 +73,17 @@ export class NearRead {
   /** The answer arrived. If nobody says when it changes, an earlier answer is dropped, too: it may be older. */
   answered(link: Link, requestId: number): void {
     this.#stream = link.near
-    this.#kept = this.#stream?.take(requestId)
-    if (this.#kept === undefined) this.#cache.forget(this.#key)
+    this.#tracked = this.#stream?.take(requestId)
+    if (this.#tracked === undefined) this.#cache.forget(this.#key)
   }
 
   /** Keeps the value, or that there is none. */
   keep(value: unknown, encoded?: EncodedValue, head?: EntryHead): void {
     const stream = this.#stream
-    const kept = this.#kept
-    if (stream === undefined || kept === undefined) return
-    this.#kept = undefined
-    const { partition, record, freshMs, leaseMs, tags } = kept
+    const tracked = this.#tracked
+    if (stream === undefined || tracked === undefined) return
+    this.#tracked = undefined
+    const { partition, record, freshMs, leaseMs, tags } = tracked
     const holdMs = this.#cache.isHotOnly ? HOT_HOLD_MS : Number.POSITIVE_INFINITY
     const freshUntilMs = stream.askedMs + (freshMs === 0 ? holdMs : Math.min(freshMs, holdMs))
     const fence = stream.fence(this.#regionId, partition)

@@ -12,7 +12,7 @@ import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { beginFrame, FrameType, finishFrame } from '../../wire/frames.ts'
 import { type NearHits, writeNearHits } from '../../wire/near-hits.ts'
-import { KEEPS_NOTHING, type Kept, readKept, readTagList, Status } from '../../wire/results.ts'
+import { KEEPS_NOTHING, readTagList, readTracked, Status, type Tracked } from '../../wire/results.ts'
 import { HitCounts } from './hit-counts.ts'
 import type { AnswerSource, Fence, NearEntry } from './near-entry.ts'
 import type { TaggedEntries } from './tagged-entries.ts'
@@ -73,8 +73,8 @@ export class NearStream implements AnswerSource {
   #unconfirmedBytes = 0
   /** Whether the node waits for acknowledgements. */
   #hasLeases = false
-  #kept: Kept | undefined
-  #keptFor = -1
+  #tracked: Tracked | undefined
+  #trackingOf = -1
 
   constructor(options: NearStreamOptions) {
     this.#options = options
@@ -108,17 +108,17 @@ export class NearStream implements AnswerSource {
   told(status: number, id: number, r: ByteReader): void {
     const start = r.at
     this.#apply(status, id, r)
-    if (status === Status.kept) return
+    if (status === Status.tracked) return
     this.#told++
     this.#unconfirmedBytes += RESULT_BYTES + r.at - start
   }
 
   #apply(status: number, id: number, r: ByteReader): void {
     switch (status) {
-      case Status.kept:
-        this.#kept = readKept(r)
-        this.#keptFor = id
-        this.#hasLeases ||= this.#kept.leaseMs > 0
+      case Status.tracked:
+        this.#tracked = readTracked(r)
+        this.#trackingOf = id
+        this.#hasLeases ||= this.#tracked.leaseMs > 0
         return
       case Status.changed:
         this.#changed(id)
@@ -147,11 +147,11 @@ export class NearStream implements AnswerSource {
   }
 
   /** What the node said about the answer to this request: undefined if it does not say when that changes. */
-  take(requestId: number): Kept | undefined {
-    const kept = this.#keptFor === requestId ? this.#kept : undefined
-    this.#kept = undefined
-    this.#keptFor = -1
-    return kept
+  take(requestId: number): Tracked | undefined {
+    const tracked = this.#trackingOf === requestId ? this.#tracked : undefined
+    this.#tracked = undefined
+    this.#trackingOf = -1
+    return tracked
   }
 
   fence(regionId: number, partition: number): Fence {

@@ -43,7 +43,7 @@ export class PrimaryMoves {
   readonly #scheduler: Scheduler
   readonly #proposals: ChangeBatcher
   readonly #shipping: LogShipping
-  readonly #kept: NearCacheTracker
+  readonly #tracker: NearCacheTracker
   readonly #unacknowledged: UnacknowledgedChanges
   readonly #moves = new Map<Replica, Move>()
   readonly #limit = new GrowingLimit(MOVE_TIMEOUT)
@@ -52,10 +52,10 @@ export class PrimaryMoves {
     { clock, scheduler }: { readonly clock: Clock; readonly scheduler: Scheduler },
     proposals: ChangeBatcher,
     shipping: LogShipping,
-    kept: NearCacheTracker,
+    tracker: NearCacheTracker,
     unacknowledged: UnacknowledgedChanges,
   ) {
-    this.#kept = kept
+    this.#tracker = tracker
     this.#unacknowledged = unacknowledged
     this.#clock = clock
     this.#scheduler = scheduler
@@ -80,9 +80,9 @@ export class PrimaryMoves {
     const { partitionEpoch } = replica
     this.#moves.set(replica, { replica, target, partitionEpoch, begunMs, timer, phase: 'freezing' })
     this.#shipping.flushSoon()
-    if (this.#kept.hasLeases && this.#kept.dropsBeforeMove) {
+    if (this.#tracker.hasLeases && this.#tracker.dropsBeforeMove) {
       // Clients drop what they keep, so that the next primary need not wait for their leases (R79).
-      this.#kept.left(replica.partition)
+      this.#tracker.left(replica.partition)
       this.#unacknowledged.whenAcknowledged(replica.partition, undefined, () => this.advanced(replica))
     }
     this.advanced(replica)

@@ -281,7 +281,7 @@ export class Roles {
     )
     this.#parts.reads.check()
     if (this.#endsFillLeasesWithRole) this.#parts.fillLeases.left(replica.partition)
-    this.#parts.kept.left(replica.partition)
+    this.#parts.tracker.left(replica.partition)
     this.#parts.locks.left(replica.partition)
     if (this.#parts.engine.isPrimary(replica.partition))
       this.#parts.engine.setPrimary(replica.partition, false)

@@ -32,7 +32,7 @@ export type ResolveStage = (stageId: number) => LargeValue | undefined
 /** What the primary knows of clients that read, load or keep entries. */
 export interface ClientsOfEntries {
   readonly fillLeases: FillLeases
-  readonly kept: NearCacheTracker
+  readonly tracker: NearCacheTracker
   readonly curves?: HitCurves
 }
 
@@ -49,7 +49,7 @@ export class Applier {
   readonly #effect: Effect = new Effect()
   readonly #regions: RegionTable | undefined
   readonly #fillLeases: FillLeases | undefined
-  readonly #kept: NearCacheTracker | undefined
+  readonly #tracker: NearCacheTracker | undefined
   readonly #curves: HitCurves | undefined
   readonly #sharesInvalidations: boolean
   readonly #hidesUntilRemoved: boolean
@@ -75,7 +75,7 @@ export class Applier {
     this.#sparesHistory = keeps(brokenRules, 'match-outside-history')
     this.#regions = regions
     this.#fillLeases = clients?.fillLeases
-    this.#kept = clients?.kept
+    this.#tracker = clients?.tracker
     this.#curves = clients?.curves
     this.#engine = engine
     this.#operations = operations
@@ -238,7 +238,7 @@ export class Applier {
           ? engine.clears.atOnce(partition, regionId, prefix)
           : engine.clears.begin(partition, { regionId, prefix, sequence })
       this.#fillLeases?.cleared(partition, regionId)
-      this.#kept?.cleared(partition, regionId)
+      this.#tracker?.cleared(partition, regionId)
       return
     }
     if (effect.kind === EffectKind.tagInvalidated || effect.kind === EffectKind.tagMatched) {
@@ -252,7 +252,7 @@ export class Applier {
       if (!isMarked) this.#fillLeases?.invalidated(partition, regionId, tag)
       if (effect.kind === EffectKind.tagInvalidated)
         curves?.invalidated(regionId, engine.hashTag(regionId, tag, 0, tag.length))
-      this.#kept?.invalidated(partition, regionId, tag)
+      this.#tracker?.invalidated(partition, regionId, tag)
       return
     }
     const hash = engine.hashKey(regionId, bytes, keyStart, keyEnd)
@@ -261,11 +261,11 @@ export class Applier {
     if (effect.kind === EffectKind.set) {
       this.latestMs = Math.max(this.latestMs, effect.createdAtMs)
       const stored = this.#put(replica, bytes, hash, versionEpoch, sequence, resolve)
-      this.#kept?.changed(partition, hash, stored)
+      this.#tracker?.changed(partition, hash, stored)
       curves?.written(regionId, hash, stored)
       return
     }
-    this.#kept?.changed(partition, hash)
+    this.#tracker?.changed(partition, hash)
     const entry = engine.find(partition, regionId, hash, bytes, keyStart, keyEnd)
     if (entry === NO_ENTRY) return
     if (engine.roleCount(entry) > 0) {

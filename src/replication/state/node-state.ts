@@ -34,7 +34,7 @@ export interface NodeState {
   /** Leases to load entries of which this node is primary. */
   readonly fillLeases: FillLeases
   /** Answers in the near caches of clients. */
-  readonly kept: NearCacheTracker
+  readonly tracker: NearCacheTracker
   /** Changes of coherent regions that clients may not know of. */
   readonly unacknowledged: UnacknowledgedChanges
   /** Samples of what the regions would hit at other sizes. */

@@ -16,7 +16,7 @@ import {
 } from '../../../src/wire/handshake.ts'
 import { type ListedLock, readListedLock, writeListedLock } from '../../../src/wire/locks.ts'
 import { type ReceivedMessage, readMessage } from '../../../src/wire/messages.ts'
-import { type Kept, readKept, readTagList, writeKept } from '../../../src/wire/results.ts'
+import { readTagList, readTracked, type Tracked, writeTracked } from '../../../src/wire/results.ts'
 import type { Target } from '../target.ts'
 import { target } from '../target.ts'
 import { golden } from './golden.ts'
@@ -80,15 +80,15 @@ const locks = target<readonly ListedLock[]>({
   },
 })
 
-const kept = target<readonly Kept[]>({
+const kept = target<readonly Tracked[]>({
   name: 'KEPT',
   samples: () => [...golden('near.txt', 'RESPONSE kept')].map((body) => body.slice(10)),
   refusals: ['PROTOCOL_ERROR'],
-  read: (body) => untilEnd(body, readKept),
+  read: (body) => untilEnd(body, readTracked),
   write: (all) => {
     const w = new ByteWriter(64)
     for (const { partition, record, freshMs, leaseMs, tags } of all) {
-      writeKept(w, partition, record, freshMs, leaseMs)
+      writeTracked(w, partition, record, freshMs, leaseMs)
       w.varint(tags.length)
       for (const tag of tags) w.text(tag)
     }

@@ -13,7 +13,7 @@ import { NearFeed } from '../../../src/server/near-feed.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { FrameType, openFrame } from '../../../src/wire/frames.ts'
 import { Codec } from '../../../src/wire/operations.ts'
-import { readKept, Status, writeTimes } from '../../../src/wire/results.ts'
+import { readTracked, Status, writeTimes } from '../../../src/wire/results.ts'
 import type { Sample } from './golden-file.ts'
 
 const HASH_KEY = { low: 1, high: 2 }
@@ -28,13 +28,13 @@ export function nearSamples(): readonly Sample[] {
   engine.addPartition(5)
   engine.setPrimary(5, true)
   const unacknowledged = new UnacknowledgedChanges(time, time)
-  const kept = new NearCacheTracker(unacknowledged)
+  const tracker = new NearCacheTracker(unacknowledged)
   const results = new ByteWriter(64)
   const feed = new NearFeed({
     clock: time,
     scheduler: time,
     engine,
-    kept,
+    tracker,
     unacknowledged,
     results,
     flushSoon: () => {},
@@ -94,7 +94,7 @@ function clientSamples(told: readonly Sample[]): Sample[] {
   for (const { bytes } of told) {
     const r = new ByteReader(bytes, 5)
     const [id, status] = [r.uint32(), r.uint8()]
-    if (status === Status.kept) readKept(new ByteReader(bytes, r.at))
+    if (status === Status.tracked) readTracked(new ByteReader(bytes, r.at))
     stream.told(status, id, r)
   }
   const fence = stream.fence(1, 5)

@@ -25,7 +25,15 @@ function bench(): {
   const kept = new NearCacheTracker(unacknowledged)
   const results = new ByteWriter(64)
   const engine = {} as Engine
-  const ports = { clock: time, scheduler: time, engine, kept, unacknowledged, results, flushSoon: () => {} }
+  const ports = {
+    clock: time,
+    scheduler: time,
+    engine,
+    tracker: kept,
+    unacknowledged,
+    results,
+    flushSoon: () => {},
+  }
   return { time, kept, unacknowledged, feed: new NearFeed(ports), ports }
 }
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { KeptWatch } from '../../../src/replication/primary/kept-watch.ts'
 import type { LinearizableReads } from '../../../src/replication/primary/linearizable-reads.ts'
+import { TrackingGuard } from '../../../src/replication/primary/tracking-guard.ts'
 import {
   NearCacheTracker,
   type TrackingClient,
@@ -25,16 +25,16 @@ function keeper(forgotten: number[]): TrackingClient {
 
 describe('before a response, a primary', () => {
   it('gives up partitions without a lease, also those that came in place of others', () => {
-    const kept = new NearCacheTracker()
+    const tracker = new NearCacheTracker()
     const leasedUntilMs = new Map([
       [1, 1000],
       [2, 100],
       [3, 100],
     ])
     const nowMs = { value: 0 }
-    const watch = new KeptWatch({
+    const watch = new TrackingGuard({
       clock: { monotonicMs: () => nowMs.value } as never,
-      kept,
+      tracker,
       replicas: { get: (partition: number) => partition } as unknown as ReplicaTable,
       reads: {
         wasSuspended: () => false,
@@ -44,19 +44,19 @@ describe('before a response, a primary', () => {
     })
     const forgotten: number[] = []
     const client = keeper(forgotten)
-    kept.keep(1, 7, client, true, false)
+    tracker.keep(1, 7, client, true, false)
     watch.look()
     // Partition 1 moves to another node. Then the client reads from partition 2.
-    kept.left(1)
-    kept.keep(2, 7, client, true, false)
+    tracker.left(1)
+    tracker.keep(2, 7, client, true, false)
     watch.look()
     nowMs.value = 200
     watch.look()
     expect(forgotten).toEqual([1, 2])
     // Another client comes when nobody keeps anything.
-    kept.gone(client)
+    tracker.gone(client)
     const next = keeper(forgotten)
-    kept.keep(3, 7, next, true, false)
+    tracker.keep(3, 7, next, true, false)
     watch.look()
     expect(forgotten).toEqual([1, 2, 3])
   })

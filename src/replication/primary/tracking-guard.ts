@@ -12,40 +12,40 @@ import type { NearCacheTracker } from '../state/clients/near-cache-tracker.ts'
 import type { ReplicaTable } from '../state/replicas/replica-table.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
 
-export interface KeptWatchParts {
+export interface TrackingGuardParts {
   readonly clock: Clock
-  readonly kept: NearCacheTracker
+  readonly tracker: NearCacheTracker
   readonly replicas: ReplicaTable
   readonly reads: LinearizableReads
   readonly brokenRules: BrokenRules | undefined
 }
 
-export class KeptWatch {
-  readonly #parts: KeptWatchParts
+export class TrackingGuard {
+  readonly #parts: TrackingGuardParts
   readonly #givesUp: boolean
   /** Until then no lease ends. */
   #untilMs = Number.NEGATIVE_INFINITY
   /** The last partition that was looked at. */
   #begun = 0
 
-  constructor(parts: KeptWatchParts) {
+  constructor(parts: TrackingGuardParts) {
     this.#parts = parts
     this.#givesUp = keeps(parts.brokenRules, 'near-needs-lease')
   }
 
   /** To be called before each response that answers a client which keeps answers. */
   look(): void {
-    const { clock, kept, replicas, reads } = this.#parts
-    if (kept.partitions.size === 0 || !this.#givesUp) return
+    const { clock, tracker, replicas, reads } = this.#parts
+    if (tracker.partitions.size === 0 || !this.#givesUp) return
     const nowMs = clock.monotonicMs()
-    if (nowMs < this.#untilMs && this.#begun === kept.begun && !reads.wasSuspended()) return
+    if (nowMs < this.#untilMs && this.#begun === tracker.begun && !reads.wasSuspended()) return
     this.#untilMs = Number.POSITIVE_INFINITY
-    for (const partition of kept.partitions) {
+    for (const partition of tracker.partitions) {
       const replica = replicas.get(partition)
       const untilMs = replica === undefined ? Number.NEGATIVE_INFINITY : reads.leasedUntilMs(replica)
-      if (untilMs <= nowMs) kept.left(partition)
+      if (untilMs <= nowMs) tracker.left(partition)
       else this.#untilMs = Math.min(this.#untilMs, untilMs)
     }
-    this.#begun = kept.begun
+    this.#begun = tracker.begun
   }
 }
