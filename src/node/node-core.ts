@@ -58,7 +58,7 @@ import { ForcedRecovery } from './recovery/forced-recovery.ts'
 import { ClusterAuthenticator, IDENTIFY, identifyForOthers } from './security/cluster-authenticator.ts'
 import { falseClaimReporter } from './security/false-claims.ts'
 import { securityFounderModule } from './security/security-founder.ts'
-import { SnapshotKeeper, type SnapshotMedium } from './snapshots/snapshot-keeper.ts'
+import { NodeSnapshots, type SnapshotMedium } from './snapshots/node-snapshots.ts'
 
 export interface NodePorts {
   readonly clock: Clock
@@ -119,7 +119,7 @@ export class NodeCore implements NodeContext {
   readonly recovery: ForcedRecovery
   readonly replicaChecks: ReplicaChecks = new ReplicaChecks(this)
   readonly lastComparison: LastComparison = new LastComparison(this)
-  readonly snapshots: SnapshotKeeper | undefined
+  readonly snapshots: NodeSnapshots | undefined
   readonly modules: NodeModules
   /** For clients in this process. */
   readonly local: LocalNode
@@ -381,10 +381,10 @@ export class NodeCore implements NodeContext {
     return new Callers({ ...ports, authenticator })
   }
 
-  #createSnapshots(): SnapshotKeeper | undefined {
+  #createSnapshots(): NodeSnapshots | undefined {
     const { options, ports } = this
     if (options.snapshots === undefined || ports.snapshots === undefined) return undefined
-    return new SnapshotKeeper(options.snapshots, {
+    return new NodeSnapshots(options.snapshots, {
       ...ports,
       medium: ports.snapshots,
       calls: this.control.calls,

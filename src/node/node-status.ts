@@ -1,6 +1,6 @@
 /** What a node reports about itself. */
 
-import type { SnapshotStatus } from './snapshots/snapshot-keeper.ts'
+import type { SnapshotStatus } from './snapshots/node-snapshots.ts'
 
 export interface PeerStatus {
   readonly nodeId: string

@@ -17,14 +17,14 @@ import type { CacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import { sleep } from '../kernel/sleep.ts'
 import type { LastComparison } from './last-comparison.ts'
-import type { SnapshotKeeper } from './snapshots/snapshot-keeper.ts'
+import type { NodeSnapshots } from './snapshots/node-snapshots.ts'
 
 export interface Stoppable {
   /** @returns whether all pending operations are answered */
   drain(): boolean
   /** Ends the streams of the operations that are still pending, so that none is acknowledged later. */
   abortPending(): void
-  readonly snapshots?: Pick<SnapshotKeeper, 'save' | 'handOver' | 'saveRest'> | undefined
+  readonly snapshots?: Pick<NodeSnapshots, 'save' | 'handOver' | 'saveRest'> | undefined
   readonly lastComparison?: Pick<LastComparison, 'run'>
   /** Resolves once other nodes have taken over. */
   leave(): Promise<void>

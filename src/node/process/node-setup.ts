@@ -18,7 +18,7 @@ import type { Log } from '../../kernel/log.ts'
 import { KeyRing } from '../../security/key-ring.ts'
 import { StorageKeys } from '../../security/storage-keys.ts'
 import { type Compression, withKeys } from '../../snapshot/compression.ts'
-import type { SnapshotMedium } from '../snapshots/snapshot-keeper.ts'
+import type { SnapshotMedium } from '../snapshots/node-snapshots.ts'
 
 const KEYS_TIMEOUT_MS = 10_000
 

@@ -48,7 +48,7 @@ export interface SnapshotMedium {
   open(): Promise<SnapshotStore>
 }
 
-export interface SnapshotKeeperPorts extends SuccessionPorts {
+export interface NodeSnapshotsPorts extends SuccessionPorts {
   readonly medium: SnapshotMedium
   readonly nodeId: string
   readonly random: Random
@@ -91,9 +91,9 @@ const UNUSABLE_MAX = 20
 /** How often the other nodes are notified that less of the loaded data is left. */
 const TELL_MS = 5000
 
-export class SnapshotKeeper implements NodeModule {
+export class NodeSnapshots implements NodeModule {
   readonly #options: SnapshotOptions
-  readonly #ports: SnapshotKeeperPorts
+  readonly #ports: NodeSnapshotsPorts
   #library: SnapshotLibrary | undefined
   #opening: Promise<void> | undefined
   /** The loaded data was damaged: no snapshot may build on it. */
@@ -122,7 +122,7 @@ export class SnapshotKeeper implements NodeModule {
   #isDrained = false
   #succession: Succession | undefined
 
-  constructor(options: SnapshotOptions, ports: SnapshotKeeperPorts) {
+  constructor(options: SnapshotOptions, ports: NodeSnapshotsPorts) {
     this.#options = options
     this.#ports = ports
     const inheritance = new Inheritance()
