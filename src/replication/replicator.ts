@@ -76,10 +76,10 @@ import { UnacknowledgedChanges } from './state/clients/unacknowledged-changes.ts
 import { AdoptedTopology } from './state/cluster/adopted-topology.ts'
 import { ChangeBatcher } from './state/cluster/change-batcher.ts'
 import { type ClusterPort, staticCluster } from './state/cluster/cluster-port.ts'
-import { Hearing } from './state/cluster/hearing.ts'
 import { Idleness } from './state/cluster/idleness.ts'
 import { LEASE_MS, LeaseGrants } from './state/cluster/lease-grants.ts'
 import { LedTime } from './state/cluster/led-time.ts'
+import { PeerActivity } from './state/cluster/peer-activity.ts'
 import { Quarantine } from './state/cluster/quarantine.ts'
 import { HitCurves } from './state/curves/hit-curves.ts'
 import type { NodeState } from './state/node-state.ts'
@@ -171,7 +171,7 @@ export class Replicator {
   readonly failover: Failover
   readonly #moves: PrimaryMoves
   readonly #failureTimes: FailureTimes
-  readonly #hearing: Hearing
+  readonly #peerActivity: PeerActivity
   readonly #silence: SilenceWatch
   readonly roles: Roles
   readonly spares: SpareCopies
@@ -199,7 +199,7 @@ export class Replicator {
     this.#clock = clock
     this.#options = options
     this.#failureTimes = options.failureTimes ?? FAILURE_TIMES.lan
-    this.#hearing = new Hearing(clock, this.#failureTimes.silentAfterMs, brokenRules)
+    this.#peerActivity = new PeerActivity(clock, this.#failureTimes.silentAfterMs, brokenRules)
 
     // State
     const regions = new RegionTable(engine)
@@ -247,7 +247,7 @@ export class Replicator {
       replicas,
       operations,
       faults,
-      hearing: this.#hearing,
+      peerActivity: this.#peerActivity,
       brokenRules,
     }
     this.#regions = regions
@@ -483,7 +483,7 @@ export class Replicator {
     this.#idleness.disturb()
     this.#topology.current = topology
     this.#topology.self = self
-    this.#hearing.adopt(before, topology)
+    this.#peerActivity.adopt(before, topology)
     const regionIds = this.#regions.ids
     this.#regions.adopt(topology)
     if (topology.regions !== before?.regions) this.sites.adopt(topology)
@@ -595,12 +595,12 @@ export class Replicator {
    */
   movePrimary(partition: number, node: NodeIndex): boolean {
     const replica = this.#replicas.get(partition)
-    if (!this.#hearing.isSteady(node, this.#clock.monotonicMs())) return false
+    if (!this.#peerActivity.isSteady(node, this.#clock.monotonicMs())) return false
     return replica !== undefined && !this.sites.needs(replica) && this.#moves.begin(replica, node)
   }
 
-  get hearing(): Pick<Hearing, 'silentMs' | 'isOftenSilent'> {
-    return this.#hearing
+  get peerActivity(): Pick<PeerActivity, 'silentMs' | 'isOftenSilent'> {
+    return this.#peerActivity
   }
 
   /** Whether another node has shown no sign of life for a second. False if this node has no role. */
@@ -608,7 +608,7 @@ export class Replicator {
     const { current, self } = this.#topology
     const node = current?.nodes.findIndex((one) => one.nodeId === nodeId && one.state !== 'gone') ?? -1
     if (self < 0 || node < 0 || node === self) return false
-    return this.#hearing.silentMs(node, this.#clock.monotonicMs()) > this.#failureTimes.passedOverAfterMs
+    return this.#peerActivity.silentMs(node, this.#clock.monotonicMs()) > this.#failureTimes.passedOverAfterMs
   }
 
   close(): void {
@@ -663,7 +663,7 @@ export class Replicator {
   #heartbeat(): void {
     const { primaries } = this.#replicas
     this.#heartbeats = (this.#heartbeats + 1) % COMPARE_HEARTBEATS
-    this.#hearing.tick(this.#clock.monotonicMs(), HEARTBEAT_MS)
+    this.#peerActivity.tick(this.#clock.monotonicMs(), HEARTBEAT_MS)
     this.#checkIdleness()
     const { isIdle } = this
     const visits = !isIdle || this.#heartbeats % VISIT_HEARTBEATS === 0

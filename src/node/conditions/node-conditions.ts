@@ -166,13 +166,15 @@ export class NodeConditions implements NodeModule {
   #unheard(): string[] {
     const { dataPlane, ports } = this.#node
     const nowMs = ports.clock.monotonicMs()
-    return this.#peers((node) => (dataPlane?.replicator.hearing.silentMs(node, nowMs) ?? 0) >= UNHEARD_MS)
+    return this.#peers(
+      (node) => (dataPlane?.replicator.peerActivity.silentMs(node, nowMs) ?? 0) >= UNHEARD_MS,
+    )
   }
 
   #unsteady(): string[] {
     const { dataPlane, ports } = this.#node
     const nowMs = ports.clock.monotonicMs()
-    return this.#peers((node) => dataPlane?.replicator.hearing.isOftenSilent(node, nowMs) === true)
+    return this.#peers((node) => dataPlane?.replicator.peerActivity.isOftenSilent(node, nowMs) === true)
   }
 
   /** The other members that match. None if this process is no member. */

@@ -75,7 +75,7 @@ export class SilenceWatch {
     this.#readsFirst = keeps(brokenRules, 'silence-after-reading')
     this.#helpsTakeovers = keeps(brokenRules, 'silence-in-takeover')
     this.#needsLatest = keeps(brokenRules, 'silence-latest-question')
-    this.#arm(parts.hearing.silentAfterMs)
+    this.#arm(parts.peerActivity.silentAfterMs)
   }
 
   /** A topology was adopted: a partition may wait for a process that has been silent for a while. */
@@ -214,22 +214,22 @@ export class SilenceWatch {
 
   /** The processes that are up in the record, and that this node does not hear. */
   #silent(): NodeIndex[] {
-    const { topology, clock, hearing } = this.#parts
+    const { topology, clock, peerActivity } = this.#parts
     const nowMs = clock.monotonicMs()
     return (topology.current?.nodes ?? []).flatMap(({ state }, node) =>
-      node !== topology.self && isUp(state) && hearing.isSilent(node, nowMs) ? [node] : [],
+      node !== topology.self && isUp(state) && peerActivity.isSilent(node, nowMs) ? [node] : [],
     )
   }
 
   /** Time until the next process may be silent. */
   #nextMs(): number {
-    const { topology, clock, hearing } = this.#parts
-    const { silentAfterMs } = hearing
+    const { topology, clock, peerActivity } = this.#parts
+    const { silentAfterMs } = peerActivity
     const nowMs = clock.monotonicMs()
     let nextMs = silentAfterMs
     topology.current?.nodes.forEach(({ state }, node) => {
       if (node === topology.self || !isUp(state)) return
-      const leftMs = silentAfterMs - hearing.silentMs(node, nowMs)
+      const leftMs = silentAfterMs - peerActivity.silentMs(node, nowMs)
       if (leftMs >= 0) nextMs = Math.min(nextMs, leftMs + 1)
     })
     return Math.min(nextMs, alignedMs(this.#parts.scheduler, nextMs))

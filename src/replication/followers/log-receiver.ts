@@ -234,9 +234,9 @@ export class LogReceiver {
     if (this.#rejected.size > 0) this.#rejected = new Map()
     if (this.#hasFrame) {
       this.#hasFrame = false
-      const { grants, hearing, clock } = this.#parts
+      const { grants, peerActivity, clock } = this.#parts
       const nowMs = clock.monotonicMs()
-      hearing.heardLog(this.node, nowMs)
+      peerActivity.heardLog(this.node, nowMs)
       // An ACK that only reports refusals acknowledges nothing new, so it grants nothing new.
       grants.granted(this.node, nowMs)
     }

@@ -140,7 +140,7 @@ export class LogSender {
 
   /** When the peer last answered. While it is the peer's turn, its heartbeat counts as an answer. */
   get lastAckMs(): number {
-    return this.#isPeersTurn ? Math.max(this.#ackMs, this.#parts.hearing.logMs(this.node)) : this.#ackMs
+    return this.#isPeersTurn ? Math.max(this.#ackMs, this.#parts.peerActivity.logMs(this.node)) : this.#ackMs
   }
 
   get linked(): boolean {
@@ -334,11 +334,11 @@ export class LogSender {
 
   /** As `heartbeat`, unless it would tell the peer nothing and it is the peer's turn. */
   heartbeatInTurn(): void {
-    const { clock, engine, hearing, topology } = this.#parts
+    const { clock, engine, peerActivity, topology } = this.#parts
     const nowMs = clock.monotonicMs()
     const isUpToDate =
       this.#sent.length === 0 && this.moved.size === 0 && this.#marksSent === engine.marks.changes
-    const receivedAgoMs = nowMs - hearing.logMs(this.node)
+    const receivedAgoMs = nowMs - peerActivity.logMs(this.node)
     if (
       this.#following &&
       isUpToDate &&
@@ -352,7 +352,7 @@ export class LogSender {
   acked(ack: Ack): ReadonlySet<Replica> {
     this.#available = this.#following
     this.#ackMs = this.#parts.clock.monotonicMs()
-    this.#parts.hearing.heard(this.node, this.#ackMs)
+    this.#parts.peerActivity.heard(this.node, this.#ackMs)
     const { rejected } = ack
     const touched = new Set<Replica>()
     let done = 0

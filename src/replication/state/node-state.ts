@@ -13,7 +13,7 @@ import type { NearCacheTracker } from './clients/near-cache-tracker.ts'
 import type { OperationTable } from './clients/operation-table.ts'
 import type { UnacknowledgedChanges } from './clients/unacknowledged-changes.ts'
 import type { AdoptedTopology } from './cluster/adopted-topology.ts'
-import type { Hearing } from './cluster/hearing.ts'
+import type { PeerActivity } from './cluster/peer-activity.ts'
 import type { HitCurves } from './curves/hit-curves.ts'
 import type { RegionTable } from './regions/region-table.ts'
 import type { ReplicaFaults } from './replicas/replica-faults.ts'
@@ -42,7 +42,7 @@ export interface NodeState {
   readonly replicas: ReplicaTable
   readonly operations: OperationTable
   readonly faults: ReplicaFaults
-  readonly hearing: Hearing
+  readonly peerActivity: PeerActivity
   /** Rules that a test breaks. */
   readonly brokenRules: BrokenRules | undefined
 }

@@ -28,7 +28,7 @@ const STEADY_AFTER_MS = 5_000
 const STEADY_AFTER_MAX_MS = 20_000
 const GAPS_COUNT_MS = 600_000
 
-export class Hearing {
+export class PeerActivity {
   /** A process that was not heard for this long is silent, in milliseconds. */
   readonly silentAfterMs: number
   readonly #clock: Clock

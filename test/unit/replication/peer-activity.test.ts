@@ -2,7 +2,7 @@
 
 import { describe, expect, it } from 'vitest'
 import type { Incarnation } from '../../../src/kernel/ids.ts'
-import { Hearing } from '../../../src/replication/state/cluster/hearing.ts'
+import { PeerActivity } from '../../../src/replication/state/cluster/peer-activity.ts'
 import { makeTopology } from '../../support/topologies.ts'
 
 const TOPOLOGY = makeTopology({ nodes: 2 })
@@ -11,7 +11,7 @@ const SILENT_AFTER_MS = 1100
 /** Node 1 as node 0 hears it. */
 class Bench {
   nowMs = 0
-  readonly hearing = new Hearing({ monotonicMs: () => this.nowMs, wallMs: () => 0 }, SILENT_AFTER_MS)
+  readonly hearing = new PeerActivity({ monotonicMs: () => this.nowMs, wallMs: () => 0 }, SILENT_AFTER_MS)
 
   constructor() {
     this.hearing.adopt(undefined, TOPOLOGY)
