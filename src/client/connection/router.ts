@@ -2,7 +2,7 @@
  * Routes each operation to a node by the topology, and retries or rejects those that fail.
  *
  * The topology arrives with the first contact and is pushed when it changes. The first one fixes the cluster's id:
- * nodes of another cluster are refused, until that one replaces it (succession.ts). Each node has one link (link-table.ts).
+ * nodes of another cluster are refused, until that one replaces it (cluster-switch.ts). Each node has one link (link-table.ts).
  *
  * The topology names each node with its incarnation. A restarted node has no role until a topology names its new
  * process. Until then it receives only operations addressed to it by name.
@@ -24,13 +24,13 @@ import { type RegionHandle, Target } from '../calls/target.ts'
 import { CallOrder, type QueuedCall } from '../order/call-order.ts'
 import type { OrderedCall, PendingOperation } from '../order/pending-operation.ts'
 import type { UnconfirmedWrite } from '../order/unconfirmed-writes.ts'
+import { ClusterSwitch } from './cluster-switch.ts'
 import type { ConnectionStatus } from './connection-status.ts'
 import type { DirectReads } from './direct-reads.ts'
 import { LinkTable, noPrimary } from './link-table.ts'
 import { type LinkOptions, NodeLink } from './node-link.ts'
 import { exceedsTimeout, Reachability, TAKEOVER_MS_MAX } from './reachability.ts'
 import { Refusals } from './refusals.ts'
-import { Succession } from './succession.ts'
 import { TopologyCache } from './topology-cache.ts'
 import type { TurnClock } from './turn-clock.ts'
 
@@ -85,7 +85,7 @@ export class Router {
   readonly #retry: RetryPolicy
   #clientId: string | undefined
   readonly #links = new LinkTable((address) => this.#createLink(address))
-  readonly #succession: Succession
+  readonly #clusterSwitch: ClusterSwitch
   /** By partition. */
   #primaries: (NodeLink | undefined)[] = []
   readonly #topologyCache = new TopologyCache()
@@ -109,7 +109,7 @@ export class Router {
       resume: (call, slot) => this.#submitAgain(call, slot),
       fail: (call, slot, error) => this.failed(call, slot, error, 'unsent'),
     })
-    this.#succession = new Succession(options, this.#links)
+    this.#clusterSwitch = new ClusterSwitch(options, this.#links)
     this.#refusals = new Refusals(options.scheduler)
     this.#reachability = new Reachability({
       clock: options.clock,
@@ -372,12 +372,12 @@ export class Router {
   #createLink(address: string): NodeLink {
     return new NodeLink(address, this.#options, {
       clusterId: (link, lane) =>
-        lane === 'operations' && this.#succession.isForeign(link) ? '' : this.topology.clusterId,
+        lane === 'operations' && this.#clusterSwitch.isForeign(link) ? '' : this.topology.clusterId,
       clientId: (session) => {
         this.#clientId ??= session
         return this.#clientId
       },
-      wrongCluster: (from, error) => this.#succession.refused(from, error),
+      wrongCluster: (from, error) => this.#clusterSwitch.refused(from, error),
       welcomed: (from, welcome) => this.#welcomed(from, welcome),
       topology: (from, bytes) => this.#heard(from, from.name, this.#topologyCache.decode(bytes)),
       topologyChange: (from, r) =>
@@ -401,7 +401,7 @@ export class Router {
       this.#heard(link, welcome.nodeId, this.#topologyCache.decode(welcome.topology))
       return
     }
-    this.#succession.starting(link)
+    this.#clusterSwitch.starting(link)
     // A node without a topology may still receive one that names it. It answers NOT_READY until then.
     link.hasRole = true
     this.#tellContact()
@@ -410,11 +410,11 @@ export class Router {
   /** Handles the topology that a node sent. */
   #heard(link: NodeLink, nodeId: string, topology: Topology): void {
     if (this.hasTopology && topology.clusterId !== this.topology.clusterId) {
-      this.#succession.admit(link, topology, this.topology)
+      this.#clusterSwitch.admit(link, topology, this.topology)
       this.#replaceCluster(topology)
       return
     }
-    this.#succession.confirmed(link)
+    this.#clusterSwitch.confirmed(link)
     const isNews = link.answersAs === undefined && link.operations.isOpen
     link.name = nodeId
     if (isNews) link.answersAs = nodeId

@@ -12,7 +12,7 @@
  *   partition from the newest one that has it.
  * - An error costs this snapshot, never service. It is logged once until it changes or is over. The same holds for a
  *   disk that hangs, which start (start-limit.ts) and stop (last-snapshot.ts) tell from a slow one. A stop ends with an
- *   error if it lacks its snapshot, or takes data from a cluster that goes on (succession.ts).
+ *   error if it lacks its snapshot, or takes data from a cluster that goes on (shutdown-handoff.ts).
  */
 
 import type { NodeCalls } from '../../control/node-calls.ts'
@@ -35,10 +35,10 @@ import type { NodeModule } from '../node-module.ts'
 import { withProgress } from './disk-progress.ts'
 import { Inheritance, OFFER, type Offer } from './heirs.ts'
 import { STOP_TIMEOUT_MS, whileItProgresses } from './last-snapshot.ts'
+import { ShutdownHandoff, type ShutdownHandoffPorts } from './shutdown-handoff.ts'
 import { contentOf, sourceOf, stopOf } from './snapshot-source.ts'
 import { untilTurnMs } from './snapshot-turns.ts'
 import { startLimit } from './start-limit.ts'
-import { Succession, type SuccessionPorts } from './succession.ts'
 import { warmStart } from './warm-start.ts'
 
 /** Where snapshots are stored, and how they are compressed. */
@@ -48,7 +48,7 @@ export interface SnapshotMedium {
   open(): Promise<SnapshotStore>
 }
 
-export interface NodeSnapshotsPorts extends SuccessionPorts {
+export interface NodeSnapshotsPorts extends ShutdownHandoffPorts {
   readonly medium: SnapshotMedium
   readonly nodeId: string
   readonly random: Random
@@ -120,7 +120,7 @@ export class NodeSnapshots implements NodeModule {
   #stopByMs: number | undefined
   /** The node takes no more writes, and acknowledges no more. */
   #isDrained = false
-  #succession: Succession | undefined
+  #handoff: ShutdownHandoff | undefined
 
   constructor(options: SnapshotOptions, ports: NodeSnapshotsPorts) {
     this.#options = options
@@ -177,9 +177,9 @@ export class NodeSnapshots implements NodeModule {
     this.#stopByMs = this.#ports.clock.monotonicMs() + stopTimeoutMs
     this.#timer?.cancel()
     const plane = this.#ports.plane()
-    this.#succession ??= plane && new Succession(plane, this.#ports)
+    this.#handoff ??= plane && new ShutdownHandoff(plane, this.#ports)
     const error = await this.#writeLast(this.#stopByMs, undefined)
-    if (error !== undefined) this.#succession?.keepNothing()
+    if (error !== undefined) this.#handoff?.keepNothing()
     return error
   }
 
@@ -187,7 +187,7 @@ export class NodeSnapshots implements NodeModule {
   async handOver(): Promise<CacheError | undefined> {
     const { stopTimeoutMs = STOP_TIMEOUT_MS } = this.#options
     const handOverByMs = (this.#stopByMs ?? 0) - REST_SHARE * stopTimeoutMs
-    const reason = await this.#succession?.complete(handOverByMs, handOverByMs + RECORD_SHARE * stopTimeoutMs)
+    const reason = await this.#handoff?.complete(handOverByMs, handOverByMs + RECORD_SHARE * stopTimeoutMs)
     if (reason === undefined) return undefined
     this.#ports.log.error('the node stops although the cluster needs its data', { reason })
     return new CacheError('STORAGE_FAILED', reason)
@@ -209,7 +209,7 @@ export class NodeSnapshots implements NodeModule {
     this.#state = 'closed'
     this.#timer?.cancel()
     this.#tellTimer?.cancel()
-    this.#succession?.close()
+    this.#handoff?.close()
     this.#abort.abort()
     if (this.#library !== undefined)
       await within(this.#ports.scheduler, CLOSE_MS, this.#library.close(), () => {})
@@ -353,7 +353,7 @@ export class NodeSnapshots implements NodeModule {
     const waited = await whileItProgresses(work, untilMs, {
       ...this.#ports,
       progress: () => this.#progress,
-      isPassedOn: () => this.#succession?.isPassedOn === true,
+      isPassedOn: () => this.#handoff?.isPassedOn === true,
       leave,
     })
     const isWritten = waited === 'ended' && (await work)

@@ -34,7 +34,7 @@ import {
 import { isBlocked, setsToHold, validInSync } from '../../topology/validity.ts'
 import { Heirs } from './heirs.ts'
 
-export interface SuccessionPorts {
+export interface ShutdownHandoffPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
   readonly log: Log
@@ -60,9 +60,9 @@ const UNDELIVERED_MS = 10_000
 /** How long the node waits for the record if no majority stays. The voters may be gone at any moment. */
 const LAST_COMMIT_MS = 1000
 
-export class Succession {
+export class ShutdownHandoff {
   readonly #plane: DataPlane
-  readonly #ports: SuccessionPorts
+  readonly #ports: ShutdownHandoffPorts
   readonly #begunMs: number
   readonly #timer: Timer
   /** By incarnation. */
@@ -82,7 +82,7 @@ export class Succession {
   #hasGivenUpSites = false
 
   /** Begins at once. */
-  constructor(plane: DataPlane, ports: SuccessionPorts) {
+  constructor(plane: DataPlane, ports: ShutdownHandoffPorts) {
     this.#plane = plane
     this.#ports = ports
     this.#begunMs = ports.clock.monotonicMs()

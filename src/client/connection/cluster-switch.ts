@@ -16,7 +16,7 @@ import type { LinkTable } from './link-table.ts'
 import type { NodeLink } from './node-link.ts'
 import type { TurnClock } from './turn-clock.ts'
 
-export interface SuccessionOptions {
+export interface ClusterSwitchOptions {
   readonly clock: TurnClock
   readonly scheduler: Scheduler
   readonly adoptsNewCluster: boolean
@@ -25,15 +25,15 @@ export interface SuccessionOptions {
 /** After this time, in milliseconds, the nodes of the old cluster are asked again. */
 const EVIDENCE_MS = 10_000
 
-export class Succession {
-  readonly #options: SuccessionOptions
+export class ClusterSwitch {
+  readonly #options: ClusterSwitchOptions
   readonly #links: LinkTable
   /** Links that last led to another cluster. */
   readonly #foreign = new WeakSet<NodeLink>()
   /** When the nodes of the old cluster were asked because a new one was seen. */
   #askedMs = Number.NEGATIVE_INFINITY
 
-  constructor(options: SuccessionOptions, links: LinkTable) {
+  constructor(options: ClusterSwitchOptions, links: LinkTable) {
     this.#options = options
     this.#links = links
   }
