@@ -48,7 +48,7 @@ export interface Contacts {
   /** Whether a stream to this very process is open. Default: to each. */
   runs?(process: ProcessName): boolean
   /** Default: no node is stopping or loading. */
-  readonly phases?: Pick<NodePhases, 'isStopping' | 'heirsOf' | 'isAnyLoading'>
+  readonly phases?: Pick<NodePhases, 'isStopping' | 'handoffTargetsOf' | 'isAnyLoading'>
 }
 
 export class CoordinatorTasks {
@@ -116,8 +116,10 @@ export class CoordinatorTasks {
       // A copy to a silent node would wait for it while another node could take it (R68).
       this.#liveness.verdict(nodeId, incarnation) === 'alive' && !this.#contacts.isHung(nodeId)
     const nodes = isEnding ? [] : stopping
-    const heirs = nodes.flatMap((node) => this.#contacts.phases?.heirsOf(topology.nodes[node]) ?? [])
-    changes.push(...this.#rebalance.changes(topology, isAlive, nowMs, { nodes, heirs }))
+    const handoffTargets = nodes.flatMap(
+      (node) => this.#contacts.phases?.handoffTargetsOf(topology.nodes[node]) ?? [],
+    )
+    changes.push(...this.#rebalance.changes(topology, isAlive, nowMs, { nodes, handoffTargets }))
     return changes
   }
 

@@ -18,7 +18,7 @@ export const LOADING: string = 'snapshots.loading'
 const LOADING_MS = 10_000
 
 /** A node that has agreed to take a partition from one that stops. */
-export type Heir = readonly [partition: number, node: NodeIndex]
+export type HandoffTarget = readonly [partition: number, node: NodeIndex]
 
 interface ProcessName {
   readonly nodeId: string
@@ -36,7 +36,10 @@ export interface NodePhasesPorts {
 export class NodePhases {
   readonly #ports: NodePhasesPorts
   /** By node. */
-  readonly #stopping = new Map<string, { readonly incarnation: string; readonly heirs: readonly Heir[] }>()
+  readonly #stopping = new Map<
+    string,
+    { readonly incarnation: string; readonly heirs: readonly HandoffTarget[] }
+  >()
   #loadingMs = Number.NEGATIVE_INFINITY
 
   constructor(self: ProcessName, ports: NodePhasesPorts) {
@@ -63,12 +66,12 @@ export class NodePhases {
     return process !== undefined && this.#stopping.get(process.nodeId)?.incarnation === process.incarnation
   }
 
-  heirsOf(process: ProcessName | undefined): readonly Heir[] {
+  handoffTargetsOf(process: ProcessName | undefined): readonly HandoffTarget[] {
     const said = process && this.#stopping.get(process.nodeId)
     return said?.incarnation === process?.incarnation ? (said?.heirs ?? []) : []
   }
 
-  #noteStopping(nodeId: string, incarnation: string, heirs: readonly Heir[]): void {
+  #noteStopping(nodeId: string, incarnation: string, heirs: readonly HandoffTarget[]): void {
     const isKnown = this.isStopping({ nodeId, incarnation })
     this.#stopping.set(nodeId, { incarnation, heirs })
     if (isKnown) return

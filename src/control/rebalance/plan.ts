@@ -17,7 +17,7 @@ import { standIn } from '../../topology/placement/failovers.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, type NodeIndex, type PartitionRecord, type Topology } from '../../topology/topology.ts'
 import { isBlocked, isKept } from '../../topology/validity.ts'
-import type { Heir } from '../node-phases.ts'
+import type { HandoffTarget } from '../node-phases.ts'
 
 /** With more partitions, proportionally more are moved at a time, so that a rebalance needs no more commits. */
 const PARTITIONS = 1024
@@ -33,10 +33,10 @@ export interface TransferLimits {
 /** The nodes that stop in order while the cluster goes on, and the heirs of their partitions. */
 export interface Stops {
   readonly nodes: readonly NodeIndex[]
-  readonly heirs: readonly Heir[]
+  readonly handoffTargets: readonly HandoffTarget[]
 }
 
-export const NO_STOPS: Stops = { nodes: [], heirs: [] }
+export const NO_STOPS: Stops = { nodes: [], handoffTargets: [] }
 
 /** A partition that lacks a replica. */
 interface Lack {
@@ -55,7 +55,7 @@ export function nextMoves(
   topology: Topology,
   limits: TransferLimits,
   isReachable: (node: NodeIndex) => boolean,
-  { nodes: stopping, heirs }: Stops = NO_STOPS,
+  { nodes: stopping, handoffTargets }: Stops = NO_STOPS,
 ): TopologyChange[] {
   const wanted = wantedPlacement(topology)
   // Computed once per node, since there are many partitions.
@@ -63,7 +63,7 @@ export function nextMoves(
   const able = topology.nodes.map(
     ({ state }, node) => state === 'active' && reachable[node] === true && !stopping.includes(node),
   )
-  const heirOf = new Map(heirs.filter(([, node]) => able[node]))
+  const handoffTargetOf = new Map(handoffTargets.filter(([, node]) => able[node]))
   const incoming = topology.nodes.map(() => 0)
   const outgoing = topology.nodes.map(() => 0)
   for (const { primary, learners } of topology.partitions) {
@@ -79,7 +79,7 @@ export function nextMoves(
   topology.partitions.forEach((record, partition) => {
     const isLeft = stopping.length > 0 && record.inSync.some((node) => stopping.includes(node))
     const places = isLeft
-      ? withHeir(record, wanted[partition] ?? [], able, heirOf.get(partition))
+      ? withHandoffTarget(record, wanted[partition] ?? [], able, handoffTargetOf.get(partition))
       : (wanted[partition] ?? [])
     // Fast path: nearly all partitions are in place nearly always.
     if (isAsWanted(record, places) || isBlocked(topology, record)) return
@@ -96,7 +96,7 @@ export function nextMoves(
         partition,
         node,
         copies,
-        isRepair: copies < places.length || heirOf.get(partition) === node,
+        isRepair: copies < places.length || handoffTargetOf.get(partition) === node,
       })
     }
     for (const node of superfluous(topology, record, places)) removed.push({ ...at, node })
@@ -124,14 +124,14 @@ export function nextMoves(
 }
 
 /** The wanted nodes and the replicas that stay, or the heir if none stays. */
-function withHeir(
+function withHandoffTarget(
   { inSync, learners }: PartitionRecord,
   wanted: readonly NodeIndex[],
   able: readonly boolean[],
-  heir: NodeIndex | undefined,
+  handoffTarget: NodeIndex | undefined,
 ): readonly NodeIndex[] {
   const staying = [...inSync, ...learners.map(({ node }) => node)].filter((node) => able[node])
-  if (staying.length === 0 && heir !== undefined) staying.push(heir)
+  if (staying.length === 0 && handoffTarget !== undefined) staying.push(handoffTarget)
   return [...new Set([...wanted, ...staying])]
 }
 

@@ -93,7 +93,7 @@ export class RebalanceDriver {
 
   #nextMoves(topology: Topology, isAlive: IsAlive, stops: Stops): TopologyChange[] {
     const alive = topology.nodes.map(({ nodeId, incarnation }) => isAlive(nodeId, incarnation))
-    const reachable = `${alive.join()} ${stops.nodes.join()} ${stops.heirs.join()}`
+    const reachable = `${alive.join()} ${stops.nodes.join()} ${stops.handoffTargets.join()}`
     if (this.#settled?.topology === topology && this.#settled.reachable === reachable) return []
     const moves = nextMoves(topology, this.#options, (node) => alive[node] === true, stops)
     if (moves.length === 0) this.#settled = { topology, reachable }

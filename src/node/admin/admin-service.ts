@@ -357,16 +357,16 @@ function find(topology: Topology, nodeId: string): NodeRecord {
 /** Partitions without a valid set, each with its heir. */
 function lostPartitions(
   topology: Topology,
-  heirOf: (partition: number, load: readonly number[]) => StartOver | undefined,
+  startOverOf: (partition: number, load: readonly number[]) => StartOver | undefined,
 ): StartOver[] {
   const load = topology.nodes.map(() => 0)
   for (const { primary } of topology.partitions) load[primary] = (load[primary] ?? 0) + 1
   return topology.partitions.flatMap((record, partition) => {
     if (!isBlocked(topology, record) || !lacksValidSet(topology, record)) return []
-    const heir = heirOf(partition, load)
-    if (heir === undefined) return []
-    load[heir.node] = (load[heir.node] ?? 0) + 1
-    return [heir]
+    const startOver = startOverOf(partition, load)
+    if (startOver === undefined) return []
+    load[startOver.node] = (load[startOver.node] ?? 0) + 1
+    return [startOver]
   })
 }
 

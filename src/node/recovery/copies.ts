@@ -60,13 +60,13 @@ export function bestCopies(held: readonly (readonly (Copy | null)[])[]): {
   const counts = { fromMemory: 0, fromSnapshots: 0, empty: 0 }
   const survivors = held.map((copies, index) => ({ copies, index, primaries: 0 }))
   const heirs = (held[0] ?? []).map((_, p) => {
-    const heir = survivors.reduce((best, one) =>
+    const newPrimary = survivors.reduce((best, one) =>
       (compare(one.copies[p], best.copies[p]) || best.primaries - one.primaries) > 0 ? one : best,
     )
-    heir.primaries++
-    const source = heir.copies[p]?.[2]
+    newPrimary.primaries++
+    const source = newPrimary.copies[p]?.[2]
     counts[source === undefined ? 'empty' : source === 'memory' ? 'fromMemory' : 'fromSnapshots']++
-    return heir.index
+    return newPrimary.index
   })
   return { heirs, counts }
 }

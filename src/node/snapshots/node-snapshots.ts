@@ -33,7 +33,7 @@ import type { NodeIndex, Topology } from '../../topology/topology.ts'
 import type { LoadedPosition } from '../../wire/control-frames.ts'
 import type { NodeModule } from '../node-module.ts'
 import { withProgress } from './disk-progress.ts'
-import { Inheritance, OFFER, type Offer } from './heirs.ts'
+import { HandoffReceiver, OFFER, type Offer } from './handoff-targets.ts'
 import { STOP_TIMEOUT_MS, whileItProgresses } from './last-snapshot.ts'
 import { ShutdownHandoff, type ShutdownHandoffPorts } from './shutdown-handoff.ts'
 import { contentOf, sourceOf, stopOf } from './snapshot-source.ts'
@@ -125,9 +125,9 @@ export class NodeSnapshots implements NodeModule {
   constructor(options: SnapshotOptions, ports: NodeSnapshotsPorts) {
     this.#options = options
     this.#ports = ports
-    const inheritance = new Inheritance()
-    // Only `Heirs` makes this call.
-    ports.calls.serve(OFFER, async (offer) => inheritance.answer(offer as Offer, ports.plane()))
+    const handoffReceiver = new HandoffReceiver()
+    // Only `HandoffTargets` makes this call.
+    ports.calls.serve(OFFER, async (offer) => handoffReceiver.answer(offer as Offer, ports.plane()))
   }
 
   /** Whether the node may ask for a role. */

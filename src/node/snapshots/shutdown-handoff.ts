@@ -3,7 +3,7 @@
  *
  * A partition is *passed on* if its members that stay are a valid set. Otherwise it would start over without this node, and
  * that outdates the node's snapshot. So the node tells all others that it is stopping, and which nodes have agreed to take such
- * partitions (heirs.ts). The coordinator has them copied there (control/rebalance/plan.ts), and their primaries hand over.
+ * partitions (handoff-targets.ts). The coordinator has them copied there (control/rebalance/plan.ts), and their primaries hand over.
  * A partition that no node takes is *kept*: only the snapshot has it. The node has that recorded, so that the partition waits
  * for it (topology/kept-partitions.ts). Otherwise the stop ends with an error.
  *
@@ -13,7 +13,7 @@
 
 import type { ControlPlane } from '../../control/control-plane.ts'
 import type { NodeCalls } from '../../control/node-calls.ts'
-import { type Heir, majorityStays, STOPPING } from '../../control/node-phases.ts'
+import { type HandoffTarget, majorityStays, STOPPING } from '../../control/node-phases.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
@@ -32,7 +32,7 @@ import {
   type PartitionRecord,
 } from '../../topology/topology.ts'
 import { isBlocked, setsToHold, validInSync } from '../../topology/validity.ts'
-import { Heirs } from './heirs.ts'
+import { HandoffTargets } from './handoff-targets.ts'
 
 export interface ShutdownHandoffPorts {
   readonly clock: Clock
@@ -67,7 +67,7 @@ export class ShutdownHandoff {
   readonly #timer: Timer
   /** By incarnation. */
   readonly #peers = new Map<string, Peer>()
-  readonly #heirs: Heirs
+  readonly #heirs: HandoffTargets
   /** The partitions that no node takes. */
   #kept: ReadonlySet<number> = new Set()
   /** A coordinator whose release knows no heirs. */
@@ -87,7 +87,7 @@ export class ShutdownHandoff {
     this.#ports = ports
     this.#begunMs = ports.clock.monotonicMs()
     this.#deliveredMs = this.#begunMs
-    this.#heirs = new Heirs(plane, ports.calls, () => this.#step())
+    this.#heirs = new HandoffTargets(plane, ports.calls, () => this.#step())
     this.#timer = every(ports.scheduler, TELL_MS, () => this.#step())
     this.#step()
   }
@@ -166,7 +166,7 @@ export class ShutdownHandoff {
     const said = {
       nodeId: self.nodeId,
       incarnation: self.incarnation,
-      heirs: goesOn ? this.#seekHeirs() : [],
+      heirs: goesOn ? this.#seekTargets() : [],
     }
     for (const { nodeId, incarnation, state } of topology.nodes)
       if (isUp(state)) void this.#tell(nodeId, incarnation, said)
@@ -185,7 +185,7 @@ export class ShutdownHandoff {
     }
   }
 
-  #seekHeirs(): readonly Heir[] {
+  #seekTargets(): readonly HandoffTarget[] {
     const { nodes } = this.#plane.topology
     const stays = (node: NodeIndex): boolean => this.#stays(node, this.#begunMs)
     const { coordinator } = this.#ports.control

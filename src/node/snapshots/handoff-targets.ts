@@ -8,7 +8,7 @@
  */
 
 import type { NodeCalls } from '../../control/node-calls.ts'
-import type { Heir } from '../../control/node-phases.ts'
+import type { HandoffTarget } from '../../control/node-phases.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import { groupOfPartition, takersOf } from '../../topology/placement/groups.ts'
@@ -34,7 +34,7 @@ const NAMED_MAX = 2048
 const ROOM_SHARE = 0.9
 
 /** The side of the node that stops. */
-export class Heirs {
+export class HandoffTargets {
   readonly #plane: DataPlane
   readonly #calls: Pick<NodeCalls, 'call'>
   readonly #answered: () => void
@@ -58,15 +58,15 @@ export class Heirs {
   seek(
     partitions: readonly number[],
     able: readonly NodeIndex[],
-  ): { readonly heirs: readonly Heir[]; readonly kept: ReadonlySet<number> } {
-    const heirs: Heir[] = []
+  ): { readonly heirs: readonly HandoffTarget[]; readonly kept: ReadonlySet<number> } {
+    const heirs: HandoffTarget[] = []
     const kept = new Set<number>()
     const offers = new Map<NodeIndex, number[]>()
     const open = able.filter((node) => !this.#full.has(node))
     for (const partition of partitions) {
-      const heir = this.#heirs.get(partition)
-      if (heir !== undefined && able.includes(heir)) {
-        if (!this.#holders(partition).includes(heir)) heirs.push([partition, heir])
+      const handoffTarget = this.#heirs.get(partition)
+      if (handoffTarget !== undefined && able.includes(handoffTarget)) {
+        if (!this.#holders(partition).includes(handoffTarget)) heirs.push([partition, handoffTarget])
         continue
       }
       const node = this.#choose(partition, open)
@@ -112,7 +112,7 @@ export class Heirs {
       partitions: offered.map((partition) => [partition, bytesOf(this.#plane, partition)]),
     }
     const taken = await this.#calls.call(topology.nodes[node]?.nodeId ?? '', OFFER, offer, CALL).then(
-      // `Inheritance` has answered.
+      // `HandoffReceiver` has answered.
       (reply) => (reply as OfferReply).taken,
       // It runs an earlier release, or takes no snapshots.
       (error: unknown) => (toCacheError(error).code === 'UNSUPPORTED' ? [] : undefined),
@@ -126,7 +126,7 @@ export class Heirs {
 }
 
 /** The side of a node that stays. */
-export class Inheritance {
+export class HandoffReceiver {
   /** By partition. */
   readonly #taken = new Map<number, { readonly incarnation: string; readonly bytes: number }>()
 
