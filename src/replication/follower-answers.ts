@@ -6,8 +6,8 @@
 import { ByteReader } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { NodeIndex } from '../topology/topology.ts'
-import { decodeAllowance } from '../wire/allowance-frame.ts'
 import { FrameType } from '../wire/frames.ts'
+import { decodeMemoryQuota } from '../wire/memory-quota-frame.ts'
 import type { Ack, ReplicaPosition } from '../wire/peer-frames.ts'
 import {
   decodeCompared,
@@ -26,7 +26,7 @@ import type { PrimaryMoves } from './failover/primary-moves.ts'
 import type { SilenceWatch } from './failover/silence-watch.ts'
 import type { LogShipping } from './followers/log-shipping.ts'
 import { type MarksParts, mergeMarks } from './followers/mark-frames.ts'
-import type { Allowances } from './memory/allowances.ts'
+import type { MemoryQuotas } from './memory/memory-quotas.ts'
 import type { LinearizableReads } from './primary/linearizable-reads.ts'
 import type { Replica } from './state/replicas/replica.ts'
 
@@ -39,7 +39,7 @@ export interface FollowerAnswersParts extends MarksParts {
   readonly antiEntropy: AntiEntropy
   readonly contentCheck: ContentCheck
   readonly silence: SilenceWatch
-  readonly allowances: Allowances
+  readonly memoryQuotas: MemoryQuotas
 }
 
 export class FollowerAnswers {
@@ -52,7 +52,7 @@ export class FollowerAnswers {
   /** A log stream to the follower is up. */
   linked(node: NodeIndex, stream: FrameStream, positions: readonly ReplicaPosition[]): void {
     const sender = this.#parts.shipping.peer(node)
-    this.#parts.allowances.end(node)
+    this.#parts.memoryQuotas.end(node)
     if (sender !== undefined) this.#advanced(sender.start(stream, positions))
   }
 
@@ -88,8 +88,8 @@ export class FollowerAnswers {
       case FrameType.silent:
         silence.answered(node, decodeSilence(new ByteReader(body, 1)))
         return
-      case FrameType.allowance:
-        this.#parts.allowances.set(node, decodeAllowance(new ByteReader(body, 1)))
+      case FrameType.memoryQuota:
+        this.#parts.memoryQuotas.set(node, decodeMemoryQuota(new ByteReader(body, 1)))
         return
       case FrameType.compared:
         for (const compared of decodeCompared(new ByteReader(body, 1))) antiEntropy.answered(node, compared)

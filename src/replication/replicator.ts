@@ -51,8 +51,8 @@ import { Applier } from './log/applier.ts'
 import { LogFollower } from './log/log-follower.ts'
 import { ReplicationLog } from './log/replication-log.ts'
 import { SavedLogs } from './log/saved-log.ts'
-import { Allowances } from './memory/allowances.ts'
 import { EntryRoom } from './memory/entry-room.ts'
+import { MemoryQuotas } from './memory/memory-quotas.ts'
 import { AtomicGroup, type Uncompress } from './primary/atomic-group.ts'
 import { ClearSteps } from './primary/clear-steps.ts'
 import { ExpiryAndEviction } from './primary/expiry-and-eviction.ts'
@@ -146,7 +146,7 @@ export class Replicator {
   readonly expiryAndEviction: ExpiryAndEviction
   /** The memory of this node for entries. */
   readonly room: EntryRoom
-  readonly #allowances: Allowances
+  readonly #memoryQuotas: MemoryQuotas
   readonly #clearSteps: ClearSteps
   readonly tagSweeps: TagSweeps
   readonly tagInvalidator: TagInvalidator
@@ -289,9 +289,9 @@ export class Replicator {
 
     // Memory
     const receivers = new Map<NodeIndex, LogReceiver>()
-    const allowances = new Allowances({ ...state, evictSoon: () => maintenance?.wake() })
-    const room = new EntryRoom({ ...state, receivers, allowances })
-    this.#allowances = allowances
+    const memoryQuotas = new MemoryQuotas({ ...state, evictSoon: () => maintenance?.wake() })
+    const room = new EntryRoom({ ...state, receivers, memoryQuotas })
+    this.#memoryQuotas = memoryQuotas
     this.room = room
 
     // Client operations
@@ -316,7 +316,7 @@ export class Replicator {
       log,
       shipping,
       room,
-      allowances,
+      memoryQuotas,
       clearSteps,
       removed,
     })
@@ -440,7 +440,7 @@ export class Replicator {
       contentCheck,
       antiEntropy,
       silence,
-      allowances,
+      memoryQuotas,
     })
 
     this.#timers = [
@@ -555,7 +555,7 @@ export class Replicator {
   peerLost(node: NodeIndex): void {
     this.#idleness.disturb()
     this.shipping.peer(node)?.stop()
-    this.#allowances.end(node)
+    this.#memoryQuotas.end(node)
   }
 
   peerAcked(node: NodeIndex, ack: Ack): void {

@@ -125,7 +125,7 @@ export const FrameType = {
   syncHeld: 0xac,
   silent: 0xad,
   heldMarks: 0xae,
-  allowance: 0xaf,
+  memoryQuota: 0xaf,
   verified: 0xa0,
 
   vote: 0xb0,

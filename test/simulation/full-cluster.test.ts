@@ -122,7 +122,7 @@ describe('a full cluster keeps its sessions and its newest pages', () => {
     cluster.network.onDelivery = (_from, _to, body) => types.add(body[0])
     await write(1000)
     await expectKept(300)
-    expect([types.has(FrameType.ack), types.has(FrameType.allowance)]).toEqual([true, false])
+    expect([types.has(FrameType.ack), types.has(FrameType.memoryQuota)]).toEqual([true, false])
   })
 })
 

@@ -128,7 +128,7 @@ export class PeerLink {
       case FrameType.verified:
       case FrameType.silent:
       case FrameType.heldMarks:
-      case FrameType.allowance:
+      case FrameType.memoryQuota:
         this.#handler.answered(this, body)
         return
       default:

@@ -1,6 +1,6 @@
 /**
  * The memory that this node has for entries, and its division among the primaries that fill it, this node included
- * (docs/internals/replication.md, "Memory"). Each primary is told its allowance and evicts to stay within it (allowances.ts).
+ * (docs/internals/replication.md, "Memory"). Each primary is told its allowance and evicts to stay within it (memory-quotas.ts).
  *
  * - The room is the watermark less all else that the node needs. Garbage does not reduce it (R105).
  * - Regions with a budget get the room first. The others share what is left (R104).
@@ -14,17 +14,22 @@
 import { keeps } from '../../kernel/rule-switch.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
-import { type Allowance, encodeAllowance, UNLIMITED, UNLIMITED_BYTES } from '../../wire/allowance-frame.ts'
+import {
+  encodeMemoryQuota,
+  type MemoryQuota,
+  UNLIMITED,
+  UNLIMITED_BYTES,
+} from '../../wire/memory-quota-frame.ts'
 import type { LogReceiver } from '../followers/log-receiver.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { Allowances } from './allowances.ts'
 import { fairShares } from './fair-shares.ts'
+import type { MemoryQuotas } from './memory-quotas.ts'
 
 export interface EntryRoomParts extends NodeState {
   /** By primary. */
   readonly receivers: ReadonlyMap<NodeIndex, LogReceiver>
   /** Of this node as primary. */
-  readonly allowances: Allowances
+  readonly memoryQuotas: MemoryQuotas
 }
 
 /** What the partitions of one primary hold on this node. */
@@ -54,7 +59,7 @@ export class EntryRoom {
   readonly #putsBudgetsFirst: boolean
   readonly #ignoresGarbage: boolean
   /** A new stream begins without an allowance. */
-  readonly #sent = new WeakMap<LogReceiver, Allowance>()
+  readonly #sent = new WeakMap<LogReceiver, MemoryQuota>()
   /** `engine.entriesBytes` at the last division. */
   #dividedAtBytes = 0
   /** Monotonic time until which `engine.awaitedValueBytes` is kept free. */
@@ -110,9 +115,9 @@ export class EntryRoom {
   }
 
   divide(): void {
-    const { engine, topology, receivers, allowances } = this.#parts
+    const { engine, topology, receivers, memoryQuotas } = this.#parts
     this.#dividedAtBytes = engine.entriesBytes
-    allowances.outdate()
+    memoryQuotas.outdate()
     const { heldBytes, roomBytes: wholeBytes } = this.measure()
     const awaitedBytes = this.#awaitedBytes()
     const roomBytes =
@@ -125,9 +130,9 @@ export class EntryRoom {
       isSupported(topology.current, 'allowances')
     ) {
       for (const [node, receiver] of receivers) this.#tell(receiver, shares?.get(node) ?? UNLIMITED)
-      allowances.set(topology.self, own)
+      memoryQuotas.set(topology.self, own)
     } else {
-      allowances.set(topology.self, this.#unaided(own, heldBytes - roomBytes))
+      memoryQuotas.set(topology.self, this.#unaided(own, heldBytes - roomBytes))
     }
   }
 
@@ -137,7 +142,7 @@ export class EntryRoom {
     return bytes > 0 && clock.monotonicMs() < this.#awaitedUntilMs ? bytes : 0
   }
 
-  #shares(roomBytes: number): Map<NodeIndex, Allowance> {
+  #shares(roomBytes: number): Map<NodeIndex, MemoryQuota> {
     const byPrimary = this.#holdings()
     const holdings = [...byPrimary.values()]
     const budgetedBytes = holdings.reduce((sum, one) => sum + one.budgetedBytes, 0)
@@ -179,7 +184,7 @@ export class EntryRoom {
    * Until all nodes know allowances, other primaries may go on filling this one. Before it is full, it gives up more
    * than its share of the regions without a budget.
    */
-  #unaided(own: Allowance, excessBytes: number): Allowance {
+  #unaided(own: MemoryQuota, excessBytes: number): MemoryQuota {
     const { memory, topology } = this.#parts
     const overBytes = excessBytes - (memory.limitBytes - memory.highBytes) / 4
     if (overBytes <= 0) return own
@@ -187,15 +192,15 @@ export class EntryRoom {
     return { ...own, unbudgetedBytes: Math.max(0, Math.min(own.unbudgetedBytes, leftBytes)) }
   }
 
-  #tell(receiver: LogReceiver, allowance: Allowance): void {
+  #tell(receiver: LogReceiver, memoryQuota: MemoryQuota): void {
     const sent = this.#sent.get(receiver) ?? UNLIMITED
     const isSame =
-      sent.partitions === allowance.partitions &&
-      isNear(sent.unbudgetedBytes, allowance.unbudgetedBytes) &&
-      isNear(sent.budgetedBytes, allowance.budgetedBytes)
+      sent.partitions === memoryQuota.partitions &&
+      isNear(sent.unbudgetedBytes, memoryQuota.unbudgetedBytes) &&
+      isNear(sent.budgetedBytes, memoryQuota.budgetedBytes)
     if (isSame) return
-    this.#sent.set(receiver, allowance)
-    receiver.send(encodeAllowance(allowance))
+    this.#sent.set(receiver, memoryQuota)
+    receiver.send(encodeMemoryQuota(memoryQuota))
   }
 }
 

@@ -1,6 +1,6 @@
 /**
  * Removes entries on the primary's own decision: expired ones, those over a region's budget or a node's allowance
- * (memory/allowances.ts), those of dropped regions, and those that a cleanup selects. Each removal is logged like a write,
+ * (memory/memory-quotas.ts), those of dropped regions, and those that a cleanup selects. Each removal is logged like a write,
  * since replicas never decide (R11).
  *
  * Each call removes a limited number of entries. Later writes and maintenance remove the rest.
@@ -11,8 +11,8 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import { EffectKind, writeEffectStart, writeKey } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
-import type { Allowances } from '../memory/allowances.ts'
 import type { EntryRoom } from '../memory/entry-room.ts'
+import type { MemoryQuotas } from '../memory/memory-quotas.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { isHiddenRegion } from '../state/regions/hidden-regions.ts'
 import type { Replica } from '../state/replicas/replica.ts'
@@ -22,7 +22,7 @@ export interface ExpiryAndEvictionParts extends NodeState {
   readonly log: ReplicationLog
   readonly shipping: LogShipping
   readonly room: EntryRoom
-  readonly allowances: Allowances
+  readonly memoryQuotas: MemoryQuotas
   readonly clearSteps: ClearSteps
   /** Counts a removed entry. */
   removed(regionId: number, why: 'evicted' | 'expired'): void
@@ -100,16 +100,16 @@ export class ExpiryAndEviction {
     for (const regionId of this.#parts.regions.ids) {
       while (count < limit && this.#isOverBudget(regionId) && this.#evictOne(regionId)) count++
     }
-    return count + this.#keepAllowances(limit - count)
+    return count + this.#enforceMemoryQuotas(limit - count)
   }
 
   /** To be called after each write that adds to the region. */
   makeRoom(replica: Replica, regionId: number): void {
-    this.#parts.allowances.count(replica)
+    this.#parts.memoryQuotas.count(replica)
     for (let i = 0; i < EVICTIONS_PER_WRITE && this.#isOverBudget(regionId); i++) {
       if (!this.#evictOne(regionId)) break
     }
-    this.#keepAllowances(EVICTIONS_PER_WRITE)
+    this.#enforceMemoryQuotas(EVICTIONS_PER_WRITE)
   }
 
   #isOverBudget(regionId: number): boolean {
@@ -121,11 +121,11 @@ export class ExpiryAndEviction {
     return engine.overBudget(regionId)
   }
 
-  #keepAllowances(limit: number): number {
-    const { room, allowances } = this.#parts
+  #enforceMemoryQuotas(limit: number): number {
+    const { room, memoryQuotas } = this.#parts
     room.check()
     let count = 0
-    while (count < limit && this.#evictEntry(allowances.victim())) count++
+    while (count < limit && this.#evictEntry(memoryQuotas.victim())) count++
     return count
   }
 
@@ -176,6 +176,6 @@ export class ExpiryAndEviction {
   #append(replica: Replica): void {
     const { log, shipping } = this.#parts
     shipping.append(replica, undefined, log.timeMs(replica), undefined)
-    this.#parts.allowances.count(replica)
+    this.#parts.memoryQuotas.count(replica)
   }
 }

@@ -3,10 +3,10 @@
 import { TagInvalidations } from '../../../src/engine/tag-invalidations.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { Effect, readEffect } from '../../../src/replication/log/effects.ts'
-import { decodeAllowance, encodeAllowance } from '../../../src/wire/allowance-frame.ts'
 import { decodeControl, encodeControl } from '../../../src/wire/control-frames.ts'
 import { FrameType, openFrame } from '../../../src/wire/frames.ts'
 import { decodeGossip, encodeGossip } from '../../../src/wire/gossip-frames.ts'
+import { decodeMemoryQuota, encodeMemoryQuota } from '../../../src/wire/memory-quota-frame.ts'
 import {
   decodeAck,
   decodePeerHello,
@@ -132,7 +132,7 @@ export const peerFrames: readonly Target[] = [
   frame('VERIFY', decodeVerify, encodeVerify),
   frame('VERIFIED', decodeVerified, encodeVerified),
   frame('SILENCE', decodeSilence, (silence) => encodeSilence(FrameType.silence, silence)),
-  frame('ALLOWANCE', decodeAllowance, encodeAllowance),
+  frame('ALLOWANCE', decodeMemoryQuota, encodeMemoryQuota),
   control,
   gossip,
   log,

@@ -3,7 +3,6 @@
 import { PING, PONG } from '../../../src/adapters/grpc/stream-pings.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { ERROR_KINDS, type ErrorCode } from '../../../src/kernel/errors.ts'
-import { decodeAllowance, encodeAllowance, UNLIMITED_BYTES } from '../../../src/wire/allowance-frame.ts'
 import {
   type ControlMessage,
   decodeControl,
@@ -28,6 +27,11 @@ import {
   encodeToken,
   encodeWelcome,
 } from '../../../src/wire/handshake.ts'
+import {
+  decodeMemoryQuota,
+  encodeMemoryQuota,
+  UNLIMITED_BYTES,
+} from '../../../src/wire/memory-quota-frame.ts'
 import { beginRequest } from '../../../src/wire/operations.ts'
 import {
   decodeAck,
@@ -432,7 +436,7 @@ function replication(): Sample[] {
     frame('SYNC_END with content', finishFrame(ended), (r) => readSyncName(r) && decodeSyncEnd(r), end),
     frame('SILENCE', encodeSilence(FrameType.silence, silence), decodeSilence, silence),
     frame('SILENT', encodeSilence(FrameType.silent, silence), decodeSilence, silence),
-    frame('ALLOWANCE', encodeAllowance(allowance), decodeAllowance, allowance),
+    frame('ALLOWANCE', encodeMemoryQuota(allowance), decodeMemoryQuota, allowance),
     frame('SYNC_HELD', finishFrame(held), listed, [
       sync,
       { hash: 0x8000_0001, versionEpoch: 3, sequence: SEQUENCE },

@@ -11,7 +11,7 @@ import type { ByteReader } from '../kernel/bytes.ts'
 import { FrameType } from './frames.ts'
 import { atEnd, encodeFrame, struct, varint } from './layouts.ts'
 
-export interface Allowance {
+export interface MemoryQuota {
   /** How many partitions of the primary the sender holds. The bytes are for all of them together. */
   readonly partitions: number
   /** Entries of regions without a budget. */
@@ -23,18 +23,22 @@ export interface Allowance {
 export const UNLIMITED_BYTES: number = Number.MAX_SAFE_INTEGER
 
 /** In force until a node sends another allowance. */
-export const UNLIMITED: Allowance = {
+export const UNLIMITED: MemoryQuota = {
   partitions: 0,
   unbudgetedBytes: UNLIMITED_BYTES,
   budgetedBytes: UNLIMITED_BYTES,
 }
 
-const ALLOWANCE = struct<Allowance>({ partitions: varint, unbudgetedBytes: varint, budgetedBytes: varint })
+const MEMORY_QUOTA = struct<MemoryQuota>({
+  partitions: varint,
+  unbudgetedBytes: varint,
+  budgetedBytes: varint,
+})
 
-export function encodeAllowance(allowance: Allowance): Uint8Array {
-  return encodeFrame(FrameType.allowance, ALLOWANCE, allowance)
+export function encodeMemoryQuota(memoryQuota: MemoryQuota): Uint8Array {
+  return encodeFrame(FrameType.memoryQuota, MEMORY_QUOTA, memoryQuota)
 }
 
-export function decodeAllowance(r: ByteReader): Allowance {
-  return atEnd(r, ALLOWANCE.read(r))
+export function decodeMemoryQuota(r: ByteReader): MemoryQuota {
+  return atEnd(r, MEMORY_QUOTA.read(r))
 }

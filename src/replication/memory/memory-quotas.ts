@@ -9,18 +9,18 @@
 import { type EntryIndex, NO_ENTRY } from '../../engine/engine.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
-import { type Allowance, UNLIMITED_BYTES } from '../../wire/allowance-frame.ts'
+import { type MemoryQuota, UNLIMITED_BYTES } from '../../wire/memory-quota-frame.ts'
 import type { NodeState } from '../state/node-state.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
-export interface AllowancesParts extends NodeState {
+export interface MemoryQuotasParts extends NodeState {
   /** An allowance is exceeded, and no write may come that evicts. */
   evictSoon(): void
 }
 
 /** The partitions that this node leads and another one holds. */
 interface Account {
-  allowance: Allowance
+  memoryQuota: MemoryQuota
   readonly partitions: Set<number>
   /** Bytes that may still be added. Negative: bytes to evict. */
   unbudgetedLeft: number
@@ -29,8 +29,8 @@ interface Account {
   readonly groups: Set<number>
 }
 
-export class Allowances {
-  readonly #parts: AllowancesParts
+export class MemoryQuotas {
+  readonly #parts: MemoryQuotasParts
   /** Test switches. */
   readonly #followsPartitions: boolean
   readonly #choosesByGroup: boolean
@@ -40,19 +40,19 @@ export class Allowances {
   readonly #budgeted: number[] = []
   #isStale = false
 
-  constructor(parts: AllowancesParts) {
+  constructor(parts: MemoryQuotasParts) {
     this.#parts = parts
     this.#followsPartitions = keeps(parts.brokenRules, 'allowance-names-partitions')
     this.#choosesByGroup = keeps(parts.brokenRules, 'evict-where-it-helps')
   }
 
-  set(node: NodeIndex, allowance: Allowance): void {
-    if (allowance.partitions === 0) {
+  set(node: NodeIndex, memoryQuota: MemoryQuota): void {
+    if (memoryQuota.partitions === 0) {
       this.end(node)
       return
     }
     const account = {
-      allowance,
+      memoryQuota,
       partitions: new Set<number>(),
       unbudgetedLeft: 0,
       budgetedLeft: 0,
@@ -154,16 +154,16 @@ export class Allowances {
       for (const { node } of replica.learners) add(node)
     }
     for (const account of this.#accounts.values()) {
-      const { unbudgetedBytes, budgetedBytes } = account.allowance
+      const { unbudgetedBytes, budgetedBytes } = account.memoryQuota
       account.unbudgetedLeft = this.#left(account, unbudgetedBytes, -account.unbudgetedLeft)
       account.budgetedLeft = this.#left(account, budgetedBytes, -account.budgetedLeft)
     }
   }
 
   /** Partitions that the node did not count yet bring their bytes with them: they are no reason to evict (R107). */
-  #left({ allowance, partitions }: Account, allowedBytes: number, heldBytes: number): number {
+  #left({ memoryQuota, partitions }: Account, allowedBytes: number, heldBytes: number): number {
     if (allowedBytes >= UNLIMITED_BYTES) return Number.POSITIVE_INFINITY
-    if (partitions.size <= allowance.partitions || !this.#followsPartitions) return allowedBytes - heldBytes
-    return Math.max(0, (allowedBytes * partitions.size) / allowance.partitions - heldBytes)
+    if (partitions.size <= memoryQuota.partitions || !this.#followsPartitions) return allowedBytes - heldBytes
+    return Math.max(0, (allowedBytes * partitions.size) / memoryQuota.partitions - heldBytes)
   }
 }
