@@ -68,7 +68,7 @@ export class Linker {
   }
 
   /** Its walk comes before the others. */
-  hurry(p: Partition): void {
+  prioritize(p: Partition): void {
     if (this.#walks.has(p)) this.#urgent.add(p)
   }
 

@@ -59,7 +59,7 @@ export class PartitionTags {
   awaitIndex(partition: number): boolean {
     const p = this.#catalog.partition(partition)
     if (this.#isIndexed(p)) return true
-    this.#linker.hurry(p)
+    this.#linker.prioritize(p)
     return false
   }
 

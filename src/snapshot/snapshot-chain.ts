@@ -108,7 +108,7 @@ export class SnapshotChain {
     for (const { id, summary, owns } of layers) {
       for await (const { key, kind, raw } of this.records(id, summary, summary.termsFrom, summary.records)) {
         if (kind !== RecordKind.terms) throw damaged(key, 'it has the wrong record type')
-        if (pace.over) await pace.turn({ hurry: true })
+        if (pace.over) await pace.turn({ isUrgent: true })
         readTerms(reader.reset(raw, 0, raw.length), (bucket, low, high) => {
           if (owns[bucket] !== 1) return
           live.add(low, high)

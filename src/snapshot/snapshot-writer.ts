@@ -201,7 +201,7 @@ export class SnapshotWriter {
     base: PartitionBase | undefined,
     tally: Tally,
     numbers: Numbers,
-    hurry: boolean,
+    isUrgent: boolean,
   ): Promise<Seal | 'left' | 'overrun' | 'damaged base'> {
     const { pace, source } = this.#options
     let chases = 0
@@ -216,7 +216,7 @@ export class SnapshotWriter {
         walk.known = await this.#unlessDamaged(partition, base.terms())
         if (walk.known === undefined) return giveUp('damaged base')
       }
-      await pace.turn({ hurry: hurry || walk.pressing })
+      await pace.turn({ isUrgent: isUrgent || walk.pressing })
       if (!walk.held) return giveUp('left')
       const before = batch.bytes + batch.largeBytes
       walk.slice(batch, pace)
@@ -262,7 +262,7 @@ export class SnapshotWriter {
       })
       this.#records++
       pace.moved(raw.length)
-      if (pace.over) await pace.turn({ hurry: false })
+      if (pace.over) await pace.turn({ isUrgent: false })
     }
   }
 
@@ -299,7 +299,7 @@ export class SnapshotWriter {
       })
       for (const value of large) {
         for (let piece = 0; piece < piecesOf(value.totalBytes); piece++) {
-          if (pace.over) await pace.turn({ hurry: true })
+          if (pace.over) await pace.turn({ isUrgent: true })
           await this.#emitPiece(partition, value, piece, tally, numbers)
         }
       }
@@ -338,7 +338,7 @@ export class SnapshotWriter {
     const termsFrom = numbers.next
     const digest = new Uint32Array(DIGEST_BUCKETS * 2)
     for (const raw of terms.sections(digest)) {
-      if (pace.over) await pace.turn({ hurry: true })
+      if (pace.over) await pace.turn({ isUrgent: true })
       await this.#pipe.add({
         key: recordKey(id, partition, numbers.next++),
         kind: RecordKind.terms,

@@ -59,13 +59,13 @@ export class TimeSlicer {
   }
 
   /** Waits for a later event-loop turn and begins a new slice. @throws CacheError ABORTED */
-  async turn(options: { readonly hurry?: boolean } = {}): Promise<void> {
+  async turn(options: { readonly isUrgent?: boolean } = {}): Promise<void> {
     do {
-      const owedMs = options.hurry === true ? 0 : this.#throttle.waitMs(this.#clock.monotonicMs())
+      const owedMs = options.isUrgent === true ? 0 : this.#throttle.waitMs(this.#clock.monotonicMs())
       // In steps, so that the signal is checked in between.
       await (owedMs > 0 ? sleep(this.#scheduler, Math.min(owedMs, WAIT_MS_MAX)) : nextTurn(this.#scheduler))
       this.begin()
-    } while (options.hurry !== true && this.owes)
+    } while (options.isUrgent !== true && this.owes)
   }
 
   /** Begins a new slice in this event-loop turn, after other waiting. @throws CacheError ABORTED */

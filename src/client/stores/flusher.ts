@@ -38,7 +38,7 @@ export class Flusher {
   /** `early`: the next pass starts soon, whoever has the lock of the interval. */
   #state: 'waiting' | 'early' | 'running' | 'closed' = 'waiting'
   /** Whether an early pass is still owed. At the limit no write is acknowledged, so none would ask again. */
-  #isHurried = false
+  #isUrgentlyDue = false
   #failures = 0
   #hasReportedDenial = false
   /** Whether a failed record may still be accepted, as far as this process has seen. */
@@ -57,12 +57,12 @@ export class Flusher {
   /** A write-behind is under way or acknowledged. */
   readonly written = (isUrgent: boolean): void => {
     if (this.#written++ === this.#flushed) this.#parts.calls.core.ports.processHold?.hold()
-    if (isUrgent) this.hurry()
+    if (isUrgent) this.flushNow()
   }
 
   /** Starts the next pass soon, unless the last one has failed. */
-  hurry(): void {
-    this.#isHurried = true
+  flushNow(): void {
+    this.#isUrgentlyDue = true
     if (this.#state === 'waiting') this.#wait(EARLY_MS, 'early')
   }
 
@@ -124,8 +124,8 @@ export class Flusher {
     const begunMs = clock.monotonicMs()
     this.#state = 'running'
     const error = await this.#enqueue(async () => {
-      const wasHurried = this.#isHurried
-      this.#isHurried = false
+      const wasUrgentlyDue = this.#isUrgentlyDue
+      this.#isUrgentlyDue = false
       if (this.#mode() === undefined) return undefined
       const ttl = Math.ceil(Math.min(flushIntervalMs * INTERVAL_SHARE, LOCK_TTL_MS_MAX))
       if (!isEarly && !(await takeLock(calls, INTERVAL_LOCK, ttl))) return undefined
@@ -136,7 +136,7 @@ export class Flusher {
       const failure = (await this.#pass(isRetrying ? 'retrying' : 'pending', 'try'))?.error
       if (failure?.code !== 'LOCK_TIMEOUT') return failure
       // The pass of another process may have begun before the records that are urgent.
-      this.#isHurried ||= wasHurried
+      this.#isUrgentlyDue ||= wasUrgentlyDue
       return undefined
     }).catch(toCacheError)
     // The application's own calls tell of an outage of the cluster.
@@ -146,7 +146,7 @@ export class Flusher {
     }
     this.#failures = error === undefined ? 0 : this.#failures + 1
     if (error !== undefined) this.#wait(backoffMs(RETRY, this.#failures - 1, random), 'early')
-    else if (this.#isHurried) this.#wait(EARLY_MS, 'early')
+    else if (this.#isUrgentlyDue) this.#wait(EARLY_MS, 'early')
     else this.#wait(Math.max(EARLY_MS, begunMs + flushIntervalMs - clock.monotonicMs()), 'waiting')
   }
 

@@ -341,7 +341,7 @@ export class StoredRegion {
         value,
         begunMs,
         send,
-        blocked: () => way.flusher.hurry(),
+        blocked: () => way.flusher.flushNow(),
       })
     } catch (error) {
       return rejectWithCallers(this.#calls.failure(error, method, key))

@@ -84,7 +84,7 @@ export class LogSender {
   /** Set once the peer has reported its positions. Records are sent only then. */
   #following = false
   /** A write waits for records that are held back until the next acknowledgement. */
-  #hurried = false
+  #flushesAfterAck = false
   /** The window was full before everything was sent. */
   #isCut = false
   #available = false
@@ -200,7 +200,7 @@ export class LogSender {
     this.#catchUps.length = 0
     this.#refusals.takeAll()
     this.#asks.clear()
-    this.#hurried = false
+    this.#flushesAfterAck = false
     this.#isCut = false
     this.moved.clear()
   }
@@ -283,8 +283,8 @@ export class LogSender {
    * A write waits for this peer's acknowledgement, so the records are sent at once. Only for a peer that is near and
    * busy, or overdue, they wait for the next acknowledgement and share a frame (kernel/round-trips.ts).
    */
-  hurry(): void {
-    if (this.#asks.size === 0 && this.#isWorthWaiting()) this.#hurried = true
+  flushUnlessBusy(): void {
+    if (this.#asks.size === 0 && this.#isWorthWaiting()) this.#flushesAfterAck = true
     else this.flush()
   }
 
@@ -304,7 +304,7 @@ export class LogSender {
 
   /** Sends pending records, and with them the watermarks that `moved`, as far as the window allows. */
   flush(): void {
-    this.#hurried = false
+    this.#flushesAfterAck = false
     this.#isCut = false
     if (this.#asks.size > 0) this.#sendAsks()
     while (this.#following && this.#inFlightBytes < this.#windowBytes) {
@@ -392,7 +392,7 @@ export class LogSender {
 
   /** To be called after `acked`: sends what waited for the acknowledgement. */
   flushWaiting(): void {
-    if (this.#hurried || this.#isCut || this.#catchUps.length > 0 || this.#asks.size > 0) this.flush()
+    if (this.#flushesAfterAck || this.#isCut || this.#catchUps.length > 0 || this.#asks.size > 0) this.flush()
   }
 
   /** The peer holds a large value that records may wait for, or has refused one. The other values may still arrive. */

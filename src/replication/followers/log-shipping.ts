@@ -139,7 +139,7 @@ export class LogShipping {
   }
 
   /** A write waits until enough replicas hold the log. */
-  hurry(replica: Replica, by: Durability): void {
+  flushFor(replica: Replica, by: Durability): void {
     let needed = by === 'all' ? replica.members.length : by === 'quorum' ? replica.quorum - 1 : 0
     const nowMs = this.#parts.clock.monotonicMs()
     for (const member of replica.members) {
@@ -250,7 +250,7 @@ export class LogShipping {
     this.#mediumBytes = 0
     if (this.#closed) return
     for (const peer of this.#probed) peer.probe()
-    for (const peer of this.#eager) peer.hurry()
+    for (const peer of this.#eager) peer.flushUnlessBusy()
     // `clear` takes longer, and allocates in the old generation.
     this.#eager = new Set()
     if (this.#probed.size > 0) this.#probed = new Set()

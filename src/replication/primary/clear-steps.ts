@@ -178,7 +178,7 @@ export class ClearSteps {
     log.effect.clear()
     writeClearStep(log.effect, clear, fromHash, nextHash)
     shipping.append(replica, undefined, log.timeMs(replica), undefined)
-    shipping.hurry(replica, 'all')
+    shipping.flushFor(replica, 'all')
     this.#unacknowledged.push({ replica, sequence: replica.lastSequence, work })
     walk.removed += applier.removed
     for (const [outcome, of] of this.#counted)

@@ -25,7 +25,7 @@ export class PendingOutcomes {
     replica.await(outcome, by)
     if (outcome.settled) return
     this.#sweep.wake()
-    this.#shipping.hurry(replica, by)
+    this.#shipping.flushFor(replica, by)
   }
 
   /** Asks the members to confirm that this node is still primary, for an answer that waits. */

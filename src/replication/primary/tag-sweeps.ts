@@ -62,7 +62,7 @@ export class TagSweeps {
   #sweep: Sweep | undefined
   /** When there was something to remove again. */
   #dueSinceMs = 0
-  #isHurried = false
+  #isUrgent = false
 
   constructor(parts: TagSweepsParts) {
     this.#parts = parts
@@ -72,7 +72,7 @@ export class TagSweeps {
   /** @throws CacheError OVERLOADED while too many invalidated entries wait for their removal */
   admit(replica: Replica, tags: number): void {
     const pending = this.#parts.engine.tags.invalidations(replica.partition)?.pending.length ?? 0
-    if (pending > PENDING_HIGH) this.#isHurried = true
+    if (pending > PENDING_HIGH) this.#isUrgent = true
     if (pending === 0 || pending + tags <= PENDING_MAX) return
     this.#add(replica)
     throw new CacheError(
@@ -84,7 +84,7 @@ export class TagSweeps {
   /** Whether another invalidation may be logged. If not, it removes some entries of earlier ones. */
   makeRoom(replica: Replica): boolean {
     const pending = this.#parts.engine.tags.invalidations(replica.partition)?.pending.length ?? 0
-    if (pending > PENDING_HIGH) this.#isHurried = true
+    if (pending > PENDING_HIGH) this.#isUrgent = true
     if (pending < PENDING_MAX) return true
     if (this.#sweep?.replica !== replica) this.#sweep = this.#oldest(replica)
     this.#run(STEP_ENTRIES_MAX)
@@ -131,11 +131,11 @@ export class TagSweeps {
   /** @returns whether there may be more to do */
   #step(): boolean {
     const { clock, pace, memory } = this.#parts
-    if (pace.isShared && !this.#isHurried && memory.level === 'normal') {
+    if (pace.isShared && !this.#isUrgent && memory.level === 'normal') {
       const growth = Math.min(1, (clock.monotonicMs() - this.#dueSinceMs - DELAY_MS) / GROWTH_MS)
       if (growth > 0) this.#run(Math.ceil(growth * STEP_ENTRIES))
     } else this.#run(STEP_ENTRIES_MAX)
-    if (this.#due.size === 0) this.#isHurried = false
+    if (this.#due.size === 0) this.#isUrgent = false
     return this.#due.size > 0
   }
 

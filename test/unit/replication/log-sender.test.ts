@@ -225,15 +225,15 @@ describe('the log to a peer', () => {
   ])('with much under way, lets records wait only for a near peer: %s', (_, roundTripMs, sent) => {
     bench.start()
     bench.append(0)
-    bench.log.hurry()
+    bench.log.flushUnlessBusy()
     bench.nowMs += roundTripMs
     bench.ack({ frameNumber: bench.frames()[0]?.number ?? 0, rejected: [] })
     bench.append(1, 8)
-    bench.log.hurry()
+    bench.log.flushUnlessBusy()
     bench.frames()
     for (let i = 0; i < 2; i++) {
       bench.append(0)
-      bench.log.hurry()
+      bench.log.flushUnlessBusy()
     }
     expect(bench.frames().map(({ records }) => records.map((one) => one.sequence))).toEqual(sent)
   })
@@ -244,7 +244,7 @@ describe('the log to a peer', () => {
     bench.ack({ frameNumber: bench.frames()[0]?.number ?? 0, rejected: [] })
     for (let i = 0; i < 3; i++) {
       bench.append(0)
-      bench.log.hurry()
+      bench.log.flushUnlessBusy()
       bench.nowMs += 60
     }
     const [first, ...others] = bench.frames()
@@ -262,13 +262,13 @@ describe('the log to a peer', () => {
   it('sends watermarks with records or a heartbeat, never alone upon an acknowledgement', () => {
     bench.start()
     bench.append(0)
-    bench.log.hurry()
+    bench.log.flushUnlessBusy()
     const [first] = bench.frames()
     const session = bench.operations.session(7, 7)
     session.advance(5)
     bench.log.moved.add(session)
     bench.ack({ frameNumber: first?.number ?? 0, rejected: [] })
-    bench.log.hurry()
+    bench.log.flushUnlessBusy()
     expect(bench.frames()).toEqual([])
     bench.log.heartbeat()
     expect(bench.frames().flatMap((frame) => frame.sessions)).toEqual([[7, 5]])

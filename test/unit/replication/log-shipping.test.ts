@@ -22,7 +22,7 @@ class Peer {
     this.lastSentMs = time.monotonicMs()
   }
 
-  hurry(): void {
+  flushUnlessBusy(): void {
     this.#sent('hurry')
   }
 
@@ -74,7 +74,7 @@ beforeEach(() => {
 
 it('sends at the end of the turn to a quorum, and to the others within 4 ms', async () => {
   shipping.flushLater()
-  shipping.hurry(replica, 'quorum')
+  shipping.flushFor(replica, 'quorum')
   await time.advance(1)
   expect(told()).toEqual([['hurry'], []])
   await time.advance(4)
@@ -82,7 +82,7 @@ it('sends at the end of the turn to a quorum, and to the others within 4 ms', as
 })
 
 it('sends to all at once when all are waited for', async () => {
-  shipping.hurry(replica, 'all')
+  shipping.flushFor(replica, 'all')
   await time.advance(1)
   expect(told()).toEqual([['hurry'], ['hurry']])
 })
@@ -90,7 +90,7 @@ it('sends to all at once when all are waited for', async () => {
 it('passes over who is not there, and takes the next', async () => {
   const [, first] = peers
   if (first !== undefined) first.available = false
-  shipping.hurry(replica, 'quorum')
+  shipping.flushFor(replica, 'quorum')
   await time.advance(1)
   expect(told()).toEqual([[], ['hurry']])
   expect(shipping.available(replica)).toBe(2)
@@ -98,13 +98,13 @@ it('passes over who is not there, and takes the next', async () => {
 
 it('sends at once, too, to who was sent nothing for 4 ms', async () => {
   await time.advance(5)
-  shipping.hurry(replica, 'quorum')
+  shipping.flushFor(replica, 'quorum')
   await time.advance(1)
   expect(told()).toEqual([['hurry'], ['hurry']])
 })
 
 it('sends one frame a turn however many writes wait', async () => {
-  for (let i = 0; i < 10; i++) shipping.hurry(replica, 'quorum')
+  for (let i = 0; i < 10; i++) shipping.flushFor(replica, 'quorum')
   await time.advance(1)
   expect(told()).toEqual([['hurry'], []])
 })
@@ -135,7 +135,7 @@ it('has no peers without a role', () => {
 
 it('sends nothing by itself once closed', async () => {
   shipping.flushLater()
-  shipping.hurry(replica, 'all')
+  shipping.flushFor(replica, 'all')
   shipping.close()
   shipping.flushSoon()
   await time.advance(100)
