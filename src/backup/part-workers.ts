@@ -167,7 +167,7 @@ export class PartWorkers {
   #countFailure(nodeId: string, error: CacheError): void {
     const failures = (this.#failures.get(nodeId) ?? 0) + 1
     this.#failures.set(nodeId, failures)
-    if (HOPELESS.includes(error.code) || failures >= FAILURES_MAX) throw error
+    if (NOT_RETRIED.includes(error.code) || failures >= FAILURES_MAX) throw error
   }
 
   #over(worker: Worker, nowMs: number, waits: boolean): void {
@@ -190,7 +190,12 @@ export class PartWorkers {
 }
 
 /** Errors that affect every node and will persist. */
-const HOPELESS: readonly string[] = ['CONFIGURATION', 'PERMISSION_DENIED', 'INVALID_ARGUMENT', 'UNSUPPORTED']
+const NOT_RETRIED: readonly string[] = [
+  'CONFIGURATION',
+  'PERMISSION_DENIED',
+  'INVALID_ARGUMENT',
+  'UNSUPPORTED',
+]
 
 function errorOf(nodeId: string, { code, message }: WritePartsReply): CacheError {
   return new CacheError(code === '' ? 'INTERNAL' : code, `${nodeId}: ${message}`, { node: nodeId })

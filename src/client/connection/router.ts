@@ -213,13 +213,13 @@ export class Router {
       // Before the first contact no region is known.
       const isEarly = reason.code === 'UNKNOWN_REGION' && !this.hasTopology
       const isLast = isNew && isTransient(reason) && this.#reachability.isLastAttempt(call.deadlineMs, true)
-      if (isLast || (isNew && this.#isHopeless(call, reason, 'unsent'))) this.#refuse(call, slot, reason)
+      if (isLast || (isNew && this.#shouldFailFast(call, reason, 'unsent'))) this.#refuse(call, slot, reason)
       else this.failed(call, slot, isEarly ? this.#reachability.error : reason, 'unsent')
     }
   }
 
   /** Whether the nodes that the call needs have been away for so long that another timeout would pass in vain. */
-  #isHopeless(call: Call, { code, node }: CacheError, stage: FailureStage): boolean {
+  #shouldFailFast(call: Call, { code, node }: CacheError, stage: FailureStage): boolean {
     if (code !== 'UNAVAILABLE' && (code !== 'NO_ROLE' || stage === 'answered')) return false
     const nowMs = this.#options.clock.nowMs()
     const { timeoutMs } = this.#options
@@ -299,7 +299,7 @@ export class Router {
     if (error.code === 'OVERLOADED' && error.node === undefined) return false
     const nowMs = this.#options.clock.nowMs()
     const attempt = call.nextAttempt(slot)
-    if (attempt === 1 && stage === 'answered' && this.#isHopeless(call, error, stage)) return false
+    if (attempt === 1 && stage === 'answered' && this.#shouldFailFast(call, error, stage)) return false
     if (this.#reachability.isLastAttempt(call.deadlineMs, attempt === 1)) return false
     const delayMs = this.#delayMs(attempt, error)
     if (delayMs === false || !(delayMs >= 0) || nowMs + delayMs >= call.deadlineMs) return false
