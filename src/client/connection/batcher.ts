@@ -159,7 +159,7 @@ export class Batcher {
   /** The stream is lost: fails what was sent and keeps the rest. */
   stop(error: CacheError): void {
     this.hold()
-    this.leftUnansweredMs = this.inFlight.owedSinceMs
+    this.leftUnansweredMs = this.inFlight.unansweredSinceMs
     this.inFlight.clear()
     this.#report(
       this.#takeAll((frame) => frame.state === 'sent'),

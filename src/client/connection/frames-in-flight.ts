@@ -36,7 +36,7 @@ export class FramesInFlight {
   }
 
   /** As `dueSinceMs`, and nothing else was heard either. */
-  get owedSinceMs(): number {
+  get unansweredSinceMs(): number {
     return Math.max(this.dueSinceMs, this.#heardMs)
   }
 

@@ -154,8 +154,8 @@ export class NodeLink implements BulkHost {
   }
 
   /** Since when the node has owed an answer other than a refusal, in monotonic milliseconds. `Infinity` if it owes none. */
-  get owedSinceMs(): number {
-    const unansweredMs = this.#absentSinceMs ?? this.operations.batcher.inFlight.owedSinceMs
+  get unansweredSinceMs(): number {
+    const unansweredMs = this.#absentSinceMs ?? this.operations.batcher.inFlight.unansweredSinceMs
     return Math.min(unansweredMs, this.#refusingSinceMs)
   }
 
@@ -281,7 +281,7 @@ export class NodeLink implements BulkHost {
 
   /** A node that was silent and now refuses calls has served none since it fell silent. */
   #setRefusing(isRefusing: boolean): void {
-    const sinceMs = Math.min(this.clock.nowMs(), this.owedSinceMs)
+    const sinceMs = Math.min(this.clock.nowMs(), this.unansweredSinceMs)
     this.#refusingSinceMs = isRefusing ? sinceMs : Number.POSITIVE_INFINITY
     if (!isRefusing) this.#refusedMs = Number.NEGATIVE_INFINITY
   }

@@ -135,7 +135,7 @@ export class Reachability {
       this.#unledSinceMs = undefined
       this.returnedMs = nowMs
       this.isAlert = this.#timer === undefined
-      this.#silence.pardon(nowMs)
+      this.#silence.reset(nowMs)
     }
     if (wasAway) for (const link of this.#options.nodes()) link.operations.tryNow()
     this.watch()
@@ -166,7 +166,7 @@ export class Reachability {
   /** Whether the node answers requests, if only to refuse them. */
   #responds(link: NodeLink): boolean {
     const { clock, timeoutMs } = this.#options
-    return link.isPresent && clock.nowMs() - link.operations.batcher.inFlight.owedSinceMs < timeoutMs
+    return link.isPresent && clock.nowMs() - link.operations.batcher.inFlight.unansweredSinceMs < timeoutMs
   }
 
   #anyResponds(): boolean {
@@ -257,7 +257,7 @@ export class Reachability {
   #describe(): CacheError {
     const nodes = this.#options.nodes()
     const { clock, timeoutMs } = this.#options
-    const sinceMs = Math.max(...nodes.map((link) => link.owedSinceMs))
+    const sinceMs = Math.max(...nodes.map((link) => link.unansweredSinceMs))
     const agoMs = Number.isFinite(sinceMs) ? clock.nowMs() - sinceMs : 0
     const since = new Date(this.#options.wallMs() - agoMs).toISOString()
     const reasons = nodes

@@ -226,7 +226,7 @@ export class Router {
     const link = node === undefined ? undefined : this.link(node)
     // A cluster that has just returned or changed is about to serve its keys again.
     const changedMs = Math.max(this.#adoptedMs, this.#reachability.returnedMs)
-    let awayMs = nowMs - Math.max(changedMs, link?.owedSinceMs ?? 0)
+    let awayMs = nowMs - Math.max(changedMs, link?.unansweredSinceMs ?? 0)
     // A node that is cut off from its cluster refuses everything.
     if (stage === 'answered') awayMs = link?.refused() ?? 0
     return (

@@ -10,12 +10,12 @@
  */
 
 /** What the state machine is told about a node. */
-export interface Debtor {
+export interface MonitoredNode {
   /**
    * Monotonic milliseconds since when the node has owed an answer to a request or to an attempt to connect; `Infinity`
    * if it owes none.
    */
-  readonly owedSinceMs: number
+  readonly unansweredSinceMs: number
 }
 
 /** Checks per timeout, while a node owes an answer. */
@@ -29,13 +29,13 @@ interface Count {
   countedMs: number
 }
 
-export class SilenceMeter<N extends Debtor> {
+export class SilenceMeter<N extends MonitoredNode> {
   readonly #timeoutMs: number
   #counts = new Map<N, Count>()
   #checkedMs = 0
   #dueMs = 0
   /** Older debts count from here. */
-  #pardonedMs = Number.NEGATIVE_INFINITY
+  #resetMs = Number.NEGATIVE_INFINITY
 
   constructor(timeoutMs: number) {
     this.#timeoutMs = timeoutMs
@@ -57,8 +57,8 @@ export class SilenceMeter<N extends Debtor> {
     const before = this.#counts
     this.#counts = new Map()
     for (const node of nodes) {
-      const sinceMs = Math.max(node.owedSinceMs, this.#pardonedMs)
-      if (node.owedSinceMs === Number.POSITIVE_INFINITY) continue
+      const sinceMs = Math.max(node.unansweredSinceMs, this.#resetMs)
+      if (node.unansweredSinceMs === Number.POSITIVE_INFINITY) continue
       const known = before.get(node)
       const earlierMs = known?.sinceMs === sinceMs ? known.countedMs : 0
       const countedMs = Math.min(earlierMs + Math.max(0, turnedMs), Math.max(0, nowMs - sinceMs))
@@ -69,8 +69,8 @@ export class SilenceMeter<N extends Debtor> {
   }
 
   /** Counts every debt from now on: the cluster is back, and each node has its time to follow. */
-  pardon(nowMs: number): void {
-    this.#pardonedMs = nowMs
+  reset(nowMs: number): void {
+    this.#resetMs = nowMs
     this.#counts.clear()
   }
 

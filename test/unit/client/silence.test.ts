@@ -1,12 +1,12 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { type Debtor, SilenceMeter } from '../../../src/client/connection/silence.ts'
+import { type MonitoredNode, SilenceMeter } from '../../../src/client/connection/silence.ts'
 
 const TIMEOUT_MS = 2_000
 const NONE = Number.POSITIVE_INFINITY
 
-class Node implements Debtor {
-  owedSinceMs = NONE
+class Node implements MonitoredNode {
+  unansweredSinceMs = NONE
 }
 
 /** An event loop that checks when a check is due, and counts the time in which it turned. */
@@ -74,8 +74,8 @@ function run(loop: Loop, step: Step): void {
     return
   }
   const node = loop.nodes[step.node] as Node
-  if (step.what === 'answer') node.owedSinceMs = NONE
-  else if (node.owedSinceMs === NONE) node.owedSinceMs = loop.nowMs
+  if (step.what === 'answer') node.unansweredSinceMs = NONE
+  else if (node.unansweredSinceMs === NONE) node.unansweredSinceMs = loop.nowMs
 }
 
 describe('a node is silent', () => {
@@ -88,8 +88,8 @@ describe('a node is silent', () => {
           for (const node of loop.nodes) {
             if (!loop.meter.isSilent(node)) continue
             silences++
-            expect(loop.nowMs - node.owedSinceMs).toBeGreaterThanOrEqual(TIMEOUT_MS)
-            expect(loop.turnedSince(node.owedSinceMs)).toBeGreaterThanOrEqual(TIMEOUT_MS)
+            expect(loop.nowMs - node.unansweredSinceMs).toBeGreaterThanOrEqual(TIMEOUT_MS)
+            expect(loop.turnedSince(node.unansweredSinceMs)).toBeGreaterThanOrEqual(TIMEOUT_MS)
           }
         }
         for (const step of all) run(loop, step)
@@ -121,7 +121,7 @@ describe('a node is silent', () => {
     const loop = new Loop(1)
     const [node] = loop.nodes as [Node]
     for (let round = 0; round < 20; round++) {
-      node.owedSinceMs = loop.nowMs
+      node.unansweredSinceMs = loop.nowMs
       loop.pass(3_600_000, true)
       expect(loop.meter.isSilent(node)).toBe(false)
     }
@@ -130,12 +130,12 @@ describe('a node is silent', () => {
   it('a whole timeout later than the others, once the cluster is back', () => {
     const loop = new Loop(2)
     const [first, second] = loop.nodes as [Node, Node]
-    first.owedSinceMs = 0
-    second.owedSinceMs = 0
+    first.unansweredSinceMs = 0
+    second.unansweredSinceMs = 0
     loop.pass(10_000, false)
     expect(loop.nodes.every((node) => loop.meter.isSilent(node))).toBe(true)
-    first.owedSinceMs = NONE
-    loop.meter.pardon(loop.nowMs)
+    first.unansweredSinceMs = NONE
+    loop.meter.reset(loop.nowMs)
     loop.pass(TIMEOUT_MS - 1, false)
     expect(loop.meter.isSilent(second)).toBe(false)
     loop.pass(loop.meter.intervalMs, false)
