@@ -18,7 +18,7 @@ import { TopologyLog } from '../consensus/topology-log.ts'
 import type { Clock } from '../kernel/clock.ts'
 import type { DurableStore } from '../kernel/durable-store.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
-import { QUARANTINE_AFTER_MS } from '../kernel/failure-times.ts'
+import { SELF_FENCING_AFTER_MS } from '../kernel/failure-times.ts'
 import type { Log } from '../kernel/log.ts'
 import type { Random } from '../kernel/random.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
@@ -320,7 +320,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   /** Whether a majority of the voters has answered lately. Without that, this node serves only stale reads. */
   get hasMajority(): boolean {
     const contactMs = Math.max(this.#voterRounds.contactMs, this.#admittedMs ?? Number.NEGATIVE_INFINITY)
-    return this.#ports.clock.monotonicMs() - contactMs <= QUARANTINE_AFTER_MS
+    return this.#ports.clock.monotonicMs() - contactMs <= SELF_FENCING_AFTER_MS
   }
 
   /**

@@ -13,7 +13,7 @@
  *   membership.ts.)
  */
 
-import { QUARANTINE_AFTER_MS } from '../kernel/failure-times.ts'
+import { SELF_FENCING_AFTER_MS } from '../kernel/failure-times.ts'
 import type { Liveness, LivenessVerdict } from '../membership/liveness.ts'
 import type { ProcessName, TopologyChange } from '../topology/changes.ts'
 import { isUp, type NodeIndex, type Topology } from '../topology/topology.ts'
@@ -56,7 +56,8 @@ export class FailureReports {
    */
   observe(contactMs: number, nowMs: number): void {
     if (contactMs > this.#renewal.contactMs) this.#renewal = { contactMs, knownMs: nowMs }
-    const isLost = nowMs - this.#renewal.knownMs > CONTACT_FRESH_MS || nowMs - contactMs > QUARANTINE_AFTER_MS
+    const isLost =
+      nowMs - this.#renewal.knownMs > CONTACT_FRESH_MS || nowMs - contactMs > SELF_FENCING_AFTER_MS
     if (isLost) this.#contactSinceMs = undefined
     else this.#contactSinceMs ??= nowMs
   }

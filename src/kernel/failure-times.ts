@@ -9,7 +9,7 @@
 export type NetworkKind = 'lan' | 'wan' | 'local'
 
 /** A node that has had no contact with a majority of the voters for this long stops serving. */
-export const QUARANTINE_AFTER_MS = 3000
+export const SELF_FENCING_AFTER_MS = 3000
 
 export interface FailureTimes {
   /**

@@ -11,7 +11,7 @@
 import type { Engine } from '../engine/engine.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
-import { FAILURE_TIMES, type FailureTimes, QUARANTINE_AFTER_MS } from '../kernel/failure-times.ts'
+import { FAILURE_TIMES, type FailureTimes, SELF_FENCING_AFTER_MS } from '../kernel/failure-times.ts'
 import type { Log } from '../kernel/log.ts'
 import type { MemoryAccount } from '../kernel/memory-account.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
@@ -80,7 +80,7 @@ import { Idleness } from './state/cluster/idleness.ts'
 import { LEASE_MS, LeaseGrants } from './state/cluster/lease-grants.ts'
 import { LedTime } from './state/cluster/led-time.ts'
 import { PeerActivity } from './state/cluster/peer-activity.ts'
-import { Quarantine } from './state/cluster/quarantine.ts'
+import { SelfFencing } from './state/cluster/self-fencing.ts'
 import { HitCurves } from './state/curves/hit-curves.ts'
 import type { NodeState } from './state/node-state.ts'
 import type { ReplicationOptions } from './state/options.ts'
@@ -183,7 +183,7 @@ export class Replicator {
   readonly #services: FollowerServices
   readonly #answers: FollowerAnswers
   /** In quarantine a node answers only reads that accept stale values. */
-  readonly quarantine: Quarantine
+  readonly selfFencing: SelfFencing
   readonly #timers: Timer[]
   /** Runs while outcomes wait. */
   readonly #sweep: SleepingTimer
@@ -194,7 +194,7 @@ export class Replicator {
     const { engine, clock, scheduler, memory, log: logger, brokenRules } = ports
     this.#engine = engine
     const cluster = ports.cluster ?? staticCluster(() => clock.monotonicMs())
-    const quarantineAfterMs = options.quarantineAfterMs ?? QUARANTINE_AFTER_MS
+    const selfFencingAfterMs = options.selfFencingAfterMs ?? SELF_FENCING_AFTER_MS
     const topology = this.#topology
     this.#clock = clock
     this.#options = options
@@ -297,18 +297,18 @@ export class Replicator {
     // Client operations
     this.#sweep = onDemand(scheduler, WAIT_SWEEP_MS, () => this.#sweepWaiting())
     const outcomes = new PendingOutcomes(shipping, this.#sweep)
-    const reads = new LinearizableReads({ ...state, cluster, quarantineAfterMs, shipping, stamps, outcomes })
-    const quarantine = new Quarantine(
+    const reads = new LinearizableReads({ ...state, cluster, selfFencingAfterMs, shipping, stamps, outcomes })
+    const selfFencing = new SelfFencing(
       {
         clock,
         scheduler,
         voterContactMs: () => cluster.voterContactMs(),
         hasLease: (replica) => reads.hasLease(replica),
       },
-      quarantineAfterMs,
-      keeps(brokenRules, 'weak-reads-in-touch') ? undefined : quarantineAfterMs,
+      selfFencingAfterMs,
+      keeps(brokenRules, 'weak-reads-in-touch') ? undefined : selfFencingAfterMs,
     )
-    this.quarantine = quarantine
+    this.selfFencing = selfFencing
     const { removed, uncompress } = ports
     const clearSteps = new ClearSteps({ ...state, applier, log, shipping })
     const expiryAndEviction = new ExpiryAndEviction({
@@ -322,7 +322,7 @@ export class Replicator {
     })
     const tagSweeps = new TagSweeps({ ...state, log, shipping, pace })
     const atomic = new AtomicGroup({ ...state, uncompress, limits: options, notes: log.notes })
-    const written = { log, shipping, outcomes, reads, quarantine, atomic, expiryAndEviction, tagSweeps }
+    const written = { log, shipping, outcomes, reads, selfFencing, atomic, expiryAndEviction, tagSweeps }
     this.stages = new WriteStages(largeValuesOut, log, shipping)
     this.reads = reads
     this.expiryAndEviction = expiryAndEviction
@@ -362,7 +362,7 @@ export class Replicator {
       proposals,
       follower,
       shipping,
-      quarantineAfterMs,
+      selfFencingAfterMs,
       replicaTimeoutMs,
       locks,
       notes: log.notes,
@@ -615,7 +615,7 @@ export class Replicator {
     for (const timer of this.#timers) timer.cancel()
     this.#sweep.cancel()
     this.#replicas.close()
-    this.quarantine.close()
+    this.selfFencing.close()
     this.shipping.close()
     this.failover.close()
     this.#silence.close()

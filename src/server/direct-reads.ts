@@ -25,10 +25,10 @@ export class DirectReads implements LocalNode {
   read(op: Operation, body: Uint8Array, nowMs: number): ByteWriter | undefined {
     const plane = this.#ports.dataPlane()
     if (plane === undefined || this.#ports.isStopping()) return undefined
-    const { pace, quarantine } = plane.replicator
+    const { pace, selfFencing } = plane.replicator
     pace.sawSmall(nowMs)
     // The process may have been paused since the last request.
-    quarantine.look(nowMs)
+    selfFencing.look(nowMs)
     const w = this.#result
     w.clear()
     if (!plane.dispatcher.readAtOnce(op, body, nowMs, w)) return undefined

@@ -75,9 +75,9 @@ export class ReplicaAccess {
 
   /** The replica that answers a SCAN. @throws CacheError when there is none */
   scannable(op: Operation): Replica {
-    const { quarantine } = this.#replicator
+    const { selfFencing } = this.#replicator
     const replica = this.#checkEpoch(this.#replicator.replica(op.partition), op)
-    if (quarantine.isOutOfTouch && !(op.flags & Flag.allowStale)) throw this.#outOfTouch()
+    if (selfFencing.isIsolated && !(op.flags & Flag.allowStale)) throw this.#isolationError()
     const refusal = this.#refusalOfRole(replica, op)
     if (refusal !== undefined) throw this.#refused(refusal, replica)
     return replica
@@ -87,7 +87,7 @@ export class ReplicaAccess {
   primaryOf(partition: number, op: Operation): Replica {
     const replica = this.#checkEpoch(this.#replicator.replica(partition), op)
     this.requirePrimary(replica)
-    if (this.#replicator.quarantine.isOutOfTouch) throw this.#outOfTouch()
+    if (this.#replicator.selfFencing.isIsolated) throw this.#isolationError()
     return replica
   }
 
@@ -97,15 +97,15 @@ export class ReplicaAccess {
   }
 
   #refusal(replica: Replica, op: Operation): Refusal | undefined {
-    if (!this.#replicator.quarantine.isOutOfTouch) return this.#refusalOfRole(replica, op)
+    if (!this.#replicator.selfFencing.isIsolated) return this.#refusalOfRole(replica, op)
     return !(op.flags & Flag.allowStale) || replica.role === 'learner' ? 'out-of-touch' : undefined
   }
 
   /** A primary that may have been replaced answers no default reads (R65), other replicas only those of their kind. */
   #refusalOfRole(replica: Replica, op: Operation): Refusal | undefined {
-    const { quarantine } = this.#replicator
+    const { selfFencing } = this.#replicator
     const { role } = replica
-    if (role === 'primary' && !quarantine.mayBeReplaced(replica)) return undefined
+    if (role === 'primary' && !selfFencing.mayBeReplaced(replica)) return undefined
     const kind = this.readKind(op)
     if (role === 'primary')
       return kind === 'primary' && !(op.flags & Flag.allowStale) ? 'out-of-touch' : undefined
@@ -131,10 +131,10 @@ export class ReplicaAccess {
   }
 
   #refused(refusal: Refusal, replica: Replica): CacheError {
-    return refusal === 'out-of-touch' ? this.#outOfTouch() : this.#notPrimary(replica)
+    return refusal === 'out-of-touch' ? this.#isolationError() : this.#notPrimary(replica)
   }
 
-  #outOfTouch(): CacheError {
+  #isolationError(): CacheError {
     return new CacheError(
       'UNAVAILABLE',
       `${this.#nodeId} has lost contact with the cluster, so its data may be out of date: use another node, or set allowStale`,

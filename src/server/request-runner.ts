@@ -391,7 +391,7 @@ export class RequestRunner implements SessionParts {
   #carryOut(): void {
     const requests = this.#requests
     const { op } = requests
-    this.#ports.dataPlane()?.replicator.quarantine.look()
+    this.#ports.dataPlane()?.replicator.selfFencing.look()
     while (requests.hasNext && !this.#slice.isOver) {
       const isOperation = requests.next()
       this.#slice.counts()

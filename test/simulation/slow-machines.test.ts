@@ -182,11 +182,11 @@ describe('a single node', () => {
 
   it('serves the first call after it has stood still, before any of its timers has run', async () => {
     const cluster = await formed({ nodes: 1 })
-    const { quarantine } = (cluster.core(0).dataPlane as DataPlane).replicator
+    const { selfFencing } = (cluster.core(0).dataPlane as DataPlane).replicator
     cluster.node(0).host.pause()
     await cluster.time.advance(5000)
-    quarantine.look()
-    expect(quarantine.isOutOfTouch).toBe(false)
+    selfFencing.look()
+    expect(selfFencing.isIsolated).toBe(false)
   })
 })
 

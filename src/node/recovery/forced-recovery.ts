@@ -17,7 +17,7 @@ import {
 } from '../../control/recovery/forced-record.ts'
 import { lineageOf } from '../../control/recovery/lineage.ts'
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
-import { QUARANTINE_AFTER_MS } from '../../kernel/failure-times.ts'
+import { SELF_FENCING_AFTER_MS } from '../../kernel/failure-times.ts'
 import { randomHex } from '../../kernel/random.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import { isInLevel } from '../../topology/feature-levels/features.ts'
@@ -114,7 +114,7 @@ export class ForcedRecovery implements Partial<AdminApi> {
         'a majority of the voters answers, so there is nothing to force: see `ringcache cluster check`',
       )
     // Either the majority was lost a moment ago, or another survivor still reaches it.
-    await sleep(ports.scheduler, QUARANTINE_AFTER_MS)
+    await sleep(ports.scheduler, SELF_FENCING_AFTER_MS)
     return this.#surveyAll(others, topology, false)
   }
 

@@ -43,7 +43,7 @@ export interface FailoverParts extends NodeState {
   readonly proposals: ChangeBatcher
   readonly follower: LogFollower
   readonly shipping: LogShipping
-  readonly quarantineAfterMs: number
+  readonly selfFencingAfterMs: number
   readonly replicaTimeoutMs: number
   readonly locks: Locks
   readonly notes: SiteNotes
@@ -85,7 +85,7 @@ export class Failover {
   #timer: Timer | undefined
   #timerMs = Number.POSITIVE_INFINITY
   /** The last time at which this node had no contact with the voters. */
-  #outOfTouchMs = 0
+  #isolatedMs = 0
   #closed = false
   readonly #hearsAll: boolean
   readonly #waitsForLeases: boolean
@@ -95,7 +95,7 @@ export class Failover {
   readonly #settlesByQuorum: boolean
   readonly #recoveredWaits: boolean
   readonly #shrinksAfterCommit: boolean
-  readonly #shrinksInTouch: boolean
+  readonly #shrinksOnlyWithContact: boolean
   readonly #awaitsClients: boolean
   readonly isProvenDead: (node: NodeIndex) => boolean
   /** Completed takeovers. */
@@ -112,7 +112,7 @@ export class Failover {
     this.#settlesByQuorum = keeps(brokenRules, 'settle-after-quorum')
     this.#recoveredWaits = keeps(brokenRules, 'recovered-waits')
     this.#shrinksAfterCommit = keeps(brokenRules, 'shrink-after-commit')
-    this.#shrinksInTouch = keeps(brokenRules, 'shrink-in-touch')
+    this.#shrinksOnlyWithContact = keeps(brokenRules, 'shrink-in-touch')
     this.#awaitsClients = keeps(brokenRules, 'coherent-takeover-waits')
     this.isProvenDead = (node) => !this.#provesProcess || cluster.isProvenDead(node)
   }
@@ -124,7 +124,7 @@ export class Failover {
     const members = record.inSync.filter((node) => node !== self)
     const recovered = record.recoveredAt === record.partitionEpoch
     const former = recovered ? lostPrimaries(record, before, self) : primariesOf(record.unsettled, self)
-    const waitMs = RECOVERED_MARGIN * Math.max(LEASE_MS, this.#parts.quarantineAfterMs)
+    const waitMs = RECOVERED_MARGIN * Math.max(LEASE_MS, this.#parts.selfFencingAfterMs)
     return new Takeover({
       members,
       former: this.#waitsForLeases && (!recovered || this.#recoveredWaits) ? former : [],
@@ -237,8 +237,8 @@ export class Failover {
   tick(primaries: Iterable<Replica>): void {
     for (const replica of [...this.#under.keys()]) this.#step(replica)
     const nowMs = this.#parts.clock.monotonicMs()
-    const { cluster, quarantineAfterMs } = this.#parts
-    if (nowMs - cluster.voterContactMs() > quarantineAfterMs) this.#outOfTouchMs = nowMs
+    const { cluster, selfFencingAfterMs } = this.#parts
+    if (nowMs - cluster.voterContactMs() > selfFencingAfterMs) this.#isolatedMs = nowMs
     for (const under of this.#under.values()) this.#goOnWithout(under, nowMs)
     for (const replica of primaries) {
       if (replica.role !== 'primary') continue
@@ -390,7 +390,7 @@ export class Failover {
   /** Whether the member has not answered for long, although this node has reached the voters all the time (R156). */
   #isCut(replica: Replica, node: NodeIndex, nowMs: number): boolean {
     const heardMs = this.#parts.shipping.peer(node)?.lastAckMs ?? 0
-    return nowMs - Math.max(heardMs, replica.enteredMs, this.#outOfTouchMs) > CUT_AFTER_MS
+    return nowMs - Math.max(heardMs, replica.enteredMs, this.#isolatedMs) > CUT_AFTER_MS
   }
 
   /** The record refuses this unless the other members hold all acknowledged writes. */
@@ -413,7 +413,7 @@ export class Failover {
    * not remove one of them first: too few would be left to replace it.
    */
   #hasMajorityWithout(replica: Replica, silent: FollowerProgress, left: number, nowMs: number): boolean {
-    if (!this.#shrinksInTouch) return true
+    if (!this.#shrinksOnlyWithContact) return true
     const answered = replica.members.filter(
       ({ node }) =>
         node !== silent.node && nowMs - (this.#parts.shipping.peer(node)?.lastAckMs ?? 0) <= ANSWERED_MS,

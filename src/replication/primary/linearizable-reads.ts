@@ -27,7 +27,7 @@ import type { PendingOutcomes } from './pending-outcomes.ts'
 
 export interface LinearizableReadsParts extends NodeState {
   readonly cluster: VotersPort
-  readonly quarantineAfterMs: number
+  readonly selfFencingAfterMs: number
   readonly shipping: LogShipping
   readonly stamps: FrameStamps
   readonly outcomes: PendingOutcomes
@@ -110,7 +110,7 @@ export class LinearizableReads {
     if (replica.quorum === 1) {
       return (
         !this.#loneNeedsVoters ||
-        nowMs - this.#parts.cluster.voterContactMs() < LEASE_SHARE * this.#parts.quarantineAfterMs
+        nowMs - this.#parts.cluster.voterContactMs() < LEASE_SHARE * this.#parts.selfFencingAfterMs
       )
     }
     const steadySinceMs = this.#suspends.steadySinceMs()
@@ -129,7 +129,7 @@ export class LinearizableReads {
   leasedUntilMs(replica: Replica): number {
     if (replica.role !== 'primary') return Number.NEGATIVE_INFINITY
     if (replica.quorum === 1)
-      return this.#parts.cluster.voterContactMs() + LEASE_SHARE * this.#parts.quarantineAfterMs
+      return this.#parts.cluster.voterContactMs() + LEASE_SHARE * this.#parts.selfFencingAfterMs
     const steadySinceMs = this.#suspends.steadySinceMs()
     const grantedMs: number[] = []
     for (const member of replica.members) {

@@ -34,7 +34,7 @@ import type { LogShipping } from '../followers/log-shipping.ts'
 import { EffectKind, type SetFields, writeEffectStart, writeKey, writeSetStart } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
-import type { Quarantine } from '../state/cluster/quarantine.ts'
+import type { SelfFencing } from '../state/cluster/self-fencing.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { isLockRegion, lockRegionOf, MARKS_REGION, ownerOf } from '../state/regions/hidden-regions.ts'
 import type { Replica } from '../state/replicas/replica.ts'
@@ -48,7 +48,7 @@ export interface LocksParts extends NodeState {
   readonly shipping: LogShipping
   readonly outcomes: PendingOutcomes
   readonly reads: LinearizableReads
-  readonly quarantine: Quarantine
+  readonly selfFencing: SelfFencing
   /** Has `expire` called every now and then, until it returns false. */
   expireSoon(): void
 }
@@ -389,9 +389,9 @@ export class Locks {
 
   /** Whether the node may write to the log of the partition now. */
   #mayOrder(replica: Replica): boolean {
-    const { quarantine } = this.#parts
-    quarantine.look()
-    return replica.role === 'primary' && !replica.frozen && !quarantine.isOutOfTouch
+    const { selfFencing } = this.#parts
+    selfFencing.look()
+    return replica.role === 'primary' && !replica.frozen && !selfFencing.isIsolated
   }
 
   #mayGrant(replica: Replica, regionId: number, nowMs: number): boolean {

@@ -44,7 +44,7 @@ import {
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { SessionOutcomes } from '../state/clients/operation-table.ts'
 import { Outcome, type OutcomeSink } from '../state/clients/outcome.ts'
-import type { Quarantine } from '../state/cluster/quarantine.ts'
+import type { SelfFencing } from '../state/cluster/self-fencing.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { findRecord } from '../state/regions/pending-records.ts'
 import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
@@ -72,7 +72,7 @@ export interface PrimaryParts extends NodeState {
   readonly shipping: LogShipping
   readonly outcomes: PendingOutcomes
   readonly reads: LinearizableReads
-  readonly quarantine: Quarantine
+  readonly selfFencing: SelfFencing
   readonly atomic: AtomicGroup
   readonly expiryAndEviction: ExpiryAndEviction
   readonly tagSweeps: TagSweeps

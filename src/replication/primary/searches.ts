@@ -13,14 +13,14 @@ import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import { WaitingList } from '../../kernel/waiting-list.ts'
 import type { AskedPartition } from '../../wire/searches.ts'
-import type { Quarantine } from '../state/cluster/quarantine.ts'
+import type { SelfFencing } from '../state/cluster/self-fencing.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import { Coverage, type CoverageParts, failSearch, type SearchRequest } from './coverage.ts'
 import { isServed, type ServedPartition, ServedPartitions } from './served-partitions.ts'
 import { requireWritable } from './write-admission.ts'
 
 export interface SearchesParts extends CoverageParts {
-  readonly quarantine: Quarantine
+  readonly selfFencing: SelfFencing
 }
 
 /**
@@ -118,9 +118,9 @@ export class Searches {
   }
 
   #slice(): void {
-    const { clock, scheduler, quarantine } = this.#parts
+    const { clock, scheduler, selfFencing } = this.#parts
     const slice: Slice = { beganMs: clock.monotonicMs(), steps: 0, isOver: false }
-    quarantine.look(slice.beganMs)
+    selfFencing.look(slice.beganMs)
     const ends: (() => void)[] = []
     while (this.#queue.length > 0 && !slice.isOver) {
       const end = this.#advance(this.#queue[0] as Search, slice)
@@ -208,7 +208,7 @@ export class Searches {
       search.refusal ??= notServed(served)
       return false
     }
-    if (this.#parts.quarantine.isOutOfTouch) {
+    if (this.#parts.selfFencing.isIsolated) {
       search.refusal ??= new CacheError(
         'UNAVAILABLE',
         'this node has lost contact with the cluster: use another node',

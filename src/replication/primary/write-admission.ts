@@ -5,17 +5,17 @@ import type { Durability, RegionRecord } from '../../topology/topology.ts'
 import { specOf } from '../../wire/operation-specs.ts'
 import { DurabilityCode, type Operation } from '../../wire/operations.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
-import type { Quarantine } from '../state/cluster/quarantine.ts'
+import type { SelfFencing } from '../state/cluster/self-fencing.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
 /** @throws CacheError UNAVAILABLE, NOT_ENOUGH_REPLICAS */
 export function requireWritable(
-  { quarantine, shipping }: { readonly quarantine: Quarantine; readonly shipping: LogShipping },
+  { selfFencing, shipping }: { readonly selfFencing: SelfFencing; readonly shipping: LogShipping },
   replica: Replica,
   region: Pick<RegionRecord, 'minInSync'>,
   durability: Durability,
 ): void {
-  if (durability === 'one' && quarantine.mayBeReplaced(replica)) {
+  if (durability === 'one' && selfFencing.mayBeReplaced(replica)) {
     throw new CacheError('UNAVAILABLE', 'this node has lost contact with the cluster: use another node')
   }
   if (replica.frozen) {

@@ -24,5 +24,5 @@ export interface ReplicationOptions {
   /** Longest timeout of an operation, in milliseconds. Operation ids are kept twice as long. Default 30,000. */
   readonly timeoutMaxMs: number
   /** A node without contact to a majority of voters for this long stops acting as primary, in milliseconds. Default 3,000. */
-  readonly quarantineAfterMs?: number
+  readonly selfFencingAfterMs?: number
 }

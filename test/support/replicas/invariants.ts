@@ -42,7 +42,7 @@ export class ReplicaInvariants {
         this.#log(node, replica)
         if (replica.role !== 'primary') continue
         this.#serves(node, replica)
-        if (node.host.paused || replicator.quarantine.isOutOfTouch || !replicator.reads.hasLease(replica))
+        if (node.host.paused || replicator.selfFencing.isIsolated || !replicator.reads.hasLease(replica))
           continue
         const other = leases.get(replica.partition)
         if (other !== undefined)

@@ -126,7 +126,7 @@ describe('a read', () => {
     cluster.node(1).learned(cluster.register.topology, cluster.time.monotonicMs())
     await cluster.time.advance(3300)
     expect(cluster.replica(1)?.role).toBe('taking-over')
-    expect(cluster.node(1).plane?.replicator.quarantine.isOutOfTouch).toBe(true)
+    expect(cluster.node(1).plane?.replicator.selfFencing.isIsolated).toBe(true)
     const reader = await cluster.client(1)
     cluster.register.reaches = (host) => host.name !== 'n1'
     // The read arrives just before the write that node 1 fetches to end its takeover.

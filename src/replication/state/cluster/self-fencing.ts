@@ -14,7 +14,7 @@ import type { Clock } from '../../../kernel/clock.ts'
 import { alignedMs, type Scheduler, type Timer } from '../../../kernel/scheduler.ts'
 import type { Replica } from '../replicas/replica.ts'
 
-export interface QuarantinePorts {
+export interface SelfFencingPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
   /** Monotonic time of the last proof of contact with a majority of the voters. */
@@ -28,13 +28,13 @@ const CHECK_MS = 50
 /** Voters are contacted twice in this time. */
 const DOUBTED_AFTER_MS = 1000
 
-export class Quarantine {
-  readonly #ports: QuarantinePorts
+export class SelfFencing {
+  readonly #ports: SelfFencingPorts
   readonly #afterMs: number
   readonly #doubtedAfterMs: number
   /** As the port last gave it. */
   #contactMs = Number.NEGATIVE_INFINITY
-  #isOutOfTouch = false
+  #isIsolated = false
   #isDoubtful = false
   #timer: Timer
 
@@ -42,15 +42,15 @@ export class Quarantine {
    * @param afterMs longest permitted age of the contact
    * @param doubtedAfterMs the same for a primary without a lease
    */
-  constructor(ports: QuarantinePorts, afterMs: number, doubtedAfterMs: number = DOUBTED_AFTER_MS) {
+  constructor(ports: SelfFencingPorts, afterMs: number, doubtedAfterMs: number = DOUBTED_AFTER_MS) {
     this.#ports = ports
     this.#afterMs = afterMs
     this.#doubtedAfterMs = doubtedAfterMs
     this.#timer = this.#checkIn(CHECK_MS)
   }
 
-  get isOutOfTouch(): boolean {
-    return this.#isOutOfTouch
+  get isIsolated(): boolean {
+    return this.#isIsolated
   }
 
   /** Whether another node may have replaced this one as primary. A primary alone in its set is never replaced so soon. */
@@ -64,7 +64,7 @@ export class Quarantine {
     if (nowMs - this.#contactMs > Math.min(this.#afterMs, this.#doubtedAfterMs))
       this.#contactMs = this.#ports.voterContactMs()
     const silentMs = nowMs - this.#contactMs
-    this.#isOutOfTouch = silentMs > this.#afterMs
+    this.#isIsolated = silentMs > this.#afterMs
     this.#isDoubtful = silentMs > this.#doubtedAfterMs
     return silentMs
   }
@@ -76,7 +76,7 @@ export class Quarantine {
   #check(): void {
     this.#contactMs = this.#ports.voterContactMs()
     const silentMs = this.look()
-    this.#timer = this.#checkIn(this.#isOutOfTouch ? CHECK_MS : this.#afterMs - silentMs + 1)
+    this.#timer = this.#checkIn(this.#isIsolated ? CHECK_MS : this.#afterMs - silentMs + 1)
   }
 
   #checkIn(delayMs: number): Timer {

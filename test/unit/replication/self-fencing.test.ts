@@ -1,11 +1,11 @@
 /** Whether a node is out of touch with the voters. */
 
 import { expect, it } from 'vitest'
-import { Quarantine } from '../../../src/replication/state/cluster/quarantine.ts'
+import { SelfFencing } from '../../../src/replication/state/cluster/self-fencing.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
-function begin(time: VirtualTime, contact: { ms: number }): Quarantine {
-  return new Quarantine(
+function begin(time: VirtualTime, contact: { ms: number }): SelfFencing {
+  return new SelfFencing(
     { clock: time, scheduler: time, voterContactMs: () => contact.ms, hasLease: () => false },
     3000,
   )
@@ -18,9 +18,9 @@ it('begins in the moment in which the contact has grown too old', async () => {
   await time.advance(2000)
   contact.ms = time.monotonicMs()
   await time.advance(2999)
-  expect(quarantine.isOutOfTouch).toBe(false)
+  expect(quarantine.isIsolated).toBe(false)
   await time.advance(3)
-  expect(quarantine.isOutOfTouch).toBe(true)
+  expect(quarantine.isIsolated).toBe(true)
 })
 
 it('ends within 50 ms of the next contact', async () => {
@@ -28,10 +28,10 @@ it('ends within 50 ms of the next contact', async () => {
   const contact = { ms: time.monotonicMs() }
   const quarantine = begin(time, contact)
   await time.advance(10_000)
-  expect(quarantine.isOutOfTouch).toBe(true)
+  expect(quarantine.isIsolated).toBe(true)
   contact.ms = time.monotonicMs()
   await time.advance(51)
-  expect(quarantine.isOutOfTouch).toBe(false)
+  expect(quarantine.isIsolated).toBe(false)
 })
 
 it('is looked at no more once closed', async () => {
@@ -39,5 +39,5 @@ it('is looked at no more once closed', async () => {
   const quarantine = begin(time, { ms: time.monotonicMs() })
   quarantine.close()
   await time.advance(10_000)
-  expect(quarantine.isOutOfTouch).toBe(false)
+  expect(quarantine.isIsolated).toBe(false)
 })
