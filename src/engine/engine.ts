@@ -26,10 +26,10 @@ import { type EntryIndex, EntryTable, NIL, UNLINKED } from './entry-table.ts'
 import { EntryTags } from './entry-tags.ts'
 import { EntryWriter, type RemovalReason } from './entry-writer.ts'
 import type { EvictionPolicyName } from './eviction/policy.ts'
+import { IndexBuilder, LINKED_PER_SLICE } from './index-builder.ts'
 import { invariant } from './invariant.ts'
 import { KeyIndex } from './key-index.ts'
 import { INLINE_VALUE_BYTES_MAX, type LargeValue, LargeValues } from './large-value.ts'
-import { LINKED_PER_SLICE, Linker } from './linker.ts'
 import { MemoryLog } from './memory-log.ts'
 import type { Partition, PartitionWatcher } from './partition.ts'
 import type { PartitionClock } from './partition-clock.ts'
@@ -103,7 +103,7 @@ export class Engine extends EntryReader {
   readonly clears: Clears
   readonly #hashKey: HashKey
   readonly #pool: SegmentPool
-  readonly #linker: Linker
+  readonly #indexBuilder: IndexBuilder
   readonly #writer: EntryWriter
   readonly #linkSoon: (() => void) | undefined
   /** Partitions that are no longer held, and still have entries. */
@@ -131,16 +131,23 @@ export class Engine extends EntryReader {
     super(storage)
     const index = new KeyIndex(memory, table, log)
     const wheel = new TimingWheel(table, (e) => this.#dueMs(e))
-    const linker = new Linker({ table, index, wheel, tags: entryTags, catalog, reader: this })
+    const indexBuilder = new IndexBuilder({ table, index, wheel, tags: entryTags, catalog, reader: this })
     this.index = index
     this.wheel = wheel
     this.marks = new TagMarks(hashKey, memory, options.brokenRules)
-    this.tags = new PartitionTags({ entries: this, catalog, entryTags, index, linker, memory })
-    this.#writer = new EntryWriter({ ...storage, index, wheel, linker, marks: this.marks, tags: this.tags })
+    this.tags = new PartitionTags({ entries: this, catalog, entryTags, index, indexBuilder, memory })
+    this.#writer = new EntryWriter({
+      ...storage,
+      index,
+      wheel,
+      indexBuilder,
+      marks: this.marks,
+      tags: this.tags,
+    })
     this.clears = new Clears(this, this.#writer, catalog, index)
     this.#hashKey = hashKey
     this.#pool = pool
-    this.#linker = linker
+    this.#indexBuilder = indexBuilder
     this.#linkSoon = options.linkSoon
     this.#regionParts = {
       table,
@@ -245,13 +252,13 @@ export class Engine extends EntryReader {
     }
     p.tags?.close()
     p.tags = undefined
-    this.#linker.begin(p)
-    if (!this.#linker.isIdle) this.#linkSoon?.()
+    this.#indexBuilder.begin(p)
+    if (!this.#indexBuilder.isIdle) this.#linkSoon?.()
   }
 
   /** Does one slice of linking and unlinking. @returns whether there is more to do */
   link(): boolean {
-    return this.#linker.proceed()
+    return this.#indexBuilder.proceed()
   }
 
   /**
@@ -337,7 +344,7 @@ export class Engine extends EntryReader {
    */
   victim(regionId: number, partitions?: ReadonlySet<number>): EntryIndex {
     const helps = partitions && ((e: EntryIndex): boolean => partitions.has(this.partition(e)))
-    const e = this.#linker.victim(this.catalog.region(regionId), helps)
+    const e = this.#indexBuilder.victim(this.catalog.region(regionId), helps)
     return e === NIL ? NO_ENTRY : e
   }
 
@@ -370,7 +377,7 @@ export class Engine extends EntryReader {
    * @returns how many. `isExpiryBehind` shows whether there may be more.
    */
   expireDue(nowMs: number, limit: number, onDue: (e: EntryIndex) => void): number {
-    if (this.#linker.isIdle) return this.wheel.advance(nowMs, limit, onDue)
+    if (this.#indexBuilder.isIdle) return this.wheel.advance(nowMs, limit, onDue)
     return this.wheel.advance(nowMs, limit, (e) => {
       if (!this.catalog.partitionOf(e).primary) return
       if (this.#dueMs(e) <= nowMs) onDue(e)
@@ -536,7 +543,7 @@ export class Engine extends EntryReader {
     for (const e of entries) this.remove(e)
     if (p.entries > 0) return false
     this.index.dropDirectory(p.directory)
-    this.#linker.end(p)
+    this.#indexBuilder.end(p)
     this.tags.free(p)
     this.catalog.freeSlot(p)
     return true

@@ -11,10 +11,10 @@ import type { EntryDraft } from './entry-draft.ts'
 import { type EntryStorage, recordCost } from './entry-reader.ts'
 import { type EntryIndex, type EntryTable, NIL } from './entry-table.ts'
 import { beginsWithRole, type EntryTags } from './entry-tags.ts'
+import type { IndexBuilder } from './index-builder.ts'
 import { invariant } from './invariant.ts'
 import type { KeyIndex } from './key-index.ts'
 import { INLINE_VALUE_BYTES_MAX, type LargeValues } from './large-value.ts'
-import type { Linker } from './linker.ts'
 import type { MemoryLog } from './memory-log.ts'
 import type { Partition } from './partition.ts'
 import type { PartitionTags } from './partition-tags.ts'
@@ -48,7 +48,7 @@ export type RemovalReason = (typeof RemovalReason)[keyof typeof RemovalReason]
 export interface EntryWriterParts extends EntryStorage {
   readonly index: KeyIndex
   readonly wheel: TimingWheel
-  readonly linker: Linker
+  readonly indexBuilder: IndexBuilder
   readonly marks: TagMarks
   readonly tags: PartitionTags
 }
@@ -63,7 +63,7 @@ export class EntryWriter {
   readonly #entryTags: EntryTags
   readonly #index: KeyIndex
   readonly #wheel: TimingWheel
-  readonly #linker: Linker
+  readonly #indexBuilder: IndexBuilder
   readonly #marks: TagMarks
   readonly #tags: PartitionTags
 
@@ -75,7 +75,7 @@ export class EntryWriter {
     this.#entryTags = parts.entryTags
     this.#index = parts.index
     this.#wheel = parts.wheel
-    this.#linker = parts.linker
+    this.#indexBuilder = parts.indexBuilder
     this.#marks = parts.marks
     this.#tags = parts.tags
   }
@@ -226,7 +226,7 @@ export class EntryWriter {
     this.#count(p, region, -cost)
     if (p.tagFilter !== undefined) this.#entryTags.removed(p, tagCountOf(words, at))
     if (p.primary) region.count(-1, -cost)
-    if (p.primary || !this.#linker.isIdle) this.#linker.unlink(region, e)
+    if (p.primary || !this.#indexBuilder.isIdle) this.#indexBuilder.unlink(region, e)
   }
 
   #link(region: Region, e: EntryIndex, cost: number): void {

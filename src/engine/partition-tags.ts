@@ -11,8 +11,8 @@ import type { Catalog } from './catalog.ts'
 import type { EntryReader } from './entry-reader.ts'
 import type { EntryIndex } from './entry-table.ts'
 import type { EntryTags, TaggedPage } from './entry-tags.ts'
+import { type IndexBuilder, LINKED_PER_SLICE } from './index-builder.ts'
 import { HASH_END, type KeyIndex } from './key-index.ts'
-import { LINKED_PER_SLICE, type Linker } from './linker.ts'
 import type { Partition } from './partition.ts'
 import type { TagFilter } from './tag-filter.ts'
 import { type PendingInvalidation, TagInvalidations } from './tag-invalidations.ts'
@@ -22,7 +22,7 @@ export interface PartitionTagsParts {
   readonly catalog: Catalog
   readonly entryTags: EntryTags
   readonly index: KeyIndex
-  readonly linker: Linker
+  readonly indexBuilder: IndexBuilder
   readonly memory: MemoryAccount
 }
 
@@ -31,7 +31,7 @@ export class PartitionTags {
   readonly #catalog: Catalog
   readonly #tags: EntryTags
   readonly #index: KeyIndex
-  readonly #linker: Linker
+  readonly #indexBuilder: IndexBuilder
   readonly #memory: MemoryAccount
   /** Partitions whose tag filter is full. */
   readonly #renewing: Set<Partition> = new Set()
@@ -41,7 +41,7 @@ export class PartitionTags {
     this.#catalog = parts.catalog
     this.#tags = parts.entryTags
     this.#index = parts.index
-    this.#linker = parts.linker
+    this.#indexBuilder = parts.indexBuilder
     this.#memory = parts.memory
   }
 
@@ -59,7 +59,7 @@ export class PartitionTags {
   awaitIndex(partition: number): boolean {
     const p = this.#catalog.partition(partition)
     if (this.#isIndexed(p)) return true
-    this.#linker.prioritize(p)
+    this.#indexBuilder.prioritize(p)
     return false
   }
 
@@ -81,7 +81,7 @@ export class PartitionTags {
         if (this.#entries.carries(e, tag) && found.push(e) === limit) break
       return found
     }
-    while (p.primary && !this.#isIndexed(p)) this.#linker.slice((one) => one === p)
+    while (p.primary && !this.#isIndexed(p)) this.#indexBuilder.slice((one) => one === p)
     for (let from: number | undefined = 0; from !== undefined && found.length < limit; ) {
       const page = this.#tags.find(p, regionId, tag, from, limit - found.length)
       found.push(...page.entries)
@@ -201,6 +201,6 @@ export class PartitionTags {
   }
 
   #isIndexed(p: Partition): boolean {
-    return p.tagFilter === undefined || !this.#linker.isWalking(p)
+    return p.tagFilter === undefined || !this.#indexBuilder.isWalking(p)
   }
 }

@@ -20,7 +20,7 @@ export class Partition {
   readonly directory: Directory
   readonly digest: Uint32Array = new Uint32Array(DIGEST_BUCKETS * 2)
   readonly clock: PartitionClock = new PartitionClock()
-  /** Whether its entries count towards budgets, and belong in eviction lists and timing wheel (linker.ts). */
+  /** Whether its entries count towards budgets, and belong in eviction lists and timing wheel (index-builder.ts). */
   primary = false
   entries = 0
   bytes = 0

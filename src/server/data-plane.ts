@@ -84,7 +84,7 @@ export class DataPlane {
   readonly #foreseenRing: ForeseenRing
   #self: NodeIndex
   #slices = 0
-  #isLinking = false
+  #isBuildingIndexes = false
   /** Whether the last slices found work. */
   #isBusy = false
   #closed = false
@@ -309,10 +309,10 @@ export class DataPlane {
 
   /** Links the entries of partitions whose role has changed, one slice in each turn. */
   #linkSoon(): void {
-    if (this.#isLinking || this.#closed) return
-    this.#isLinking = true
+    if (this.#isBuildingIndexes || this.#closed) return
+    this.#isBuildingIndexes = true
     this.#ports.scheduler.nextTurn(() => {
-      this.#isLinking = false
+      this.#isBuildingIndexes = false
       if (this.#closed) return
       if (this.engine.link()) this.#linkSoon()
       else this.#maintenance.wake()

@@ -2,7 +2,7 @@
 
 import { describe, expect, it } from 'vitest'
 import type { BootstrapRegion } from '../../src/control/node-options.ts'
-import { LINKED_PER_SLICE } from '../../src/engine/linker.ts'
+import { LINKED_PER_SLICE } from '../../src/engine/index-builder.ts'
 import { memoryStore, type TestClusterOptions, type TestNode } from '../../src/testing/index.ts'
 import { FrameType } from '../../src/wire/frames.ts'
 import { keysOf, ScriptedCluster } from './harness/scripted-cluster.ts'

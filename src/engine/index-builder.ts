@@ -21,7 +21,7 @@ import type { Partition } from './partition.ts'
 import type { Region } from './region.ts'
 import type { TimingWheel } from './timing-wheel.ts'
 
-export interface LinkerParts {
+export interface IndexBuilderParts {
   readonly table: EntryTable
   readonly index: KeyIndex
   readonly wheel: TimingWheel
@@ -35,8 +35,8 @@ export const LINKED_PER_SLICE: number = 2048
 /** Entries of partitions that this node no longer leads, which one search for a victim passes. */
 const PASSED_PER_VICTIM = 256
 
-export class Linker {
-  readonly #parts: LinkerParts
+export class IndexBuilder {
+  readonly #parts: IndexBuilderParts
   /** The hash at which the walk of each partition goes on, in the order of the changes. */
   readonly #walks = new Map<Partition, number>()
   /** Those that somebody waits for. */
@@ -44,7 +44,7 @@ export class Linker {
   /** Whether a search for a victim has done a slice since the last call of `proceed`. */
   #hasVictimLinked = false
 
-  constructor(parts: LinkerParts) {
+  constructor(parts: IndexBuilderParts) {
     this.#parts = parts
   }
 
