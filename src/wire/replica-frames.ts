@@ -304,7 +304,7 @@ export const SyncStatus = {
   /** `value` low: the number of the last range applied. */
   applied: 1,
   /** Everything has arrived and is applied. */
-  whole: 2,
+  caughtUp: 2,
   /** No capacity for another session: retry later. */
   busy: 3,
   /** The learner does not know this session, or could not apply it: start again. */

@@ -77,7 +77,7 @@ export class SyncSource {
   readonly #parts: SyncSourceParts
   readonly #attemptParts: SyncAttemptParts
   /** A rule that tests can break. */
-  readonly #promotesWhole: boolean
+  readonly #promotesOnlyCaughtUp: boolean
   readonly #sessions = new Map<FollowerProgress, SyncSession>()
   readonly #listed: ListedEntry = { hash: 0, versionEpoch: 0, sequence: 0 }
   /** Nodes that answered `busy` or failed, with the time until which they are not asked again. */
@@ -96,7 +96,7 @@ export class SyncSource {
   constructor(parts: SyncSourceParts) {
     this.#parts = parts
     const { engine, clock, scheduler, brokenRules } = parts
-    this.#promotesWhole = keeps(brokenRules, 'promote-only-whole')
+    this.#promotesOnlyCaughtUp = keeps(brokenRules, 'promote-only-whole')
     this.#attemptParts = {
       ...parts,
       cutter: new RangeCutter(engine, keeps(brokenRules, 'listed-by-version')),
@@ -160,7 +160,7 @@ export class SyncSource {
         if (attempt.phase !== 'beginning') return
         session.isOnLog = true
         attempt.begun(state.low, state.high)
-        if (!this.#promotesWhole) this.#promote(session, nowMs)
+        if (!this.#promotesOnlyCaughtUp) this.#promote(session, nowMs)
         break
       case SyncStatus.applied:
         if (attempt.stages.isStaged(state.low))
@@ -174,7 +174,7 @@ export class SyncSource {
         this.#parts.faults.differs(session.replica, [node], 'copy')
         this.#again(session, 'its copy differs')
         break
-      case SyncStatus.whole:
+      case SyncStatus.caughtUp:
         if (attempt.phase !== 'ending') return
         session.enter({ kind: 'whole' })
         session.spoiledMs = undefined
@@ -238,7 +238,7 @@ export class SyncSource {
   /** Schedules another attempt, unless the learner may have been promoted (R44). */
   #again(session: SyncSession, why: string): void {
     const { kind } = session.phase
-    if (kind === 'promoting' && this.#promotesWhole) return
+    if (kind === 'promoting' && this.#promotesOnlyCaughtUp) return
     if (kind === 'queued') return
     const { node, attempt } = session
     const lostBytes = (attempt?.inFlightBytes ?? 0) + (attempt?.stages.range?.failed ? REFUSED_BYTES : 0)

@@ -31,8 +31,8 @@ import {
   SyncStatus,
   writeListed,
 } from '../../wire/replica-frames.ts'
+import { concludeCopy } from '../followers/caught-up-learner.ts'
 import type { LogReceiver } from '../followers/log-receiver.ts'
-import { concludeCopy } from '../followers/whole-learner.ts'
 import type { LargeValueReceiver } from '../large-values/large-value-receiver.ts'
 import type { Applier } from '../log/applier.ts'
 import { SESSION_GRACE_MS } from '../log/log-follower.ts'
@@ -179,8 +179,8 @@ export class SyncTarget {
       return
     }
     const { learner } = replica.state
-    if (learner.isWhole) {
-      this.#answer(from, name, SyncStatus.whole)
+    if (learner.isCaughtUp) {
+      this.#answer(from, name, SyncStatus.caughtUp)
       return
     }
     forgetEarlierIds(replica, this.#parts.operations)

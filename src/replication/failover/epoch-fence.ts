@@ -160,7 +160,7 @@ export class EpochFence {
   #canBe(replica: Replica, session: number): boolean {
     const { state } = replica
     if (session > 0) return state.kind === 'learner' && state.learner.session === session
-    return state.kind !== 'learner' || state.learner.isWhole || this.#anyLearnerCounts
+    return state.kind !== 'learner' || state.learner.isCaughtUp || this.#anyLearnerCounts
   }
 }
 

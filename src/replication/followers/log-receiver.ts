@@ -24,7 +24,7 @@ import { type LogFollower, SESSION_GRACE_MS } from '../log/log-follower.ts'
 import type { LeaseGrants } from '../state/cluster/lease-grants.ts'
 import type { NodeState } from '../state/node-state.ts'
 import type { Replica } from '../state/replicas/replica.ts'
-import { concludeCopy } from './whole-learner.ts'
+import { concludeCopy } from './caught-up-learner.ts'
 
 const TIME_MS_END = 2 ** 48
 
@@ -193,7 +193,7 @@ export class LogReceiver {
       follower.apply(replica, this.node, body, start, end, versionEpoch, sequence, senderWallMs, whole)
     ) {
       case 'applied':
-        this.#reportIfWhole(replica)
+        this.#reportIfCaughtUp(replica)
         return
       case 'repeated':
         return
@@ -218,7 +218,7 @@ export class LogReceiver {
     }
   }
 
-  #reportIfWhole(replica: Replica): void {
+  #reportIfCaughtUp(replica: Replica): void {
     const report = concludeCopy(replica, this.#parts)
     if (report !== undefined) this.send(report)
   }

@@ -268,6 +268,7 @@ export class LostMajority {
 /** Where the node's complete copy of the partition ends, as one number; −1: it has none. A whole learner has one (R46). */
 function logEnd({ core }: TestNode, partition: number): number {
   const replica = core?.dataPlane?.replicator.replica(partition)
-  if (replica === undefined || (replica.state.kind === 'learner' && !replica.state.learner.isWhole)) return -1
+  if (replica === undefined || (replica.state.kind === 'learner' && !replica.state.learner.isCaughtUp))
+    return -1
   return replica.lastEpoch * 2 ** 30 + replica.lastSequence
 }

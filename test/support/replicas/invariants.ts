@@ -108,7 +108,7 @@ export class ReplicaInvariants {
     if (replica.commitSequence > replica.lastSequence)
       this.#add(`${node.nodeId}: commit ${replica.commitSequence} of ${replica.lastSequence}`)
     // A learner's memory is its own affair until it is whole.
-    if (state.kind === 'learner' && !state.learner.isWhole) return
+    if (state.kind === 'learner' && !state.learner.isCaughtUp) return
     const position = `${partition}/${replica.lastEpoch}/${replica.lastSequence}`
     const name = `${node.incarnation}/${partition}`
     const seen = this.#seen.get(name)

@@ -197,7 +197,7 @@ class Peer {
         tellState(SyncStatus.applied, r.varint())
         return
       case FrameType.syncEnd:
-        tellState(SyncStatus.whole, 0)
+        tellState(SyncStatus.caughtUp, 0)
         return
       default:
     }

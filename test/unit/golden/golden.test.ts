@@ -229,7 +229,7 @@ describe('a node that follows another', () => {
     const names = ['SYNC_BEGIN of entries', 'SYNC_IDS', 'SYNC_RANGE', 'SYNC_END']
     const answers = await ask(...names.map((name) => frames.get(name) as Uint8Array))
     const states = answers.map((body) => decodeSyncState(new ByteReader(body, 1)).status)
-    expect(states).toEqual([SyncStatus.begun, SyncStatus.applied, SyncStatus.whole])
+    expect(states).toEqual([SyncStatus.begun, SyncStatus.applied, SyncStatus.caughtUp])
   })
 })
 

@@ -379,7 +379,7 @@ function replication(): Sample[] {
   const syncStates = [
     SyncStatus.begun,
     SyncStatus.applied,
-    SyncStatus.whole,
+    SyncStatus.caughtUp,
     SyncStatus.busy,
     SyncStatus.broken,
   ].map((status, i) => {

@@ -48,13 +48,13 @@ export class LearnerState {
     this.#vouchesForAll = vouchesForAll
   }
 
-  get isWhole(): boolean {
+  get isCaughtUp(): boolean {
     return this.phase.kind === 'whole'
   }
 
   /** Whether it holds exactly the entries of its log position. Unless it is whole, it may lack operation ids. */
   get hasAllEntries(): boolean {
-    return this.isWhole || (this.phase.kind !== 'waiting' && this.#low === 0 && this.#high === 0)
+    return this.isCaughtUp || (this.phase.kind !== 'waiting' && this.#low === 0 && this.#high === 0)
   }
 
   /**
@@ -77,7 +77,7 @@ export class LearnerState {
 
   /** Whether an entry with this hash and version is that of the primary, as far as the log was applied. */
   vouchesFor(hash: number, versionEpoch: number, versionSequence: number): boolean {
-    if (this.isWhole || this.#vouchesForAll) return true
+    if (this.isCaughtUp || this.#vouchesForAll) return true
     if (this.phase.kind === 'waiting') return false
     if (versionEpoch >= this.#beginEpoch && versionSequence > this.#beginSequence) return true
     const bucket = hash >>> 26

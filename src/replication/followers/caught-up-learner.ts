@@ -29,5 +29,5 @@ export function concludeCopy(replica: Replica, node: NodeState): Uint8Array | un
     }
   }
   learner.phase = { kind: 'whole', attempt }
-  return encodeSyncState({ ...name, status: SyncStatus.whole, low: 0, high: 0 })
+  return encodeSyncState({ ...name, status: SyncStatus.caughtUp, low: 0, high: 0 })
 }
