@@ -17,7 +17,7 @@ import type { AskedPartition } from '../../wire/searches.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
 import type { NodeState } from '../state/node-state.ts'
-import type { LinearizableReads, Round } from './linearizable-reads.ts'
+import type { ConfirmationRound, LinearizableReads } from './linearizable-reads.ts'
 import { isServed, type ServedPartition, type ServedPartitions } from './served-partitions.ts'
 
 export interface CoverageParts extends NodeState {
@@ -53,7 +53,7 @@ export class Coverage {
   readonly #waits: Wait[] = []
   /** Set once no partition is left to wait for. */
   #covered: ServedPartitions | undefined
-  #round: Round | undefined
+  #round: ConfirmationRound | undefined
   readonly #waitsForCommit: boolean
   readonly #needsRound: boolean
   readonly #waitsForClients: boolean
@@ -132,7 +132,7 @@ export class Coverage {
   }
 
   /** @returns undefined while a partition that is still served is not covered */
-  #coveredBy(round: Round): ServedPartitions | undefined {
+  #coveredBy(round: ConfirmationRound): ServedPartitions | undefined {
     const { samples } = this.#searched
     if (this.#request.durability !== 'one' && this.#needsRound) {
       for (const sample of samples)
@@ -143,7 +143,7 @@ export class Coverage {
   }
 
   /** A node that gets a mark after the call has returned would hide entries that are newer than the call. */
-  #awaitsPeers({ stamp, arrivedMs }: Round, nowMs: number): boolean {
+  #awaitsPeers({ stamp, arrivedMs }: ConfirmationRound, nowMs: number): boolean {
     const { outcome } = this.#request
     const endMs = Math.min(arrivedMs + PEER_WAIT_MS, (arrivedMs + outcome.deadlineMs) / 2)
     if (!outcome.applied || nowMs >= endMs || !this.#waitsForPeers) return false

@@ -46,7 +46,7 @@ export interface VotersPort extends ClusterPort {
 export type Assurance = 'round' | 'lease'
 
 /** A request to confirm that this node is still primary. */
-export interface Round {
+export interface ConfirmationRound {
   /** Called whenever a round of all partitions may have been confirmed. */
   readonly advanced?: (nowMs: number) => void
   /** Frames with a later stamp were sent after the request arrived. */
@@ -57,7 +57,7 @@ export interface Round {
 }
 
 /** An answer that waits for its round. */
-interface Unconfirmed extends Round {
+interface Unconfirmed extends ConfirmationRound {
   readonly outcome: Outcome
 }
 
@@ -70,7 +70,7 @@ export class LinearizableReads {
   readonly #unconfirmed = new Map<Replica, Unconfirmed[]>()
   #waiting = 0
   /** Rounds of all partitions. */
-  readonly #rounds = new WaitingList<Round>()
+  readonly #rounds = new WaitingList<ConfirmationRound>()
   /** The end of the last suspension that `wasSuspended` reported. */
   #lookedMs = Number.NEGATIVE_INFINITY
   /** The last round that a majority of the voters answered. */
@@ -181,9 +181,9 @@ export class LinearizableReads {
    * Sends every peer a frame, for a request that concerns many partitions.
    * @param advanced called with the monotonic time after each acknowledgement, and every now and then, until `endRound`
    */
-  beginRound(advanced: (nowMs: number) => void): Round {
+  beginRound(advanced: (nowMs: number) => void): ConfirmationRound {
     const { stamps, clock, outcomes } = this.#parts
-    const round: Round = {
+    const round: ConfirmationRound = {
       stamp: stamps.next(),
       arrivedMs: clock.monotonicMs(),
       votersRound: undefined,
@@ -195,7 +195,7 @@ export class LinearizableReads {
   }
 
   /** Whether no other node was primary of the partition when the round began. */
-  confirms(round: Round, replica: Replica): boolean {
+  confirms(round: ConfirmationRound, replica: Replica): boolean {
     if (replica.quorum === 1) return this.#isConfirmedByVoters(round, this.#parts.cluster.voterContactMs())
     let confirmed = 1
     for (const member of replica.members)
@@ -204,7 +204,7 @@ export class LinearizableReads {
     return confirmed >= replica.quorum
   }
 
-  endRound(round: Round): void {
+  endRound(round: ConfirmationRound): void {
     this.#rounds.delete(round)
   }
 
@@ -301,7 +301,7 @@ export class LinearizableReads {
     return count
   }
 
-  #isConfirmedByVoters(one: Round, contactMs: number): boolean {
+  #isConfirmedByVoters(one: ConfirmationRound, contactMs: number): boolean {
     // The other members may have left the set while it waited.
     one.votersRound ??= this.#askVoters()
     return one.votersRound === undefined ? contactMs > one.arrivedMs : one.votersRound <= this.#votersRound
