@@ -27,6 +27,7 @@ import { EntryTags } from './entry-tags.ts'
 import { EntryWriter, type RemovalReason } from './entry-writer.ts'
 import type { EvictionPolicyName } from './eviction/policy.ts'
 import { IndexBuilder, LINKED_PER_SLICE } from './index-builder.ts'
+import { InvalidationStamps } from './invalidation-stamps.ts'
 import { invariant } from './invariant.ts'
 import { KeyIndex } from './key-index.ts'
 import { INLINE_VALUE_BYTES_MAX, type LargeValue, LargeValues } from './large-value.ts'
@@ -37,7 +38,6 @@ import { PartitionTags } from './partition-tags.ts'
 import { RECORD_SLOTS } from './record.ts'
 import { Region, type RegionParts, type RegionStats } from './region.ts'
 import { SegmentPool } from './segment-pool.ts'
-import { TagMarks } from './tag-marks.ts'
 import { EXPIRY_MS_MAX, TimingWheel } from './timing-wheel.ts'
 
 export { EntryDraft } from './entry-draft.ts'
@@ -46,6 +46,7 @@ export { carriesTag } from './entry-tags.ts'
 export { RemovalReason } from './entry-writer.ts'
 export type { EvictionPolicyName } from './eviction/policy.ts'
 export { Freshness } from './freshness.ts'
+export { type InvalidationStamps, STAMP_END, type StampScope, WHOLE_TABLE } from './invalidation-stamps.ts'
 export { HASH_END } from './key-index.ts'
 export { INLINE_VALUE_BYTES_MAX, type LargeValue } from './large-value.ts'
 export type { PartitionWatcher } from './partition.ts'
@@ -57,7 +58,6 @@ export {
   type PendingInvalidation,
   TagInvalidations,
 } from './tag-invalidations.ts'
-export { MARK_END, type MarkScope, type TagMarks, WHOLE_TABLE } from './tag-marks.ts'
 
 /** Returned if there is no entry. */
 export const NO_ENTRY = -1
@@ -98,7 +98,7 @@ export interface EngineStats {
 export class Engine extends EntryReader {
   readonly index: KeyIndex
   readonly wheel: TimingWheel
-  readonly marks: TagMarks
+  readonly invalidationStamps: InvalidationStamps
   readonly tags: PartitionTags
   readonly clears: Clears
   readonly #hashKey: HashKey
@@ -134,14 +134,14 @@ export class Engine extends EntryReader {
     const indexBuilder = new IndexBuilder({ table, index, wheel, tags: entryTags, catalog, reader: this })
     this.index = index
     this.wheel = wheel
-    this.marks = new TagMarks(hashKey, memory, options.brokenRules)
+    this.invalidationStamps = new InvalidationStamps(hashKey, memory, options.brokenRules)
     this.tags = new PartitionTags({ entries: this, catalog, entryTags, index, indexBuilder, memory })
     this.#writer = new EntryWriter({
       ...storage,
       index,
       wheel,
       indexBuilder,
-      marks: this.marks,
+      invalidationStamps: this.invalidationStamps,
       tags: this.tags,
     })
     this.clears = new Clears(this, this.#writer, catalog, index)
@@ -484,7 +484,7 @@ export class Engine extends EntryReader {
   get allocatedBytes(): number {
     const { logBytes, idleBytes, columnBytes, indexBytes, largeBytes } = this.stats
     let bytes = logBytes + this.log.reservedBytes + idleBytes + largeBytes + this.largeValues.reusableBytes
-    bytes += columnBytes + indexBytes + this.marks.bytes
+    bytes += columnBytes + indexBytes + this.invalidationStamps.bytes
     for (const { policy } of this.catalog.regions) bytes += policy.heldBytes ?? 0
     for (const p of this.catalog.partitions)
       bytes += (p?.tags?.bytes ?? 0) + (p?.tagFilter?.bytes ?? 0) + (p?.invalidations?.bytes ?? 0)

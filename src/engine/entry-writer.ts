@@ -12,6 +12,7 @@ import { type EntryStorage, recordCost } from './entry-reader.ts'
 import { type EntryIndex, type EntryTable, NIL } from './entry-table.ts'
 import { beginsWithRole, type EntryTags } from './entry-tags.ts'
 import type { IndexBuilder } from './index-builder.ts'
+import type { InvalidationStamps } from './invalidation-stamps.ts'
 import { invariant } from './invariant.ts'
 import type { KeyIndex } from './key-index.ts'
 import { INLINE_VALUE_BYTES_MAX, type LargeValues } from './large-value.ts'
@@ -36,7 +37,6 @@ import {
   writeRecord,
 } from './record.ts'
 import type { Region } from './region.ts'
-import type { TagMarks } from './tag-marks.ts'
 import { EXPIRY_MS_MAX, type TimingWheel } from './timing-wheel.ts'
 
 const KEY_BYTES_MAX = KEY_MASK
@@ -49,7 +49,7 @@ export interface EntryWriterParts extends EntryStorage {
   readonly index: KeyIndex
   readonly wheel: TimingWheel
   readonly indexBuilder: IndexBuilder
-  readonly marks: TagMarks
+  readonly invalidationStamps: InvalidationStamps
   readonly tags: PartitionTags
 }
 
@@ -64,7 +64,7 @@ export class EntryWriter {
   readonly #index: KeyIndex
   readonly #wheel: TimingWheel
   readonly #indexBuilder: IndexBuilder
-  readonly #marks: TagMarks
+  readonly #invalidationStamps: InvalidationStamps
   readonly #tags: PartitionTags
 
   constructor(parts: EntryWriterParts) {
@@ -76,7 +76,7 @@ export class EntryWriter {
     this.#index = parts.index
     this.#wheel = parts.wheel
     this.#indexBuilder = parts.indexBuilder
-    this.#marks = parts.marks
+    this.#invalidationStamps = parts.invalidationStamps
     this.#tags = parts.tags
   }
 
@@ -129,7 +129,7 @@ export class EntryWriter {
     this.#table.setExpiresAtMs(e, draft.expiresAtMs)
     this.#table.setValueVersion(e, draft.valueEpoch, draft.valueSequence)
     this.#table.setStamp(e, draft.stamp)
-    this.#marks.stamped(draft.stamp)
+    this.#invalidationStamps.stamped(draft.stamp)
     if (p.primary) {
       this.#link(region, e, cost)
       if (region.entryBytesMax > 0 && keyBytes + (large?.totalBytes ?? valueBytes) > region.entryBytesMax)

@@ -110,9 +110,14 @@ export class PartitionTags {
   /**
    * Hides the older entries that carry the tag.
    * @param settled entries of invalidations up to this sequence are removed
-   * @param isMarked whether the tag has a mark, so that the history of the partition need not hold it
+   * @param hasInvalidationStamp whether the tag has a mark, so that the history of the partition need not hold it
    */
-  invalidate(partition: number, invalidation: PendingInvalidation, settled: number, isMarked = false): void {
+  invalidate(
+    partition: number,
+    invalidation: PendingInvalidation,
+    settled: number,
+    hasInvalidationStamp = false,
+  ): void {
     this.#catalog.mayBeStale = true
     const p = this.#catalog.partition(partition)
     const { regionId, tag } = invalidation
@@ -120,7 +125,7 @@ export class PartitionTags {
     const before = p.invalidations.bytes
     p.invalidations.add(
       invalidation,
-      isMarked ? undefined : this.#tags.hash(regionId, tag, 0, tag.length),
+      hasInvalidationStamp ? undefined : this.#tags.hash(regionId, tag, 0, tag.length),
       settled,
     )
     this.#memory.add('engine', p.invalidations.bytes - before)

@@ -24,13 +24,16 @@ import type { SyncSource } from './catch-up/sync-source.ts'
 import type { Failover } from './failover/failover.ts'
 import type { PrimaryMoves } from './failover/primary-moves.ts'
 import type { SilenceWatch } from './failover/silence-watch.ts'
+import {
+  type InvalidationStampsParts,
+  mergeInvalidationStamps,
+} from './followers/invalidation-stamp-frames.ts'
 import type { LogShipping } from './followers/log-shipping.ts'
-import { type MarksParts, mergeMarks } from './followers/mark-frames.ts'
 import type { MemoryQuotas } from './memory/memory-quotas.ts'
 import type { LinearizableReads } from './primary/linearizable-reads.ts'
 import type { Replica } from './state/replicas/replica.ts'
 
-export interface FollowerAnswersParts extends MarksParts {
+export interface FollowerAnswersParts extends InvalidationStampsParts {
   readonly shipping: LogShipping
   readonly reads: LinearizableReads
   readonly failover: Failover
@@ -97,8 +100,8 @@ export class FollowerAnswers {
       case FrameType.verified:
         this.#parts.contentCheck.answered(node, decodeVerified(new ByteReader(body, 1)))
         return
-      case FrameType.heldMarks:
-        mergeMarks(this.#parts, body)
+      case FrameType.heldInvalidationStamps:
+        mergeInvalidationStamps(this.#parts, body)
         return
       default:
         throw new CacheError('PROTOCOL_ERROR', `unexpected frame type 0x${(body[0] ?? 0).toString(16)}`)

@@ -13,11 +13,14 @@ import type { ContentCheck } from './catch-up/content-check.ts'
 import type { SyncTarget } from './catch-up/sync-target.ts'
 import type { EpochFence } from './failover/epoch-fence.ts'
 import type { SilenceWatch } from './failover/silence-watch.ts'
+import {
+  type InvalidationStampsParts,
+  mergeInvalidationStamps,
+} from './followers/invalidation-stamp-frames.ts'
 import type { LogReceiver } from './followers/log-receiver.ts'
-import { type MarksParts, mergeMarks } from './followers/mark-frames.ts'
 import type { TailSource } from './followers/tail-source.ts'
 
-export interface FollowerServicesParts extends MarksParts {
+export interface FollowerServicesParts extends InvalidationStampsParts {
   readonly fence: EpochFence
   readonly tails: TailSource
   readonly syncs: SyncTarget
@@ -71,8 +74,8 @@ export class FollowerServices {
       case FrameType.silence:
         silence.asked(decodeSilence(r), (message) => receiver.send(message))
         return
-      case FrameType.marks:
-        mergeMarks(this.#parts, body)
+      case FrameType.invalidationStamps:
+        mergeInvalidationStamps(this.#parts, body)
         return
       default:
         throw new CacheError('PROTOCOL_ERROR', `unexpected frame type 0x${(body[0] ?? 0).toString(16)}`)

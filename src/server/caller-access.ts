@@ -110,7 +110,7 @@ export class CallerAccess {
         // A failed condition returns the present entry.
         const asked = op.condition !== ConditionCode.none && spec.isConditional ? needs | May.read : needs
         // Such a deletion completes a write of the caller, and returns nothing (R158).
-        const all = op.opcode === Opcode.delete && op.beforeMark >= 0 ? May.write : asked
+        const all = op.opcode === Opcode.delete && op.beforeStamp >= 0 ? May.write : asked
         if (!access.keys(regionId).allow(all, body, keyStart, keyEnd)) this.#refuse(op, all, 'key', body)
         return
       }

@@ -67,8 +67,8 @@ export class Dispatcher {
   readonly #ports: DispatcherPorts
   readonly #access: ReplicaAccess
   readonly #scan: ByteWriter
-  readonly #checksMarks: boolean
-  readonly #confirmsMarks: boolean
+  readonly #checksInvalidationStamps: boolean
+  readonly #confirmsInvalidationStamps: boolean
   readonly #confirmsPages: boolean
   readonly #seesRecords: boolean
   /** The entry in whose value the payload of the present FETCH ends. The value is not written yet. */
@@ -78,8 +78,8 @@ export class Dispatcher {
     this.#ports = ports
     this.#access = new ReplicaAccess(ports.replicator, ports.nodeId)
     this.#scan = scratch
-    this.#checksMarks = keeps(ports.brokenRules, 'read-checks-marks')
-    this.#confirmsMarks = keeps(ports.brokenRules, 'marked-read-confirmed')
+    this.#checksInvalidationStamps = keeps(ports.brokenRules, 'read-checks-marks')
+    this.#confirmsInvalidationStamps = keeps(ports.brokenRules, 'marked-read-confirmed')
     this.#confirmsPages = keeps(ports.brokenRules, 'scan-page-confirmed')
     this.#seesRecords = keeps(ports.brokenRules, 'read-sees-record')
   }
@@ -103,7 +103,7 @@ export class Dispatcher {
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const entry = this.#visible(replica, op, body, hash, nowMs)
     const isUnsettled = isCoherent && (!this.#isSettled(replica, hash, entry) || this.#isLater(op, replica))
-    if (isUnsettled || this.#showsMark(op)) {
+    if (isUnsettled || this.#showsInvalidationStamp(op)) {
       this.#readLater(replica, context)
       return
     }
@@ -128,7 +128,7 @@ export class Dispatcher {
     const outcome = this.#newRead(replica, hash, context)
     let isRecorded = session !== undefined && recorded.repeat(replica, session, op.counter, outcome)
     // The first attempt may have depended on a mark.
-    if (isRecorded) op.isMarked = op.tagCount > 0
+    if (isRecorded) op.hasInvalidationStamp = op.tagCount > 0
     else {
       const entry = this.#readInto(outcome, replica, hash, context)
       if (entry === NO_ENTRY && this.#isCoherent(op)) replicator.tracker.ended(replica.partition, hash)
@@ -150,7 +150,8 @@ export class Dispatcher {
     const nowMs = replica.clock.nowMs(monotonicMs)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const entry = this.#visible(replica, op, body, hash, nowMs)
-    if ((this.#isCoherent(op) && !this.#isSettled(replica, hash, entry)) || this.#showsMark(op)) return false
+    if ((this.#isCoherent(op) && !this.#isSettled(replica, hash, entry)) || this.#showsInvalidationStamp(op))
+      return false
     // A large value takes a stream.
     if (entry !== NO_ENTRY && engine.valueBytes(entry) > INLINE_VALUE_BYTES_MAX) return false
     this.#ports.replicator.curves.read(replica, op.regionId, hash, entry)
@@ -205,7 +206,7 @@ export class Dispatcher {
       return
     }
     // A primary that was cut off must not answer for its successor.
-    const assurance = this.#showsMark(op) ? 'round' : this.#assurance(op)
+    const assurance = this.#showsInvalidationStamp(op) ? 'round' : this.#assurance(op)
     const isSettled = !isCoherent || this.#isSettled(replica, hash, this.#fresh(replica, op, body, hash))
     const isNow =
       isSettled &&
@@ -438,7 +439,7 @@ export class Dispatcher {
     isStaleAccepted: boolean = (op.flags & Flag.allowStale) !== 0,
   ): EntryIndex {
     const { engine } = this.#ports
-    op.isMarked = false
+    op.hasInvalidationStamp = false
     op.isStaleByTag = false
     if (op.readKind === ReadCode.record) return findRecord(engine, replica.partition, op, body)
     const entry = this.#cached(replica, op, body, hash, nowMs, isStaleAccepted)
@@ -471,10 +472,10 @@ export class Dispatcher {
     if (!engine.admits(entry, op.roles)) return NO_ENTRY
     if (op.tagCount === 0) return entry
     for (const { start, end } of tagRanges(op, body)) {
-      const marked = this.#marked(entry, op, body, start, end)
-      if (marked !== Freshness.fresh) op.isMarked = true
+      const freshnessByStamp = this.#freshnessByStamp(entry, op, body, start, end)
+      if (freshnessByStamp !== Freshness.fresh) op.hasInvalidationStamp = true
       else if (!engine.tags.isInvalidated(entry, false, body, start, end, nowMs)) continue
-      if (!isStaleAccepted || marked === Freshness.gone) return NO_ENTRY
+      if (!isStaleAccepted || freshnessByStamp === Freshness.gone) return NO_ENTRY
       if (engine.tags.isInvalidated(entry, true, body, start, end, nowMs)) return NO_ENTRY
       op.isStaleByTag = true
     }
@@ -482,23 +483,40 @@ export class Dispatcher {
   }
 
   /** What the marks of the tag in `body[start..end)` make of the entry. For tags that it carries, the log decides (R127). */
-  #marked(entry: EntryIndex, op: Operation, body: Uint8Array, start: number, end: number): Freshness {
+  #freshnessByStamp(
+    entry: EntryIndex,
+    op: Operation,
+    body: Uint8Array,
+    start: number,
+    end: number,
+  ): Freshness {
     const { engine, clock } = this.#ports
     const stamp = engine.stamp(entry)
-    if (stamp === engine.marks.highest || !this.#checksMarks) return Freshness.fresh
+    if (stamp === engine.invalidationStamps.highest || !this.#checksInvalidationStamps) return Freshness.fresh
     const hash = engine.hashTag(op.regionId, body, start, end)
-    const marked = engine.marks.freshness(hash, stamp, body, op.keyStart, op.keyEnd, clock.monotonicMs())
-    return marked === Freshness.fresh || engine.carries(entry, body.subarray(start, end))
+    const freshnessByStamp = engine.invalidationStamps.freshness(
+      hash,
+      stamp,
+      body,
+      op.keyStart,
+      op.keyEnd,
+      clock.monotonicMs(),
+    )
+    return freshnessByStamp === Freshness.fresh || engine.carries(entry, body.subarray(start, end))
       ? Freshness.fresh
-      : marked
+      : freshnessByStamp
   }
 
   /**
    * Whether an answer that must not be taken back depends on a mark. A round brings the mark to a quorum first (R127).
    * Only after `#visible`.
    */
-  #showsMark(op: Operation): boolean {
-    return op.isMarked && this.#confirmsMarks && (this.#assurance(op) !== undefined || this.#isCoherent(op))
+  #showsInvalidationStamp(op: Operation): boolean {
+    return (
+      op.hasInvalidationStamp &&
+      this.#confirmsInvalidationStamps &&
+      (this.#assurance(op) !== undefined || this.#isCoherent(op))
+    )
   }
 
   /** Writes the result of a read that has found its entry, and counts the hit. */
@@ -617,7 +635,7 @@ export class Dispatcher {
   }
 
   #sendWhenCurrent(replica: Replica, op: Operation, outcome: Outcome): void {
-    const asked = this.#showsMark(op) ? 'round' : this.#assurance(op)
+    const asked = this.#showsInvalidationStamp(op) ? 'round' : this.#assurance(op)
     const assurance = asked ?? (this.#isCoherent(op) ? 'lease' : undefined)
     if (assurance === undefined) outcome.complete()
     else this.#ports.replicator.reads.admit(replica, outcome, assurance)

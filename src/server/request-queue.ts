@@ -159,7 +159,7 @@ export class RequestQueue {
     if (this.follows.length > 0) this.follows.length = 0
     this.isTimed = false
     op.isRecorded = false
-    op.beforeMark = -1
+    op.beforeStamp = -1
     op.beforeTag = undefined
     op.ticket = 0
     while (reader.remaining > 0) {

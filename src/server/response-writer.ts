@@ -72,7 +72,7 @@ export class ResponseWriter {
       (result === 'bytes' && status === Status.ok)
     ) {
       if (payload !== undefined) w.raw(payload)
-      if (outcome.mark !== undefined) w.varint(outcome.mark)
+      if (outcome.invalidationStamp !== undefined) w.varint(outcome.invalidationStamp)
       return
     }
     if (status !== Status.ok) return

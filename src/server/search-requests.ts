@@ -25,7 +25,7 @@ import type { OperationContext } from './operation-context.ts'
 import { unknownRegion } from './replica-access.ts'
 
 /** No node knows marks that are so much higher than those of another. */
-const MARK_LEAD_MAX = 2 ** 24
+const STAMP_LEAD_MAX = 2 ** 24
 const HASHES = 2 ** 32
 /** A visit ends after the page of the index in which it has seen so many entries. */
 const ENTRIES_PER_VISIT = 512
@@ -38,7 +38,7 @@ export class SearchRequests {
   readonly #lists = new AskedLists()
   readonly #needsLevel: boolean
   readonly #checksGrants: boolean
-  readonly #scopesMarks: boolean
+  readonly #scopesInvalidationStamps: boolean
 
   constructor(engine: Engine, replicator: Replicator, clock: Clock, brokenRules: BrokenRules | undefined) {
     this.#engine = engine
@@ -46,7 +46,7 @@ export class SearchRequests {
     this.#clock = clock
     this.#needsLevel = keeps(brokenRules, 'marks-need-level')
     this.#checksGrants = keeps(brokenRules, 'invalidation-within-grants')
-    this.#scopesMarks = keeps(brokenRules, 'mark-within-grants')
+    this.#scopesInvalidationStamps = keeps(brokenRules, 'mark-within-grants')
   }
 
   /** @throws CacheError when it is refused: nothing happened */
@@ -71,7 +71,7 @@ export class SearchRequests {
       )
       return
     }
-    if (op.clientVersion >= RECORD_VERSION) request.outcome.mark = 0
+    if (op.clientVersion >= RECORD_VERSION) request.outcome.invalidationStamp = 0
     const announcement =
       op.opcode === Opcode.invalidateAnnounced
         ? decode(ANNOUNCEMENT, body.subarray(op.patternStart, op.patternEnd))
@@ -97,7 +97,7 @@ export class SearchRequests {
       bytes: op.tagsEnd - op.tagsStart,
       tags: Array.from(tagViews(op, body), (tag) => new Uint8Array(tag)),
       staleMs: Math.min(op.graceMs, TTL_MS_MAX),
-      scopes: this.#scopesMarks ? access.keys(op.regionId)?.where(May.delete) : undefined,
+      scopes: this.#scopesInvalidationStamps ? access.keys(op.regionId)?.where(May.delete) : undefined,
       require: isImported ? undefined : this.#deletable(op, access),
       announcement: sends ? announcement : undefined,
     })
@@ -112,9 +112,9 @@ export class SearchRequests {
       const why = 'invalidating tags for another site needs `write` on the whole region'
       throw access.refused(new CacheError('PERMISSION_DENIED', why))
     }
-    if (mark > this.#engine.marks.highest + MARK_LEAD_MAX)
+    if (mark > this.#engine.invalidationStamps.highest + STAMP_LEAD_MAX)
       throw invalidArgument(`no tag has the mark ${mark}`)
-    this.#engine.marks.stamped(mark)
+    this.#engine.invalidationStamps.stamped(mark)
     link?.heard(site, position)
     return isImported
   }

@@ -57,7 +57,7 @@ export function recordKey(id: string, partition: number, number: number): string
   return `${partitionPrefix(id, partition)}/${String(number).padStart(8, '0')}`
 }
 
-export function marksKey(id: string, number: number): string {
+export function invalidationStampsKey(id: string, number: number): string {
   return `${id}/t${String(number).padStart(8, '0')}`
 }
 

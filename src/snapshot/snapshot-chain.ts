@@ -12,7 +12,7 @@ import { CacheError } from '../kernel/errors.ts'
 import type { Opener } from '../security/sealer.ts'
 import { openerFor } from '../security/storage-keys.ts'
 import type { Compression } from './compression.ts'
-import { marksKey, partitionKey, recordKey } from './layout.ts'
+import { invalidationStampsKey, partitionKey, recordKey } from './layout.ts'
 import { readTerms } from './live-terms.ts'
 import { decodeSummary, type PartitionSummary, type SnapshotManifest } from './manifest.ts'
 import type { RecordSource } from './read-ahead.ts'
@@ -158,10 +158,10 @@ export class SnapshotChain {
   }
 
   /** The records with the marks of tags, which the newest snapshot has in full. @throws CacheError DATA_LOSS */
-  async *marks(): AsyncGenerator<OpenedRecord> {
+  async *invalidationStamps(): AsyncGenerator<OpenedRecord> {
     const { id, markRecords = 0 } = this.newest
     for (let number = 0; number < markRecords; number++) {
-      const key = marksKey(id, number)
+      const key = invalidationStampsKey(id, number)
       const bytes = await this.#store.get(key)
       if (bytes === undefined) throw damaged(key, 'it is missing')
       const record = await this.#open(id, key, bytes)

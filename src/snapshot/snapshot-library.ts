@@ -9,7 +9,7 @@
  * - An incremental snapshot builds on the newest one. After `chainMax` in a row a full one follows.
  */
 
-import type { Engine, TagMarks } from '../engine/engine.ts'
+import type { Engine, InvalidationStamps } from '../engine/engine.ts'
 import { ByteReader } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
@@ -248,13 +248,13 @@ export class SnapshotLibrary {
   }
 
   /** Merges the marks of tags in a snapshot into the table. @throws CacheError as `show`, and DATA_LOSS */
-  loadMarks(id: string, marks: TagMarks): Promise<void> {
+  loadInvalidationStamps(id: string, invalidationStamps: InvalidationStamps): Promise<void> {
     const { clock } = this.#ports
     return this.#reading(id, async (chain) => {
-      for await (const { key, raw } of chain.marks()) {
+      for await (const { key, raw } of chain.invalidationStamps()) {
         const ageMs = Math.max(0, clock.wallMs() - chain.newest.finishedMs)
         try {
-          marks.merge(new ByteReader(raw), clock.monotonicMs(), ageMs)
+          invalidationStamps.merge(new ByteReader(raw), clock.monotonicMs(), ageMs)
         } catch (error) {
           throw asDamage(key, error)
         }
@@ -285,7 +285,7 @@ export class SnapshotLibrary {
       }
       if (problems.length > 0) return
       await this.#checkManifest(chain.newest)
-      for await (const record of chain.marks()) storedBytes += record.storedBytes
+      for await (const record of chain.invalidationStamps()) storedBytes += record.storedBytes
     })
     return { id, partitions: partitions.length, entries, storedBytes, problems }
   }

@@ -10,7 +10,7 @@
  */
 
 import { DIGEST_BUCKETS } from '../engine/digest.ts'
-import { type Engine, type LargeValue, type TagMarks, WHOLE_TABLE } from '../engine/engine.ts'
+import { type Engine, type InvalidationStamps, type LargeValue, WHOLE_TABLE } from '../engine/engine.ts'
 import { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
@@ -19,7 +19,7 @@ import type { Sealer } from '../security/sealer.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 import type { Compression } from './compression.ts'
 import { EntryBatch, PIECE_BYTES, piecesOf } from './entry-record.ts'
-import { manifestKey, marksKey, partitionKey, partitionRange, recordKey } from './layout.ts'
+import { invalidationStampsKey, manifestKey, partitionKey, partitionRange, recordKey } from './layout.ts'
 import { LiveTerms } from './live-terms.ts'
 import {
   encodeJson,
@@ -46,7 +46,7 @@ import type { TimeSlicer } from './time-slicer.ts'
 export interface SnapshotSource {
   readonly engine: Engine
   /** Missing for a backup, whose entries are restored as new writes. */
-  readonly marks?: TagMarks | undefined
+  readonly invalidationStamps?: InvalidationStamps | undefined
   /** Partitions to write, ascending. */
   partitions(): readonly number[]
   /** The partition's present position; undefined if it is not held here, or not whole. */
@@ -145,7 +145,7 @@ export class SnapshotWriter {
         }
         this.#report()
       }
-      await this.#writeMarks()
+      await this.#writeInvalidationStamps()
       // After this, all that the manifest counts is framed.
       await this.#pipe.flush()
       return await this.#writeManifest(startedMs)
@@ -247,12 +247,12 @@ export class SnapshotWriter {
   }
 
   /** After the last partition, so that no entry has a stamp of marks that are missing (R129). */
-  async #writeMarks(): Promise<void> {
+  async #writeInvalidationStamps(): Promise<void> {
     const { source, clock, pace, id } = this.#options
-    for (const section of source.marks?.sections(WHOLE_TABLE, () => clock.monotonicMs()) ?? []) {
+    for (const section of source.invalidationStamps?.sections(WHOLE_TABLE, () => clock.monotonicMs()) ?? []) {
       const raw = section.slice()
       await this.#pipe.add({
-        key: marksKey(id, this.#markRecords++),
+        key: invalidationStampsKey(id, this.#markRecords++),
         kind: RecordKind.marks,
         raw,
         framed: (_, storedBytes) => {

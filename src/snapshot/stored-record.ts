@@ -26,7 +26,7 @@ export const RecordKind = {
   partition: 4,
   /** Manifest of the snapshot, in JSON. */
   manifest: 5,
-  /** A section of the marks of tags (engine/tag-marks.ts). */
+  /** A section of the marks of tags (engine/invalidation-stamps.ts). */
   marks: 6,
 } as const
 export type RecordKind = (typeof RecordKind)[keyof typeof RecordKind]

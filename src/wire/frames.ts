@@ -71,8 +71,8 @@ export const FrameType = {
   stage: 0x23,
   stageDrop: 0x24,
   peerProof: 0x25,
-  /** From feature level 7 on, as `heldMarks`. */
-  marks: 0x26,
+  /** From feature level 7 on, as `heldInvalidationStamps`. */
+  invalidationStamps: 0x26,
   ask: 0x28,
   fetchTail: 0x29,
   syncBegin: 0x2a,
@@ -124,7 +124,7 @@ export const FrameType = {
   compared: 0xab,
   syncHeld: 0xac,
   silent: 0xad,
-  heldMarks: 0xae,
+  heldInvalidationStamps: 0xae,
   memoryQuota: 0xaf,
   verified: 0xa0,
 
@@ -164,7 +164,7 @@ export function isLent(type: number | undefined): boolean {
     type === FrameType.response ||
     type === FrameType.replicate ||
     type === FrameType.ack ||
-    type === FrameType.marks ||
+    type === FrameType.invalidationStamps ||
     type === FrameType.upload ||
     type === FrameType.stage ||
     type === FrameType.recordValue ||

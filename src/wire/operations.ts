@@ -134,14 +134,14 @@ export const RECORD_VERSION = 10
 /** The mark of BEFORE for a DELETE that spares no entry for its stamp. */
 export const BEFORE_ALL: number = 2 ** 48
 
-export function writeBefore(w: ByteWriter, markOrTag: number | string): void {
+export function writeBefore(w: ByteWriter, stampOrTag: number | string): void {
   w.uint8(BEFORE)
-  w.varint(typeof markOrTag === 'number' ? markOrTag : 0)
-  w.text(typeof markOrTag === 'string' ? markOrTag : '')
+  w.varint(typeof stampOrTag === 'number' ? stampOrTag : 0)
+  w.text(typeof stampOrTag === 'string' ? stampOrTag : '')
 }
 
 export function readBefore(r: ByteReader, op: Operation): void {
-  op.beforeMark = r.varint()
+  op.beforeStamp = r.varint()
   const tag = r.blob()
   // A copy, because the frame may be lent.
   op.beforeTag = tag.length === 0 ? undefined : Uint8Array.from(tag)
@@ -310,11 +310,11 @@ export class Operation {
   /** Reads: one of the tags that it names has made the entry stale. Set when the entry is looked up. */
   isStaleByTag = false
   /** Reads: the mark of a tag that it names has made the entry stale or absent. Set likewise. */
-  isMarked = false
+  hasInvalidationStamp = false
   /** Whether it has the prefix RECORD. A read then has a `counter` and a `session`, like a write. */
   isRecorded = false
   /** The mark of its prefix BEFORE; −1: none. */
-  beforeMark = -1
+  beforeStamp = -1
   /** The tag of that prefix, which counts in place of the mark. */
   beforeTag: Uint8Array | undefined = undefined
   /** Fetch: its prefix TICKET; 0: none. */

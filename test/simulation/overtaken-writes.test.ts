@@ -34,7 +34,9 @@ describe('an overtaken write', () => {
     const releaseFar = cluster.network.hold(({ from, to }) => to === far && from.startsWith('node'))
     releaseLate()
     await run(invalidating)
-    expect(new Set(cluster.nodes.map((node) => cluster.plane(node).engine.marks.highest)).size).toBe(2)
+    expect(
+      new Set(cluster.nodes.map((node) => cluster.plane(node).engine.invalidationStamps.highest)).size,
+    ).toBe(2)
     const later = other.mset(ones(tagged))
     await cluster.time.advance(8)
     releaseFar()

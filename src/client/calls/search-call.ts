@@ -17,8 +17,10 @@ export interface SearchOperation {
   readonly flags: number
   /** What follows the list of partitions. */
   readonly rest: Uint8Array
-  /** For an invalidation: gets the mark that a node gave the tags, as `GivenMarks.add` does. */
-  readonly marked?: ((mark: number, asked: readonly number[], left: readonly number[]) => void) | undefined
+  /** For an invalidation: gets the mark that a node gave the tags, as `GivenStamps.add` does. */
+  readonly onStamp?:
+    | ((invalidationStamp: number, asked: readonly number[], left: readonly number[]) => void)
+    | undefined
 }
 
 /** The partitions of a request. Requests that share it encode it once for each topology. */
@@ -82,8 +84,8 @@ export class SearchCall extends PrimaryCall<SearchAnswer> implements Call {
     // An invalidation does not need to know where entries were found.
     const isDone = this.isWrite && skipIfAllCovered(r, partitions.length)
     const answer = isDone ? { found: [], left: [] } : readCovered(r, partitions)
-    const mark = this.isWrite && link.protocolVersion >= RECORD_VERSION ? r.varint() : 0
-    if (!this.settled) this.#search.marked?.(mark, partitions, answer.left)
+    const invalidationStamp = this.isWrite && link.protocolVersion >= RECORD_VERSION ? r.varint() : 0
+    if (!this.settled) this.#search.onStamp?.(invalidationStamp, partitions, answer.left)
     this.resolve(answer)
   }
 }

@@ -142,7 +142,7 @@ export class PendingOperation extends PendingWrite {
     }
     const { droppedBy, overtakenBy } = this
     const before =
-      droppedBy === undefined ? overtakenBy?.markOrTag(partition) : this.#aimDeletion(droppedBy, partition)
+      droppedBy === undefined ? overtakenBy?.stampOrTag(partition) : this.#aimDeletion(droppedBy, partition)
     if (before !== undefined) writeBefore(w, before)
   }
 

@@ -25,7 +25,7 @@ export interface LaterInvalidation {
    * What makes the entry of a write older than it: its mark, or one of its tags while the mark is not known. Undefined if
    * it names no tags, or has failed.
    */
-  markOrTag(partition: number): number | string | undefined
+  stampOrTag(partition: number): number | string | undefined
   /** Entries with this stamp or a higher one were written after it. Undefined if the nodes have not said. */
   sparesFrom(partition: number): number | undefined
 }

@@ -22,7 +22,7 @@ export async function announceAndInvalidate(
   names: readonly string[],
   staleMs: number,
   options: CallOptions | undefined,
-  marked: SearchOperation['marked'],
+  onStamp: SearchOperation['onStamp'],
 ): Promise<boolean> {
   const tags = names.map((name) => Buffer.from(name))
   const request = (): Uint8Array => encode(ANNOUNCE_REQUEST, { tags, staleMs })
@@ -34,7 +34,7 @@ export async function announceAndInvalidate(
     if (toCacheError(error).code === 'UNSUPPORTED') return false
     throw error
   }
-  await invalidateAnnounced(calls, announcement, tags, staleMs, options, marked)
+  await invalidateAnnounced(calls, announcement, tags, staleMs, options, onStamp)
   return true
 }
 
@@ -45,7 +45,7 @@ export async function invalidateAnnounced(
   tags: readonly Uint8Array[],
   staleMs: number,
   options: CallOptions | undefined,
-  marked?: SearchOperation['marked'],
+  onStamp?: SearchOperation['onStamp'],
 ): Promise<void> {
   const w = new ByteWriter(64)
   w.varint(staleMs)
@@ -57,6 +57,6 @@ export async function invalidateAnnounced(
     opcode: Opcode.invalidateAnnounced,
     flags: Flag.tags,
   } as const
-  if ((await search(calls, { ...operation, rest: w.toBytes(), marked }, options)) === undefined)
+  if ((await search(calls, { ...operation, rest: w.toBytes(), onStamp }, options)) === undefined)
     throw new CacheError('UNSUPPORTED', 'a node does not know of sites: finish the upgrade')
 }

@@ -32,7 +32,7 @@ import type { CallOptions } from '../options/client-options.ts'
 import type { KeyReservation } from '../order/key-reservation.ts'
 import { LateEntries } from '../order/late-entries.ts'
 import type { LaterInvalidation, PendingWrite, StoredEntry } from '../order/pending-writes.ts'
-import type { GivenMarks } from './given-marks.ts'
+import type { GivenStamps } from './given-stamps.ts'
 
 /** What is invalidated: entries with one of the tags, those whose stored key matches the pattern, or those with the prefix. */
 export type Scope =
@@ -65,7 +65,7 @@ export async function invalidateAfterWrites(
   calls: RegionCalls,
   scope: Scope,
   options: CallOptions | undefined,
-  invalidate: () => Promise<GivenMarks | undefined>,
+  invalidate: () => Promise<GivenStamps | undefined>,
 ): Promise<number> {
   const { core } = calls
   const { writes, reservations } = core.order.of(calls.region)
@@ -77,8 +77,8 @@ export async function invalidateAfterWrites(
   try {
     const counting = mayWait ? invalidation?.awaitVersionless(lists, options) : undefined
     if (counting !== undefined) await counting
-    const marks = await invalidate()
-    invalidation?.tookEffect(marks)
+    const invalidationStamps = await invalidate()
+    invalidation?.tookEffect(invalidationStamps)
     return invalidation === undefined || !mayWait ? 0 : await invalidation.removeOvertaken(lists, options)
   } finally {
     invalidation?.end()
@@ -92,7 +92,7 @@ class Invalidation implements LaterInvalidation {
   /** One of its tags. All get the same mark. */
   readonly #tag: string | undefined
   #hasWarned = false
-  #marks: GivenMarks | undefined
+  #invalidationStamps: GivenStamps | undefined
   /** Undefined once the invalidation waits for no further write. */
   #concerned: Concerned[] | undefined = []
   #matcher: { readonly glob: Glob; readonly key: Uint8Array } | undefined
@@ -103,15 +103,15 @@ class Invalidation implements LaterInvalidation {
     if ('tags' in scope && keeps(calls.core.brokenRules, 'overtaken-write-is-older')) [this.#tag] = scope.tags
   }
 
-  markOrTag(partition: number): number | string | undefined {
+  stampOrTag(partition: number): number | string | undefined {
     if (this.#tag === undefined) return undefined
-    if (this.hasTakenEffect) return this.#marks?.of(partition)?.lowest
+    if (this.hasTakenEffect) return this.#invalidationStamps?.of(partition)?.lowest
     return this.#concerned === undefined ? undefined : this.#tag
   }
 
   sparesFrom(partition: number): number | undefined {
     // A pattern or a prefix has removed the old value of the key by itself, so every entry is spared.
-    return 'tags' in this.scope ? this.#marks?.of(partition)?.highest : 0
+    return 'tags' in this.scope ? this.#invalidationStamps?.of(partition)?.highest : 0
   }
 
   /** Looks at the pending writes, and at those that long calls submit from now on. @returns the lists of these calls */
@@ -159,9 +159,9 @@ class Invalidation implements LaterInvalidation {
     })
   }
 
-  tookEffect(marks: GivenMarks | undefined): void {
+  tookEffect(invalidationStamps: GivenStamps | undefined): void {
     this.hasTakenEffect = true
-    this.#marks = marks
+    this.#invalidationStamps = invalidationStamps
   }
 
   async removeOvertaken(lists: readonly List[], options: CallOptions | undefined): Promise<number> {

@@ -14,7 +14,7 @@ import { type CallOptions, parseTtlMs } from '../options/client-options.ts'
 import type { InvalidateTagsOptions } from '../options/methods.ts'
 import { announceAndInvalidate } from './announced-tags.ts'
 import { invalidateAfterWrites } from './earlier-writes.ts'
-import { GivenMarks } from './given-marks.ts'
+import { GivenStamps } from './given-stamps.ts'
 import { partitionsOf, search } from './search.ts'
 
 /** A request with more bytes of tags would not fit into one frame. */
@@ -45,9 +45,9 @@ export async function invalidateTags(
     options,
     async () => {
       core.near?.invalidated(region, list)
-      const marks = await (isAlone ? send : share)(calls, list, staleMs, options)
+      const invalidationStamps = await (isAlone ? send : share)(calls, list, staleMs, options)
       core.near?.invalidated(region, list)
-      return marks
+      return invalidationStamps
     },
   )
 }
@@ -55,7 +55,7 @@ export async function invalidateTags(
 /** The calls that are sent at the end of this event-loop turn: the tags of those that differ in nothing else. */
 function sharedCalls(): Map<
   string,
-  { readonly tags: Set<string>; readonly done: Promise<GivenMarks | undefined> }
+  { readonly tags: Set<string>; readonly done: Promise<GivenStamps | undefined> }
 > {
   return new Map()
 }
@@ -66,7 +66,7 @@ async function share(
   tags: readonly string[],
   staleMs: number,
   options: CallOptions | undefined,
-): Promise<GivenMarks | undefined> {
+): Promise<GivenStamps | undefined> {
   const { core } = calls
   const name = `${staleMs} ${core.deadline(options).timeoutMs} ${calls.region.name}`
   const waiting = core.features.get(sharedCalls)
@@ -96,26 +96,26 @@ async function send(
   tags: readonly string[],
   staleMs: number,
   options: CallOptions | undefined,
-): Promise<GivenMarks | undefined> {
-  const marks = new GivenMarks()
-  const marked = marks.add
+): Promise<GivenStamps | undefined> {
+  const invalidationStamps = new GivenStamps()
+  const onStamp = invalidationStamps.add
   const operation = {
     method: 'invalidateTags',
     opcode: Opcode.invalidateTags,
     flags: Flag.tags,
-    marked,
+    onStamp,
   } as const
   for (const portion of portionsOf(tags, INVALIDATED_TAGS_MAX)) {
-    if (travels(calls) && (await announceAndInvalidate(calls, portion, staleMs, options, marked))) continue
+    if (travels(calls) && (await announceAndInvalidate(calls, portion, staleMs, options, onStamp))) continue
     const w = new ByteWriter(64)
     w.varint(staleMs)
     writeTags(w, portion)
     const found = await search(calls, { ...operation, rest: w.toBytes() }, options)
     if (found !== undefined) continue
-    marked(0, [], [])
+    onStamp(0, [], [])
     await sendToEachPartition(calls, portion, staleMs, options)
   }
-  return marks.areKnown ? marks : undefined
+  return invalidationStamps.areKnown ? invalidationStamps : undefined
 }
 
 /** For clusters before feature level 7, and for a region whose other sites this client has not heard of yet. */

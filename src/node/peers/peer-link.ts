@@ -127,7 +127,7 @@ export class PeerLink {
       case FrameType.compared:
       case FrameType.verified:
       case FrameType.silent:
-      case FrameType.heldMarks:
+      case FrameType.heldInvalidationStamps:
       case FrameType.memoryQuota:
         this.#handler.answered(this, body)
         return

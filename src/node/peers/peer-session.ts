@@ -157,7 +157,7 @@ export class PeerSession implements FrameHandler {
       case FrameType.compare:
       case FrameType.verify:
       case FrameType.silence:
-      case FrameType.marks:
+      case FrameType.invalidationStamps:
         if (this.#receiver === undefined)
           throw new CacheError('PROTOCOL_ERROR', 'a request arrived before RESUME')
         this.#ports.dataPlane()?.replicator.peerAsked(this.#receiver, body)

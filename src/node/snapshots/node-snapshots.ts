@@ -401,10 +401,12 @@ export class NodeSnapshots implements NodeModule {
     const library = this.#library
     if (library === undefined || plane === undefined || (!isLast && this.#mustWait(plane))) return false
     if (!isLast) await library.tidy()
-    const marks = keeps(this.#ports.brokenRules, 'snapshot-has-marks') ? plane.engine.marks : undefined
+    const invalidationStamps = keeps(this.#ports.brokenRules, 'snapshot-has-marks')
+      ? plane.engine.invalidationStamps
+      : undefined
     const savesLogs = this.#isDrained && !plane.replicator.sites.isEmpty
     const stop = (partition: number): SnapshotPosition['stop'] => stopOf(plane, partition)
-    const source = { ...sourceOf(plane, isLast), marks, ...(savesLogs && { stop }) }
+    const source = { ...sourceOf(plane, isLast), invalidationStamps, ...(savesLogs && { stop }) }
     const content = contentOf(source)
     if ((content === this.#content && !savesLogs) || content === '') return this.#recovered()
     const begunMs = clock.monotonicMs()

@@ -44,5 +44,5 @@ export function contentOf(source: SnapshotSource): string {
     // A repair changes the entries, but not the position.
     return `${partition}/${lastEpoch}/${lastSequence}/${foldDigest(source.engine.digest(partition)).low}`
   })
-  return positions.length === 0 ? '' : `${positions.join(' ')} ${source.marks?.changes}`
+  return positions.length === 0 ? '' : `${positions.join(' ')} ${source.invalidationStamps?.changes}`
 }

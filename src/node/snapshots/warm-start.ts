@@ -112,7 +112,7 @@ class Loader {
     { readonly partition: number; readonly error: CacheError; count: number }
   >()
   /** By snapshot: settles once its marks of tags are merged. */
-  readonly #marks = new Map<string, Promise<void>>()
+  readonly #invalidationStamps = new Map<string, Promise<void>>()
   /** Partitions that are in a snapshot but could not be read from any. */
   failed = 0
 
@@ -206,9 +206,10 @@ class Loader {
       const summary = checksFirst && (await Promise.race([library.summary(id, partition), this.#aborted]))
       if (summary && this.#dropsAbandoned(partition, summary)) return 'abandoned'
       // Without its marks, the entries of a snapshot could pass for newer than an invalidation (R129).
-      const marks = this.#marks.get(id) ?? library.loadMarks(id, engine.marks)
-      this.#marks.set(id, marks)
-      await Promise.race([marks, this.#aborted])
+      const invalidationStamps =
+        this.#invalidationStamps.get(id) ?? library.loadInvalidationStamps(id, engine.invalidationStamps)
+      this.#invalidationStamps.set(id, invalidationStamps)
+      await Promise.race([invalidationStamps, this.#aborted])
       const read = await Promise.race([
         library.loadInto(id, partition, engine, {
           nowMs: clock.wallMs(),

@@ -16,9 +16,9 @@ import {
   type Position,
   PositionStatus,
 } from '../../wire/replica-frames.ts'
+import { invalidationStampFrames } from '../followers/invalidation-stamp-frames.ts'
 import type { LogReceiver } from '../followers/log-receiver.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
-import { markFrames } from '../followers/mark-frames.ts'
 import type { ClusterPort } from '../state/cluster/cluster-port.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { foldDigest } from '../state/replicas/digests.ts'
@@ -46,7 +46,7 @@ export class EpochFence {
   readonly #anyLearnerCounts: boolean
   /** Test switch: adopts any epoch. */
   readonly #believesAll: boolean
-  readonly #sendsMarks: boolean
+  readonly #sendsInvalidationStamps: boolean
   /** By stream and partition. */
   readonly #early = new Map<LogReceiver, Map<number, Early>>()
 
@@ -55,11 +55,11 @@ export class EpochFence {
     this.#answersUnadopted = !keeps(parts.brokenRules, 'adopt-before-answer')
     this.#anyLearnerCounts = !keeps(parts.brokenRules, 'promote-only-whole')
     this.#believesAll = !keeps(parts.brokenRules, 'asked-epoch-confirmed')
-    this.#sendsMarks = keeps(parts.brokenRules, 'marks-before-positions')
+    this.#sendsInvalidationStamps = keeps(parts.brokenRules, 'marks-before-positions')
   }
 
   answer(receiver: LogReceiver, asks: readonly Ask[]): void {
-    if (this.#sendsMarks) this.#sendMarks(receiver)
+    if (this.#sendsInvalidationStamps) this.#sendInvalidationStamps(receiver)
     receiver.send(encodePositions(asks.map((ask) => this.#answer(receiver, ask))))
   }
 
@@ -88,10 +88,14 @@ export class EpochFence {
   }
 
   /** This node may be the only one left that has a mark of the former primary (R125). */
-  #sendMarks(receiver: LogReceiver): void {
-    const since = Math.max(receiver.marksSent, this.#parts.shipping.peer(receiver.node)?.marksAcked ?? 0)
-    for (const frame of markFrames(this.#parts, FrameType.heldMarks, since)) receiver.send(frame)
-    receiver.marksSent = this.#parts.engine.marks.changes
+  #sendInvalidationStamps(receiver: LogReceiver): void {
+    const since = Math.max(
+      receiver.invalidationStampsSent,
+      this.#parts.shipping.peer(receiver.node)?.invalidationStampsAcked ?? 0,
+    )
+    for (const frame of invalidationStampFrames(this.#parts, FrameType.heldInvalidationStamps, since))
+      receiver.send(frame)
+    receiver.invalidationStampsSent = this.#parts.engine.invalidationStamps.changes
   }
 
   #answer(receiver: LogReceiver, ask: Ask): Position {

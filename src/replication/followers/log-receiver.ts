@@ -53,7 +53,7 @@ export class LogReceiver {
   #rejected: Map<number, RejectedPartition> = new Map()
   #closed = false
   /** Changes of this node's marks that were sent back on this stream. */
-  marksSent = 0
+  invalidationStampsSent = 0
 
   constructor(node: NodeIndex, stream: FrameStream, parts: LogReceiverParts) {
     this.node = node

@@ -36,7 +36,7 @@ import { NO_RECORD } from '../state/replicas/backlog.ts'
 import type { LogEnd } from '../state/replicas/log-end.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import { isPeersTurn } from './heartbeat-turns.ts'
-import { markFrames } from './mark-frames.ts'
+import { invalidationStampFrames } from './invalidation-stamp-frames.ts'
 import { Refusals } from './refusals.ts'
 import { isLater, SentFrame, sendValue } from './sent-frame.ts'
 
@@ -107,9 +107,9 @@ export class LogSender {
   /** Stamp of the newest acknowledged frame. */
   ackedStamp = 0
   /** Changes of marks that the peer was sent, and that it has acknowledged. A process never loses them. */
-  #marksSent = 0
-  marksAcked = 0
-  readonly #resendsMarks: boolean
+  #invalidationStampsSent = 0
+  invalidationStampsAcked = 0
+  readonly #resendsInvalidationStamps: boolean
   /** Partitions for which the peer is to be asked for its position. */
   readonly #asks = new Set<Replica>()
   /** Sessions whose watermark the peer does not know yet. */
@@ -123,7 +123,7 @@ export class LogSender {
     this.#refusals = new Refusals(node)
     this.#keepsAcks = !keeps(parts.brokenRules, 'acks-per-epoch')
     this.#heedsRefusals = keeps(parts.brokenRules, 'refusal-ends-lease')
-    this.#resendsMarks = keeps(parts.brokenRules, 'marks-resent')
+    this.#resendsInvalidationStamps = keeps(parts.brokenRules, 'marks-resent')
     this.#windowBytes = windowBytes
   }
 
@@ -158,7 +158,7 @@ export class LogSender {
   start(stream: FrameStream, positions: readonly ReplicaPosition[]): ReadonlySet<Replica> {
     const touched = new Set<Replica>()
     this.#stream = stream
-    if (this.#resendsMarks) this.#marksSent = this.marksAcked
+    if (this.#resendsInvalidationStamps) this.#invalidationStampsSent = this.invalidationStampsAcked
     this.#following = true
     this.#available = true
     this.#ackMs = this.#parts.clock.monotonicMs()
@@ -267,7 +267,7 @@ export class LogSender {
   /** Sends a frame in order with the log. @returns whether there is a stream */
   send(message: Uint8Array): boolean {
     if (!this.#following || this.#stream === undefined) return false
-    this.#sendMarks(this.#stream)
+    this.#sendInvalidationStamps(this.#stream)
     this.#stream.send(message)
     return true
   }
@@ -275,7 +275,7 @@ export class LogSender {
   /** As `send`, for the frame in the writer, which needs no memory of its own then. */
   sendWritten(w: ByteWriter): void {
     if (!this.#following || this.#stream === undefined) return
-    this.#sendMarks(this.#stream)
+    this.#sendInvalidationStamps(this.#stream)
     sendFrame(this.#stream, w)
   }
 
@@ -337,7 +337,9 @@ export class LogSender {
     const { clock, engine, peerActivity, topology } = this.#parts
     const nowMs = clock.monotonicMs()
     const isUpToDate =
-      this.#sent.length === 0 && this.moved.size === 0 && this.#marksSent === engine.marks.changes
+      this.#sent.length === 0 &&
+      this.moved.size === 0 &&
+      this.#invalidationStampsSent === engine.invalidationStamps.changes
     const receivedAgoMs = nowMs - peerActivity.logMs(this.node)
     if (
       this.#following &&
@@ -361,7 +363,7 @@ export class LogSender {
       done++
       this.grantSentMs = frame.sentMs
       this.ackedStamp = frame.stamp
-      this.marksAcked = frame.marks
+      this.invalidationStampsAcked = frame.invalidationStamps
       this.#inFlightBytes -= frame.bytes
       this.#inFlightRecords -= frame.count
       this.#roundTrips.measured(this.#ackMs - frame.sentMs)
@@ -625,19 +627,24 @@ export class LogSender {
     this.lastSentMs = this.#parts.clock.monotonicMs()
     frame.sentMs = this.lastSentMs
     if (this.#stream === undefined) return
-    this.#sendMarks(this.#stream)
-    frame.marks = this.#marksSent
+    this.#sendInvalidationStamps(this.#stream)
+    frame.invalidationStamps = this.#invalidationStampsSent
     if (carried !== undefined) sendValue(this.#stream, carried)
     sendFrame(this.#stream, this.#w)
   }
 
-  #sendMarks(stream: FrameStream): void {
-    const { changes } = this.#parts.engine.marks
-    if (this.#marksSent === changes) return
+  #sendInvalidationStamps(stream: FrameStream): void {
+    const { changes } = this.#parts.engine.invalidationStamps
+    if (this.#invalidationStampsSent === changes) return
     // Another frame follows at once.
     stream.join?.()
-    for (const frame of markFrames(this.#parts, FrameType.marks, this.#marksSent)) stream.send(frame)
-    this.#marksSent = changes
+    for (const frame of invalidationStampFrames(
+      this.#parts,
+      FrameType.invalidationStamps,
+      this.#invalidationStampsSent,
+    ))
+      stream.send(frame)
+    this.#invalidationStampsSent = changes
   }
 
   #countsEpoch(partitionEpoch: number, replica: Replica): boolean {

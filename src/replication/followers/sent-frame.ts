@@ -15,7 +15,7 @@ export class SentFrame {
   sentMs = 0
   stamp = 0
   /** The changes of marks that preceded it. */
-  marks = 0
+  invalidationStamps = 0
   partitions: Int32Array = new Int32Array(64)
   epochs: Uint32Array = new Uint32Array(64)
   sequences: Float64Array = new Float64Array(64)

@@ -247,9 +247,14 @@ export class Applier {
       const { createdAtMs: timeMs, graceMs: graceMaxMs } = effect
       this.latestMs = timeMs
       const settled = this.#hidesUntilRemoved ? effect.settled : sequence - 1
-      const isMarked = effect.kind === EffectKind.tagMatched && this.#sparesHistory
-      engine.tags.invalidate(partition, { regionId, tag, sequence, timeMs, graceMaxMs }, settled, isMarked)
-      if (!isMarked) this.#fillLeases?.invalidated(partition, regionId, tag)
+      const hasInvalidationStamp = effect.kind === EffectKind.tagMatched && this.#sparesHistory
+      engine.tags.invalidate(
+        partition,
+        { regionId, tag, sequence, timeMs, graceMaxMs },
+        settled,
+        hasInvalidationStamp,
+      )
+      if (!hasInvalidationStamp) this.#fillLeases?.invalidated(partition, regionId, tag)
       if (effect.kind === EffectKind.tagInvalidated)
         curves?.invalidated(regionId, engine.hashTag(regionId, tag, 0, tag.length))
       this.#tracker?.invalidated(partition, regionId, tag)

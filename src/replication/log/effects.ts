@@ -7,7 +7,7 @@
  * through the same code as its followers, so they cannot differ.
  */
 
-import { HASH_END, MARK_END, type PendingClear } from '../../engine/engine.ts'
+import { HASH_END, type PendingClear, STAMP_END } from '../../engine/engine.ts'
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { KEY_BYTES_MAX } from '../../kernel/key.ts'
@@ -193,7 +193,7 @@ function readSet(r: ByteReader, effect: Effect, flags: number): void {
     throw new CacheError('PROTOCOL_ERROR', `a value of the epoch ${effect.valueEpoch}`)
   }
   effect.stamp = flags & HAS_STAMP ? r.varint() : 0
-  if (effect.stamp >= MARK_END) throw new CacheError('PROTOCOL_ERROR', `the stamp ${effect.stamp}`)
+  if (effect.stamp >= STAMP_END) throw new CacheError('PROTOCOL_ERROR', `the stamp ${effect.stamp}`)
   effect.tagCount = 0
   if (flags & HAS_TAGS) {
     effect.tagCount = r.varint()
@@ -230,7 +230,7 @@ function readTime(r: ByteReader): number {
 export interface SetFields {
   readonly codec: number
   readonly createdAtMs: number
-  /** See engine/tag-marks.ts. Missing: 0. */
+  /** See engine/invalidation-stamps.ts. Missing: 0. */
   readonly stamp?: number
   readonly expiresAtMs: number
   readonly graceMs: number

@@ -39,13 +39,13 @@ export function ttlOf({ op, region }: Write): number {
 
 /** The stamp of the entry that a write stores. It is below the mark of an invalidation that its client made later (R158). */
 export function stampOf(engine: Engine, op: Operation, body: Uint8Array): number {
-  const { marks } = engine
+  const { invalidationStamps } = engine
   const { beforeTag: tag } = op
   const mark =
     tag === undefined
-      ? op.beforeMark
-      : marks.last(engine.hashTag(op.regionId, tag, 0, tag.length), body, op.keyStart, op.keyEnd)
-  return mark > 0 ? Math.min(marks.highest, mark - 1) : marks.highest
+      ? op.beforeStamp
+      : invalidationStamps.last(engine.hashTag(op.regionId, tag, 0, tag.length), body, op.keyStart, op.keyEnd)
+  return mark > 0 ? Math.min(invalidationStamps.highest, mark - 1) : invalidationStamps.highest
 }
 
 export function expiryOf(ttlMs: number, graceMs: number, nowMs: number): number {

@@ -110,7 +110,7 @@ export class AtomicGroup {
     const reader = this.#reader.reset(body, start, end)
     const member = this.#member
     member.roles = group.roles
-    member.beforeMark = group.beforeMark
+    member.beforeStamp = group.beforeStamp
     member.beforeTag = group.beforeTag
     let checksDone = false
     let mutations = 0

@@ -55,7 +55,7 @@ export function decideLimitedCall(
   const fields = {
     codec: Codec.bytes,
     createdAtMs: nowMs,
-    stamp: engine.marks.highest,
+    stamp: engine.invalidationStamps.highest,
     expiresAtMs: state.endMs,
     graceMs: 0,
     tagCount: 0,

@@ -301,11 +301,11 @@ export class Primary {
         else this.#store(write, this.#rewritten(found, op.codec), undefined)
         return
       case Opcode.delete:
-        if (op.beforeMark >= 0 && this.#spares(op, found, freshness)) {
+        if (op.beforeStamp >= 0 && this.#spares(op, found, freshness)) {
           this.#nothing(replica, outcome)
           return
         }
-        if (op.beforeMark < 0 && !this.#holds(op, entry)) {
+        if (op.beforeStamp < 0 && !this.#holds(op, entry)) {
           this.#showFailed(replica, op, entry, outcome)
           return
         }
@@ -363,7 +363,7 @@ export class Primary {
   #rewritten(entry: EntryIndex, codec: number): SetFields {
     const { engine } = this.#parts
     const fields = rewrittenFields(engine, entry, codec)
-    return this.#rewriteKeepsStamp ? fields : { ...fields, stamp: engine.marks.highest }
+    return this.#rewriteKeepsStamp ? fields : { ...fields, stamp: engine.invalidationStamps.highest }
   }
 
   #holds(op: Operation, entry: EntryIndex | undefined): boolean {
@@ -382,8 +382,8 @@ export class Primary {
   /** A deletion for a write that an invalidation has overtaken spares what was written later, and shows nothing of it (R158). */
   #spares(op: Operation, found: EntryIndex, freshness: Freshness): boolean {
     const namesEntry = op.condition !== ConditionCode.none
-    if (freshness === Freshness.gone) return namesEntry && op.beforeMark === 0
-    if (this.#parts.engine.stamp(found) < op.beforeMark) return false
+    if (freshness === Freshness.gone) return namesEntry && op.beforeStamp === 0
+    if (this.#parts.engine.stamp(found) < op.beforeStamp) return false
     return !namesEntry || !this.#holds(op, freshness === Freshness.fresh ? found : undefined)
   }
 

@@ -6,7 +6,7 @@
  * costs two records, whatever the number of partitions.
  */
 
-import { type EntryIndex, Freshness, type MarkScope } from '../../engine/engine.ts'
+import { type EntryIndex, Freshness, type StampScope } from '../../engine/engine.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import { hasSeen } from '../../wire/site-changes.ts'
 import type { Announcement } from '../../wire/site-requests.ts'
@@ -28,7 +28,7 @@ export interface TagRequest extends SearchRequest {
   /** How long the entries stay as stale ones at most; 0: not at all. */
   readonly staleMs: number
   /** The keys that the caller may delete; undefined: all. */
-  readonly scopes: readonly MarkScope[] | undefined
+  readonly scopes: readonly StampScope[] | undefined
   /** @throws CacheError if the caller may not delete the entry. Undefined: it may delete all */
   readonly require: ((entry: EntryIndex) => void) | undefined
   /** In a region with other sites. */
@@ -71,10 +71,11 @@ export class TagInvalidator {
     { all, numbers }: ServedPartitions,
   ): readonly ServedPartition[] {
     const { engine, clock, curves } = this.#parts
-    engine.marks.mark(hashes, request.staleMs, clock.monotonicMs(), request.scopes)
+    engine.invalidationStamps.mark(hashes, request.staleMs, clock.monotonicMs(), request.scopes)
     for (const hash of hashes) curves.invalidated(request.region.regionId, hash)
     request.outcome.applied = true
-    if (request.outcome.mark !== undefined) request.outcome.mark = engine.marks.highest
+    if (request.outcome.invalidationStamp !== undefined)
+      request.outcome.invalidationStamp = engine.invalidationStamps.highest
     if (request.announcement !== undefined || hashes.length > FILTERED_TAGS_MAX) return all
     return engine.tags.select(numbers, hashes).map((at) => all[at] as ServedPartition)
   }

@@ -229,7 +229,7 @@ export class StreamReader {
         codec: engine.codec(entry),
         tagCount: engine.tagCount(entry),
         tags: tags.toBytes(),
-        isOld: engine.stamp(entry) < engine.marks.highest,
+        isOld: engine.stamp(entry) < engine.invalidationStamps.highest,
         tagsSeen,
         bytes: value.toBytes(),
       },

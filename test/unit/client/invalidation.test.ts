@@ -118,7 +118,8 @@ describe('invalidateTags', () => {
     // One hides the entry, one removes it.
     expect(records() - before).toBe(20)
     // Each node marks the tags of a request with one number.
-    for (const { core } of cluster.nodes) expect(core?.dataPlane?.engine.marks.highest).toBeLessThanOrEqual(3)
+    for (const { core } of cluster.nodes)
+      expect(core?.dataPlane?.engine.invalidationStamps.highest).toBeLessThanOrEqual(3)
     expect(await cluster.run(cache.keys())).toHaveLength(90)
   })
 

@@ -3,7 +3,10 @@
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import { WHOLE_TABLE } from '../../../src/engine/engine.ts'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
-import { markFrames, mergeMarks } from '../../../src/replication/followers/mark-frames.ts'
+import {
+  invalidationStampFrames,
+  mergeInvalidationStamps,
+} from '../../../src/replication/followers/invalidation-stamp-frames.ts'
 import { FRAME_HEADROOM, FrameType } from '../../../src/wire/frames.ts'
 import { beginRequest, Opcode, writeOperationStart } from '../../../src/wire/operations.ts'
 import { writeAsked } from '../../../src/wire/searches.ts'
@@ -39,18 +42,21 @@ function prefixSample(): Sample {
 function markSamples(): Sample[] {
   const clock = { monotonicMs: () => 1000, wallMs: () => 0 }
   const engine = newEngine()
-  engine.marks.mark([0x0102_0304], 0, 0)
-  engine.marks.mark([0x8000_0001], 5000, 0, [{ bytes: Buffer.from('user:'), isPrefix: true }])
+  engine.invalidationStamps.mark([0x0102_0304], 0, 0)
+  engine.invalidationStamps.mark([0x8000_0001], 5000, 0, [{ bytes: Buffer.from('user:'), isPrefix: true }])
   const key = Buffer.from('user:1')
   const read = (body: Uint8Array): number[] => {
     const other = newEngine()
-    mergeMarks({ engine: other, clock }, body)
+    mergeInvalidationStamps({ engine: other, clock }, body)
     return [0x0102_0304, 0x8000_0001, 5].map((hash) =>
-      other.marks.freshness(hash, 0, key, 0, key.length, 1000),
+      other.invalidationStamps.freshness(hash, 0, key, 0, key.length, 1000),
     )
   }
-  return Object.entries({ MARKS: FrameType.marks, HELD_MARKS: FrameType.heldMarks }).flatMap(([name, type]) =>
-    [...markFrames({ engine, clock }, type, WHOLE_TABLE)].map((frame) => ({
+  return Object.entries({
+    MARKS: FrameType.invalidationStamps,
+    HELD_MARKS: FrameType.heldInvalidationStamps,
+  }).flatMap(([name, type]) =>
+    [...invalidationStampFrames({ engine, clock }, type, WHOLE_TABLE)].map((frame) => ({
       name,
       bytes: frame.slice(FRAME_HEADROOM),
       read,

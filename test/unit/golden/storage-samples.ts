@@ -112,8 +112,12 @@ function filledEngine(format: 1 | 2 | 5 | 6 = 1): Engine {
     large?.release()
   }
   const tags = Buffer.from('\x04news\x05sport')
-  if (format === 5) engine.marks.mark([PAGE_HASH], 0, 0)
-  put('plain', { codec: 3, versionSequence: 300, stamp: engine.marks.highest }, Buffer.from('hello'))
+  if (format === 5) engine.invalidationStamps.mark([PAGE_HASH], 0, 0)
+  put(
+    'plain',
+    { codec: 3, versionSequence: 300, stamp: engine.invalidationStamps.highest },
+    Buffer.from('hello'),
+  )
   put(
     'full',
     {
@@ -146,7 +150,7 @@ function filledEngine(format: 1 | 2 | 5 | 6 = 1): Engine {
 function sourceOf(engine: Engine): SnapshotSource {
   return {
     engine,
-    marks: engine.marks,
+    invalidationStamps: engine.invalidationStamps,
     partitions: () => [3, 4],
     position: (partition) =>
       partition === 3 ? { partitionEpoch: 2, lastEpoch: 2, lastSequence: 302, clockMs: AT_MS } : undefined,
@@ -219,12 +223,15 @@ export async function readMarks(records: Iterable<readonly [string, Uint8Array]>
   const id = library.list()[0]?.id ?? ''
   const engine = newEngine()
   engine.addPartition(3)
-  await bench.time.until(library.loadMarks(id, engine.marks))
+  await bench.time.until(library.loadInvalidationStamps(id, engine.invalidationStamps))
   await bench.time.until(library.loadInto(id, 3, engine, { nowMs: AT_MS }))
   return ['plain', 'full', 'large'].filter((name) => {
     const key = Buffer.from(name)
     const entry = engine.find(3, 1, engine.hashKey(1, key, 0, key.length), key, 0, key.length)
-    return engine.marks.freshness(PAGE_HASH, engine.stamp(entry), key, 0, key.length, 0) !== Freshness.fresh
+    return (
+      engine.invalidationStamps.freshness(PAGE_HASH, engine.stamp(entry), key, 0, key.length, 0) !==
+      Freshness.fresh
+    )
   })
 }
 

@@ -55,7 +55,7 @@ class Bench {
         led: replicas,
         time: { nowMs: () => 1e12 },
       },
-      engine: { marks: { changes: 0 } },
+      engine: { invalidationStamps: { changes: 0 } },
       operations: this.operations,
       clock: { monotonicMs: () => this.nowMs, wallMs: () => 1e12 },
       faults: {

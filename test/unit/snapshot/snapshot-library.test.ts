@@ -188,13 +188,15 @@ describe('a library', () => {
     const { world, library } = await newWorld()
     const { engine, host, time } = world
     const [tagHash, key] = [7, Buffer.from('key')]
-    engine.marks.mark([tagHash], 60_000, host.monotonicMs())
-    const { id } = await world.create(library, { source: { ...world.source, marks: engine.marks } })
+    engine.invalidationStamps.mark([tagHash], 60_000, host.monotonicMs())
+    const { id } = await world.create(library, {
+      source: { ...world.source, invalidationStamps: engine.invalidationStamps },
+    })
     await time.advance(40_000)
-    const { marks } = newEngine()
-    await time.until(library.loadMarks(id, marks))
+    const { invalidationStamps } = newEngine()
+    await time.until(library.loadInvalidationStamps(id, invalidationStamps))
     const freshnessIn = (ms: number) =>
-      marks.freshness(tagHash, 0, key, 0, key.length, host.monotonicMs() + ms)
+      invalidationStamps.freshness(tagHash, 0, key, 0, key.length, host.monotonicMs() + ms)
     expect([freshnessIn(15_000), freshnessIn(25_000)]).toEqual([Freshness.stale, Freshness.gone])
   })
 })

@@ -396,7 +396,7 @@ export class Imports {
     const fields = {
       codec: value.codec,
       createdAtMs: Math.max(0, Math.min(nowMs, timeMs + run.offsetMs)),
-      stamp: value.isOld ? 0 : Math.min(stamps.ofOthers, this.#parts.engine.marks.highest),
+      stamp: value.isOld ? 0 : Math.min(stamps.ofOthers, this.#parts.engine.invalidationStamps.highest),
       expiresAtMs: Number.isFinite(endMs) ? endMs : 0,
       graceMs: Math.min(graceMs, TTL_MS_MAX),
       tagCount: value.tagCount,

@@ -56,7 +56,7 @@ export class TagStream {
   announce(replica: Replica, link: Link, { tags, staleMs }: AnnounceRequest): Announcement {
     const { clock } = this.#parts
     const site = link.self.id
-    const mark = this.#nextMark()
+    const mark = this.#nextInvalidationStamp()
     const timeMs = Math.floor(clock.wallMs())
     this.#effects.clear()
     for (const tag of tags) {
@@ -82,7 +82,7 @@ export class TagStream {
     const clears = isGap && link.sites.onGap === 'clear' && keeps(brokenRules, 'site-gap-clears')
     this.#effects.clear()
     if (step === 'begin' && isNew && (clears || request.changes > 0)) {
-      const mark = this.#nextMark()
+      const mark = this.#nextInvalidationStamp()
       const fresh = request.tags.filter(({ position }) => isAfter(position, cursor))
       const tags = clears || fresh.length === 0 ? [{ tag: ANY_TAG, position: to }] : fresh
       for (const { tag, position } of tags) {
@@ -136,7 +136,7 @@ export class TagStream {
         .knownHorizon(replica, link, true)
         .lost.filter(({ site }) => link.sender(site) !== undefined),
       announced,
-      highest: record < backlog.first ? engine.marks.highest : undefined,
+      highest: record < backlog.first ? engine.invalidationStamps.highest : undefined,
     }
   }
 
@@ -144,10 +144,11 @@ export class TagStream {
   clearing(link: Link): Visit {
     const { engine, clock, links, log, shipping } = this.#parts
     const { regionId } = link.region
-    let isMarked = false
+    let hasInvalidationStamp = false
     return (replica) => {
-      if (!isMarked) engine.marks.mark([engine.hashTag(regionId, ANY_TAG, 0, 0)], 0, clock.monotonicMs())
-      isMarked = true
+      if (!hasInvalidationStamp)
+        engine.invalidationStamps.mark([engine.hashTag(regionId, ANY_TAG, 0, 0)], 0, clock.monotonicMs())
+      hasInvalidationStamp = true
       links.emptying(link, replica.partition, 'tag-gap')
       log.effect.clear()
       writeNamed(log.effect, log.clearKind(replica.partition, regionId), regionId, NO_BYTES)
@@ -156,10 +157,10 @@ export class TagStream {
     }
   }
 
-  #nextMark(): number {
+  #nextInvalidationStamp(): number {
     const { engine, clock } = this.#parts
-    engine.marks.mark(ANNOUNCED, 0, clock.monotonicMs())
-    return engine.marks.highest
+    engine.invalidationStamps.mark(ANNOUNCED, 0, clock.monotonicMs())
+    return engine.invalidationStamps.highest
   }
 
   #append(replica: Replica, count: number): void {
@@ -178,10 +179,10 @@ export function isOutdated(
   tags: readonly Uint8Array[],
   stamp: number,
 ): boolean {
-  if (stamp >= engine.marks.highest) return false
+  if (stamp >= engine.invalidationStamps.highest) return false
   const nowMs = clock.monotonicMs()
   return [ANY_TAG, ...tags].some((tag) => {
     const hash = engine.hashTag(region.regionId, tag, 0, tag.length)
-    return engine.marks.freshness(hash, stamp, key, 0, key.length, nowMs) !== Freshness.fresh
+    return engine.invalidationStamps.freshness(hash, stamp, key, 0, key.length, nowMs) !== Freshness.fresh
   })
 }

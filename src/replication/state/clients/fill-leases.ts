@@ -136,7 +136,7 @@ export class FillLeases {
       key: new Uint8Array(key),
       holder,
       grantedMs: nowMs,
-      stamp: this.#engine.marks.highest,
+      stamp: this.#engine.invalidationStamps.highest,
       tagsSeen,
       endMs: nowMs + longestMs,
       silentMs: nowMs + SILENCE_MS,
@@ -200,12 +200,14 @@ export class FillLeases {
   #isCurrent(lease: FillLease, tags: Iterable<Uint8Array>): boolean {
     const engine = this.#engine
     const { regionId, key, stamp } = lease
-    if ((lease.tags.length === 0 && stamp === engine.marks.highest) || !this.#checksTags) return true
+    if ((lease.tags.length === 0 && stamp === engine.invalidationStamps.highest) || !this.#checksTags)
+      return true
     const nowMs = this.#clock.monotonicMs()
     for (const tag of tags) {
       if (lease.tags.length > 0 && lease.tags.includes(latin1(tag))) return false
       const hash = engine.hashTag(regionId, tag, 0, tag.length)
-      if (engine.marks.freshness(hash, stamp, key, 0, key.length, nowMs) !== Freshness.fresh) return false
+      if (engine.invalidationStamps.freshness(hash, stamp, key, 0, key.length, nowMs) !== Freshness.fresh)
+        return false
     }
     return true
   }
@@ -220,7 +222,7 @@ export class FillLeases {
     const isDated = lease.tags.length > 0 && this.#datesLoads
     return {
       ageMs: isDated ? Math.ceil(this.#clock.monotonicMs() - lease.grantedMs) : 0,
-      stamp: this.#stampsAtGrant ? lease.stamp : this.#engine.marks.highest,
+      stamp: this.#stampsAtGrant ? lease.stamp : this.#engine.invalidationStamps.highest,
     }
   }
 

@@ -31,7 +31,7 @@ export class Outcome {
   /** An encoded result, if it is more than a number. */
   payload: Uint8Array | undefined
   /** Of an invalidation of tags: its mark, which follows the payload. Undefined if the client does not know marks. */
-  mark: number | undefined
+  invalidationStamp: number | undefined
   /** A large value that follows the payload. Held until the outcome is delivered. */
   large: LargeValue | undefined
   /** Whether the operation was applied. If so, a failure cannot report that nothing happened (R14). */

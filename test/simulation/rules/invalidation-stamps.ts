@@ -300,7 +300,7 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
     { featureLevel: 6 },
     async (bench) => {
       await bench.run(invalidateTags(await bench.client(0), bench.epoch, ['page']))
-      return bench.node(1).plane?.engine.marks.highest === 0
+      return bench.node(1).plane?.engine.invalidationStamps.highest === 0
         ? undefined
         : 'it was sent a frame that it may not know'
     },

@@ -2,7 +2,7 @@
 
 import { describe, expect, it } from 'vitest'
 import { Freshness } from '../../../src/engine/freshness.ts'
-import { TagMarks, WHOLE_TABLE } from '../../../src/engine/tag-marks.ts'
+import { InvalidationStamps, WHOLE_TABLE } from '../../../src/engine/invalidation-stamps.ts'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
@@ -10,13 +10,14 @@ import { sized } from '../../support/test-size.ts'
 
 const KEY = Buffer.from('product:1')
 
-const newTable = (memory = new MemoryAccount(2 ** 30)): TagMarks => new TagMarks({ low: 1, high: 2 }, memory)
+const newTable = (memory = new MemoryAccount(2 ** 30)): InvalidationStamps =>
+  new InvalidationStamps({ low: 1, high: 2 }, memory)
 
-function copy(from: TagMarks, to: TagMarks, since: number, nowMs = 0): void {
+function copy(from: InvalidationStamps, to: InvalidationStamps, since: number, nowMs = 0): void {
   for (const section of from.sections(since, () => nowMs)) to.merge(new ByteReader(section), nowMs)
 }
 
-function freshness(table: TagMarks, hash: number, stamp: number, nowMs = 0, key = KEY): Freshness {
+function freshness(table: InvalidationStamps, hash: number, stamp: number, nowMs = 0, key = KEY): Freshness {
   return table.freshness(hash, stamp, key, 0, key.length, nowMs)
 }
 

@@ -24,12 +24,12 @@ import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import { Freshness } from './freshness.ts'
 
 /** Marks and stamps are below this. */
-export const MARK_END: number = 2 ** 48
+export const STAMP_END: number = 2 ** 48
 /** For `sections`: all rows, not those of some changes. */
 export const WHOLE_TABLE = -1
 
 /** The keys that a mark concerns, if not all: those that begin with `bytes`, or just that key. */
-export interface MarkScope {
+export interface StampScope {
   readonly bytes: Uint8Array
   readonly isPrefix: boolean
 }
@@ -46,7 +46,7 @@ const SECTION_BYTES = 48 * 1024
 /** Separates the hashes of scopes from those of keys and tags. */
 const SCOPE_SPACE = 0xffff_0000
 
-export class TagMarks {
+export class InvalidationStamps {
   #highest = 0
   readonly #hashKey: HashKey
   readonly #memory: MemoryAccount
@@ -99,7 +99,7 @@ export class TagMarks {
    * @param staleMs how long older entries stay as stale ones; 0: not at all
    * @param scopes undefined: all keys
    */
-  mark(tagHashes: readonly number[], staleMs: number, nowMs: number, scopes?: readonly MarkScope[]): void {
+  mark(tagHashes: readonly number[], staleMs: number, nowMs: number, scopes?: readonly StampScope[]): void {
     const mark = this.#highest + 1
     const scopeHashes = scopes?.map(({ bytes, isPrefix }) => {
       // One byte more than the key has: longer keys differ there.
@@ -183,7 +183,7 @@ export class TagMarks {
     while (r.remaining > 0) {
       const hash = r.uint32()
       const [floor, last, gone, staleMs] = [r.varint(), r.varint(), r.varint(), r.varint()]
-      if (floor > gone || gone > last || last >= MARK_END)
+      if (floor > gone || gone > last || last >= STAMP_END)
         throw new CacheError('PROTOCOL_ERROR', `the marks ${floor}, ${gone} and ${last} of a tag`)
       if (this.#merge(hash, last, gone, nowMs - ageMs + staleMs, floor, nowMs) && this.#relays)
         this.#changed(hash)
@@ -319,6 +319,6 @@ export class TagMarks {
     w.varint(this.#floor(hash))
     w.varint(last)
     w.varint(gone)
-    w.varint(last > gone ? Math.min(MARK_END, Math.ceil(this.#column(row, END) - nowMs)) : 0)
+    w.varint(last > gone ? Math.min(STAMP_END, Math.ceil(this.#column(row, END) - nowMs)) : 0)
   }
 }
