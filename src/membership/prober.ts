@@ -52,7 +52,7 @@ export class Prober {
   /** The longest stall that a round outlasts. */
   readonly #stall: GrowingLimit
   #round: Round
-  #turn: Member[] = []
+  #probeOrder: Member[] = []
 
   constructor(
     options: MembershipOptions,
@@ -145,9 +145,9 @@ export class Prober {
 
   #next(): Member | undefined {
     for (let refills = 0; refills < 2; refills++) {
-      for (let target = this.#turn.pop(); target !== undefined; target = this.#turn.pop())
+      for (let target = this.#probeOrder.pop(); target !== undefined; target = this.#probeOrder.pop())
         if (isProbed(target)) return target
-      this.#turn = shuffled(this.#ports.candidates().filter(isProbed), this.#random)
+      this.#probeOrder = shuffled(this.#ports.candidates().filter(isProbed), this.#random)
     }
     return undefined
   }

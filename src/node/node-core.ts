@@ -19,7 +19,7 @@ import { type Random, randomHex } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
 import { everyAligned, type Scheduler, type Timer } from '../kernel/scheduler.ts'
 import { sleep } from '../kernel/sleep.ts'
-import { Turns } from '../kernel/turns.ts'
+import { TaskQueue } from '../kernel/task-queue.ts'
 import { Gossip } from '../membership/gossip.ts'
 import { GossipLiveness } from '../membership/gossip-liveness.ts'
 import { PeerAccess } from '../membership/peer-access.ts'
@@ -167,7 +167,7 @@ export class NodeCore implements NodeContext {
       incarnation: this.incarnation,
       callers: this.callers,
       calls: this.calls,
-      turns: new Turns(ports.scheduler),
+      taskQueue: new TaskQueue(ports.scheduler),
       sends: new Sends(ports.scheduler),
       dataPlane: () => this.#plane,
       isStopping: () => this.isStopping,

@@ -15,7 +15,7 @@ import { CacheError, type ErrorCode, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import type { Turns } from '../kernel/turns.ts'
+import type { TaskQueue } from '../kernel/task-queue.ts'
 import { FrameType } from '../wire/frames.ts'
 import type { Hello } from '../wire/handshake.ts'
 import { specOf } from '../wire/operation-specs.ts'
@@ -46,7 +46,7 @@ export interface RunnerPorts {
   readonly log: Log
   readonly options: NodeOptions
   /** Shared by all sessions. */
-  readonly turns: Turns
+  readonly taskQueue: TaskQueue
   readonly sends: Sends
   readonly calls: CallMonitor
   readonly brokenRules?: BrokenRules | undefined
@@ -265,7 +265,7 @@ export class RequestRunner implements SessionParts {
         if (this.#slice.isOver) {
           this.#sliceDue = true
           this.#ports.dataPlane()?.replicator.pace.sawWait()
-          this.#ports.turns.await(() => {
+          this.#ports.taskQueue.await(() => {
             this.#sliceDue = false
             this.proceed()
           })

@@ -5,7 +5,7 @@
 
 import type { Clock } from '../kernel/clock.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import { Turns } from '../kernel/turns.ts'
+import { TaskQueue } from '../kernel/task-queue.ts'
 import { specOf } from '../wire/operation-specs.ts'
 
 type TurnScheduler = Pick<Scheduler, 'nextTurn' | 'endOfTurn'>
@@ -46,21 +46,21 @@ export class TimeSlice {
 /** Schedules what streams send. When one change concerns a whole fleet, the streams beyond STREAMS_PER_TURN wait for later turns. */
 export class Sends implements TurnScheduler {
   readonly #scheduler: TurnScheduler
-  readonly #turns: Turns
+  readonly #taskQueue: TaskQueue
   #ending = 0
 
   constructor(scheduler: TurnScheduler) {
     this.#scheduler = scheduler
-    this.#turns = new Turns(scheduler, STREAMS_PER_TURN)
+    this.#taskQueue = new TaskQueue(scheduler, STREAMS_PER_TURN)
   }
 
   nextTurn(send: () => void): void {
-    this.#turns.await(send)
+    this.#taskQueue.await(send)
   }
 
   endOfTurn(send: () => void): void {
     if (this.#ending >= STREAMS_PER_TURN) {
-      this.#turns.await(send)
+      this.#taskQueue.await(send)
       return
     }
     this.#ending++

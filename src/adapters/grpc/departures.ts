@@ -9,7 +9,7 @@
  */
 
 import type { Socket } from 'node:net'
-import { Turns } from '../../kernel/turns.ts'
+import { TaskQueue } from '../../kernel/task-queue.ts'
 import { systemScheduler } from '../system/scheduler.ts'
 
 /** A session of node:http2, or its counterpart on the direct path. */
@@ -28,7 +28,7 @@ const PROBE_AFTER_MS = 1000
 
 export class Departures {
   readonly #pingTimeoutMs: number
-  readonly #releases = new Turns(systemScheduler, RELEASES_PER_TURN)
+  readonly #releases = new TaskQueue(systemScheduler, RELEASES_PER_TURN)
   /** When each was last known to be alive, the earliest first. Those that are being probed are missing. */
   readonly #aliveMs = new Map<Connection, number>()
 

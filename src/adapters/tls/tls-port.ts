@@ -9,7 +9,7 @@
 
 import type { Socket } from 'node:net'
 import { createServer, type Server, type TLSSocket } from 'node:tls'
-import { Turns } from '../../kernel/turns.ts'
+import { TaskQueue } from '../../kernel/task-queue.ts'
 import type { RemoteTls } from '../../wire/transport.ts'
 import { systemScheduler } from '../system/scheduler.ts'
 import { type CertificateFiles, TLS_VERSION_MIN } from './certificate-files.ts'
@@ -43,7 +43,7 @@ export class TlsPort {
   readonly #options: TlsPortOptions
   readonly #server: Server
   readonly #ready: (socket: Socket) => void
-  readonly #steps = new Turns(systemScheduler, STEPS_PER_TURN)
+  readonly #steps = new TaskQueue(systemScheduler, STEPS_PER_TURN)
   #number: number
 
   /** @param ready receives each connection on which HTTP/2 follows */
@@ -93,7 +93,7 @@ export class TlsPort {
         this.#ready(socket)
       } else {
         // One more turn reads the end of a connection that the client has given up.
-        systemScheduler.nextTurn(() => this.#inTurn(socket, () => this.#shakeHands(socket, first)))
+        systemScheduler.nextTurn(() => this.#enqueue(socket, () => this.#shakeHands(socket, first)))
       }
     })
   }
@@ -124,7 +124,7 @@ export class TlsPort {
     this.#server.emit('connection', socket)
   }
 
-  #inTurn(socket: Socket, step: () => void): void {
+  #enqueue(socket: Socket, step: () => void): void {
     this.#steps.await(() => {
       if (!socket.destroyed) step()
     })

@@ -93,7 +93,7 @@ export class Router {
   readonly #refusals: Refusals
   /** When the topology last changed. */
   #adoptedMs = 0
-  #turn = 0
+  #rotation = 0
   #closed = false
   #onContact: ((error: CacheError | undefined, address: string) => void) | undefined
 
@@ -345,7 +345,7 @@ export class Router {
 
   /** Round-robin over the nodes, connected ones first. */
   #anyOf(indexes: readonly number[]): NodeLink | undefined {
-    const first = this.#turn++
+    const first = this.#rotation++
     let fallback: NodeLink | undefined
     for (let i = 0; i < indexes.length; i++) {
       const link = this.#links.ofNodes[indexes[(first + i) % indexes.length] as number]

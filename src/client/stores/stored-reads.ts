@@ -29,7 +29,7 @@ import type { RegionStore } from './region-stores.ts'
 import { chosenOf, isRow, membersOf } from './row-format.ts'
 import { rowValue, toCached } from './row-values.ts'
 import type { StoreSettings } from './store-options.ts'
-import { waitForTurn } from './write-queue.ts'
+import { waitForEarlier } from './write-queue.ts'
 
 export interface StoredReadsParts {
   readonly calls: RegionCalls
@@ -64,18 +64,18 @@ export class StoredReads {
   }
 
   get(key: string, given: ReadOptions | undefined): Promise<unknown> {
-    return this.#parts.calls.enter('get', key, given, (options) => this.#inTurn(key, options, this.value))
+    return this.#parts.calls.enter('get', key, given, (options) => this.#inOrder(key, options, this.value))
   }
 
   has(key: string, given: ReadOptions | undefined): Promise<boolean> {
     return this.#parts.calls.enter('has', key, given, (options) =>
-      this.#inTurn(key, options, this.value).then((value) => value !== undefined),
+      this.#inOrder(key, options, this.value).then((value) => value !== undefined),
     )
   }
 
   getEntry(key: string, given: ReadOptions | undefined): Promise<Entry<unknown> | undefined> {
     return this.#parts.calls.enterSteps('getEntry', key, given, (options) =>
-      this.#inTurn(key, options, this.entry),
+      this.#inOrder(key, options, this.entry),
     )
   }
 
@@ -84,7 +84,7 @@ export class StoredReads {
       const values: unknown[] = []
       await inPortions(listOf(keys, 'mget'), async (portion) => {
         values.push(
-          ...(await Promise.all(portion.map(async (key) => this.#inTurn(key, options, this.value)))),
+          ...(await Promise.all(portion.map(async (key) => this.#inOrder(key, options, this.value)))),
         )
       })
       return values
@@ -125,7 +125,7 @@ export class StoredReads {
   }
 
   /** A read waits for the layout of a table, and for the writes of its key that this client has begun. */
-  #inTurn<T>(
+  #inOrder<T>(
     given: string,
     options: ReadOptions | undefined,
     read: (key: string, options: ReadOptions | undefined) => Promise<T>,
@@ -136,7 +136,7 @@ export class StoredReads {
     const opening = table?.opening()
     if (opening !== undefined) {
       const number = order.callNumber()
-      const value = opening.then(() => order.asOf(number, () => this.#inTurn(given, options, read)))
+      const value = opening.then(() => order.asOf(number, () => this.#inOrder(given, options, read)))
       return options?.signal === undefined ? value : untilAborted(value, options.signal, calls.core.signals)
     }
     const key = table?.spelt(given) ?? given
@@ -150,7 +150,7 @@ export class StoredReads {
     const { store } = this.#parts
     const { turn, leave } = store.queue.join(key)
     try {
-      if (turn !== undefined) await waitForTurn(store, key, turn, options)
+      if (turn !== undefined) await waitForEarlier(store, key, turn, options)
       // Not awaited, because it may wait for a load.
       return read()
     } finally {

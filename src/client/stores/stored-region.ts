@@ -30,7 +30,7 @@ import type { StoreSettings } from './store-options.ts'
 import { StoredReads } from './stored-reads.ts'
 import { writeToTable } from './table-write.ts'
 import { writeList } from './write-list.ts'
-import { waitForTurn } from './write-queue.ts'
+import { waitForEarlier } from './write-queue.ts'
 import { writeThrough } from './write-through.ts'
 
 type Entries = Readonly<Record<string, unknown>> | Iterable<readonly [string, unknown, SetOptions?]>
@@ -270,7 +270,7 @@ export class StoredRegion {
       return this.#sendStep(write, known.way)
     try {
       const [entry] = mutation.entriesOf(region, key)
-      return this.#counted(mutation.valueBytes, entry, () => this.#writeInTurn(write, known))
+      return this.#counted(mutation.valueBytes, entry, () => this.#writeInOrder(write, known))
     } catch (error) {
       mutation.copy?.release()
       return rejectWithCallers(this.#calls.failure(error, method, key))
@@ -303,7 +303,7 @@ export class StoredRegion {
   }
 
   /** A write that waits for this client's earlier calls on the key. @param known undefined until the cluster is */
-  async #writeInTurn(write: Write, known: { readonly way: Way } | undefined): Promise<WriteOutcome> {
+  async #writeInOrder(write: Write, known: { readonly way: Way } | undefined): Promise<WriteOutcome> {
     const { core } = this.#calls
     const { link, queue } = this.#store
     const { method, key, mutation, options } = write
@@ -322,7 +322,7 @@ export class StoredRegion {
         this.#requireKey(key)
       }
       if (turn !== undefined && !(way === undefined && core.ownWaits.isWithinStore))
-        await waitForTurn(this.#store, key, turn, options)
+        await waitForEarlier(this.#store, key, turn, options)
       if (way === undefined || this.#isOneStep(way)) {
         if (value !== undefined) setRawValue(core, mutation, value)
         // Not awaited: the next call need not wait for the answer.

@@ -49,25 +49,25 @@ function leaving(): { readonly left: Promise<void>; leave(): void } {
 }
 
 /** How long a write waits for others of its key. One whose process has died is finished after `storeTimeout`. */
-export function turnLimitMs({ calls, link }: FlushParts, options: CallOptions | undefined): number {
+export function waitLimitMs({ calls, link }: FlushParts, options: CallOptions | undefined): number {
   return link.settings.storeTimeoutMs + calls.core.timeoutMs(options)
 }
 
 /** @throws CacheError TIMEOUT, ABORTED */
-export async function waitForTurn(
+export async function waitForEarlier(
   parts: FlushParts,
   key: string,
   turn: Promise<unknown>,
   options: CallOptions | undefined,
 ): Promise<void> {
   const { core } = parts.calls
-  const limitMs = turnLimitMs(parts, options)
+  const limitMs = waitLimitMs(parts, options)
   throwIfAborted(options?.signal)
-  const waiting = within(core.scheduler, limitMs, turn, () => Promise.reject(noTurn(key, limitMs)))
+  const waiting = within(core.scheduler, limitMs, turn, () => Promise.reject(queueTimeout(key, limitMs)))
   await (options?.signal === undefined ? waiting : untilAborted(waiting, options.signal, core.signals))
 }
 
-export function noTurn(key: string, limitMs: number): CacheError {
+export function queueTimeout(key: string, limitMs: number): CacheError {
   const text = `other writes of ${quoteKey(key)} have not ended within ${limitMs} ms. They reach the database one at a time: write the key less often, use write-behind, or check the database if it is slow`
   return new CacheError('TIMEOUT', text)
 }

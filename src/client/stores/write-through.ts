@@ -24,7 +24,7 @@ import { type FlushParts, rejectedError } from './flush-pass.ts'
 import { columnBitsOf } from './record-note.ts'
 import { encodedRow, rowValue, setRawValue } from './row-values.ts'
 import { SettleMutation, type StoreMutation } from './store-mutations.ts'
-import { noTurn, turnLimitMs } from './write-queue.ts'
+import { queueTimeout, waitLimitMs } from './write-queue.ts'
 
 export interface ThroughWrite {
   readonly method: string
@@ -119,7 +119,7 @@ async function takeTurn(
   { key, mutation, value, options, begunMs, send, blocked }: ThroughWrite,
 ): Promise<Version | SetResult<unknown>> {
   const { core } = parts.calls
-  const limitMs = turnLimitMs(parts, options)
+  const limitMs = waitLimitMs(parts, options)
   for (let retries = 0; ; retries++) {
     throwIfAborted(options?.signal)
     if (value !== undefined) setRawValue(core, mutation, value)
@@ -127,7 +127,7 @@ async function takeTurn(
     // See StoreMutation.
     if (outcome !== false) return outcome as Version | SetResult<unknown>
     const waitedMs = core.clock.nowMs() - begunMs
-    if (waitedMs >= limitMs) throw noTurn(key, limitMs)
+    if (waitedMs >= limitMs) throw queueTimeout(key, limitMs)
     if (waitedMs >= BLOCKED_MS) blocked()
     await sleep(core.scheduler, backoffMs(TURNS, retries, core.random), options?.signal)
   }

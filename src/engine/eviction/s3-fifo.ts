@@ -31,7 +31,7 @@ export class S3FifoPolicy implements ReplaceablePolicy {
   /** The last victim from the small queue. It leaves a ghost when it is removed. */
   #unproven: EntryIndex = NIL
   /** Entries of the main queue that have their turn before the inherited ones. */
-  #turnsBeforeInherited = 0
+  #passesBeforeInherited = 0
 
   constructor(parts: PolicyParts) {
     this.#parts = parts
@@ -56,7 +56,7 @@ export class S3FifoPolicy implements ReplaceablePolicy {
   }
 
   tookOver(): void {
-    if (this.#parts.inherited.oldest === NIL) this.#turnsBeforeInherited = this.#main.entries
+    if (this.#parts.inherited.oldest === NIL) this.#passesBeforeInherited = this.#main.entries
   }
 
   inherited(entries: readonly EntryIndex[]): void {
@@ -152,7 +152,7 @@ export class S3FifoPolicy implements ReplaceablePolicy {
     for (let passed = 0; ; passed++) {
       const e = this.#main.first
       if (e === NIL) return helps === undefined ? NIL : inherited.oldestOf(helps)
-      const isDue = this.#turnsBeforeInherited-- <= 0
+      const isDue = this.#passesBeforeInherited-- <= 0
       if (inherited.oldest !== NIL && (isDue || helps?.(e) === false)) {
         const other = helps === undefined ? inherited.oldest : inherited.oldestOf(helps)
         if (other !== NIL && (isDue || inherited.isOlder(other, e))) return other

@@ -1,6 +1,6 @@
 /**
  * Manages the snapshots of a running node: loads the newest at the start, writes one per interval, at the node's turn
- * (snapshot-turns.ts), and one at an orderly stop.
+ * (snapshot-slots.ts), and one at an orderly stop.
  *
  * ```
  * opening ─► loading ─► running ─► closed
@@ -36,8 +36,8 @@ import { withProgress } from './disk-progress.ts'
 import { HandoffReceiver, OFFER, type Offer } from './handoff-targets.ts'
 import { STOP_TIMEOUT_MS, whileItProgresses } from './last-snapshot.ts'
 import { ShutdownHandoff, type ShutdownHandoffPorts } from './shutdown-handoff.ts'
+import { untilSlotMs } from './snapshot-slots.ts'
 import { contentOf, sourceOf, stopOf } from './snapshot-source.ts'
-import { untilTurnMs } from './snapshot-turns.ts'
 import { startLimit } from './start-limit.ts'
 import { warmStart } from './warm-start.ts'
 
@@ -308,7 +308,7 @@ export class NodeSnapshots implements NodeModule {
     if (this.#state !== 'running' || this.#stopByMs !== undefined) return
     const { clock, scheduler } = this.#ports
     const { intervalMs, bytesPerSecond } = this.#options
-    const waitMs = Math.min(this.#untilTurnMs(), Math.max(PAUSE_MIN_MS, latestMs - clock.monotonicMs()))
+    const waitMs = Math.min(this.#untilSlotMs(), Math.max(PAUSE_MIN_MS, latestMs - clock.monotonicMs()))
     this.#timer?.cancel()
     if (waitMs > 2 * LOOK_MS) {
       this.#timer = scheduler.after(LOOK_MS, () => this.#arm(latestMs))
@@ -321,12 +321,12 @@ export class NodeSnapshots implements NodeModule {
     })
   }
 
-  #untilTurnMs(): number {
+  #untilSlotMs(): number {
     const { clock, nodeId, plane } = this.#ports
     const nodes = plane()?.topology.nodes.filter(({ state }) => state !== 'gone') ?? []
     const place = nodes.findIndex((node) => node.nodeId === nodeId)
     const { intervalMs } = this.#options
-    return untilTurnMs({ intervalMs, wallMs: clock.wallMs(), place, places: nodes.length })
+    return untilSlotMs({ intervalMs, wallMs: clock.wallMs(), place, places: nodes.length })
   }
 
   #tell(): void {

@@ -352,7 +352,7 @@ export class SyncSource {
     // A copy would add a vote for content that may be wrong (R147).
     if (peer?.linked !== true || replica.isDisputed) return false
     if (session.spoiledMs === undefined) {
-      if (this.#awaitsTurn(replica, nowMs)) return false
+      if (this.#isQueued(replica, nowMs)) return false
       session.spoiledMs = nowMs
       this.#parts.antiEntropy.compare([replica])
     }
@@ -367,7 +367,7 @@ export class SyncSource {
   }
 
   /** Beside a lone primary, one learner must keep its earlier copy until another is whole (R148). */
-  #awaitsTurn({ members, learners }: Replica, nowMs: number): boolean {
+  #isQueued({ members, learners }: Replica, nowMs: number): boolean {
     if (members.length > 0) return false
     return learners.some((learner) => {
       const other = this.#sessions.get(learner)

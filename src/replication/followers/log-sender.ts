@@ -35,7 +35,7 @@ import type { NodeState } from '../state/node-state.ts'
 import { NO_RECORD } from '../state/replicas/backlog.ts'
 import type { LogEnd } from '../state/replicas/log-end.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
-import { isPeersTurn } from './heartbeat-turns.ts'
+import { isPeersHeartbeat } from './alternating-heartbeats.ts'
 import { invalidationStampFrames } from './invalidation-stamp-frames.ts'
 import { Refusals } from './refusals.ts'
 import { isLater, SentFrame, sendValue } from './sent-frame.ts'
@@ -100,7 +100,7 @@ export class LogSender {
   #w: ByteWriter = new ByteWriter(16 * 1024)
   #ackMs = 0
   /** A heartbeat was left out, and no frame was sent since. */
-  #isPeersTurn = false
+  #isPeersHeartbeat = false
   lastSentMs = 0
   /** When the newest acknowledged frame was sent. The peer's lease counts from then (R20). */
   grantSentMs: number = Number.NEGATIVE_INFINITY
@@ -140,7 +140,9 @@ export class LogSender {
 
   /** When the peer last answered. While it is the peer's turn, its heartbeat counts as an answer. */
   get lastAckMs(): number {
-    return this.#isPeersTurn ? Math.max(this.#ackMs, this.#parts.peerActivity.logMs(this.node)) : this.#ackMs
+    return this.#isPeersHeartbeat
+      ? Math.max(this.#ackMs, this.#parts.peerActivity.logMs(this.node))
+      : this.#ackMs
   }
 
   get linked(): boolean {
@@ -189,7 +191,7 @@ export class LogSender {
   }
 
   stop(): void {
-    this.#endPeersTurn()
+    this.#endPeersHeartbeat()
     this.#stream = undefined
     this.#following = false
     this.#available = false
@@ -333,7 +335,7 @@ export class LogSender {
   }
 
   /** As `heartbeat`, unless it would tell the peer nothing and it is the peer's turn. */
-  heartbeatInTurn(): void {
+  alternateHeartbeat(): void {
     const { clock, engine, peerActivity, topology } = this.#parts
     const nowMs = clock.monotonicMs()
     const isUpToDate =
@@ -344,9 +346,9 @@ export class LogSender {
     if (
       this.#following &&
       isUpToDate &&
-      isPeersTurn(nowMs - this.lastSentMs, receivedAgoMs, topology.self > this.node)
+      isPeersHeartbeat(nowMs - this.lastSentMs, receivedAgoMs, topology.self > this.node)
     )
-      this.#isPeersTurn = true
+      this.#isPeersHeartbeat = true
     else this.heartbeat()
   }
 
@@ -411,7 +413,7 @@ export class LogSender {
 
   /** To be called with each heartbeat: a peer that had no room may have some now. */
   offerAgain(): void {
-    this.#refusals.takeTurns(({ replica, member }) => this.#catchUp(replica, member, true))
+    this.#refusals.offerRoundRobin(({ replica, member }) => this.#catchUp(replica, member, true))
     this.staged()
   }
 
@@ -607,15 +609,15 @@ export class LogSender {
     return count
   }
 
-  #endPeersTurn(): void {
+  #endPeersHeartbeat(): void {
     this.#ackMs = this.lastAckMs
-    this.#isPeersTurn = false
+    this.#isPeersHeartbeat = false
   }
 
   #send(frame: SentFrame, watermarks: number): void {
     if (watermarks > 0)
       this.moved = new Set(watermarks < this.moved.size ? [...this.moved].slice(watermarks) : undefined)
-    if (this.#isPeersTurn) this.#endPeersTurn()
+    if (this.#isPeersHeartbeat) this.#endPeersHeartbeat()
     frame.frameNumber = this.#frameNumber
     frame.stamp = this.#parts.stamps.next()
     const { carried } = frame

@@ -210,7 +210,7 @@ export class LogShipping {
 
   /** The heartbeat of a node that has no records to send, and whose peers all answer. */
   idleHeartbeat(): void {
-    for (const peer of this.#peers) peer?.heartbeatInTurn()
+    for (const peer of this.#peers) peer?.alternateHeartbeat()
   }
 
   /** Asks again for missing answers. `heartbeat` includes this. */

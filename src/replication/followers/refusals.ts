@@ -31,7 +31,7 @@ export class Refusals {
   }
 
   /** @param offer called for those whose turn it is. It returns the bytes of the record */
-  takeTurns(offer: (refusal: Refusal) => number): void {
+  offerRoundRobin(offer: (refusal: Refusal) => number): void {
     let bytes = 0
     for (const replica of [...this.#replicas]) {
       if (bytes >= OFFERED_BYTES_MAX) return

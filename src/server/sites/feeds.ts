@@ -57,7 +57,7 @@ export class Feeds {
   #feeds: Feed[] = []
   #copies: Copy[] = []
   /** Moves the stream that is read first, so that a busy one does not starve the others. */
-  #turn = 0
+  #rotation = 0
 
   constructor(ports: StreamReaderPorts, scheduler: Scheduler) {
     this.#ports = ports
@@ -183,7 +183,7 @@ export class Feeds {
     const budget = { records: RECORDS_MAX, bytes: ANSWER_BYTES }
     let hasNews = isDue || link.hasConflicts || clock.monotonicMs() >= untilMs
     for (let n = 0; n < places.length; n++) {
-      const at = (this.#turn + n) % places.length
+      const at = (this.#rotation + n) % places.length
       const part = this.#reader.read(link, places[at] as FeedPlace, roles, budget)
       if (part === undefined) continue
       places[at] = part.place
@@ -191,7 +191,7 @@ export class Feeds {
       hasNews ||= part.state !== 'current' || part.from !== undefined || part.to !== undefined
     }
     if (!hasNews) return false
-    this.#turn += 1 + (places.length >> 3)
+    this.#rotation += 1 + (places.length >> 3)
     const first = replicator.replica(link.partitionOf(0))
     answer.payload = answerOf(FEED_ANSWER, {
       wallMs: Math.floor(clock.wallMs()),

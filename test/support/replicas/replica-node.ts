@@ -9,7 +9,7 @@ import type { Incarnation, NodeId } from '../../../src/kernel/ids.ts'
 import { type Log, silentLog } from '../../../src/kernel/log.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 import type { BrokenRules } from '../../../src/kernel/rule-switch.ts'
-import { Turns } from '../../../src/kernel/turns.ts'
+import { TaskQueue } from '../../../src/kernel/task-queue.ts'
 import { LogReceiver } from '../../../src/replication/followers/log-receiver.ts'
 import { NO_AUDIT } from '../../../src/security/audit.ts'
 import { Callers } from '../../../src/security/callers.ts'
@@ -97,7 +97,7 @@ export class ReplicaNode {
           isStopping: () => false,
           hasMajority: () => true,
           calls: new CallMonitor({ clock: host, scheduler: host }, 1),
-          turns: new Turns(host),
+          taskQueue: new TaskQueue(host),
           sends: new Sends(host),
           admitted: () => {},
           ended: () => {},

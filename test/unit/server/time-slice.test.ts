@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import type { Scheduler } from '../../../src/kernel/scheduler.ts'
-import { Turns } from '../../../src/kernel/turns.ts'
+import { TaskQueue } from '../../../src/kernel/task-queue.ts'
 import { TimeSlice } from '../../../src/server/time-slice.ts'
 import { Opcode } from '../../../src/wire/operations.ts'
 
@@ -34,7 +34,7 @@ it.each(['scan', 'clear', 'publish', 'watch', 'locks', 'invalidate', 'atomic'] a
 it('gives clients with more work their turns one after the other', () => {
   const turns: (() => void)[] = []
   const scheduler = { nextTurn: (task: () => void) => void turns.push(task) }
-  const waiting = new Turns(scheduler as unknown as Scheduler)
+  const waiting = new TaskQueue(scheduler as unknown as Scheduler)
   const done: string[] = []
   const work = (name: string, times: number): void =>
     waiting.await(() => {

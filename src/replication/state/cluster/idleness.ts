@@ -1,6 +1,6 @@
 /**
  * Whether replication has nothing to do but heartbeats. An idle node visits its partitions less often, and takes turns
- * with its peers in sending heartbeats (followers/heartbeat-turns.ts).
+ * with its peers in sending heartbeats (followers/alternating-heartbeats.ts).
  */
 
 /** Longer than a takeover or the removal of a silent member takes. */

@@ -2,7 +2,7 @@
 
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { untilTurnMs } from '../../../../src/node/snapshots/snapshot-turns.ts'
+import { untilSlotMs } from '../../../../src/node/snapshots/snapshot-slots.ts'
 
 const turn = fc.record({
   intervalMs: fc.integer({ min: 1000, max: 7 * 86_400_000 }),
@@ -14,7 +14,7 @@ it('gives each node one moment in an interval, a part of it away from that of ev
   fc.assert(
     fc.property(turn, ({ intervalMs, wallMs, places }) => {
       const moments = Array.from({ length: places }, (_, place) => {
-        const delayMs = untilTurnMs({ intervalMs, wallMs, place, places })
+        const delayMs = untilSlotMs({ intervalMs, wallMs, place, places })
         expect(delayMs).toBeGreaterThanOrEqual(500)
         expect(delayMs).toBeLessThanOrEqual(intervalMs + 500)
         return (wallMs + delayMs) % intervalMs
@@ -31,14 +31,14 @@ it('comes once an interval, also when the timer fires a little early or late', (
   fc.assert(
     fc.property(turn, fc.integer({ min: -400, max: 400 }), (at, offMs) => {
       const { intervalMs, wallMs } = at
-      const first = wallMs + untilTurnMs({ ...at, place: 0 })
+      const first = wallMs + untilSlotMs({ ...at, place: 0 })
       const firedMs = first + offMs
-      const second = firedMs + untilTurnMs({ ...at, wallMs: firedMs, place: 0 })
+      const second = firedMs + untilSlotMs({ ...at, wallMs: firedMs, place: 0 })
       expect(second - first).toBeCloseTo(intervalMs, 2)
     }),
   )
 })
 
 it('knows a turn for a node that has no place yet', () => {
-  expect(untilTurnMs({ intervalMs: 10_000, wallMs: 1000, place: -1, places: 0 })).toBe(9000)
+  expect(untilSlotMs({ intervalMs: 10_000, wallMs: 1000, place: -1, places: 0 })).toBe(9000)
 })

@@ -9,7 +9,7 @@
 /** Shorter than the shortest interval. Prevents a timer that fires early from using one turn twice. */
 const SOON_MS = 500
 
-export interface SnapshotTurn {
+export interface SnapshotSlot {
   readonly intervalMs: number
   /** Since the Unix epoch. */
   readonly wallMs: number
@@ -19,7 +19,7 @@ export interface SnapshotTurn {
 }
 
 /** @returns milliseconds to the node's turn: from 500 ms to one interval plus 500 ms */
-export function untilTurnMs({ intervalMs, wallMs, place, places }: SnapshotTurn): number {
+export function untilSlotMs({ intervalMs, wallMs, place, places }: SnapshotSlot): number {
   const turnMs = (intervalMs * Math.max(0, place)) / Math.max(1, places)
   const earliestMs = wallMs + SOON_MS
   const sinceTurnMs = (((earliestMs - turnMs) % intervalMs) + intervalMs) % intervalMs

@@ -5,7 +5,7 @@
 
 import type { Scheduler } from './scheduler.ts'
 
-export class Turns {
+export class TaskQueue {
   readonly #scheduler: Pick<Scheduler, 'nextTurn'>
   readonly #width: number
   #waiting: (() => void)[] = []

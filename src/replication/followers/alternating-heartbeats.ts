@@ -19,7 +19,7 @@ const COINCIDE_MS = 25
  * @param receivedAgoMs age of the last one from the peer
  * @param yields true at one of the two nodes: the one that leaves out a heartbeat first
  */
-export function isPeersTurn(sentAgoMs: number, receivedAgoMs: number, yields: boolean): boolean {
+export function isPeersHeartbeat(sentAgoMs: number, receivedAgoMs: number, yields: boolean): boolean {
   if (!isAbout(sentAgoMs, 1)) return false
   // It has just arrived, or the peer has left out the last one, or the peer waits for this node to begin.
   return isAbout(receivedAgoMs, 0) || isAbout(receivedAgoMs, 2) || (yields && isAbout(receivedAgoMs, 1))
