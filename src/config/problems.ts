@@ -30,7 +30,7 @@ export interface Problem {
 }
 
 /** How a value stands in the file. */
-export interface Written {
+export interface WrittenOption {
   /** The text of a scalar without quotes. */
   readonly plain: string | undefined
   /** The text with its variables; undefined if it has none. */
@@ -48,7 +48,7 @@ const CREDENTIALS = /^((?:[a-z][a-z\d+.-]*:\/\/)?).*:.*@/i
 /** Sections in which a misplaced text may be a secret. */
 const WITH_SECRETS: readonly unknown[] = ['auth', 'encryption', 'tls']
 
-export function problemText(problem: Problem, written: Written): string {
+export function problemText(problem: Problem, written: WrittenOption): string {
   const { path, found, message, hint = '', needsQuotes, concealed } = problem
   const isSecret = (text: unknown): text is string =>
     WITH_SECRETS.includes(path[0]) && typeof text === 'string' && shownPath(text) !== text

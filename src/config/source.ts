@@ -19,7 +19,7 @@ import {
 } from 'yaml'
 import type { DecodedText } from './encoding.ts'
 import { AMBIGUOUS_NUMBER } from './kinds.ts'
-import { type OptionPath, repeats, type Written } from './problems.ts'
+import { type OptionPath, repeats, type WrittenOption } from './problems.ts'
 import { type SyntaxMistake, syntaxMistakes } from './syntax.ts'
 import { substitute, type Variables } from './variables.ts'
 
@@ -27,7 +27,7 @@ export interface Source {
   readonly value: unknown
   /** Returns `file:line:column` of the value at `path`, or of its closest parent. */
   locate(path: OptionPath, atKey?: boolean): string
-  written(path: OptionPath): Written
+  written(path: OptionPath): WrittenOption
 }
 
 /** Most uses of an anchor, so that a small file cannot expand to a huge value. */
@@ -165,7 +165,7 @@ function resolveScalars(
   return found
 }
 
-function written(node: Node | undefined, original: ReadonlyMap<Node, string>): Written {
+function written(node: Node | undefined, original: ReadonlyMap<Node, string>): WrittenOption {
   let variable: string | undefined
   if (node !== undefined && original.size > 0)
     visit(node, {

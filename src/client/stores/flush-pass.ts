@@ -24,7 +24,7 @@ import {
 } from './pending-records.ts'
 import { parseNote } from './record-note.ts'
 import { rowValue } from './row-values.ts'
-import type { Splits, StoreLink, Written } from './store-link.ts'
+import type { Splits, StoreLink, StoreWriteResult } from './store-link.ts'
 import type { Owner } from './store-mutations.ts'
 import { StoreRollback, type TableRow, TemporaryRefusal } from './table-store.ts'
 
@@ -257,7 +257,7 @@ export class FlushPass {
   }
 
   /** A deletion that the database has seen before is ignored by its stamp. */
-  async #write(items: readonly Item[], signal: AbortSignal | undefined): Promise<Written> {
+  async #write(items: readonly Item[], signal: AbortSignal | undefined): Promise<StoreWriteResult> {
     const { link } = this.#parts
     const splits: Splits = (error, rows, count) => {
       if (count <= SPLITS_MAX) return true
@@ -267,7 +267,7 @@ export class FlushPass {
         ({ record }) => keys.has(record.key) && record.reason === undefined && !this.#canWait(record),
       )
     }
-    const write = async (rows: readonly TableRow<unknown>[]): Promise<Written> => {
+    const write = async (rows: readonly TableRow<unknown>[]): Promise<StoreWriteResult> => {
       const written = await link.flush(rows, signal, splits)
       if (!this.#isComplete || written.rejections.size === 0) return written
       this.#patienceEndMs ||= link.patienceEndMs()
@@ -284,7 +284,7 @@ export class FlushPass {
   }
 
   /** Undefined if the record stays as it is. */
-  #settlement({ record, row }: Item, { rejections, loaded }: Written): Settlement | undefined {
+  #settlement({ record, row }: Item, { rejections, loaded }: StoreWriteResult): Settlement | undefined {
     const { link, report } = this.#parts
     const { key } = record
     const rejection = rejections.get(key)
@@ -312,7 +312,7 @@ export class FlushPass {
     return { record, mode: SettleMode.fail, of: 'write', reason }
   }
 
-  #reportRollbacks({ rejections }: Written): void {
+  #reportRollbacks({ rejections }: StoreWriteResult): void {
     const keysByError = new Map<StoreRollback, string[]>()
     for (const [key, error] of rejections) {
       if (!(error instanceof StoreRollback)) continue

@@ -22,7 +22,7 @@ type Rows = readonly TableRow<unknown>[]
 /** By key: why the database has not stored the row. A StoreRefusal or a StoreRollback. */
 export type Rejections = ReadonlyMap<string, Error>
 
-export interface Written {
+export interface StoreWriteResult {
   readonly rejections: Rejections
   /** For a table: the rows that it has after the write, as far as they could be loaded. */
   readonly loaded: ReadonlyMap<string, unknown>
@@ -58,9 +58,9 @@ export class StoreLink {
   readonly #breaker: Breaker
   readonly #meter: RegionMeter
   readonly #loads: SharedQuery<undefined, Loaded>
-  readonly #writes: SharedQuery<TableRow<unknown>, Written>
+  readonly #writes: SharedQuery<TableRow<unknown>, StoreWriteResult>
   /** Rows that were rolled back wait together. Alone, they would take all connections of the store. */
-  readonly #rewrites: SharedQuery<TableRow<unknown>, Written>
+  readonly #rewrites: SharedQuery<TableRow<unknown>, StoreWriteResult>
   #generation: { readonly owner: string; readonly number: Promise<number> } | undefined
 
   constructor(core: ClientCore, regionName: string, settings: StoreSettings) {
@@ -79,7 +79,7 @@ export class StoreLink {
       gatherMs: () => (pending.count > 0 ? GATHER_MS : 0),
       run: (items) => this.#load([...items.keys()]),
     })
-    const run = (rows: ReadonlyMap<string, TableRow<unknown>>): Promise<Written> =>
+    const run = (rows: ReadonlyMap<string, TableRow<unknown>>): Promise<StoreWriteResult> =>
       this.#writeAndLoad([...rows.values()], undefined, ONLY_REFUSED)
     this.#writes = new SharedQuery({ scheduler, batchSize, gatherMs: () => 0, run })
     this.#rewrites = new SharedQuery({ scheduler, batchSize, gatherMs: () => 0, run })
@@ -108,7 +108,7 @@ export class StoreLink {
   }
 
   /** Writes one row, in a query that it may share with others. */
-  writeOne(row: TableRow<unknown>): Promise<Written> {
+  writeOne(row: TableRow<unknown>): Promise<StoreWriteResult> {
     const endMs = this.patienceEndMs()
     const tableEndMs = this.patienceEndMs(TABLE_PATIENCE)
     return this.#meter.store('write', [row.key], async () => {
@@ -127,19 +127,19 @@ export class StoreLink {
   }
 
   /** Writes a batch of write-behind. */
-  flush(rows: Rows, signal: AbortSignal | undefined, splits: Splits): Promise<Written> {
-    const run = (): Promise<Written> => this.#writeAndLoad(rows, signal, splits)
+  flush(rows: Rows, signal: AbortSignal | undefined, splits: Splits): Promise<StoreWriteResult> {
+    const run = (): Promise<StoreWriteResult> => this.#writeAndLoad(rows, signal, splits)
     return rows.length === 0 ? run() : this.#meter.store('flush', keysOf(rows), run)
   }
 
   /** Writes the rows that were rolled back again, until they are stored or refused, or the time is up. */
   async insist(
     rows: Rows,
-    first: Written,
+    first: StoreWriteResult,
     endMs: number,
     signal: AbortSignal | undefined,
     splits: Splits,
-  ): Promise<Written> {
+  ): Promise<StoreWriteResult> {
     const { scheduler, random, ports } = this.#core
     for (let written = first, retries = 0; ; retries++) {
       const left = rows.filter(({ key }) => mayPass(written.rejections.get(key)))
@@ -162,7 +162,11 @@ export class StoreLink {
     return this.#call('describe', (signal) => table.describe(signal)).finally(() => pending.release())
   }
 
-  async #writeAndLoad(rows: Rows, signal: AbortSignal | undefined, splits: Splits): Promise<Written> {
+  async #writeAndLoad(
+    rows: Rows,
+    signal: AbortSignal | undefined,
+    splits: Splits,
+  ): Promise<StoreWriteResult> {
     const rejections = await this.#core.ownWaits.runStore(() => this.#write(rows, signal, splits))
     const stored = this.table && rows.filter(({ key, value }) => value !== undefined && !rejections.has(key))
     if (stored === undefined || stored.length === 0) return { rejections, loaded: new Map() }

@@ -13,7 +13,7 @@ import { SECTION, type Section, SITE_MESSAGE, type SiteMessage } from '../../wir
 import { decode, encode } from '../../wire/site-requests.ts'
 
 /** What is written to the topic. */
-export interface Written {
+export interface WrittenMessage {
   readonly isRepeat: boolean
   readonly bytes: Uint8Array
 }
@@ -41,7 +41,7 @@ export class HeartbeatShortener {
   }
 
   /** @returns undefined if nothing has to be written for this message */
-  shorten(message: Uint8Array): Written | undefined {
+  shorten(message: Uint8Array): WrittenMessage | undefined {
     const heartbeat = heartbeatOf(message)
     const isSame = heartbeat !== undefined && this.#digest?.equals(heartbeat.digest) === true
     this.#digest = heartbeat?.digest
@@ -60,7 +60,7 @@ export class HeartbeatShortener {
   }
 }
 
-export class HeartbeatRestorer<W extends Written> {
+export class HeartbeatRestorer<W extends WrittenMessage> {
   /** The last message in full, if that is a heartbeat. A successor has to begin there. */
   repeated: W | undefined
   #heartbeat: Heartbeat | undefined

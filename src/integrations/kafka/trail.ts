@@ -11,10 +11,10 @@
  */
 
 import type { Clock } from '../../kernel/clock.ts'
-import type { Written } from './heartbeats.ts'
+import type { WrittenMessage } from './heartbeats.ts'
 
 /** A message of the site in the topic. */
-export interface Stored extends Written {
+export interface Stored extends WrittenMessage {
   readonly partition: number
   readonly offset: bigint
   readonly timeMs: number

@@ -3,7 +3,7 @@
 import type { Consumer, Producer } from '@platformatic/kafka'
 import type { BusContext } from '../../sites/bus.ts'
 import type { Client } from './client.ts'
-import { HeartbeatShortener, type Written } from './heartbeats.ts'
+import { HeartbeatShortener, type WrittenMessage } from './heartbeats.ts'
 import { COUNT_HEADER, EARLIEST, offsetAt, type Place, type Topic } from './topic.ts'
 
 interface Address {
@@ -44,7 +44,7 @@ export class Writer {
     await Promise.all([this.#producer.close(), this.#consumer.close()])
   }
 
-  #write({ isRepeat, bytes }: Written): Promise<Address | undefined> {
+  #write({ isRepeat, bytes }: WrittenMessage): Promise<Address | undefined> {
     const topic = this.#topic.name
     const { key, repeatKey, hash } = this.#place
     const compression = this.#heartbeats.isIdle && !isRepeat ? 'gzip' : 'none'

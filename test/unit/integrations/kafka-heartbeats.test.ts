@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import {
   HeartbeatRestorer,
   HeartbeatShortener,
-  type Written,
+  type WrittenMessage,
 } from '../../../src/integrations/kafka/heartbeats.ts'
 import { heartbeat } from '../../support/heartbeat.ts'
 
@@ -11,14 +11,14 @@ const NOW_MS = 1_800_000_000_000
 /** What Kafka stores with a message: the header of its batch, that of its record, and a key. */
 const STORED_BYTES = 61 + 8 + 16
 
-function written(messages: readonly Uint8Array[]): Written[] {
+function written(messages: readonly Uint8Array[]): WrittenMessage[] {
   const shortener = new HeartbeatShortener()
   return messages.flatMap((message) => shortener.shorten(message) ?? [])
 }
 
 const hex = (messages: readonly Uint8Array[]): string[] =>
   messages.map((one) => Buffer.from(one).toString('hex'))
-const restored = (all: readonly Written[]): string[] => hex(new HeartbeatRestorer().restore(all))
+const restored = (all: readonly WrittenMessage[]): string[] => hex(new HeartbeatRestorer().restore(all))
 
 it('two idle sites write less than 23 MB a day', () => {
   const seconds = 120
