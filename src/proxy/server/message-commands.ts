@@ -27,7 +27,14 @@ export async function publish(session: Session, [channel = '', message]: readonl
 export async function subscribe(session: Session, prefix: Prefix, names: readonly Binary[]): Promise<Reply> {
   if (names.some((name) => /^__key(space|event)@/.test(name)))
     throw unsupported('keyspace notifications', NOTIFICATION_ADVICE)
-  const reply = await session.subscriptions.add(await fanOutOf(session), prefix, names)
+  let reply: Reply
+  try {
+    reply = await session.subscriptions.add(await fanOutOf(session), prefix, names)
+  } catch (error) {
+    // A client subscribes again when its connection ends. After an error reply, it would stay connected without its channels.
+    if (isOutage(error)) session.ports.disconnected()
+    throw error
+  }
   const suspect = prefix === 'p' ? [...new Set(names)].find(suggestsNotifications) : undefined
   if (suspect !== undefined)
     session.ports.warn(
@@ -44,6 +51,11 @@ export async function pubsub(session: Session, [word = '', ...names]: readonly B
   for (let at = 0; at < names.length; at += PIPELINE_MAX)
     counts.push(...(await Promise.all(names.slice(at, at + PIPELINE_MAX).map((name) => fanOut.count(name)))))
   return names.flatMap((name, i) => [name, counts[i] ?? 0])
+}
+
+function isOutage(error: unknown): boolean {
+  const { code, retryable } = toCacheError(error)
+  return code === 'OUTCOME_UNKNOWN' || (retryable && code !== 'OVERLOADED')
 }
 
 async function fanOutOf(session: Session): Promise<FanOut> {

@@ -105,6 +105,9 @@ async function hello(
 }
 
 function client(session: Session, [word = '', ...args]: readonly Binary[]): Reply {
+  // Current clients try this on every connection. Redis 7.0 lacks it too, so it is no refusal to warn of.
+  if (word.toLowerCase() === 'maint_notifications')
+    throw new ReplyError(`ERR unknown subcommand ${quoted(word)}`)
   switch (`${word.toLowerCase()} ${args.length}`) {
     case 'id 0':
       return session.ports.id

@@ -74,6 +74,12 @@ describe('refusals', () => {
     ])
   })
 
+  it('do not include the probe with which current clients connect, since Redis 7.0 rejects it too', async () => {
+    const { proxy, ask } = await start()
+    expect(await ask('CLIENT MAINT_NOTIFICATIONS ON')).toEqual([matching(/^-ERR unknown subcommand/)])
+    expect(proxy.warnings).toEqual([])
+  })
+
   it('of one script do not hide those of another', async () => {
     const { proxy, ask } = await start()
     await ask(...['zadd', 'sadd', 'zadd'].map((name) => `EVAL redis.call('${name}') 0`))
@@ -92,6 +98,15 @@ describe('refusals', () => {
 describe('subscribers', () => {
   const burst = (count: number) =>
     Array<string>(count).fill(`PUBLISH news ${randomBytes(3000).toString('base64')}`)
+
+  it.each(['SUBSCRIBE', 'PSUBSCRIBE'])('lose their connection if %s meets an outage', async (command) => {
+    const { cluster, proxy, ask } = await start()
+    await ask(`${command} news`)
+    for (const node of cluster.nodes.slice(1)) cluster.killNode(node)
+    await cluster.time.advance(8000)
+    for (let attempt = 0; attempt < 3; attempt++)
+      expect(await cluster.run(proxy.connect().send(command, 'news'))).toBe('closed')
+  })
 
   it('all get a burst, and cause no warning of a leak', async () => {
     using warning = vi.spyOn(process, 'emitWarning')
