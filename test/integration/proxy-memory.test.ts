@@ -84,6 +84,28 @@ const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
     },
   ],
   [
+    'all its connections',
+    /the proxy has 10000 already/,
+    async ({ stall }) => {
+      for (let i = 0; i < 100; i++) await stall(100, command('PING'))
+    },
+  ],
+  [
+    'a long reply of KEYS',
+    /KEYS .*the reply would exceed/,
+    async ({ redis }) => {
+      const keys = names(140_000, 'k'.repeat(1000))
+      while (keys.length > 0)
+        await redis.raw(
+          command(
+            'MSET',
+            keys.splice(-1000).flatMap((key) => [key, '']),
+          ),
+        )
+      await redis.send('KEYS', '*')
+    },
+  ],
+  [
     'scripts',
     /EVAL .* was stopped/,
     async ({ redis }) => {

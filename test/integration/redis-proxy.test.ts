@@ -120,3 +120,22 @@ it('the command waits for its cluster, creates regions, reports its state and st
   )
   expect(await command.end('SIGTERM')).toMatchObject({ code: 0 })
 })
+
+it('serves 256 tokens within a third of its memory, and refuses a further one', async () => {
+  const secrets = Array.from({ length: 257 }, () => newToken(systemRandom))
+  const tokens = secrets.map((secret, i) => ({
+    name: `app${i}`,
+    hash: hashOfToken(secret),
+    roles: ['admin'],
+  }))
+  const options = await securedCluster(PORT, { auth: { tokens } }, 'certificate-or-token')
+  await using proxy = await startProxy(options)
+  const residentBytes = process.memoryUsage.rss()
+  const replies = []
+  for (const secret of secrets) {
+    const redis = new RespClient(connectTls(proxy.port, '127.0.0.1', { ca: options.tls.ca }))
+    replies.push((await redis.all(`AUTH ${secret}`, 'SET k v'))[0])
+  }
+  expect(replies).toEqual([...Array(256).fill('+OK'), matching(/^-TRYAGAIN .* at most 256 tokens/)])
+  expect(process.memoryUsage.rss() - residentBytes).toBeLessThan(512 * 1024 * 1024)
+})
