@@ -9,7 +9,6 @@ interface Bench {
 
 const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   advise: () => import('./advise.ts'),
-  backlog: () => import('./backlog.ts'),
   backup: () => import('./backup.ts'),
   embedded: () => import('./embedded.ts'),
   encryption: () => import('./encryption.ts'),

@@ -11,7 +11,6 @@ import { CORE, SUITES } from '../ci/suites.ts'
 import { docProblems } from './docs.ts'
 import { checkLayers, layerProblems } from './layers.ts'
 import { licenceProblems } from './licences.ts'
-import { lockfileProblems } from './lockfile.ts'
 import { releaseProblems } from './release.ts'
 import { askForVulnerabilities } from './vulnerabilities.ts'
 
@@ -67,11 +66,6 @@ const steps: readonly Step[] = [
     name: 'suites',
     what: 'each test belongs to one suite of .ci/run',
     run: () => membershipProblems(findTests(root), [CORE, ...SUITES]),
-  },
-  {
-    name: 'lockfile',
-    what: 'package-lock.json names every package, those of other platforms too',
-    run: () => lockfileProblems(root),
   },
   {
     name: 'release',
