@@ -135,7 +135,7 @@ export class BackupRun {
         if (missing.size === 0) break
         const topology = this.#ports.topology()
         this.#checkPartitions(topology, beginning)
-        await workers.turn(topology, missing)
+        await workers.assignAndPoll(topology, missing)
         await this.#readNamed(beginning)
         this.#report(workers, beginning, begunMs)
         this.#checkStall(workers, missing)

@@ -79,7 +79,7 @@ export class PartWorkers {
   /**
    * Assigns missing partitions to their primaries and asks for progress. @throws CacheError if a retry would not help
    */
-  async turn(topology: Topology, missing: ReadonlySet<number>): Promise<void> {
+  async assignAndPoll(topology: Topology, missing: ReadonlySet<number>): Promise<void> {
     const nowMs = this.#options.clock.monotonicMs()
     const asked = new Set([...this.#workers.values()].flatMap(({ partitions }) => [...partitions]))
     const byNode = new Map<string, { address: string; partitions: number[] }>()

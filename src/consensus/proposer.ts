@@ -40,7 +40,7 @@ export class Proposer {
   #highestRound: number
   /** A voter has promised a higher ballot to another proposer. */
   #contested = false
-  #heard = new Set<string>()
+  #answered = new Set<string>()
   /** The accepted value of the highest ballot among the promises. */
   #found: AcceptedValue | undefined
   #value: Uint8Array | undefined
@@ -90,7 +90,7 @@ export class Proposer {
       this.#ballot = { round: ++this.#highestRound, proposer: this.#ballot.proposer }
       this.#contested = false
       this.#phase = 'preparing'
-      this.#heard = new Set()
+      this.#answered = new Set()
       this.#found = undefined
       this.#value = undefined
     }
@@ -116,7 +116,7 @@ export class Proposer {
   }
 
   #promised(voter: string, accepted: AcceptedValue | undefined): ProposerStep | undefined {
-    this.#heard.add(voter)
+    this.#answered.add(voter)
     const found = this.#found
     if (accepted !== undefined && (found === undefined || compareBallots(accepted.ballot, found.ballot) > 0))
       this.#found = accepted
@@ -127,18 +127,18 @@ export class Proposer {
       return { kind: 'idle', slot: this.slot }
     }
     this.#phase = 'accepting'
-    this.#heard = new Set()
+    this.#answered = new Set()
     return this.current()
   }
 
   #accepted(voter: string): ProposerStep | undefined {
-    this.#heard.add(voter)
+    this.#answered.add(voter)
     if (!this.#isMajority() || this.#value === undefined) return undefined
     this.#phase = 'over'
     return { kind: 'decided', slot: this.slot, value: this.#value }
   }
 
   #isMajority(): boolean {
-    return this.#heard.size >= majorityOf(this.#voters.size)
+    return this.#answered.size >= majorityOf(this.#voters.size)
   }
 }

@@ -256,7 +256,7 @@ export class Engine extends EntryReader {
     if (!this.#indexBuilder.isIdle) this.#linkSoon?.()
   }
 
-  /** Does one slice of linking and unlinking. @returns whether there is more to do */
+  /** Does one slice of adding entries to the indexes, or removing them. @returns whether there is more to do */
   link(): boolean {
     return this.#indexBuilder.proceed()
   }
@@ -275,7 +275,7 @@ export class Engine extends EntryReader {
     return halfSipHash(this.#hashKey, regionId, bytes, start, end)
   }
 
-  /** The hash of a tag, for `tags.mayHave` and for marks. */
+  /** The hash of a tag, for `tags.mayHave` and for invalidation stamps. */
   hashTag(regionId: number, bytes: Uint8Array, start: number, end: number): number {
     return this.entryTags.hash(regionId, bytes, start, end)
   }

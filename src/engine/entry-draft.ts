@@ -28,7 +28,7 @@ export class EntryDraft {
   valueSequence = 0
   /** Times in milliseconds since the Unix epoch, whole, below 2^48. */
   createdAtMs = 0
-  /** See invalidation-stamps.ts. 0: older than every mark. */
+  /** See invalidation-stamps.ts. 0: older than every invalidation stamp. */
   stamp = 0
   /** 0: never. */
   expiresAtMs = 0

@@ -195,7 +195,7 @@ export class EntryReader {
     return this.log.field(e, RECORD_CREATED) + (this.log.field(e, RECORD_HIGHS) >>> 16) * TWO_32
   }
 
-  /** The highest mark that its primary knew when the value was written (invalidation-stamps.ts). */
+  /** The highest invalidation stamp that its primary knew when the value was written (invalidation-stamps.ts). */
   stamp(e: EntryIndex): number {
     return this.table.stamp(e)
   }

@@ -1,15 +1,15 @@
 /**
  * When tags were invalidated last, for what the log of a partition can't decide: loads that are under way, and reads that
- * name tags which an entry does not carry (docs/internals/replication.md, "Marks").
+ * name tags which an entry does not carry (docs/internals/replication.md, "Invalidation stamps").
  *
- * A node *marks* a tag with a number above all that it knows. An entry has a *stamp*: the highest mark that its primary
- * knew when it was written. It counts as invalidated if the tag's mark is above its stamp. These are Lamport clocks, so
- * no time is compared.
+ * A node gives a tag an *invalidation stamp* above all that it knows. An entry has a *write stamp*: the highest
+ * invalidation stamp that its primary knew when it was written. It counts as invalidated if the tag's invalidation
+ * stamp is above its write stamp. These are Lamport clocks, so no time is compared.
  *
  * Invariants:
- * - `highest` is at least every mark and every stamp that this node holds.
- * - What the table says of a tag only gets stricter. A full bucket drops its lowest mark into a *floor*, which counts for
- *   all tags of the bucket. So an entry may be missed, but is never shown wrongly (R122).
+ * - `highest` is at least every invalidation stamp and every write stamp that this node holds.
+ * - What the table says of a tag only gets stricter. A full bucket drops its lowest invalidation stamp into a *floor*,
+ *   which counts for all tags of the bucket. So an entry may be missed, but is never shown wrongly (R122).
  * - Tables merge by maximum, in any order and any number of times.
  *
  * Memory: 28 bytes per row, at most 7 MiB. The table doubles when a bucket is full.
@@ -23,12 +23,12 @@ import type { MemoryAccount } from '../kernel/memory-account.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import { Freshness } from './freshness.ts'
 
-/** Marks and stamps are below this. */
+/** Invalidation stamps and write stamps are below this. */
 export const STAMP_END: number = 2 ** 48
 /** For `sections`: all rows, not those of some changes. */
 export const WHOLE_TABLE = -1
 
-/** The keys that a mark concerns, if not all: those that begin with `bytes`, or just that key. */
+/** The keys that an invalidation stamp concerns, if not all: those that begin with `bytes`, or just that key. */
 export interface StampScope {
   readonly bytes: Uint8Array
   readonly isPrefix: boolean
@@ -37,7 +37,10 @@ export interface StampScope {
 const WAYS = 16
 const BUCKET_BITS_MAX = 14
 const HASHES = 2 ** 32
-/** The last mark, the last one that leaves no stale entries, and the monotonic time at which those of later ones end. */
+/**
+ * The last invalidation stamp, the last one that leaves no stale entries, and the monotonic time at which those of
+ * later ones end.
+ */
 const [LAST, GONE, END, COLUMNS] = [0, 1, 2, 3]
 const NEVER = Number.POSITIVE_INFINITY
 /** Who is further behind than half of this gets the whole table. */
@@ -53,7 +56,7 @@ export class InvalidationStamps {
   /** A bucket is named by the top bits of a hash. */
   #bucketBits = 0
   #hashes = new Uint32Array(0)
-  /** A row whose last mark is not above the floor of its bucket is free. */
+  /** A row whose last invalidation stamp is not above the floor of its bucket is free. */
   #rows = new Float64Array(0)
   /** Empty until the table has its full size. */
   #floors = new Float64Array(0)
@@ -100,7 +103,7 @@ export class InvalidationStamps {
    * @param scopes undefined: all keys
    */
   mark(tagHashes: readonly number[], staleMs: number, nowMs: number, scopes?: readonly StampScope[]): void {
-    const mark = this.#highest + 1
+    const stamp = this.#highest + 1
     const scopeHashes = scopes?.map(({ bytes, isPrefix }) => {
       // One byte more than the key has: longer keys differ there.
       const length = isPrefix ? bytes.length : bytes.length + 1
@@ -110,12 +113,12 @@ export class InvalidationStamps {
     for (const scopeHash of scopeHashes) {
       for (const tagHash of tagHashes) {
         const hash = (tagHash ^ scopeHash) >>> 0
-        if (this.#merge(hash, mark, staleMs > 0 ? 0 : mark, nowMs + staleMs, 0, nowMs)) this.#changed(hash)
+        if (this.#merge(hash, stamp, staleMs > 0 ? 0 : stamp, nowMs + staleMs, 0, nowMs)) this.#changed(hash)
       }
     }
   }
 
-  /** What the marks of a tag make of the entry with this stamp and the key `key[start..end)`. */
+  /** What the invalidation stamps of a tag make of the entry with this stamp and the key `key[start..end)`. */
   freshness(
     tagHash: number,
     stamp: number,
@@ -133,7 +136,7 @@ export class InvalidationStamps {
     return worst
   }
 
-  /** The last mark of a tag for the key `key[start..end)`. 0: none. */
+  /** The last invalidation stamp of a tag for the key `key[start..end)`. 0: none. */
   last(tagHash: number, key: Uint8Array, start: number, end: number): number {
     if (this.#hashes.length === 0) return 0
     const scopeHashes = [...this.#scopeLengths].map((length) => this.#scopeHash(length, key, start, end))
@@ -252,19 +255,19 @@ export class InvalidationStamps {
     return -1
   }
 
-  /** The row with the lowest mark in the bucket of the hash, once that mark is in the floor. */
+  /** The row with the lowest invalidation stamp in the bucket of the hash, once that stamp is in the floor. */
   #freeRow(hash: number): number {
     const bucket = this.#bucket(hash)
     let lowest = bucket * WAYS
     for (let row = lowest + 1; row < (bucket + 1) * WAYS; row++)
       if (this.#column(row, LAST) < this.#column(lowest, LAST)) lowest = row
-    const mark = this.#column(lowest, LAST)
-    if (mark <= this.#floor(hash)) return lowest
+    const stamp = this.#column(lowest, LAST)
+    if (stamp <= this.#floor(hash)) return lowest
     if (this.#floors.length === 0) {
       this.#grow()
       return this.#freeRow(hash)
     }
-    if (this.#keepsFloors) this.#floors[bucket] = mark
+    if (this.#keepsFloors) this.#floors[bucket] = stamp
     return lowest
   }
 

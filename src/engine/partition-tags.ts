@@ -110,7 +110,8 @@ export class PartitionTags {
   /**
    * Hides the older entries that carry the tag.
    * @param settled entries of invalidations up to this sequence are removed
-   * @param hasInvalidationStamp whether the tag has a mark, so that the history of the partition need not hold it
+   * @param hasInvalidationStamp whether the tag has an invalidation stamp, so that the history of the partition need
+   *   not hold it
    */
   invalidate(
     partition: number,

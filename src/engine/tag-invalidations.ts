@@ -7,7 +7,8 @@
  * - The *history* holds when tags were invalidated last, for reads that name further tags: such a read takes an entry
  *   that was created before as invalidated, although the entry does not carry the tag. The history is limited. What it
  *   no longer holds counts as invalidated at its `floorMs`, so an entry may be missed, but is never shown wrongly.
- *   Only INVALIDATE adds to it, which clients use before feature level 7. From then on marks do this job (invalidation-stamps.ts).
+ *   Only INVALIDATE adds to it, which clients use before feature level 7. From then on invalidation stamps do this
+ * job (invalidation-stamps.ts).
  *
  * Times are those of the partition's clock. All replicas apply the same invalidations in the same order, so they hide
  * the same entries.

@@ -40,7 +40,7 @@ export class MemoryAccount {
   /** The newest samples, without the bytes that were reported. */
   readonly #samples: MemorySample[] = []
   #releaseSpare: ((bytes: number) => void) | undefined
-  #overdraft: 'none' | 'open' | 'owed' = 'none'
+  #overdraft: 'none' | 'open' | 'exceeded' = 'none'
 
   /** @param isProcess whether the limit is that of a whole process, of which `observe` gets samples */
   constructor(limitBytes: number, highShare = 0.85, isProcess = false) {
@@ -76,13 +76,13 @@ export class MemoryAccount {
     try {
       work()
     } finally {
-      this.#overdraft = 'owed'
+      this.#overdraft = 'exceeded'
     }
   }
 
   /** False from an overdraft until the account is within its limit again. */
   mayOverdraw(): boolean {
-    if (this.#overdraft === 'owed' && this.makeRoom(0)) this.#overdraft = 'none'
+    if (this.#overdraft === 'exceeded' && this.makeRoom(0)) this.#overdraft = 'none'
     return this.#overdraft === 'none'
   }
 

@@ -22,7 +22,7 @@ export const RULES = [
   'backup-epoch-fence',
   /** Acknowledgements restart from zero when the epoch changes under the same primary (R18). */
   'acks-per-epoch',
-  /** A backup counts until its primary has learned that its removal is committed (R19). */
+  /** A follower counts until its primary has learned that its removal is committed (R19). */
   'shrink-after-commit',
   /** A learner also receives the table of operation ids (R41). */
   'ids-in-sync',
@@ -80,7 +80,7 @@ export const RULES = [
   'recovered-waits',
   /** Recovered never uses an incomplete learner (R46). */
   'recovered-whole',
-  /** A learner is whole only with the count and the digests of its primary (R146). */
+  /** A learner is caught up only with the count and the digests of its primary (R146). */
   'copy-compared',
   /** A write or delete of the key ends the lease to load it (R49). */
   'write-ends-load',
@@ -132,7 +132,7 @@ export const RULES = [
   'message-under-lease',
   /** The primary notes who keeps an answer when it reads the value, absence included (R70). */
   'near-notes-readers',
-  /** Every change is told before a later answer on the same stream (R71). */
+  /** Every change is sent to the client before a later answer on the same stream (R71). */
   'near-told-in-order',
   /** A node that may have been replaced says so before its next answer (R72). */
   'near-needs-lease',
@@ -140,9 +140,9 @@ export const RULES = [
   'near-from-send',
   /** A stream says nothing about the answers of an earlier one (R74). */
   'near-per-stream',
-  /** A client drops what it kept about a key that it writes (R75). */
+  /** A client drops what its near cache holds for a key that it writes (R75). */
   'near-own-writes',
-  /** A change in a coherent region is complete once each client that kept the former answer has dropped it (R76). */
+  /** A change in a coherent region is complete once each client that cached the former answer has dropped it (R76). */
   'coherent-told',
   /** Nothing shows a change before it is complete (R77). */
   'coherent-shown-when-told',
@@ -190,7 +190,7 @@ export const RULES = [
   'garbage-evicts-nothing',
   /** A primary evicts from regions that have copies on the node that lacks room (R106). */
   'evict-where-it-helps',
-  /** Partitions that an allowance does not include yet are no reason to evict (R107). */
+  /** Partitions that a memory quota does not include yet are no reason to evict (R107). */
   'allowance-names-partitions',
   /** A record that skips epochs is believed once a second voter confirms it (R96). */
   'far-record-confirmed',
@@ -210,7 +210,7 @@ export const RULES = [
   'client-drops-disproved-record',
   /** A search covers only partitions whose epoch the client has named (R121). */
   'search-names-epoch',
-  /** A full bucket of marks keeps what it drops as a floor (R122). */
+  /** A full bucket of invalidation stamps keeps what it drops as a floor (R122). */
   'mark-floor',
   /** Stale entries match an invalidation, too (R123). */
   'search-finds-stale',
@@ -222,33 +222,33 @@ export const RULES = [
   'search-confirmed',
   /** A search covers a coherent partition once clients know of its changes (R124). */
   'search-waits-for-clients',
-  /** An invalidation waits until the other nodes have its mark (R124). */
+  /** An invalidation waits until the other nodes have its invalidation stamp (R124). */
   'search-waits-for-peers',
   /** The pages of a scan that deletes wait likewise (R124). */
   'scan-page-confirmed',
-  /** A node passes on the marks of others (R125). */
+  /** A node passes on the invalidation stamps of others (R125). */
   'marks-relayed',
-  /** Marks that were not acknowledged are sent again on the next stream (R125). */
+  /** Invalidation stamps that were not acknowledged are sent again on the next stream (R125). */
   'marks-resent',
-  /** A member sends its marks before its position (R125). */
+  /** A member sends its invalidation stamps before its position (R125). */
   'marks-before-positions',
   /** A loaded entry has the stamp of its grant (R126). */
   'load-stamped-at-grant',
   /** A value that is stored in another form keeps its stamp (R126). */
   'rewrite-keeps-stamp',
-  /** Reads that name tags compare their marks with the stamp of the entry (R127). */
+  /** Reads that name tags compare their invalidation stamps with the write stamp of the entry (R127). */
   'read-checks-marks',
-  /** A strong read that a mark affects waits for a round (R127). */
+  /** A strong read that an invalidation stamp affects waits for a confirmation round (R127). */
   'marked-read-confirmed',
   /** Of two ends of stale entries the earlier one counts (R128). */
   'earliest-stale-end',
-  /** A snapshot contains the marks (R129). */
+  /** A snapshot contains the invalidation stamps (R129). */
   'snapshot-has-marks',
-  /** Marks are used from their feature level on (R130). */
+  /** Invalidation stamps are used from their feature level on (R130). */
   'marks-need-level',
   /** A caller invalidates only entries that it may delete (R131). */
   'invalidation-within-grants',
-  /** Its marks concern only keys that it may delete (R131). */
+  /** Its invalidation stamps concern only keys that it may delete (R131). */
   'mark-within-grants',
   /** In a write-behind region, a read that finds no entry is answered from the pending record (R135). */
   'read-sees-record',

@@ -10,7 +10,7 @@ export class TaskQueue {
   readonly #width: number
   #waiting: (() => void)[] = []
 
-  /** @param width how many have their turn together */
+  /** @param width how many tasks run in one turn of the event loop */
   constructor(scheduler: Pick<Scheduler, 'nextTurn'>, width = 1) {
     this.#scheduler = scheduler
     this.#width = width

@@ -87,4 +87,4 @@ export type MembershipEffect =
   /** The other nodes consider this process proven dead or gone, for good. It must end and start again. */
   | { readonly type: 'declared-dead' }
   /** Every linked node has acknowledged the goodbye. */
-  | { readonly type: 'goodbye-heard' }
+  | { readonly type: 'goodbye-acknowledged' }

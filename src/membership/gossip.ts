@@ -83,7 +83,7 @@ export class Gossip implements GossipLinkHandler {
   /** A timer has fired, and the messages that have arrived meanwhile are being read. */
   #isDeciding = false
   #state: 'new' | 'running' | 'closed' = 'new'
-  #heard: (() => void) | undefined
+  #endGoodbye: (() => void) | undefined
 
   /** @throws CacheError CONFIGURATION when an option is out of range */
   constructor(
@@ -198,20 +198,20 @@ export class Gossip implements GossipLinkHandler {
    */
   leave(): Promise<void> {
     if (this.#state !== 'running') return Promise.resolve()
-    const heard = new Promise<void>((resolve) => {
-      const timer = this.#ports.scheduler.after(LEAVE_TIMEOUT_MS, () => this.#heard?.())
-      this.#heard = () => {
+    const acknowledged = new Promise<void>((resolve) => {
+      const timer = this.#ports.scheduler.after(LEAVE_TIMEOUT_MS, () => this.#endGoodbye?.())
+      this.#endGoodbye = () => {
         timer.cancel()
         resolve()
       }
     })
     this.#handle({ type: 'leave' })
-    return heard
+    return acknowledged
   }
 
   close(): void {
     this.#state = 'closed'
-    this.#heard?.()
+    this.#endGoodbye?.()
     this.#timer?.timer.cancel()
     for (const link of this.#links.values()) link.close()
     for (const { stream } of this.#accepted.values()) stream.close()
@@ -271,8 +271,8 @@ export class Gossip implements GossipLinkHandler {
         this.#ports.log.error('the cluster has declared this process dead: it must be restarted', {})
         this.#handler.declaredDead()
         return
-      case 'goodbye-heard':
-        this.#heard?.()
+      case 'goodbye-acknowledged':
+        this.#endGoodbye?.()
     }
   }
 

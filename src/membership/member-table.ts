@@ -13,7 +13,7 @@ import type { Suspicion } from './suspicion.ts'
 /** A reported refused connection. */
 export interface Refusal {
   readonly counter: number
-  readonly heardMs: number
+  readonly receivedMs: number
 }
 
 export interface Member {

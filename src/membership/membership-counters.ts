@@ -1,6 +1,6 @@
 /** Counters of membership since the process started. */
 export class MembershipCounters {
-  /** Pings sent: for its own rounds, on behalf of others, and out of turn. */
+  /** Pings sent: for its own rounds, on behalf of others, and outside the schedule. */
   probes = 0
   /** Rounds that ended without an ack. */
   probesFailed = 0

@@ -321,7 +321,7 @@ export class Membership {
       })
     }
     if (this.#unaware?.delete(nodeId) && this.#unaware.size === 0)
-      this.#outbox.effect({ type: 'goodbye-heard' })
+      this.#outbox.effect({ type: 'goodbye-acknowledged' })
   }
 
   // Opinions
@@ -459,7 +459,7 @@ export class Membership {
     if (member.proofHeld) this.#prove(member)
     else this.#weigh(member)
     if (this.#unaware?.delete(nodeId) && this.#unaware.size === 0)
-      this.#outbox.effect({ type: 'goodbye-heard' })
+      this.#outbox.effect({ type: 'goodbye-acknowledged' })
   }
 
   /** The connection to the node was refused. */
@@ -490,9 +490,9 @@ export class Membership {
     const isNews =
       known === undefined ||
       known.counter < counter ||
-      this.#nowMs - known.heardMs > this.#options.evidenceTtlMs / 2
+      this.#nowMs - known.receivedMs > this.#options.evidenceTtlMs / 2
     if (!isNews) return
-    member.refusals.set(by, { counter, heardMs: this.#nowMs })
+    member.refusals.set(by, { counter, receivedMs: this.#nowMs })
     this.#outbox.tell(report, this.#nowMs, true)
     this.#join(member, { counter, status: 'suspect', proven: false }, by)
     this.#weigh(member)
@@ -508,8 +508,8 @@ export class Membership {
 
   #weigh(member: Member): void {
     let reporters = 0
-    for (const { counter, heardMs } of member.refusals.values()) {
-      const isFresh = this.#nowMs - heardMs <= this.#options.evidenceTtlMs
+    for (const { counter, receivedMs } of member.refusals.values()) {
+      const isFresh = this.#nowMs - receivedMs <= this.#options.evidenceTtlMs
       if (isFresh && counter >= member.state.counter) reporters++
     }
     if (reporters >= REPORTERS_FOR_PROOF) this.#prove(member)
@@ -539,7 +539,7 @@ export class Membership {
       this.#pendingPings.add(sequence, { nodeId, incarnation, askedMs: this.#nowMs, onBehalf: undefined })
       this.#outbox.send(nodeId, { type: 'ping', sequence, updates: [this.#selfUpdate()] })
     }
-    if (this.#unaware.size === 0) this.#outbox.effect({ type: 'goodbye-heard' })
+    if (this.#unaware.size === 0) this.#outbox.effect({ type: 'goodbye-acknowledged' })
   }
 
   #tell(member: Member, by: string, urgent = false): void {

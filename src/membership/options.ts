@@ -4,8 +4,8 @@ import { CacheError } from '../kernel/errors.ts'
 
 export interface MembershipOptions {
   /**
-   * Interval between probes. Members are probed one at a time, in turn; awareness stretches the interval. 50..60,000.
-   * Default 500.
+   * Interval between probes. Members are probed one at a time, round-robin; awareness stretches the interval.
+   * 50..60,000. Default 500.
    */
   readonly probeIntervalMs: number
   /** Time without an ack after which other nodes are asked to probe. Below the interval. 10..30,000. Default 250. */

@@ -1,7 +1,7 @@
 /**
  * Runs the probe rounds of SWIM, one after the other. It pings a member. Without an ack within the timeout, it asks
  * other nodes to ping it. Without an ack by the end of the interval, the member has failed the round. Members are
- * probed in turn, in an order shuffled again for each cycle, so that each is probed within 2n − 1 rounds.
+ * probed round-robin, in an order shuffled again for each cycle, so that each is probed within 2n − 1 rounds.
  *
  * Healthy helpers answer with a nack in time. If their nacks are missing too, the fault may be at this node: each
  * missing nack raises awareness (Lifeguard).

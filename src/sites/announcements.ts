@@ -2,8 +2,8 @@
  * The tag invalidations that a cluster has announced, as an importer has read them. They give each value its stamps without a
  * round trip (X12).
  *
- * Invariant: every announcement with a mark up to `#highest` is here, or is covered by a later one for ANY tag. So stamps are
- * safe however old this copy is: what it lacks has higher marks.
+ * Invariant: every announcement with an invalidation stamp up to `#highest` is here, or is covered by a later one for
+ * ANY tag. So write stamps are safe however old this copy is: what it lacks has higher invalidation stamps.
  */
 
 import { type Cursor, cursorOf, hasSeen, isAfter, type Position, START } from '../wire/site-changes.ts'

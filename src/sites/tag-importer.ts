@@ -4,7 +4,7 @@
  * Invariant: the cursor of the stream of tags moves only after its invalidations are done.
  *
  * Stamps are safe at any time. A value waits only where an invalidation that it had seen would refuse or remove it: until that
- * is done, and the cluster has told its marks.
+ * is done, and the cluster has reported its invalidation stamps.
  */
 
 import { invalidateAnnounced } from '../client/searches/announced-tags.ts'
@@ -66,14 +66,14 @@ export class TagImporter {
   readonly #stamped: () => void
   readonly #waiting: Waiting[] = []
   #isRunning = false
-  /** As the cluster has last told it. */
+  /** As the cluster has last reported it. */
   #cursor: Position | undefined
   readonly #announcements = new Announcements()
-  /** By tag: the invalidations that have arrived and whose marks are not known yet, the oldest first. */
+  /** By tag: the invalidations that have arrived and whose invalidation stamps are not known yet, the oldest first. */
   readonly #pending = new Map<string, Position[]>()
   /** While the region is cleared for a gap, all values wait. */
   #clearings = 0
-  /** Of the other sites' invalidations: those that values have seen, and those whose marks are known. */
+  /** Of the other sites' invalidations: those that values have seen, and those whose invalidation stamps are known. */
   #wanted: readonly Cursor[] = []
   #known: readonly Cursor[] = []
   /** Without values, nothing is read. */
@@ -122,8 +122,8 @@ export class TagImporter {
   }
 
   /**
-   * Removes the entries after one crossing of the link, without waiting for an announcement. Stamps need marks above that of the
-   * announcement, so where values travel a second search follows it.
+   * Removes the entries after one crossing of the link, without waiting for an announcement. Write stamps need
+   * invalidation stamps above that of the announcement, so where values travel a second search follows it.
    */
   #invalidateEarly({ to, changes }: Section): Promise<boolean> | false {
     const cursor = this.#cursor
@@ -145,7 +145,7 @@ export class TagImporter {
   async #read(): Promise<void> {
     if (!this.#hasValues) return
     const before = this.#announcements.cursors
-    // The marks of an invalidation follow its announcement, so only the next reading has them.
+    // The stamps of an invalidation follow its announcement, so only the next reading has them.
     const known = joined(this.#wanted, before)
     this.#readings++
     for (let isComplete = false; !isComplete; ) {
@@ -198,7 +198,7 @@ export class TagImporter {
 
   /**
    * @param taken one at least, without a gap between them
-   * @returns `read` resolves once their marks are known
+   * @returns `read` resolves once their invalidation stamps are known
    */
   async #import(taken: readonly Waiting[]): Promise<{ readonly read: Promise<void> }> {
     const sections = taken.map(({ section }) => section)

@@ -4,7 +4,7 @@
  * ```
  * <id>/p0000012/00000034   a record of a partition
  * <id>/p0000012/~          the partition's summary, after its other records
- * <id>/t00000001           a record with marks of tags, after all partitions
+ * <id>/t00000001           a record with invalidation stamps of tags, after all partitions
  * <id>/~                   the manifest, after all others
  * ```
  */

@@ -6,8 +6,8 @@
  * misread (to entries, records, keys or terms) raise FORMAT; optional fields do not. A snapshot without any such change
  * keeps the format that can hold it, so that older releases read it: format 1 has no grace periods and no entries that
  * an invalidated tag hides, format 2 no values older than the version of their entry, format 3 no encrypted records,
- * format 4 no marks of tags and no stamps, format 5 no pending clears. FORMAT_MIN never rises: every release reads
- * the snapshots of all earlier ones.
+ * format 4 no invalidation stamps of tags and no write stamps, format 5 no pending clears. FORMAT_MIN never rises:
+ * every release reads the snapshots of all earlier ones.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -18,7 +18,7 @@ import { isCount, isListOf, isNumber, isOptional, isRecordOf, isText, parseDescr
 export const FORMAT = 6
 /** The format of snapshots without pending clears. */
 export const FORMAT_STAMPED = 5
-/** The format of encrypted snapshots without marks and stamps. */
+/** The format of encrypted snapshots without invalidation stamps and write stamps. */
 export const FORMAT_SEALED = 4
 /** The format of snapshots that are not encrypted, either. */
 export const FORMAT_CLEAR = 3
@@ -73,7 +73,7 @@ export interface SnapshotManifest {
   readonly records: number
   /** Checksum over those of the partition summaries. */
   readonly crc: number
-  /** Number of records with marks of tags. Missing: none. */
+  /** Number of records with invalidation stamps of tags. Missing: none. */
   readonly markRecords?: number
   /** What all other records are encrypted with. Missing: nothing. */
   readonly sealedWith?: SealedWith

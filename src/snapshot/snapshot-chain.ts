@@ -157,7 +157,10 @@ export class SnapshotChain {
     if (number !== to) throw damaged(recordKey(id, partition, number), 'it is missing')
   }
 
-  /** The records with the marks of tags, which the newest snapshot has in full. @throws CacheError DATA_LOSS */
+  /**
+   * The records with the invalidation stamps of tags, which the newest snapshot has in full. @throws CacheError
+   * DATA_LOSS
+   */
   async *invalidationStamps(): AsyncGenerator<OpenedRecord> {
     const { id, markRecords = 0 } = this.newest
     for (let number = 0; number < markRecords; number++) {
@@ -165,7 +168,7 @@ export class SnapshotChain {
       const bytes = await this.#store.get(key)
       if (bytes === undefined) throw damaged(key, 'it is missing')
       const record = await this.#open(id, key, bytes)
-      if (record.kind !== RecordKind.marks) throw damaged(key, 'it has the wrong record type')
+      if (record.kind !== RecordKind.invalidationStamps) throw damaged(key, 'it has the wrong record type')
       yield record
     }
   }

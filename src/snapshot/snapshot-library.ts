@@ -247,7 +247,9 @@ export class SnapshotLibrary {
     return read && { ...read, loaded, ofUnknownRegions }
   }
 
-  /** Merges the marks of tags in a snapshot into the table. @throws CacheError as `show`, and DATA_LOSS */
+  /**
+   * Merges the invalidation stamps of tags in a snapshot into the table. @throws CacheError as `show`, and DATA_LOSS
+   */
   loadInvalidationStamps(id: string, invalidationStamps: InvalidationStamps): Promise<void> {
     const { clock } = this.#ports
     return this.#reading(id, async (chain) => {

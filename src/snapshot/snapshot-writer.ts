@@ -117,7 +117,7 @@ export class SnapshotWriter {
   #entries = 0
   #writtenEntries = 0
   #records = 0
-  #markRecords = 0
+  #stampRecords = 0
   /** Whether a tag is invalidated whose entries still exist. */
   #hidesEntries = false
   #hasClears = false
@@ -246,14 +246,14 @@ export class SnapshotWriter {
     }
   }
 
-  /** After the last partition, so that no entry has a stamp of marks that are missing (R129). */
+  /** After the last partition, so that no entry has a write stamp that refers to missing invalidation stamps (R129). */
   async #writeInvalidationStamps(): Promise<void> {
     const { source, clock, pace, id } = this.#options
     for (const section of source.invalidationStamps?.sections(WHOLE_TABLE, () => clock.monotonicMs()) ?? []) {
       const raw = section.slice()
       await this.#pipe.add({
-        key: invalidationStampsKey(id, this.#markRecords++),
-        kind: RecordKind.marks,
+        key: invalidationStampsKey(id, this.#stampRecords++),
+        kind: RecordKind.invalidationStamps,
         raw,
         framed: (_, storedBytes) => {
           this.#total.rawBytes += raw.length
@@ -383,7 +383,7 @@ export class SnapshotWriter {
   /** The lowest that can hold what was written. */
   #format(): number {
     if (this.#hasClears) return FORMAT
-    if (this.#markRecords > 0 || this.#batches.some((batch) => batch.hasStamps)) return FORMAT_STAMPED
+    if (this.#stampRecords > 0 || this.#batches.some((batch) => batch.hasStamps)) return FORMAT_STAMPED
     if (this.#options.sealer !== undefined) return FORMAT_SEALED
     if (this.#batches.some((batch) => batch.hasOlderValues)) return FORMAT_CLEAR
     return this.#hidesEntries || this.#batches.some((batch) => batch.hasGrace) ? FORMAT_GRACE : FORMAT_PLAIN
@@ -410,7 +410,7 @@ export class SnapshotWriter {
       storedBytes: this.#total.storedBytes,
       records: this.#records,
       crc: this.#total.crc,
-      ...(this.#markRecords === 0 ? {} : { markRecords: this.#markRecords }),
+      ...(this.#stampRecords === 0 ? {} : { markRecords: this.#stampRecords }),
       ...(sealer === undefined ? {} : { sealedWith: sealer.sealedWith }),
     }
     await this.#pipe.add({

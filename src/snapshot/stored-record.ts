@@ -26,8 +26,8 @@ export const RecordKind = {
   partition: 4,
   /** Manifest of the snapshot, in JSON. */
   manifest: 5,
-  /** A section of the marks of tags (engine/invalidation-stamps.ts). */
-  marks: 6,
+  /** A section of the invalidation stamps of tags (engine/invalidation-stamps.ts). */
+  invalidationStamps: 6,
 } as const
 export type RecordKind = (typeof RecordKind)[keyof typeof RecordKind]
 

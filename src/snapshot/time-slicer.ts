@@ -49,7 +49,7 @@ export class TimeSlicer {
   }
 
   /** Whether more bytes were moved than the rate permits by now. */
-  get owes(): boolean {
+  get isThrottled(): boolean {
     return this.#throttle.waitMs(this.#clock.monotonicMs()) > 0
   }
 
@@ -65,7 +65,7 @@ export class TimeSlicer {
       // In steps, so that the signal is checked in between.
       await (owedMs > 0 ? sleep(this.#scheduler, Math.min(owedMs, WAIT_MS_MAX)) : nextTurn(this.#scheduler))
       this.begin()
-    } while (options.isUrgent !== true && this.owes)
+    } while (options.isUrgent !== true && this.isThrottled)
   }
 
   /** Begins a new slice in this event-loop turn, after other waiting. @throws CacheError ABORTED */

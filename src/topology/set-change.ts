@@ -93,11 +93,11 @@ export function withoutSilent(
   primaries: number[],
   broken?: BrokenRules,
 ): PartitionRecord | undefined {
-  const heard = partition.inSync.filter((node) => isUp(nodes[node]?.state) && !silent.includes(node))
-  if (!validInSync(setsToHold(partition, broken), heard)) return undefined
-  const members = keeps(broken, 'silent-leaves') ? heard : partition.inSync
-  const stays = heard.includes(partition.primary)
-  const primary = stays ? partition.primary : choosePrimary(heard, nodes, primaries)
+  const responsive = partition.inSync.filter((node) => isUp(nodes[node]?.state) && !silent.includes(node))
+  if (!validInSync(setsToHold(partition, broken), responsive)) return undefined
+  const members = keeps(broken, 'silent-leaves') ? responsive : partition.inSync
+  const stays = responsive.includes(partition.primary)
+  const primary = stays ? partition.primary : choosePrimary(responsive, nodes, primaries)
   const next = withSet(partition, members, primary, broken)
   if (next !== undefined) countMove(primaries, partition.primary, primary)
   return next

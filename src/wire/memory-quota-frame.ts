@@ -3,7 +3,7 @@
  * (docs/internals/replication.md, "Memory"). It is sent back on the `operations` stream of that primary. From feature level 7 on.
  *
  * ```
- * ALLOWANCE := type(0xaf) partitions:varint unbudgetedBytes:varint budgetedBytes:varint
+ * MEMORY_QUOTA := type(0xaf) partitions:varint unbudgetedBytes:varint budgetedBytes:varint
  * ```
  */
 
@@ -22,7 +22,7 @@ export interface MemoryQuota {
 
 export const UNLIMITED_BYTES: number = Number.MAX_SAFE_INTEGER
 
-/** In force until a node sends another allowance. */
+/** In force until a node sends another memory quota. */
 export const UNLIMITED: MemoryQuota = {
   partitions: 0,
   unbudgetedBytes: UNLIMITED_BYTES,

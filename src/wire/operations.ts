@@ -124,14 +124,17 @@ export const FOLLOWS = 0x7d
 export const FOLLOWS_VERSION = 9
 /** Before an operation: the node logs its answer even if it changes nothing, so that others may follow it. */
 export const RECORD = 0x7c
-/** Before a write: its client made it before the invalidation with this mark, or else the last one of this tag. */
+/**
+ * Before a write: its client made it before the invalidation with this invalidation stamp, or else the last one of this
+ * tag.
+ */
 export const BEFORE = 0x7b
 /** Before a FETCH: the ticket that its caller got when it had to wait. */
 export const TICKET = 0x7a
 /** The protocol version that has RECORD, BEFORE and TICKET, and their parts of results. */
 export const RECORD_VERSION = 10
 
-/** The mark of BEFORE for a DELETE that spares no entry for its stamp. */
+/** The invalidation stamp of BEFORE for a DELETE that spares no entry for its write stamp. */
 export const BEFORE_ALL: number = 2 ** 48
 
 export function writeBefore(w: ByteWriter, stampOrTag: number | string): void {
@@ -202,9 +205,9 @@ export const Flag = {
   elsewhere: 0x40,
   /** Writes: the operation id belongs to another session of this client; its id follows. */
   session: 0x80,
-  /** Get, getEntry, fetch: the client keeps the answer, and is told when it changes. Version 4. */
+  /** Get, getEntry, fetch: the client caches the answer, and is notified when it changes. Version 4. */
   track: 0x02,
-  /** With `track`: the client is told the new value. */
+  /** With `track`: the client is sent the new value. */
   update: 0x80,
   /** Without `track`: as `track` if the key is hot. Version 7; earlier nodes ignore it. */
   trackIfHot: 0x80,
@@ -309,13 +312,13 @@ export class Operation {
   roles: RoleTags
   /** Reads: one of the tags that it names has made the entry stale. Set when the entry is looked up. */
   isStaleByTag = false
-  /** Reads: the mark of a tag that it names has made the entry stale or absent. Set likewise. */
+  /** Reads: the invalidation stamp of a tag that it names has made the entry stale or absent. Set likewise. */
   hasInvalidationStamp = false
   /** Whether it has the prefix RECORD. A read then has a `counter` and a `session`, like a write. */
   isRecorded = false
-  /** The mark of its prefix BEFORE; −1: none. */
+  /** The invalidation stamp of its prefix BEFORE; −1: none. */
   beforeStamp = -1
-  /** The tag of that prefix, which counts in place of the mark. */
+  /** The tag of that prefix, which counts in place of the invalidation stamp. */
   beforeTag: Uint8Array | undefined = undefined
   /** Fetch: its prefix TICKET; 0: none. */
   ticket = 0

@@ -34,7 +34,10 @@ import { CacheError, ERROR_KINDS, type ErrorCode, errorCodeFromWire } from '../k
 import { ROLE_TAG } from '../kernel/role-tags.ts'
 import { TAG_BYTES_MAX, TAGS_MAX } from './operations.ts'
 
-/** In place of the number of changes in TOLD: the client has dropped all that it kept, and needs no more changes. */
+/**
+ * In place of the number of changes in NOTICES_ACK: the client has dropped all cached answers, and needs no more
+ * changes.
+ */
 export const KEEPS_NOTHING = 0xffff_ffff
 
 export const Status = {
@@ -67,8 +70,8 @@ export const Status = {
    */
   again: 7,
   /**
-   * No result, but a note about the next one, which has the same request id: the client is told when that answer changes.
-   * Payload: see `Kept`. Version 4, like the following ones.
+   * No result, but a note about the next one, which has the same request id: the client is notified when that answer
+   * changes. Payload: see `Tracked`. Version 4, like the following ones.
    */
   tracked: 8,
   /** Not a result: an answer has changed. The number of its record stands in place of the request id. No payload. */
@@ -92,7 +95,7 @@ export const Status = {
   error: 0x80,
 } as const
 
-/** What `kept` says about an answer. */
+/** What `tracked` says about an answer. */
 export interface Tracked {
   partition: number
   /** Names the answer when it changes. */

@@ -122,7 +122,7 @@ export interface FeedAnswer {
   readonly conflicts: readonly SiteConflict[]
 }
 
-/** Of a value: no invalidation that it had not seen has a mark up to these. */
+/** Of a value: no invalidation that it had not seen has an invalidation stamp up to these. */
 export interface Stamps {
   /** For the tags that it carries. */
   readonly ofOwn: number
@@ -161,7 +161,7 @@ export interface TagImportRequest {
   readonly tags: readonly { readonly tag: Uint8Array; readonly position: Position }[]
 }
 
-/** An invalidation that the stream of tags has recorded. The marks of its tags must exceed `mark`. */
+/** An invalidation that the stream of tags has recorded. The invalidation stamps of its tags must exceed `mark`. */
 export interface Announcement {
   readonly site: number
   readonly position: Position
@@ -189,7 +189,7 @@ export interface AnnouncementsAnswer {
   readonly lost: readonly Cursor[]
   /** An empty tag stands for any. */
   readonly announced: readonly { readonly announcement: Announcement; readonly tag: Uint8Array }[]
-  /** The highest mark. Undefined: more is to be read. */
+  /** The highest invalidation stamp. Undefined: more is to be read. */
   readonly highest: number | undefined
 }
 

@@ -23,7 +23,7 @@ const MIB = 1024 * 1024
 const FILLER = 'filler'
 const FILLER_BYTES = 30_000
 const SMALL_NODE = { memoryLimitBytes: 32 * MIB, backlogBytes: 4 * MIB }
-/** No backup falls behind, so the cluster is whole when the test begins. */
+/** No follower falls behind, so the cluster is whole when the test begins. */
 const FILLING = { region: FILLER, compression: false, durability: 'all' } as const
 
 export interface VirtualOptions extends TestClusterOptions {

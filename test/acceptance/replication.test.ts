@@ -25,7 +25,7 @@ describe('a write', () => {
     [{ durability: 'quorum' }, true],
     [{ durability: 'all' }, true],
     [{ replication: 2 }, true],
-  ] as const)('with %o waits for a backup: %s', ([options, waits]) =>
+  ] as const)('with %o waits for a follower: %s', ([options, waits]) =>
     virtual({ regions: [{ durability: 'one' }] }, async ({ cluster, cache }) => {
       for (const from of cluster.nodes)
         for (const to of cluster.nodes) cluster.network.delay(from.nodeId, to.nodeId, SLOW_MS)
@@ -55,7 +55,7 @@ describe('a read', () => {
     ['replica', 'open'],
     ['majority', 'paid'],
     ['linearizable', 'paid'],
-  ] as const)('of the kind %s finds %s while the backups lag', ([read, found]) =>
+  ] as const)('of the kind %s finds %s while the followers lag', ([read, found]) =>
     virtual({}, async ({ cluster, cache, other }) => {
       await cache.set('order:1', 'open', { durability: 'all' })
       for (const from of cluster.nodes)

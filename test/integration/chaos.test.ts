@@ -61,7 +61,11 @@ describe('a proxy between two processes', () => {
     return opened
   }
 
-  async function dial(): Promise<{ socket: Socket; heard: () => string; failed: () => string | undefined }> {
+  async function dial(): Promise<{
+    socket: Socket
+    received: () => string
+    failed: () => string | undefined
+  }> {
     let text = ''
     let code: string | undefined
     const socket = createConnection({ host: '127.0.0.1', port: PROXY_PORT })
@@ -73,41 +77,41 @@ describe('a proxy between two processes', () => {
       code = error.code
     })
     await new Promise((resolve) => socket.once('connect', resolve).once('error', resolve))
-    return { socket, heard: () => text, failed: () => code }
+    return { socket, received: () => text, failed: () => code }
   }
 
   it('passes bytes both ways', async () => {
     await open()
-    const { socket, heard } = await dial()
+    const { socket, received } = await dial()
     socket.write('a')
-    await until(() => heard() === 'A')
+    await until(() => received() === 'A')
   })
 
   it('keeps bytes back while cut, in each direction by itself, and delivers them after', async () => {
     const between = await open()
-    const { socket, heard } = await dial()
+    const { socket, received } = await dial()
     socket.write('a')
-    await until(() => heard() === 'A')
+    await until(() => received() === 'A')
     for (const direction of ['forth', 'back'] as const) {
-      const before = heard()
+      const before = received()
       between.setCut(direction, true)
       socket.write('b')
       await sleep(150)
-      expect(heard()).toBe(before)
+      expect(received()).toBe(before)
       between.setCut(direction, false)
-      await until(() => heard() === `${before}B`)
+      await until(() => received() === `${before}B`)
     }
   })
 
   it('lets new connections hang while cut', async () => {
     const between = await open()
     between.setCut('back', true)
-    const { socket, heard } = await dial()
+    const { socket, received } = await dial()
     socket.write('a')
     await sleep(150)
-    expect(heard()).toBe('')
+    expect(received()).toBe('')
     between.setCut('back', false)
-    await until(() => heard() === 'A')
+    await until(() => received() === 'A')
   })
 
   it('delivers late, and in order, what is delayed', async () => {
@@ -115,9 +119,9 @@ describe('a proxy between two processes', () => {
     const held: Parameters<DelayTimer['at']>[] = []
     let at: DelayTimer['at'] = (...wait) => void held.push(wait)
     const between = await open({ arrivalMs: () => COARSE_TIMER.arrivalMs(), at: (...wait) => at(...wait) })
-    const { socket, heard } = await dial()
+    const { socket, received } = await dial()
     socket.write('a')
-    await until(() => heard() === 'A')
+    await until(() => received() === 'A')
     between.setDelay('forth', 200)
     const sentMs = performance.now()
     socket.write('b')
@@ -126,10 +130,10 @@ describe('a proxy between two processes', () => {
     between.setDelay('forth', 0)
     socket.write('c')
     await sleep(100)
-    expect(heard()).toBe('A')
+    expect(received()).toBe('A')
     at = (...wait) => COARSE_TIMER.at(...wait)
     for (const wait of held) at(...wait)
-    await until(() => heard() === 'ABC')
+    await until(() => received() === 'ABC')
   })
 
   it('resets connections, and refuses them while the node is down', async () => {
@@ -143,6 +147,6 @@ describe('a proxy between two processes', () => {
     let third = await dial()
     while (third.failed() !== undefined) third = await dial()
     third.socket.write('a')
-    await until(() => third.heard() === 'A')
+    await until(() => third.received() === 'A')
   })
 })

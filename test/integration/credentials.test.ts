@@ -51,11 +51,11 @@ it('tokens change under load without one failed call, and a subscription and a l
     expiresAt: Date.now() + 1000,
   })
   await using client = await connect<number>({ ...PATIENT, nodes: cluster.addresses, auth: { token } })
-  const heard: number[] = []
-  await client.subscribe<number>('ticks', (tick) => void heard.push(tick as number))
+  const received: number[] = []
+  await client.subscribe<number>('ticks', (tick) => void received.push(tick as number))
   let calls = 0
   let ticks = 0
-  const isOver = (): boolean => issued >= 4 && calls > 100 && heard.length > 50
+  const isOver = (): boolean => issued >= 4 && calls > 100 && received.length > 50
   const work = async (name: string): Promise<void> => {
     for (let i = 1; !isOver(); i++) {
       expect(await client.increment(name)).toBe(i)
@@ -74,7 +74,7 @@ it('tokens change under load without one failed call, and a subscription and a l
   await Promise.all([...Array.from({ length: 8 }, (_, i) => work(`counter-${i}`)), ticking, locked])
   const hearsMore = async (): Promise<boolean> => {
     await client.publish('ticks', ticks)
-    return heard.includes(ticks)
+    return received.includes(ticks)
   }
   await expect.poll(hearsMore).toBe(true)
 })

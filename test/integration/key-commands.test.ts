@@ -164,7 +164,7 @@ it('keys that match a pattern are deleted only with --yes', async () => {
 
 it('explain tells where a key lives, and what its copies hold', async () => {
   await cache.set('cart:{ada}', [1], { ttl: '1h', durability: 'all' })
-  // A backup that was slow on a busy machine is out of sync for a while.
+  // A follower that was slow on a busy machine is out of sync for a while.
   using observed = new ObservedNode(cluster.addresses[0] as string)
   await expect.poll(() => observed.admin.clusterSafe({})).toMatchObject({ safe: true })
   interface Explained {

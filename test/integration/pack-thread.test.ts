@@ -42,9 +42,9 @@ it('uses memory again only once it was released', async () => {
 it('tells those who wait when it ends, and takes nothing more', async () => {
   const other = new PackThread(PROGRAM)
   const packing = other.pack(text(400_000, 3))
-  const heard = expect(packing).rejects.toThrow('has exited')
+  const rejection = expect(packing).rejects.toThrow('has exited')
   await other.end()
-  await heard
+  await rejection
   expect(other.pack(text(5000, 3))).toBeUndefined()
 })
 

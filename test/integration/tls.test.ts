@@ -64,7 +64,7 @@ describe('a cluster with TLS', () => {
       await using cluster = await startNodeCluster(FIRST_PORT, 3, isEncrypted ? { tls, auth } : { auth })
       const own = isEncrypted ? { tls: certificatesOf(tls, 'application') } : {}
       await using cache = await connect({ ...PATIENT, nodes: cluster.addresses, auth: { token }, ...own })
-      // A backup that was slow on a busy machine is out of sync for a while.
+      // A follower that was slow on a busy machine is out of sync for a while.
       await until(async () => {
         await cache.set(SECRET_KEY, SECRET_VALUE, { durability: 'all' })
         return isEncrypted || tap.count(SECRET_VALUE) >= 3
@@ -76,7 +76,7 @@ describe('a cluster with TLS', () => {
       expect(tap.connections.length).toBeGreaterThan(6)
       if (isEncrypted) expect([keys, values, tokens]).toEqual([0, 0, 0])
       else {
-        // From the client to the primary, and from there to the backups.
+        // From the client to the primary, and from there to the followers.
         expect(Math.min(keys, values)).toBeGreaterThanOrEqual(3)
         expect(tokens).toBeGreaterThanOrEqual(3)
       }

@@ -19,7 +19,7 @@ const NODE_PORT = 21423
 const PORT = 21424
 const BOUNCER_PORT = 21425
 const ROW_COUNT = 60
-const UNHURRIED = { flushInterval: 50, storeTimeout: '1m' } as const
+const LONG_TIMEOUT = { flushInterval: 50, storeTimeout: '1m' } as const
 /** For flushes that have to give up, which they do after a share of `storeTimeout`. */
 const HASTY = { flushInterval: '1h', storeTimeout: 1000 } as const
 const KEYS = Array.from({ length: ROW_COUNT }, (_, i) => String(i))
@@ -73,7 +73,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     it.each([1, 40])('stay pending while other write-behinds arrive (%i locked)', async (lockedCount) => {
       const { opened, unlock, changed } = await open(lockedCount)
       const client = await startBehind(opened)
-      const [rows, hasty] = [await client(UNHURRIED), await client(HASTY)]
+      const [rows, hasty] = [await client(LONG_TIMEOUT), await client(HASTY)]
       await rows.mset(entries(1))
       await expect.poll(changed).toBe(ROW_COUNT - lockedCount)
       await expect.poll(() => hasty.flush().catch(String)).toMatch(/row "\d+" was not stored.*locked/)
@@ -123,7 +123,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     await sql(`create function slow() returns trigger language plpgsql as $$ begin perform pg_sleep(600); return new; end $$;
       create trigger slow before update on ${table} for each row when (new.id = 7) execute function slow()`)
     const client = await startBehind(store(table))
-    const rows = await client({ ...UNHURRIED, flushInterval: '1h' })
+    const rows = await client({ ...LONG_TIMEOUT, flushInterval: '1h' })
     await rows.mset(entries(1).slice(0, 8))
     // Only the time limit of its statements finds the slow row.
     await client({ ...HASTY, flushInterval: 50 })
@@ -136,7 +136,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   it('writes to a locked table arrive once it is free', async () => {
     const table = await create()
     const client = await startBehind(store(table))
-    const [rows, hasty] = [await client(UNHURRIED), await client(HASTY)]
+    const [rows, hasty] = [await client(LONG_TIMEOUT), await client(HASTY)]
     await rows.get('0')
     const unlock = await hold(`alter table ${table} add age integer`)
     await rows.mset(entries(1))

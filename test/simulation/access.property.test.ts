@@ -24,7 +24,7 @@ const rules = fc.array(
 const CALLS: Readonly<Record<string, (cache: Cache, key: string) => Promise<unknown>>> = {
   get: (cache, one) => cache.get(one),
   'get of a stale entry': (cache, one) => cache.getEntry(one, { allowStale: true }),
-  'get from a backup': (cache, one) => cache.get(one, { read: 'replica' }),
+  'get from a follower': (cache, one) => cache.get(one, { read: 'replica' }),
   mget: (cache) => cache.mget(KEYS),
   getOrSet: (cache, one) => cache.getOrSet(one, ({ skip }) => skip(), { grace: '1h' }),
   'set with a condition': (cache, one) => cache.set(one, 'own', { when: 'absent' }),

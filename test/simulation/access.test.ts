@@ -99,8 +99,8 @@ describe('with rules', () => {
     await guarded.allow({ pattern: 'user:*', channels: ['news:*'], permissions: read, roles: ['web'] })
     const web = await guarded.connect('web', { nearCache: {} })
     expect(await run(web.get('user:1'))).toBe('old')
-    const heard: string[] = []
-    await run(web.subscribe({ pattern: '*' }, (_, channel) => void heard.push(channel)))
+    const received: string[] = []
+    await run(web.subscribe({ pattern: '*' }, (_, channel) => void received.push(channel)))
     const seen: string[] = []
     const watch = await run(web.watch({ pattern: '*' }))
     const watched = (async () => {
@@ -115,11 +115,11 @@ describe('with rules', () => {
       await guarded.cluster.time.advance(1500)
     }
     await tell()
-    expect([heard, seen]).toEqual([['news:1'], ['user:2']])
+    expect([received, seen]).toEqual([['news:1'], ['user:2']])
     await guarded.allow({ pattern: 'order:*', channels: ['secret'], permissions: read, roles: ['web'] })
     expect(await codeOf(web.get('user:1'))).toBe(DENIED)
     await tell()
-    expect([heard, seen]).toEqual([
+    expect([received, seen]).toEqual([
       ['news:1', 'secret'],
       ['user:2', 'order:2'],
     ])

@@ -89,7 +89,7 @@ describe('the real client on a simulated cluster', () => {
     await connected(11)
     const cache = await cluster.connect({ compression: false }, 'other')
     await cluster.run(cache.mset(keys.map((key) => [key, 1] as const)))
-    // The backups do not answer: large values wait to be held by a quorum.
+    // The followers do not answer: large values wait to be held by a quorum.
     const names = cluster.nodes.map((node) => node.nodeId)
     const cut = (heal: boolean): void => {
       for (const from of names)

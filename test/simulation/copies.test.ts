@@ -17,21 +17,21 @@ const SNAPSHOTS = { intervalMs: 300_000, onStop: true, keepFulls: 2, bytesPerSec
 
 let cluster: ScriptedCluster
 
-/** One partition, whose last backup is stopped once `fill` is done. */
-async function withoutBackup(fill: () => Promise<unknown>, node = {}) {
+/** One partition, whose last follower is stopped once `fill` is done. */
+async function withoutFollower(fill: () => Promise<unknown>, node = {}) {
   cluster = await ScriptedCluster.start({
     regions: [{}, ...COLD_REGIONS],
     node: { partitionCount: 1, ...node },
   })
   await fill()
-  const [primary, backup, learner] = cluster.replicas()
+  const [primary, follower, learner] = cluster.replicas()
   await cluster.run(cluster.stopNode(learner))
-  return { primary, backup, learner }
+  return { primary, follower, learner }
 }
 
 describe('a copy', () => {
   it('skips nothing when a range is lost while the next one waits for its large values', async () => {
-    const { primary, learner } = await withoutBackup(async () => {
+    const { primary, learner } = await withoutFollower(async () => {
       await cluster.fill(keysOf(1500), 'v'.repeat(300))
       await cluster.fill(keysOf(40, 'large'), LARGE)
     })
@@ -46,7 +46,7 @@ describe('a copy', () => {
   })
 
   it('brings the outcomes of operations although their frame was lost', async () => {
-    const { primary, backup, learner } = await withoutBackup(async () => {})
+    const { primary, follower, learner } = await withoutFollower(async () => {})
     await cluster.read(['count'])
     cluster.network.cut(primary.nodeId, 'app')
     const counted = cluster.cache.increment('count')
@@ -57,12 +57,12 @@ describe('a copy', () => {
     await cluster.healed()
     await cluster.move(learner)
     cluster.network.reset(primary.nodeId, 'app')
-    cluster.network.reset(backup.nodeId, 'app')
+    cluster.network.reset(follower.nodeId, 'app')
     expect(await cluster.run(counted)).toBe(1)
   })
 
   it('keeps the outcome of a write that the log brings before the first range', async () => {
-    const { primary, backup, learner } = await withoutBackup(() => cluster.fill(keysOf(40), LARGE))
+    const { primary, follower, learner } = await withoutFollower(() => cluster.fill(keysOf(40), LARGE))
     // The primary has no outcomes left to send, and its first range waits for a large value.
     await cluster.time.advance(70_000)
     await cluster.read(['count'])
@@ -76,23 +76,23 @@ describe('a copy', () => {
     await cluster.healed()
     await cluster.move(learner)
     cluster.network.reset(primary.nodeId, 'app')
-    cluster.network.reset(backup.nodeId, 'app')
+    cluster.network.reset(follower.nodeId, 'app')
     expect(await cluster.run(counted)).toBe(1)
   })
 
   it('leaves nothing staged by a node that was removed', async () => {
-    const { primary, backup, learner } = await withoutBackup(() => cluster.fill(keysOf(40), LARGE))
+    const { primary, follower, learner } = await withoutFollower(() => cluster.fill(keysOf(40), LARGE))
     cluster.startNode(learner)
     await cluster.holdNext(FrameType.syncRange)
     const { largeValuesIn } = cluster.plane(learner).replicator
     expect(largeValuesIn.stageCount).toBeGreaterThan(0)
     // Its connections end only after it has lost its position.
-    for (const { nodeId } of [backup, learner]) cluster.network.cut(primary.nodeId, nodeId)
+    for (const { nodeId } of [follower, learner]) cluster.network.cut(primary.nodeId, nodeId)
     const { self } = cluster.plane(primary).replicator
     const member = () => cluster.plane(learner).topology.nodes[self] as NodeRecord
     await cluster.waitFor(() => member().state === 'failed')
     const { nodeId, incarnation } = member()
-    backup.core?.control.propose({ kind: 'NodeRemoved', process: { nodeId, incarnation } })
+    follower.core?.control.propose({ kind: 'NodeRemoved', process: { nodeId, incarnation } })
     await cluster.waitFor(() => member().state === 'gone')
     cluster.killNode(primary)
     await cluster.time.advance(3000)
@@ -101,7 +101,7 @@ describe('a copy', () => {
 
   it('gives no old value a new version after a range could not be applied', async () => {
     const keys = keysOf(600)
-    const { primary, learner } = await withoutBackup(() => cluster.fill(keys, 'old'), {
+    const { primary, learner } = await withoutFollower(() => cluster.fill(keys, 'old'), {
       snapshots: SNAPSHOTS,
     })
     await cluster.fill(keys, 'new'.repeat(1000))
@@ -126,14 +126,14 @@ describe('a copy', () => {
 
   it('ends for small entries with many long tags', async () => {
     const tags = keysOf(64, 't'.repeat(200))
-    const { learner } = await withoutBackup(() => cluster.fill(keysOf(200), 1, { tags }))
+    const { learner } = await withoutFollower(() => cluster.fill(keysOf(200), 1, { tags }))
     cluster.startNode(learner)
     await cluster.healed()
     expect(cluster.content(learner).size).toBe(200)
   })
 
   it('sends a value once although it takes longer than an attempt may be stuck', async () => {
-    const { primary, learner } = await withoutBackup(() => cluster.fill(['film'], 'v'.repeat(4_000_000)))
+    const { primary, learner } = await withoutFollower(() => cluster.fill(['film'], 'v'.repeat(4_000_000)))
     cluster.network.delay(primary.nodeId, learner.nodeId, 250)
     cluster.startNode(learner)
     const begunMs = cluster.time.monotonicMs()
@@ -147,7 +147,7 @@ describe('a copy', () => {
       await cluster.fill(IN_EVERY_BUCKET, 1)
       for (const key of keysOf(40)) await cluster.fill([key], LARGE)
     }
-    const { learner } = await withoutBackup(fill, { valueBytesMax: 100_000 })
+    const { learner } = await withoutFollower(fill, { valueBytesMax: 100_000 })
     cluster.startNode(learner)
     await cluster.healed()
     expect(cluster.delivered(FrameType.syncBegin)).toBe(1)
@@ -155,7 +155,7 @@ describe('a copy', () => {
 
   it('ends under writes on a link that breaks after every few ranges', async () => {
     const keys = keysOf(sized(4000, 60_000))
-    const { primary, learner } = await withoutBackup(() => cluster.fill(keys, 'v'.repeat(200)))
+    const { primary, learner } = await withoutFollower(() => cluster.fill(keys, 'v'.repeat(200)))
     let ranges = 0
     cluster.network.hold(({ type, from, to }) => {
       if (type !== FrameType.syncRange || ++ranges % sized(5, 25) !== 0) return false
@@ -173,7 +173,7 @@ describe('a copy', () => {
   it.each([undefined, 'bulk'] as const)(
     'of large values ends on a link that breaks every 500 kB (%s)',
     async (lane) => {
-      const { learner } = await withoutBackup(() => cluster.fill(IN_EVERY_BUCKET, 1))
+      const { learner } = await withoutFollower(() => cluster.fill(IN_EVERY_BUCKET, 1))
       await cluster.fill(keysOf(40), LARGE)
       let chunks = 0
       cluster.network.hold(({ type, from, to }) => {
@@ -187,7 +187,7 @@ describe('a copy', () => {
   )
 
   it('leaves nothing staged of a value that an entry shares with its pending record', async () => {
-    const { primary, learner } = await withoutBackup(() => cluster.fill(IN_EVERY_BUCKET, 1))
+    const { primary, learner } = await withoutFollower(() => cluster.fill(IN_EVERY_BUCKET, 1))
     const rows = cluster.cache.region(COLD_ROWS, { store: memoryStore(), flushInterval: '1d' })
     for (const key of keysOf(8)) await cluster.run(rows.set(key, LARGE))
     cluster.startNode(learner)
@@ -281,15 +281,15 @@ describe('after two of three nodes have crashed', () => {
     expect(await cluster.read(['key'])).toEqual([2])
   })
 
-  /** The last backup stalls. Both others die before this frame of its copy arrives. */
+  /** The last follower stalls. Both others die before this frame of its copy arrives. */
   async function crashBefore(type: number) {
-    const [primary, backup, stalled] = cluster.replicas()
+    const [primary, follower, stalled] = cluster.replicas()
     stalled.host.pause()
     await cluster.time.advance(1500)
     stalled.host.resume()
     await cluster.holdNext(type)
-    for (const node of [primary, backup]) cluster.killNode(node)
-    return { dead: [primary, backup], stalled }
+    for (const node of [primary, follower]) cluster.killNode(node)
+    return { dead: [primary, follower], stalled }
   }
 
   it('a stop of the third saves the copy that it had kept', async () => {

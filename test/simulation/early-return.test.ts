@@ -253,7 +253,7 @@ describe('while the store is under way', () => {
     expect(await run(later)).toBe('new')
   })
 
-  it('the value outlives its primary once a backup has it', async () => {
+  it('the value outlives its primary once a follower has it', async () => {
     await start({ timeout: '10s' }, { node: { partitionCount: 1 } })
     await run(cache.getOrSet('k', () => 1, { ...EARLY, cacheTimeout: '10s' }))
     await cluster.time.advance(2.5 * ONE_WAY_MS)

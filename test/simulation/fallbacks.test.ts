@@ -138,12 +138,12 @@ const FEATURES: Readonly<Record<string, Feature>> = {
   'the bus of BentoCache': {
     open: async (cache, cluster) => {
       const open = (id: string) => ringcacheBus({ cache }).factory({}).setId(id)
-      const [sender, heard] = [open('sender'), new Set<string>()]
-      await open('receiver').subscribe('bus', ({ keys }: { keys: string[] }) => heard.add(keys.join()))
+      const [sender, received] = [open('sender'), new Set<string>()]
+      await open('receiver').subscribe('bus', ({ keys }: { keys: string[] }) => received.add(keys.join()))
       return async (key) => {
         await sender.publish('bus', { type: 'delete', keys: [key] })
         await sleep(cluster.time, 50)
-        return heard.has(key)
+        return received.has(key)
       }
     },
     served: true,

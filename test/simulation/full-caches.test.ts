@@ -227,7 +227,7 @@ describe('a full node of 16 MiB', () => {
   })
 })
 
-it('a small backup has its primaries evict for a large value', async () => {
+it('a small follower has its primaries evict for a large value', async () => {
   const cluster = await createTestCluster({
     nodes: 2,
     node: { backlogBytes: 2 * MIB, partitionCount: 1 },

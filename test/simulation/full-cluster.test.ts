@@ -116,7 +116,7 @@ describe('a full cluster keeps its sessions and its newest pages', () => {
     await expectKept(300)
   })
 
-  it('while its nodes do not all know allowances', async () => {
+  it('while its nodes do not all know memory quotas', async () => {
     await start({ eachNode: (nodeId) => (nodeId === 'node-2' ? { featureLevels: { min: 1, max: 6 } } : {}) })
     const types = new Set<number | undefined>()
     cluster.network.onDelivery = (_from, _to, body) => types.add(body[0])

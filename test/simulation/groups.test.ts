@@ -277,8 +277,9 @@ describe('replication: n', () => {
     const node = { partitionCount: 1 }
     const { cluster, cache, run, time } = await openOwnCluster({}, { regions, node })
     const { nodes, partitions } = coreOf(cluster).control.topology as Topology
-    const [primary = '', ...backups] = partitions[0]?.inSync.map((index) => nodes[index]?.nodeId ?? '') ?? []
-    for (const [i, backup] of backups.entries()) cluster.network.delay(primary, backup, 50 * (i + 1))
+    const [primary = '', ...followers] =
+      partitions[0]?.inSync.map((index) => nodes[index]?.nodeId ?? '') ?? []
+    for (const [i, follower] of followers.entries()) cluster.network.delay(primary, follower, 50 * (i + 1))
     const copiesAfter = async (region: string, replication: number): Promise<number> => {
       await time.advance(300)
       const { sequence } = await run(cache.region(region).set('k', 1, { replication }))

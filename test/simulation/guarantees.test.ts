@@ -21,7 +21,7 @@ function adminOf(node: TestNode): AdminService {
 }
 
 describe('a write', () => {
-  it('with the durability all waits until a hung backup has left the set, and a quorum write does not', async () => {
+  it('with the durability all waits until a hung follower has left the set, and a quorum write does not', async () => {
     const cluster = await fiveNodes()
     const [, , hung] = cluster.replicas()
     hung.host.pause()
@@ -36,9 +36,9 @@ describe('a write', () => {
 
   it('is acknowledged by the last replica alone, unless minInSync asks for two', async () => {
     const cluster = await fiveNodes()
-    const [primary, ...backups] = cluster.replicas()
-    for (const backup of backups) {
-      cluster.killNode(backup)
+    const [primary, ...followers] = cluster.replicas()
+    for (const follower of followers) {
+      cluster.killNode(follower)
       await cluster.time.advance(1000)
     }
     expect(cluster.replicas()).toEqual([primary])
@@ -54,12 +54,12 @@ describe('a write', () => {
   })
 })
 
-it('a region that is altered to linearizable reads confirms each with a backup', async () => {
+it('a region that is altered to linearizable reads confirms each with a follower', async () => {
   const cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
-  const [primary, ...backups] = cluster.replicas()
+  const [primary, ...followers] = cluster.replicas()
   await cluster.run(adminOf(primary).alterRegion({ name: 'default', settings: { read: 'linearizable' } }))
   await cluster.time.advance(1000)
-  for (const { nodeId } of backups) cluster.network.cut(nodeId, primary.nodeId)
+  for (const { nodeId } of followers) cluster.network.cut(nodeId, primary.nodeId)
   const soon = { timeout: '200ms' } as const
   expect(await cluster.run(cluster.cache.get('key', { ...soon, read: 'primary' }))).toBeUndefined()
   await expect(cluster.run(cluster.cache.get('key', soon))).rejects.toMatchObject({ code: 'TIMEOUT' })
@@ -107,12 +107,12 @@ it.for([
   },
 )
 
-describe('a partition that loses its primary and a backup at once', () => {
+describe('a partition that loses its primary and a follower at once', () => {
   async function crashed(onMajorityLoss: 'serve' | 'block') {
     const cluster = await fiveNodes(onMajorityLoss)
     await cluster.fill(['key'], 1, { durability: 'all' })
-    const [primary, backup, survivor] = cluster.replicas()
-    for (const node of [primary, backup]) cluster.killNode(node)
+    const [primary, follower, survivor] = cluster.replicas()
+    for (const node of [primary, follower]) cluster.killNode(node)
     return { cluster, survivor }
   }
 

@@ -72,7 +72,7 @@ test('a client that asks nothing costs a node nothing', async () => {
   await cluster.run(cache.close())
 })
 
-/** Moments within the two heartbeats after which the turns repeat. */
+/** Moments within the two heartbeats after which the pattern repeats. */
 const PHASES_MS = [0, 120, 240, 260, 380, 495]
 
 async function idleCluster(nodes = 3): Promise<[TestNode, TestNode, ...TestNode[]]> {
@@ -95,7 +95,7 @@ async function receiversOf(node: TestNode, type: number, work: () => Promise<unk
   return receivers
 }
 
-test('idle nodes take turns in sending heartbeats and keep their leases; a node with clients sends all', async () => {
+test('idle nodes alternate in sending heartbeats and keep their leases; a node with clients sends all', async () => {
   const [first] = await idleCluster()
   const replicator = first.core?.dataPlane?.replicator
   const idle = await receiversOf(first, FrameType.replicate, async () => {
@@ -139,7 +139,7 @@ test('timers that are aligned to the wall clock keep leases and partitions while
     }
   }
   expect(first.core?.control.epoch).toBe(epoch)
-  // The clocks agree again, so the nodes take turns again.
+  // The clocks agree again, so the nodes alternate again.
   expect(await receiversOf(first, FrameType.replicate, () => cluster.time.advance(2000))).toHaveLength(2 * 4)
 })
 

@@ -297,7 +297,7 @@ it('tools list and break locks', async () => {
 })
 
 it.each([7000, 12_000])(
-  'after a wait of %i ms, a lock of 1 s has its whole time and its turn',
+  'after a wait of %i ms, a lock of 1 s has its whole time and its place in the queue',
   async (waitMs) => {
     const [one, other] = clients()
     const first = await cluster.run(one.lock('k', { ttl: '30s' }))

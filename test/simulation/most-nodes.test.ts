@@ -47,23 +47,23 @@ describe('a link that stays cut', () => {
 
   it('does not keep a partition with two copies from taking writes', async () => {
     const cluster = await ScriptedCluster.start(two)
-    const [primary, backup] = cluster.replicas()
-    setLink(cluster, 'cut', primary, backup)
+    const [primary, follower] = cluster.replicas()
+    setLink(cluster, 'cut', primary, follower)
     await cluster.time.advance(9000)
-    expect(cluster.replicas()).toEqual([primary, backup])
+    expect(cluster.replicas()).toEqual([primary, follower])
     await cluster.fill(['key'], 'value')
     expect(cluster.replicas()).toEqual([primary])
-    setLink(cluster, 'heal', primary, backup)
+    setLink(cluster, 'heal', primary, follower)
     await cluster.healed()
-    expect(cluster.content(backup).size).toBe(1)
+    expect(cluster.content(follower).size).toBe(1)
   })
 
   it('costs the second copy only if the primary has reached the voters all the time', async () => {
     const cluster = await ScriptedCluster.start(two)
-    const [primary, backup] = cluster.replicas()
-    const third = cluster.nodes.find((node) => node !== primary && node !== backup) as TestNode
+    const [primary, follower] = cluster.replicas()
+    const third = cluster.nodes.find((node) => node !== primary && node !== follower) as TestNode
     third.host.pause()
-    setLink(cluster, 'cut', primary, backup)
+    setLink(cluster, 'cut', primary, follower)
     await cluster.time.advance(30_000)
     const propose = vi.spyOn((primary.core as NodeCore).control, 'propose')
     third.host.resume()

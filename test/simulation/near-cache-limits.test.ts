@@ -40,8 +40,8 @@ describe('near caches at their limits', () => {
     cluster = await createTestCluster({ nodes: 1, network: { slowShare: 0 } })
     const near = await cluster.connect({ nearCache: { mode: 'update' }, compression: false })
     const other = await cluster.connect({ compression: false }, 'other')
-    const told: string[] = []
-    near.on('invalidation', ({ kind }) => told.push(kind))
+    const events: string[] = []
+    near.on('invalidation', ({ kind }) => events.push(kind))
     const keys = numbered('k', 10)
     await run(near.mget(keys))
     for (let round = 0; round < 40; round++) {
@@ -49,7 +49,7 @@ describe('near caches at their limits', () => {
       await cluster.time.advance(5)
       expect(keys.map((key) => Number(near.peek(key)))).toEqual(keys.map(() => round))
     }
-    expect(told).not.toContain('flush')
+    expect(events).not.toContain('flush')
   })
 
   it('report all keys that are read, so that their nodes keep them', async () => {

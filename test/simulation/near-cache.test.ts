@@ -188,8 +188,8 @@ describe('a near cache', () => {
 
   it('tells of what it dropped, and why', async () => {
     const [near, other] = await pair(10)
-    const told: Invalidation[] = []
-    const stop = near.on('invalidation', (what) => told.push(what))
+    const events: Invalidation[] = []
+    const stop = near.on('invalidation', (what) => events.push(what))
     await run(other.set('a', 1, { tags: ['t'] }))
     await run(near.get('a'))
     await run(other.set('a', 2, { tags: ['t'] }))
@@ -199,54 +199,54 @@ describe('a near cache', () => {
     await run(near.get('a'))
     await run(other.invalidateTags('t'))
     await cluster.time.advance(5)
-    expect(told).toContainEqual({ kind: 'key', region: 'default', key: 'a', source: 'cluster' })
-    expect(told).toContainEqual({ kind: 'key', region: 'default', key: 'a', source: 'client' })
-    expect(told).toContainEqual({ kind: 'tag', region: 'default', tag: 't', source: 'cluster' })
+    expect(events).toContainEqual({ kind: 'key', region: 'default', key: 'a', source: 'cluster' })
+    expect(events).toContainEqual({ kind: 'key', region: 'default', key: 'a', source: 'client' })
+    expect(events).toContainEqual({ kind: 'tag', region: 'default', tag: 't', source: 'cluster' })
     stop()
-    told.length = 0
+    events.length = 0
     await run(other.set('a', 2))
     await cluster.time.advance(5)
-    expect(told).toEqual([])
+    expect(events).toEqual([])
   })
 
   it('tells once of what concerns many entries, and nothing of what it does not keep', async () => {
     const [near, other] = await pair(16, { maxStaleness: 2000 })
-    const told: Invalidation[] = []
-    near.on('invalidation', (what) => told.push(what))
-    const toldOf = async (change: () => Promise<unknown>): Promise<readonly Invalidation[]> => {
+    const events: Invalidation[] = []
+    near.on('invalidation', (what) => events.push(what))
+    const eventsOf = async (change: () => Promise<unknown>): Promise<readonly Invalidation[]> => {
       await run(other.set('a', 1, { tags: ['t', 'u'] }))
       await run(near.get('a'))
-      told.length = 0
+      events.length = 0
       await run(change())
       await cluster.time.advance(50)
-      return told.splice(0)
+      return events.splice(0)
     }
     const [ofCluster, ofClient] = [
       { region: 'default', source: 'cluster' },
       { region: 'default', source: 'client' },
     ] as const
-    expect(await toldOf(() => other.invalidateTags('t'))).toEqual([{ kind: 'tag', tag: 't', ...ofCluster }])
-    expect(await toldOf(() => near.invalidateTags('t'))).toEqual([{ kind: 'tag', tag: 't', ...ofClient }])
-    expect(await toldOf(() => other.clear())).toEqual([{ kind: 'clear', ...ofCluster }])
-    expect(await toldOf(() => near.clear())).toEqual([{ kind: 'clear', ...ofClient }])
+    expect(await eventsOf(() => other.invalidateTags('t'))).toEqual([{ kind: 'tag', tag: 't', ...ofCluster }])
+    expect(await eventsOf(() => near.invalidateTags('t'))).toEqual([{ kind: 'tag', tag: 't', ...ofClient }])
+    expect(await eventsOf(() => other.clear())).toEqual([{ kind: 'clear', ...ofCluster }])
+    expect(await eventsOf(() => near.clear())).toEqual([{ kind: 'clear', ...ofClient }])
     await run(other.clear())
     await run(other.invalidateTags('t'))
     await cluster.time.advance(50)
-    expect(told).toEqual([])
+    expect(events).toEqual([])
   })
 
   it('tells that nobody knows what became of its entries, once it does not use them any more', async () => {
     const [near] = await pair(17, { maxStaleness: 2000 })
-    const told: unknown[] = []
-    near.on('invalidation', ({ kind }) => told.push([kind, near.peek('a')]))
+    const events: unknown[] = []
+    near.on('invalidation', ({ kind }) => events.push([kind, near.peek('a')]))
     await run(near.set('a', 1))
     await run(near.get('a'))
     for (const node of cluster.nodes) cluster.network.reset(node.nodeId, 'app')
     await cluster.time.advance(1500)
     expect(near.peek('a')).toBe(1)
-    expect(told).toEqual([])
+    expect(events).toEqual([])
     await cluster.time.advance(1000)
-    expect(told).toEqual([['flush', undefined]])
+    expect(events).toEqual([['flush', undefined]])
   })
 
   it('answers getOrSet, and is filled by it', async () => {

@@ -236,18 +236,19 @@ describe('a client whose cluster is created anew', () => {
   it('reports the gap to subscriptions and watches, which go on', async () => {
     const changed: Record<string, Partial<NodeOptions>> = {}
     const { cluster, cache, run, time, connect } = await changeable(changed)
-    const heard: Record<string, unknown[]> = { channel: [], pattern: [], key: [], keys: [] }
+    const received: Record<string, unknown[]> = { channel: [], pattern: [], key: [], keys: [] }
     for (const [name, what] of [
       ['channel', 'news'],
       ['pattern', { pattern: 'n*' }],
     ] as const)
       await run(
-        cache.subscribe(what, (message) => void heard[name]?.push(message), {
-          onMissed: () => void heard[name]?.push('missed'),
+        cache.subscribe(what, (message) => void received[name]?.push(message), {
+          onMissed: () => void received[name]?.push('missed'),
         }),
       )
     const collect = async (name: string, watch: AsyncIterable<Change>): Promise<void> => {
-      for await (const change of watch) heard[name]?.push(change.type === 'set' ? change.value : change.type)
+      for await (const change of watch)
+        received[name]?.push(change.type === 'set' ? change.value : change.type)
     }
     void collect('key', await run(cache.watch('news')))
     void collect('keys', await run(cache.watch({ pattern: 'n*' })))
@@ -264,7 +265,7 @@ describe('a client whose cluster is created anew', () => {
       await time.advance(5000)
       await announce(`with ${partitionCount}`)
     }
-    for (const [name, all] of Object.entries(heard))
+    for (const [name, all] of Object.entries(received))
       expect(
         all.filter((one, i) => one !== 'missed' || all[i - 1] !== one),
         name,

@@ -132,7 +132,7 @@ describe('while nodes with a majority answer', () => {
     for (const key of keys) expect((await timed(cluster, () => cache.get(key))).ms).toBeLessThan(10)
   })
 
-  it('a client that reaches no primary is disconnected, but reads from the backup that it reaches', async () => {
+  it('a client that reaches no primary is disconnected, but reads from the follower that it reaches', async () => {
     bench = await ClusterBench.start({ node: { partitionCount: 1 } })
     const { cluster } = bench
     const cache = await cluster.connect()

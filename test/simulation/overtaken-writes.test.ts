@@ -22,7 +22,7 @@ async function start(client: object = {}, options: object = {}) {
 }
 
 describe('an overtaken write', () => {
-  it('spares later writes of others when the nodes give the tag different marks', async () => {
+  it('spares later writes of others when the nodes give the tag different invalidation stamps', async () => {
     const { cluster, cache, other, run } = await start()
     const keys = keysOf(20_000)
     const tagged = keys.slice(-40)

@@ -52,7 +52,7 @@ it('entries keep all but their version, also at the next primary', async () => {
 
 it('invalidated entries stay invalidated', async () => {
   const { old, both, fresh } = await start()
-  // More than the nodes mark at once.
+  // More than the nodes stamp at once.
   const keys = keysOf(600)
   await cluster.run(
     old.mset(
@@ -127,12 +127,12 @@ it('it keeps its rate, tells the time left, and continues from a cursor', async 
   const keys = keysOf(400)
   await cluster.run(old.mset(keys.map((key) => [key, key] as const)))
   const stop = new AbortController()
-  const told: ReencryptProgress[] = []
+  const reports: ReencryptProgress[] = []
   cluster.clientHost('app').after(2000, () => stop.abort())
-  const run = both.reencrypt({ rate: 100, signal: stop.signal, onProgress: (one) => told.push(one) })
+  const run = both.reencrypt({ rate: 100, signal: stop.signal, onProgress: (one) => reports.push(one) })
   await expect(cluster.run(run)).rejects.toMatchObject({ code: 'ABORTED' })
-  const { cursor, reencrypted, remainingMs } = told.at(-1) as ReencryptProgress
-  expect(told.length).toBeGreaterThan(1)
+  const { cursor, reencrypted, remainingMs } = reports.at(-1) as ReencryptProgress
+  expect(reports.length).toBeGreaterThan(1)
   expect(reencrypted).toBeLessThanOrEqual(210)
   expect(remainingMs).toSatisfy((ms: number) => ms > 1500 && ms < 4000)
   expect((await cluster.run(both.reencrypt({ cursor }))).scanned).toBeLessThan(300)

@@ -42,7 +42,7 @@ function verified(options: VerifyOptions = {}, asked = cluster.node(0)) {
 describe('the regular comparison', () => {
   it.each([
     ['the primary', 0],
-    ['a backup', 1],
+    ['a follower', 1],
   ] as const)('restores an entry that %s has lost, and reports that node', async (_, at) => {
     const replicas = await start()
     const { nodeId } = replicas[at]
@@ -63,7 +63,7 @@ describe('the regular comparison', () => {
     ])
   })
 
-  it('overwrites no backup before the other has voted', async () => {
+  it('overwrites no follower before the other has voted', async () => {
     const [primary, , late] = await start()
     loseEntry(primary)
     const answer = await cluster.holdNext(FrameType.compared, ({ from }) => from === late.nodeId)
@@ -74,7 +74,7 @@ describe('the regular comparison', () => {
     expect(sizes()).toEqual([50, 50, 50])
   })
 
-  it('keeps a primary whose backups differ from each other too', async () => {
+  it('keeps a primary whose followers differ from each other too', async () => {
     const [, one, other] = await start()
     await cluster.fill(keysOf(1000), 1, { durability: 'all' })
     loseEntry(one, 0)
@@ -84,24 +84,24 @@ describe('the regular comparison', () => {
   })
 
   it('precedes a copy, and names both replicas if they are tied', async () => {
-    const [primary, backup, restarted] = await start()
+    const [primary, follower, restarted] = await start()
     await cluster.run(cluster.stopNode(restarted))
     loseEntry(primary)
     cluster.startNode(restarted)
     await cluster.time.advance(1500)
-    const nodes = [primary.nodeId, backup.nodeId].sort().join(', ')
+    const nodes = [primary.nodeId, follower.nodeId].sort().join(', ')
     expect(await findings()).toMatchObject([{ cause: expect.stringContaining(`hour, ${nodes} had`) }])
   })
 
   it('is answered before a copy gets a vote', async () => {
-    const [primary, backup, restarted] = await start()
+    const [primary, follower, restarted] = await start()
     await cluster.run(cluster.stopNode(restarted))
     loseEntry(primary)
     cluster.startNode(restarted)
-    const answer = await cluster.holdNext(FrameType.compared, ({ from }) => from === backup.nodeId)
+    const answer = await cluster.holdNext(FrameType.compared, ({ from }) => from === follower.nodeId)
     await cluster.time.advance(300)
     expect(cluster.content(restarted).size).toBe(49)
-    expect(cluster.replicas()).toEqual([primary, backup])
+    expect(cluster.replicas()).toEqual([primary, follower])
     answer.release()
     await cluster.time.advance(1500)
     const { events } = (primary.core as NodeCore).observer
@@ -155,7 +155,7 @@ describe('when a node leaves', () => {
     ['waits for a large value', 2_000_000, 1, FrameType.stage],
     ['has a full window', 50_000, 100, FrameType.ack],
   ])('a replica that %s is compared once it can be', async (_, bytes, count, type) => {
-    const [primary, backup, damaged] = await start()
+    const [primary, follower, damaged] = await start()
     const release = cluster.network.hold(
       (frame) => frame.type === type && [frame.from, frame.to].includes(damaged.nodeId),
     )
@@ -164,31 +164,34 @@ describe('when a node leaves', () => {
     const replica = cluster.plane(primary).replicator.replica(0)
     expect(replica?.members.some(({ sent }) => sent < replica.lastSequence)).toBe(true)
     loseEntry(damaged)
-    const compared = (backup.core as NodeCore).lastComparison.run(2000)
+    const compared = (follower.core as NodeCore).lastComparison.run(2000)
     const stopped = compared.then(() => cluster.replicas())
     await cluster.time.advance(100)
     release()
-    expect((await cluster.run(stopped)).map(({ nodeId }) => nodeId)).toEqual([primary.nodeId, backup.nodeId])
+    expect((await cluster.run(stopped)).map(({ nodeId }) => nodeId)).toEqual([
+      primary.nodeId,
+      follower.nodeId,
+    ])
   })
 
   it.each(['down', 'silent'])('a replica that is %s does not use up the time limit', async (fault) => {
-    const [primary, backup, absent] = await start()
+    const [primary, follower, absent] = await start()
     for (const kind of ['SilentRemoved', 'InSyncShrunk'] as const) cluster.withhold(kind)
     const ends = [primary.nodeId, absent.nodeId]
     if (fault === 'down') cluster.killNode(absent)
     else cluster.network.hold(({ from, to }) => ends.includes(from) && ends.includes(to))
     await cluster.fill(['big'], new Uint8Array(2_000_000))
     const begunMs = cluster.time.monotonicMs()
-    await cluster.run((backup.core as NodeCore).lastComparison.run(2000))
+    await cluster.run((follower.core as NodeCore).lastComparison.run(2000))
     expect(cluster.time.monotonicMs() - begunMs).toBeLessThan(1500)
   })
 
   it('votes that do not arrive do not prevent the stop', async () => {
-    const [primary, backup] = await start()
+    const [primary, follower] = await start()
     cluster.network.hold(({ type }) => type === FrameType.compared)
     await cluster.run(cluster.stopNode(primary))
     expect(cluster.replicas()).toHaveLength(2)
-    expect(cluster.replicas()).toContain(backup)
+    expect(cluster.replicas()).toContain(follower)
   })
 
   it('a crash leaves a tie, which is reported as one', async () => {

@@ -161,7 +161,7 @@ describe('the streams of small operations', () => {
     await time.advance(100)
     await run(Promise.all(writers.map((writer, i) => writer.set(keys[i] as string, values[i]))))
     await time.advance(100)
-    // Six of the eight, at two backups.
+    // Six of the eight, at two followers.
     expect(staged()).toBe(12)
     const carried = metered(opened)
     expect(await run(cache.mget(keys))).toEqual(values)
@@ -231,7 +231,7 @@ describe('a medium value that travels with its record', () => {
     cluster.network.hold(({ from, to, type }) => {
       if (type !== FrameType.recordValue) return false
       primary ||= from
-      // Only one backup gets it.
+      // Only one follower gets it.
       return from === primary && to === cluster.nodes.findLast(({ nodeId }) => nodeId !== primary)?.nodeId
     })
     await run(cache.set('k', bytes(300_000, 5)))
@@ -241,7 +241,7 @@ describe('a medium value that travels with its record', () => {
     expect(await run(cache.get('k', { read: 'replica' }))).toEqual(bytes(300_000, 5))
   })
 
-  it('waits while the backups have no memory for it, without being sent in a loop', async () => {
+  it('waits while the followers have no memory for it, without being sent in a loop', async () => {
     const { cache, cluster, run, time, counting } = await open()
     let isFull = true
     const release = cluster.network.hold(({ to, type }) => {

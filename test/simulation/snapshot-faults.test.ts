@@ -234,7 +234,7 @@ describe('damage', () => {
     expect(next?.fields['kind']).toBe('full')
   })
 
-  it('of a manifest costs that snapshot, and is told', async () => {
+  it('of a manifest costs that snapshot, and is reported', async () => {
     await start(7)
     await fill('a')
     await snapshot(at(1))

@@ -68,7 +68,7 @@ describe('while the cluster goes on', () => {
     expect(await read(cluster, cache)).toEqual(ALL)
   })
 
-  it('no partition starts over whose primary stops at once with one of its two backups', async () => {
+  it('no partition starts over whose primary stops at once with one of its two followers', async () => {
     const { cluster, cache } = await filled(5, { replicationFactor: 3 })
     await stop(cluster, ...holders(cluster).slice(0, 2))
     expect(await read(cluster, cache)).toEqual(ALL)

@@ -20,8 +20,8 @@ async function open(region: Partial<BootstrapRegion> = {}, options: TestClusterO
   const primary = () => engineOf(cluster.replicas()[0])
   /** Kills the primary, and waits for the next one. */
   const takeOver = async (): Promise<void> => {
-    const [former, ...backups] = cluster.replicas()
-    for (const node of backups) engineOf(node).link = () => false
+    const [former, ...followers] = cluster.replicas()
+    for (const node of followers) engineOf(node).link = () => false
     cluster.killNode(former)
     await cluster.waitFor(() => cluster.replicas()[0] !== former && primary().isPrimary(0))
   }

@@ -29,8 +29,8 @@ afterEach(() => cluster.close())
 
 it('tokens change under load without one failed call, a lost message or a lost lock', async () => {
   const client = await cluster.connect<number>({ auth: { token: issue } })
-  const heard: unknown[] = []
-  await cluster.run(client.subscribe('ticks', (tick) => void heard.push(tick)))
+  const received: unknown[] = []
+  await cluster.run(client.subscribe('ticks', (tick) => void received.push(tick)))
   const ticks = Array.from({ length: (3 * LIFE_MS) / 50 }, (_, i) => i + 1)
   const work = async (): Promise<void> => {
     for (const tick of ticks) {
@@ -41,7 +41,7 @@ it('tokens change under load without one failed call, a lost message or a lost l
   }
   // Rejects if the lock is lost.
   await cluster.run(client.withLock('work', work, { ttl: '4s' }))
-  expect(heard).toEqual(ticks)
+  expect(received).toEqual(ticks)
 })
 
 it('a client whose token can not be renewed goes on until it expires, then fails clearly, and returns with the next one', async () => {

@@ -1,4 +1,4 @@
-/** Watches on a cluster whose nodes fail: every committed change is told, or that some are missing. */
+/** Watches on a cluster whose nodes fail: every committed change is delivered, or that some are missing. */
 
 import { afterEach, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -97,10 +97,10 @@ it.each(SEEDS_AND_COPIES.slice(0, sized(1, 6)))(
       }
       await cluster.time.advance(3000)
       for (const key of KEYS) {
-        const told = seen.values.get(key) ?? []
+        const delivered = seen.values.get(key) ?? []
         const acknowledged = written.get(key) ?? []
-        // A write whose answer was lost may be told as well, and is in its place.
-        expect(told.filter((n) => acknowledged.includes(n as number))).toEqual(acknowledged)
+        // A write whose answer was lost may be delivered as well, and is in its place.
+        expect(delivered.filter((n) => acknowledged.includes(n as number))).toEqual(acknowledged)
         seen.values.delete(key)
       }
       if (round % 2 === 0) {

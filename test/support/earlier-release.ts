@@ -12,7 +12,7 @@ import { fileURLToPath } from 'node:url'
 export const RELEASES = {
   /** It has neither feature levels nor TLS. */
   first: 'a558e5e',
-  /** It invalidates tags, but without marks. */
+  /** It invalidates tags, but without invalidation stamps. */
   withoutMarks: '4118814',
   /** It has sites and stores for existing tables, at feature level 7. */
   atLevel7: '69b17bb',

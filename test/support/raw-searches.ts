@@ -1,4 +1,4 @@
-/** Searches, and what depends on their marks, as frames of a raw client. */
+/** Searches, and what depends on their invalidation stamps, as frames of a raw client. */
 
 import { Flag, Opcode, ReadCode, writeOperationId, writeOperationStart } from '../../src/wire/operations.ts'
 import { writeAsked } from '../../src/wire/searches.ts'

@@ -78,9 +78,9 @@ export class RequestMaker {
   cancel(): Uint8Array {
     const w = new ByteWriter(64)
     if (uniform(this.#random) < 0.3) {
-      const isTold = uniform(this.#random) < 0.5
-      beginFrame(w, isTold ? FrameType.noticesAck : FrameType.used)
-      for (let i = isTold ? 1 : integerBetween(this.#random, 0, 8); i > 0; i--)
+      const isAck = uniform(this.#random) < 0.5
+      beginFrame(w, isAck ? FrameType.noticesAck : FrameType.used)
+      for (let i = isAck ? 1 : integerBetween(this.#random, 0, 8); i > 0; i--)
         w.varint(integerBetween(this.#random, 0, 300))
       return w.bytes.slice(FRAME_HEADROOM, w.length)
     }

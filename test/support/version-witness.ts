@@ -1,6 +1,7 @@
 /**
- * Sees to it that a version says what its entry is: whatever nodes ever hold of one key under one version, as primary, backup or learner,
- * has one value and one expiry. Digests are made of versions, and learners keep what they hold by them; so this is what both rest on.
+ * Sees to it that a version says what its entry is: whatever nodes ever hold of one key under one version, as primary,
+ * follower or learner, has one value and one expiry. Digests are made of versions, and learners keep what they hold by
+ * them; so this is what both rest on.
  */
 
 import type { Engine, EntryIndex } from '../../src/engine/engine.ts'

@@ -1,4 +1,4 @@
-/** Writers on real time, and what the cluster owes them. */
+/** Writers on real time, and what the cluster must hold for them. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cache } from '../../src/client/cache.ts'

@@ -18,8 +18,12 @@ async function answer({ id, call, args }: FolderRequest, body: readonly Uint8Arr
     else writeFrame(pipe, { id, value } satisfies FolderAnswer)
   } catch (error) {
     const { message, code, path } = error as NodeJS.ErrnoException
-    const told = { message, ...(code === undefined ? {} : { code }), ...(path === undefined ? {} : { path }) }
-    writeFrame(pipe, { id, error: told } satisfies FolderAnswer)
+    const failure = {
+      message,
+      ...(code === undefined ? {} : { code }),
+      ...(path === undefined ? {} : { path }),
+    }
+    writeFrame(pipe, { id, error: failure } satisfies FolderAnswer)
   }
 }
 

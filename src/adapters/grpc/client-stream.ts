@@ -54,12 +54,12 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     )
   }
 
-  takeHeard(): boolean {
-    const isHeard = this.heard || this.#isPingAnswered
-    if (this.heard) this.#idlePings = 0
-    this.heard = false
+  takeActivity(): boolean {
+    const hasActivity = this.hasReceived || this.#isPingAnswered
+    if (this.hasReceived) this.#idlePings = 0
+    this.hasReceived = false
     this.#isPingAnswered = false
-    return isHeard
+    return hasActivity
   }
 
   get isResting(): boolean {

@@ -36,7 +36,9 @@ export class Departures {
     this.#pingTimeoutMs = pingTimeoutMs
   }
 
-  /** Makes the socket wait for its turn when it is destroyed. Its `close` event, and all that follows, comes after that. */
+  /**
+   * Makes the socket wait in the queue when it is destroyed. Its `close` event, and all that follows, comes after that.
+   */
   pace(socket: Socket): void {
     const destroy = socket._destroy
     socket._destroy = (error, done) => {
@@ -71,10 +73,10 @@ export class Departures {
   /**
    * Pings the connection whenever nothing has arrived for the time limit of a ping, and ends it if it does not answer. grpc-js
    * does the like for its own connections.
-   * @param takeHeard whether anything has arrived since its last call
+   * @param takeActivity whether anything has arrived since its last call
    */
-  keepAlive(connection: Connection, takeHeard: () => boolean): void {
-    const check = (): unknown => takeHeard() || connection.destroyed || this.#ping(connection)
+  keepAlive(connection: Connection, takeActivity: () => boolean): void {
+    const check = (): unknown => takeActivity() || connection.destroyed || this.#ping(connection)
     const timer = setInterval(check, this.#pingTimeoutMs).unref()
     connection.once('close', () => clearInterval(timer))
   }

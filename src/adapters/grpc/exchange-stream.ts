@@ -31,7 +31,7 @@ export abstract class ExchangeStream implements FrameStream, CarrierEvents {
   protected state: State
   protected handler: FrameHandler | undefined
   /** Whether data has arrived. */
-  protected heard = false
+  protected hasReceived = false
   /** Whether nothing has arrived since the last frame was sent. */
   protected isUnanswered = false
   /** The reason why this side aborted; reported instead of the resulting errors. */
@@ -105,7 +105,7 @@ export abstract class ExchangeStream implements FrameStream, CarrierEvents {
     const carrier = this.#carrier
     if (carrier === undefined) return end
     const { pings } = carrier
-    if (pings === undefined || end - start > PING_BYTES) this.heard = true
+    if (pings === undefined || end - start > PING_BYTES) this.hasReceived = true
     this.isUnanswered = false
     const reader = this.#reader
     reader.push(bytes, start, end)

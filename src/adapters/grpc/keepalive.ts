@@ -14,7 +14,7 @@ import { KEEPALIVE_TIME_MS } from './channel-options.ts'
 
 export interface Watched {
   /** Whether data has arrived since the last call. */
-  takeHeard(): boolean
+  takeActivity(): boolean
   /** Whether silence means that the peer may hang. */
   readonly expectsData: boolean
   /** Whether it is a client's, and has carried nothing but pings for a while. */
@@ -56,9 +56,9 @@ export class Keepalive {
     const wasFrozen = nowMs - this.#checkedAtMs > FROZEN_MS
     this.#checkedAtMs = nowMs
     for (const [connection, silent] of this.#silent) {
-      const isHeard = connection.takeHeard()
-      silent.checks = isHeard ? 0 : silent.checks + 1
-      silent.expected = isHeard || !connection.expectsData ? 0 : silent.expected + 1
+      const hasActivity = connection.takeActivity()
+      silent.checks = hasActivity ? 0 : silent.checks + 1
+      silent.expected = hasActivity || !connection.expectsData ? 0 : silent.expected + 1
       if (wasFrozen) connection.thawed()
       const checksMax = connection.isResting === true ? RESTING_CHECKS : UNUSED_CHECKS
       // The last data may have arrived right after a check.

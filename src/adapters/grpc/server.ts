@@ -191,7 +191,7 @@ export class GrpcServer {
     if (socket.destroyed) return
     if (service === undefined) return this.#injector.injectConnection(socket)
     const carrier = new AcceptedDirect(socket)
-    this.#departures.keepAlive(carrier, () => carrier.takeHeard())
+    this.#departures.keepAlive(carrier, () => carrier.takeActivity())
     if (service === 'cache') this.#departures.watch(carrier)
     this.#streams.accept(service, carrier, remote)
   }

@@ -87,7 +87,7 @@ export class StreamPings {
   }
 
   arrived(bytes: number): void {
-    this.#heard()
+    this.#noteActivity()
     if (bytes > PING_BYTES) this.#owePong()
   }
 
@@ -106,7 +106,7 @@ export class StreamPings {
     clearInterval(this.#checkTimer)
   }
 
-  #heard(): void {
+  #noteActivity(): void {
     this.#silentChecks = 0
     const answered = this.#answered
     this.#answered = undefined
@@ -133,7 +133,8 @@ export class StreamPings {
   /** The peer's answers are not read now. It counts as silent only if it neither sends nor takes what waits for it. */
   #lookWhilePaused(): void {
     const { queuedBytes, unreadBytes } = this.#stream
-    if (queuedBytes === 0 || queuedBytes < this.#queuedBytes || unreadBytes > this.#unreadBytes) this.#heard()
+    if (queuedBytes === 0 || queuedBytes < this.#queuedBytes || unreadBytes > this.#unreadBytes)
+      this.#noteActivity()
     this.#queuedBytes = queuedBytes
     this.#unreadBytes = unreadBytes
   }

@@ -31,7 +31,7 @@ export interface LevelSnapshotStoreOptions {
 
 const TIMEOUT_MS = 30_000
 /** Time limit for compaction. */
-const UNHURRIED_MS = 600_000
+const COMPACTION_TIMEOUT_MS = 600_000
 const MIB = 1024 * 1024
 const RESERVED_BYTES = 256 * MIB
 /** On a smaller disk, a tenth is left free, plus space for LevelDB's memory; on a tiny one, a share. */
@@ -179,7 +179,7 @@ export class LevelSnapshotStore implements SnapshotStore {
   }
 
   compact(from: string, to: string): Promise<void> {
-    return this.#database.read('compacting', (db) => db.compactRange(from, to), UNHURRIED_MS)
+    return this.#database.read('compacting', (db) => db.compactRange(from, to), COMPACTION_TIMEOUT_MS)
   }
 
   close(): Promise<void> {

@@ -14,7 +14,7 @@ export interface MeantCluster {
 }
 
 /** The node has no cluster yet, or the caller may not ask. The call itself then gets its own answer. */
-const UNTOLD: readonly ErrorCode[] = ['NOT_READY', 'PERMISSION_DENIED']
+const TOLERATED_CODES: readonly ErrorCode[] = ['NOT_READY', 'PERMISSION_DENIED']
 
 /** @throws CacheError CONFIGURATION if `found` is the name of another cluster */
 export function requireMeant(meant: MeantCluster | undefined, found: string): void {
@@ -33,7 +33,7 @@ export function onlyMeant(channel: AdminChannelPort, meant: MeantCluster): Admin
       requireMeant(meant, ((await channel.call('status', {}, timeoutMs)) as StatusReply).clusterName)
       isChecked = true
     } catch (error) {
-      if (!UNTOLD.includes(toCacheError(error).code)) throw error
+      if (!TOLERATED_CODES.includes(toCacheError(error).code)) throw error
     }
   }
   return {

@@ -30,7 +30,7 @@ export class S3FifoPolicy implements ReplaceablePolicy {
   #newest: EntryIndex = NIL
   /** The last victim from the small queue. It leaves a ghost when it is removed. */
   #unproven: EntryIndex = NIL
-  /** Entries of the main queue that have their turn before the inherited ones. */
+  /** Entries of the main queue that are examined before the inherited ones. */
   #passesBeforeInherited = 0
 
   constructor(parts: PolicyParts) {

@@ -127,11 +127,11 @@ export class Topic {
     const { length } = this.#brokers
     const all = this.#brokers.map((broker) => ({ ...this.#settings, bootstrapBrokers: [broker] }))
     if (all[0] !== undefined && length === 1) return all[0]
-    const turn = integerBetween(systemRandom, 0, length - 1)
+    const offset = integerBetween(systemRandom, 0, length - 1)
     const ended = new AbortController()
     setMaxListeners(0, ended.signal)
     const answers = all.map(async (settings, i) => {
-      await sleep(systemScheduler, ((i + turn) % length) * HEAD_START_MS, ended.signal)
+      await sleep(systemScheduler, ((i + offset) % length) * HEAD_START_MS, ended.signal)
       const client = new this.library.Base(settings)
       try {
         await unlessAborted(client.metadata({ topics: [this.name] }), ended.signal)

@@ -35,7 +35,7 @@ export interface Lane {
   readonly partition: number
   /** Of the next fetch. */
   offset: bigint
-  /** The offset of the next message that will be written, as the last fetch has told. */
+  /** The offset of the next message that will be written, as the last fetch has reported. */
   end: bigint | undefined
   readonly waiting: Stored[]
 }

@@ -13,7 +13,7 @@ export interface FeedOptions {
   readonly kinds: readonly string[]
 }
 
-interface Heard {
+interface Received {
   readonly incarnation: string
   readonly lastId: number
 }
@@ -21,7 +21,7 @@ interface Heard {
 export class EventFeed {
   readonly #options: FeedOptions
   /** The last event received, by node. */
-  readonly #heard = new Map<string, Heard>()
+  readonly #received = new Map<string, Received>()
   readonly #filter = new ClusterEventFilter()
 
   constructor(options: FeedOptions) {
@@ -30,22 +30,22 @@ export class EventFeed {
 
   requestFor(nodeId: string): ListEventsRequest {
     const { withinMs, kinds } = this.#options
-    const heard = this.#heard.get(nodeId)
-    return { afterId: heard?.lastId ?? 0, withinMs: heard === undefined ? withinMs : 0, kinds }
+    const received = this.#received.get(nodeId)
+    return { afterId: received?.lastId ?? 0, withinMs: received === undefined ? withinMs : 0, kinds }
   }
 
   /** @returns the new events, in order of time */
   take(replies: readonly ListEventsReply[]): readonly EventMessage[] {
     const fresh: EventMessage[] = []
     for (const { nodeId, incarnation, events } of replies) {
-      const before = this.#heard.get(nodeId)
+      const before = this.#received.get(nodeId)
       const isOther = before !== undefined && before.incarnation !== incarnation
-      const heardId = before?.lastId ?? 0
+      const receivedId = before?.lastId ?? 0
       // Without a match, the request named an event of an earlier process, or asked for all events because the node
       // behind the address was unknown.
-      if (!isOther) fresh.push(...events.filter(({ id }) => id > heardId))
-      const lastId = isOther ? 0 : Math.max(heardId, events.at(-1)?.id ?? 0)
-      this.#heard.set(nodeId, { incarnation, lastId })
+      if (!isOther) fresh.push(...events.filter(({ id }) => id > receivedId))
+      const lastId = isOther ? 0 : Math.max(receivedId, events.at(-1)?.id ?? 0)
+      this.#received.set(nodeId, { incarnation, lastId })
     }
     fresh.sort((a, b) => a.timeMs - b.timeMs || compare(a.nodeId, b.nodeId) || a.id - b.id)
     return fresh.filter((event) => this.#filter.isFirst(event))

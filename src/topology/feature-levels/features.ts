@@ -47,13 +47,16 @@ const LEVEL_OF = {
   security: 6,
   /** The record names its last forced recovery, and so do the greetings of nodes (control/recovery/lineage.ts). */
   forcedRecovery: 7,
-  /** Nodes tell primaries how much of their memory these may fill (frame ALLOWANCE). */
+  /** Nodes tell primaries how much of their memory these may fill (frame MEMORY_QUOTA). */
   allowances: 7,
   /** The ring names the nodes that an operator has failed over. */
   failovers: 7,
   /** A placement group may have nodes of its own, and its factor and nodes may change. */
   groupPlacing: 7,
-  /** Nodes order invalidations of tags by marks, which they tell each other, and entries have stamps. */
+  /**
+   * Nodes order invalidations of tags by invalidation stamps, which they tell each other, and entries have write
+   * stamps.
+   */
   tagMarks: 7,
   /** A key holds a state for each of its rate limits (replication/primary/key-limits.ts). */
   severalLimits: 7,

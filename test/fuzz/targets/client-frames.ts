@@ -81,7 +81,7 @@ const locks = target<readonly ListedLock[]>({
 })
 
 const kept = target<readonly Tracked[]>({
-  name: 'KEPT',
+  name: 'TRACKED',
   samples: () => [...golden('near.txt', 'RESPONSE kept')].map((body) => body.slice(10)),
   refusals: ['PROTOCOL_ERROR'],
   read: (body) => untilEnd(body, readTracked),

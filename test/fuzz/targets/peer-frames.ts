@@ -132,7 +132,7 @@ export const peerFrames: readonly Target[] = [
   frame('VERIFY', decodeVerify, encodeVerify),
   frame('VERIFIED', decodeVerified, encodeVerified),
   frame('SILENCE', decodeSilence, (silence) => encodeSilence(FrameType.silence, silence)),
-  frame('ALLOWANCE', decodeMemoryQuota, encodeMemoryQuota),
+  frame('MEMORY_QUOTA', decodeMemoryQuota, encodeMemoryQuota),
   control,
   gossip,
   log,

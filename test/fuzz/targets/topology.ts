@@ -57,8 +57,8 @@ const partitions = target<Topology>({
   read: (body) => readPartitionChanges(new ByteReader(body, Math.min(1, body.length)), known, 'client'),
   write: (topology) => {
     const changed = known.partitions.flatMap((one, p) => (one === topology.partitions[p] ? [] : [p]))
-    const told = changedPartitions(known, topology, 'client')
-    if (told === undefined) throw new Error('a change of partitions changed something else')
+    const forClient = changedPartitions(known, topology, 'client')
+    if (forClient === undefined) throw new Error('a change of partitions changed something else')
     const w = new ByteWriter(256)
     w.uint8(0x86)
     writePartitionChanges(w, known, topology, changed, 'client')

@@ -163,7 +163,7 @@ export class Application {
       const value = keys.fresh(key)
       const durability = uniform(random) < 0.1 ? 'all' : 'quorum'
       await this.#call(key, 'set', { value }, async () =>
-        this.#told(key, await cache.set(key, value, { durability })),
+        this.#noteVersion(key, await cache.set(key, value, { durability })),
       )
     } else if (dice < 0.65) {
       const value = keys.fresh(key)
@@ -200,7 +200,7 @@ export class Application {
       if (uniform(random) < 0.4) return { value: ((await cache.get(key, { read })) ?? null) as number | null }
       const entry = await cache.getEntry(key, { read })
       if (entry === undefined) return { value: null }
-      return { value: entry.value as number, ...this.#told(key, entry.version) }
+      return { value: entry.value as number, ...this.#noteVersion(key, entry.version) }
     }
     return this.#call(key, 'get', {}, perform, true)
   }
@@ -236,7 +236,7 @@ export class Application {
           if (result.outcome === 'unknown') open[i]?.unknown()
           else open[i]?.fail()
         } else if (result !== undefined) {
-          open[i]?.ok(this.#told(key, result))
+          open[i]?.ok(this.#noteVersion(key, result))
         }
       })
     } catch (error) {
@@ -271,7 +271,7 @@ export class Application {
     const batch = cache.batch().set(register, value).increment(counter)
     if (uniform(random) < 0.5) batch.has(register)
     const [set, sum] = await batch.execute()
-    this.#ended(open[0], set, (version) => this.#told(register, version as Version))
+    this.#ended(open[0], set, (version) => this.#noteVersion(register, version as Version))
     this.#ended(open[1], sum, (total) => ({ value: total as number }))
   }
 
@@ -338,13 +338,13 @@ export class Application {
     return known
   }
 
-  #told(key: string, version: Version): HistoryOutput {
+  #noteVersion(key: string, version: Version): HistoryOutput {
     this.#versions.set(key, version)
     return { version: text(version) }
   }
 
   #met(key: string, result: SetResult<unknown>): HistoryOutput {
-    if (result.ok) return { applied: true, ...this.#told(key, result.version) }
+    if (result.ok) return { applied: true, ...this.#noteVersion(key, result.version) }
     const { current } = result
     if (current === undefined) return { applied: false, found: null }
     this.#versions.set(key, current.version)

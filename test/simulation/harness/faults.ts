@@ -1,7 +1,7 @@
 /**
  * What goes wrong in a run, drawn at random: single faults, and the combinations that random ones rarely reach (the primary
- * dies just after a slow backup left its set; the new primary dies during its takeover; the primary is cut off from its
- * peers while clients reach it).
+ * dies just after a slow follower left its set; the new primary dies during its takeover; the primary is cut off from
+ * its peers while clients reach it).
  *
  * Processes lose their memory only as long as every partition keeps a set that holds all that was acknowledged, so that no
  * acknowledged write may be lost, whatever else happens.
@@ -68,7 +68,7 @@ export class Faults {
       [4, 'a write to a disk fails', () => this.#anyNode().disk.failWrite()],
       [4, 'a sync fails', () => this.#anyNode().disk.failSync()],
       [3, 'disk hangs', () => this.#hangDisk()],
-      [10, 'slow backup, then its primary dies', () => this.#slowBackupThenCrash()],
+      [10, 'slow backup, then its primary dies', () => this.#slowFollowerThenCrash()],
       [8, 'primary dies, and then its successor', () => this.#successorDies()],
       [8, 'primary cut off from its peers, clients reach it', () => this.#isolatePrimary()],
       [6, 'two of a set cut off', () => this.#cutTwoOfSet()],
@@ -307,12 +307,12 @@ export class Faults {
     })
   }
 
-  #slowBackupThenCrash(): void {
+  #slowFollowerThenCrash(): void {
     const { cluster } = this.#ports
     const partition = this.#anyPartition()
-    const [primary, backup] = [this.#nodeAt(partition?.primary), this.#nodeAt(partition?.inSync[1])]
-    if (primary === undefined || backup === undefined) return
-    this.#cut(bothWays([primary.nodeId], [backup.nodeId]), this.#between(900, 2200))
+    const [primary, follower] = [this.#nodeAt(partition?.primary), this.#nodeAt(partition?.inSync[1])]
+    if (primary === undefined || follower === undefined) return
+    this.#cut(bothWays([primary.nodeId], [follower.nodeId]), this.#between(900, 2200))
     cluster.time.after(this.#between(900, 2600), () => {
       if (!this.#over) this.#kill(primary)
     })

@@ -33,14 +33,14 @@ export function unhealed(cluster: Pick<TestCluster, 'nodes'>): string[] {
       const core = cluster.nodes.find((one) => one.core?.incarnation === incarnation)?.core
       return core?.dataPlane?.replicator.replica(index)
     })
-    const [primary, ...backups] = held
+    const [primary, ...followers] = held
     if (primary?.role !== 'primary') problems.push(`partition ${index} is not served`)
     else if (primary.waiting > 0)
       problems.push(`partition ${index}: ${primary.waiting} operations still wait`)
-    for (const backup of backups) {
-      if (backup?.role !== 'backup' || backup.lastSequence !== primary?.lastSequence)
+    for (const follower of followers) {
+      if (follower?.role !== 'backup' || follower.lastSequence !== primary?.lastSequence)
         problems.push(
-          `partition ${index}: a backup (${backup?.role}) stands at ${backup?.lastSequence} of ${primary?.lastSequence}`,
+          `partition ${index}: a follower (${follower?.role}) stands at ${follower?.lastSequence} of ${primary?.lastSequence}`,
         )
     }
   })

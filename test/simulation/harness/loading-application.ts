@@ -307,8 +307,8 @@ export class LoadingApplication {
   #failed(what: string, error: unknown): CacheError | undefined {
     if (error instanceof DatabaseError) return undefined
     if (error instanceof CacheError && EXPECTED.has(error.code)) return error
-    const told = error instanceof Error ? error.stack : String(error)
-    this.#ports.violation(`${this.#ports.name} ${what} ended ${told}`)
+    const description = error instanceof Error ? error.stack : String(error)
+    this.#ports.violation(`${this.#ports.name} ${what} ended ${description}`)
     return undefined
   }
 

@@ -189,8 +189,11 @@ export class LostMajority {
     after.partitions.forEach(({ partitionEpoch, primary }, p) => {
       if (partitionEpoch <= (before.partitions[p]?.partitionEpoch ?? 0) + 1)
         log.violation(`partition ${p}: the epoch ${partitionEpoch} is not new`)
-      const heir = cluster.nodes.find(({ nodeId }) => nodeId === after.nodes[primary]?.nodeId) as TestNode
-      if (logEnd(heir, p) < (longest[p] ?? -1)) log.violation(`partition ${p} does not keep its longest log`)
+      const newPrimary = cluster.nodes.find(
+        ({ nodeId }) => nodeId === after.nodes[primary]?.nodeId,
+      ) as TestNode
+      if (logEnd(newPrimary, p) < (longest[p] ?? -1))
+        log.violation(`partition ${p} does not keep its longest log`)
     })
     await this.#until('the survivors follow', () =>
       running.every(({ core }) => core?.control.topology?.recovery === after.recovery),
@@ -265,7 +268,10 @@ export class LostMajority {
   }
 }
 
-/** Where the node's complete copy of the partition ends, as one number; −1: it has none. A whole learner has one (R46). */
+/**
+ * Where the node's complete copy of the partition ends, as one number; −1: it has none. A caught-up learner has one
+ * (R46).
+ */
 function logEnd({ core }: TestNode, partition: number): number {
   const replica = core?.dataPlane?.replicator.replica(partition)
   if (replica === undefined || (replica.state.kind === 'learner' && !replica.state.learner.isCaughtUp))

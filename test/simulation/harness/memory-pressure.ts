@@ -36,7 +36,7 @@ const FILLS_MAX = 3
 const UNEVEN = 1.25
 /** Two heartbeats: each node has divided its room, and each primary has evicted. */
 const SETTLE_MS = 600
-/** Below the watermark, for the tables and spare segments of a node, and the error of an allowance in flight. */
+/** Below the watermark, for the tables and spare segments of a node, and the error of a memory quota in flight. */
 const OTHER_BYTES_MAX = 3 * MIB
 
 export class MemoryPressure {

@@ -15,7 +15,7 @@ const CHANNELS = ['news-0', 'news-1', 'news-2', 'talk']
 const PATTERN = 'news-*'
 const SUBSCRIPTIONS_MAX = 6
 /** A client notices within this time that a node is cut off from it. */
-const TOLD_MS_MAX = 10_000
+const NOTIFICATION_MS_MAX = 10_000
 /** A call may end this much later than it should. */
 const LATE_MS = 100
 
@@ -137,7 +137,7 @@ export class MessagingApplication {
     const { name, witness, violation } = this.#ports
     for (const seen of this.#subscriptions) {
       for (const one of witness.published) {
-        const wasLive = one.beganMs >= seen.liveMs && one.beganMs < seen.endedMs - TOLD_MS_MAX
+        const wasLive = one.beganMs >= seen.liveMs && one.beganMs < seen.endedMs - NOTIFICATION_MS_MAX
         if (one.outcome !== 'done' || !wasLive || !takes(seen, one.channel) || seen.messages.has(one))
           continue
         if (seen.missedMs.some((ms) => ms >= one.beganMs)) continue

@@ -40,7 +40,7 @@ export interface PartlyHealedParts {
 export class PartlyHealed {
   /** Calls that succeeded while a node was away. */
   served = 0
-  /** The longest that a partition owed a call. */
+  /** The longest that a partition left a call unanswered. */
   #longestMs = 0
   readonly #parts: PartlyHealedParts
   /** With what brings each of them back. */

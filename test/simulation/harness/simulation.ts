@@ -273,8 +273,8 @@ class Run {
       this.#coverage.locks += locks
       this.#coverage.lostLocks += lost
     }
-    for (const { told, resumed, missed } of watching) {
-      this.#coverage.watched += told
+    for (const { received, resumed, missed } of watching) {
+      this.#coverage.watched += received
       this.#coverage.resumed += resumed
       this.#coverage.missed += missed
     }

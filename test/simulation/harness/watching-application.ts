@@ -1,7 +1,7 @@
 /**
  * An application that changes entries of its own and watches those of all, by key and by pattern. Now and then it ends a watch and
- * goes on from its cursor. Each change that was acknowledged since the watch first began is told once and in the order of its key,
- * or `missed` follows what was told before it.
+ * goes on from its cursor. Each change that was acknowledged since the watch first began is delivered once and in the
+ * order of its key, or `missed` follows what was delivered before it.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -15,8 +15,8 @@ import { EXPECTED } from './application.ts'
 const PATTERN = 'watched-*'
 const KEYS = 2
 const TRAILS_MAX = 3
-/** What was written is told within this time where nothing fails. */
-const TOLD_MS_MAX = 30_000
+/** What was written is delivered within this time where nothing fails. */
+const NOTIFICATION_MS_MAX = 30_000
 
 interface Written {
   /** Rises with each write of the key. A set stores it. */
@@ -32,12 +32,12 @@ interface Trail {
   /** Undefined for the pattern. */
   readonly key: string | undefined
   readonly liveMs: number
-  readonly told: Told[]
+  readonly received: ReceivedChange[]
   cursor: string
   watch: Watch | undefined
 }
 
-type Told = { readonly type: Change['type']; readonly key: string; readonly n: number }
+type ReceivedChange = { readonly type: Change['type']; readonly key: string; readonly n: number }
 
 export class WatchWitness {
   readonly written: Map<string, Written[]> = new Map()
@@ -75,7 +75,7 @@ export class WatchingApplication {
   readonly #ports: WatchingPorts
   readonly #trails: Trail[] = []
   /** Changes that it was told of, watches that went on from a cursor, and how often changes were missing. */
-  told = 0
+  received = 0
   resumed = 0
   missed = 0
 
@@ -100,7 +100,10 @@ export class WatchingApplication {
       for (let left = 10; trail.watch === undefined && left > 0; left--) await this.#resume(trail)
   }
 
-  /** To be called once all have gone on and written for the last time, which reaches each watch. Then what was told is compared. */
+  /**
+   * To be called once all have gone on and written for the last time, which reaches each watch. Then what was delivered
+   * is compared.
+   */
   async finish(): Promise<void> {
     const { witness, violation, name } = this.#ports
     for (const trail of this.#trails) {
@@ -110,10 +113,10 @@ export class WatchingApplication {
           return (
             !concerns(trail, key) ||
             last === undefined ||
-            trail.told.some((one) => one.key === key && one.n === last.n)
+            trail.received.some((one) => one.key === key && one.n === last.n)
           )
         })
-      for (let leftMs = TOLD_MS_MAX; !isThere() && leftMs > 0; leftMs -= 100)
+      for (let leftMs = NOTIFICATION_MS_MAX; !isThere() && leftMs > 0; leftMs -= 100)
         await sleep(this.#ports.host, 100)
       if (!isThere()) violation(`${name} is not told of the last change of ${trail.key ?? PATTERN}`)
       await trail.watch?.close()
@@ -136,7 +139,7 @@ export class WatchingApplication {
     const what = `${name}, which watches ${trail.key ?? PATTERN},`
     const byNumber = new Map(all.map((one) => [one.n, one]))
     let newest = 0
-    for (const one of trail.told) {
+    for (const one of trail.received) {
       if (one.type !== 'set' || one.key !== key) continue
       const written = byNumber.get(one.n)
       if (written === undefined || written.outcome === 'failed')
@@ -147,15 +150,15 @@ export class WatchingApplication {
     }
     for (const { n, type, beganMs, outcome } of all) {
       if (outcome !== 'done' || beganMs < trail.liveMs) continue
-      const isKnown = (one: Told): boolean =>
+      const isKnown = (one: ReceivedChange): boolean =>
         one.key === key && one.type === 'set' && byNumber.get(one.n)?.outcome === 'done'
-      const before = trail.told.findLastIndex((one) => isKnown(one) && one.n < n)
-      const after = trail.told.findIndex((one) => isKnown(one) && one.n > n)
-      const between = trail.told.slice(before + 1, after < 0 ? undefined : after)
-      const isTold = between.some(
+      const before = trail.received.findLastIndex((one) => isKnown(one) && one.n < n)
+      const after = trail.received.findIndex((one) => isKnown(one) && one.n > n)
+      const between = trail.received.slice(before + 1, after < 0 ? undefined : after)
+      const isReceived = between.some(
         (one) => one.key === key && one.type === type && (type === 'delete' || one.n === n),
       )
-      if (isTold || trail.told.slice(before + 1).some((one) => one.type === 'missed')) continue
+      if (isReceived || trail.received.slice(before + 1).some((one) => one.type === 'missed')) continue
       violation(`${what} was not told of the ${type} ${n} of ${key} at ${beganMs.toFixed(1)} ms`)
     }
   }
@@ -193,7 +196,7 @@ export class WatchingApplication {
     if (this.#trails.length >= TRAILS_MAX) return
     await this.#attempt('watch', async () => {
       const watch = await cache.watch(key ?? { pattern: PATTERN })
-      const trail: Trail = { key, liveMs: witness.nowMs, told: [], cursor: watch.cursor, watch }
+      const trail: Trail = { key, liveMs: witness.nowMs, received: [], cursor: watch.cursor, watch }
       this.#trails.push(trail)
       void this.#follow(trail, watch)
     })
@@ -229,10 +232,10 @@ export class WatchingApplication {
     for await (const change of watch) {
       const key = change.type === 'missed' ? '' : change.key
       const n = change.type === 'set' ? Number(change.value) : 0
-      trail.told.push({ type: change.type, key, n })
+      trail.received.push({ type: change.type, key, n })
       this.#ports.say?.(`${this.#ports.name} is told: ${change.type} ${key} ${n}`)
       if (change.type === 'missed') this.missed++
-      else this.told++
+      else this.received++
     }
   }
 

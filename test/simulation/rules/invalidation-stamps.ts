@@ -99,7 +99,7 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
     return (await bench.read(0, 'k')) === 'new' ? undefined : 'an acknowledged write is gone'
   }),
   schedule(
-    'a mark that was dropped still counts',
+    'an invalidation stamp that was dropped still counts',
     ['mark-floor', 'read-checks-marks'],
     LEVEL,
     async (bench) => {
@@ -156,12 +156,17 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
     await bench.time.advance(10)
     return returns(bench, scanToDelete(client, 'k*'))
   }),
-  schedule('a mark outlasts the node that made it', ['search-confirmed'], LEVEL, async (bench) => {
-    const client = await withEntry(bench)
-    bench.isolate(0)
-    const { status } = await bench.run(invalidateTags(client, bench.epoch, ['page'], { timeoutMs: 300 }))
-    return status === Status.ok ? readsOld(bench, await takeOver(bench)) : undefined
-  }),
+  schedule(
+    'an invalidation stamp outlasts the node that made it',
+    ['search-confirmed'],
+    LEVEL,
+    async (bench) => {
+      const client = await withEntry(bench)
+      bench.isolate(0)
+      const { status } = await bench.run(invalidateTags(client, bench.epoch, ['page'], { timeoutMs: 300 }))
+      return status === Status.ok ? readsOld(bench, await takeOver(bench)) : undefined
+    },
+  ),
   clusterSchedule(
     'an invalidation waits for near caches that keep a deleted entry',
     ['search-waits-for-clients'],
@@ -182,7 +187,7 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'what is written after an invalidation is newer than all its marks',
+    'what is written after an invalidation is newer than all its invalidation stamps',
     ['search-waits-for-peers'],
     { ...LEVEL, partitions: 2 },
     async (bench) => {
@@ -198,7 +203,7 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'a learner gets the marks of a dead primary',
+    'a learner gets the invalidation stamps of a dead primary',
     ['marks-relayed'],
     { ...LEVEL, nodes: 4 },
     async (bench) => {
@@ -213,7 +218,7 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
       return readsOld(bench, await bench.client(3))
     },
   ),
-  schedule('marks outlast a broken stream', ['marks-resent'], LEVEL, async (bench) => {
+  schedule('invalidation stamps outlast a broken stream', ['marks-resent'], LEVEL, async (bench) => {
     const client = await withEntry(bench)
     bench.isolate(0)
     const answer = invalidateTags(client, bench.epoch, ['page'])
@@ -224,12 +229,12 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
     return readsOld(bench, await takeOver(bench))
   }),
   schedule(
-    'a new primary gets the marks that it has missed',
+    'a new primary gets the invalidation stamps that it has missed',
     ['marks-before-positions'],
     LEVEL,
     async (bench) => {
       const client = await withEntry(bench)
-      // The next heartbeat of the other backup, which would bring the mark, is as far away as possible.
+      // The next heartbeat of the other follower, which would bring the invalidation stamp, is as far away as possible.
       const sender = bench.node(2).plane?.replicator.shipping.peer(1)
       const sentMs = sender?.lastSentMs
       await bench.waitFor(() => sender?.lastSentMs !== sentMs)
@@ -252,7 +257,7 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
     return (await bench.read(0, 'k')) === 'rewritten' ? readsOld(bench, client) : 'it was not rewritten'
   }),
   schedule(
-    'a majority read shows no mark that may be lost',
+    'a majority read shows no invalidation stamp that may be lost',
     ['marked-read-confirmed'],
     LEVEL,
     async (bench) => {
@@ -277,7 +282,7 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
     },
   ),
   clusterSchedule(
-    'marks outlast a restart',
+    'invalidation stamps outlast a restart',
     ['snapshot-has-marks'],
     { nodes: 1, node: { snapshots: { intervalMs: 1000, onStop: true, keepFulls: 2, bytesPerSecond: 0 } } },
     async (cluster) => {
@@ -295,7 +300,7 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'nodes of an earlier release get no marks',
+    'nodes of an earlier release get no invalidation stamps',
     ['marks-need-level'],
     { featureLevel: 6 },
     async (bench) => {
@@ -313,7 +318,7 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
       return admin.get('page:1')
     },
   ),
-  guarded('its marks hide nothing else', 'mark-within-grants', async (shop, admin) => {
+  guarded('its invalidation stamps hide nothing else', 'mark-within-grants', async (shop, admin) => {
     await shop.invalidateTags('layout')
     return admin.get('page:1', { tags: 'layout' })
   }),

@@ -134,8 +134,8 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
       const client = await bench.client(0)
       await bench.write(client, 'k', 'old', { durability: 3 })
       const node = bench.positionOf(1)
-      const backup = { partition: 0, partitionEpoch: bench.epoch, node }
-      bench.commit({ kind: 'ReplicaRemoved', replicas: [backup] })
+      const follower = { partition: 0, partitionEpoch: bench.epoch, node }
+      bench.commit({ kind: 'ReplicaRemoved', replicas: [follower] })
       await bench.waitFor(() => bench.record.unsettled.length === 0)
       await bench.run(client.delete('k'))
       // It begins to learn, with what it held before as a start, and hears nothing of the rest.

@@ -87,7 +87,7 @@ export const LEASE_SCHEDULES: readonly Schedule[] = [
     return bench.overlaps(1, 0, 1500)
   }),
   schedule(
-    'a primary without backups needs the voters, and a partition that starts over waits for it',
+    'a primary without followers needs the voters, and a partition that starts over waits for it',
     ['lone-primary-needs-voters', 'recovered-waits'],
     { replicas: 1 },
     startsOver,

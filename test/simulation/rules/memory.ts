@@ -18,7 +18,7 @@ function smallNodes(partitionCount: number, more: TestClusterOptions = {}): Test
 
 export const MEMORY_SCHEDULES: readonly Schedule[] = [
   clusterSchedule(
-    'all primaries make room for a backup with less memory',
+    'all primaries make room for a follower with less memory',
     ['pressure-reaches-primaries'],
     smallNodes(12, { eachNode: (nodeId) => (nodeId === 'node-1' ? {} : { memoryLimitBytes: 64 * MIB }) }),
     async (cluster) => (await write(cluster, await connect(cluster), 500)) ?? unevenness(cluster),
@@ -87,7 +87,7 @@ export const MEMORY_SCHEDULES: readonly Schedule[] = [
       await write(cluster, await connect(cluster), 350)
       await cluster.time.advance(1000)
       const before = planes(cluster)[0]?.engine.stats.entries ?? 0
-      // The new allowance of node-2 arrives long after node-1 has learned that it is primary.
+      // The new memory quota of node-2 arrives long after node-1 has learned that it is primary.
       cluster.network.delay('node-2', 'node-1', 150)
       cluster.network.delay('node-1', 'node-2', 150)
       drain(cluster, 2)

@@ -52,7 +52,7 @@ function handOver(cluster: TestCluster): void {
     throw new Error('no move')
 }
 
-/** Changes of the key `k`, with the tag `t`, of which clients are told for a whole partition. */
+/** Changes of the key `k`, with the tag `t`, of which clients are notified for a whole partition. */
 const WHOLE_PARTITION: Record<string, (cache: Cache, cluster: TestCluster) => Promise<unknown>> = {
   'a clear': (cache) => cache.clear(),
   'a tag invalidation': (cache) => cache.invalidateTags('t'),
@@ -252,7 +252,7 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
     ),
   ),
   near(
-    'a new primary shows no write that was never told',
+    'a new primary shows no write of which no client was notified',
     ['coherent-takeover-waits', 'coherent-shown-when-told'],
     {},
     async (bench) => {

@@ -135,7 +135,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'a primary that is cut off from its backups leaves their set as it is',
+    'a primary that is cut off from its followers leaves their set as it is',
     ['shrink-in-touch'],
     { ...LEVEL, nodes: 5, node: { replicaTimeoutMs: 700 } },
     async (bench) => {

@@ -32,7 +32,7 @@ export const TAKEOVER_SCHEDULES: readonly Schedule[] = [
     return found === 'v' ? undefined : `the acknowledged write is gone: ${found}`
   }),
   schedule(
-    'a backup that has answered a new primary ignores the old one',
+    'a follower that has answered a new primary ignores the old one',
     ['adopt-before-answer'],
     {},
     async (bench) => {

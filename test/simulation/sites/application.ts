@@ -135,7 +135,7 @@ export class Application {
       const tookMs = world.nowMs() - begunMs
       if (
         site.isSpared &&
-        !site.losesBackups &&
+        !site.losesFollowers &&
         begunMs >= world.changingUntilMs &&
         tookMs > LOCAL_CALL_MS_MAX
       )

@@ -144,7 +144,7 @@ export class Rest {
 
   async #useConflicts(): Promise<void> {
     const key = '{b}:disputed'
-    const told = (): number =>
+    const conflictCount = (): number =>
       this.#members.flatMap(({ synchronizers }) => synchronizers.conflicts).filter((one) => one === key)
         .length
     const rivals = this.#senders.slice(0, 2)
@@ -155,8 +155,8 @@ export class Rest {
     })
     // A set that was slow may have seen the other.
     if (writes.every(({ begunMs, storedMs }) => storedMs - begunMs < 4))
-      await this.#until('two sets at once raise no conflict', async () => told() > 0)
-    if (told() > 1) this.#world.log.violation(`two sets at once raise ${told()} conflicts`)
+      await this.#until('two sets at once raise no conflict', async () => conflictCount() > 0)
+    if (conflictCount() > 1) this.#world.log.violation(`two sets at once raise ${conflictCount()} conflicts`)
   }
 
   async #useInvalidations({ application }: Member): Promise<void> {

@@ -25,8 +25,8 @@ export class Site {
   readonly cluster: TestCluster
   /** Whether nothing ever happens to its nodes, so that no call has a reason to wait. */
   isSpared: boolean
-  /** With a tiny backlog a backup falls behind by itself, and calls wait while it leaves the in-sync set. */
-  readonly losesBackups: boolean
+  /** With a tiny backlog a follower falls behind by itself, and calls wait while it leaves the in-sync set. */
+  readonly losesFollowers: boolean
   /** Whether a fault of its nodes is under way. There is one at a time, so that only a disaster loses data. */
   isTroubled = false
   /** Since when its changes travel. Undefined while they don't, and while the operator changes that. */
@@ -36,7 +36,7 @@ export class Site {
   aloneSinceMs = 0
   readonly #world: World
   readonly #wallOffsetMs: number
-  readonly #hasBackups: boolean
+  readonly #hasFollowers: boolean
   readonly #skewed = new Set<SimulatedHost>()
   readonly #slowness: Slowness
   readonly #speeds: Speeds
@@ -49,13 +49,13 @@ export class Site {
     this.#world = world
     this.name = name
     this.isSpared = !world.hasFaults || world.chance(0.3)
-    this.#hasBackups = world.chance(0.3)
+    this.#hasFollowers = world.chance(0.3)
     this.#wallOffsetMs = world.between(0, world.skewMs)
     const backlogBytes =
       world.hasFaults && world.chance(0.4) ? world.pick([512, 1024, 4096, 131_072]) : undefined
-    this.losesBackups = this.#hasBackups && backlogBytes === 512
+    this.losesFollowers = this.#hasFollowers && backlogBytes === 512
     world.log.say(
-      `${name}: ${JSON.stringify({ hasBackups: this.#hasBackups, backlogBytes, wallOffsetMs: this.#wallOffsetMs })}`,
+      `${name}: ${JSON.stringify({ hasBackups: this.#hasFollowers, backlogBytes, wallOffsetMs: this.#wallOffsetMs })}`,
     )
     const { brokenRules } = world.options
     const seed = world.newSeed()
@@ -63,10 +63,10 @@ export class Site {
       site: name,
       ...(beside && { beside: beside.cluster }),
       seed,
-      nodes: this.#hasBackups ? 3 : 1,
+      nodes: this.#hasFollowers ? 3 : 1,
       node: {
         partitionCount: world.partitionCount,
-        replicationFactor: this.#hasBackups ? world.pick([2, 3]) : 1,
+        replicationFactor: this.#hasFollowers ? world.pick([2, 3]) : 1,
         rebalance: { joinSettleMs: 100 },
         ...loweredLimits(seed),
         ...((world.upheaval === 'restart' || world.upheaval === 'loss') && { snapshots: SNAPSHOTS }),
@@ -117,10 +117,10 @@ export class Site {
     const world = this.#world
     const { cluster } = this
     const node = world.pick(this.#nodes)
-    const joined = this.#nodes.find((one) => cluster.nodes.indexOf(one) >= (this.#hasBackups ? 3 : 1))
+    const joined = this.#nodes.find((one) => cluster.nodes.indexOf(one) >= (this.#hasFollowers ? 3 : 1))
     await this.#inTrouble(async () => {
-      if (this.#hasBackups && world.chance(0.3)) await this.#cutOff(node)
-      else if (this.#hasBackups && world.chance(0.5)) {
+      if (this.#hasFollowers && world.chance(0.3)) await this.#cutOff(node)
+      else if (this.#hasFollowers && world.chance(0.5)) {
         world.count('nodes killed', node.nodeId)
         cluster.killNode(node)
         await sleep(cluster.time, world.between(50, 1200))
@@ -141,7 +141,7 @@ export class Site {
   }
 
   get mayHealPartly(): boolean {
-    return this.#hasBackups && !this.isSpared && this.isMember
+    return this.#hasFollowers && !this.isSpared && this.isMember
   }
 
   /** Some of its nodes stay away for minutes, and it must serve without them. */
@@ -195,7 +195,7 @@ export class Site {
         this.#nodes.map((node) => sleep(cluster.time, world.between(0, spreadMs)).then(() => act(node))),
       )
     this.isSpared = false
-    if (this.#hasBackups && this.#isResuming) world.isResumptionCut = true
+    if (this.#hasFollowers && this.#isResuming) world.isResumptionCut = true
     const fault = async (): Promise<void> => {
       await each((node) => (node === crashing ? cluster.killNode(node) : cluster.stopNode(node)))
       await sleep(cluster.time, world.between(50, 1500))

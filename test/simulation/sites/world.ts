@@ -101,7 +101,10 @@ export class World {
     this.witness = new SiteWitness({ mode, skewMs, nowMs, violation: (what) => this.log.violation(what) })
   }
 
-  /** A site with backups was stopped again before its streams had caught up. Those lack the log, so a gap is allowed (X15). */
+  /**
+   * A site with followers was stopped again before its streams had caught up. Those lack the log, so a gap is allowed
+   * (X15).
+   */
   isResumptionCut = false
 
   /** Whether nothing but orderly restarts happens, so that no entry may be lost. */

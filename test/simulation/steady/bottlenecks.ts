@@ -1,5 +1,5 @@
 /**
- * The cases in which the work itself is the limit, because calls have to take turns.
+ * The cases in which the work itself is the limit, because calls have to run one at a time.
  *
  * A run admits such calls at half of the capacity, in bursts of a few, and then they must meet a bound. An overloaded run
  * admits all of them. A call may then take long or fail, but its error must name the busy key.
@@ -11,17 +11,19 @@ export type BottleneckName = 'lock' | 'write-through' | 'large values' | 'optimi
 
 export interface Bottleneck {
   readonly name: BottleneckName
-  /** Whether the call needs a turn. */
+  /** Whether the call passes through the bottleneck. */
   takesTurn(call: Call, workload: Workload): boolean
-  /** The longest time of a turn, including the pause before a retry. */
+  /** The longest time for which a call occupies the bottleneck, including the pause before a retry. */
   turnMs(workload: Workload): number
-  /** Whether calls that need no turn wait behind those that do, to keep the order of their key. */
+  /**
+   * Whether calls that do not pass through the bottleneck wait behind those that do, to keep the order of their key.
+   */
   readonly delaysOthers: boolean
 }
 
 /** Writes of larger values to one key are sent one at a time. */
 export const LARGE_VALUE_BYTES: number = 32 * 1024
-/** Calls that may ask for their turn at the same time. */
+/** Calls that may arrive at the bottleneck at the same time. */
 const BURST = 3
 const UTILIZATION = 0.5
 /** The longest pause of a writer that has found another process writing its row. */
@@ -67,13 +69,13 @@ export function bottlenecksOf(workload: Workload): Bottleneck[] {
 }
 
 /** How long a call may wait for turns, in addition to its bound. It is 0 if no bottleneck concerns the call. */
-export function turnsAllowanceMs(call: Call, workload: Workload): number {
+export function queueingMarginMs(call: Call, workload: Workload): number {
   return bottlenecksOf(workload)
     .filter(({ takesTurn, delaysOthers }) => delaysOthers || takesTurn(call, workload))
     .reduce((sumMs, { turnMs }) => sumMs + BURST * turnMs(workload), 0)
 }
 
-/** Keeps the calls that take turns below the capacity, with a token bucket (GCRA) for each bottleneck. */
+/** Keeps the calls that run one at a time below the capacity, with a token bucket (GCRA) for each bottleneck. */
 export class Admission {
   readonly #workload: Workload
   /** For each bottleneck, the time at which its bucket is full again. */

@@ -87,7 +87,7 @@ export function longCallBoundMs({ keyCount }: LongCall, workload: Workload): num
 }
 
 /** A call may wait for a long call only if it has to remove, or to go through, what that writes. */
-export function longCallAllowanceMs(call: Call, workload: Workload): number {
+export function longCallMarginMs(call: Call, workload: Workload): number {
   const { longCall } = workload
   if (longCall === undefined || longCall.method === 'mget') return 0
   const removesItsTag = call.steps === 'tags' && call.effect === 'invalidate' && longCall.tag === BUSY_TAG

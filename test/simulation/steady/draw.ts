@@ -1,7 +1,7 @@
 /** Draws the workload of a seed. It combines only calls and features that are valid together. */
 
 import { integerBetween, type Random, SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { type BottleneckName, LARGE_VALUE_BYTES, turnsAllowanceMs } from './bottlenecks.ts'
+import { type BottleneckName, LARGE_VALUE_BYTES, queueingMarginMs } from './bottlenecks.ts'
 import { callBoundMs } from './bounds.ts'
 import { CLIENT_CALLS } from './client-calls.ts'
 import { PROXY_CALLS } from './proxy-calls.ts'
@@ -98,7 +98,7 @@ export function drawWorkload(seed: number): Workload {
 export function durationMs(workload: Workload): number {
   if (workload.isOverloaded) return OVERLOAD_MS
   const boundsMs = workload.calls.map(
-    ({ call }) => callBoundMs(call, workload) + turnsAllowanceMs(call, workload),
+    ({ call }) => callBoundMs(call, workload) + queueingMarginMs(call, workload),
   )
   return BOUNDS_PER_RUN * Math.max(...boundsMs)
 }
@@ -123,7 +123,7 @@ function drawRate(random: Random): number {
 }
 
 function drawClients(random: Random, overload: BottleneckName | undefined): number {
-  // Large values take turns within a client, and conflicts arise between proxies.
+  // Large values run one at a time within a client, and conflicts arise between proxies.
   if (overload === 'large values') return 1
   return overload === 'optimistic retries' ? 8 : pick(random, [1, 1, 1, 2, 3, 5])
 }

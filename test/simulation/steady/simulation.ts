@@ -12,8 +12,8 @@ import { noCoverage } from '../harness/coverage.ts'
 import { RunLog } from '../harness/run-log.ts'
 import type { RunOptions } from '../harness/scenario.ts'
 import type { SimulationReport } from '../harness/simulation.ts'
-import { Admission, bottlenecksOf, turnsAllowanceMs } from './bottlenecks.ts'
-import { callBoundMs, LOADS_PER_CHANGE, longCallAllowanceMs, longCallBoundMs } from './bounds.ts'
+import { Admission, bottlenecksOf, queueingMarginMs } from './bottlenecks.ts'
+import { callBoundMs, LOADS_PER_CHANGE, longCallBoundMs, longCallMarginMs } from './bounds.ts'
 import { CallRecord } from './call-record.ts'
 import { Database } from './database.ts'
 import { type Caller, clusterFor, startClient, startProxy } from './deployment.ts'
@@ -160,7 +160,7 @@ class SteadyRun {
       name: `the long ${call.method}`,
       boundMs:
         longCallBoundMs(call, workload) +
-        Math.max(...workload.calls.map((one) => turnsAllowanceMs(one.call, workload))),
+        Math.max(...workload.calls.map((one) => queueingMarginMs(one.call, workload))),
       roundTripMs: roundTripMs(workload),
       overloadedKeys: [],
     })
@@ -223,11 +223,11 @@ class SteadyRun {
 }
 
 function recordOf(call: Call, workload: Workload): CallRecord {
-  const turnsMs = turnsAllowanceMs(call, workload)
+  const queueingMs = queueingMarginMs(call, workload)
   return new CallRecord({
     name: call.name,
-    boundMs: callBoundMs(call, workload) + turnsMs + longCallAllowanceMs(call, workload),
+    boundMs: callBoundMs(call, workload) + queueingMs + longCallMarginMs(call, workload),
     roundTripMs: roundTripMs(workload),
-    overloadedKeys: workload.isOverloaded && turnsMs > 0 ? busyKeys(workload, 'any') : [],
+    overloadedKeys: workload.isOverloaded && queueingMs > 0 ? busyKeys(workload, 'any') : [],
   })
 }

@@ -123,7 +123,7 @@ describe('the check', () => {
     expect(record.violations()).toHaveLength(violationCount)
   })
 
-  it('limits only the calls that take turns', () => {
+  it('limits only the calls that run one at a time', () => {
     const workload = quietWorkload(['lock', 'get'])
     const admission = new Admission(workload)
     const admitted = workload.calls.map(

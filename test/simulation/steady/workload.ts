@@ -109,7 +109,7 @@ export interface Workload {
   readonly nearCache: NearCacheMode | undefined
   readonly isCoherent: boolean
   readonly store: StoreMode | undefined
-  /** Whether calls that take turns arrive faster than they can be served (bottlenecks.ts). */
+  /** Whether calls that run one at a time arrive faster than they can be served (bottlenecks.ts). */
   readonly isOverloaded: boolean
 }
 

@@ -92,14 +92,14 @@ export class BackupWorld {
   }
 
   /** What it was writing is lost; another node takes its partitions, in a later epoch. */
-  kill(node: string, heir?: string): void {
+  kill(node: string, newPrimary?: string): void {
     this.#agents.get(node)?.close()
     this.#agents.delete(node)
-    if (heir === undefined) return
+    if (newPrimary === undefined) return
     this.snapshots.epoch++
     this.epoch++
     this.primaries.forEach((primary, partition) => {
-      if (primary === node) this.primaries[partition] = heir
+      if (primary === node) this.primaries[partition] = newPrimary
     })
   }
 

@@ -107,7 +107,7 @@ export class ReplicaInvariants {
     const { state, partition } = replica
     if (replica.commitSequence > replica.lastSequence)
       this.#add(`${node.nodeId}: commit ${replica.commitSequence} of ${replica.lastSequence}`)
-    // A learner's memory is its own affair until it is whole.
+    // A learner's memory is its own affair until it is caught up.
     if (state.kind === 'learner' && !state.learner.isCaughtUp) return
     const position = `${partition}/${replica.lastEpoch}/${replica.lastSequence}`
     const name = `${node.incarnation}/${partition}`

@@ -95,7 +95,7 @@ describe('a log on a file', () => {
     disk.run()
     expect(disk.text).toBe('whole\ncut ')
     expect(dropped).toBe(2)
-    // Room for the line feed alone: the gap is not told yet.
+    // Room for the line feed alone: the gap is not reported yet.
     disk.roomBytes = 1
     output.write('lost, too\n')
     disk.run()

@@ -117,14 +117,14 @@ describe('values of a client with encryption', () => {
 
   it('come back from watch and messages', async () => {
     const watched = await run(cache.watch({ pattern: 'w*' }))
-    const heard = await run(cache.subscribe({ pattern: 'news:*' }))
+    const subscription = await run(cache.subscribe({ pattern: 'news:*' }))
     await run(cache.set('w1', { n: 1 }))
     expect(await run(watched[Symbol.asyncIterator]().next())).toMatchObject({
       value: { type: 'set', key: 'w1', value: { n: 1 } },
     })
     await run(cache.publish('news:1', 'secret'))
     await run(cache.publish('news:2', 'open', { encryption: false }))
-    const messages = heard[Symbol.asyncIterator]()
+    const messages = subscription[Symbol.asyncIterator]()
     expect((await run(messages.next())).value).toEqual({ channel: 'news:1', message: 'secret' })
     expect((await run(messages.next())).value).toEqual({ channel: 'news:2', message: 'open' })
   })

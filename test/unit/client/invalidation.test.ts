@@ -117,7 +117,7 @@ describe('invalidateTags', () => {
     await cluster.run(Promise.all(KEYS.slice(0, 10).map((tag) => cache.invalidateTags(tag))))
     // One hides the entry, one removes it.
     expect(records() - before).toBe(20)
-    // Each node marks the tags of a request with one number.
+    // Each node stamps the tags of a request with one number.
     for (const { core } of cluster.nodes)
       expect(core?.dataPlane?.engine.invalidationStamps.highest).toBeLessThanOrEqual(3)
     expect(await cluster.run(cache.keys())).toHaveLength(90)

@@ -10,13 +10,13 @@ const open = shareCluster()
 const NODES = ['node-1', 'node-2', 'node-3']
 const KEYS = Array.from({ length: 100 }, (_, i) => `key-${i}`)
 
-/** Writes the key `k`, and tells its primary from its backups. */
+/** Writes the key `k`, and tells its primary from its followers. */
 async function written(
   opened: ClientOnCluster,
-): Promise<ClientOnCluster & { primary: string; backups: string[] }> {
+): Promise<ClientOnCluster & { primary: string; followers: string[] }> {
   await opened.run(opened.cache.set('k', 'v', { durability: 'all' }))
   const [primary = ''] = opened.requests.splice(0)
-  return { ...opened, primary, backups: NODES.filter((node) => node !== primary) }
+  return { ...opened, primary, followers: NODES.filter((node) => node !== primary) }
 }
 
 describe('a client', () => {
@@ -41,15 +41,15 @@ describe('reads', () => {
     expect(requests).toEqual([primary, primary, primary])
   })
 
-  it("with 'replica' go to the backups in turn", async () => {
-    const { cache, run, requests, backups } = await written(await open())
+  it("with 'replica' go to the followers in turn", async () => {
+    const { cache, run, requests, followers } = await written(await open())
     for (let i = 0; i < 4; i++) expect(await run(cache.get('k', { read: 'replica' }))).toBe('v')
-    expect(requests.sort()).toEqual([...backups, ...backups].sort())
+    expect(requests.sort()).toEqual([...followers, ...followers].sort())
   })
 
   it("with 'nearest' go to the node that answers fastest", async () => {
-    const { cache, run, requests, cluster, backups } = await written(await open())
-    const [near] = backups
+    const { cache, run, requests, cluster, followers } = await written(await open())
+    const [near] = followers
     for (const node of NODES) cluster.network.delay('app', node, node === near ? 1 : 10)
     for (let i = 0; i < 10; i++) await run(cache.mget(KEYS))
     requests.length = 0
@@ -68,10 +68,10 @@ describe('reads', () => {
   })
 
   it('use the mode of connect unless they give their own', async () => {
-    const { cache, run, requests, primary, backups } = await written(await open({ read: 'replica' }))
+    const { cache, run, requests, primary, followers } = await written(await open({ read: 'replica' }))
     await run(cache.get('k'))
     await run(cache.mget(['k']))
-    expect(requests.splice(0).sort()).toEqual(backups)
+    expect(requests.splice(0).sort()).toEqual(followers)
     await run(cache.get('k', { read: 'primary' }))
     expect(requests).toEqual([primary])
   })
@@ -87,9 +87,9 @@ describe('reads', () => {
 })
 
 describe('writes', () => {
-  it('wait for as many backups as the durability of connect asks, unless they give their own', async () => {
-    const { cache, run, cluster, time, primary, backups } = await written(await open({ durability: 'all' }))
-    for (const [i, backup] of backups.entries()) cluster.network.delay(backup, primary, 10 * (i + 1))
+  it('wait for as many followers as the durability of connect asks, unless they give their own', async () => {
+    const { cache, run, cluster, time, primary, followers } = await written(await open({ durability: 'all' }))
+    for (const [i, follower] of followers.entries()) cluster.network.delay(follower, primary, 10 * (i + 1))
     const tookMs = async (write: Promise<unknown>): Promise<number> => {
       const startedMs = time.monotonicMs()
       await run(write)

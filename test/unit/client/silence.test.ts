@@ -79,7 +79,7 @@ function run(loop: Loop, step: Step): void {
 }
 
 describe('a node is silent', () => {
-  it('only if it has owed an answer for a whole timeout in which the event loop turned', () => {
+  it('only if it has left a request unanswered for a whole timeout in which the event loop turned', () => {
     let silences = 0
     fc.assert(
       fc.property(steps, (all: Step[]) => {

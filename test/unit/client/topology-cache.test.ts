@@ -1,4 +1,4 @@
-/** A topology that was decoded is not decoded again while the same bytes are heard. */
+/** A topology that was decoded is not decoded again while the same bytes are received. */
 
 import { expect, it } from 'vitest'
 import { TopologyCache } from '../../../src/client/connection/topology-cache.ts'
@@ -25,19 +25,19 @@ function encoded(epoch: number): Uint8Array {
 }
 
 it('hears equal bytes as the same topology, others as another, also where the buffer is used again', () => {
-  const heard = new TopologyCache()
-  const first = heard.decode(encoded(1))
-  expect(heard.decode(encoded(1))).toBe(first)
+  const topologies = new TopologyCache()
+  const first = topologies.decode(encoded(1))
+  expect(topologies.decode(encoded(1))).toBe(first)
   const buffer = encoded(2)
-  expect(heard.decode(buffer)).toEqual(decodeTopology(encoded(2)))
+  expect(topologies.decode(buffer)).toEqual(decodeTopology(encoded(2)))
   buffer.set(encoded(3))
-  expect(heard.decode(buffer).epoch).toBe(3)
+  expect(topologies.decode(buffer).epoch).toBe(3)
 })
 
 it('keeps nothing of bytes that are no topology', () => {
-  const heard = new TopologyCache()
+  const topologies = new TopologyCache()
   for (let i = 0; i < 2; i++)
-    expect(() => heard.decode(new Uint8Array([99]))).toThrow('unknown topology format')
+    expect(() => topologies.decode(new Uint8Array([99]))).toThrow('unknown topology format')
 })
 
 it('keeps partitions that are the same, and no others', () => {
@@ -47,10 +47,10 @@ it('keeps partitions that are the same, and no others', () => {
     epoch: (before.epoch + 1) as Epoch,
   }
   const other = withPartition(after, 7, { primary: 2, inSync: [2, 0, 3] })
-  const heard = new TopologyCache()
-  const first = heard.decode(encodeTopology(before, 'client'))
+  const topologies = new TopologyCache()
+  const first = topologies.decode(encodeTopology(before, 'client'))
   const bytes = encodeTopology(other, 'client')
-  const second = heard.decode(bytes)
+  const second = topologies.decode(bytes)
   expect(second).toEqual(decodeTopology(bytes))
   const kept = second.partitions.flatMap((one, at) => (one === first.partitions[at] ? [at] : []))
   expect(kept).toEqual([0, 1, 2, 4, 5, 6, 8, 9, 10, 11, 12, 13, 14, 15])

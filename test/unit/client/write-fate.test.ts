@@ -29,7 +29,7 @@ it.each(REFUSALS)(
     })
     await time.advance(1000)
     expect(await write).toMatchObject({ code: 'OUTCOME_UNKNOWN', cause: { code } })
-    // What was never sent is told as it is.
+    // What was never sent is reported as it is.
     expect(await failure(cache.set('other', 1))).toMatchObject({ code })
   },
 )

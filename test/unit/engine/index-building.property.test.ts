@@ -1,4 +1,7 @@
-/** Partitions that change their role while they are written, read, expired and evicted, at any point of their linking. */
+/**
+ * Partitions that change their role while they are written, read, expired and evicted, at any point of building their
+ * indexes.
+ */
 
 import assert from 'node:assert/strict'
 import { describe, expect, it } from 'vitest'

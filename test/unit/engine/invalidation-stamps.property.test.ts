@@ -1,4 +1,4 @@
-/** Tables of marks, against a list of all invalidations. */
+/** Tables of invalidation stamps, against a list of all invalidations. */
 
 import { describe, expect, it } from 'vitest'
 import { Freshness } from '../../../src/engine/freshness.ts'
@@ -21,7 +21,7 @@ function freshness(table: InvalidationStamps, hash: number, stamp: number, nowMs
   return table.freshness(hash, stamp, key, 0, key.length, nowMs)
 }
 
-describe('tables that mark tags and exchange their changes', () => {
+describe('tables that stamp tags and exchange their changes', () => {
   const seeds = Array.from({ length: sized(2, 200) }, (_, i) => i + 1)
 
   it.each(seeds)('forget no invalidation, and invent none while there is room: seed %i', (seed) => {
@@ -80,7 +80,7 @@ it('a table stays within 7.2 MiB, and hides 1 % for no reason after 140,000 othe
   }
 })
 
-it('a mark with scopes concerns their keys only, in each table', () => {
+it('an invalidation stamp with scopes concerns their keys only, in each table', () => {
   const [table, other] = [newTable(), newTable()]
   const scopes = [
     { bytes: Buffer.from('product:'), isPrefix: true },

@@ -22,7 +22,7 @@ export interface NaiveEntry {
   graceMs: number
   tags: Buffer
   tagCount: number
-  /** Whether the engine owes to hand it over when it is due. */
+  /** Whether the engine must hand it over when it is due. */
   scheduled: boolean
 }
 

@@ -90,7 +90,7 @@ export function keyIn(partition: number, name: string, regionId = 0): string {
   }
 }
 
-/** Node c as the only voter: a node serves while it is in touch with a majority of them. */
+/** Node c as the only voter: a node serves while it is in contact with a majority of them. */
 class Voter {
   constructor(node: LoneNode) {
     const { clusterId } = node.topology
@@ -120,7 +120,7 @@ class Peer {
   readonly #node: LoneNode
   readonly #met = new Set<DirectStream>()
   /** What it was sent, but for greetings and questions. */
-  readonly heard: Uint8Array[] = []
+  readonly received: Uint8Array[] = []
   /** Whether it lets itself be brought up. */
   learns = false
 
@@ -153,7 +153,7 @@ class Peer {
     const tell = (message: Uint8Array): void => stream.handler?.frame(message.slice(FRAME_HEADROOM))
     const tellState = (status: number, low: number, high = 0): void =>
       tell(encodeSyncState({ ...readSyncName(new ByteReader(body, 1)), status, low, high }))
-    if (body[0] !== FrameType.peerHello && body[0] !== FrameType.ask) this.heard.push(body.slice())
+    if (body[0] !== FrameType.peerHello && body[0] !== FrameType.ask) this.received.push(body.slice())
     switch (body[0]) {
       case FrameType.peerHello: {
         const { clusterId } = this.#node.topology
@@ -207,7 +207,7 @@ class Peer {
 /** The client's streams, with all that goes through them. */
 export class Ear {
   readonly dialer: Dialer
-  heard: Uint8Array[] = []
+  received: Uint8Array[] = []
   /** Called once a frame of this type was sent, before anyone receives it. */
   after: { readonly type: FrameType; readonly run: () => void } | undefined
 
@@ -221,29 +221,29 @@ export class Ear {
       open: (address, options, handler) => {
         const stream = dialer.open(address, options, {
           frame: (body) => {
-            this.heard.push(body.slice())
+            this.received.push(body.slice())
             handler.frame(body)
           },
           drained: () => handler.drained(),
           closed: (error) => handler.closed(error),
         })
-        return this.#heardOf(stream)
+        return this.#recording(stream)
       },
     }
   }
 
-  #heardOf(stream: FrameStream): FrameStream {
+  #recording(stream: FrameStream): FrameStream {
     const { send, sendParts } = stream
-    const heard = (message: Uint8Array): void => {
+    const record = (message: Uint8Array): void => {
       const body = openFrame(message).slice()
-      this.heard.push(body)
+      this.received.push(body)
       const { after } = this
       if (after === undefined || after.type !== body[0]) return
       this.after = undefined
       queueMicrotask(after.run)
     }
     stream.send = (message) => {
-      heard(message)
+      record(message)
       const body = openFrame(message)
       if (body[0] !== FrameType.hello) return send.call(stream, message)
       return send.call(
@@ -252,7 +252,7 @@ export class Ear {
       )
     }
     stream.sendParts = (head, parts, sent) => {
-      heard(joinFrame(head, parts))
+      record(joinFrame(head, parts))
       return sendParts.call(stream, head, parts, sent)
     }
     return stream
@@ -303,11 +303,11 @@ export async function converse(
   const isWhole = (type: number): boolean => type === FrameType.response && featureLevel > 1
   /** What goes to and fro meanwhile; of each type the longest, since a result that had to wait follows in a frame of its own. */
   const hear = async (name: string, what: () => Promise<unknown>): Promise<void> => {
-    ear.heard = []
+    ear.received = []
     await time.until(what())
     await time.advance(0)
     for (const [type, label] of NAMES) {
-      const bodies = ear.heard.filter((one) => one[0] === type).sort((a, b) => b.length - a.length)
+      const bodies = ear.received.filter((one) => one[0] === type).sort((a, b) => b.length - a.length)
       if (type === FrameType.response && TEXTS.has(name)) continue
       for (const [i, body] of bodies.slice(0, isWhole(type) ? undefined : 1).entries())
         samples.push({
@@ -326,7 +326,7 @@ export async function converse(
     await time.advance(100)
   })
   await hear('', async () => core.close())
-  samples.push(...peerSamples(peer.heard))
+  samples.push(...peerSamples(peer.received))
   return samples.map(({ name, bytes }) => ({ name, bytes: withoutIncarnation(bytes, core.incarnation) }))
 }
 
@@ -347,10 +347,10 @@ const SYNC_END_BYTES = 11
 const SETS_MAX = 6
 
 /** The log is taken apart: how many records share a frame depends on the moment in which they are sent. */
-function peerSamples(heard: readonly Uint8Array[]): Sample[] {
+function peerSamples(received: readonly Uint8Array[]): Sample[] {
   const samples: Sample[] = []
   const counts = new Map<string, number>()
-  for (const body of heard) {
+  for (const body of received) {
     const name = SYNC_NAMES.get(body[0] as number)
     if (name !== undefined)
       samples.push({ name, bytes: name === 'SYNC_END' ? body.slice(0, SYNC_END_BYTES) : body })

@@ -30,7 +30,13 @@ import { recordSamples } from './record-samples.ts'
 import { rewriteSamples } from './rewrite-samples.ts'
 import { searchSamples } from './search-samples.ts'
 import { siteSamples } from './site-samples.ts'
-import { backupSamples, readMarks, readSnapshot, SNAPSHOT, snapshotSamples } from './storage-samples.ts'
+import {
+  backupSamples,
+  readInvalidationStamps,
+  readSnapshot,
+  SNAPSHOT,
+  snapshotSamples,
+} from './storage-samples.ts'
 import { storeSamples, tableSamples } from './store-samples.ts'
 import { TRANSFORM_COUNT, topologySamples } from './topology-samples.ts'
 import { valueSamples } from './value-samples.ts'
@@ -182,7 +188,7 @@ it.each([
     const { found, written } = await readSnapshot(records, format)
     expect(found.size).toBe(entries)
     expect(found).toEqual(written)
-    expect(await readMarks(records)).toEqual(format === 5 ? ['full', 'large'] : [])
+    expect(await readInvalidationStamps(records)).toEqual(format === 5 ? ['full', 'large'] : [])
   },
 )
 

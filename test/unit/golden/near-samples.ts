@@ -84,14 +84,14 @@ export function nearSamples(): readonly Sample[] {
 }
 
 /** What a client answers that has read this. */
-function clientSamples(told: readonly Sample[]): Sample[] {
+function clientSamples(notices: readonly Sample[]): Sample[] {
   const stream = new NearStream({
     sentMs: (atMs) => atMs,
     tagged: new TaggedEntries(),
     replace: () => false,
     events: { changed: () => {}, invalidated: () => {}, forgotten: () => {} },
   })
-  for (const { bytes } of told) {
+  for (const { bytes } of notices) {
     const r = new ByteReader(bytes, 5)
     const [id, status] = [r.uint32(), r.uint8()]
     if (status === Status.tracked) readTracked(new ByteReader(bytes, r.at))

@@ -1,4 +1,4 @@
-/** Searches, marks and stamps: protocol version 7 and feature level 7. */
+/** Searches, invalidation stamps and write stamps: protocol version 7 and feature level 7. */
 
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import { WHOLE_TABLE } from '../../../src/engine/engine.ts'

@@ -85,7 +85,10 @@ class OrderedStore implements SnapshotStore {
   }
 }
 
-/** @param format of what is written: 2 has a grace period, and an entry that an invalidated tag hides; 5 a mark and a stamp; 6 a pending clear */
+/**
+ * @param format of what is written: 2 has a grace period, and an entry that an invalidated tag hides; 5 an invalidation
+ * stamp and a write stamp; 6 a pending clear
+ */
 function filledEngine(format: 1 | 2 | 5 | 6 = 1): Engine {
   const engine = newEngine()
   engine.addPartition(3)
@@ -217,7 +220,9 @@ export async function readSnapshot(
 }
 
 /** The keys of a snapshot that count as invalidated for the tag that was marked. */
-export async function readMarks(records: Iterable<readonly [string, Uint8Array]>): Promise<string[]> {
+export async function readInvalidationStamps(
+  records: Iterable<readonly [string, Uint8Array]>,
+): Promise<string[]> {
   const bench = new Bench()
   const library = await bench.library(new OrderedStore(records))
   const id = library.list()[0]?.id ?? ''

@@ -352,7 +352,7 @@ function replication(): Sample[] {
     digests: DIGESTS,
   }
   const silence = { round: 300, incarnations: ['0123456789abcdef', 'fedcba9876543210'] }
-  const allowance = { partitions: 341, unbudgetedBytes: 250_000_000, budgetedBytes: UNLIMITED_BYTES }
+  const quota = { partitions: 341, unbudgetedBytes: 250_000_000, budgetedBytes: UNLIMITED_BYTES }
   const compare = [{ ...at, lastSequence: SEQUENCE, digests: DIGESTS }]
   const verify = { partition: 200, partitionEpoch: 3, lastSequence: 70_000, question: 300, fromHash: 2 ** 31 }
   const verified = { question: 300, checksum: '4294967296 2 5000000000' }
@@ -436,7 +436,7 @@ function replication(): Sample[] {
     frame('SYNC_END with content', finishFrame(ended), (r) => readSyncName(r) && decodeSyncEnd(r), end),
     frame('SILENCE', encodeSilence(FrameType.silence, silence), decodeSilence, silence),
     frame('SILENT', encodeSilence(FrameType.silent, silence), decodeSilence, silence),
-    frame('ALLOWANCE', encodeMemoryQuota(allowance), decodeMemoryQuota, allowance),
+    frame('ALLOWANCE', encodeMemoryQuota(quota), decodeMemoryQuota, quota),
     frame('SYNC_HELD', finishFrame(held), listed, [
       sync,
       { hash: 0x8000_0001, versionEpoch: 3, sequence: SEQUENCE },

@@ -192,8 +192,8 @@ describe('membership, whatever it is told in whatever order', () => {
   it('two that hear the same records in different orders agree on everything', () => {
     const records = fc.array(recordArbitrary, { maxLength: 12 })
     fc.assert(
-      fc.property(records, fc.nat(), (heard, seed) => {
-        const views = [heard, shuffledBy(heard, seed)].map((order) => {
+      fc.property(records, fc.nat(), (received, seed) => {
+        const views = [received, shuffledBy(received, seed)].map((order) => {
           const core = new Membership(SELF, resolveMembershipOptions(), new SeededRandom(1), 0)
           for (const record of order) core.handle(said(record), 0)
           return core

@@ -304,10 +304,10 @@ describe('membership', () => {
       const ping = sentTo(peer).find((message) => message.type === 'ping')
       if (ping?.type !== 'ping') throw new Error(`${peer} was not told`)
       expect(ping.updates).toEqual([said('me', record('me', { incarnation: life(9), status: 'left' }))])
-      expect(effects.some(({ type }) => type === 'goodbye-heard')).toBe(false)
+      expect(effects.some(({ type }) => type === 'goodbye-acknowledged')).toBe(false)
       hear(peer, { type: 'ack', sequence: ping.sequence, lagMs: 0, updates: [] })
     }
-    expect(effects.some(({ type }) => type === 'goodbye-heard')).toBe(true)
+    expect(effects.some(({ type }) => type === 'goodbye-acknowledged')).toBe(true)
     wait(10_000)
     expect(core.counters.probes).toBe(0)
     expect(core.dueMs).toBeGreaterThan(nowMs)

@@ -1,4 +1,4 @@
-/** Who answers what: primaries, backups, nodes that restarted, clusters that did. */
+/** Who answers what: primaries, followers, nodes that restarted, clusters that did. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { encodeHello } from '../../../src/wire/handshake.ts'
@@ -97,7 +97,7 @@ describe('roles', () => {
     await bench.run(client.set(key, text('v'), { ttlMs: 300, durability: 3 }))
     expect((await bench.run(ttlOf(client, key))).reader.float64()).toBeLessThanOrEqual(300)
     expect(await bench.copies(key)).toEqual(['v', 'v', 'v'])
-    // The primary can't tell the backups; they hide it by themselves.
+    // The primary can't tell the followers; they hide it by themselves.
     bench.cut(0, 1)
     bench.cut(0, 2)
     await bench.cluster.time.advance(400)
@@ -126,12 +126,12 @@ describe('roles', () => {
     expect(await bench.copies(lasting)).toEqual(['v', 'v', 'v'])
   })
 
-  it('what a primary evicts over its budget of entries goes from the backups too', async () => {
+  it('what a primary evicts over its budget of entries goes from the followers too', async () => {
     bench = await ClusterBench.start({ regions: [{ maxEntries: 30 }] })
     await expectBudget(bench, 300, 20)
   })
 
-  it('what a primary evicts over its budget of bytes goes from the backups too', async () => {
+  it('what a primary evicts over its budget of bytes goes from the followers too', async () => {
     bench = await ClusterBench.start({ regions: [{ sizeBytes: 30_000 }] })
     await expectBudget(bench, 300, 500)
   })

@@ -82,7 +82,7 @@ describe('an event', () => {
     ])
   })
 
-  it('that is no trouble is told each time', () => {
+  it('that is no trouble is reported each time', () => {
     const log = logOn()
     log.raise('snapshot.recovered', { message: 'again' })
     log.raise('snapshot.recovered', { message: 'again' })

@@ -259,7 +259,7 @@ describe('a learner', () => {
     expect(cluster.replica(3)?.lastSequence).toBe(2001)
   })
 
-  it('that is whole needs no other copy when the set changes before its promotion', async () => {
+  it('that is caught up needs no other copy when the set changes before its promotion', async () => {
     const client = await start()
     await cluster.run(client.set('k', text('v')))
     cluster.register.refuses = ({ kind }) => kind === 'LearnerPromoted'

@@ -1,4 +1,4 @@
-/** The backup's end of replication: what it applies, what it refuses, and what it says of both. */
+/** The follower's end of replication: what it applies, what it refuses, and what it says of both. */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -29,7 +29,7 @@ interface Record {
 
 const encoder = new TextEncoder()
 
-describe('a backup', () => {
+describe('a follower', () => {
   let node: LoneNode
   let stream: DirectStream
   let frames = 0
@@ -227,7 +227,7 @@ describe('a backup', () => {
       )
     }
     await learn(topology.epoch + 1, [{ node: 1, session: (topology.epoch + 1) as Epoch }])
-    // Its last sequence is that of the log it had as a backup, of which the primary may know nothing.
+    // Its last sequence is that of the log it had as a follower, of which the primary may know nothing.
     replicate([
       { sequence: 2, epoch: 2 },
       { sequence: 3, epoch: 2 },

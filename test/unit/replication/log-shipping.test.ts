@@ -9,7 +9,7 @@ import type { Topology } from '../../../src/topology/topology.ts'
 
 /** A peer that notes what it is told to do. */
 class Peer {
-  readonly told: string[] = []
+  readonly calls: string[] = []
   readonly moved = new Set()
   available = true
   linked = true
@@ -23,7 +23,7 @@ class Peer {
   }
 
   flushUnlessBusy(): void {
-    this.#sent('hurry')
+    this.#sent('urgent')
   }
 
   probe(): void {
@@ -35,11 +35,11 @@ class Peer {
   }
 
   stop(): void {
-    this.told.push('stop')
+    this.calls.push('stop')
   }
 
   #sent(what: string): void {
-    this.told.push(what)
+    this.calls.push(what)
     this.lastSentMs = this.#time.monotonicMs()
   }
 }
@@ -55,7 +55,7 @@ function topologyOf(...incarnations: string[]): Topology {
   return { nodes } as unknown as Topology
 }
 
-const told = (): string[][] => [1, 2].map((node) => peers[node]?.told.splice(0) ?? [])
+const calls = (): string[][] => [1, 2].map((node) => peers[node]?.calls.splice(0) ?? [])
 
 beforeEach(() => {
   time = new VirtualTime()
@@ -76,15 +76,15 @@ it('sends at the end of the turn to a quorum, and to the others within 4 ms', as
   shipping.flushLater()
   shipping.flushFor(replica, 'quorum')
   await time.advance(1)
-  expect(told()).toEqual([['hurry'], []])
+  expect(calls()).toEqual([['urgent'], []])
   await time.advance(4)
-  expect(told()).toEqual([['flush'], ['flush']])
+  expect(calls()).toEqual([['flush'], ['flush']])
 })
 
 it('sends to all at once when all are waited for', async () => {
   shipping.flushFor(replica, 'all')
   await time.advance(1)
-  expect(told()).toEqual([['hurry'], ['hurry']])
+  expect(calls()).toEqual([['urgent'], ['urgent']])
 })
 
 it('passes over who is not there, and takes the next', async () => {
@@ -92,7 +92,7 @@ it('passes over who is not there, and takes the next', async () => {
   if (first !== undefined) first.available = false
   shipping.flushFor(replica, 'quorum')
   await time.advance(1)
-  expect(told()).toEqual([[], ['hurry']])
+  expect(calls()).toEqual([[], ['urgent']])
   expect(shipping.available(replica)).toBe(2)
 })
 
@@ -100,28 +100,28 @@ it('sends at once, too, to who was sent nothing for 4 ms', async () => {
   await time.advance(5)
   shipping.flushFor(replica, 'quorum')
   await time.advance(1)
-  expect(told()).toEqual([['hurry'], ['hurry']])
+  expect(calls()).toEqual([['urgent'], ['urgent']])
 })
 
 it('sends one frame a turn however many writes wait', async () => {
   for (let i = 0; i < 10; i++) shipping.flushFor(replica, 'quorum')
   await time.advance(1)
-  expect(told()).toEqual([['hurry'], []])
+  expect(calls()).toEqual([['urgent'], []])
 })
 
 it('has every member acknowledge a frame when it probes', async () => {
   shipping.probe(replica)
   await time.advance(1)
-  expect(told()).toEqual([
-    ['probe', 'hurry'],
-    ['probe', 'hurry'],
+  expect(calls()).toEqual([
+    ['probe', 'urgent'],
+    ['probe', 'urgent'],
   ])
 })
 
 it('gives another process in the place of one a log of its own', () => {
   const [, former, other] = peers
   shipping.adopt(topologyOf('a', 'b', 'c'), topologyOf('a', 'b2', 'c'), 0)
-  expect(former?.told).toEqual(['stop'])
+  expect(former?.calls).toEqual(['stop'])
   expect(peers[1]).not.toBe(former)
   expect(peers[2]).toBe(other)
 })
@@ -129,7 +129,7 @@ it('gives another process in the place of one a log of its own', () => {
 it('has no peers without a role', () => {
   const before = topologyOf('a', 'b', 'c')
   shipping.adopt(before, before, -1)
-  expect(told()).toEqual([['stop'], ['stop']])
+  expect(calls()).toEqual([['stop'], ['stop']])
   expect(shipping.peer(1)).toBeUndefined()
 })
 
@@ -139,5 +139,5 @@ it('sends nothing by itself once closed', async () => {
   shipping.close()
   shipping.flushSoon()
   await time.advance(100)
-  expect(told()).toEqual([[], []])
+  expect(calls()).toEqual([[], []])
 })

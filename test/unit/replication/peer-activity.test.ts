@@ -11,25 +11,25 @@ const SILENT_AFTER_MS = 1100
 /** Node 1 as node 0 hears it. */
 class Bench {
   nowMs = 0
-  readonly hearing = new PeerActivity({ monotonicMs: () => this.nowMs, wallMs: () => 0 }, SILENT_AFTER_MS)
+  readonly activity = new PeerActivity({ monotonicMs: () => this.nowMs, wallMs: () => 0 }, SILENT_AFTER_MS)
 
   constructor() {
-    this.hearing.adopt(undefined, TOPOLOGY)
+    this.activity.adopt(undefined, TOPOLOGY)
   }
 
   /** Time passes in which it is heard four times a second. */
   hear(ms: number): void {
     for (const untilMs = this.nowMs + ms; this.nowMs < untilMs; this.nowMs += 250)
-      this.hearing.heard(1, this.nowMs)
-    this.hearing.heard(1, this.nowMs)
+      this.activity.heard(1, this.nowMs)
+    this.activity.heard(1, this.nowMs)
   }
 
   get isSilent(): boolean {
-    return this.hearing.isSilent(1, this.nowMs)
+    return this.activity.isSilent(1, this.nowMs)
   }
 
   get isSteady(): boolean {
-    return this.hearing.isSteady(1, this.nowMs)
+    return this.activity.isSteady(1, this.nowMs)
   }
 }
 
@@ -73,7 +73,7 @@ describe('a process', () => {
     bench.hear(0)
     expect(bench.isSteady).toBe(false)
     const nodes = TOPOLOGY.nodes.map((node) => ({ ...node, incarnation: 'next' as Incarnation }))
-    bench.hearing.adopt(TOPOLOGY, { ...TOPOLOGY, nodes })
+    bench.activity.adopt(TOPOLOGY, { ...TOPOLOGY, nodes })
     expect(bench.isSteady).toBe(true)
   })
 })

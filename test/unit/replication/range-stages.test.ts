@@ -54,13 +54,13 @@ function arrive(values: readonly LargeValue[]): void {
 
 describe('large values of ranges', () => {
   it('are told of one by one, and the range waits for the last', () => {
-    let told = 0
-    const values = begin(3, () => told++)
-    expect([stages.waitingBytes / VALUE_BYTES, told]).toEqual([3, 0])
+    let notified = 0
+    const values = begin(3, () => notified++)
+    expect([stages.waitingBytes / VALUE_BYTES, notified]).toEqual([3, 0])
     arrive(values.slice(0, 2))
-    expect([stages.waitingBytes / VALUE_BYTES, told]).toEqual([1, 2])
+    expect([stages.waitingBytes / VALUE_BYTES, notified]).toEqual([1, 2])
     arrive(values)
-    expect([stages.waitingBytes / VALUE_BYTES, stages.range?.failed, told]).toEqual([0, false, 3])
+    expect([stages.waitingBytes / VALUE_BYTES, stages.range?.failed, notified]).toEqual([0, false, 3])
   })
 
   it('are kept until their range is applied, and not until another is', () => {
@@ -80,11 +80,11 @@ describe('large values of ranges', () => {
   })
 
   it('fail the range when the learner has no room for one', () => {
-    let told = 0
-    const values = begin(2, () => told++)
+    let notified = 0
+    const values = begin(2, () => notified++)
     const stageId = stages.range?.stages.get(values[0] as LargeValue)
     outbox.answered(LEARNER, stageId as number, false)
-    expect([stages.range?.failed, stages.waitingBytes / VALUE_BYTES, told]).toEqual([true, 1, 1])
+    expect([stages.range?.failed, stages.waitingBytes / VALUE_BYTES, notified]).toEqual([true, 1, 1])
   })
 
   it('fail the range when too much is under way already, and put no more of it there', () => {

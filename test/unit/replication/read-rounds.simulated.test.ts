@@ -64,7 +64,7 @@ describe('a linearizable read', () => {
   })
 })
 
-describe('a primary without backups', () => {
+describe('a primary without followers', () => {
   let bench: ClusterBench
   afterEach(() => bench.cluster.close())
 

@@ -98,7 +98,7 @@ describe('a read', () => {
     expect(await within(client.get('k', LINEARIZABLE), 2100)).toBe('TIMEOUT')
   })
 
-  it('is refused by a node out of touch with the voters, unless it may be stale', async () => {
+  it('is refused by a node isolated from the voters, unless it may be stale', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -118,7 +118,7 @@ describe('a read', () => {
     cluster.register.refuses = () => true
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('old'), { durability: 3 }))
-    // Node 1 misses a write, is made primary, and is cut off until it is out of touch.
+    // Node 1 misses a write, is made primary, and is cut off until it is isolated.
     cluster.cut(0, 1)
     cluster.cut(1, 2)
     expect(written(await cluster.run(client.set('k', text('new'))))).toBeTypeOf('number')

@@ -1,4 +1,4 @@
-/** Whether a node is out of touch with the voters. */
+/** Whether a node is isolated from the voters. */
 
 import { expect, it } from 'vitest'
 import { SelfFencing } from '../../../src/replication/state/cluster/self-fencing.ts'
@@ -14,30 +14,30 @@ function begin(time: VirtualTime, contact: { ms: number }): SelfFencing {
 it('begins in the moment in which the contact has grown too old', async () => {
   const time = new VirtualTime()
   const contact = { ms: time.monotonicMs() }
-  const quarantine = begin(time, contact)
+  const fencing = begin(time, contact)
   await time.advance(2000)
   contact.ms = time.monotonicMs()
   await time.advance(2999)
-  expect(quarantine.isIsolated).toBe(false)
+  expect(fencing.isIsolated).toBe(false)
   await time.advance(3)
-  expect(quarantine.isIsolated).toBe(true)
+  expect(fencing.isIsolated).toBe(true)
 })
 
 it('ends within 50 ms of the next contact', async () => {
   const time = new VirtualTime()
   const contact = { ms: time.monotonicMs() }
-  const quarantine = begin(time, contact)
+  const fencing = begin(time, contact)
   await time.advance(10_000)
-  expect(quarantine.isIsolated).toBe(true)
+  expect(fencing.isIsolated).toBe(true)
   contact.ms = time.monotonicMs()
   await time.advance(51)
-  expect(quarantine.isIsolated).toBe(false)
+  expect(fencing.isIsolated).toBe(false)
 })
 
 it('is looked at no more once closed', async () => {
   const time = new VirtualTime()
-  const quarantine = begin(time, { ms: time.monotonicMs() })
-  quarantine.close()
+  const fencing = begin(time, { ms: time.monotonicMs() })
+  fencing.close()
   await time.advance(10_000)
-  expect(quarantine.isIsolated).toBe(false)
+  expect(fencing.isIsolated).toBe(false)
 })

@@ -190,7 +190,7 @@ describe('an in-sync set', () => {
     const client = await cluster.client(0)
     const { regionId: _, ...other } = cluster.register.topology.regions[0] as RegionRecord
     cluster.commit({ kind: 'RegionCreated', region: { ...other, name: 'other' } })
-    // Written at once: backups learn of the region a little later than the primary.
+    // Written at once: followers learn of the region a little later than the primary.
     await cluster.waitFor(() => replicator(0).region(1) !== undefined)
     for (let i = 0; i < 30; i++)
       await cluster.run(client.set(`k${i}`, text('v'), { regionId: 1, durability: 3, timeoutMs: 3000 }))

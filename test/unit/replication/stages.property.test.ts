@@ -1,6 +1,6 @@
 /**
- * Large values on their way from a primary to its backups, over bulk streams that break at every point. Whatever happens,
- * nothing stays behind: neither at the sender nor at a receiver.
+ * Large values on their way from a primary to its followers, over bulk streams that break at every point. Whatever
+ * happens, nothing stays behind: neither at the sender nor at a receiver.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -158,7 +158,7 @@ describe('large values on their way to replicas', () => {
       const random = new SeededRandom(seed)
       const peers = 1 + (seed % 4)
       const bench = new Bench(peers, seed % 5 === 0 ? 300_000 : 32 * MIB)
-      const told = new Map<number, CacheError | 'held'>()
+      const reported = new Map<number, CacheError | 'held'>()
       const needs = new Map<number, { needed: number; fill: number; bytes: number }>()
       const live: number[] = []
       const nodes = Array.from({ length: peers }, (_, i) => i + 1)
@@ -179,8 +179,8 @@ describe('large values on their way to replicas', () => {
             stageId = bench.outbox.begin(value, nodes, needed, (error) => {
               if (stageId < 0) early = error ?? 'held'
               else {
-                expect(told.has(stageId)).toBe(false)
-                told.set(stageId, error ?? 'held')
+                expect(reported.has(stageId)).toBe(false)
+                reported.set(stageId, error ?? 'held')
                 // Held by as many as were asked for, and rightly.
                 if (error === undefined) {
                   const holders = bench.peers.filter((peer) => peer.inbox.has(0, stageId))
@@ -192,7 +192,7 @@ describe('large values on their way to replicas', () => {
                 }
               }
             })
-            if (early !== undefined) told.set(stageId, early)
+            if (early !== undefined) reported.set(stageId, early)
             needs.set(stageId, { needed, fill, bytes })
             live.push(stageId)
           } catch (error) {
@@ -209,18 +209,18 @@ describe('large values on their way to replicas', () => {
         } else if (dice < 0.5 && live.length > 0) {
           // Its record, ordered once it was held, is applied at the peer.
           const stageId = live[integerBetween(random, 0, live.length - 1)] as number
-          if (told.get(stageId) === 'held') bench.peers[node - 1]?.inbox.take(0, stageId)
+          if (reported.get(stageId) === 'held') bench.peers[node - 1]?.inbox.take(0, stageId)
         } else if (dice < 0.55 && live.length > 0) {
           bench.outbox.missing(node, live[integerBetween(random, 0, live.length - 1)] as number)
         } else bench.deliver(node, integerBetween(random, 1, 8))
       }
       expect(needs.size + refusals).toBeGreaterThan(10)
-      // All that was not told yet is told once the streams stand.
+      // All that was not reported yet is reported once the streams stand.
       for (const node of nodes) bench.up(node)
       for (let i = 0; i < 500; i++) for (const node of nodes) bench.deliver(node)
-      for (const stageId of live) if (peers < 5 && seed % 5 !== 0) expect(told.has(stageId)).toBe(true)
+      for (const stageId of live) if (peers < 5 && seed % 5 !== 0) expect(reported.has(stageId)).toBe(true)
       for (const stageId of live) bench.outbox.end(stageId)
-      expect(told.size).toBe(needs.size)
+      expect(reported.size).toBe(needs.size)
       for (const node of nodes) bench.deliver(node)
       expect(bench.outbox.stageCount).toBe(0)
       expect(bench.engine.stats.largeBytes).toBe(0)
@@ -235,18 +235,18 @@ describe('large values on their way to replicas', () => {
     const bench = new Bench(4)
     for (const node of [1, 2]) bench.up(node)
     const value = largeValue(bench.engine, 70_000, 1)
-    let told = false
+    let notified = false
     const stageId = bench.outbox.begin(value, [1, 2, 3, 4], 2, () => {
-      told = true
+      notified = true
     })
     value.release()
     bench.deliver(1)
     bench.down(1)
     bench.up(1)
     bench.deliver(1)
-    expect(told).toBe(false)
+    expect(notified).toBe(false)
     bench.deliver(2)
-    expect(told).toBe(true)
+    expect(notified).toBe(true)
     bench.outbox.end(stageId)
     expect(bench.engine.stats.largeBytes).toBe(0)
   })
@@ -278,7 +278,7 @@ describe('large values on their way to replicas', () => {
     for (const peer of bench.peers) expect(peer.inbox.heldBytes).toBe(0)
   })
 
-  it('of several stages take turns on a stream', () => {
+  it('of several stages alternate on a stream', () => {
     const bench = new Bench(1)
     const values = [1, 2, 3].map((fill) => largeValue(bench.engine, 240_000, fill))
     for (const value of values) {

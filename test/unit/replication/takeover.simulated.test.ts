@@ -29,7 +29,7 @@ describe('a takeover', () => {
     expect([0, 1, 2].map((at) => cluster.replica(at)?.lastSequence)).toEqual([1, 1, 1])
   })
 
-  it('a backup serves what its primary acknowledged, under the next epoch, and goes on with its sequence', async () => {
+  it('a follower serves what its primary acknowledged, under the next epoch, and goes on with its sequence', async () => {
     await start()
     const client = await cluster.client(0)
     for (let i = 1; i <= 5; i++)

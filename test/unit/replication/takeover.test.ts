@@ -124,7 +124,7 @@ describe('a learned record', () => {
 
   it.each<[string, Partial<PartitionRecord>, HeldReplica | undefined, string]>([
     ['begins with its first epoch', { ...led, partitionEpoch: at(1) }, undefined, 'begin'],
-    ['begins as a backup', { partitionEpoch: at(1) }, undefined, 'begin'],
+    ['begins as a follower', { partitionEpoch: at(1) }, undefined, 'begin'],
     ['is taken over when its beginning was missed', led, undefined, 'take-over'],
     ['is followed', {}, held(4, PRIMARY), 'follow'],
     ['is as it was', {}, held(5, BACKUP), 'keep'],
@@ -132,7 +132,7 @@ describe('a learned record', () => {
     ['contradicts who asked in this epoch', led, held(5, BACKUP), 'ignore'],
     ['has no place for this node', { inSync: [0, 2] }, held(4, BACKUP), 'drop'],
     ['never had one', { inSync: [0, 2] }, undefined, 'none'],
-    ['goes to a backup', led, held(4, BACKUP), 'take-over'],
+    ['goes to a follower', led, held(4, BACKUP), 'take-over'],
     ['comes back after a change that was missed', led, held(3, PRIMARY), 'take-over'],
     ['stays', { ...led, unsettled: [{ primary: 1, members: [1, 0] }] }, held(4, PRIMARY), 'lead-on'],
     [

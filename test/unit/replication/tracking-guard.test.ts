@@ -8,7 +8,7 @@ import {
 import type { ReplicaTable } from '../../../src/replication/state/replicas/replica-table.ts'
 
 /** A client that notes which partitions it was told to drop. */
-function keeper(forgotten: number[]): TrackingClient {
+function trackingClient(forgotten: number[]): TrackingClient {
   return {
     leaseUntilMs: 0,
     told: 0,
@@ -43,7 +43,7 @@ describe('before a response, a primary', () => {
       brokenRules: undefined,
     })
     const forgotten: number[] = []
-    const client = keeper(forgotten)
+    const client = trackingClient(forgotten)
     tracker.keep(1, 7, client, true, false)
     watch.look()
     // Partition 1 moves to another node. Then the client reads from partition 2.
@@ -55,7 +55,7 @@ describe('before a response, a primary', () => {
     expect(forgotten).toEqual([1, 2])
     // Another client comes when nobody keeps anything.
     tracker.gone(client)
-    const next = keeper(forgotten)
+    const next = trackingClient(forgotten)
     tracker.keep(3, 7, next, true, false)
     watch.look()
     expect(forgotten).toEqual([1, 2, 3])

@@ -20,7 +20,7 @@ describe('a write', () => {
     expect(await bench.copies(key)).toEqual(['v', 'v', 'v'])
   })
 
-  it('at quorum goes on while one backup is dead', async () => {
+  it('at quorum goes on while one follower is dead', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -32,7 +32,7 @@ describe('a write', () => {
     expect(bench.replica(2, key).lastSequence).toBe(20)
   })
 
-  it('at quorum is refused before anything is applied once both backups are known to be gone', async () => {
+  it('at quorum is refused before anything is applied once both followers are known to be gone', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -45,7 +45,7 @@ describe('a write', () => {
     expect(written(await bench.run(client.set(key, text('x'), { durability: one })))).toBe(1)
   })
 
-  it('is of unknown outcome when its backups fall silent while it waits, and refused after that', async () => {
+  it('is of unknown outcome when its followers fall silent while it waits, and refused after that', async () => {
     bench = await ClusterBench.start({ node: { replicaTimeoutMs: 400 } })
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -97,18 +97,18 @@ describe('a write', () => {
     bench.cut(0, 2)
     const first = client.set(key, text('x'), { timeoutMs: 4000 })
     const second = client.set(key, text('y'), { condition: 'absent', timeoutMs: 4000 })
-    let told = false
+    let notified = false
     void second.then(() => {
-      told = true
+      notified = true
     })
     await bench.cluster.time.advance(300)
-    expect(told).toBe(false)
+    expect(notified).toBe(false)
     bench.heal()
     expect(written(await bench.run(first))).toBe(1)
     expect(written(await bench.run(second))).toBe('condition failed')
   })
 
-  it('that was cut off from one backup reaches it after the cut heals', async () => {
+  it('that was cut off from one follower reaches it after the cut heals', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -124,7 +124,7 @@ describe('a write', () => {
     ])
   })
 
-  it('goes on without a backup that the backlog overran, and takes it back', async () => {
+  it('goes on without a follower that the backlog overran, and takes it back', async () => {
     bench = await ClusterBench.start({ node: { backlogBytes: 4096 } })
     const key = bench.keyOf(0)
     const client = await bench.client(0)

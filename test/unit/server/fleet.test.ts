@@ -33,20 +33,20 @@ it('a new topology reaches a whole fleet, a part of it in each turn', async () =
   const { cluster } = bench
   const { core } = bench.node(0)
   const count = new TurnCount(cluster.time)
-  const told = new Set<number>()
+  const notified = new Set<number>()
   for (let i = 0; i < FLEET; i++) {
     const stream = new DirectStream()
     core
       ?.accept('cache', stream, { address: 'app' })
       .frame(helloBody(String(i).padStart(16, 'a'), 'operations'))
     stream.send = () => {
-      if (!told.has(i)) count.add()
-      told.add(i)
+      if (!notified.has(i)) count.add()
+      notified.add(i)
       return true
     }
   }
   cluster.killNode(bench.node(2))
-  await cluster.waitFor(() => told.size === FLEET)
+  await cluster.waitFor(() => notified.size === FLEET)
   expect(count.most).toBe(STREAMS_PER_TURN)
 })
 

@@ -58,7 +58,7 @@ describe('a node that is sent hostile frames', () => {
       stream.handler = core.accept('cache', stream, { address: 'hostile' })
       return { core, stream }
     }
-    // A few sessions that take turns.
+    // A few sessions that alternate.
     const hellos = Array.from({ length: 64 }, (_, i) =>
       helloBody(`0000000000000${(i + 0x100).toString(16)}`, i % 5 < 2 ? 'bulk' : 'operations'),
     )

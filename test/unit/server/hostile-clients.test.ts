@@ -374,7 +374,7 @@ describe('a hostile client', () => {
     expect([...ids]).toEqual(['status 0', 'INVALID_ARGUMENT'])
     // Without an id there is nothing to remember.
     expect(written(await bench.run(reader.set(bench.keyOf(0), text('v'))))).toBeGreaterThan(1)
-    // The backups took all of it, from this node and from others.
+    // The followers took all of it, from this node and from others.
     const other = await bench.client(1)
     expect(written(await bench.run(other.set(bench.keyOf(1), text('v'), { counter: 1 })))).toBeGreaterThan(0)
     expect(bench.node(0).core?.status().laggingReplicas).toBe(0)

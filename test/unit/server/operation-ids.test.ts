@@ -150,10 +150,10 @@ describe('a write that is sent again under its operation id', () => {
     client.firstIncomplete = 1
     const one = client.set(key, text('v'), { counter: 1, timeoutMs: 5000 })
     const two = client.set(key, text('v'), { counter: 1, timeoutMs: 5000 })
-    let told = 0
-    for (const each of [one, two]) void each.then(() => told++)
+    let notified = 0
+    for (const each of [one, two]) void each.then(() => notified++)
     await bench.cluster.time.advance(200)
-    expect(told).toBe(0)
+    expect(notified).toBe(0)
     bench.heal()
     expect([written(await bench.run(one)), written(await bench.run(two))]).toEqual([1, 1])
   })
@@ -176,7 +176,7 @@ describe('a write that is sent again under its operation id', () => {
     expect(await bench.copies(key)).toEqual(['v', 'v', 'v'])
   })
 
-  it('is known to the backups, up to the watermark they are told', async () => {
+  it('is known to the followers, up to the watermark they are told', async () => {
     const client = await bench.client(0, SESSION)
     client.firstIncomplete = 1
     for (let counter = 1; counter <= 10; counter++) {
@@ -201,7 +201,7 @@ describe('a write that is sent again under its operation id', () => {
     await bench.cluster.time.advance(55_000)
     expect(counts()).toEqual([1, 1, 1])
     await bench.cluster.time.advance(15_000)
-    // Backups keep it a little longer than the primary, which admits.
+    // Followers keep it a little longer than the primary, which admits.
     expect(counts()).toEqual([0, 1, 1])
     await bench.cluster.time.advance(30_000)
     expect(counts()).toEqual([0, 0, 0])
@@ -238,7 +238,7 @@ describe('a write that is sent again under its operation id', () => {
     for (const i of [0, 17, count - 1]) expect(shown(await late(i))).toBe(`${i}${value}`)
   })
 
-  it('that moved on while a backup was away: the backup learns the watermark when it is back', async () => {
+  it('that moved on while a follower was away: the follower learns the watermark when it is back', async () => {
     const client = await bench.client(0, SESSION)
     bench.cut(0, 2)
     for (let counter = 1; counter <= 10; counter++) {

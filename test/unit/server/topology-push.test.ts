@@ -23,25 +23,25 @@ async function start(): Promise<void> {
 }
 
 /** When topologies came to the application, by the node that sent them. */
-function countTold(): Map<string, number[]> {
+function countPushes(): Map<string, number[]> {
   const { network, time } = cluster
-  const told = new Map<string, number[]>()
+  const pushes = new Map<string, number[]>()
   const { onDelivery } = network
   network.onDelivery = (from, to, body) => {
     onDelivery?.(from, to, body)
     if (to !== 'app' || body[0] !== FrameType.topology) return
-    const times = told.get(from) ?? []
-    told.set(from, times)
+    const times = pushes.get(from) ?? []
+    pushes.set(from, times)
     times.push(time.monotonicMs())
   }
-  return told
+  return pushes
 }
 
 const epoch = (): number => cluster.nodes[0]?.core?.control.epoch ?? 0
 
 test('a node that goes and comes back costs few records, and a client is told of each once', async () => {
   await start()
-  const told = countTold()
+  const pushes = countPushes()
   const before = epoch()
   const node = cluster.nodes[2]
   if (node === undefined) throw new Error('there are three nodes')
@@ -53,7 +53,7 @@ test('a node that goes and comes back costs few records, and a client is told of
   const epochs = epoch() - before
   expect(epochs).toBeLessThan(100)
   for (const at of ['node-1', 'node-2']) {
-    const messages = told.get(at)?.length ?? 0
+    const messages = pushes.get(at)?.length ?? 0
     expect(messages).toBeGreaterThan(1)
     expect(messages).toBeLessThanOrEqual(epochs)
   }
@@ -61,7 +61,7 @@ test('a node that goes and comes back costs few records, and a client is told of
 
 test('a client is told of records that follow one another at once 20 ms apart, and of the newest', async () => {
   await start()
-  const told = countTold()
+  const pushes = countPushes()
   const before = epoch()
   for (let i = 0; i < 40; i++) {
     const region = { ...DEFAULT_REGION, name: `region-${i}`, group: 'default' }
@@ -72,7 +72,7 @@ test('a client is told of records that follow one another at once 20 ms apart, a
   const epochs = epoch() - before
   expect(epochs).toBeGreaterThan(20)
   for (const at of ['node-1', 'node-2', 'node-3']) {
-    const times = told.get(at) ?? []
+    const times = pushes.get(at) ?? []
     expect(times.length).toBeGreaterThan(1)
     expect(times.length).toBeLessThan(0.7 * epochs)
     for (let i = 1; i < times.length; i++) expect((times[i] ?? 0) - (times[i - 1] ?? 0)).toBeGreaterThan(19)

@@ -154,7 +154,7 @@ describe('downloads', () => {
     return { engine, stream, downloads }
   }
 
-  it('take turns, arrive whole, and give everything back', () => {
+  it('alternate, arrive whole, and give everything back', () => {
     const { engine, stream, downloads } = bench(3, 700_000)
     downloads.pump()
     const received = new Map<number, number[]>()

@@ -6,7 +6,7 @@ import type { AnnouncementsAnswer } from '../../../src/wire/site-requests.ts'
 const at = (site: number, sequence: number) => ({ site, epoch: 1, sequence })
 const NOTHING = { generation: 0, record: 0 }
 
-/** The announcement with the index n has the sequence and the mark n + 1. */
+/** The announcement with the index n has the sequence and the invalidation stamp n + 1. */
 function pageOf(log: readonly (readonly [site: number, tag: string])[], from = 0): AnnouncementsAnswer {
   const announced = log.map(([site, tag], n) => ({
     announcement: { site, position: at(site, n + 1), mark: n + 1 },

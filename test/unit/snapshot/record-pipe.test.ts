@@ -84,11 +84,11 @@ it('has few records under way while the disk hangs, however small they are', asy
 
 it('gives back what records were packed into when the disk fails', async () => {
   const { store, compression, pipe, added } = begin()
-  const heard = expect(added).rejects.toThrow('full')
+  const rejection = expect(added).rejects.toThrow('full')
   await turns(20 * RECORDS)
   expect(compression.held).toBeGreaterThan(10)
   store.fail(new CacheError('STORAGE_FAILED', 'the disk is full'))
-  await heard
+  await rejection
   await pipe.end()
   await turns(100)
   expect(compression.held).toBe(0)

@@ -8,15 +8,15 @@ import { beginFrame, FRAME_HEADROOM, FrameType, finishFrame } from '../../../src
 import type { FrameHandler, FrameStream } from '../../../src/wire/transport.ts'
 
 class Ear implements FrameHandler {
-  readonly heard: string[] = []
+  readonly received: string[] = []
   frame(body: Uint8Array): void {
-    this.heard.push(`frame ${body[0]}`)
+    this.received.push(`frame ${body[0]}`)
   }
   drained(): void {
-    this.heard.push('drained')
+    this.received.push('drained')
   }
   closed(error: Error | undefined): void {
-    this.heard.push(error === undefined ? 'closed' : 'broken')
+    this.received.push(error === undefined ? 'closed' : 'broken')
   }
 }
 
@@ -54,8 +54,8 @@ describe('the simulated network', () => {
     for (const type of [1, 2, 3]) stream.send(frame(type))
     stream.close()
     await time.advance(100)
-    expect(far.heard).toEqual(['frame 1', 'frame 2', 'frame 3', 'closed'])
-    expect(near.heard).toEqual(['closed'])
+    expect(far.received).toEqual(['frame 1', 'frame 2', 'frame 3', 'closed'])
+    expect(near.received).toEqual(['closed'])
   })
 
   it('says that a buffer has drained, whatever a send below the mark said meanwhile', async () => {
@@ -76,7 +76,7 @@ describe('the simulated network', () => {
     await time.advance(0.6)
     expect(stream.send(frame(1))).toBe(true)
     await time.advance(10)
-    expect(near.heard).toEqual(['drained'])
+    expect(near.received).toEqual(['drained'])
   })
 
   it('holds frames back while the link is cut', async () => {
@@ -85,10 +85,10 @@ describe('the simulated network', () => {
     network.cut('a', 'b')
     stream.send(frame(1))
     await time.advance(1000)
-    expect(far.heard).toEqual([])
+    expect(far.received).toEqual([])
     network.heal('a', 'b')
     await time.advance(10)
-    expect(far.heard).toEqual(['frame 1'])
+    expect(far.received).toEqual(['frame 1'])
   })
 
   it('tells the others that a host crashed, and the crashed process nothing at all', async () => {
@@ -98,8 +98,8 @@ describe('the simulated network', () => {
     a.crash()
     network.crash(a)
     await time.advance(100)
-    expect(far.heard).toEqual(['broken'])
-    expect(near.heard).toEqual([])
+    expect(far.received).toEqual(['broken'])
+    expect(near.received).toEqual([])
   })
 
   it('tells a process that crashed after its stream broke nothing either, though its host lives on', async () => {
@@ -111,8 +111,8 @@ describe('the simulated network', () => {
     a.crash()
     network.crash(a)
     await time.advance(100)
-    expect(near.heard).toEqual([])
-    expect(far.heard).toEqual([])
+    expect(near.received).toEqual([])
+    expect(far.received).toEqual([])
   })
 
   it('refuses connections to where nobody listens', async () => {
@@ -120,7 +120,7 @@ describe('the simulated network', () => {
     const ear = new Ear()
     network.dialer(a).open('c:1', { service: 'cluster' }, ear)
     await time.advance(100)
-    expect(ear.heard).toEqual(['broken'])
+    expect(ear.received).toEqual(['broken'])
   })
 
   it('fills the sender while the receiving process stands still, and drains once it goes on', async () => {
@@ -136,12 +136,12 @@ describe('the simulated network', () => {
     expect(sent).toBeGreaterThanOrEqual(6)
     expect(sent).toBeLessThanOrEqual(8)
     await time.advance(5000)
-    expect(near.heard).toEqual([])
-    expect(far.heard).toEqual([])
+    expect(near.received).toEqual([])
+    expect(far.received).toEqual([])
     b.resume()
     await time.advance(100)
-    expect(near.heard).toEqual(['drained'])
-    expect(far.heard).toHaveLength(sent + 1)
+    expect(near.received).toEqual(['drained'])
+    expect(far.received).toHaveLength(sent + 1)
   })
 
   it('lets frames of a slow route take longer, one way', async () => {
@@ -150,10 +150,10 @@ describe('the simulated network', () => {
     network.delay('a', 'b', 300)
     stream.send(frame(1))
     await time.advance(290)
-    expect(far.heard).toEqual([])
+    expect(far.received).toEqual([])
     network.delay('a', 'b', 0)
     await time.advance(20)
-    expect(far.heard).toEqual(['frame 1'])
+    expect(far.received).toEqual(['frame 1'])
   })
 
   it('says nothing of a machine without power, and resets its streams once it is back', async () => {
@@ -165,13 +165,13 @@ describe('the simulated network', () => {
     const late = new Ear()
     network.dialer(a).open('b:1', { service: 'cluster', connectTimeoutMs: 300 }, late)
     await time.advance(290)
-    expect([...near.heard, ...late.heard]).toEqual([])
+    expect([...near.received, ...late.received]).toEqual([])
     await time.advance(30)
-    expect(late.heard).toEqual(['broken'])
+    expect(late.received).toEqual(['broken'])
     await time.advance(60_000)
-    expect(near.heard).toEqual([])
+    expect(near.received).toEqual([])
     network.powerOn(b)
     await time.advance(100)
-    expect(near.heard).toEqual(['broken'])
+    expect(near.received).toEqual(['broken'])
   })
 })

@@ -218,14 +218,14 @@ class World {
     return this.serving[p] === partition.partitionEpoch && !isBlocked(this.topology, partition)
   }
 
-  /** A write that the primary and as many backups hold as make a majority. */
+  /** A write that the primary and as many followers hold as make a majority. */
   #write(p: number, pick: number): void {
     if (!this.#serves(p)) return
     const { inSync } = this.topology.partitions[p] as PartitionRecord
     const write = ++this.#writes
-    const [primary, ...backups] = inSync as [number, ...number[]]
-    const from = pick % Math.max(1, backups.length)
-    const holders = [primary, ...backups.slice(from), ...backups.slice(0, from)].slice(
+    const [primary, ...followers] = inSync as [number, ...number[]]
+    const from = pick % Math.max(1, followers.length)
+    const holders = [primary, ...followers.slice(from), ...followers.slice(0, from)].slice(
       0,
       majorityOf(inSync.length),
     )
@@ -249,15 +249,18 @@ class World {
   #settle(p: number, pick: number): void {
     if (!this.#serves(p)) return
     const { inSync, partitionEpoch } = this.topology.partitions[p] as PartitionRecord
-    const [, ...backups] = inSync
-    const from = pick % Math.max(1, backups.length)
-    const others = [...backups.slice(from), ...backups.slice(0, from)].slice(0, majorityOf(inSync.length) - 1)
+    const [, ...followers] = inSync
+    const from = pick % Math.max(1, followers.length)
+    const others = [...followers.slice(from), ...followers.slice(0, from)].slice(
+      0,
+      majorityOf(inSync.length) - 1,
+    )
     if (others.some((node) => !isUp(this.topology.nodes[node]?.state))) return
     for (const node of others) this.#holds(node, p, this.begun[p] ?? new Set())
     this.commit([{ kind: 'Settled', partitions: [{ partition: p, partitionEpoch }] }])
   }
 
-  /** A learner that is whole: it holds what the primary holds. */
+  /** A learner that is caught up: it holds what the primary holds. */
   #promote(p: number, node: number | undefined, late = 0): void {
     const { learners, partitionEpoch, primary } = this.topology.partitions[p] as PartitionRecord
     const learner = learners.find((one) => one.node === node)

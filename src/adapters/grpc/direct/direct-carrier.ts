@@ -45,7 +45,7 @@ export abstract class DirectCarrier implements Carrier, FrameSink {
   #events: CarrierEvents | undefined
   #unsentControlCount = 0
   #hasEnded = false
-  #isHeard = true
+  #hasActivity = true
 
   /** @param lastFrame ends the direction of this end */
   protected constructor(socket: Socket, lastFrame: Buffer) {
@@ -119,10 +119,10 @@ export abstract class DirectCarrier implements Carrier, FrameSink {
   }
 
   /** Whether anything has arrived since the last call. */
-  takeHeard(): boolean {
-    const isHeard = this.#isHeard
-    this.#isHeard = false
-    return isHeard
+  takeActivity(): boolean {
+    const hasActivity = this.#hasActivity
+    this.#hasActivity = false
+    return hasActivity
   }
 
   end(): void {
@@ -176,7 +176,7 @@ export abstract class DirectCarrier implements Carrier, FrameSink {
   }
 
   #read(end: number, bytes: Uint8Array): void {
-    this.#isHeard = true
+    this.#hasActivity = true
     try {
       this.#parser.push(bytes, end)
       this.#pings.arrived()

@@ -31,10 +31,10 @@ export class DirectPings {
     this.#send = send
   }
 
-  /** Calls `heard` when anything arrives, and asks the peer for that unless it has been asked. */
-  listen(heard: () => void): void {
+  /** Calls `onActivity` when anything arrives, and asks the peer for that unless it has been asked. */
+  listen(onActivity: () => void): void {
     this.#listeners ??= []
-    this.#listeners.push(heard)
+    this.#listeners.push(onActivity)
     if (this.#unanswered.length === 0) this.ping(undefined)
   }
 
@@ -55,7 +55,7 @@ export class DirectPings {
   arrived(): void {
     const listeners = this.#listeners
     this.#listeners = undefined
-    if (listeners !== undefined) for (const heard of listeners) heard()
+    if (listeners !== undefined) for (const onActivity of listeners) onActivity()
     const nowMs = performance.now()
     if (nowMs - this.#checkedMs < CHECK_MS) return
     const { bytesWritten, writableLength } = this.#socket

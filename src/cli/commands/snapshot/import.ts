@@ -81,7 +81,7 @@ async function runImport(options: ImportCommandOptions, transfer: Transfer): Pro
       largeIntegers: options.largeIntegers,
       signal,
     },
-    await regionKeeper(options, transfer, createdRegions),
+    await regionPreparer(options, transfer, createdRegions),
   )
   const { counts } = importer
   const startMs = ports.clock.monotonicMs()
@@ -126,7 +126,7 @@ async function runImport(options: ImportCommandOptions, transfer: Transfer): Pro
 }
 
 /** @param created receives the names of the regions that are created */
-async function regionKeeper(
+async function regionPreparer(
   options: ImportCommandOptions,
   { api, client }: Transfer,
   created: string[],

@@ -194,7 +194,7 @@ class Invalidator implements PostgresInvalidator {
     }
   }
 
-  /** Returns after a turn as the one that polls. */
+  /** Returns after a period as the process that polls. */
   async #awaitTurn(): Promise<void> {
     const { cache, outbox } = this.#parts
     const { signal } = this.#abort

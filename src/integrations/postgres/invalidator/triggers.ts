@@ -31,7 +31,7 @@ export interface InvalidatorSqlOptions {
   readonly schema?: string | undefined
 }
 
-/** Migrations take turns, so that two do not choose the same name. The number is "ring" in ASCII. */
+/** Migrations run one at a time, so that two do not choose the same name. The number is "ring" in ASCII. */
 const LOCK = '  perform pg_catalog.pg_advisory_xact_lock(1919512167, 1);'
 /** With them, a value has one text, whoever writes it, and different numbers have different texts. */
 const FORMATS = `set datestyle = ''ISO'' set timezone = ''UTC'' set intervalstyle = postgres

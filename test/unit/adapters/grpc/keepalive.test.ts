@@ -4,7 +4,7 @@ import { Keepalive } from '../../../../src/adapters/grpc/keepalive.ts'
 /** A connection on which nothing arrives. */
 function silentConnection(expectsData: boolean) {
   vi.useFakeTimers()
-  const connection = { expectsData, takeHeard: () => false, ping: vi.fn(), thawed: vi.fn() }
+  const connection = { expectsData, takeActivity: () => false, ping: vi.fn(), thawed: vi.fn() }
   const keepalive = new Keepalive()
   keepalive.watch(connection)
   onTestFinished(() => {

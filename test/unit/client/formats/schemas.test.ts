@@ -67,8 +67,8 @@ describe.for(CLIENTS)('with %s', ([, options]) => {
   ] as const)('a %s value that does not fit is a counted miss for every read', async ([, padding]) => {
     const { cache, run, time } = await open(options)
     const users = cache.region('default', { schema: User })
-    const told: Mismatch[] = []
-    cache.on('mismatch', (what) => told.push(what))
+    const mismatches: Mismatch[] = []
+    cache.on('mismatch', (what) => mismatches.push(what))
     const reads = [
       () => users.get('a'),
       () => users.getEntry('a'),
@@ -86,8 +86,8 @@ describe.for(CLIENTS)('with %s', ([, options]) => {
     }
     expect(await run(cache.has('a'))).toBe(false)
     expect((await run(users.stats())).mismatches).toBe(reads.length)
-    expect(told).toHaveLength(reads.length)
-    expect(told[0]).toMatchObject({ region: 'default', key: 'a', error: { code: 'SERIALIZATION' } })
+    expect(mismatches).toHaveLength(reads.length)
+    expect(mismatches[0]).toMatchObject({ region: 'default', key: 'a', error: { code: 'SERIALIZATION' } })
 
     await run(cache.set('a', { name: 7, padding }))
     const load = vi.fn(() => new Promise<typeof ADA>((resolve) => void time.after(100, () => resolve(ADA))))

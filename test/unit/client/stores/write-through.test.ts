@@ -34,7 +34,7 @@ describe('write-through', () => {
     expect([await run(own), await run(others.get('a'))]).toEqual(['new', 'new'])
   })
 
-  it('shares queries among writers of different keys, and lets those of one key take turns', async () => {
+  it('shares queries among writers of different keys, and lets those of one key run one at a time', async () => {
     const { users, store, run } = await open()
     await run(Promise.all(Array.from({ length: 200 }, (_, i) => users.set(`k${i}`, i))))
     expect(store.writes.length).toBeLessThan(20)

@@ -1,4 +1,4 @@
-/** Which node tells operators how a run ended, and that each end is told once. */
+/** Which node tells operators how a run ended, and that each end is reported once. */
 
 import { beforeEach, describe, expect, it } from 'vitest'
 import type { Incarnation, NodeId } from '../../../../src/kernel/ids.ts'
@@ -40,7 +40,7 @@ class Node {
     this.#reports.adopted(before, { nodes, jobs: after } as unknown as Topology, driver)
   }
 
-  get told(): string[] {
+  get reported(): string[] {
     return this.observer.events.list().map(({ kind, count }) => `${kind} ${count}`)
   }
 
@@ -63,12 +63,12 @@ describe('the end of a run', () => {
     for (const node of nodes) node.adopted(record, after, driver, down)
     record = after
   }
-  const told = (): string[][] => nodes.map((node) => node.told)
+  const reported = (): string[][] => nodes.map((node) => node.reported)
 
-  it('is told by the node that ran it, once', () => {
+  it('is reported by the node that ran it, once', () => {
     learn([ended()])
     learn([ended(), ended({ atMs: 5000, outcome: 'done', nodeId: 'c' })])
-    expect(told()).toEqual([['job.failed 1'], [], []])
+    expect(reported()).toEqual([['job.failed 1'], [], []])
     expect(nodes.map((node) => node.runs('failed'))).toEqual([1, 0, 0])
     expect(nodes.map((node) => node.runs('done'))).toEqual([0, 0, 1])
     expect(nodes[0]?.observer.events.list()[0]).toMatchObject({
@@ -77,34 +77,34 @@ describe('the end of a run', () => {
     })
   })
 
-  it('is told by the driver when that node is gone', () => {
+  it('is reported by the driver when that node is gone', () => {
     nodes.shift()
     learn([ended()], { driver: 'c', down: ['a'] })
-    expect(told()).toEqual([[], ['job.failed 1']])
+    expect(reported()).toEqual([[], ['job.failed 1']])
   })
 
   it('that fails time and again is one event, until a run is done, wherever that was', () => {
     learn([1, 2, 3].map((atMs) => ended({ atMs })))
-    expect(told()).toEqual([['job.failed 3'], [], []])
+    expect(reported()).toEqual([['job.failed 3'], [], []])
     learn([ended({ atMs: 4, outcome: 'done', nodeId: 'c' })])
     learn([ended({ atMs: 5 })])
-    expect(told()).toEqual([['job.failed 3', 'job.failed 1'], [], []])
+    expect(reported()).toEqual([['job.failed 3', 'job.failed 1'], [], []])
     expect(nodes[0]?.runs('failed')).toBe(4)
   })
 
   it('that was cancelled is counted only, and a dry run is nothing', () => {
     learn([ended({ outcome: 'cancelled' }), ended({ atMs: 7, isDryRun: true })])
-    expect(told()).toEqual([[], [], []])
+    expect(reported()).toEqual([[], [], []])
     expect(nodes[0]?.runs('cancelled')).toBe(1)
     expect(nodes[0]?.runs('failed')).toBe(0)
   })
 
-  it('that never began is told by the driver, and counted by each time that was missed', () => {
+  it('that never began is reported by the driver, and counted by each time that was missed', () => {
     const missed = { outcome: 'missed', nodeId: '', result: 'too late' } as const
     learn([ended({ ...missed, count: 2 })])
     // More times of one row.
     learn([ended({ ...missed, count: 5, endedMs: 9000 })])
-    expect(told()).toEqual([[], ['job.missed 2'], []])
+    expect(reported()).toEqual([[], ['job.missed 2'], []])
     const [sample] = nodes[1]?.observer.counters.of('ringcache_job_runs_missed_total') ?? []
     expect(sample).toEqual({ labels: { kind: 'cleanup' }, value: 5 })
     expect(nodes[1]?.observer.events.list()[0]?.details).toMatchObject({ times: 5, toMs: 9000 })
@@ -113,7 +113,7 @@ describe('the end of a run', () => {
   it('before this process knew of jobs is the past', () => {
     record = undefined
     learn([ended()])
-    expect(told()).toEqual([[], [], []])
+    expect(reported()).toEqual([[], [], []])
     expect(nodes[0]?.runs('failed')).toBe(0)
   })
 })

@@ -39,6 +39,6 @@ it('comes once an interval, also when the timer fires a little early or late', (
   )
 })
 
-it('knows a turn for a node that has no place yet', () => {
+it('knows a slot for a node that has no place yet', () => {
   expect(untilSlotMs({ intervalMs: 10_000, wallMs: 1000, place: -1, places: 0 })).toBe(9000)
 })
