@@ -15,7 +15,7 @@ export interface AccessAdminPorts {
   readonly control: ClusterControl
   /** The rules that hold on this node. Undefined until it knows the cluster. */
   table(): AccessTable | undefined
-  /** Whether this node asks callers who they are. */
+  /** Whether this node authenticates its callers. */
   areCallersProven(): boolean
 }
 
@@ -32,7 +32,7 @@ export class AccessAdmin implements Partial<api.AdminApi> {
 
   async changeAccess({ action, rule, open }: api.ChangeAccessRequest): Promise<api.ListAccessReply> {
     const given = readRule(rule, action === 'ALLOW')
-    // Nobody could prove a role, not even to take the rule back.
+    // Without authentication no caller has a role, so nobody could even remove the rule again.
     if (action === 'ALLOW' && !this.#ports.areCallersProven())
       throw invalidArgument(
         'a rule would lock everybody out, because this cluster does not authenticate callers: add `tls` or `auth` to cluster.yaml first',
@@ -46,9 +46,9 @@ export class AccessAdmin implements Partial<api.AdminApi> {
           'UNSUPPORTED',
           'access rules can be changed once every node runs a release that supports them: finish the upgrade',
         )
-      // Those of cluster.yaml hold until the record has some.
+      // The rules of cluster.yaml apply until the topology has rules of its own, so the change starts from them.
       const before = this.#rules()
-      after = action === 'ALLOW' ? withRule(before, given) : denied(before, given, open)
+      after = action === 'ALLOW' ? withRule(before, given) : rulesAfterDenial(before, given, open)
       if (isSameRules(after, expected)) return []
       const mistake = mistakeInAll(after)
       if (mistake !== undefined) throw invalidArgument(mistake)
@@ -79,7 +79,11 @@ export class AccessAdmin implements Partial<api.AdminApi> {
   }
 }
 
-function denied(rules: readonly AccessRule[], given: AccessRule, open: boolean): readonly AccessRule[] {
+function rulesAfterDenial(
+  rules: readonly AccessRule[],
+  given: AccessRule,
+  open: boolean,
+): readonly AccessRule[] {
   const left = withoutRule(rules, given)
   if (left.length === rules.length && left.every((one, i) => one === rules[i]))
     throw invalidArgument(
@@ -91,12 +95,12 @@ function denied(rules: readonly AccessRule[], given: AccessRule, open: boolean):
   )
 }
 
-/** @throws CacheError INVALID_ARGUMENT that says how to write it */
+/** @throws CacheError INVALID_ARGUMENT with a message that explains how to write the rule */
 function readRule(given: api.AccessRuleMessage | null, isNew: boolean): AccessRule {
   const { pattern = '', regions = [], channels = [], permissions = [], roles = [] } = given ?? {}
   const unique = [...new Set(permissions)].map(readPermission)
   const rule = { pattern, regions, channels, permissions: unique, roles: [...new Set(roles)] }
-  // What is to be taken away need not make a rule.
+  // Only a new rule is validated. The permissions to remove need not form a complete rule.
   const mistake = isNew ? mistakeIn(rule) : undefined
   if (mistake !== undefined) throw new CacheError('INVALID_ARGUMENT', mistake)
   return rule

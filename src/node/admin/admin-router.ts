@@ -7,13 +7,16 @@ import type { AdminApi } from '../../wire/admin.ts'
 
 export class AdminRouter {
   readonly #parts: Partial<CalledAdmin>[] = []
-  /** Checks no permissions, but passes the caller on. A call that no part implements fails with UNSUPPORTED. */
+  /**
+   * The combined API. It checks no permissions, but passes the caller on. A call that no part implements fails with
+   * UNSUPPORTED.
+   */
   readonly api: AdminApi = Object.fromEntries(
     ADMIN_METHODS.map((method) => [
       method,
       (request: never, caller: Caller) => this.#call(method, request, caller),
     ]),
-    // `fromEntries` loses the names, which are those of AdminApi.
+    // The cast restores the method names of AdminApi, which the type of `fromEntries` loses.
   ) as unknown as AdminApi
 
   register(part: Partial<CalledAdmin>): void {

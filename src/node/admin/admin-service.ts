@@ -25,13 +25,16 @@ export interface AdminPorts {
   readonly nodeId: string
   readonly clock: Clock
   readonly scheduler: Scheduler
-  /** The findings that the topology does not show. */
+  /** Gathers the findings that the topology does not show, by asking the nodes. */
   readonly survey?: (topology: Topology) => Promise<Finding[]>
-  /** Those of them that endanger the next failover. @param probe whether the voters try their disks first */
+  /**
+   * Gathers only the findings that endanger the next failover.
+   * @param probe whether the nodes first test their disks with a write
+   */
   readonly dangers?: (topology: Topology, probe: boolean) => Promise<Finding[]>
 }
 
-const PACE_MS = 1000
+const PROGRESS_SAMPLE_MS = 1000
 
 export class AdminService implements Partial<api.AdminApi> {
   readonly #ports: AdminPorts
@@ -47,7 +50,7 @@ export class AdminService implements Partial<api.AdminApi> {
   start(): void {
     const ports = this.#ports
     let counted: { readonly topology: Topology; readonly steps: number } | undefined
-    this.#timer = everyAligned(ports.scheduler, PACE_MS, () => {
+    this.#timer = everyAligned(ports.scheduler, PROGRESS_SAMPLE_MS, () => {
       const topology = ports.control.topology()
       if (topology === undefined) return
       this.#lastChange.observe(topology)
@@ -106,7 +109,7 @@ export class AdminService implements Partial<api.AdminApi> {
 
   async clusterSafe(): Promise<api.ClusterSafeReply> {
     const known = (): Finding[] => this.#availability(this.#topology()).findings
-    // Waits ask often, so disks are tried only when the answer depends on them.
+    // Commands that wait for safety poll this call, so disks are tested only when the answer depends on them.
     const probe = !known().some(({ unsafe }) => unsafe)
     const dangers = (await this.#ports.dangers?.(this.#topology(), probe)) ?? []
     const reasons = [...known(), ...dangers].filter(({ unsafe }) => unsafe).map(messageOf)
@@ -120,7 +123,10 @@ export class AdminService implements Partial<api.AdminApi> {
       case 'SHOW':
         break
       case 'START':
-        await this.#change((topology) => [ringChange(topology, target(topology)), paused(topology, false)])
+        await this.#change((topology) => [
+          ringChange(topology, target(topology)),
+          pauseChange(topology, false),
+        ])
         break
       case 'DRY_RUN': {
         const topology = this.#topology()
@@ -133,7 +139,7 @@ export class AdminService implements Partial<api.AdminApi> {
       }
       case 'PAUSE':
       case 'RESUME':
-        await this.#change((topology) => [paused(topology, action === 'PAUSE')])
+        await this.#change((topology) => [pauseChange(topology, action === 'PAUSE')])
         break
       case 'CANCEL':
         await this.#cancel()
@@ -183,7 +189,7 @@ export class AdminService implements Partial<api.AdminApi> {
       const node = find(topology, nodeId)
       const listed = topology.ring.nodes.find((one) => one.nodeId === nodeId)
       if (listed !== undefined && (listed.weight === 0) !== undo) return []
-      if (!undo && !force) requireEnough(topology, nodeId)
+      if (!undo && !force) requireEnoughNodes(topology, nodeId)
       return [ringChange(topology, drainedRing(topology, node, !undo))]
     })
     return this.#reply(nodeId)
@@ -198,7 +204,7 @@ export class AdminService implements Partial<api.AdminApi> {
           `${nodeId} has failed: restart it first, or remove it with \`ringcache node remove ${nodeId}\``,
         )
       const leaving = state === 'leaving'
-      if (!undo && !force && !leaving) requireEnough(topology, nodeId)
+      if (!undo && !force && !leaving) requireEnoughNodes(topology, nodeId)
       return [
         leaving === undo
           ? { kind: 'NodeLeaving', process: { nodeId: node.nodeId, incarnation }, leaving: !undo }
@@ -207,8 +213,8 @@ export class AdminService implements Partial<api.AdminApi> {
       ]
     })
     const node = this.#topology().nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
-    // The node held nothing and is already removed from the record.
-    return node === undefined ? { node: this.#left(nodeId) } : this.#reply(nodeId)
+    // The node held nothing and is already removed from the topology.
+    return node === undefined ? { node: this.#removedNodeView(nodeId) } : this.#reply(nodeId)
   }
 
   async removeNode({ nodeId }: api.RemoveNodeRequest): Promise<api.Nothing> {
@@ -325,14 +331,14 @@ export class AdminService implements Partial<api.AdminApi> {
     return { node: this.#view(topology, find(topology, nodeId)) }
   }
 
-  #left(nodeId: string): api.NodeViewMessage {
+  #removedNodeView(nodeId: string): api.NodeViewMessage {
     const none = { incarnation: '', address: '', zone: '', liveness: 'left', drained: true, voter: false }
     return { nodeId, state: 'gone', ...none, weight: 0, primaries: 0, backups: 0, learners: 0 }
   }
 }
 
 /** @throws CacheError INVALID_ARGUMENT when the other nodes could not hold all copies of a partition */
-function requireEnough(topology: Topology, nodeId: string): void {
+function requireEnoughNodes(topology: Topology, nodeId: string): void {
   const next = topology.ring.nodes.filter((node) => node.nodeId !== nodeId)
   const group = starvedGroup(topology, next)
   if (group === undefined) return
@@ -343,7 +349,7 @@ function requireEnough(topology: Topology, nodeId: string): void {
   )
 }
 
-function paused(topology: Topology, isPaused: boolean): TopologyChange | undefined {
+function pauseChange(topology: Topology, isPaused: boolean): TopologyChange | undefined {
   return topology.ring.paused === isPaused ? undefined : { kind: 'RingPaused', paused: isPaused }
 }
 
@@ -354,7 +360,7 @@ function find(topology: Topology, nodeId: string): NodeRecord {
   throw invalidArgument(`there is no node ${nodeId}; there are ${known.join(', ')}`)
 }
 
-/** Partitions without a valid set, each with its heir. */
+/** The partitions that have too few in-sync replicas left to continue, each with the new primary that restarts it. */
 function lostPartitions(
   topology: Topology,
   startOverOf: (partition: number, load: readonly number[]) => StartOver | undefined,

@@ -1,7 +1,7 @@
 /**
- * What can be served now, as far as this node can tell. The record alone does not show that: only a majority of the
- * voters can enter a failure there. So the record is combined with the verdicts of gossip and the contact with the voters.
- * `ringcache status`, `cluster check`, `cluster safe` and the dashboard all take their verdict from here.
+ * What can be served now, as far as this node can tell. The topology record alone does not show that: only a majority
+ * of the voters can enter a failure there. So the record is combined with the verdicts of gossip and the contact with
+ * the voters. `ringcache status`, `cluster check`, `cluster safe` and the dashboard all take their verdict from here.
  */
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
@@ -28,12 +28,12 @@ export class Availability {
   readonly #nodeId: string
   readonly #members: ReturnType<ClusterControl['members']>
   readonly #silent: ReadonlySet<string>
-  /** The record, in which the processes that are known to be dead have failed. */
-  readonly #seen: Topology
+  /** A copy of the topology in which the processes that are known to be dead are marked as failed. */
+  readonly #observedTopology: Topology
 
   /**
-   * Describes this moment.
-   * @param nodeId of this node
+   * Captures the current state. The object does not follow later changes.
+   * @param nodeId the id of this node
    * @param silent nodes that have just failed to answer a call, which gossip may not know yet
    */
   constructor(
@@ -50,7 +50,7 @@ export class Availability {
       control.hasMajority() &&
       voters.filter((one) => !silent.has(one.nodeId)).length >= majorityOf(voters.length)
     const isDown = (node: NodeRecord): boolean => isUp(node.state) && this.#isDown(node)
-    this.#seen = topology.nodes.some(isDown)
+    this.#observedTopology = topology.nodes.some(isDown)
       ? {
           ...topology,
           nodes: topology.nodes.map((node) => (isDown(node) ? { ...node, state: 'failed' } : node)),
@@ -62,21 +62,24 @@ export class Availability {
   get nodesUp(): number {
     const isWaiting = (node: NodeRecord): boolean =>
       !this.hasMajority && node.state !== 'gone' && this.liveness(node) === 'restarted'
-    return this.#seen.nodes.filter((node) => isUp(node.state) || isWaiting(node)).length
+    return this.#observedTopology.nodes.filter((node) => isUp(node.state) || isWaiting(node)).length
   }
 
   get partitions(): PartitionCounts {
-    const counts = countPartitions(this.#seen)
+    const counts = countPartitions(this.#observedTopology)
     return this.hasMajority ? counts : { ...counts, full: 0, blocked: counts.all }
   }
 
   get copies(): CopyCounts {
-    return fewestCopies(this.#seen)
+    return fewestCopies(this.#observedTopology)
   }
 
-  /** The most severe first. Without a majority, the advice about partitions and nodes could not be followed. */
+  /**
+   * The findings, most severe first. Without a majority, those about partitions and nodes are left out, because their
+   * advice could not be followed.
+   */
   get findings(): Finding[] {
-    const seen = this.#seen
+    const seen = this.#observedTopology
     const state = this.hasMajority
       ? checkCluster(seen, (nodeId, incarnation) => this.liveness({ nodeId, incarnation }))
       : this.#lostMajority()
@@ -92,7 +95,7 @@ export class Availability {
   }
 
   #lostMajority(): Finding[] {
-    const { voters } = this.#seen
+    const { voters } = this.#observedTopology
     const missing = voters.filter((voter) => !this.#answers(voter)).map(({ nodeId }) => nodeId)
     const who = missing.length === 0 ? '' : ` (missing: ${missing.join(', ')})`
     const force = 'ringcache cluster recover --force --dry-run'
@@ -111,7 +114,9 @@ export class Availability {
     return liveness !== 'alive' && !(this.hasMajority && (liveness === 'suspect' || liveness === 'unknown'))
   }
 
-  /** A node that has returned with another disk is not that voter. */
+  /**
+   * Whether the voter is reachable. A node that has returned with another disk has lost its votes, and does not count.
+   */
   #answers({ nodeId, diskId }: VoterRecord): boolean {
     if (this.#silent.has(nodeId)) return false
     return this.#members.some(

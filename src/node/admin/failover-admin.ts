@@ -40,7 +40,10 @@ export function failoverAdmin(control: ClusterControl): Pick<AdminApi, 'failover
   }
 }
 
-/** Handovers from a node that is failed over, or else to it. Those that wait for a copy or a paused rebalance do not count. */
+/**
+ * Counts the primaries that still have to move: away from the node if it is failed over, and otherwise back to it.
+ * Handovers that wait for a copy or for a paused rebalance do not count.
+ */
 function handoversLeft(topology: Topology, node: NodeIndex): number {
   const wanted = wantedPlacement(topology)
   const isFailedOver = failoverOf(topology, node) !== undefined

@@ -32,8 +32,8 @@ export function groupsAdmin(control: ClusterControl): Partial<AdminApi> {
       const start = requireTopology(control)
       const exists = invalidArgument(`the group ${name} exists already; \`ringcache group alter\` changes it`)
       if (start.groups.some((group) => group.name === name)) throw exists
-      const usual = findGroup(start, 'default').replicationFactor
-      const replicationFactor = factor || Math.min(usual, new Set(nodes).size || usual)
+      const defaultFactor = findGroup(start, 'default').replicationFactor
+      const replicationFactor = factor || Math.min(defaultFactor, new Set(nodes).size || defaultFactor)
       const placing = { replicationFactor, nodes: nodeIdsOf(start, nodes) }
       checkPlacing(start, name, placing)
       const group = {
@@ -44,7 +44,7 @@ export function groupsAdmin(control: ClusterControl): Partial<AdminApi> {
       }
       await commitChanges(control, (topology) => {
         const known = topology.groups.find((one) => one.name === name)
-        if (known === undefined) return [joined(topology) ?? { kind: 'GroupCreated', group }]
+        if (known === undefined) return [addJoinedNodes(topology) ?? { kind: 'GroupCreated', group }]
         if (known.partitionCount !== partitionCount || !isSamePlacing(placingOf(known), placing)) throw exists
         return []
       })
@@ -61,7 +61,7 @@ export function groupsAdmin(control: ClusterControl): Partial<AdminApi> {
         }
         if (isSamePlacing(expected, placing)) return []
         checkPlacing(topology, name, placing)
-        return [joined(topology) ?? { kind: 'GroupAltered', name, expected, placing }]
+        return [addJoinedNodes(topology) ?? { kind: 'GroupAltered', name, expected, placing }]
       })
       return reply(name)
     },
@@ -75,10 +75,13 @@ export function findGroup({ groups }: Topology, name: string): GroupRecord {
   throw invalidArgument(`there is no group ${name}; there are ${groups.map((one) => one.name).join(', ')}`)
 }
 
-/** Puts nodes that have just joined on the ring. Without them, a group that names them would drop copies meanwhile. */
-function joined(topology: Topology): TopologyChange | undefined {
+/**
+ * Returns the change that puts newly joined nodes on the ring, if any are missing. It must come first, because a group
+ * that names nodes which are not on the ring would drop copies.
+ */
+function addJoinedNodes(topology: Topology): TopologyChange | undefined {
   const listed = new Set(topology.ring.nodes.map(({ nodeId }) => nodeId))
-  const isComplete = ableNodes(topology, []).every(({ nodeId }) => listed.has(nodeId))
+  const isComplete = eligibleNodes(topology, []).every(({ nodeId }) => listed.has(nodeId))
   return isComplete ? undefined : ringChange(topology, fullRing(topology, 'keep'))
 }
 
@@ -91,7 +94,10 @@ function nodeIdsOf({ nodes }: Topology, names: readonly string[]): NodeId[] {
   })
 }
 
-/** @throws CacheError UNSUPPORTED during an upgrade, INVALID_ARGUMENT if the group could not keep its promises */
+/**
+ * @throws CacheError UNSUPPORTED during an upgrade, INVALID_ARGUMENT if the group has too few nodes for its copies, or
+ *   too few copies for the `minInSync` of a region
+ */
 function checkPlacing(topology: Topology, name: string, placing: GroupPlacing): void {
   if (!isSupported(topology, 'groupPlacing'))
     throw new CacheError(
@@ -99,7 +105,7 @@ function checkPlacing(topology: Topology, name: string, placing: GroupPlacing): 
       'groups can be created and changed once every node runs a release that supports it: finish the upgrade',
     )
   const factor = integerIn(placing.replicationFactor, 'factor', 1, FACTOR_MAX)
-  const able = ableNodes(topology, placing.nodes).map(({ nodeId }) => nodeId)
+  const able = eligibleNodes(topology, placing.nodes).map(({ nodeId }) => nodeId)
   if (able.length < factor)
     throw invalidArgument(
       `the group ${name} needs ${factor} nodes for its copies, and ${able.join(', ') || 'none'} can take data: add nodes, or lower the factor`,
@@ -111,8 +117,8 @@ function checkPlacing(topology: Topology, name: string, placing: GroupPlacing): 
     )
 }
 
-/** Those of the nodes that are up and not drained. */
-function ableNodes({ nodes, ring }: Topology, named: readonly NodeId[]): NodeRecord[] {
+/** The nodes in `named` that are up and not drained. An empty `named` means all nodes. */
+function eligibleNodes({ nodes, ring }: Topology, named: readonly NodeId[]): NodeRecord[] {
   return nodes.filter(
     ({ nodeId, state }) =>
       state === 'active' &&
@@ -125,7 +131,7 @@ function groupView(topology: Topology, group: GroupRecord): GroupMessage {
   const { name, replicationFactor, firstPartition, partitionCount, nodes = [] } = group
   const end = firstPartition + partitionCount
   const wanted = wantedPlacement(topology).slice(firstPartition, end)
-  // Which of its nodes leads a partition is left out: that may take minutes to even out, and changes no copy.
+  // Only copies count as remaining work. Balancing the primaries may take minutes, and moves no data.
   const left = wanted
     .map((places, p) => {
       const inSync = topology.partitions[firstPartition + p]?.inSync ?? []

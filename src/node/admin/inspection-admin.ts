@@ -1,4 +1,7 @@
-/** Serves the hot keys, big keys, slow calls, clients and hit curves of this node. Hides keys that the caller may not read. */
+/**
+ * Serves the hot keys, big keys, slow calls, clients and hit curves of this node. Hides keys that the caller may not
+ * read.
+ */
 
 import { Freshness, NO_ENTRY } from '../../engine/engine.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -16,7 +19,7 @@ const LIMIT_DEFAULT = 100
 const LIMIT_MAX = 1000
 const WINDOW_DEFAULT_MS = 60_000
 
-/** Without a caller, every key is hidden. */
+/** A method that is called without a `caller` hides every key, because it cannot check permissions. */
 export class InspectionAdmin implements Partial<api.AdminApi> {
   readonly #node: NodeContext
   readonly #bigKeys: BigKeys
@@ -36,7 +39,7 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
       .filter(this.#inRegion(request))
       .slice(0, limitOf(request))
       .map((count) => ({
-        ...this.#shown(count.regionId, Buffer.from(count.key, 'latin1'), caller),
+        ...this.#keyView(count.regionId, Buffer.from(count.key, 'latin1'), caller),
         perMinute: requestsOf(count),
         writesPerMinute: count.writes,
         nearHitsPerMinute: count.nearHits,
@@ -57,7 +60,7 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
       const partition = engine.partition(entry)
       if (!engine.isPrimary(partition)) continue
       if (engine.freshness(entry, engine.clock(partition).nowMs(nowMs)) === Freshness.gone) continue
-      if (keys.push({ ...this.#shown(regionId, key, caller), bytes: engine.valueBytes(entry) }) === limit)
+      if (keys.push({ ...this.#keyView(regionId, key, caller), bytes: engine.valueBytes(entry) }) === limit)
         break
     }
     return { nodeId: this.#node.options.nodeId, keys: keys.sort((a, b) => b.bytes - a.bytes), ...search }
@@ -70,7 +73,7 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
       .filter(({ call }) => request.region === '' || isInRegion(call))
       .slice(0, limitOf(request))
       .map(({ call: { regionId, key, ...call }, count }) => ({
-        ...this.#shown(regionId, key, caller),
+        ...this.#keyView(regionId, key, caller),
         ...call,
         count,
       }))
@@ -78,7 +81,7 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
   }
 
   async listClients(request: Pick<api.InspectionRequest, 'limit'>): Promise<api.ListClientsReply> {
-    // A client has a second stream for large values.
+    // Merge the streams by client id, because a client may have a second stream for large values.
     const byId = new Map<string, api.ClientMessage>()
     for (const stream of this.#node.clients()) {
       const first = byId.get(stream.id)
@@ -111,7 +114,10 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
     return regionId === undefined ? undefined : this.#plane().replicator.region(regionId)?.name
   }
 
-  /** Leaves out regions that were dropped. @throws CacheError UNKNOWN_REGION */
+  /**
+   * Returns a filter for the requested region, or for all existing regions if the request names no region.
+   * @throws CacheError UNKNOWN_REGION
+   */
   #inRegion({ region }: api.InspectionRequest): (one: { readonly regionId: number | undefined }) => boolean {
     const names = this.#plane().topology.regions.map(({ name }) => name)
     if (region !== '' && !names.includes(region))
@@ -122,7 +128,7 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
     }
   }
 
-  #shown(regionId: number | undefined, key: Uint8Array | undefined, caller?: Caller): KeyMessage {
+  #keyView(regionId: number | undefined, key: Uint8Array | undefined, caller?: Caller): KeyMessage {
     const region = this.#regionName(regionId) ?? ''
     if (regionId === undefined || key === undefined) return { region, key: '', hidden: false }
     const isShown = caller !== undefined && maySee(this.#plane(), caller.identity, regionId, key)

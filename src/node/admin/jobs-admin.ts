@@ -82,7 +82,7 @@ function nextOf({ schedule, timeZone, accountedMs }: JobRecord, nowMs: number): 
   try {
     return parseSchedule(schedule, timeZone).next(Math.max(nowMs, accountedMs))
   } catch {
-    // A node of another release wrote it. The log reports it.
+    // A node of another release wrote a schedule that this release cannot parse. The job driver logs that.
     return undefined
   }
 }

@@ -4,18 +4,18 @@ import { type Finding, found } from '../../control/rebalance/findings.ts'
 import type { NodeIndex, Topology } from '../../topology/topology.ts'
 import type { MemoryReport } from './memory-reports.ts'
 
-/** What the record gives a node to hold, and what it reports. */
+/** A node's memory report, together with what the topology assigns to the node. */
 interface NodeMemory extends MemoryReport {
   readonly nodeId: string
   readonly copies: number
   readonly primaries: number
-  /** Its share of the sizes of all regions. */
+  /** The node's share of the configured sizes of all regions. */
   readonly budgetBytes: number
 }
 
-/** The fullest may have this many times what the emptiest has. */
-const UNEVEN = 1.25
-/** Differences matter from this share of a node's room on. Few entries are never spread evenly. */
+/** Nodes count as uneven if the fullest has more than this many times as much as the emptiest. */
+const UNEVEN_RATIO = 1.25
+/** Unevenness is reported only once a node has filled this share of its memory, as few entries never spread evenly. */
 const FILLED_SHARE = 0.5
 
 export function checkMemory(topology: Topology, reports: ReadonlyMap<NodeIndex, MemoryReport>): Finding[] {
@@ -24,46 +24,51 @@ export function checkMemory(topology: Topology, reports: ReadonlyMap<NodeIndex, 
     .map(([node, report]) => memoryOf(topology, node, report))
     .filter(({ copies }) => copies > 0)
   const isFilled = nodes.some((node) => fillOf(node) > FILLED_SHARE)
-  return [...budgets(nodes), ...(isFilled ? [...holdings(nodes), ...fills(nodes)] : [])]
+  return [
+    ...checkBudgets(nodes),
+    ...(isFilled ? [...checkPartitionSizes(nodes), ...checkFillLevels(nodes)] : []),
+  ]
 }
 
-function budgets(nodes: readonly NodeMemory[]): Finding[] {
+function checkBudgets(nodes: readonly NodeMemory[]): Finding[] {
   const short = nodes.filter(({ budgetBytes, roomBytes }) => budgetBytes > roomBytes)
   const each = short.map((one) => `${one.nodeId} needs ${mib(one.budgetBytes)} and has ${mib(one.roomBytes)}`)
   const cause = `the sizes of the regions do not fit into the memory for entries (${each.join(', ')})`
   return found('budgets-exceed-memory', short.length, cause, 'lower them, raise memory.limit, or add nodes')
 }
 
-function holdings(nodes: readonly NodeMemory[]): Finding[] {
+function checkPartitionSizes(nodes: readonly NodeMemory[]): Finding[] {
   const perPartition = (node: NodeMemory): number => node.primaryBytes / node.primaries
-  const ends = unevenEnds(
+  const extremes = unevenExtremes(
     nodes.filter(({ primaries }) => primaries > 0),
     perPartition,
   )
-  if (ends === undefined) return []
-  const [most, least] = ends.map(
+  if (extremes === undefined) return []
+  const [most, least] = extremes.map(
     (one) => `${one.nodeId} leads ${mib(one.primaryBytes)} in ${one.primaries} partitions`,
   )
   const advice = 'look for many keys with one hash tag, or a group with few partitions'
   return found('holdings-uneven', 1, `${most}, ${least}`, advice)
 }
 
-function fills(nodes: readonly NodeMemory[]): Finding[] {
-  const ends = unevenEnds(nodes, fillOf)
-  if (ends === undefined) return []
-  const [most, least] = ends.map((one) => `${one.nodeId} uses ${mib(one.heldBytes)} of ${mib(one.roomBytes)}`)
+function checkFillLevels(nodes: readonly NodeMemory[]): Finding[] {
+  const extremes = unevenExtremes(nodes, fillOf)
+  if (extremes === undefined) return []
+  const [most, least] = extremes.map(
+    (one) => `${one.nodeId} uses ${mib(one.heldBytes)} of ${mib(one.roomBytes)}`,
+  )
   const advice = 'the fullest node limits the cluster, so raise its memory.limit or lower its weight'
   return found('memory-uneven', 1, `${most} for entries, ${least}`, advice)
 }
 
-/** The nodes with the most and the least, if they are too far apart. */
-function unevenEnds(
+/** Returns the nodes with the highest and the lowest value, if these values are too far apart. */
+function unevenExtremes(
   nodes: readonly NodeMemory[],
   of: (node: NodeMemory) => number,
 ): NodeMemory[] | undefined {
   const sorted = [...nodes].sort((a, b) => of(b) - of(a))
   const [most, least] = [sorted[0], sorted.at(-1)]
-  return most !== undefined && least !== undefined && of(most) > UNEVEN * of(least)
+  return most !== undefined && least !== undefined && of(most) > UNEVEN_RATIO * of(least)
     ? [most, least]
     : undefined
 }

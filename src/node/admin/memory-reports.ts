@@ -7,15 +7,15 @@ import { isUp, type NodeIndex, type Topology } from '../../topology/topology.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 
-/** The topic of the call. */
+/** The topic of the call between nodes. */
 const MEMORY = 'memory'
 
-/** Bytes of entries, counted as for budgets. */
+/** All sizes are bytes of entries, counted in the same way as for the size limits of regions. */
 export interface MemoryReport {
-  /** What the node can hold once its backlog is full. */
+  /** The capacity for entries that remains when the backlog (the log records held for followers) is full. */
   readonly roomBytes: number
   readonly heldBytes: number
-  /** The part of `heldBytes` of which it is primary. */
+  /** The part of `heldBytes` in partitions of which the node is primary. */
   readonly primaryBytes: number
 }
 
@@ -36,7 +36,7 @@ function reportOf({ dataPlane }: NodeContext): MemoryReport {
   return { roomBytes, heldBytes, primaryBytes }
 }
 
-/** The reports of the nodes that answer in time. Other findings name those that do not. */
+/** Returns the reports of the nodes that answer in time. Other checks report the nodes that do not answer. */
 export async function gatherMemoryReports(
   calls: NodeCalls,
   topology: Topology,

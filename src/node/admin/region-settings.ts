@@ -26,10 +26,13 @@ export function createdRegion(
 ): Omit<RegionRecord, 'regionId'> {
   checkName('region', name)
   refuseMistakes(name, given, given.write, replicationFactor)
-  return { name, group, ...supported(topology, newSettings(given, replicationFactor)) }
+  return { name, group, ...requireSupported(topology, newSettings(given, replicationFactor)) }
 }
 
-/** Returns undefined if nothing changes. @throws CacheError as `createdRegion`, and UNKNOWN_REGION */
+/**
+ * Returns the region with the given settings, or undefined if nothing changes.
+ * @throws CacheError UNKNOWN_REGION, INVALID_ARGUMENT for a wrong setting, UNSUPPORTED if some node does not know it
+ */
 export function alteredRegion(
   topology: Topology,
   name: string,
@@ -45,7 +48,7 @@ export function alteredRegion(
     )
   refuseMistakes(name, given, known.write, groupOf(topology, known).replicationFactor)
   if (changed.length === 0) return undefined
-  return { regionId: known.regionId, name, group: known.group, ...supported(topology, settings) }
+  return { regionId: known.regionId, name, group: known.group, ...requireSupported(topology, settings) }
 }
 
 /** @throws CacheError UNKNOWN_REGION that names the regions */
@@ -66,7 +69,10 @@ function refuseMistakes(name: string, given: GivenSettings, write: unknown, fact
   if (mistake !== undefined) throw invalidArgument(mistakeText(mistake, name))
 }
 
-/** Scripts, backups and exports of earlier releases may have these. `ringcache/admin` warns of them. */
+/**
+ * Whether earlier releases accepted this wrong value. It is then still accepted, because their scripts, backups and
+ * exports may contain it. `ringcache/admin` warns about it.
+ */
 function wasAccepted(mistake: Mistake, hasStore: boolean): boolean {
   const { setting, found } = mistake
   const isCount = Number.isSafeInteger(found) && Number(found) >= 0
@@ -75,11 +81,11 @@ function wasAccepted(mistake: Mistake, hasStore: boolean): boolean {
   return setting === 'write' ? found === '' : isOddLimit(mistake)
 }
 
-function supported(topology: Topology, settings: RegionSettings): RegionSettings {
-  const early = REGION_SETTINGS.find((name) => levelOfSetting(settings, name) > levelOf(topology))
-  if (early === undefined) return settings
+function requireSupported(topology: Topology, settings: RegionSettings): RegionSettings {
+  const unsupported = REGION_SETTINGS.find((name) => levelOfSetting(settings, name) > levelOf(topology))
+  if (unsupported === undefined) return settings
   throw new CacheError(
     'UNSUPPORTED',
-    `\`${SETTINGS[early].option}: ${settings[early]}\` can be used once every node runs a release that supports it: finish the upgrade`,
+    `\`${SETTINGS[unsupported].option}: ${settings[unsupported]}\` can be used once every node runs a release that supports it: finish the upgrade`,
   )
 }

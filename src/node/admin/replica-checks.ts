@@ -1,6 +1,6 @@
 /**
- * Tells operators of replicas that differ: as a metric, an event and a finding of `cluster check`. It also serves the steps
- * of `cluster verify`, which any node passes on to the primary.
+ * Tells operators of replicas that differ: as a metric, an event and a finding of `cluster check`. It also serves the
+ * steps of `cluster verify`, which any node passes on to the primary.
  */
 
 import { type Finding, found } from '../../control/rebalance/findings.ts'
@@ -16,7 +16,7 @@ import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 import { requireTopology } from './topology-changes.ts'
 
-interface Noted extends Difference {
+interface RecordedDifference extends Difference {
   readonly atMs: number
   readonly incarnations: readonly string[]
 }
@@ -24,18 +24,18 @@ interface Noted extends Difference {
 /** Topics of calls between nodes. */
 const VERIFY = 'replicas.verify'
 const DIFFERENCES = 'replicas.differences'
-/** A step of `cluster verify` takes no further slice after this time. */
+/** After this time, a step of `cluster verify` replies instead of comparing another range of keys. */
 const STEP_MS = 200
 const VERIFY_CALL = { timeoutMs: 4000 }
 const DIFFERENCES_CALL = { timeoutMs: 1000 }
 /** How long `cluster check` shows a difference that the cluster has repaired. */
 const SHOWN_MS = 3_600_000
-const NOTED_MAX = 1024
+const RECORDED_MAX = 1024
 
 export class ReplicaChecks implements NodeModule {
   readonly #node: NodeContext
-  /** By partition and `foundBy`. */
-  readonly #noted = new Map<string, Noted>()
+  /** The differences that this node has found, keyed by partition and by the check that found them. */
+  readonly #recorded = new Map<string, RecordedDifference>()
 
   constructor(node: NodeContext) {
     this.#node = node
@@ -44,10 +44,10 @@ export class ReplicaChecks implements NodeModule {
   start(): void {
     const { calls } = this.#node.control
     calls.serve(VERIFY, (request) => this.#verifyHere(request as VerifyReplicasRequest))
-    calls.serve(DIFFERENCES, async () => ({ differences: this.#shown() }))
+    calls.serve(DIFFERENCES, async () => ({ differences: this.#currentDifferences() }))
   }
 
-  /** This node, as primary, has found a difference. */
+  /** Reports and remembers a difference that this node has found as primary. */
   differed(difference: Difference): void {
     const { ports, control } = this.#node
     const { partition, nodeIds, foundBy, keptNodeId: kept } = difference
@@ -63,15 +63,15 @@ export class ReplicaChecks implements NodeModule {
     })
     const named = control.topology?.nodes.filter(({ nodeId }) => nodeIds.includes(nodeId)) ?? []
     const incarnations = named.map(({ incarnation }) => incarnation)
-    if (this.#shown().length < NOTED_MAX)
-      this.#noted.set(`${partition} ${foundBy}`, {
+    if (this.#currentDifferences().length < RECORDED_MAX)
+      this.#recorded.set(`${partition} ${foundBy}`, {
         ...difference,
         incarnations,
         atMs: ports.clock.monotonicMs(),
       })
   }
 
-  /** Of all nodes that answer. Other findings name those that do not. */
+  /** Gathers the differences from all nodes that answer. Other checks report the nodes that do not answer. */
   async findings(topology: Topology): Promise<Finding[]> {
     const ask = (nodeId: string): Promise<Difference[]> =>
       this.#node.control.calls.call(nodeId, DIFFERENCES, {}, DIFFERENCES_CALL).then(
@@ -80,8 +80,8 @@ export class ReplicaChecks implements NodeModule {
       )
     const asked = topology.nodes.filter(({ state }) => isUp(state)).map(({ nodeId }) => ask(nodeId))
     const all = (await Promise.all(asked)).flat()
-    return [true, false].flatMap((lasts): Finding[] => {
-      const some = all.filter(({ foundBy }) => (foundBy === 'verify') === lasts)
+    return [true, false].flatMap((isUnrepaired): Finding[] => {
+      const some = all.filter(({ foundBy }) => (foundBy === 'verify') === isUnrepaired)
       const count = new Set(some.map(({ partition }) => partition)).size
       const nodes = [...new Set(some.flatMap(({ nodeIds }) => nodeIds))].sort().join(', ')
       const where = `${count} of ${topology.partitions.length} partitions`
@@ -91,11 +91,11 @@ export class ReplicaChecks implements NodeModule {
         tied === 0
           ? ''
           : `. In ${tied} of them no majority showed which replica was right, so entries may be missing or outdated`
-      const cause = lasts
+      const cause = isUnrepaired
         ? `\`${verify}\` found other entries on ${nodes} in ${where}`
         : `within the last hour, ${nodes} had other entries in ${where}, which were copied again${doubt}`
-      const advice = lasts ? REPAIR_ADVICE : `run \`${verify}\`, and please report it`
-      return found(lasts ? 'replicas-differ' : 'replicas-repaired', count, cause, advice, [verify])
+      const advice = isUnrepaired ? REPAIR_ADVICE : `run \`${verify}\`, and please report it`
+      return found(isUnrepaired ? 'replicas-differ' : 'replicas-repaired', count, cause, advice, [verify])
     })
   }
 
@@ -126,7 +126,7 @@ export class ReplicaChecks implements NodeModule {
     let { entries } = slice
     while (slice.nextHash < HASHES && slice.differing.length === 0 && ports.clock.monotonicMs() < untilMs) {
       await nextTurn(ports.scheduler)
-      // The progress so far counts. If the error lasts, the next step reports it.
+      // After an error, reply with the progress so far. If the error persists, the next step reports it.
       const next = await contentCheck.compare(partition, slice.nextHash).catch(() => undefined)
       if (next === undefined) break
       slice = next
@@ -140,20 +140,23 @@ export class ReplicaChecks implements NodeModule {
     }
   }
 
-  /** Nothing repairs what `cluster verify` has found, so that counts while the process has a copy in sync. */
-  #shown(): Difference[] {
+  /**
+   * Returns the differences that are still relevant, and forgets the others. A difference found by `cluster verify` is
+   * not repaired automatically, so it stays as long as the differing process is in the in-sync set.
+   */
+  #currentDifferences(): Difference[] {
     const { ports, control } = this.#node
     const { nodes = [], partitions = [] } = control.topology ?? {}
-    for (const [name, { foundBy, atMs, partition, incarnations }] of this.#noted) {
+    for (const [name, { foundBy, atMs, partition, incarnations }] of this.#recorded) {
       const isShown =
         foundBy === 'verify'
           ? partitions[partition]?.inSync.some((node) =>
               incarnations.includes(nodes[node]?.incarnation ?? ''),
             )
           : ports.clock.monotonicMs() - atMs < SHOWN_MS
-      if (!isShown) this.#noted.delete(name)
+      if (!isShown) this.#recorded.delete(name)
     }
-    return [...this.#noted.values()].map(({ partition, nodeIds, foundBy, keptNodeId }) => ({
+    return [...this.#recorded.values()].map(({ partition, nodeIds, foundBy, keptNodeId }) => ({
       partition,
       nodeIds,
       foundBy,

@@ -1,4 +1,4 @@
-/** Serves the admin calls that link regions with other clusters. The admin client calls each site in turn. */
+/** Serves the admin calls that link regions with other clusters. The admin client calls each site in order. */
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -37,7 +37,7 @@ export function sitesAdmin(
         const isDone = known !== undefined && JSON.stringify(sitesOf(known)) === JSON.stringify(sites)
         return isDone ? [] : [{ kind: 'SitesChanged', regionId, expectedVersion, sites }]
       })
-      // The changes of a primary travel only once it has the list.
+      // A primary sends changes to other sites only once it knows the new list of sites, so wait for the primaries.
       await control.reachPrimaries()
       return reply(region)
     },
@@ -59,7 +59,7 @@ function view(topology: Topology, region: RegionRecord): SiteRegionMessage {
   return { name, regionId, partitions: groupOf(topology, region).partitionCount, sites }
 }
 
-/** The topology checks the members. */
+/** Converts the message. The members are validated later, when the change is applied to the topology. */
 function sitesOf(given: SitesMessage | null): RegionSites {
   if (given === null) throw invalidArgument('the sites are missing')
   return {

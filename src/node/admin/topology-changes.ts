@@ -17,9 +17,10 @@ export function requireTopology(control: ClusterControl): Topology {
 }
 
 /**
- * Commits changes until `changesFor` returns none. It is called again for each newer topology, so concurrent changes
- * take effect in one of the two orders.
- * @throws CacheError INVALID_ARGUMENT when the topology refuses a change, UNAVAILABLE when others keep winning
+ * Commits changes until `changesFor` returns none. It is called again for each newer topology, so concurrent admin
+ * calls take effect as if one had run after the other.
+ * @throws CacheError INVALID_ARGUMENT when the topology refuses a change, UNAVAILABLE when concurrent changes prevent
+ *   every attempt
  */
 export async function commitChanges(
   control: ClusterControl,

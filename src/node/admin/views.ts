@@ -43,7 +43,7 @@ export function regionView(region: RegionRecord): RegionMessage {
   return { ...region, coherent: region.coherent === true }
 }
 
-/** Reported while this release supports a higher feature level than the cluster uses. */
+/** Returns a finding while this release supports a higher feature level than the cluster uses. */
 export function levelFindings(topology: Topology): Finding[] {
   const level = levelOf(topology)
   const { max } = SUPPORTED_LEVELS
@@ -52,7 +52,7 @@ export function levelFindings(topology: Topology): Finding[] {
   return found('feature-level', 1, `the feature level is ${level} of ${max}`, advice)
 }
 
-/** Copies per node: current, and as this ring places them. */
+/** Counts the copies and primaries of each node, both now and under the given placement. */
 export function loadsView(topology: Topology, placement: RingPlacementOf): NodeLoadMessage[] {
   const present = topology.nodes.filter(({ state }) => state !== 'gone')
   const wanted = wantedPlacement({ ...topology, ring: { ...topology.ring, ...placement } })
@@ -83,7 +83,7 @@ export function plannedPlacement(topology: Topology, nodes: readonly RingNode[])
   return { nodes, placement }
 }
 
-/** Number of copies to build, starting from the current table. */
+/** The number of copies that must be made to get from the current replicas to the planned placement. */
 export function copiesToBuild(topology: Topology, planned: RingPlacementOf): number {
   const nodes = topology.nodes.map(({ nodeId, weight, zone, state }) => {
     return { nodeId: (state === 'gone' ? '' : nodeId) as RingNode['nodeId'], weight, zone }
