@@ -1,6 +1,6 @@
 /**
  * Runs backup work on this node: create, read, verify, restore and remove. The caller polls for progress, and can ask
- * another node if this one ends.
+ * another node if this node stops.
  *
  * Limits: RUNNING_MAX runs at a time; RUNS_MAX are remembered.
  */
@@ -40,9 +40,9 @@ import type * as api from '../../wire/admin.ts'
 
 export interface BackupControlPorts {
   readonly compression: Compression
-  /** @param place '': the configured place. @throws CacheError when it can't be used */
+  /** Opens a backup location. An empty `place` means the configured one. @throws CacheError if it cannot be used */
   open(place: string, signal: AbortSignal | undefined): Promise<BackupStore>
-  /** Default write rate of backups, in bytes per second; 0: no limit. */
+  /** The default write rate of backups. The value 0 means no limit. */
   readonly bytesPerSecond: number
   readonly clock: Clock
   readonly scheduler: Scheduler
@@ -51,7 +51,7 @@ export interface BackupControlPorts {
   readonly observer: Observer
   readonly parts: PartsPort
   readonly target: RestoreTarget
-  /** @throws CacheError NOT_READY while there is none */
+  /** @throws CacheError NOT_READY while the node knows no topology */
   topology(): Topology
   /** When a majority of the voters last confirmed the topology. */
   confirmedMs(): number
@@ -64,7 +64,7 @@ const RUNS_MAX = 64
 
 type Action = 'create' | 'verify' | 'restore' | 'delete'
 
-interface Named {
+interface BackupReference {
   readonly place: string
   readonly name: string
 }
@@ -88,19 +88,19 @@ export class BackupControl implements ClusterBackups {
   }
 
   create(spec: BackupSpec, options: RunOptions<BackupProgress> = {}): Promise<BackupManifest> {
-    return this.#told('create', spec, () =>
-      this.#with(spec.place, options.signal, (store) =>
+    return this.#withReporting('create', spec, () =>
+      this.#withStore(spec.place, options.signal, (store) =>
         new BackupRun(spec, store, this.#ports, options).run(),
       ),
     )
   }
 
   list(place: string, { signal }: RunOptions<never> = {}): Promise<readonly BackupListing[]> {
-    return this.#with(place, signal, (store) => listBackups(store, signal))
+    return this.#withStore(place, signal, (store) => listBackups(store, signal))
   }
 
   show(place: string, name: string, { signal }: RunOptions<never> = {}): Promise<BackupManifest> {
-    return this.#with(place, signal, (store) => readManifest(store, name, signal))
+    return this.#withStore(place, signal, (store) => readManifest(store, name, signal))
   }
 
   /** Reads every byte of a backup. */
@@ -110,27 +110,27 @@ export class BackupControl implements ClusterBackups {
     bytesPerSecond: number,
     options: RunOptions<RestoreProgress> = {},
   ): Promise<Verification> {
-    return this.#told('verify', { place, name }, async () => {
-      const found = await this.#reading(place, name, bytesPerSecond, options, (reader) =>
+    return this.#withReporting('verify', { place, name }, async () => {
+      const found = await this.#withReader(place, name, bytesPerSecond, options, (reader) =>
         new VerifyRun(reader, this.#ports.clock, options).run(),
       )
-      this.#tellDamage(place, found)
+      this.#reportDamage(place, found)
       return found
     })
   }
 
   restore(spec: RestoreSpec, options: RunOptions<RestoreProgress> = {}): Promise<RestoreReport> {
     const { target, clock } = this.#ports
-    return this.#told('restore', spec, () =>
-      this.#reading(spec.place, spec.name, spec.bytesPerSecond, options, (reader) =>
+    return this.#withReporting('restore', spec, () =>
+      this.#withReader(spec.place, spec.name, spec.bytesPerSecond, options, (reader) =>
         new RestoreRun(spec, reader, target, clock, options).run(),
       ),
     )
   }
 
   delete(place: string, name: string, { signal }: RunOptions<never> = {}): Promise<void> {
-    return this.#told('delete', { place, name }, () =>
-      this.#with(place, signal, (store) => deleteBackup(store, name, signal)),
+    return this.#withReporting('delete', { place, name }, () =>
+      this.#withStore(place, signal, (store) => deleteBackup(store, name, signal)),
     )
   }
 
@@ -141,7 +141,7 @@ export class BackupControl implements ClusterBackups {
   ): Promise<readonly string[]> {
     const { clock } = this.#ports
     const { clusterId } = this.#ports.topology()
-    return this.#with(place, signal, (store) => pruneBackups(store, clusterId, retention, clock, signal))
+    return this.#withStore(place, signal, (store) => pruneBackups(store, clusterId, retention, clock, signal))
   }
 
   /** Starts a run; `look` returns its progress. @throws CacheError OVERLOADED, INVALID_ARGUMENT */
@@ -167,7 +167,7 @@ export class BackupControl implements ClusterBackups {
       (result) => {
         run.state = 'done'
         run.result = result
-        // The dashboard lists the backups once a minute.
+        // Listings are not logged, because the dashboard requests one every minute.
         if (run.action === 'LIST') return
         this.#ports.log.info('backup operation finished', { action: run.action, backup: request.name })
       },
@@ -187,7 +187,10 @@ export class BackupControl implements ClusterBackups {
     return viewOf(run)
   }
 
-  /** @throws CacheError INVALID_ARGUMENT when this node does not know the run */
+  /**
+   * Returns the progress of a run, and cancels the run if asked to.
+   * @throws CacheError INVALID_ARGUMENT if this node does not know the run
+   */
   look({ runId, cancel }: api.GetBackupRunRequest): api.BackupRunMessage {
     const run = this.#runs.get(runId)
     if (run === undefined) throw invalidArgument(`unknown backup run ${runId}: this node may have restarted`)
@@ -199,8 +202,12 @@ export class BackupControl implements ClusterBackups {
     for (const { abort } of this.#runs.values()) abort.abort()
   }
 
-  /** Reports the outcome in events and metrics. */
-  async #told<T>(action: Action, { place, name }: Named, work: () => Promise<T>): Promise<T> {
+  /** Runs `work`, and reports its success or failure in events and metrics. */
+  async #withReporting<T>(
+    action: Action,
+    { place, name }: BackupReference,
+    work: () => Promise<T>,
+  ): Promise<T> {
     const { observer } = this.#ports
     const subject = `${action} ${place}`
     try {
@@ -227,7 +234,7 @@ export class BackupControl implements ClusterBackups {
     }
   }
 
-  #tellDamage(place: string, { name, isGood, problems, problemCount }: Verification): void {
+  #reportDamage(place: string, { name, isGood, problems, problemCount }: Verification): void {
     const { observer } = this.#ports
     const subject = `${name} ${place}`
     if (isGood) observer.settle('backup.damaged', subject)
@@ -279,7 +286,7 @@ export class BackupControl implements ClusterBackups {
     }
   }
 
-  #reading<T>(
+  #withReader<T>(
     place: string,
     name: string,
     bytesPerSecond: number,
@@ -291,12 +298,12 @@ export class BackupControl implements ClusterBackups {
       bytesPerSecond,
       ...(signal === undefined ? {} : { signal }),
     })
-    return this.#with(place, signal, async (store) =>
+    return this.#withStore(place, signal, async (store) =>
       work(await BackupReader.open(name, { store, compression, pace, signal })),
     )
   }
 
-  async #with<T>(
+  async #withStore<T>(
     place: string,
     signal: AbortSignal | undefined,
     work: (store: BackupStore) => Promise<T>,

@@ -1,8 +1,8 @@
 /**
  * Makes the scheduled backup, then removes the backups that the retention rules do not keep.
  *
- * The name follows from the scheduled time, so another owner can continue an unfinished backup. Manual backups have
- * other names and are never removed.
+ * The name follows from the scheduled time, so another node that takes over the job can continue an unfinished backup.
+ * Manual backups have other names and are never removed.
  */
 
 import type { ClusterBackups } from '../../backup/cluster-backups.ts'
@@ -12,8 +12,8 @@ import { type Audit, NO_AUDIT } from '../../security/audit.ts'
 
 const BACKUP = 'backup'
 
-/** The configured place. */
-const CONFIGURED = ''
+/** An empty place selects the backup location of cluster.yaml. */
+const CONFIGURED_PLACE = ''
 
 export function backupJob(
   backups: Pick<ClusterBackups, 'create' | 'prune'>,
@@ -30,7 +30,7 @@ export function backupJob(
       context.check()
       audit.record({ action: 'backup.created', outcome: 'done', details: { backup: name, job: run.job } })
       await backups.create(
-        { name, place: CONFIGURED, bytesPerSecond, resume: true },
+        { name, place: CONFIGURED_PLACE, bytesPerSecond, resume: true },
         {
           signal,
           onProgress: (progress) => {
@@ -49,13 +49,13 @@ export function backupJob(
         ...(keep === undefined ? {} : { keep }),
         ...(retentionMs === undefined ? {} : { keepForMs: retentionMs }),
       }
-      const removed = await backups.prune(CONFIGURED, rules, { signal })
+      const removed = await backups.prune(CONFIGURED_PLACE, rules, { signal })
       return removed.length === 0 ? made : `${made}; removed ${removed.join(', ')}`
     },
   }
 }
 
-/** Valid as an object name; sorts by time. */
+/** Builds a name that is valid in an object store, and that sorts by time. */
 function backupNameOf(job: string, atMs: number): string {
   return `${job}-${new Date(atMs).toISOString().replaceAll(/[:-]|\.\d+/g, '')}`
 }

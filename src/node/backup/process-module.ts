@@ -25,7 +25,7 @@ const PARTS_TIMEOUT_MS = 5000
 const RESTORE_TIMEOUT_MS = 30_000
 /** The longest time without a response from a backup store. */
 const STALL_MS = 60_000
-/** Leaves room for nodes that join. */
+/** Extra connections that may stay open, for nodes that have joined but are not in the configuration. */
 const SPARE_CHANNELS = 16
 
 export function backupModule(node: NodeContext, host: ProcessContext): NodeModule {
@@ -64,9 +64,10 @@ export function backupModule(node: NodeContext, host: ProcessContext): NodeModul
         getBackupRun: async (request) => control.look(request),
         writeParts: async (request) => agent.ask(request),
       })
-      // Forking blocks a large process, so the worker starts now. The calls that need it report a failure.
+      // Forking blocks a large process, so the worker starts while the node is small. A failure is ignored here,
+      // because the calls that need the worker report it.
       folder?.start().catch(() => {})
-      // Loading the AWS SDK would stall a node that serves.
+      // Load the AWS SDK now, because loading it later would stall the node while it serves.
       if (storage?.type === 's3') await import('../../adapters/backup/s3/client.ts').catch(() => {})
     },
     drain: () => {
@@ -96,7 +97,7 @@ class PeerChannels {
     const { config, tls, tokens } = this.#host
     const { loadAdminService } = await import('../../adapters/grpc/proto.ts')
     this.#service ??= loadAdminService()
-    // With this many channels, some lead to nodes that are gone.
+    // With this many channels, some lead to nodes that are gone. Close all; the needed ones are opened again.
     if (this.#channels.size > 2 * config.nodes.length + SPARE_CHANNELS) this.close()
     const channel =
       this.#channels.get(address) ??
@@ -126,7 +127,10 @@ function restoreTarget(node: NodeContext, admin: AdminApi, client: GatewayClient
   })
 }
 
-/** @param place '': the configured place. @throws CacheError when there is none, or it can't be used */
+/**
+ * Opens a backup location. An empty `place` means the configured location.
+ * @throws CacheError if no location is configured, or it cannot be used
+ */
 async function openPlace(
   { backup }: ClusterConfig,
   place: string,

@@ -2,7 +2,7 @@
  * Writes restored entries through a client inside the node. Each goes to the primary of its key and counts once a
  * quorum holds it.
  *
- * Temporary failures (a restarting node, a full queue) are retried with growing delays, for `PATIENCE_MS` in total.
+ * Temporary failures (a restarting node, a full queue) are retried with growing delays, for `RETRY_FOR_MS` in total.
  */
 
 import type { RestoredEntry, RestoreMode, RestoreTarget, WriteResult } from '../../backup/restore-run.ts'
@@ -32,10 +32,10 @@ export interface RestoreTargetPorts {
   client(region: string): Promise<CacheClient<RawValue>>
 }
 
-const PATIENCE_MS = 120_000
+const RETRY_FOR_MS = 120_000
 const NEW_REGION_MS = 10_000
 const BACKOFF: Backoff = { firstMs: 50, maxMs: 2000 }
-/** Most lost races with other writers over one key. */
+/** How often a conditional write of one key is tried while other clients keep changing the key. */
 const RACES_MAX = 20
 
 interface WriteOptions {
@@ -58,6 +58,7 @@ export class ClusterTarget implements RestoreTarget {
     return this.#ports.topology()?.regions ?? []
   }
 
+  /** A number that grows whenever a partition starts over, and may thus have lost restored entries. */
   losses(): number {
     return this.#ports.topology()?.partitions.reduce((sum, { recoveredAt }) => sum + recoveredAt, 0) ?? 0
   }
@@ -69,7 +70,7 @@ export class ClusterTarget implements RestoreTarget {
   write(region: string, entry: RestoredEntry, options: WriteOptions): Promise<WriteResult> {
     const { clock } = this.#ports
     const begunMs = clock.monotonicMs()
-    const goesOn = (error: CacheError): boolean => clock.monotonicMs() - begunMs < patienceMs(error)
+    const goesOn = (error: CacheError): boolean => clock.monotonicMs() - begunMs < retryForMs(error)
     const attempt = (): Promise<WriteResult> => this.#attempt(region, entry, options)
     return retrying(this.#ports, { ...BACKOFF, goesOn }, options.signal, attempt)
   }
@@ -77,7 +78,7 @@ export class ClusterTarget implements RestoreTarget {
   async #attempt(region: string, entry: RestoredEntry, { mode, dryRun }: WriteOptions): Promise<WriteResult> {
     const client = await this.#client(region)
     const key = Buffer.from(entry.key.buffer, entry.key.byteOffset, entry.key.length).toString('utf8')
-    if (dryRun) return this.#foresee(client, key, entry, mode)
+    if (dryRun) return this.#predictResult(client, key, entry, mode)
     if (mode === 'overwrite') {
       const set = this.#setOptions(region, entry)
       if (set === undefined) return 'expired'
@@ -105,7 +106,7 @@ export class ClusterTarget implements RestoreTarget {
     )
   }
 
-  async #foresee(
+  async #predictResult(
     client: CacheClient<RawValue>,
     key: string,
     { createdAtMs }: RestoredEntry,
@@ -118,14 +119,14 @@ export class ClusterTarget implements RestoreTarget {
     return current !== undefined && current.createdAt >= createdAtMs ? 'kept' : 'written'
   }
 
-  /** Undefined: the entry has expired. */
+  /** Returns the options with which the entry is written, or undefined if it has expired. */
   #setOptions(
     region: string,
     { expiresAtMs, graceMs, tags, roles }: RestoredEntry,
   ): Pick<SetOptions, 'ttl' | 'grace' | 'tags' | 'accessControl' | 'durability'> | undefined {
     const leftMs = expiresAtMs === 0 ? 0 : Math.floor(expiresAtMs - this.#ports.clock.wallMs())
     if (expiresAtMs !== 0 && leftMs < 1) return undefined
-    // A stale entry is written as one that becomes stale at once.
+    // An entry that is already in its grace period gets a time to live of 1 ms, so that it is stale again at once.
     const ttlMs = Math.max(1, leftMs - graceMs)
     const grace = expiresAtMs === 0 ? graceMs : leftMs - ttlMs
     const record = this.regions().find(({ name }) => name === region)
@@ -154,8 +155,8 @@ function rawValueOf({ codec, value }: RestoredEntry): RawValue {
 }
 
 /** How long to keep retrying after this error. */
-function patienceMs(error: CacheError): number {
+function retryForMs(error: CacheError): number {
   // The client may not have received the new region yet.
   if (error.code === 'UNKNOWN_REGION') return NEW_REGION_MS
-  return isOutage(error) ? PATIENCE_MS : 0
+  return isOutage(error) ? RETRY_FOR_MS : 0
 }

@@ -9,7 +9,7 @@ import type { Topology } from '../../topology/topology.ts'
 import { commitChanges } from '../admin/topology-changes.ts'
 import type { NodeContext } from '../node-context.ts'
 
-/** Changes in one proposal. */
+/** The maximum number of changes in one topology proposal. */
 const CHANGES_MAX = 256
 
 export class ClusterSecurity implements SecurityTarget {
@@ -37,7 +37,9 @@ export class ClusterSecurity implements SecurityTarget {
       throw new CacheError('DATA_LOSS', `the access rules in the backup are damaged: ${mistake}`)
     const { admin } = this.#node
     for (let at = 0; at < revoked.length; at += CHANGES_MAX)
-      await commitChanges(admin, (topology) => this.#missing(topology, revoked.slice(at, at + CHANGES_MAX)))
+      await commitChanges(admin, (topology) =>
+        this.#missingRevocations(topology, revoked.slice(at, at + CHANGES_MAX)),
+      )
     await commitChanges(admin, ({ security }) =>
       rules.length > 0 && (security?.rules.length ?? 0) === 0
         ? [{ kind: 'AccessRulesChanged', expected: [], rules }]
@@ -45,7 +47,7 @@ export class ClusterSecurity implements SecurityTarget {
     )
   }
 
-  #missing({ security }: Topology, revoked: SavedSecurity['revoked']): SecurityChange[] {
+  #missingRevocations({ security }: Topology, revoked: SavedSecurity['revoked']): SecurityChange[] {
     const nowMs = Math.floor(this.#node.ports.clock.wallMs())
     const ends = new Map(security?.revoked.map(({ id, untilMs }) => [id, untilMs]))
     return revoked
