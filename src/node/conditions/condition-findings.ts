@@ -6,23 +6,23 @@ import type { Duplicate } from './duplicate-watch.ts'
 
 /** What only the node itself knows. */
 export interface ConditionReport {
-  /** Why its data directory takes no writes. */
+  /** Why the node's data directory cannot be written. */
   readonly diskFailure?: string | undefined
-  /** Why it is no member of a working cluster. */
+  /** Why the node is not a member of a working cluster. */
   readonly obstacle?: string | undefined
   readonly duplicates: readonly Duplicate[]
-  /** Members that it has not heard for seconds. */
+  /** The members from which the node has received nothing for several seconds. */
   readonly unheard: readonly string[]
-  /** Nodes to which it hands no primaries, because they were silent again and again (R69). */
+  /** The members to which the node hands over no primaries, because they were repeatedly silent (R69). */
   readonly unsteady: readonly string[]
 }
 
-/** By node id. */
+/** The report of each node, by node id. */
 export type ConditionReports = ReadonlyMap<string, ConditionReport>
 
 const LINKS_NAMED_MAX = 6
 
-/** What endangers the next failover. @param isAlive whether gossip hears the node */
+/** Finds the problems that endanger the next failover. @param isAlive whether gossip considers the node alive */
 export function checkDangers(
   topology: Topology,
   reports: ConditionReports,
@@ -35,7 +35,7 @@ export function checkDangers(
   ]
 }
 
-/** Processes that run, but take no part in the cluster. */
+/** Reports the processes that run, but take no part in the cluster. */
 export function checkStarts(reports: ConditionReports): Finding[] {
   return [...reports].flatMap(([nodeId, { obstacle }]) =>
     obstacle === undefined ? [] : found('node-waiting', 1, `${nodeId} runs, but does not serve: ${obstacle}`),
@@ -84,7 +84,10 @@ function checkDuplicates(reports: ConditionReports): Finding[] {
   })
 }
 
-/** A node that nobody hears is a failed or silent one, which other findings name. */
+/**
+ * Reports pairs of running nodes that cannot reach each other. A node that nobody reaches is left out, because other
+ * findings report it as failed or silent.
+ */
 function checkLinks(reports: ConditionReports, isAlive: (nodeId: string) => boolean): Finding[] {
   const runs = (nodeId: string): boolean =>
     isAlive(nodeId) ||

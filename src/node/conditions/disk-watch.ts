@@ -8,7 +8,7 @@ import type { DurableChange, DurableStore } from '../../kernel/durable-store.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 
 const PROBE_KEY = 'node/probe'
-/** A full file system still takes the bytes that fit into the last block of a file. */
+/** The probe writes a whole block, because a full file system still accepts bytes that fit into a file's last block. */
 const PROBE_BYTES = 4096
 /** A write that takes longer counts as failed. */
 const HANGING_MS = 5000

@@ -3,9 +3,10 @@
  *
  * Restarts and moves replace one process or address by a new one. With two processes, an earlier one keeps coming back:
  * each stream closes that of the other process, and a process that was replaced starts again at its address. A single
- * return proves nothing, because a greeting may arrive late and a node may move back.
+ * return proves nothing, because a greeting (the handshake of a control stream) may arrive late and a node may move
+ * back.
  *
- * Bounded: the latest greetings of each node id that was heard within the window.
+ * Memory is bounded: for each node id, at most GREETINGS_MAX greetings of the last WINDOW_MS are stored.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -33,7 +34,7 @@ const GREETINGS_MAX = 16
 
 export class DuplicateWatch {
   readonly #clock: Clock
-  /** By node id. Only greetings from another process than the one before. */
+  /** The recent greetings, by node id. Consecutive greetings of the same process are stored once. */
   readonly #greetings = new Map<string, readonly Greeting[]>()
 
   constructor(clock: Clock) {

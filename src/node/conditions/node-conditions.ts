@@ -1,6 +1,6 @@
 /**
  * Tells other nodes what only this one knows about itself, and gathers their reports: disks that take no writes,
- * processes with one node id, cut links, and the causes of waits (R163, R164).
+ * processes with one node id, cut links, and the reasons why a start or a rebalance is waiting (R163, R164).
  *
  * Nothing is sent until somebody asks. Nodes of earlier releases do not know the call, and are left out.
  */
@@ -24,15 +24,15 @@ import type { DiskWatch } from './disk-watch.ts'
 import { DuplicateWatch } from './duplicate-watch.ts'
 import { startObstacle } from './start-obstacle.ts'
 
-/** The topic of the call. */
+/** The topic of the call between nodes. */
 const CONDITION = 'condition'
 const TIMEOUT_MS = 1000
-/** For `status`, which other commands wait for. */
+/** The timeout without a disk probe. It is short, because other commands wait for the `status` call that uses it. */
 const QUICK_TIMEOUT_MS = 300
-/** How long a report waits for the probe of the disk. A later report has the result of a slower one. */
+/** How long a report waits for the probe of the disk. If the probe takes longer, a later report has its result. */
 const PROBE_MS = 500
-/** Longer than the pauses that are usual on shared machines. */
-const UNHEARD_MS = 5000
+/** A peer that is silent for this long is reported. The time exceeds the pauses that are usual on shared machines. */
+const SILENT_MS = 5000
 /** A rebalance without a commit for this long is reported, even if no cause is known. */
 const STANDSTILL_MS = 6000
 /** A change that takes longer makes this node ask the voters whether they can vote. */
@@ -52,7 +52,7 @@ export class NodeConditions implements NodeModule {
     this.#isLoading = isLoading
   }
 
-  /** Undefined while this process is a member and reaches a majority of the voters. */
+  /** Why this process cannot serve. Undefined while it is a member and reaches a majority of the voters. */
   get obstacle(): StartObstacle | undefined {
     return startObstacle(this.#node, this.#isLoading())
   }
@@ -71,26 +71,26 @@ export class NodeConditions implements NodeModule {
   metrics(families: FamilyBuilder): void {
     families.set('ringcache_disk_writable', Number(this.disk.failure === undefined))
     families.set('ringcache_nodes_duplicated', this.processes.duplicates.length)
-    families.set('ringcache_links_cut', this.#unheard().filter(this.#aliveTest()).length)
+    families.set('ringcache_links_cut', this.#silentPeers().filter(this.#aliveTest()).length)
   }
 
-  /** Asks all nodes, each of which tries its disk. */
+  /** Gathers the findings of all nodes, each of which first tests its disk. */
   async findings(topology: Topology): Promise<Finding[]> {
     const { control, options, ports } = this.#node
     const ids = topology.nodes.flatMap(({ nodeId, state }) => (state === 'gone' ? [] : nodeId))
     const reports = await this.#gather([...ids, options.nodeId], true)
     const isStill = ports.clock.monotonicMs() - this.#adoptedMs >= STANDSTILL_MS
     const dangers = checkDangers(topology, reports, this.#aliveTest())
-    // Without a majority, no node serves and nothing moves, and one finding says so.
+    // Without a majority, no node serves and nothing moves. The finding `voters-lost` already explains both.
     if (!control.hasMajority && !control.isRemoved) return dangers
     const unsteady = [...reports.values()].flatMap((report) => report.unsteady)
     return [...dangers, ...checkStarts(reports), ...checkMoves(topology, { unsteady, isStill })]
   }
 
   /**
-   * What endangers the next failover.
-   * @param probe whether the nodes try their disks first
-   * @param asked a question that every node repeats goes to the voters only
+   * Gathers the findings that endanger the next failover.
+   * @param probe whether the nodes test their disks first
+   * @param asked the nodes to ask. Checks that every node repeats pass only the voters, to limit the traffic.
    */
   async dangers(
     topology: Topology,
@@ -102,7 +102,10 @@ export class NodeConditions implements NodeModule {
     return checkDangers(topology, await this.#gather(ids, probe), isAlive)
   }
 
-  /** Waits for the decision on a change. @throws CacheError OUTCOME_UNKNOWN once it is known why there will be none */
+  /**
+   * Waits for the voters to decide on a topology change.
+   * @throws CacheError OUTCOME_UNKNOWN as soon as it is known that too few voters can write to their disks
+   */
   async decided<Result>(decision: Promise<Result>): Promise<Result> {
     const { control, ports } = this.#node
     let timer: Timer | undefined
@@ -158,26 +161,24 @@ export class NodeConditions implements NodeModule {
       diskFailure: this.disk.failure,
       obstacle: this.obstacle?.reason,
       duplicates: this.processes.duplicates,
-      unheard: this.#unheard(),
-      unsteady: this.#unsteady(),
+      unheard: this.#silentPeers(),
+      unsteady: this.#oftenSilentPeers(),
     }
   }
 
-  #unheard(): string[] {
+  #silentPeers(): string[] {
     const { dataPlane, ports } = this.#node
     const nowMs = ports.clock.monotonicMs()
-    return this.#peers(
-      (node) => (dataPlane?.replicator.peerActivity.silentMs(node, nowMs) ?? 0) >= UNHEARD_MS,
-    )
+    return this.#peers((node) => (dataPlane?.replicator.peerActivity.silentMs(node, nowMs) ?? 0) >= SILENT_MS)
   }
 
-  #unsteady(): string[] {
+  #oftenSilentPeers(): string[] {
     const { dataPlane, ports } = this.#node
     const nowMs = ports.clock.monotonicMs()
     return this.#peers((node) => dataPlane?.replicator.peerActivity.isOftenSilent(node, nowMs) === true)
   }
 
-  /** The other members that match. None if this process is no member. */
+  /** The ids of the other members that match. The list is empty if this process is not a member. */
   #peers(matches: (node: NodeIndex) => boolean): string[] {
     const { topology, self } = this.#node.control
     if (topology === undefined || !isUp(topology.nodes[self]?.state)) return []

@@ -1,6 +1,6 @@
 /**
- * Tries the disk regularly, for the metric and its alert, and logs why the node does not serve. That line is all that
- * `ringcache start` prints about a wait, and `ringcache up` repeats it.
+ * Tests the disk with a write regularly, for the metric and its alert, and logs why the node does not serve. That line
+ * is all that `ringcache start` prints about a wait, and `ringcache up` repeats it.
  */
 
 import { messageOf } from '../../control/rebalance/findings.ts'
@@ -14,10 +14,13 @@ import { missingLinks } from './start-obstacle.ts'
 const TICK_MS = 1000
 const PROBE_TICKS = 30
 const PROBE_FAILING_TICKS = 5
-/** A usual start logs no obstacle. */
+/** A temporary (`passing`) obstacle is logged only after this many ticks, so that a normal start logs nothing. */
 const PASSING_TICKS = 5
-/** A node with an outdated topology may be wrong about the voters for a moment. */
-const FINAL_TICKS = 2
+/**
+ * A permanent obstacle is logged after this many ticks, because a node with an outdated topology may be wrong about the
+ * voters for a moment.
+ */
+const PERMANENT_TICKS = 2
 const REPEAT_TICKS = 30
 
 export function conditionsModule(
@@ -27,11 +30,11 @@ export function conditionsModule(
   const { conditions, control, ports } = node
   let timer: Timer | undefined
   let ticks = 0
-  /** For how many ticks there has been an obstacle, and one of this kind. */
+  /** `ticks` counts how long there has been any obstacle, and `kindTicks` how long it has been of the current kind. */
   let seen: { readonly ticks: number; readonly kind: string; readonly kindTicks: number } | undefined
   let logged: { readonly text: string; readonly tick: number } | undefined
 
-  const present = (): StartObstacle | undefined =>
+  const currentObstacle = (): StartObstacle | undefined =>
     conditions.obstacle ??
     (readiness.isStarting
       ? { kind: 'passing', reason: ['some partitions do not serve yet', ...missingLinks(node)].join('; ') }
@@ -51,7 +54,7 @@ export function conditionsModule(
   }
 
   const watchStart = (): void => {
-    const obstacle = present()
+    const obstacle = currentObstacle()
     if (obstacle === undefined) {
       if (logged !== undefined) ports.log.info(UNOBSTRUCTED, { pid: process.pid })
       seen = undefined
@@ -60,7 +63,7 @@ export function conditionsModule(
     }
     const { kind } = obstacle
     seen = { ticks: (seen?.ticks ?? 0) + 1, kind, kindTicks: seen?.kind === kind ? seen.kindTicks + 1 : 1 }
-    if (kind === 'passing' ? seen.ticks % PASSING_TICKS === 0 : seen.kindTicks >= FINAL_TICKS)
+    if (kind === 'passing' ? seen.ticks % PASSING_TICKS === 0 : seen.kindTicks >= PERMANENT_TICKS)
       void log(obstacle)
   }
 

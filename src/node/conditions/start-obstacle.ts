@@ -1,4 +1,4 @@
-/** Finds out why this process is no member of a working cluster, from its own streams to the other nodes. */
+/** Finds out why this process is not a member of a working cluster, from its own streams to the other nodes. */
 
 import type { ControlPlane } from '../../control/control-plane.ts'
 import type { ControlLink } from '../../control/links/control-link.ts'
@@ -7,7 +7,7 @@ import type { StartObstacle } from '../../kernel/start-obstacle.ts'
 import { isUp, majorityOf, type Topology } from '../../topology/topology.ts'
 import type { NodeContext } from '../node-context.ts'
 
-/** Another attempt with the same configuration and data directory gets the same answer. */
+/** These errors are permanent: another attempt with the same configuration and data directory fails too. */
 const REFUSALS: readonly (ErrorCode | undefined)[] = ['WRONG_CLUSTER', 'UNAUTHENTICATED']
 
 /** @returns undefined if the process is a member and reaches a majority of the voters */
@@ -22,7 +22,7 @@ export function startObstacle(node: NodeContext, isLoading: boolean): StartObsta
   return { kind: 'passing', reason: ['the voters have not admitted it', ...missingLinks(node)].join('; ') }
 }
 
-/** One clause for each node to which no stream is open. */
+/** Describes each node to which no stream is open, as a part of a log message. */
 export function missingLinks({ control, options }: NodeContext): string[] {
   const known = [...(control.topology?.nodes ?? []), ...options.nodes]
   return control.links
@@ -59,14 +59,14 @@ function withoutMajority(node: NodeContext, { voters }: Topology): StartObstacle
   const refusing = voters.filter(({ address }) =>
     control.links.some((link) => link.address === address && isRefused(link)),
   )
-  const spare = voters.length - majorityOf(voters.length)
+  const tolerableLosses = voters.length - majorityOf(voters.length)
   const reason = [
     'it reaches no majority of the voters',
     ...lost.map(({ nodeId }) => `${nodeId} has another data directory than the one that voted`),
     ...missingLinks(node),
   ].join('; ')
-  if (lost.length > spare) return { kind: 'votes-lost', reason }
-  return { kind: lost.length + refusing.length > spare ? 'refused' : 'passing', reason }
+  if (lost.length > tolerableLosses) return { kind: 'votes-lost', reason }
+  return { kind: lost.length + refusing.length > tolerableLosses ? 'refused' : 'passing', reason }
 }
 
 function diskOf(control: ControlPlane, nodeId: string): string | undefined {
