@@ -1,4 +1,4 @@
-/** The backups in the configured location, and the jobs. Listing backups needs the permission `admin`, here too. */
+/** Gathers the jobs and the stored backups for the dashboard. As in the admin API, listing backups needs `admin`. */
 
 import { toCacheError } from '../../kernel/errors.ts'
 import { sleep } from '../../kernel/sleep.ts'
@@ -34,7 +34,7 @@ async function storedBackups(
   admin: CalledAdmin,
   caller: Caller,
 ): Promise<Backups['stored']> {
-  // The call would be refused, and the refusal written to the audit log.
+  // Check the permission first, so that each refresh of the page does not add a refusal to the audit log.
   const access = node.dataPlane?.access.of(caller.identity)
   if (access !== undefined && (access.cluster & May.admin) === 0)
     return 'The list of backups needs the permission admin.'

@@ -50,11 +50,11 @@ const FRESH_MS: Readonly<Record<keyof Reports, number>> = {
 }
 const ADVISED_REGIONS_MAX = 12
 const SURVEY_FRESH_MS = 10_000
-/** Nodes record a step within this time after its end. */
+/** Nodes record a step of the load history within this time after its end, so newer steps are not shown yet. */
 const SETTLE_MS = 500
 
 interface Gathering<Reply> {
-  /** By node. */
+  /** The answer of each node, by node id. */
   readonly answers: ReadonlyMap<string, Answer<Reply>>
   readonly replies: readonly Reply[]
   readonly missing: readonly string[]
@@ -66,7 +66,7 @@ export class ClusterViews {
   readonly #survey: () => Promise<Finding[]>
   readonly #shared: SharedAnswers
 
-  /** The HTTP port has checked that each caller has the permission `monitor`. */
+  /** @param admin checks no permissions. The HTTP port has already checked that the caller has `monitor`. */
   constructor(node: NodeContext, admin: AdminApi, survey: () => Promise<Finding[]>) {
     this.#node = node
     this.#admin = admin
@@ -199,7 +199,7 @@ export class ClusterViews {
     return this.#rows('clients', caller, ROWS_MAX, mergedClients)
   }
 
-  /** For the regions with the most reads, in the order of their creation. */
+  /** Returns sizing advice for the regions with the most reads, in the order of their creation. */
   async advice(caller: Caller): Promise<DashboardRoutes['advice']> {
     const { regions } = await this.#admin.listRegions({})
     return this.#rows('curves', caller, ADVISED_REGIONS_MAX, (replies) => {
@@ -230,7 +230,10 @@ export class ClusterViews {
     return { rows: merge(replies).slice(0, limit), missing }
   }
 
-  /** @param version replies of another version are not reused */
+  /**
+   * Asks all nodes for a report, reusing recent replies.
+   * @param version is a part of the cache key, so a new value forces new calls
+   */
   async #gather<Report extends keyof Reports>(
     report: Report,
     { identity, address }: Caller,
@@ -241,7 +244,7 @@ export class ClusterViews {
     const nodes = requireTopology(admin).nodes.filter(({ state }) => state !== 'gone')
     const ask = async (nodeId: string): Promise<Reports[Report]> => {
       const request: ReportRequest = { report, token: callers.tokensOf(identity)().token, address, ...query }
-      // NodeReports answers with the report that was named.
+      // The cast is safe, because NodeReports answers with the requested kind of report.
       return (await control.calls.call(nodeId, DASHBOARD, request, {
         timeoutMs: TIMEOUT_MS,
       })) as Reports[Report]
@@ -262,7 +265,7 @@ export class ClusterViews {
   #silenceOf(topology: Topology, nodeId: string, answer: Answer<unknown> | undefined): Silence | undefined {
     if (answer?.error === undefined) return undefined
     if (answer.error.code === 'TIMEOUT') return 'stalled'
-    // Any other error is an answer, such as that of an older release.
+    // Any other error was sent by the node, for example by an older release, so the node is not silent.
     if (answer.error.code !== 'UNAVAILABLE') return undefined
     const { control } = this.#node
     const at = topology.nodes.findIndex((node) => node.nodeId === nodeId && node.state !== 'gone')

@@ -1,6 +1,6 @@
 /**
- * The problems that the page shows: the findings of `cluster check`, and what only the nodes' reports reveal. Causes come
- * before their effects.
+ * The problems that the page shows: the findings of `cluster check`, and what only the nodes' reports reveal. Causes
+ * come before their effects.
  */
 
 import { bySeverity, type Finding, messageOf, startCommand } from '../../control/rebalance/findings.ts'
@@ -14,12 +14,12 @@ export interface Symptoms {
   readonly nodes: readonly NodeRow[]
   readonly isAllServed: boolean
   readonly regions: readonly { readonly name: string; readonly load: RegionLoad }[]
-  /** Nodes that have stopped in order and are still on the ring. */
+  /** Nodes that have stopped gracefully and are still on the ring. */
   readonly stopped: readonly string[]
-  /** Whether the other nodes could hold all copies of this one. Otherwise a drain is refused. */
+  /** Whether the other nodes could hold all copies of the given node. Otherwise a drain is refused. */
   readonly canDrain: (nodeId: string) => boolean
   readonly findings: readonly Finding[]
-  /** Both with the greatest first. */
+  /** Hot keys are sorted by rate and big keys by size, both in descending order. */
   readonly hot: readonly OnNode<HotKeyMessage>[]
   readonly big: readonly OnNode<BigKeyMessage>[]
   readonly alerts: readonly AlertMessage[]
@@ -28,17 +28,17 @@ export interface Symptoms {
 }
 
 const PAUSE_MS = 500
-/** A key is hot from this rate and this share of all requests on. */
+/** A key is hot if it reaches both this rate and this share of all requests. */
 const HOT_PER_SECOND = 100
 const HOT_SHARE = 0.25
-/** Errors are a problem from this rate and this share of a region's calls on. */
+/** Errors are a problem if they reach both this rate and this share of a region's calls. */
 const ERRORS_PER_SECOND = 1
 const ERROR_SHARE = 0.01
 const BIG_BYTES = 2 ** 20
 const HUGE_BYTES = 4 * 2 ** 20
 const PROBLEMS_MAX = 6
 
-/** By the metric of an alert: what to do, and a command. */
+/** The advice and the suggested command for each alert metric. */
 const ALERT_ADVICE: Readonly<Record<string, readonly [string, string]>> = {
   memory: ['Raise memory.limit, add a node, or give regions a size.', 'ringcache key big'],
   evictionRate: ['Give the region more room, or shorten its time to live.', 'ringcache region list'],
@@ -80,7 +80,7 @@ function absentNodes({ nodes, isAllServed, stopped, findings }: Symptoms): Probl
     nodes.flatMap((node) => (node.silence === silence ? node.nodeId : []))
   const effect = findings.find(({ role, severity }) => role === 'effect' && severity === 'warning')
   const risk = effect === undefined ? '' : ` ${sentence(messageOf(effect))}`
-  // Without a majority, no node can be removed, and that finding has the advice.
+  // Without a majority no node can be removed, so the advice is left to the finding `voters-lost`.
   const isStuck = findings.some(({ code }) => code === 'voters-lost')
   const problem = (
     ids: readonly string[],
@@ -194,7 +194,7 @@ function bigKey({ big }: Symptoms): Problem[] {
   ]
 }
 
-/** Leaves out the alerts whose cause is named already. */
+/** Turns firing alerts into problems, except those that an absent or stalled node already explains. */
 function firingAlerts(symptoms: Symptoms, isNodeAbsent: boolean): Problem[] {
   const isStalled = isNodeAbsent || pausedNodes(symptoms).length > 0
   return symptoms.alerts.flatMap(({ firing, name, metric, message }) => {
@@ -210,7 +210,10 @@ function firingAlerts(symptoms: Symptoms, isNodeAbsent: boolean): Problem[] {
   })
 }
 
-/** The problems of absent nodes say more than the findings about them. Of the effects of one cause, the first is enough. */
+/**
+ * Turns findings into problems. While a node is absent, findings about the absence and its effects are left out,
+ * because `absentNodes` explains more. Otherwise only the first effect is shown, since they share one cause.
+ */
 function fromFindings({ findings, nodes }: Symptoms, isNodeAbsent: boolean): Problem[] {
   const effect = findings.find(({ role }) => role === 'effect')
   return findings

@@ -4,7 +4,7 @@ import { EVENT_KINDS } from '../../observability/event-kinds.ts'
 import type { EventLog, NodeEvent } from '../../observability/event-log.ts'
 import type { Problem } from '../../wire/dashboard.ts'
 
-/** Of one node. The times let a backup that one node has made end the failure of another. */
+/** The recent failures of one node. The times show whether any node has made a good backup after a failed one. */
 export interface Failures {
   readonly problems: readonly (Problem & { readonly backupFailedMs?: number })[]
   readonly backupCreatedMs?: number
@@ -37,7 +37,7 @@ export function failuresIn(log: EventLog, nowMs: number): Failures {
   return { problems: failures.map(problemOf), backupCreatedMs: newest('backup.created')?.lastMs ?? 0 }
 }
 
-/** The problems of all nodes, without the failed backups that a good one has followed. */
+/** The problems of all nodes, except backup failures after which a backup has succeeded. */
 export function openProblems(nodes: readonly Failures[]): Problem[] {
   const createdMs = Math.max(...nodes.map(({ backupCreatedMs = 0 }) => backupCreatedMs))
   return nodes

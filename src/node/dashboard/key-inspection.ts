@@ -16,7 +16,7 @@ const PREVIEW_LENGTH_MAX = 8_000
 const DECODED_BYTES_MAX = 256 * 1024
 const ENCODINGS = ['bytes', 'msgpack', 'json', 'text', 'counter', 'custom', 'encrypted'] as const
 
-/** @param client speaks for the caller, so the key's primary decides whether the caller may read it */
+/** @param client has the caller's identity, so the key's primary decides whether the caller may read it */
 export async function inspectKey(
   client: GatewayClient,
   topology: Topology,

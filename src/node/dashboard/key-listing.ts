@@ -4,22 +4,22 @@ import type { Cache } from '../../client/cache.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { KEYS_PER_PAGE, type ListedKeys } from '../../wire/dashboard.ts'
 
-/** A rare match would otherwise make one request search the whole region. */
+/** The time limit of a page. Without it, a pattern with few matches would make one request scan the whole region. */
 const SEARCH_MS = 3_000
 
 /**
- * @param cache speaks for the caller, so each node leaves out the keys that the caller may not read
- * @param typed a pattern of `scan` if it contains `*`, and otherwise a literal prefix
- * @param cursor of the page before; empty for the first
+ * @param cache has the caller's identity, so each node leaves out the keys that the caller may not read
+ * @param searchText a pattern of `scan` if it contains `*`, and otherwise a literal prefix
+ * @param cursor the cursor that the previous page returned, or '' for the first page
  */
 export async function listKeys(
   cache: Pick<Cache, 'scan'>,
   scheduler: Scheduler,
-  typed: string,
+  searchText: string,
   cursor: string,
 ): Promise<ListedKeys> {
   const search = new AbortController()
-  const pattern = typed.includes('*') ? typed : `${typed.replace(/[?[\]\\]/g, '\\$&')}*`
+  const pattern = searchText.includes('*') ? searchText : `${searchText.replace(/[?[\]\\]/g, '\\$&')}*`
   const scan = cache.scan(pattern, {
     batchSize: KEYS_PER_PAGE,
     signal: search.signal,
@@ -34,7 +34,7 @@ export async function listKeys(
   try {
     let position = scan.cursor
     for await (const key of scan) {
-      // A later scan can continue only where the cursor has just moved.
+      // End the page only where the cursor has just moved, because a scan cannot resume within a batch.
       if (keys.length >= KEYS_PER_PAGE && scan.cursor !== position) return unfinished()
       position = scan.cursor
       keys.push(key)

@@ -1,23 +1,26 @@
 /**
- * The last hour of one node's load, by region, in steps of the wall clock, so that the steps of all nodes line up.
- * Each region has one array of a fixed size (26 kB). Steps that a stalled node missed share what it counted meanwhile.
+ * The last hour of one node's load, by region, in steps of the wall clock, so that the steps of all nodes line up. Each
+ * region has one array of a fixed size (26 kB). If a stalled node misses steps, each of them gets the average rate of
+ * that period.
  */
 
 import { HISTORY_STEPS, type RegionLoad, STEP_MS } from '../../wire/dashboard.ts'
 
-/** Of a region, since the node started. */
+/** The totals of one region since the node started. */
 export interface RegionCounts extends Omit<RegionLoad, 'p99Ms'> {
   /** The buckets of the latency histogram in ascending order: an upper bound, and the calls that took at most that. */
   readonly latencies: readonly (readonly [ms: number, calls: number])[]
 }
 
-/** A `RegionLoad` in the order of FIELDS. It takes half the bytes between nodes. Older releases send fewer fields. */
+/**
+ * A `RegionLoad` as an array in the order of FIELDS, which halves its size in calls. Older releases send fewer fields.
+ */
 export type PackedLoad = readonly number[]
 
 export interface PackedHistory {
-  /** A step has the number of the time at which it ends, divided by STEP_MS. */
+  /** The number of the first step. A step's number is the time at which it ends, divided by STEP_MS. */
   readonly firstStep: number
-  /** By region, then by step. */
+  /** The loads, indexed by region and then by step. */
   readonly loads: readonly (readonly PackedLoad[])[]
 }
 
@@ -59,7 +62,7 @@ export class LoadHistory {
   record(nowMs: number, regions: ReadonlyMap<string, RegionCounts>): void {
     const step = Math.floor(nowMs / STEP_MS)
     if (step === this.#lastStep) return
-    // The clock was set back.
+    // The clock was set back, so the history starts again.
     if (step < this.#lastStep) this.#startStep = this.#lastStep = step
     const seconds = Math.max(1, (nowMs - this.#lastMs) / 1000)
     const before = this.#regions
@@ -108,7 +111,7 @@ export function unpacked([
   return { hits, misses, writes, evictions, p99Ms, bytes, errors, nearHits, nearAbsent }
 }
 
-/** @param loads those of older releases lack fields */
+/** Adds loads up, and takes the highest `p99Ms`. Fields that older releases do not send count as 0. */
 export function summed(loads: readonly Partial<RegionLoad>[]): RegionLoad {
   const combined = (field: keyof RegionLoad): number =>
     loads.reduce((sum, { [field]: value = 0 }) => (field === 'p99Ms' ? Math.max(sum, value) : sum + value), 0)

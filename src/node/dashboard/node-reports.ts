@@ -1,6 +1,6 @@
 /**
  * What one node tells the node that serves a dashboard. Every node answers, with or without an HTTP port of its own.
- * While no page is open, the only work is one look at the metrics in each step.
+ * While no page is open, the only work is to sample the metrics every STEP_MS for the load history.
  */
 
 import type { Timer } from '../../kernel/scheduler.ts'
@@ -18,12 +18,12 @@ import { LoadHistory, type PackedHistory, type RegionCounts, summed } from './lo
 export const DASHBOARD = 'dashboard'
 
 export interface Summary extends Failures {
-  /** Missing before 1.0.0. */
+  /** The node's release. Releases before 1.0.0 do not send it. */
   readonly version?: string
   readonly url: string | undefined
   readonly load: NodeLoad
   readonly regions: readonly { readonly name: string; readonly entries: number; readonly load: RegionLoad }[]
-  /** The metrics of sites. */
+  /** The metrics of the replication between sites. */
   readonly families?: readonly Pick<MetricFamily, 'name' | 'samples'>[]
 }
 
@@ -40,10 +40,10 @@ export interface Reports {
 
 export interface ReportRequest {
   readonly report: keyof Reports
-  /** The asking node vouches for the caller. */
+  /** A token with which the asking node vouches for the user of the dashboard. */
   readonly token: string
   readonly address: string
-  /** Of the history. */
+  /** `afterMs` and `regions` select the data of the `history` report. Other reports ignore them. */
   readonly afterMs?: number
   readonly regions?: readonly string[]
 }
@@ -52,7 +52,7 @@ export interface ReportRequest {
 export const KEYS_MAX = 15
 export const ROWS_MAX = 60
 const HOT_WINDOW_MS = 10_000
-/** The metric holds a pause for 15 s, and these steps extend that to a minute. */
+/** The lag metric shows an event-loop pause for 15 s. Storing this many samples of it extends that to a minute. */
 const PAUSE_STEPS = 9
 
 export class NodeReports {
@@ -72,7 +72,7 @@ export class NodeReports {
   }
 
   start(): void {
-    // Only nodes of the cluster make these calls.
+    // The cast is safe, because only nodes of the cluster make these calls.
     this.#node.control.calls.serve(DASHBOARD, (request) => this.#answer(request as ReportRequest))
     this.#planStep()
   }
@@ -185,7 +185,7 @@ function countsOf(metrics: readonly MetricFamily[]): Map<string, RegionCounts> {
     value: bytes,
   } of samplesOf(metrics, 'ringcache_region_bytes')) {
     const own = (name: MetricName): readonly MetricSample[] => byRegion.get(`${name} ${region}`) ?? []
-    // Reads and writes together.
+    // Merge the latency histograms of reads and writes.
     const latencies = new Map<number, number>()
     for (const {
       labels: { le },

@@ -1,4 +1,7 @@
-/** Serves the dashboard: its files to everybody, and its data to callers with the permission `monitor`. It changes nothing. */
+/**
+ * Serves the dashboard: its files to everybody, and its data to callers with the permission `monitor`. It changes
+ * nothing.
+ */
 
 import { readDashboardFile } from '../../adapters/http/dashboard-files.ts'
 import { dashboardUrl } from '../../config/http-url.ts'
@@ -28,7 +31,7 @@ const FILES = {
 } as const
 
 /** The page may load its own files and data, and its scripts cannot turn text into HTML. */
-const POLICY = [
+const CONTENT_SECURITY_POLICY = [
   ...['script', 'style', 'img', 'connect'].map((kind) => `${kind}-src 'self'`),
   ...['default-src', 'base-uri', 'form-action', 'frame-ancestors', 'trusted-types'].map(
     (name) => `${name} 'none'`,
@@ -77,7 +80,7 @@ export function dashboardModule(node: NodeContext, host: ProcessContext): NodeMo
         answer: async () => ({
           type: `${type}; charset=utf-8`,
           body: await readDashboardFile(name),
-          headers: { 'content-security-policy': POLICY },
+          headers: { 'content-security-policy': CONTENT_SECURITY_POLICY },
         }),
       }),
     ),
@@ -98,7 +101,7 @@ export function dashboardModule(node: NodeContext, host: ProcessContext): NodeMo
   }
 }
 
-/** The routes that read from a region, each time with a client that speaks for the caller. */
+/** The routes that read from a region, each time with a client that has the caller's identity and permissions. */
 function keyRoutes(node: NodeContext, host: ProcessContext): Pick<DataRoutes, 'key' | 'keys'> {
   let running = 0
   const asCaller = async <Reply>(

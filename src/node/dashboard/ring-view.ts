@@ -5,7 +5,10 @@ import { isUp, type Topology } from '../../topology/topology.ts'
 import { isBlocked } from '../../topology/validity.ts'
 import type { Move, NodeRow } from '../../wire/dashboard.ts'
 
-/** @param silent copies on these nodes do not count, although the topology may not know of their failure */
+/**
+ * Counts the partitions led by this node that lack copies, and those that do not serve.
+ * @param silent the nodes that do not answer. Their copies do not count, even if the topology lists them as up.
+ */
 export function partitionsOf(
   topology: Topology,
   nodeId: string,

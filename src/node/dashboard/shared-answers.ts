@@ -1,8 +1,9 @@
 /**
- * Keeps the answers of other nodes for a short time, so that all open pages together cost what one costs.
+ * Keeps the answers of other nodes for a short time, so that many open dashboard pages cause no more calls than a
+ * single page.
  *
  * - A question has at most one call under way.
- * - Nobody waits longer than WAIT_MS after that call began. So a node that hangs delays one request, not each.
+ * - Nobody waits longer than WAIT_MS after that call began. So a node that hangs does not delay every request.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -10,7 +11,7 @@ import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { within } from '../../kernel/sleep.ts'
 
-/** Of the last call that has ended. Neither: the first is still under way. */
+/** The result of the last finished call. Both fields are missing while the first call is still under way. */
 export interface Answer<Reply> {
   readonly reply?: Reply
   readonly error?: CacheError
@@ -24,12 +25,12 @@ interface Question {
 
 const WAIT_MS = 400
 const QUESTIONS_MAX = 1024
-/** Older answers are not given out while a new call is under way, and are dropped. */
-const KEPT_MS = 30_000
+/** Answers older than this are dropped, so they are not returned even while a new call is under way. */
+const AGE_MAX_MS = 30_000
 
 export class SharedAnswers {
   readonly #ports: { readonly clock: Clock; readonly scheduler: Scheduler }
-  /** The one that was asked last is last. */
+  /** The questions by name, ordered by the start of their last call, oldest first. */
   readonly #questions = new Map<string, Question>()
 
   constructor(ports: { readonly clock: Clock; readonly scheduler: Scheduler }) {
@@ -59,12 +60,12 @@ export class SharedAnswers {
     }
     const leftMs = question.answer.error?.code === 'TIMEOUT' ? 0 : question.askedMs + WAIT_MS - nowMs
     if (question.call !== undefined && leftMs > 0) await within(scheduler, leftMs, question.call, () => {})
-    // The same name stands for the same kind of reply.
+    // The cast is safe, because callers use each name for only one type of reply.
     return question.answer as Answer<Reply>
   }
 
   #forgetOld(): void {
-    const oldestMs = this.#ports.clock.monotonicMs() - KEPT_MS
+    const oldestMs = this.#ports.clock.monotonicMs() - AGE_MAX_MS
     for (const [name, { askedMs }] of this.#questions) {
       if (askedMs > oldestMs && this.#questions.size < QUESTIONS_MAX) return
       this.#questions.delete(name)
