@@ -1,4 +1,4 @@
-/** The call Atomic, as an atomic group of the client. */
+/** Serves the gRPC call `Atomic` by running its checks and writes as an atomic group of the client. */
 
 import type { CacheClient } from '../../client/cache-client.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
@@ -36,7 +36,7 @@ export async function runAtomic(
   return { applied: false, refusedBy: { key: refusedBy.key, rateLimit: rateLimitReply(refusedBy) } }
 }
 
-/** The casts are those of `AtomicResult`: the kind of a write determines the type of its result. */
+/** Adds a write to the group. The casts are safe, because the kind of a write determines the type of its result. */
 function add(group: Atomic<RawValue>, write: api.AtomicWrite, valueBytesMax: number): Replier {
   const { set, increment, getAndDelete, rateLimit } = write
   if (set) {
@@ -64,7 +64,10 @@ function add(group: Atomic<RawValue>, write: api.AtomicWrite, valueBytesMax: num
   throw invalidArgument('a write of the atomic group is empty, or unknown to this release')
 }
 
-/** A write has the fields of the call of its name. Ignoring one would write what the caller did not ask for. */
+/**
+ * A write reuses the message of the standalone call, so it has fields that an atomic group cannot honour. They are
+ * refused, because ignoring them would write something that the caller did not ask for.
+ */
 function refuseOwnOptions(write: api.AtomicWrite, region: string, durability: api.DurabilityName): void {
   const own = write.set ?? write.delete ?? write.increment ?? write.getAndDelete ?? write.rateLimit
   if (own === undefined) return

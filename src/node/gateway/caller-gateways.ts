@@ -1,7 +1,7 @@
 /**
- * Serves unary calls and streams on behalf of their callers. Each caller has a client inside the node, which proves with a token of
- * this node who it speaks for (security/caller-token.ts). So sessions alone decide what a caller may do, here and on the
- * nodes that own the keys.
+ * Serves unary calls and streams on behalf of their callers. Each caller has a client inside the node, which presents
+ * the caller's identity in a token signed by this node (security/caller-token.ts). So the ordinary client sessions
+ * alone decide what a caller may do, here and on the nodes that own the keys.
  *
  * Callers with the same name and roles share a client. Clients that nobody uses are closed when there are too many.
  */
@@ -14,7 +14,7 @@ import { Gateway } from './gateway.ts'
 import type { GatewayClient, RegionClients } from './gateway-client.ts'
 
 /** Above this many clients, unused ones are closed. */
-const CLIENTS_KEPT = 64
+const CLIENTS_CACHED = 64
 const CLIENTS_MAX = 512
 const READY_MS = 1_000
 
@@ -25,14 +25,14 @@ interface CallerGateway {
 
 export interface CallerGatewaysPorts {
   readonly callers: Callers
-  /** A client that speaks for the caller. */
+  /** Opens a client that acts with the caller's identity. */
   open(identity: Identity): GatewayClient
   readonly valueBytesMax: number
 }
 
 export class CallerGateways {
   readonly #ports: CallerGatewaysPorts
-  /** By name and roles. The one that was used last is last. */
+  /** The clients by the caller's name and roles, least recently used first. */
   readonly #gateways = new Map<string, CallerGateway>()
 
   constructor(ports: CallerGatewaysPorts) {
@@ -78,7 +78,7 @@ export class CallerGateways {
       this.#gateways.set(key, known)
       return known
     }
-    if (this.#gateways.size >= CLIENTS_KEPT) this.#closeUnused()
+    if (this.#gateways.size >= CLIENTS_CACHED) this.#closeUnused()
     if (this.#gateways.size >= CLIENTS_MAX)
       throw new CacheError('OVERLOADED', `${CLIENTS_MAX} callers use this node at once: try again later`)
     const opened = { client: this.#ports.open(identity), calls: 0 }
@@ -88,7 +88,7 @@ export class CallerGateways {
 
   #closeUnused(): void {
     for (const [key, { client, calls }] of this.#gateways) {
-      if (this.#gateways.size < CLIENTS_KEPT) return
+      if (this.#gateways.size < CLIENTS_CACHED) return
       if (calls > 0) continue
       this.#gateways.delete(key)
       void client.close()

@@ -1,4 +1,4 @@
-/** The gateway's client. It connects on first use. */
+/** A cache client inside the node, which passes values on without decoding them. It connects on first use. */
 
 import { CacheClient } from '../../client/cache-client.ts'
 import { RegionHandle } from '../../client/calls/target.ts'
@@ -14,11 +14,11 @@ const CONNECT_TIMEOUT_MS = 1_000
 export type RegionClients = (region: string, prefix?: string) => Promise<CacheClient<RawValue>>
 
 export interface GatewayClientOptions {
-  /** Shown to operators. Default `unary gateway`. */
+  /** The client name that operators see. The default is `unary gateway`. */
   readonly name?: string
-  /** Says for whom it speaks. Default: for the process. */
+  /** Provides the identity with which the client acts. By default it acts as this process. */
   readonly token?: TokenSource
-  /** Timeout of one call, in milliseconds. Default: that of any client. */
+  /** The timeout of one call. The default is the same as for ordinary clients. */
   readonly timeoutMs?: number
 }
 
@@ -29,7 +29,7 @@ export class GatewayClient {
   #core: Promise<ClientCore> | undefined
   #closed = false
 
-  /** @param address of this process's own node */
+  /** @param address the address of the node in this process */
   constructor(ports: ClientPorts, address: string, options: GatewayClientOptions = {}) {
     this.#ports = ports
     this.#address = address
@@ -47,7 +47,7 @@ export class GatewayClient {
       throw error
     }
     const region = new RegionHandle(name === '' ? 'default' : name, prefix)
-    // Rejects an unknown region here, by name.
+    // The lookup throws for an unknown region, so that the error comes early and names the region.
     region.record(core.router.topology)
     return new CacheClient<RawValue>(core, region)
   }

@@ -27,7 +27,10 @@ import {
 import { foundReply, rateLimitReply, rawValueOf, valueMessage } from './value-message.ts'
 
 const OPERATIONS_MAX = 10_000
-/** Of the values that the reads of a batch return. A few bytes can ask for a large value many times. */
+/**
+ * The limit for the total size of the values that a batch reads. Without it, a small request could ask for a large
+ * value thousands of times.
+ */
 const BATCH_READ_BYTES_MAX = 256 * 1024 * 1024
 const SCAN_LIMIT_DEFAULT = 1_000
 const SCAN_LIMIT_MAX = 10_000
@@ -100,7 +103,7 @@ export class Gateway implements api.CacheService {
     const results = await Promise.all(
       operations.map(async (operation): Promise<api.BatchResult> => {
         try {
-          const result = await this.#one(operation, region, call)
+          const result = await this.#runOperation(operation, region, call)
           const bytes = result.get?.entry?.value.data.length ?? 0
           if (bytes > 0 && readBytes >= BATCH_READ_BYTES_MAX)
             throw new CacheError(
@@ -186,7 +189,7 @@ export class Gateway implements api.CacheService {
   ): Promise<api.ClearReply> {
     const { core, handle } = await this.#clients(request.region)
     if (request.pattern === '') throw invalidArgument('InvalidatePattern needs a pattern, such as "user:*"')
-    // `invalidate` of the client takes no signal, and would go on after the deadline.
+    // The client's public `invalidate` is not used, because it takes no signal and would continue after the deadline.
     return {
       removed: await deleteMatching(new RegionCalls(core, handle), request.pattern, callOptions(call)),
     }
@@ -216,20 +219,24 @@ export class Gateway implements api.CacheService {
     return { receivers: await client.publish(request.channel, value, callOptions(call)) }
   }
 
-  async #one(operation: api.BatchOperation, region: string, call: api.CallContext): Promise<api.BatchResult> {
-    const within = <T extends { readonly region: string }>(request: T): T =>
+  async #runOperation(
+    operation: api.BatchOperation,
+    region: string,
+    call: api.CallContext,
+  ): Promise<api.BatchResult> {
+    const withRegion = <T extends { readonly region: string }>(request: T): T =>
       request.region === '' ? { ...request, region } : request
-    if (operation.get) return { get: await this.get(within(operation.get), call) }
-    if (operation.set) return { set: await this.set(within(operation.set), call) }
-    if (operation.delete) return { delete: await this.delete(within(operation.delete), call) }
-    if (operation.has) return { has: await this.has(within(operation.has), call) }
-    if (operation.expire) return { expire: await this.expire(within(operation.expire), call) }
-    if (operation.increment) return { increment: await this.increment(within(operation.increment), call) }
-    if (operation.touch) return { touch: await this.touch(within(operation.touch), call) }
+    if (operation.get) return { get: await this.get(withRegion(operation.get), call) }
+    if (operation.set) return { set: await this.set(withRegion(operation.set), call) }
+    if (operation.delete) return { delete: await this.delete(withRegion(operation.delete), call) }
+    if (operation.has) return { has: await this.has(withRegion(operation.has), call) }
+    if (operation.expire) return { expire: await this.expire(withRegion(operation.expire), call) }
+    if (operation.increment) return { increment: await this.increment(withRegion(operation.increment), call) }
+    if (operation.touch) return { touch: await this.touch(withRegion(operation.touch), call) }
     if (operation.getAndDelete)
-      return { getAndDelete: await this.getAndDelete(within(operation.getAndDelete), call) }
-    if (operation.deleteIf) return { deleteIf: await this.deleteIf(within(operation.deleteIf), call) }
-    if (operation.rateLimit) return { rateLimit: await this.rateLimit(within(operation.rateLimit), call) }
+      return { getAndDelete: await this.getAndDelete(withRegion(operation.getAndDelete), call) }
+    if (operation.deleteIf) return { deleteIf: await this.deleteIf(withRegion(operation.deleteIf), call) }
+    if (operation.rateLimit) return { rateLimit: await this.rateLimit(withRegion(operation.rateLimit), call) }
     throw invalidArgument('an operation of the batch is empty, or unknown to this release')
   }
 

@@ -1,8 +1,10 @@
 /**
- * The calls for locks. The gateway keeps nothing of a lock and never extends one: the caller's handle holds all that names
- * the grant. So any node serves the next call, and a lock whose caller is gone ends with its time to live.
+ * The calls for locks. The gateway stores no state for a lock and never extends it automatically: the caller's handle
+ * contains everything that identifies the granted lock. So any node serves the next call, and a lock whose caller is
+ * gone ends with its time to live.
  *
- * A handle is no credential. Each call needs the permission to write the key, with which a client can break a lock anyway.
+ * A handle is not a credential. Each call needs the permission to write the key, with which a client can break a lock
+ * anyway.
  */
 
 import { type DetachedLock, DetachedLocks } from '../../client/locks/detached-locks.ts'
@@ -15,7 +17,7 @@ import { fencingToken, LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
 import type { RegionClients } from './gateway-client.ts'
 import { callOptions } from './request-options.ts'
 
-/** The caller's credentials are not checked again while it waits. */
+/** The wait for a lock is limited, because the caller's credentials are not checked again while it waits. */
 const WAIT_MS_MAX = 30_000
 const NAME_BYTES_MAX = 1024
 

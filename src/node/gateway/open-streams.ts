@@ -1,7 +1,9 @@
 /**
- * The life of the streams of Subscribe and Watch. One ends when its caller cancels, when the node stops, when the
- * credentials with which it began no longer hold, and when the caller may read nothing of what it follows. The caller's
- * client cannot notice the end of the credentials: it speaks with tokens of the node.
+ * Manages the streams of the gRPC calls Subscribe and Watch. A stream ends when its caller cancels, the node stops, the
+ * caller's credentials expire or are revoked, or the caller may no longer read any of its keys or channels.
+ *
+ * The credentials are checked here, because the internal client that feeds a stream uses tokens of the node, and would
+ * not notice that the caller's credentials have ended.
  */
 
 import type { CacheClient } from '../../client/cache-client.ts'
@@ -19,7 +21,10 @@ import { callOptions } from './request-options.ts'
 import { FEEDS } from './stream-feeds.ts'
 import { streamRefusal } from './stream-permission.ts'
 
-/** How often the credentials and the permission of a stream are checked. The credentials also are before each reply. */
+/**
+ * How often the credentials and the permission of a stream are checked. The credentials are also checked before each
+ * reply.
+ */
 const CHECK_MS = 1_000
 
 export interface OpenStreamsPorts {
@@ -33,7 +38,7 @@ export interface OpenStreamsPorts {
 
 export class OpenStreams {
   readonly #ports: OpenStreamsPorts
-  /** Each is aborted with the error that ends its stream. */
+  /** One controller for each open stream. It is aborted with the error that ends the stream. */
   readonly #open = new Set<AbortController>()
   readonly #waiting: WaitingBytes = { bytes: 0 }
   #isStopped = false
@@ -51,14 +56,14 @@ export class OpenStreams {
     const ended = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()))
     call.signal.addEventListener('abort', () => end.abort(abortedError(call.signal)))
     const send: StreamContext['send'] = (reply, sent) => {
-      this.#check(caller, end)
+      this.#checkCredentials(caller, end)
       if (!signal.aborted) call.send(reply, sent)
     }
     const outbox = new Outbox(send, this.#waiting)
     signal.addEventListener('abort', () => outbox.close())
     let checkPermission: (() => void) | undefined
     const checks = everyAligned(scheduler, CHECK_MS, () => {
-      this.#check(caller, end)
+      this.#checkCredentials(caller, end)
       checkPermission?.()
     })
     const options = callOptions({ timeoutMs: call.timeoutMs, signal })
@@ -92,7 +97,7 @@ export class OpenStreams {
     for (const end of this.#open) end.abort(stopping())
   }
 
-  #check(caller: Caller, end: AbortController): void {
+  #checkCredentials(caller: Caller, end: AbortController): void {
     const refusal = this.#ports.callers.refusal(caller.identity)
     if (refusal !== undefined) this.#refuse('client.expired', refusal, caller, end)
   }
@@ -110,7 +115,9 @@ export class OpenStreams {
   }
 }
 
-/** Undefined while the region is dropped. A stream goes on in a new one of its name. */
+/**
+ * Returns undefined while the region is dropped. If a region with the same name is created, the stream continues there.
+ */
 function regionIdOf({ core, handle }: CacheClient<RawValue>): number | undefined {
   return core.router.topology.regions.find(({ name }) => name === handle.name)?.regionId
 }

@@ -1,15 +1,17 @@
 /**
- * The replies of one stream that wait for its reader. One at a time is handed to the connection. The others wait as they came
- * from the client, and take their final form, which may be much larger, when their turn comes.
+ * Queues the replies of one gRPC stream, and hands them to the connection one at a time. A reply is built only when it
+ * is sent, because its value may be much larger once it is decompressed.
  */
 
 import type { StreamContext, SubscribeReply, WatchReply } from '../../wire/cache-streams.ts'
 
 const BYTES_MAX = 1024 * 1024
-/** While all streams of a node hold this much, each has only `BYTES_RESERVED`. So slow readers do not starve the others. */
+/**
+ * While all streams of a node hold this much, each has only `BYTES_RESERVED`. So slow readers do not starve the others.
+ */
 const SHARED_BYTES_MAX = 32 * 1024 * 1024
 const BYTES_RESERVED = 32 * 1024
-/** What a waiting reply takes besides its name and value. */
+/** The estimated memory of a queued reply, without its key or channel and its value. */
 const REPLY_BYTES = 256
 
 /** The bytes that wait in all outboxes of a node. */
@@ -32,7 +34,7 @@ export class Outbox {
     this.#shared = shared
   }
 
-  /** Whoever adds replies has to stop then. */
+  /** Whether the producer must stop adding replies. `add` does not enforce the limit itself. */
   get isFull(): boolean {
     return this.#bytes >= (this.#shared.bytes >= SHARED_BYTES_MAX ? BYTES_RESERVED : BYTES_MAX)
   }
@@ -53,7 +55,7 @@ export class Outbox {
     this.#send(first, this.#next)
   }
 
-  /** Resolves once no reply waits, or the outbox is closed. For one caller at a time. */
+  /** Resolves once no reply waits, or the outbox is closed. Only one caller may wait at a time. */
   emptied(): Promise<void> {
     if (this.#waiting.length === 0) return Promise.resolve()
     return new Promise((resolve) => {
@@ -61,7 +63,7 @@ export class Outbox {
     })
   }
 
-  /** Drops what waits. */
+  /** Drops the queued replies, and ignores later ones. */
   close(): void {
     this.#state = 'closed'
     this.#waiting = []

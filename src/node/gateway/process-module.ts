@@ -24,7 +24,8 @@ export function gatewayModule(node: NodeContext, host: ProcessContext): NodeModu
   })
   return {
     start: () => {
-      // A service that can't be loaded fails only its calls, but a missing folder should fail the start.
+      // Services load on first use. Look for the folder of .proto files now, so that a broken installation fails the
+      // start.
       protoFolder()
       host.serveGrpc(
         ordinaryServices(gateways.call, streams.serve, host.guardedAdmin, { callers, audit: ports.audit }),

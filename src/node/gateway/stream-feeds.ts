@@ -1,8 +1,8 @@
 /**
  * Feeds the outbox of a stream from a subscription or a watch of the client, until the signal of `options` fires.
  *
- * Invariant: the reader gets every message or change, or a gap in its place. Nothing waits in the client, whose buffers
- * are sized for a process with a few subscriptions.
+ * Invariant: the reader gets every message or change, or a `gap` reply that reports the loss. Nothing waits in the
+ * client, whose buffers are sized for a process with a few subscriptions.
  */
 
 import type { CacheClient } from '../../client/cache-client.ts'
@@ -49,7 +49,7 @@ const CHANGE_TYPES: Readonly<Record<Exclude<Change['type'], 'missed'>, ChangeTyp
 
 async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts): Promise<void> {
   const { client, outbox, options } = ports
-  /** The last reply, if it is a gap that still waits. It stands for later losses, too. */
+  /** The newest queued reply, if it is a gap. It covers further losses too, so no second gap is queued. */
   let openGap: object | undefined
   const missed = (): void => {
     if (openGap !== undefined) return
@@ -77,7 +77,10 @@ async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts)
   await ports.ended
 }
 
-/** While the outbox is full there is no watch. The next one begins at its cursor, so the log of the nodes is the queue. */
+/**
+ * Closes the watch when the outbox is full, and resumes from its cursor once the outbox is empty. Meanwhile the changes
+ * wait in the logs of the nodes.
+ */
 async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promise<void> {
   const { client, outbox, options, scheduler } = ports
   const name = nameOf(request.key, request.pattern, 'Watch needs a key or a pattern')
@@ -85,7 +88,8 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
   let changes = await client.watch(name, from === '' ? options : { ...options, from })
   outbox.start({ started: {}, cursor: changes.cursor })
   for (;;) {
-    // The client has no other kind of watch. The hook is not public, because applications get a warning instead.
+    // The cast is safe, because every watch is an OpenWatch. Its hook `refused` is not public, because applications get
+    // a warning instead.
     ;(changes as OpenWatch).refused = ports.fail
     let isPausing = false
     for await (const change of changes) {
@@ -94,7 +98,8 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
       outbox.add(() => watchReply(change, request.acceptLz4, ports.valueBytesMax), bytes)
       if (isPausing || !outbox.isFull) continue
       isPausing = true
-      // After the rest of the nodes' answers, because a cursor inside an atomic group would repeat a part of it.
+      // Close only after the changes already received, because resuming inside an atomic group would repeat a part of
+      // it.
       scheduler.endOfTurn(() => void changes.close())
     }
     await outbox.emptied()
@@ -103,7 +108,7 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
   }
 }
 
-/** A stream that has started outlasts a failover, also one that takes longer than the timeout of a call. */
+/** Reopens the watch with retries, so that the stream survives a failover that outlasts the timeout of a call. */
 function resume(name: string | KeyPattern, from: string, ports: FeedPorts): Promise<Watch<RawValue>> {
   const { client, options } = ports
   return retrying(ports, RETRY, options.signal, () => client.watch(name, { ...options, from }))
@@ -123,7 +128,7 @@ function valueOfChange(change: Change<RawValue>): RawValue | undefined {
   return change.type === 'set' ? change.value : undefined
 }
 
-/** A value that another caller has damaged must not end the stream. */
+/** Returns undefined for a value that cannot be converted, because one writer's bad value must not end the stream. */
 function readable(raw: RawValue, acceptLz4: boolean, valueBytesMax: number): ValueMessage | undefined {
   try {
     return valueMessage(raw, acceptLz4, valueBytesMax)

@@ -1,6 +1,6 @@
 /**
- * Whether the access rules leave a stream anything to carry. The nodes that feed it only leave out what the caller may not
- * read, and the reader would take that silence for a lack of changes or messages.
+ * Checks whether the caller may read any of the keys or channels of a Watch or Subscribe stream. If not, the stream
+ * must fail: the nodes silently filter out what the caller may not read, which would look as if nothing happened.
  */
 
 import { literalStart } from '../../client/searches/literal-start.ts'
@@ -20,7 +20,7 @@ export function streamRefusal(
   const access = table?.of(identity)
   const { prefix, isWhole } =
     pattern === undefined ? { prefix: key ?? channel, isWhole: true } : literalStart(pattern)
-  // The feed names what is wrong with a request that has no name.
+  // A request without a key, channel or pattern passes here, because stream-feeds.ts rejects it with a better error.
   if (access === undefined || prefix === undefined || (isWhole && prefix === '')) return undefined
   const kind = method === 'watch' ? 'key' : 'channel'
   const grants = kind === 'key' ? access.keys(regionId) : access.channels(regionId)

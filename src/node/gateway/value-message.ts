@@ -1,6 +1,6 @@
 /**
- * Converts values and results of the unary calls. The gateway's client neither encodes nor decodes them: callers in other languages
- * exchange bytes and their encoding.
+ * Converts values and results of the unary calls. The gateway's client neither encodes nor decodes them: callers in
+ * other languages exchange bytes and their encoding.
  */
 
 import { decompress } from '../../client/codecs/compression.ts'
