@@ -3,12 +3,12 @@
 import type { Caller } from '../../security/audited-admin.ts'
 import type { HttpReply } from '../../wire/http.ts'
 
-/** A CacheError that `answer` throws becomes a status, with `{ code, message }` in JSON. */
+/** A CacheError that `answer` throws becomes an HTTP error status, with `{ code, message }` in JSON. */
 export type HttpRoute = { readonly path: string } & (
   | {
       /**
-       * `probe`: nothing is checked, so the answer must reveal nothing. `page`: TLS and the Host header are checked, but
-       * no credentials. It is for static files.
+       * `probe`: nothing is checked, so the answer must reveal nothing. `page`: TLS and the Host header are checked,
+       * but no credentials. It is for static files.
        */
       readonly access: 'probe' | 'page'
       answer(): HttpReply | Promise<HttpReply>

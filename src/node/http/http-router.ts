@@ -2,8 +2,8 @@
  * Checks each request to the HTTP port and passes it to its route: encryption, the Host header, credentials and the
  * permission `monitor`, in this order. Refusals are audited.
  *
- * The Host header stops DNS rebinding, by which a foreign web page reaches a port on the visitor's machine under its own
- * name. An IP address cannot be rebound, so every address is accepted.
+ * The Host header stops DNS rebinding, by which a foreign web page reaches a port on the visitor's machine under its
+ * own name. An IP address cannot be rebound, so every address is accepted.
  *
  * A proxy with basic authentication passes its own Authorization header on. That header grants nothing here.
  */
@@ -59,7 +59,7 @@ export async function answerHttp(request: HttpRequest, ports: HttpRouterPorts): 
     return await route.answer(new URLSearchParams(target.slice(path.length)), { identity, address })
   } catch (error) {
     const { code, message } = toCacheError(error)
-    // After a 401, a browser forgets the password of the proxy.
+    // Behind a proxy with basic authentication, answer 403: a 401 would make the browser forget the proxy's password.
     const isProxied = code === 'UNAUTHENTICATED' && request.authorization.some((value) => BASIC.test(value))
     const status = isProxied ? 403 : (STATUS[code] ?? 503)
     if (status === 500) ports.log.error('an HTTP request failed unexpectedly', { path, error })
@@ -71,7 +71,7 @@ export async function answerHttp(request: HttpRequest, ports: HttpRouterPorts): 
   }
 }
 
-/** Empty if there is none. @throws CacheError UNAUTHENTICATED */
+/** Returns the request's bearer token, or '' if it has no token. @throws CacheError UNAUTHENTICATED */
 function tokenOf({ token, authorization }: HttpRequest): string {
   const values =
     token.length > 0

@@ -14,17 +14,17 @@ const EXPOSITION = 'text/plain; version=0.0.4; charset=utf-8'
 export function httpModule(node: NodeContext, host: ProcessContext): NodeModule {
   const { http, httpUrl, host: name } = findNode(host.config, node.options.nodeId)
   if (http === undefined) return {}
-  const linked = httpUrl?.replace(/^https?:\/\/|(:\d+)?(\/.*)?$/g, '') ?? name
+  const publicHost = httpUrl?.replace(/^https?:\/\/|(:\d+)?(\/.*)?$/g, '') ?? name
   const ports = {
     ...node.ports,
     routes: host.httpRoutes,
-    names: [name, http.host, linked, ...(host.config.httpHosts ?? [])],
+    names: [name, http.host, publicHost, ...(host.config.httpHosts ?? [])],
     callers: node.callers,
     table: () => node.dataPlane?.access,
   }
   let port: HttpPort | undefined
   let isStopping = false
-  // Without a majority the node is alive: a restart would cost the entries that a recovery needs.
+  // A node without a majority still counts as alive, because a restart would lose the entries that a recovery needs.
   const whyDead = (): string | undefined => node.failure && 'the node cannot continue; see its log'
   const whyUnready = (): string | undefined => (isStopping ? 'the node is stopping' : host.readiness.obstacle)
   return {
@@ -49,7 +49,7 @@ export function httpModule(node: NodeContext, host: ProcessContext): NodeModule 
   }
 }
 
-/** Anybody may ask, so the cause names no node. */
+/** Builds the reply to a probe. Probes need no credentials, so `cause` must not name any node. */
 function probe(cause: string | undefined): HttpReply {
   const body = cause === undefined ? 'ok\n' : `unavailable: ${cause}\n`
   return { status: cause === undefined ? 200 : 503, type: 'text/plain', body }
