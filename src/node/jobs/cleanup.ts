@@ -1,7 +1,7 @@
 /**
  * Removes entries that have not been written for a long time, whatever their time to live. Each node scans the
- * partitions of which it is primary and orders removals like expiries. A partition that changes its primary meanwhile
- * is left for the next run.
+ * partitions of which it is primary and replicates the removals in the same way as expiries. A partition that changes
+ * its primary meanwhile is left for the next run.
  */
 
 import type { CallHandler } from '../../control/node-calls.ts'
@@ -17,7 +17,7 @@ export const CLEANUP = 'cleanup'
 
 interface CleanupSpec {
   readonly olderThanMs: number
-  /** Names; empty: all regions. */
+  /** The names of the regions to clean. An empty list means all regions. */
   readonly regions: readonly string[]
 }
 
@@ -35,7 +35,7 @@ interface Request {
 }
 
 interface State {
-  /** Where to continue. */
+  /** The scan continues at this partition and `hash`. */
   readonly partition: number
   readonly hash: number
   readonly seen: number
@@ -45,7 +45,7 @@ interface State {
 
 const START: State = { partition: 0, hash: 0, seen: 0, removed: 0, skipped: 0 }
 const HASH_END = 2 ** 32
-/** Entries per turn of the event loop: some tenths of a millisecond. */
+/** The number of entries examined per event-loop turn, which takes some tenths of a millisecond. */
 const PER_TURN = 256
 /** Limits removals to some ten thousand per second, because they are replicated. */
 const PAUSE_MS = 5
@@ -76,7 +76,7 @@ export function cleanupJob(ports: SharedWorkPorts, clock: Clock): JobKind {
   }
 }
 
-/** One node's share of the work. */
+/** Creates the handler that cleans this node's partitions when the job's owner calls it. */
 export function cleanupShare({ clock, scheduler, plane }: CleanupPorts): CallHandler {
   return async (asked, signal): Promise<Share<State>> => {
     const { beforeMs, regions, isDryRun, state = START } = asked as Request

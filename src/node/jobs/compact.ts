@@ -1,6 +1,7 @@
 /**
- * Frees the memory of dead records, on each node where they exceed a given share of the log. A node compacts by
- * itself from a tenth of dead bytes plus two segments on. This job goes further, and releases the emptied segments.
+ * Frees the memory of dead (overwritten or deleted) records, on each node where they exceed a given share of the log. A
+ * node compacts by itself once the dead bytes exceed a tenth of the log plus two segments. This job goes further, and
+ * releases the emptied segments.
  */
 
 import type { CallHandler } from '../../control/node-calls.ts'
@@ -25,19 +26,20 @@ interface State {
   readonly deadBytes: number
   readonly logBytesBefore: number
   readonly logBytes: number
+  /** Whether the dead bytes exceeded the threshold when the job began. */
   readonly isWorking: boolean
 }
 
 /** Bytes examined or copied per turn of the event loop: below a millisecond. */
 const BYTES_PER_TURN = 256 * 1024
-/** Compaction continues below the threshold, so that the next write does not exceed it again. */
+/** Compaction continues down to this fraction of the threshold, so that the next write does not exceed it again. */
 const GOAL = 0.5
 
 export function compactJob(ports: SharedWorkPorts): JobKind {
   return {
     kind: COMPACT,
     async run(context: JobContext): Promise<string> {
-      const threshold = shareOf(context.spec)
+      const threshold = thresholdOf(context.spec)
       const { isDryRun } = context
       const shares = await shareOut<State>(ports, context, COMPACT, { threshold, isDryRun })
       const texts = [...shares].map(([nodeId, state]) => `${nodeId} ${textOf(state, isDryRun)}`)
@@ -46,7 +48,7 @@ export function compactJob(ports: SharedWorkPorts): JobKind {
   }
 }
 
-/** One node's share of the work. */
+/** Creates the handler that compacts this node's memory when the job's owner calls it. */
 export function compactShare(
   clock: Clock,
   scheduler: Scheduler,
@@ -69,7 +71,7 @@ export function compactShare(
       isDone = engine.compact(BYTES_PER_TURN) === 0 || dead() <= threshold * GOAL
       await nextTurn(scheduler)
     }
-    // The engine keeps emptied segments for later writes, which may be all that compaction gained.
+    // The engine keeps emptied segments for later writes. Unless they are released, the job may free no memory.
     if (before.isWorking && !isDryRun) engine.releaseIdle()
     const { deadBytes } = engine
     const { logBytes } = engine.stats
@@ -90,7 +92,7 @@ function percent(part: number, whole: number): string {
   return `${whole === 0 ? 0 : Math.round((100 * part) / whole)} %`
 }
 
-function shareOf({ threshold }: JobSpec): number {
+function thresholdOf({ threshold }: JobSpec): number {
   if (typeof threshold === 'number' && threshold > 0 && threshold < 1) return threshold
   throw new CacheError('CONFIGURATION', 'compact needs a threshold between 0 and 1, such as 0.3')
 }

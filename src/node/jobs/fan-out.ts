@@ -15,7 +15,7 @@ import type { Scheduler } from '../../kernel/scheduler.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import { isUp, type Topology } from '../../topology/topology.ts'
 
-/** A node's reply. */
+/** A node's reply about its share of the work. `state` is passed back to it with the next call. */
 export interface Share<State> {
   /** The node's share is complete. */
   readonly isDone: boolean
@@ -31,11 +31,11 @@ export interface SharedWorkPorts {
 /** How long a node works before it replies. */
 export const SHARE_MS: number = 200
 const CALL_TIMEOUT_MS = 10_000
-/** A node that hangs is declared dead within some seconds. */
+/** The attempts per call. They last long enough for a node that hangs to be declared dead. */
 const TRIES = 20
 const PAUSE_MS = 500
 const ROUNDS_MAX = 3
-/** How long new primaries may wait for the lease of a dead one. */
+/** The pause after a node was lost, during which new primaries wait for the dead primary's lease to expire. */
 const TAKEOVER_MS = 1500
 
 /**

@@ -2,8 +2,8 @@
  * Schedules jobs on the coordinator: turns scheduled times into runs or reports them as missed, and moves a run to
  * another node when its owner is gone.
  *
- * All decisions follow from the record and the clock, so a new coordinator continues seamlessly. If two nodes both act
- * as coordinator, the register accepts only one of their changes.
+ * All decisions follow from the topology and the clock, so a new coordinator continues seamlessly. If two nodes both
+ * act as coordinator, the consensus accepts only one of their changes.
  *
  * The owner of a run is any active node, chosen by a hash of job and time, so that the coordinator does not do all the
  * work.
@@ -29,20 +29,20 @@ import { OWNERSHIP_MS } from './job-runner.ts'
 
 export interface JobDriverPorts {
   readonly clock: Clock
-  /** Jobs of the configuration. */
+  /** The jobs that the configuration defines. */
   readonly jobs: readonly JobDefinition[]
   isAlive(process: ProcessName): boolean
   /** Whether that process is certain to serve no more. */
   isProvenDead(topology: Topology, process: ProcessName): boolean
-  /** This node cannot parse a schedule of the record. */
+  /** Called when this node cannot parse the schedule of a job in the topology. */
   unreadable(job: JobRecord, error: unknown): void
 }
 
-/** After this time, a process that may still run has given up its runs. */
+/** How long to wait before a run is reassigned. By then an owner that is only disconnected has aborted the run. */
 const TAKEOVER_MS = 1.25 * OWNERSHIP_MS
 /** A run that its owner has not ended this long after its time limit is recorded as failed. */
 const OVERDUE_MS = 30_000
-/** A change without effect is proposed again after this time, with the current time. */
+/** A proposed change that has not taken effect is proposed again after this time, with a new timestamp. */
 const REPEAT_MS = 2000
 /** Longest wait between two checks of the schedule, because the clock may be set. */
 const WAIT_MAX_MS = 60_000
@@ -50,7 +50,7 @@ const RETRY_MS = 500
 
 export interface DriverStep {
   readonly changes: readonly TopologyChange[]
-  /** When to call again. */
+  /** How long to wait before the next call of `step`. */
   readonly waitMs: number
 }
 
@@ -65,15 +65,15 @@ export class JobDriver {
     this.#ports = ports
   }
 
-  /** @param isDriver whether this node makes proposals; if not, only the waiting time matters */
-  step(topology: Topology, isDriver: boolean): DriverStep {
+  /** @param isCoordinator whether this node makes proposals; if not, only the waiting time matters */
+  step(topology: Topology, isCoordinator: boolean): DriverStep {
     const { jobs, runs } = topology.jobs ?? NO_JOBS
     const nowMs = this.#ports.clock.monotonicMs()
     const wallMs = Math.max(0, Math.floor(this.#ports.clock.wallMs()))
     const changes: TopologyChange[] = []
     const propose = (key: string, change: TopologyChange): void => {
       const beforeMs = this.#proposedMs.get(key)
-      if (!isDriver || (beforeMs !== undefined && nowMs - beforeMs < REPEAT_MS)) return
+      if (!isCoordinator || (beforeMs !== undefined && nowMs - beforeMs < REPEAT_MS)) return
       this.#proposedMs.set(key, nowMs)
       changes.push(change)
     }
@@ -106,14 +106,14 @@ export class JobDriver {
     }
     for (const run of runs) {
       waitMs = Math.min(waitMs, RETRY_MS)
-      const change = this.#overseen(topology, run, nowMs, wallMs)
+      const change = this.#supervise(topology, run, nowMs, wallMs)
       if (change !== undefined) propose(`${change.kind}/${runKey(run)}`, change)
     }
     this.#forget(runs, nowMs)
     return { changes, waitMs }
   }
 
-  /** Chooses the owner of a run; undefined: no node is available. */
+  /** Chooses the owner of a run. Returns undefined if no node is available. */
   chooseOwner(topology: Topology, run: RunName, attempt: number): ProcessName | undefined {
     const able = topology.nodes
       .filter((node) => node.state === 'active' && this.#ports.isAlive(node))
@@ -123,7 +123,8 @@ export class JobDriver {
     return chosen && { nodeId: chosen.nodeId, incarnation: chosen.incarnation }
   }
 
-  #overseen(topology: Topology, run: OpenRun, nowMs: number, wallMs: number): TopologyChange | undefined {
+  /** Returns the change that ends an overdue run, or that reassigns or ends a run whose owner is gone. */
+  #supervise(topology: Topology, run: OpenRun, nowMs: number, wallMs: number): TopologyChange | undefined {
     const { job, atMs, isManual, attempt, owner, timeLimitMs } = run
     const name = { job, atMs, isManual }
     const openMs = nowMs - this.#since(`open/${runKey(run)}`, nowMs)
@@ -160,7 +161,7 @@ export class JobDriver {
   #schedule(job: JobRecord): Schedule | undefined {
     const key = `${job.name} ${job.timeZone} ${job.schedule}`
     if (this.#schedules.has(key)) return this.#schedules.get(key)
-    // Only a few schedules exist at one time.
+    // Only a few schedules are in use at a time, so clearing the whole cache is a cheap way to bound it.
     if (this.#schedules.size > 100) this.#schedules.clear()
     try {
       this.#schedules.set(key, parseSchedule(job.schedule, job.timeZone))

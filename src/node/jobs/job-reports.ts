@@ -1,5 +1,5 @@
 /**
- * Reports how runs ended, by comparing the history of a new record with that of the previous one.
+ * Reports how runs ended, by comparing the job history of a new topology with that of the previous one.
  *
  * Each end is reported once in the cluster: by the node that ran it, or by the coordinator if that node is gone or no
  * node ran it. If the coordinator dies before it reports, the end is only in the history.
@@ -30,27 +30,30 @@ export class JobReports {
     this.#observer.count('ringcache_job_runs_missed_total', { kind }, 0)
   }
 
-  /** @param before the previous record's jobs; undefined: this process knew none, and reports nothing of the past */
-  adopted(before: JobsRecord | undefined, topology: Topology, driver: string | undefined): void {
+  /**
+   * Reports the runs that have ended since the previous topology.
+   * @param before the jobs of the previous topology. If undefined, nothing is reported, because the history is old.
+   */
+  adopted(before: JobsRecord | undefined, topology: Topology, coordinator: string | undefined): void {
     if (before === undefined) return
-    const isDriver = driver === this.#self.nodeId
+    const isCoordinator = coordinator === this.#self.nodeId
     // Consecutive missed times are one entry with a growing count.
     const known = new Map(before.history.map((run) => [entryKey(run), run.count]))
     for (const run of topology.jobs?.history ?? []) {
       const count = run.count - (known.get(entryKey(run)) ?? 0)
       if (count <= 0 || run.isDryRun) continue
       if (run.outcome === 'missed') {
-        if (isDriver) this.#missed(run, count)
+        if (isCoordinator) this.#missed(run, count)
         continue
       }
-      if (run.outcome === 'done') this.#isWell(run)
-      const isOurs = run.nodeId === this.#self.nodeId || (isDriver && !isThere(topology, run.nodeId))
+      if (run.outcome === 'done') this.#clearProblems(run)
+      const isOurs = run.nodeId === this.#self.nodeId || (isCoordinator && !isNodeUp(topology, run.nodeId))
       if (isOurs) this.#ended(run)
     }
   }
 
   /** Clears the job's problem on any node, because this node may have reported the earlier failure. */
-  #isWell({ job }: EndedRun): void {
+  #clearProblems({ job }: EndedRun): void {
     this.#observer.settle('job.failed', job)
     this.#observer.settle('job.missed', job)
   }
@@ -78,7 +81,7 @@ export class JobReports {
   }
 }
 
-function isThere({ nodes }: Topology, nodeId: string): boolean {
+function isNodeUp({ nodes }: Topology, nodeId: string): boolean {
   return nodes.some((node) => node.nodeId === nodeId && isUp(node.state))
 }
 

@@ -1,5 +1,5 @@
 /**
- * Executes the runs that the record assigns to this process, and commits their results.
+ * Executes the runs that the topology record assigns to this process, and commits their results.
  *
  * A run starts when a record names this process as its owner. It ends here when a later record reassigns it, when it is
  * cancelled or exceeds its time limit, when the node stops, or when ownership is no longer certain: after
@@ -31,18 +31,18 @@ export interface JobRunnerPorts {
   propose(change: TopologyChange): void
 }
 
-/** How long after the last proof a run still belongs to this process. */
+/** How long a run still belongs to this process after its last contact with a majority of the voters. */
 export const OWNERSHIP_MS: number = 3000
 const CHECK_MS = 500
 
-type Stop = 'lost' | 'uncertain' | 'cancelled' | 'late' | 'stopping'
+type StopReason = 'lost' | 'uncertain' | 'cancelled' | 'late' | 'stopping'
 
 interface Running {
   readonly run: OpenRun
   readonly abort: AbortController
   readonly startedMs: number
   limit: Timer | undefined
-  stop: Stop | undefined
+  stop: StopReason | undefined
   progress: RunProgress | undefined
   /** The result; undefined while the run continues. */
   end: { readonly outcome: 'done' | 'failed'; readonly result: string } | undefined
@@ -53,7 +53,7 @@ interface Running {
 export class JobRunner {
   readonly #ports: JobRunnerPorts
   readonly #kinds = new Map<string, JobKind>()
-  /** By job. */
+  /** The runs on this node, by job name. */
   readonly #running = new Map<string, Running>()
   readonly #timer: SleepingTimer
   #isStopping = false
@@ -72,7 +72,7 @@ export class JobRunner {
     return this.#running.get(job)?.progress
   }
 
-  /** A newer record was adopted. */
+  /** Starts and stops runs to match the newest topology. */
   adopted(): void {
     const runs = this.#ports.topology()?.jobs?.runs
     if (runs === undefined || (runs.length === 0 && this.#running.size === 0)) return
@@ -99,14 +99,14 @@ export class JobRunner {
     return owner.nodeId === nodeId && owner.incarnation === incarnation
   }
 
-  #isCertain(): boolean {
+  #isOwnershipCertain(): boolean {
     return this.#ports.clock.monotonicMs() - this.#ports.voterContactMs() < OWNERSHIP_MS
   }
 
   #begin(run: OpenRun): void {
     const { clock, scheduler, log } = this.#ports
-    // The next check starts it, once ownership is certain.
-    if (!this.#isCertain()) {
+    // The periodic check starts the run later, once ownership is certain.
+    if (!this.#isOwnershipCertain()) {
       this.#timer.wake()
       return
     }
@@ -132,7 +132,7 @@ export class JobRunner {
       isDryRun,
       signal: running.abort.signal,
       check: () => {
-        if (running.stop === undefined && !this.#isCertain()) this.#stop(running, 'uncertain')
+        if (running.stop === undefined && !this.#isOwnershipCertain()) this.#stop(running, 'uncertain')
         if (running.stop !== undefined) throw running.abort.signal.reason as CacheError
       },
       report: (progress) => {
@@ -157,7 +157,7 @@ export class JobRunner {
     return known.run(context)
   }
 
-  #stop(running: Running, why: Stop): void {
+  #stop(running: Running, why: StopReason): void {
     // A finished run keeps its result, whoever owns it now.
     if (running.end !== undefined || running.stop !== undefined) return
     running.stop = why
@@ -170,9 +170,9 @@ export class JobRunner {
     running.end = { outcome, result: oneLine(result) }
     const { job, atMs, attempt } = running.run
     const ms = Math.round(this.#ports.clock.monotonicMs() - running.startedMs)
-    const said = { job, atMs, attempt, outcome, result: running.end.result, ms }
-    if (outcome === 'failed') this.#ports.log.warn('job ends', said)
-    else this.#ports.log.info('job ends', said)
+    const logFields = { job, atMs, attempt, outcome, result: running.end.result, ms }
+    if (outcome === 'failed') this.#ports.log.warn('job ends', logFields)
+    else this.#ports.log.info('job ends', logFields)
     if (this.#isStopping && outcome === 'failed') return
     if (running.stop === 'lost') {
       this.#running.delete(job)
@@ -190,7 +190,7 @@ export class JobRunner {
     this.#ports.propose(running.ending)
   }
 
-  #ending(run: OpenRun, end: NonNullable<Running['end']>, stop: Stop | undefined): TopologyChange {
+  #ending(run: OpenRun, end: NonNullable<Running['end']>, stop: StopReason | undefined): TopologyChange {
     const { job, atMs, isManual, attempt } = run
     const name = { job, atMs, isManual }
     const nowMs = Math.max(0, Math.round(this.#ports.clock.wallMs()))
@@ -202,9 +202,9 @@ export class JobRunner {
     return { kind: 'JobEnded', run: name, attempt, outcome, result: end.result, endedMs: nowMs }
   }
 
-  /** Runs while this node has runs. */
+  /** The periodic check of ownership and uncommitted results. @returns whether another check is needed */
   #check(): boolean {
-    const isCertain = this.#isCertain()
+    const isCertain = this.#isOwnershipCertain()
     for (const running of this.#running.values()) {
       if (running.end !== undefined) {
         if (isCertain) this.#commitEnd(running)
@@ -216,7 +216,7 @@ export class JobRunner {
   }
 }
 
-function reasonOf(why: Stop, { job, timeLimitMs }: OpenRun): string {
+function reasonOf(why: StopReason, { job, timeLimitMs }: OpenRun): string {
   switch (why) {
     case 'lost':
       return `${job} continues on another node`
@@ -238,7 +238,7 @@ function specOf(text: string): JobSpec {
 
 /** Normalizes text for the record: all nodes must read the same bytes. */
 function oneLine(text: string): string {
-  // Lone surrogates have no UTF-8 encoding.
+  // The round trip through a Buffer replaces lone surrogates, which have no UTF-8 encoding.
   const clean = Buffer.from(text.replace(/\s+/g, ' ').trim()).toString()
   return clean.length <= RESULT_LENGTH_MAX
     ? clean

@@ -34,7 +34,7 @@ export interface NodeJobsPorts {
   readonly log: Log
   readonly observer: Observer
   readonly self: ProcessName
-  /** Jobs of the configuration. */
+  /** The jobs that the configuration defines. */
   readonly jobs: readonly JobDefinition[]
   readonly control: JobControl
   isAlive(process: ProcessName): boolean
@@ -53,15 +53,15 @@ export interface JobControl {
 
 /** A requested run. */
 export interface RunRequest {
-  /** Name of a job, or a new name that the record does not know. */
+  /** The name of a defined job, or a new name for a one-off run. */
   readonly job: string
-  /** The work, if the record knows no such job. */
+  /** What a one-off run does. It is ignored if the job is defined. */
   readonly work?: { readonly kind: string; readonly spec: object; readonly timeLimitMs: number }
   readonly isDryRun?: boolean
 }
 
 const ATTEMPTS = 5
-const PROGRESS = 'progress'
+const PROGRESS_TOPIC = 'progress'
 const PROGRESS_TIMEOUT_MS = 1000
 
 export class NodeJobs implements NodeModule {
@@ -71,7 +71,7 @@ export class NodeJobs implements NodeModule {
   readonly #reports: JobReports
   #timer: Timer | undefined
   #seen: JobsRecord | undefined
-  readonly #ended = new Set<() => void>()
+  readonly #endWaiters = new Set<() => void>()
   #closed = false
 
   constructor(ports: NodeJobsPorts) {
@@ -102,7 +102,7 @@ export class NodeJobs implements NodeModule {
 
   /** Lets other nodes query the progress of runs on this one. */
   start(): void {
-    this.calls.serve(PROGRESS, async (request) => {
+    this.calls.serve(PROGRESS_TOPIC, async (request) => {
       const progress = this.#runner.progress(String((request as { job?: unknown }).job))
       return progress === undefined ? {} : { progress }
     })
@@ -123,10 +123,17 @@ export class NodeJobs implements NodeModule {
     return this.#ports.control.topology?.jobs ?? NO_JOBS
   }
 
-  /** Progress of a run on any node; undefined: its owner did not answer. */
+  /**
+   * Asks the owner of a run for its progress. Returns undefined if the owner reports no progress or does not answer.
+   */
   async progressOf({ job, owner }: OpenRun): Promise<RunProgress | undefined> {
     try {
-      const reply = await this.calls.call(owner.nodeId, PROGRESS, { job }, { timeoutMs: PROGRESS_TIMEOUT_MS })
+      const reply = await this.calls.call(
+        owner.nodeId,
+        PROGRESS_TOPIC,
+        { job },
+        { timeoutMs: PROGRESS_TIMEOUT_MS },
+      )
       return (reply as { progress?: RunProgress }).progress
     } catch {
       return undefined
@@ -137,10 +144,10 @@ export class NodeJobs implements NodeModule {
     if (this.#closed) return
     const { jobs } = this.#ports.control.topology ?? {}
     if (jobs !== this.#seen) {
-      const { topology, coordinator: driver } = this.#ports.control
-      if (topology !== undefined) this.#reports.adopted(this.#seen, topology, driver)
+      const { topology, coordinator } = this.#ports.control
+      if (topology !== undefined) this.#reports.adopted(this.#seen, topology, coordinator)
       this.#seen = jobs
-      for (const ended of [...this.#ended]) ended()
+      for (const ended of [...this.#endWaiters]) ended()
     }
     this.#runner.adopted()
     this.#step()
@@ -179,29 +186,29 @@ export class NodeJobs implements NodeModule {
    */
   ended(name: RunName, signal?: AbortSignal): Promise<EndedRun> {
     return new Promise((resolve, reject) => {
-      const leave = (): void => {
-        this.#ended.delete(look)
+      const unsubscribe = (): void => {
+        this.#endWaiters.delete(checkEnded)
         signal?.removeEventListener('abort', giveUp)
       }
       const giveUp = (): void => {
-        leave()
+        unsubscribe()
         reject(signal?.reason as Error)
       }
-      const look = (): void => {
+      const checkEnded = (): void => {
         const { runs, history } = this.record
         const ended = history.find((run) => isSameRun(run, name))
         if (ended === undefined && runs.some((run) => isSameRun(run, name))) return
-        leave()
+        unsubscribe()
         if (ended !== undefined) resolve(ended)
         else reject(new CacheError('INVALID_ARGUMENT', `that run of ${name.job} is not in the job history`))
       }
-      this.#ended.add(look)
+      this.#endWaiters.add(checkEnded)
       signal?.addEventListener('abort', giveUp, { once: true })
-      look()
+      checkEnded()
     })
   }
 
-  /** @throws CacheError INVALID_ARGUMENT when it does not run; otherwise as `run` */
+  /** @throws CacheError INVALID_ARGUMENT if the job is not running, NOT_READY, UNAVAILABLE, OUTCOME_UNKNOWN */
   async cancel(job: string): Promise<void> {
     const open = this.record.runs.find((run) => run.job === job)
     if (open === undefined) throw invalidArgument(`${job} is not running`)
@@ -219,13 +226,13 @@ export class NodeJobs implements NodeModule {
       const end = await this.#submit({ kind: known ? 'JobAltered' : 'JobDefined', job, sinceMs })
       if (end.kind === 'expired') throw unknownOutcome()
       if (end.kind === 'committed') return
-      // Already so, or another change was faster.
+      // A refused alteration is not retried: the job already has this definition, or a concurrent change won.
       if (known) return
     }
     throw new CacheError('UNAVAILABLE', `the job ${job.name} could not be changed: try again`)
   }
 
-  /** @throws CacheError INVALID_ARGUMENT when it runs */
+  /** @throws CacheError INVALID_ARGUMENT if the job is running */
   async drop(name: string): Promise<void> {
     if (!this.record.jobs.some((job) => job.name === name)) return
     const end = await this.#submit({ kind: 'JobDropped', name })
@@ -247,16 +254,16 @@ export class NodeJobs implements NodeModule {
   }
 
   #submit(change: TopologyChange): Promise<ProposalEnd> {
-    const { topology, coordinator: driver } = this.#ports.control
+    const { topology, coordinator } = this.#ports.control
     if (topology === undefined) throw new CacheError('NOT_READY', 'the cluster is still starting: try again')
-    if (driver === undefined)
+    if (coordinator === undefined)
       throw new CacheError('UNAVAILABLE', 'no voter can be reached: see `ringcache status`')
     return this.#ports.control.submit(change)
   }
 
   #step(): void {
     const { control, scheduler, jobs, self } = this.#ports
-    const { topology, coordinator: driver } = control
+    const { topology, coordinator } = control
     this.#timer?.cancel()
     this.#timer = undefined
     if (this.#closed || topology === undefined) return
@@ -266,7 +273,7 @@ export class NodeJobs implements NodeModule {
       ({ nodeId, incarnation, state }) =>
         nodeId === self.nodeId && incarnation === self.incarnation && isUp(state),
     )
-    const { changes, waitMs } = this.#driver.step(topology, isMember && driver === self.nodeId)
+    const { changes, waitMs } = this.#driver.step(topology, isMember && coordinator === self.nodeId)
     for (const change of changes) control.propose(change)
     this.#timer = scheduler.after(waitMs, () => this.#step())
   }
