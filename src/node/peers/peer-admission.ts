@@ -1,7 +1,7 @@
 /**
- * Decides whether the other end of an accepted stream is a node that may take part in the cluster (docs/internals/replication.md,
- * "Who may take part"). Nothing but its PEER_HELLO is looked at before, and what it is told is only that it is refused: the
- * messages here name neither the cluster nor its nodes.
+ * Decides whether the other end of an accepted stream is a node that may take part in the cluster
+ * (docs/internals/replication.md, "Who may take part"). Until it is admitted, only its handshake frames are processed.
+ * A refused peer must learn nothing, so the error messages here name neither the cluster nor its nodes.
  */
 
 import { parseAddress } from '../../kernel/address.ts'
@@ -16,13 +16,13 @@ import type { Remote, RemoteCertificate } from '../../wire/transport.ts'
 export interface PeerAdmissionPorts {
   readonly access: PeerAccess
   readonly random: Random
-  /** Where the record or the configuration says that the node listens; none: it is unknown. */
+  /** The addresses of the node according to the topology or the configuration. Empty if the node is unknown. */
   addressesOf(nodeId: string): readonly string[]
 }
 
 export interface AdmittedPeer {
   readonly hello: PeerHello
-  /** Proves this node in turn. Undefined: the other node expects no proof. */
+  /** Creates this node's own proof of the cluster secret. Undefined if the peer expects no proof. */
   readonly prove: Prove | undefined
 }
 
@@ -45,7 +45,7 @@ export class PeerAdmission {
   /**
    * Processes a frame of a node that is not admitted yet.
    * @param send sends the challenge
-   * @returns undefined: its proof is awaited
+   * @returns the admitted peer, or undefined while its answer to the challenge is awaited
    * @throws CacheError UNAUTHENTICATED, PROTOCOL_ERROR
    */
   receive(body: Uint8Array, send: (challenge: Uint8Array) => void): AdmittedPeer | undefined {
@@ -73,7 +73,10 @@ export class PeerAdmission {
     return undefined
   }
 
-  /** On an encrypted connection the certificate has to be that of the node. Without a secret it is the only proof. */
+  /**
+   * Checks that a TLS certificate belongs to the node that the peer claims to be. Without a cluster secret, the
+   * certificate is the only proof of membership.
+   */
   #checkCertificate(hello: PeerHello): void {
     const { tls } = this.#remote
     if (tls === undefined) return

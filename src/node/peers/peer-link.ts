@@ -21,15 +21,16 @@ export interface PeerProcess {
 }
 
 export interface PeerLinkHandler {
-  /** The peer sent its positions: its log can be sent. */
+  /** The peer has reported where its logs end, so this node can send the records that follow. */
   resumed(link: PeerLink, stream: FrameStream, positions: readonly ReplicaPosition[]): void
   acked(link: PeerLink, ack: Ack): void
-  /** A frame of replication other than an ACK. */
+  /** The peer has sent a replication frame other than an ACK. */
   answered(link: PeerLink, body: Uint8Array): void
   lost(link: PeerLink): void
   bulkUp(link: PeerLink, stream: FrameStream): void
   bulkDrained(link: PeerLink): void
   bulkDown(link: PeerLink): void
+  /** The peer reports whether it has stored a large value that was sent ahead of its log record. */
   staged(link: PeerLink, stageId: number, ok: boolean): void
 }
 
@@ -85,12 +86,14 @@ export class PeerLink {
     return this.#operations.peer !== undefined
   }
 
-  /** Why the last attempt failed, for status. */
+  /** Why the last attempt to connect failed. The node's status shows it. */
   get lastError(): CacheError | undefined {
     return this.#operations.lastError
   }
 
-  /** The process has opened a stream to this one. */
+  /**
+   * Called when the peer has opened a stream to this node. That shows that it is up, so connecting is worth a retry.
+   */
   listens(): void {
     this.#operations.listens()
     this.#bulk.listens()

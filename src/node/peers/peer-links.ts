@@ -23,7 +23,7 @@ export class PeerLinks implements PeerLinkHandler {
   readonly #options: NodeOptions
   readonly #identity: PeerIdentity
   readonly #ports: PeerLinksPorts
-  /** By process. */
+  /** The links, keyed by `processName`. */
   readonly #links = new Map<string, PeerLink>()
   #closed = false
 
@@ -33,12 +33,14 @@ export class PeerLinks implements PeerLinkHandler {
     this.#ports = ports
   }
 
-  /** The process has opened a stream to this one, of any lane. */
+  /** Called when the process has opened any stream to this node, which shows that it is up and can be dialled. */
   listens(process: ProcessName): void {
     this.#links.get(processName(process))?.listens()
   }
 
-  /** Until there is a topology, this describes the control streams to the configured nodes. */
+  /**
+   * Describes the link to each peer. Until there is a topology, it describes the control streams to configured nodes.
+   */
   status(control: ControlPlane): PeerStatus[] {
     const { topology } = control
     const shipping = this.#ports.dataPlane()?.replicator.shipping
@@ -142,7 +144,7 @@ export class PeerLinks implements PeerLinkHandler {
 
 interface ProcessName {
   readonly nodeId: string
-  /** Undefined: the node is only known by name, so there is no link to it. */
+  /** Undefined for a node that is known only from the configuration. There is no link to such a node. */
   readonly incarnation?: string
 }
 

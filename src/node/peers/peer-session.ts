@@ -40,11 +40,11 @@ export interface PeerSessionPorts extends PeerAdmissionPorts {
   ended(session: PeerSession): void
   /** Id of this node's disk; undefined until it is opened. */
   diskId(): string | undefined
-  /** The epoch this node knows; 0: none. */
+  /** The epoch of this node's topology, or 0 if it has no topology yet. */
   epoch(): number
-  /** What this node names as its cluster; empty: it knows none. */
+  /** The cluster id that this node sends in handshakes, which a forced recovery changes. Empty if it has no cluster. */
   lineage(): string
-  /** Whether a forced recovery has parted the two nodes. */
+  /** Whether a forced recovery has left the two nodes with different histories of the cluster. */
   isOtherLineage(hello: PeerHello): boolean
   /** Takes over a stream of the lane `control` after PEER_WELCOME. */
   control(stream: FrameStream, hello: PeerHello): FrameHandler
@@ -53,7 +53,10 @@ export interface PeerSessionPorts extends PeerAdmissionPorts {
 }
 
 const HELLO_TIMEOUT_MS = 5000
-/** After so many bytes of ranges the stream waits for the next turn. A learner is the slow end of its copies, and serves too. */
+/**
+ * After this many bytes of SYNC_RANGE frames, the stream pauses until the next event-loop turn. A node that copies
+ * partitions receives faster than it can apply, and must still serve its clients.
+ */
 const RANGE_BYTES_PER_TURN = 48 * 1024
 
 export class PeerSession implements FrameHandler {
@@ -65,8 +68,11 @@ export class PeerSession implements FrameHandler {
   #receiver: LogReceiver | undefined
   #closed = false
   #rangeBytes = 0
-  /** The position under which the peer has staged values, or −1. It may have lost that position since. */
-  #stagedAs = -1
+  /**
+   * The node index under which the peer has staged large values (sent them ahead of their log records), or −1. It is
+   * remembered for the cleanup, because the peer may have left the topology by then.
+   */
+  #stagingIndex = -1
   /** Who is at the other end. Undefined until it has proved that it may take part. */
   hello: PeerHello | undefined
   /** Set on the lanes gossip and control: receives all frames after PEER_HELLO. */
@@ -112,18 +118,18 @@ export class PeerSession implements FrameHandler {
     const { hello } = this
     if (hello === undefined) return
     try {
-      // The level may have been raised since the peer was admitted.
+      // The cluster's feature level may have been raised since the peer was admitted.
       requireLevel(levelOf(plane.topology), hello.levels ?? FIRST_LEVEL, hello.nodeId)
     } catch (error) {
       this.#refuse(toCacheError(error))
       return
     }
-    const node = this.#sender(plane)
-    // Its values must be gone before another process stages any under the same position.
-    if (this.#stagedAs >= 0 && node < 0) this.close()
+    const node = this.#peerIndex(plane)
+    // Closing drops the staged values of a removed peer before another process can reuse its node index.
+    if (this.#stagingIndex >= 0 && node < 0) this.close()
     if (hello.lane !== 'operations') return
     if (this.#receiver !== undefined) {
-      // Its position may be given to another process, so nothing more may arrive under its name.
+      // The index of a removed peer may be given to another process, so no more records may arrive under it.
       if (node < 0) this.close()
       return
     }
@@ -161,14 +167,14 @@ export class PeerSession implements FrameHandler {
         if (this.#receiver === undefined)
           throw new CacheError('PROTOCOL_ERROR', 'a request arrived before RESUME')
         this.#ports.dataPlane()?.replicator.peerAsked(this.#receiver, body)
-        if (body[0] === FrameType.syncRange) this.#tookRange(body.length)
+        if (body[0] === FrameType.syncRange) this.#throttleRanges(body.length)
         return
       case FrameType.stage:
         this.#stage(r, body)
         return
       case FrameType.stageDrop: {
         const plane = this.#ports.dataPlane()
-        if (plane !== undefined) plane.replicator.largeValuesIn.drop(this.#sender(plane), r.uint32())
+        if (plane !== undefined) plane.replicator.largeValuesIn.drop(this.#peerIndex(plane), r.uint32())
         return
       }
       default:
@@ -176,7 +182,7 @@ export class PeerSession implements FrameHandler {
     }
   }
 
-  #tookRange(bytes: number): void {
+  #throttleRanges(bytes: number): void {
     this.#rangeBytes += bytes
     if (this.#rangeBytes < RANGE_BYTES_PER_TURN) return
     this.#rangeBytes = 0
@@ -197,8 +203,8 @@ export class PeerSession implements FrameHandler {
       throw new CacheError('CONFIGURATION', `this is node ${options.nodeId}, not ${hello.targetNodeId}`)
     }
     // Safety does not rest on this check alone: a process without a role accepts no log, and one with a role is fenced
-    // by epochs later than those that named its predecessor. An immediate refusal tells the peer that its record is
-    // old.
+    // by epochs later than those that named its predecessor. An immediate refusal tells the peer that its topology is
+    // outdated.
     if (hello.targetIncarnation !== '' && hello.targetIncarnation !== incarnation) {
       throw new CacheError('UNAVAILABLE', `${options.nodeId} was started again: this is another process`)
     }
@@ -207,7 +213,8 @@ export class PeerSession implements FrameHandler {
     if (this.#ports.isOtherLineage(hello)) {
       if (hello.lane !== 'control')
         throw new CacheError('NOT_READY', 'a forced recovery has parted the two nodes')
-      // Unlike an error, the welcome is proved. The other node learns from it whether to follow or to stop.
+      // Send a welcome, because it is authenticated and an error frame is not. The peer learns from it whether to adopt
+      // this node's history or to stop.
       this.#welcome(version, this.#ports.diskId() ?? '', prove)
       this.close()
       return
@@ -229,8 +236,8 @@ export class PeerSession implements FrameHandler {
       return
     }
     this.#welcome(version, diskId, prove)
-    // A node may call itself, if a list of addresses contains its own, and learns so who it is. Nothing else comes from it:
-    // somebody may send back what this node sends.
+    // A node dials itself if a list of addresses contains its own, and the welcome lets it notice that. Further frames
+    // are refused, because they could be this node's own frames, reflected by an attacker.
     if (hello.incarnation === incarnation) {
       this.close()
       return
@@ -248,17 +255,17 @@ export class PeerSession implements FrameHandler {
 
   #stage(r: ByteReader, body: Uint8Array): void {
     const plane = this.#ports.dataPlane()
-    const node = plane === undefined ? -1 : this.#sender(plane)
+    const node = plane === undefined ? -1 : this.#peerIndex(plane)
     if (plane === undefined || node < 0) return
-    this.#stagedAs = node
+    this.#stagingIndex = node
     const chunk = decodeStage(r)
     const result = plane.replicator.largeValuesIn.chunk(node, chunk, body)
     if (result !== 'more')
       this.#stream.send(encodeStageState(FrameType.staged, chunk.stageId, result === 'whole'))
   }
 
-  /** The peer's position in the topology; −1 when this process of it has none. */
-  #sender(plane: DataPlane): number {
+  /** The peer's index in the topology, or −1 if the topology does not list this incarnation of the peer. */
+  #peerIndex(plane: DataPlane): number {
     const { hello } = this
     return plane.topology.nodes.findIndex(
       (node) =>
@@ -297,7 +304,8 @@ export class PeerSession implements FrameHandler {
     this.#handler?.closed(error)
     this.#timer?.cancel()
     this.#receiver?.close()
-    if (this.#stagedAs >= 0) this.#ports.dataPlane()?.replicator.largeValuesIn.dropSender(this.#stagedAs)
+    if (this.#stagingIndex >= 0)
+      this.#ports.dataPlane()?.replicator.largeValuesIn.dropSender(this.#stagingIndex)
     this.#ports.ended(this)
   }
 }

@@ -1,4 +1,4 @@
-/** The streams that other nodes have opened to this one. Keeps one stream per node and lane. */
+/** The streams that other nodes have opened to this one. Keeps one stream per node and lane (kind of traffic). */
 
 import type { Gossip } from '../../membership/gossip.ts'
 import type { PeerAccess } from '../../membership/peer-access.ts'
@@ -40,7 +40,7 @@ export class PeerSessions {
     }
   }
 
-  /** A copy, so that the caller may close sessions while it iterates. */
+  /** Returns a copy of the list, so that the caller may close sessions while it iterates. */
   all(): PeerSession[] {
     return [...this.#sessions]
   }
@@ -54,7 +54,7 @@ export class PeerSessions {
 
 /** The addresses in the topology, or those in the configuration if the topology does not name the node. */
 function addressesOf({ control, options }: NodeContext, nodeId: string): readonly string[] {
-  const isIt = (node: { readonly nodeId: string }): boolean => node.nodeId === nodeId
-  const recorded = control.topology?.nodes.filter((node) => isIt(node) && node.state !== 'gone') ?? []
-  return (recorded.length > 0 ? recorded : options.nodes.filter(isIt)).map(({ address }) => address)
+  const hasId = (node: { readonly nodeId: string }): boolean => node.nodeId === nodeId
+  const recorded = control.topology?.nodes.filter((node) => hasId(node) && node.state !== 'gone') ?? []
+  return (recorded.length > 0 ? recorded : options.nodes.filter(hasId)).map(({ address }) => address)
 }
