@@ -1,4 +1,4 @@
-/** What survivors hold of each partition, and which of these copies a forced recovery continues with. */
+/** Reports a node's copies of partitions, and chooses the copies with which a forced recovery continues. */
 
 import {
   COPIES,
@@ -15,13 +15,15 @@ import type { NodeModule } from '../node-module.ts'
 /** Where the log of a copy ends. A tuple, since thousands are sent as JSON. */
 export type Copy = readonly [epoch: number, sequence: number, source: 'memory' | 'snapshot']
 
-/** Null: the node would start the partition empty (R46). */
+/** Returns null if the node has no complete copy, and would therefore start the partition empty (R46). */
 export function copyOf(spares: SpareCopies, partition: number): Copy | null {
   const copy = spares.copyOf(partition)
   return copy === undefined ? null : [copy.epoch, copy.sequence, copy.source]
 }
 
-/** Answers the survey that precedes the start-over of a partition. */
+/**
+ * Reports this node's copies to other nodes, so that a partition that lost its majority starts over from the best copy.
+ */
 export function copiesModule(node: NodeContext): NodeModule {
   const answer = async (request: object): Promise<CopiesReply> => {
     const { from, to, withStops } = request as CopiesRequest
@@ -49,17 +51,18 @@ export function copiesModule(node: NodeContext): NodeModule {
 }
 
 /**
- * Chooses the longest log of each partition, as a takeover does. Equal copies are spread over their holders.
- * @param held by survivor and partition
- * @returns `heirs`: by partition, the index of the survivor
+ * Chooses the longest log of each partition, as an ordinary failover does. Among equal copies, the node with the fewest
+ * primaries so far wins.
+ * @param held the copies, indexed by surviving node and then by partition
+ * @returns in `newPrimaries`, the index of the survivor that becomes the new primary of each partition
  */
 export function bestCopies(held: readonly (readonly (Copy | null)[])[]): {
-  readonly heirs: number[]
+  readonly newPrimaries: number[]
   readonly counts: Omit<ForceRecoveryReply, 'survivors' | 'lost'>
 } {
   const counts = { fromMemory: 0, fromSnapshots: 0, empty: 0 }
   const survivors = held.map((copies, index) => ({ copies, index, primaries: 0 }))
-  const heirs = (held[0] ?? []).map((_, p) => {
+  const newPrimaries = (held[0] ?? []).map((_, p) => {
     const newPrimary = survivors.reduce((best, one) =>
       (compare(one.copies[p], best.copies[p]) || best.primaries - one.primaries) > 0 ? one : best,
     )
@@ -68,7 +71,7 @@ export function bestCopies(held: readonly (readonly (Copy | null)[])[]): {
     counts[source === undefined ? 'empty' : source === 'memory' ? 'fromMemory' : 'fromSnapshots']++
     return newPrimary.index
   })
-  return { heirs, counts }
+  return { newPrimaries, counts }
 }
 
 function compare(a: Copy | null | undefined, b: Copy | null | undefined): number {

@@ -2,10 +2,12 @@
  * Recovers a cluster whose majority is lost, from the nodes that still answer (docs/internals/replication.md, "Forced
  * recovery"). The node that the operator asks does three things:
  *
- * 1. It asks every node of its record where its copies end, and chooses the longest log of each partition. Each that
- *    answers tries its disk, because a node that fails to write the new record stops, and loses the copies in its memory.
+ * 1. It asks every node in its topology record where that node's logs end, and chooses the longest log of each
+ *    partition. Each node that answers tests its disk, because a node that fails to write the new record stops, and
+ *    loses the copies in its memory.
  * 2. It has every node that answered prepare the new record. If one fails to, nothing has changed.
- * 3. It takes the record. The others follow when they next greet it (control/recovery/lineage.ts).
+ * 3. It commits the new record. The other nodes adopt it at their next handshake with this node
+ *    (control/recovery/lineage.ts).
  */
 
 import { ownLevels } from '../../control/node-options.ts'
@@ -36,11 +38,11 @@ interface Report {
   readonly node: Survivor
   readonly hasMajority: boolean
   readonly settings: string | undefined
-  /** By partition. */
+  /** The node's copy of each partition, or null where it has no copy. */
   readonly copies: readonly (Copy | null)[]
 }
 
-interface Question {
+interface SurveyRequest {
   readonly epoch: number
   /** The first partition of the page. */
   readonly from: number
@@ -61,7 +63,7 @@ export class ForcedRecovery implements Partial<AdminApi> {
     this.#node = node
     this.#ports = ports
     // The casts hold because only `forceRecovery` of an admitted node sends these topics.
-    node.control.calls.serve(SURVEY, async (question) => this.#report(question as Question))
+    node.control.calls.serve(SURVEY, async (question) => this.#report(question as SurveyRequest))
     node.control.calls.serve(CHECK, () => this.#checkDisk())
     node.control.calls.serve(PREPARE, async (plan) => this.#prepare(plan as RecoveryPlan))
   }
@@ -74,17 +76,18 @@ export class ForcedRecovery implements Partial<AdminApi> {
     names.delete(options.nodeId)
     const reports = await this.#surveyAll([...names], topology)
     const [own, ...others] = reports
-    const { heirs, counts } = bestCopies(reports.map(({ copies }) => copies))
+    const { newPrimaries, counts } = bestCopies(reports.map(({ copies }) => copies))
     const survivors = reports.map(({ node }): string => node.nodeId)
     const reply = { survivors, lost: [...names].filter((name) => !survivors.includes(name)), ...counts }
-    // A round of its own: after a refusal in the next one, the other survivors would refuse each attempt for a while.
+    // Disks are checked in a separate step. If one node failed during PREPARE, the survivors that had already prepared
+    // would refuse further attempts for a while.
     await Promise.all(survivors.map((nodeId) => control.calls.call(nodeId, CHECK, {}, CALL)))
     if (dryRun) return reply
     const plan: RecoveryPlan = {
       epoch: topology.epoch,
       nonce: randomHex(ports.random, 8),
       survivors: [own.node, ...others.map(({ node }) => node)],
-      heirs,
+      heirs: newPrimaries,
       settings: reports.find(({ settings }) => settings !== undefined)?.settings,
     }
     await Promise.all(survivors.map((nodeId) => control.calls.call(nodeId, PREPARE, plan, CALL)))
@@ -123,7 +126,7 @@ export class ForcedRecovery implements Partial<AdminApi> {
     let report: Report | undefined
     try {
       for (let from = 0; from < partitions.length; from += PAGE) {
-        // The answer of `#report`.
+        // The cast is safe, because the reply comes from `#report` on the other node.
         const page = (await this.#node.control.calls.call(nodeId, SURVEY, { epoch, from }, CALL)) as Report
         report = { ...page, copies: [...(report?.copies ?? []), ...page.copies] }
       }
@@ -137,11 +140,12 @@ export class ForcedRecovery implements Partial<AdminApi> {
     }
   }
 
-  #report({ epoch, from }: Question): Report {
+  #report({ epoch, from }: SurveyRequest): Report {
     const { control, dataPlane, options } = this.#node
     if (!isInLevel(ownLevels(options).max, 'forcedRecovery'))
       throw new CacheError('UNSUPPORTED', 'the feature level is too low')
-    // A replacement with an empty disk has nothing to keep, and may never get the record without a majority.
+    // A replacement node with an empty disk counts as absent. It has no data to recover, and may never get the topology
+    // without a majority.
     if (control.topology === undefined)
       throw new CacheError('UNAVAILABLE', `${options.nodeId} has not joined the cluster`)
     const topology = this.#topologyAt(epoch)
