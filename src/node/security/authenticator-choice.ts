@@ -12,11 +12,11 @@ export interface CallerSettings {
     readonly tokens: readonly StaticToken[]
     readonly jwt?: SignedTokenOptions
   }
-  /** Undefined: nothing is encrypted. */
+  /** Undefined if connections are not encrypted. */
   readonly tls?: { readonly clients: 'required' | 'optional' } | undefined
 }
 
-/** Undefined: callers need no credentials, and none are checked. */
+/** Returns undefined if neither tokens nor TLS are configured, so that there are no credentials to check. */
 export async function authenticatorOf(
   { auth, tls }: CallerSettings,
   openVerifier: (options: SignedTokenOptions) => Promise<TokenVerifier>,

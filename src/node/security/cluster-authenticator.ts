@@ -1,13 +1,14 @@
 /**
- * Asks the other nodes who a caller is. For a node that joined the cluster and whose own configuration does not say how callers
- * prove themselves, such as the process of an application: its port is as closed as those of the others.
+ * Asks the other nodes who a caller is. A joining node uses this if its own configuration has no authentication
+ * settings, as is usual for an embedded node. Its port is then as well protected as those of the other nodes.
  *
- * - A cluster none of whose nodes ever asked for credentials has no `callerKey` in its record. Nobody is asked there.
- * - The first node that asks its own callers decides. Nodes that ask nobody, and those of earlier releases, do not decide.
+ * - If no node has ever asked for credentials, the topology has no `callerKey`, and every caller is accepted.
+ * - The first answering node that authenticates callers itself decides. Nodes without authentication, and nodes of
+ *   earlier releases, are skipped.
  * - If no node answers, the caller is refused, and may try again.
  *
- * What a node said of a token holds for 10 s, so that unary calls are not asked about one by one. Expiry and revocation take effect
- * at once all the same (security/callers.ts).
+ * The identity of a token is cached for 10 s, so that not every unary call causes a call between nodes. Expiry and
+ * revocation still take effect at once (security/callers.ts).
  */
 
 import { createHash } from 'node:crypto'
@@ -23,33 +24,35 @@ import type { Remote } from '../../wire/transport.ts'
 
 export interface ClusterAuthenticatorPorts {
   readonly clock: Clock
-  /** Knows callers by their certificates. Undefined: connections are not encrypted. */
+  /** Identifies callers by their certificates. Undefined if connections are not encrypted. */
   readonly own: Authenticator | undefined
   readonly nodeId: string
   topology(): Topology | undefined
   call(nodeId: string, topic: string, request: object, options: CallOptions): Promise<object>
 }
 
-interface Known {
+interface CachedIdentity {
   readonly identity: Identity
   readonly untilMs: number
 }
 
 export const IDENTIFY = 'identify'
-/** For each node that is asked. It grows if none has answered in time. */
+/** The timeout of the call to each node. It grows if no node has answered in time. */
 const TIMEOUT: Backoff = { firstMs: 1_000, maxMs: 4_000 }
-const KNOWN_MS = 10_000
-const KNOWN_MAX = 1_000
-/** A node answers 64 calls of others at a time, and has other work to do. */
-const ASKING_MAX = 32
+const CACHED_MS = 10_000
+const CACHED_MAX = 1_000
+/**
+ * The limit of concurrent lookups. A node serves only 64 calls of other nodes at a time, and needs some for other work.
+ */
+const LOOKUPS_MAX = 32
 
 export class ClusterAuthenticator implements Authenticator {
   readonly #ports: ClusterAuthenticatorPorts
-  /** By the hash of the token. The oldest is first. */
-  readonly #known = new Map<string, Known>()
-  readonly #asking = new Map<string, Promise<Identity>>()
-  /** Decided last, so it is asked first. */
-  #judge = ''
+  /** The cached identities by the hash of their token, oldest first. */
+  readonly #cached = new Map<string, CachedIdentity>()
+  readonly #lookups = new Map<string, Promise<Identity>>()
+  /** The node that gave the last verdict. It is asked first next time. */
+  #preferredNodeId = ''
   readonly #limit = new GrowingLimit(TIMEOUT)
 
   constructor(ports: ClusterAuthenticatorPorts) {
@@ -73,29 +76,29 @@ export class ClusterAuthenticator implements Authenticator {
       )
     if (record.security?.callerKey === undefined) return ANYONE
     const hash = createHash('sha256').update(token).digest('base64')
-    const known = this.#known.get(hash)
+    const known = this.#cached.get(hash)
     if (known !== undefined && clock.monotonicMs() < known.untilMs) return known.identity
-    const asked = this.#asking.get(hash)
+    const asked = this.#lookups.get(hash)
     if (asked !== undefined) return asked
-    if (this.#asking.size >= ASKING_MAX)
+    if (this.#lookups.size >= LOOKUPS_MAX)
       throw new CacheError('OVERLOADED', 'the credentials of many callers are being checked: try again')
     const answer = this.#ask(record, token)
       .then((identity) => {
-        this.#keep(hash, identity)
+        this.#cache(hash, identity)
         return identity
       })
-      .finally(() => this.#asking.delete(hash))
-    this.#asking.set(hash, answer)
+      .finally(() => this.#lookups.delete(hash))
+    this.#lookups.set(hash, answer)
     return answer
   }
 
-  /** @throws CacheError UNAUTHENTICATED; UNAVAILABLE if nobody says anything */
+  /** @throws CacheError UNAUTHENTICATED; UNAVAILABLE if no node gives a verdict */
   async #ask({ nodes }: Topology, token: string): Promise<Identity> {
     const { call, clock, nodeId: self } = this.#ports
     const others = nodes
       .filter(({ nodeId, state }) => nodeId !== self && isUp(state))
       .map(({ nodeId }) => nodeId)
-      .sort((a, b) => Number(b === this.#judge) - Number(a === this.#judge))
+      .sort((a, b) => Number(b === this.#preferredNodeId) - Number(a === this.#preferredNodeId))
     let isOpen = false
     let isAnyLate = false
     const timeoutMs = this.#limit.ms
@@ -104,12 +107,12 @@ export class ClusterAuthenticator implements Authenticator {
       try {
         const identity = readIdentity(await call(nodeId, IDENTIFY, { token }, { timeoutMs }))
         this.#limit.succeeded(clock.monotonicMs() - askedMs)
-        this.#judge = nodeId
+        this.#preferredNodeId = nodeId
         return identity
       } catch (cause) {
         const error = toCacheError(cause)
         if (error.code === 'UNAUTHENTICATED') {
-          this.#judge = nodeId
+          this.#preferredNodeId = nodeId
           throw error
         }
         isOpen ||= error.code === 'UNSUPPORTED'
@@ -124,17 +127,17 @@ export class ClusterAuthenticator implements Authenticator {
     )
   }
 
-  #keep(hash: string, identity: Identity): void {
-    this.#known.delete(hash)
-    this.#known.set(hash, { identity, untilMs: this.#ports.clock.monotonicMs() + KNOWN_MS })
-    for (const oldest of this.#known.keys()) {
-      if (this.#known.size <= KNOWN_MAX) break
-      this.#known.delete(oldest)
+  #cache(hash: string, identity: Identity): void {
+    this.#cached.delete(hash)
+    this.#cached.set(hash, { identity, untilMs: this.#ports.clock.monotonicMs() + CACHED_MS })
+    for (const oldest of this.#cached.keys()) {
+      if (this.#cached.size <= CACHED_MAX) break
+      this.#cached.delete(oldest)
     }
   }
 }
 
-/** Answers the question of another node. @param own how this node knows its callers */
+/** Serves the IDENTIFY calls of other nodes. @param own the authenticator of this node */
 export function identifyForOthers(own: Authenticator | undefined): CallHandler {
   return async (request) => {
     if (own === undefined) throw new CacheError('UNSUPPORTED', 'this node does not authenticate callers')

@@ -12,7 +12,10 @@ interface FalseClaimPorts {
   readonly audit: Audit
 }
 
-/** Events and the audit log count repetitions. The log would get a line for each frame. */
+/**
+ * The least time between two log lines, so that bad frames cannot flood the log. Events and the audit log need no such
+ * limit, because they merge repetitions.
+ */
 const LOG_PAUSE_MS = 60_000
 
 export function falseClaimReporter(ports: FalseClaimPorts): (node: string, reason: string) => void {

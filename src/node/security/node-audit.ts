@@ -19,7 +19,7 @@ export interface NodeAudit extends Audit {
   close(timeoutMs: number): Promise<void>
 }
 
-/** @param medium undefined: entries are only counted */
+/** @param medium where entries are written. Without it, they are only counted. */
 export function nodeAudit(
   nodeId: string,
   medium: AuditMedium | undefined,

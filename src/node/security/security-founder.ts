@@ -1,6 +1,7 @@
 /**
- * Proposes the initial security settings of a cluster: the key with which nodes vouch for callers, and the access rules of
- * the configuration as long as the topology has none. Another node may be first.
+ * Proposes the initial security settings of a cluster: the key with which nodes vouch for callers, and the access rules
+ * of the configuration as long as the topology has none. Several nodes may propose them at once, and the first commit
+ * wins.
  */
 
 import { randomHex } from '../../kernel/random.ts'
@@ -22,7 +23,7 @@ export function securityFounderModule(node: NodeContext): NodeModule {
     isProposing = true
     void node.control.submit(change).finally(() => {
       isProposing = false
-      // The topology with this change may have arrived already, and still lack the next one.
+      // A topology that arrived during the proposal was skipped. Check it now, because another setting may be missing.
       if (newest !== topology) onTopology(newest)
     })
   }
